@@ -42,4 +42,10 @@ compare spar --trace "$traces/$spar" --every 40 --nodes 28 --cpus 96 --estimates
     --plots "$out/spar"
 # Nearly all tasks have the same size.
 rm "$out/spar/sizes.svg"
+for nodes in "28 --cpus 96" "7 --cpus 384"; do
+    # shellcheck disable=SC2086 # The words are separate arguments.
+    policies=multifactor,multifactor:mem=auto compare "automatic memory" --trace "$traces/$spar" \
+        --instances "$traces/${spar/tasks/instances}" --every 40 --nodes $nodes --plots "$out/auto"
+done
+rm "$out"/{synthetic,spar}/memory.svg "$out"/auto/{sizes,users,utilisation}.svg
 compare evalys --trace "$traces/$evalys" --nodes 4 --cpus 8 --estimates 800

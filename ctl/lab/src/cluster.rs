@@ -30,6 +30,10 @@ pub struct Cluster {
     pub(crate) queues: Vec<Queue>,
     /// The settings that a policy has unless it names others.
     pub(crate) policy: SchedulerPolicy,
+    /// The position of each node of a real cluster.
+    pub(crate) names: std::collections::BTreeMap<String, usize>,
+    /// What [`Cluster::with_nodes`] has added, as it was written.
+    pub(crate) added: Option<String>,
 }
 
 impl From<Shape> for Cluster {
@@ -85,6 +89,7 @@ impl Cluster {
             admin_password: String::new(),
             timeouts: Timeouts::default(),
         }))?;
+        apply(Command::SetClusterVersion(model::format::CLUSTER_VERSION))?;
         apply(Command::SetSchedulerPolicy(Box::new(policy.clone())))?;
         for (number, (info, labels)) in (1..).zip(&self.nodes) {
             add_node(&mut apply, format!("node{number}"), info, labels)?;

@@ -96,6 +96,14 @@ impl History {
         let submissions = parents.iter().map(|it| self.trace.jobs[*it].submitted);
         traced.submitted = submissions.fold(submitted, Millis::max);
         traced.parents = parents;
+        let measured = tasks
+            .iter()
+            .chain([job])
+            .filter_map(|task| task.usage.as_ref());
+        traced.peaks = measured
+            .map(|usage| Bytes(usage.memory_peak_bytes))
+            .filter(|peak| peak.0 > 0)
+            .collect();
         let weight = traced.task_count() as f64 / periods.len() as f64;
         let runs = periods.iter().flat_map(|attempts| {
             let waits_from = [eligible].into_iter().chain(attempts.iter().map(|it| it.1));
@@ -105,6 +113,7 @@ impl History {
                 start,
                 end,
                 cpus: job.cpu,
+                memory: Bytes(job.memory_bytes),
                 weight,
             })
         });
@@ -134,6 +143,7 @@ fn trace_job(job: &Job, request: &JobRequest, tasks: u32) -> TraceJob {
     let mut traced = TraceJob::new(Millis(0), &job.owner, resources, Millis(0));
     let selectors = |texts: &[String]| texts.iter().filter_map(|it| it.parse().ok()).collect();
     let spec = &mut traced.spec;
+    spec.name.clone_from(&job.name);
     (spec.project, spec.queue) = (job.project.clone(), job.queue.clone());
     spec.time_limit = job.time_limit_seconds.map(Millis::seconds);
     spec.grace_period = Millis::seconds(request.grace_period_seconds.unwrap_or(0));
@@ -177,6 +187,12 @@ impl Cluster {
         queues: &[projects::Queue],
         policy: &policy::SchedulerPolicy,
     ) -> Cluster {
+        let names = nodes
+            .iter()
+            .filter(|node| node.capacity.is_some())
+            .map(|node| node.name.clone())
+            .zip(0..)
+            .collect();
         let nodes = nodes.iter().filter_map(|node| {
             let amount = node.capacity.as_ref()?;
             let gpus = node.gpus.iter().map(|gpu| Gpu {
@@ -211,6 +227,8 @@ impl Cluster {
             projects: projects.collect(),
             queues: queues.collect(),
             policy: settings(policy),
+            names,
+            added: None,
         }
     }
 }

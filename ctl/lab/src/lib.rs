@@ -7,6 +7,7 @@
 mod accuracy;
 mod cluster;
 mod error;
+mod hardware;
 mod history;
 mod plot;
 mod policy;

@@ -78,10 +78,32 @@ pub fn plots(
         title: "Utilisation",
         x: ("hours since the first submission", plain),
         y: ("allocated CPUs (%)", plain),
-        points: &|schedule| utilisation(schedule, end, cluster.cpus()),
+        points: &|schedule| {
+            let cpus = schedule
+                .cpus
+                .unwrap_or(cluster.cpus())
+                .max(f64::MIN_POSITIVE);
+            over_time(end, |from, until| {
+                100.0 * schedule.allocated(from, until) / cpus
+            })
+        },
     };
-    let names = ["waits.svg", "users.svg", "sizes.svg", "utilisation.svg"];
-    let files = names.into_iter().zip([waits, users, sizes, utilisation]);
+    let memory = Plot {
+        title: "Reserved memory",
+        x: utilisation.x,
+        y: ("GiB", plain),
+        points: &|schedule| over_time(end, |from, until| schedule.reserved(from, until)),
+    };
+    let names = [
+        "waits.svg",
+        "users.svg",
+        "sizes.svg",
+        "utilisation.svg",
+        "memory.svg",
+    ];
+    let files = names
+        .into_iter()
+        .zip([waits, users, sizes, utilisation, memory]);
     let files = files.map(|(name, plot)| match plot.draw(schedules) {
         Ok(svg) => Ok((name, svg)),
         Err(error) => Err(Error::Plot(error.to_string())),
@@ -156,11 +178,10 @@ fn waits_by_size(schedule: &Schedule) -> Points {
     sizes.into_iter().map(point).collect()
 }
 
-fn utilisation(schedule: &Schedule, end: Millis, cpus: f64) -> Points {
+fn over_time(end: Millis, mean: impl Fn(Millis, Millis) -> f64) -> Points {
     let points = (0..TIME_STEPS).map(|step| {
         let [from, until] = [step, step + 1].map(|step| Millis(end.0 * step / TIME_STEPS));
-        let percent = 100.0 * schedule.allocated(from, until) / cpus.max(f64::MIN_POSITIVE);
-        (seconds(from) / 3600.0, percent)
+        (seconds(from) / 3600.0, mean(from, until))
     });
     points.collect()
 }

@@ -16,6 +16,10 @@ pub struct Policy {
     /// As it was written.
     pub(crate) name: String,
     pub(crate) settings: SchedulerPolicy,
+    /// `mem=auto`: the request of each job is the maximum of its automatic memory.
+    pub auto_memory: bool,
+    /// `time=auto`.
+    pub(crate) auto_time: bool,
 }
 
 impl Policy {
@@ -51,6 +55,8 @@ impl Policy {
                 .parse()
                 .map_err(|error: String| format!("{error}, or easy"))?;
         }
+        let [auto_memory, auto_time] =
+            ["mem", "time"].map(|key| assignments.contains(&(key, "auto")));
         for (key, value) in assignments.into_iter().rev() {
             set(&mut settings, key, value, millis).map_err(|error| format!("{key}: {error}"))?;
         }
@@ -59,6 +65,8 @@ impl Policy {
             None => Ok(Policy {
                 name: text.into(),
                 settings,
+                auto_memory,
+                auto_time,
             }),
         }
     }
@@ -78,6 +86,8 @@ fn set(
         "fair_share" | "age" | "size" | "queue" | "project" if !has_weights => {
             return Err("this policy has no weights; use multifactor".into());
         }
+        "mem" | "time" if value == "auto" => {}
+        "mem" | "time" => return Err("must be auto".into()),
         "backfill_depth" => policy.backfill_depth = number()?,
         "half_life" => policy.half_life = duration()?,
         "max_age" => policy.max_age = duration()?,
@@ -98,7 +108,8 @@ fn set(
         }
         _ => {
             let known = "backfill_depth, half_life, max_age, max_wait, assumed_time_limit, \
-                plugin_timeout, placement, or a weight: fair_share, age, size, queue, project";
+                plugin_timeout, placement, mem, time, or a weight: fair_share, age, size, queue, \
+                project";
             return Err(format!("not a setting; use {known}"));
         }
     }

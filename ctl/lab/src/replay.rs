@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use model::command::SubmitJobs;
+use model::jobs::attempt::Outcome;
 use model::jobs::dependency::{After, Condition, Dependency, Parent};
+use model::jobs::sizing::{AutoMemory, Sizing};
 use model::jobs::spec::JobSpec;
 use model::{Command, JobId, Millis, Reply, Timestamp};
 #[cfg(unix)]
@@ -27,6 +29,7 @@ const START: Timestamp = Timestamp(978_307_200_000);
 
 struct Replay<'a> {
     trace: &'a Trace,
+    policy: &'a Policy,
     simulation: Simulation,
     planner: Planner,
     schedule: Schedule,
@@ -52,6 +55,7 @@ pub fn replay(
 ) -> Result<Schedule, Error> {
     let mut replay = Replay {
         trace,
+        policy,
         simulation: cluster.start(trace, &policy.settings, START)?,
         #[cfg(unix)]
         planner: Planner::new(Programs::Any),
@@ -63,6 +67,10 @@ pub fn replay(
         estimates: BTreeMap::new(),
     };
     replay.schedule.policy.clone_from(&policy.name);
+    if let Some(added) = &cluster.added {
+        replay.schedule.policy += &format!("+{added}");
+        replay.schedule.cpus = Some(cluster.cpus());
+    }
     replay.schedule.predictions = (estimates > 0).then(Vec::new);
     let mut submissions = submissions(trace, estimates).into_iter().peekable();
     loop {
@@ -112,7 +120,9 @@ impl Replay<'_> {
                 end: record.result.finished_at.since(START),
                 cpus: record.requested.cpu.0 as f64 / 1000.0,
                 weight: 1.0,
+                memory: record.requested.memory,
             };
+            self.schedule.reruns += u64::from(record.result.outcome == Outcome::OutOfMemory);
             let index = self.indices[&record.attempt.task.job];
             self.schedule.add(self.trace, index, &run);
         }
@@ -159,6 +169,20 @@ impl Replay<'_> {
         spec.dependency =
             (!conditions.is_empty()).then(|| Arc::new(Dependency { any, conditions }));
         spec.begin_at = (spec.begin_at).map(|delay| self.simulation.now().plus(Millis(delay.0)));
+        let max = spec.resources.memory;
+        let is_auto =
+            self.policy.auto_memory && !job.peaks.is_empty() && spec.needs_fixed_memory().is_none();
+        spec.sizing = (is_auto || self.policy.auto_time).then(|| {
+            Box::new(Sizing {
+                memory: is_auto.then_some(AutoMemory {
+                    initial: max,
+                    max,
+                    is_max_given: true,
+                }),
+                estimates_time: self.policy.auto_time,
+                ..Sizing::default()
+            })
+        });
         Ok(spec)
     }
 
@@ -187,6 +211,18 @@ impl Replay<'_> {
             }
             for attempt in started {
                 self.record_start(attempt.task.job);
+                // Traces do not say when a task reaches its peak: halfway is assumed.
+                let job = &self.trace.jobs[self.indices[&attempt.task.job]];
+                if let Some(peak) = job
+                    .peak(attempt.task.index)
+                    .filter(|_| self.policy.auto_memory)
+                {
+                    self.simulation.use_memory(
+                        attempt,
+                        peak,
+                        now.plus(Millis(job.runtime(attempt.task.index).0 / 2)),
+                    );
+                }
             }
             if is_final {
                 return Ok(());

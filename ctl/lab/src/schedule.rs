@@ -15,7 +15,8 @@ const SLOWDOWN_BOUND_SECONDS: f64 = 10.0;
 /// The result of a replay, or what a cluster has recorded. Times count from the first submission.
 #[derive(Clone, Debug, Default)]
 pub struct Schedule {
-    pub(crate) policy: String,
+    /// Its name in tables and plots.
+    pub policy: String,
     /// The jobs that ran, by their index in the trace.
     pub(crate) jobs: BTreeMap<usize, JobTotals>,
     /// By how many CPUs the allocation changes at each time.
@@ -26,6 +27,12 @@ pub struct Schedule {
     pub(crate) predictions: Option<Vec<Prediction>>,
     /// How many jobs never ran, by reason.
     pub never_ran: BTreeMap<String, usize>,
+    /// By how many GiB the reserved memory changes at each time.
+    memory_changes: BTreeMap<Millis, f64>,
+    /// The tasks that ran again for more memory.
+    pub(crate) reruns: u64,
+    /// The CPUs of its cluster, if nodes were added to that.
+    pub(crate) cpus: Option<f64>,
 }
 
 /// An attempt that has ended.
@@ -37,6 +44,7 @@ pub(crate) struct Run {
     pub(crate) cpus: f64,
     /// For how many attempts it stands.
     pub(crate) weight: f64,
+    pub(crate) memory: model::Bytes,
 }
 
 /// The sums over the attempts of a job.
@@ -77,6 +85,12 @@ impl Schedule {
         totals.cpu_seconds += cpus * length;
         *self.changes.entry(run.start).or_default() += cpus;
         *self.changes.entry(run.end.max(run.start)).or_default() -= cpus;
+        let gib = run.weight * run.memory.0 as f64 / f64::from(1 << 30);
+        *self.memory_changes.entry(run.start).or_default() += gib;
+        *self
+            .memory_changes
+            .entry(run.end.max(run.start))
+            .or_default() -= gib;
     }
 
     /// When the last attempt ended.
@@ -86,9 +100,12 @@ impl Schedule {
 
     /// The mean number of allocated CPUs in `from..until`.
     pub(crate) fn allocated(&self, from: Millis, until: Millis) -> f64 {
-        let changes = self.changes.range(..until);
-        let areas = changes.map(|(time, cpus)| cpus * seconds(until.minus(from.max(*time))));
-        areas.fold(0.0, |sum, it| sum + it) / seconds(until.minus(from).max(Millis(1)))
+        mean_level(&self.changes, from, until)
+    }
+
+    /// The same for the GiB of reserved memory.
+    pub(crate) fn reserved(&self, from: Millis, until: Millis) -> f64 {
+        mean_level(&self.memory_changes, from, until)
     }
 
     pub(crate) fn waits(&self) -> impl Iterator<Item = f64> {
@@ -114,4 +131,11 @@ impl JobTotals {
     pub(crate) fn slowdown(&self) -> f64 {
         ((self.wait + self.runtime) / self.runtime.max(SLOWDOWN_BOUND_SECONDS)).max(1.0)
     }
+}
+
+fn mean_level(changes: &BTreeMap<Millis, f64>, from: Millis, until: Millis) -> f64 {
+    let areas = changes
+        .range(..until)
+        .map(|(time, change)| change * seconds(until.minus(from.max(*time))));
+    areas.fold(0.0, |sum, area| sum + area) / seconds(until.minus(from).max(Millis(1)))
 }

@@ -44,6 +44,10 @@ pub struct Summary {
     pub bounded_slowdown: f64,
     /// Jain's index of the users' mean bounded slowdowns: 1 if they are equal.
     pub fairness: f64,
+    /// The reserved memory times its hours. A task that grows counts with its last size.
+    pub memory_gib_hours: f64,
+    /// The part of the tasks that ran again for more memory.
+    pub run_twice: f64,
     /// Number of plans.
     pub plans: usize,
     /// The mean real time of a plan; `None` without plans. It differs from run to run.
@@ -71,7 +75,11 @@ impl Summary {
             policy: schedule.policy.clone(),
             jobs: schedule.jobs.len(),
             jobs_never_ran: schedule.never_ran.values().sum(),
-            utilisation: allocated / cluster.cpus().max(f64::MIN_POSITIVE),
+            utilisation: allocated
+                / schedule
+                    .cpus
+                    .unwrap_or(cluster.cpus())
+                    .max(f64::MIN_POSITIVE),
             makespan_seconds: seconds(schedule.end()),
             wait_mean_seconds: mean(schedule.waits()),
             wait_median_seconds: wait(50),
@@ -81,6 +89,10 @@ impl Summary {
             user_wait_median_seconds: percentile(user_waits, 50).unwrap_or_default(),
             bounded_slowdown: mean(jobs.map(|job| job.slowdown())),
             fairness: jain_index(&slowdowns),
+            memory_gib_hours: schedule.reserved(Default::default(), schedule.end())
+                * seconds(schedule.end())
+                / 3600.0,
+            run_twice: schedule.reruns as f64 / trace.task_count().max(1) as f64,
             plans: schedule.plan_seconds.len(),
             plan_mean_ms: plan_ms().next().map(|_| mean(plan_ms())),
             plan_p99_ms: percentile(plan_ms(), 99),

@@ -1,5 +1,6 @@
 //! Traces: the jobs to replay, with their true runtimes.
 
+mod nextflow;
 mod spar;
 mod swf;
 mod synthetic;
@@ -33,6 +34,8 @@ pub struct Trace {
     pub(crate) jobs: Vec<TraceJob>,
     /// How many jobs of the source are left out, by reason.
     pub skipped: BTreeMap<String, usize>,
+    /// The index of each task of `spar`, by the names of its job and of itself.
+    pub(crate) spar_tasks: BTreeMap<(String, String), usize>,
 }
 
 /// A job of a trace.
@@ -47,6 +50,8 @@ pub(crate) struct TraceJob {
     pub(crate) runtimes: Vec<Millis>,
     /// Indices of the jobs that must have ended.
     pub(crate) parents: Vec<usize>,
+    /// The peaks of memory, which the tasks take in turn. Empty if they are not known.
+    pub(crate) peaks: Vec<Bytes>,
 }
 
 /// Which part of a file to read, and how to complete it.
@@ -69,30 +74,32 @@ struct Line<'a> {
 }
 
 impl Trace {
-    /// Parses the Standard Workload Format, or the tasks of the package `spar`, which have commas.
+    /// Parses the Standard Workload Format, a trace of Nextflow, or the tasks of `spar`.
     ///
     /// # Errors
     /// Returns the first invalid line.
     pub fn parse(text: &str, options: &ReadOptions) -> Result<Trace, Error> {
-        let line_end = if text.contains('\n') { '\n' } else { '\r' };
-        let lines = (1..).zip(
-            text.trim_start_matches('\u{feff}')
-                .split(line_end)
-                .map(str::trim),
-        );
-        let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with(';'));
-        let has_commas = lines.clone().next().is_some_and(|it| it.1.contains(','));
-        let lines = lines.map(|(number, line)| Line {
-            number,
-            fields: match has_commas {
-                true => line.split(',').map(str::trim).collect(),
-                false => line.split_whitespace().collect(),
-            },
-        });
-        match has_commas {
-            true => spar::parse(lines, options),
-            false => swf::parse(lines, options),
+        let (lines, has_commas) = Line::all(text);
+        if nextflow::has_header(text) {
+            nextflow::parse(text, options)
+        } else if has_commas {
+            spar::parse(lines, options)
+        } else {
+            swf::parse(lines, options)
         }
+    }
+
+    /// Gives the tasks of `spar` the runtimes and the memory of their instances.
+    ///
+    /// # Errors
+    /// Returns the first invalid line.
+    pub fn add_instances(&mut self, text: &str, shape: &Shape) -> Result<(), Error> {
+        spar::add_instances(self, Line::all(text).0, shape)
+    }
+
+    /// True if it says how much memory tasks have used.
+    pub fn has_peaks(&self) -> bool {
+        self.jobs.iter().any(|job| !job.peaks.is_empty())
     }
 
     /// Number of jobs.
@@ -134,6 +141,7 @@ impl TraceJob {
             },
             runtimes: vec![run],
             parents: Vec::new(),
+            peaks: Vec::new(),
         }
     }
 
@@ -161,12 +169,41 @@ impl TraceJob {
         self.spec.resources.times(self.spec.width()).cpu.0 as f64 / 1000.0
     }
 
+    /// At most the request: a task that has used more could not have succeeded here.
+    pub(crate) fn peak(&self, index: u32) -> Option<Bytes> {
+        Some(
+            self.peaks[(index as usize).checked_rem(self.peaks.len())?]
+                .clamp(Bytes(1), self.spec.resources.memory),
+        )
+    }
+
     pub(crate) fn runtime(&self, index: u32) -> Millis {
         self.runtimes[index as usize % self.runtimes.len()]
     }
 }
 
 impl Line<'_> {
+    /// The lines that are no comments, and whether commas separate their fields.
+    fn all(text: &str) -> (impl Iterator<Item = Line<'_>>, bool) {
+        let line_end = if text.contains('\n') { '\n' } else { '\r' };
+        let lines = (1..).zip(
+            text.trim_start_matches('\u{feff}')
+                .split(line_end)
+                .map(str::trim),
+        );
+        let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with(';'));
+        let has_commas = lines.clone().next().is_some_and(|it| it.1.contains(','));
+        let lines = lines.map(move |(number, line)| Line {
+            number,
+            fields: if has_commas {
+                line.split(',').map(str::trim).collect()
+            } else {
+                line.split_whitespace().collect()
+            },
+        });
+        (lines, has_commas)
+    }
+
     fn expect_fields(&self, count: usize, format: &str) -> Result<(), Error> {
         let found = self.fields.len();
         let error = || self.error(format!("{found} fields, but {format} has {count}"));

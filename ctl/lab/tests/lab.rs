@@ -221,3 +221,42 @@ fn estimated_starts_are_as_good_as_they_were() {
     assert!(waited.inside_range.unwrap() >= 0.9, "{waited:?}");
     assert!(waited.median_range_width.unwrap() <= 4.0, "{waited:?}");
 }
+
+#[test]
+fn automatic_memory_shortens_a_workflow_and_reruns_only_on_a_full_node() {
+    let row =
+        |peak| format!("STAR (a, b)\tCOMPLETED\t2026-01-01 10:00:00.000\t1m 40s\t32 GB\t{peak}\n");
+    let text = format!(
+        "name\tstatus\tsubmit\trealtime\tmemory\tpeak_rss\n{}{}{}",
+        row("4 GB").repeat(12),
+        row("30.5 GB"),
+        row("4294967296").repeat(27)
+    );
+    for (cpus, reruns) in [(32, 1.0), (4, 0.0)] {
+        let trace = parse(&text, shape(1, cpus)).unwrap();
+        let [fixed, auto] =
+            ["fifo", "fifo:mem=auto"].map(|name| summary(&trace, &shape(1, cpus).into(), name, 0));
+        assert!((fixed.memory_gib_hours - 40.0 * 32.0 / 36.0).abs() < 1e-9);
+        assert_eq!((auto.jobs, auto.run_twice), (40, reruns / 40.0));
+        assert!(
+            auto.memory_gib_hours < fixed.memory_gib_hours
+                && auto.wait_mean_seconds < fixed.wait_mean_seconds
+        );
+    }
+    let error = parse(&text.replace("memory", "vmem"), shape(1, 1)).unwrap_err();
+    assert!(error.to_string().contains("no column memory"));
+}
+
+#[test]
+fn added_nodes_shorten_the_waits() {
+    let trace = parse(&swf(&[[0, 100, 2, 100]; 4]), shape(1, 2)).unwrap();
+    let cluster = Cluster::from(shape(1, 2));
+    let add = |text| cluster.with_nodes(text, |_| Err("no size".into()));
+    for (text, wait) in [("1", 50.0), ("1:cpu=6", 0.0), ("3:gpus=2", 0.0)] {
+        let found = summary(&trace, &add(text).unwrap(), "fifo", 0);
+        assert_eq!((found.wait_mean_seconds, found.utilisation), (wait, 1.0));
+    }
+    for text in ["0", "2:node9", "2:cpu=0", "2:disk=1"] {
+        assert!(add(text).is_err(), "{text}");
+    }
+}

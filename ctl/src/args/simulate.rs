@@ -16,7 +16,7 @@ const CLUSTER: &str = "Simulated cluster";
 #[command(group(ArgGroup::new("workload").required(true)))]
 pub struct Simulate {
     /// Policies to compare: multifactor, fifo, easy, fairshare-original or exec:PATH, each with
-    /// optional settings, as in fifo:backfill_depth=0
+    /// optional settings, as in fifo:backfill_depth=0 or multifactor:mem=auto
     #[arg(long, value_name = "P,P2", value_delimiter = ',')]
     #[arg(default_value = "multifactor,fifo")]
     pub policy: Vec<String>,
@@ -26,9 +26,13 @@ pub struct Simulate {
     /// Measure how good the estimated start is, for this many jobs
     #[arg(long, value_name = "N")]
     pub estimates: Option<NonZeroUsize>,
-    /// Replay a file in the Standard Workload Format, or the tasks of the package spar
+    /// Replay a file in the Standard Workload Format, a trace of Nextflow, or the tasks of spar
     #[arg(long, value_name = "FILE", group = "workload", help_heading = WORKLOAD)]
     pub trace: Option<PathBuf>,
+    /// With the tasks of spar: its file of instances, which has the used memory
+    #[arg(long, value_name = "FILE", help_heading = WORKLOAD)]
+    #[arg(conflicts_with_all = ["synthetic", "from_cluster"])]
+    pub instances: Option<PathBuf>,
     /// Replay generated jobs
     #[arg(long, group = "workload", help_heading = WORKLOAD)]
     pub synthetic: bool,
@@ -72,4 +76,8 @@ pub struct Simulate {
     #[arg(long, value_name = "SIZE", default_value = "256G", help_heading = CLUSTER)]
     #[arg(value_parser = parse::memory)]
     pub mem: u64,
+    /// Also replay with more nodes: 2:node7 for copies of a node, or 2:cpu=64:mem=512G:gpus=4.
+    /// Repeat it to compare offers
+    #[arg(long, value_name = "COUNT[:KIND]", help_heading = CLUSTER)]
+    pub add_nodes: Vec<String>,
 }

@@ -14,6 +14,7 @@ use model::{Bytes, MilliCpus, Resources};
 
 use super::{Line, ReadOptions, Trace, TraceJob, draw_time_limit, draw_user, from_seconds};
 use crate::error::Error;
+use crate::shape::Shape;
 use crate::statistics::round;
 
 /// How many users are invented.
@@ -43,6 +44,41 @@ pub(super) fn parse<'a>(
     Ok(trace)
 }
 
+/// Reads lines of arrival, job, task, instance, seconds, and the used percent of CPU and memory.
+pub(super) fn add_instances<'a>(
+    trace: &mut Trace,
+    lines: impl Iterator<Item = Line<'a>>,
+    shape: &Shape,
+) -> Result<(), Error> {
+    for line in lines {
+        line.expect_fields(7, "an instance of spar")?;
+        let index = trace
+            .spar_tasks
+            .get(&(line.fields[1].into(), line.fields[2].into()));
+        if let Some(job) = index.and_then(|index| trace.jobs.get_mut(*index)) {
+            if job.peaks.is_empty() {
+                job.runtimes.clear();
+            }
+            let runtime = from_seconds(line.required(5, "seconds")?);
+            job.runtimes.push(runtime);
+            job.spec.time_limit = job.spec.time_limit.max(Some(runtime));
+            job.peaks.push(Bytes(round(
+                line.required(7, "memory")? / 100.0 * shape.memory_bytes as f64,
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// The file does not say which jobs do the same work. Names of letters keep them all apart.
+fn distinct_name(number: usize) -> String {
+    number
+        .to_string()
+        .bytes()
+        .map(|digit| char::from(digit - b'0' + b'q'))
+        .collect()
+}
+
 /// Adds the tasks of one job, parents first.
 fn add_graph(
     trace: &mut Trace,
@@ -61,7 +97,13 @@ fn add_graph(
         let problem = "follows a task that is missing, or is part of a cycle";
         let (position, number, parents) =
             ready.ok_or_else(|| lines[0].invalid(3, "task", problem))?;
-        let mut job = job(&lines.remove(position), &owner, options, rng)?;
+        let line = lines.remove(position);
+        let mut job = job(&line, &owner, options, rng)?;
+        job.spec.name = distinct_name(trace.jobs.len());
+        trace.spar_tasks.insert(
+            (line.fields[1].into(), line.fields[2].into()),
+            trace.jobs.len(),
+        );
         let submissions = parents.iter().map(|parent| trace.jobs[*parent].submitted);
         job.submitted = submissions.fold(job.submitted, Ord::max);
         job.parents = parents;

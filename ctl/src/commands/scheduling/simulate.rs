@@ -40,10 +40,23 @@ pub async fn simulate(session: &Session, args: &Simulate) -> Result<(), CliError
             .map_err(|error| CliError::usage(format!("--policy {text}: {error}")).field("--policy"))
     });
     let policies = policies.collect::<Result<Vec<_>, _>>()?;
+    let mut clusters = vec![cluster.clone()];
+    for text in &args.add_nodes {
+        clusters.push(cluster.with_nodes(text, parse::memory).map_err(|error| {
+            CliError::usage(sanitize(&format!("--add-nodes {text}: {error}"))).field("--add-nodes")
+        })?);
+    }
     let (trace, recorded) = workload(session, args, shape).await?;
+    let sizes_memory = policies.iter().any(|policy| policy.auto_memory);
     warn("are left out", &trace.skipped);
     if trace.job_count() == 0 {
         return Err(CliError::failed("there are no jobs to replay"));
+    }
+    if sizes_memory && !trace.has_peaks() {
+        return Err(
+            CliError::usage("mem=auto needs the memory that tasks have used")
+                .hint("use --from-cluster, a trace of Nextflow, or spar with --instances"),
+        );
     }
     session.output.status(&format!(
         "replaying {} jobs with {} tasks on {} nodes with {} CPUs in all",
@@ -53,14 +66,19 @@ pub async fn simulate(session: &Session, args: &Simulate) -> Result<(), CliError
         cluster.cpus()
     ));
     let mut schedules = Vec::from_iter(recorded);
-    for (policy, name) in policies.iter().zip(&args.policy) {
-        let estimates = args.estimates.map_or(0, usize::from);
-        let schedule = lab::replay(&trace, &cluster, policy, estimates).map_err(failed)?;
-        warn(&format!("never ran under {name}"), &schedule.never_ran);
-        schedules.push(schedule);
+    let estimates = args.estimates.map_or(0, usize::from);
+    for policy in &policies {
+        for cluster in &clusters {
+            let schedule = lab::replay(&trace, cluster, policy, estimates).map_err(failed)?;
+            warn(
+                &format!("never ran under {}", schedule.policy),
+                &schedule.never_ran,
+            );
+            schedules.push(schedule);
+        }
     }
     let summaries = schedules.iter().map(|it| Summary::of(it, &trace, &cluster));
-    print(session, args, &summaries.collect::<Vec<_>>())?;
+    print(session, args, sizes_memory, &summaries.collect::<Vec<_>>())?;
     match &args.plots {
         Some(dir) => write_plots(dir, &schedules, &cluster),
         None => Ok(()),
@@ -97,12 +115,30 @@ async fn workload(
     };
     // Old traces have comments in other encodings.
     let trace = Trace::parse(&String::from_utf8_lossy(&bytes), &options);
-    let trace = trace.map_err(|error| invalid(error.to_string()))?;
+    let mut trace = trace.map_err(|error| invalid(error.to_string()))?;
+    if let Some(path) = &args.instances {
+        add_instances(&mut trace, path, &shape).map_err(|error| {
+            CliError::usage(sanitize(&format!("{}: {error}", path.display()))).field("--instances")
+        })?;
+    }
     if trace.job_count() > SIMULATED_JOBS_MAX as usize {
         let error = invalid(format!("more than {SIMULATED_JOBS_MAX} jobs"));
         return Err(error.hint("take a part with --jobs or --every"));
     }
     Ok((trace, None))
+}
+
+fn add_instances(
+    trace: &mut Trace,
+    path: &Path,
+    shape: &Shape,
+) -> Result<(), Box<dyn std::error::Error>> {
+    trace.add_instances(&std::fs::read_to_string(path)?, shape)?;
+    if trace.has_peaks() {
+        Ok(())
+    } else {
+        Err("no instance belongs to a task of --trace".into())
+    }
 }
 
 fn warn(what: &str, counts: &BTreeMap<String, usize>) {
@@ -113,8 +149,16 @@ fn warn(what: &str, counts: &BTreeMap<String, usize>) {
     }
 }
 
-fn print(session: &Session, args: &Simulate, summaries: &[Summary]) -> Result<(), CliError> {
+fn print(
+    session: &Session,
+    args: &Simulate,
+    sizes_memory: bool,
+    summaries: &[Summary],
+) -> Result<(), CliError> {
     let (output, mut columns) = (&session.output, columns::schedule());
+    if sizes_memory {
+        columns.extend(columns::memory());
+    }
     if args.estimates.is_none() {
         return output.list(summaries, &columns);
     }

@@ -49,6 +49,13 @@ pub(super) fn schedule() -> Vec<Column<Summary>> {
     ]
 }
 
+pub(super) fn memory() -> Vec<Column<Summary>> {
+    vec![
+        column!("gib hours", Always, decimal, memory_gib_hours),
+        column!("run twice", Always, small_percent, run_twice),
+    ]
+}
+
 pub(super) fn estimates() -> Vec<Column<Summary>> {
     vec![
         column!("waited", Always, count, "waited_jobs", |it| Some(
@@ -100,6 +107,10 @@ fn count(value: f64) -> String {
 
 fn percent(part: f64) -> String {
     format!("{:.1}%", 100.0 * part)
+}
+
+fn small_percent(part: f64) -> String {
+    format!("{:.2}%", 100.0 * part)
 }
 
 fn duration(seconds: f64) -> String {
