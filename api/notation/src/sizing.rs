@@ -99,7 +99,7 @@ pub fn describe(job: &Job) -> Vec<String> {
                     "from {} task{plural} of {source}: at most {} and {}",
                     basis.tasks,
                     format::size(basis.memory_peak_bytes),
-                    format::span(basis.longest_seconds)
+                    format::span(basis.longest_seconds.max(1))
                 )
             }),
     );
