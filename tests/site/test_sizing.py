@@ -10,17 +10,20 @@ from lab import IMAGE, PROGRAMS, Lab
 from support.processes import wait_until
 
 MIB = 1 << 20
-# The buffer of dd stays full while nobody reads its output.
-USE = "dd if=/dev/zero bs={}M count=1 | (head -c 1; sleep 1; cat) >/dev/null"
+# The buffer of dd stays full while the given command runs.
+USE = "dd if=/dev/zero bs={}M count=1 | (head -c 1; {}; cat) >/dev/null"
 
 
-@pytest.fixture(scope="module", params=["process1", "docker1"])
+@pytest.fixture(
+    scope="module", params=[pytest.param("process1", marks=pytest.mark.long), "docker1"]
+)
 def site(request, lab):
     with Lab.create(PROGRAMS, is_isolated=True) as site:
         site.ports |= {"head1": 8471, "head2": 8473, "head3": 8475}
         site.worker = request.param
         site.init()
         site.add_alice()
+        site.admin("volume", "set", "notes", "--path", site.data, "--mount", "/srv")
         site.join("head2")
         site.join("head3")
         site.join(site.worker, GODOCKER_RUNTIME__MEMORY_MIB="1024")
@@ -56,7 +59,8 @@ def test_array_of_unequal_tasks_succeeds_with_a_change_of_leader(site):
     rng = random.Random(1)
     sizes = [50] * 14 + [400, 150, 300] + [rng.randint(50, 400) for _ in range(19)]
     (site.root / "sizes").write_text("\n".join(map(str, sizes)))
-    job = submit(site, "mix", USE.format("${GO_ENTRY}"), "--each-line=sizes", "--mem=auto:500M")
+    text = USE.format("${GO_ENTRY}", "sleep 1")
+    job = submit(site, "mix", text, "--each-line=sizes", "--mem=auto:500M")
     wait_until(lambda: site.job(f"{job}_14")["attempts"], "the first large task starts", 60)
     nodes = site.api("admin", "GET", "/nodes")["items"]
     [leader] = [node["name"] for node in nodes if node.get("leader")]
@@ -74,16 +78,21 @@ def test_array_of_unequal_tasks_succeeds_with_a_change_of_leader(site):
 
 
 def test_task_grows_in_place_or_runs_again(site):
-    auto = ["--mem", "auto:600M"]
+    auto = ["--mem", "auto:600M", "--volume", "notes"]
     for name in ["grow", "again"]:
-        run(site, name, "true")
-    grown = site.job(run(site, "grow", USE.format(300), *auto))
+        run(site, name, "true", "--mem", "32M")
+    job = submit(site, "grow", USE.format(300, "until [ -e /srv/go ]; do sleep 0.1; done"), *auto)
+    wait_until(lambda: site.job(job)["memory_bytes"] > 300 * MIB, "it has grown")
+    (site.data / "go").touch()
+    site.goctl("alice", "wait", job)
+    grown = site.job(job)
     assert len(grown["attempts"]) == 1 and "grown in place" in grown["message"]
     assert 300 < grown["memory_bytes"] / MIB < 450
 
     other = submit(site, "other", "sleep 600", "--mem", "800M")
     wait_until(lambda: site.job(other)["state"] == "running", "the node is nearly full")
-    job = submit(site, "again", USE.format(300) + "; echo $GO_MEMORY", *auto)
+    text = USE.format(300, "[ $GO_ATTEMPT = 2 ] || sleep 600") + "; echo $GO_MEMORY"
+    job = submit(site, "again", text, *auto)
     wait_until(lambda: site.job(job)["memory_bytes"] == 600 * MIB, "it waits for more")
     site.goctl("alice", "cancel", other)
     site.goctl("alice", "wait", job)
