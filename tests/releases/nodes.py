@@ -180,7 +180,9 @@ class Site:
         )
         if user:
             request.add_header("Authorization", f"Bearer {self.tokens[user]}")
-        if body is not None:
+        if isinstance(body, bytes):
+            request.data = body
+        elif body is not None:
             request.data = json.dumps(body).encode()
             request.add_header("Content-Type", "application/json")
         # This process has the real time, by which stored certificates expire. goctl verifies them.

@@ -42,8 +42,9 @@ VIEWS = {
     "alice": "/whoami /tokens /keys /secrets /templates /templates/hello /users/alice/quota "
     "/usage /usage?by=project /usage?by=state",
 }
-# The period of a report and the priority of a job depend on the time of the request.
-VOLATILE = {"since", "until", "factors", "points"}
+# The period of a report and the priority of a job depend on the time of the request. Each sign-on
+# updates its account.
+VOLATILE = {"since", "until", "factors", "points", "synced_at"}
 
 
 def fill(site):
@@ -122,8 +123,12 @@ def view(site):
     events = site.api("admin", "GET", "/audit?limit=1000")["items"]
     seen["audit"] = {f"{event['index']} {event['request']}": event for event in events}
     seen["labels"] = site.api("admin", "GET", "/nodes/process1")["labels"]["rack"]
-    text = re.sub(r"/tmp/godocker-release-\w+", "ROOT", json.dumps(seen))
+    text = without_root(json.dumps(seen))
     return json.loads(text, object_hook=lambda it: {key: it[key] for key in it.keys() - VOLATILE})
+
+
+def without_root(text):
+    return re.sub(r"/tmp/godocker-release-\w+", "ROOT", text)
 
 
 def use(site):
@@ -156,8 +161,7 @@ def check_default_memory(site):
     assert site.api("bob", "GET", f"/jobs/{job}")["memory_bytes"] == 300 << 20
 
 
-def check_new_head(site, name, expected):
+def join_new_head(site, name):
     """A new head gets the state, and the history with its checksums."""
     site.join(name)
     site.heads = [name]
-    check(site, expected)

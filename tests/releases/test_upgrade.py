@@ -64,7 +64,8 @@ def test_everything_is_as_before():
             assert site.goctl("bob", "exec", job, "--", "echo", "inside") == "inside"
             site.goctl("bob", "files", "put", job, "end")
             scenario.check_long_job(site, job)
-        scenario.check_new_head(site, "head4", expected)
+        scenario.join_new_head(site, "head4")
+        scenario.check(site, expected)
 
         # Users upgrade goctl later.
         site.programs = OLD

@@ -15,6 +15,11 @@ fn interfaces_are_not_narrowed() -> anyhow::Result<()> {
 }
 
 #[test]
+fn plugins_and_python_programs_keep_working() -> anyhow::Result<()> {
+    pytest("test_extensions.py")
+}
+
+#[test]
 fn stored_data_opens() -> anyhow::Result<()> {
     pytest("test_data.py")
 }

@@ -7,20 +7,20 @@ from pathlib import Path
 from support import environments
 
 REPOSITORY = Path(__file__).resolve().parents[3]
-SOURCES = REPOSITORY / "ctl/python"
 
 
-def installed() -> Path:
+def installed(repository: Path = REPOSITORY) -> Path:
     """Returns a directory for PYTHONPATH with the packages, but without their dependencies.
 
     They change often, so they are not part of an environment.
     """
     tools = environments.environment("tools")
+    sources = repository / "ctl/python"
 
     def create(directory: Path) -> None:
         uv, wheels = environments.run_with_uv, directory / "dist"
         python = ["--quiet", "--python", tools / "bin/python"]
-        for project in SOURCES.glob("*/pyproject.toml"):
+        for project in sources.glob("*/pyproject.toml"):
             # Builds the source distribution, and the wheel from that.
             uv("uv", "build", *python, "--no-build-isolation", "--out-dir", wheels, project.parent)
         uv(
@@ -35,8 +35,8 @@ def installed() -> Path:
         )
         shutil.rmtree(wheels)
 
-    files = [file for file in SOURCES.rglob("*") if file.is_file() and file.suffix != ".pyc"]
-    inputs = [file.read_bytes() for file in [*sorted(files), REPOSITORY / "docs/openapi.json"]]
+    files = [file for file in sources.rglob("*") if file.is_file() and file.suffix != ".pyc"]
+    inputs = [file.read_bytes() for file in [*sorted(files), repository / "docs/openapi.json"]]
     return environments.cached("godocker", [tools.name.encode(), *inputs], create)
 
 
