@@ -36,6 +36,34 @@ fn run_streams_output_and_propagates_the_exit_code() {
 }
 
 #[test]
+fn array_with_a_timed_out_task_exits_with_124() {
+    let cluster = Cluster::new();
+    let finish = cluster.on_submission(|first| {
+        cluster.complete(first, 0);
+        cluster.start(task(1, 1));
+        cluster.exit_with(task(1, 1), 143, |report| report.outcome = Outcome::TimedOut);
+    });
+    let waited = cluster.intercept("submit --wait --array 0-1 --time 1m -- true", finish);
+    waited.assert_exit(124, &["1 succeeded, 1 timed_out"]);
+    cluster.run("wait 1").assert_exit(124, &[]);
+}
+
+#[test]
+fn hint_for_a_pending_task_is_a_command_that_works() {
+    let cluster = Cluster::new();
+    cluster.submit("--array 0-1");
+    for (line, remedy, state) in [
+        ("suspend 1_1", "hold 1", "held"),
+        ("resume 1_1", "release 1", "pending"),
+    ] {
+        let hint = format!(": goctl {remedy}\n");
+        cluster.run(line).assert_exit(9, &[&hint]);
+        cluster.ok(remedy);
+        assert_eq!(cluster.state_of(1), state);
+    }
+}
+
+#[test]
 fn submit_prints_the_job_in_every_format() {
     let cluster = Cluster::new();
     let submit = |options| cluster.run(&format!("submit {options} -- true"));

@@ -90,7 +90,7 @@ pub async fn control(
             job,
         }));
     }
-    report(session, &items, done)
+    report(session, &items, done, verb == "resume")
 }
 
 /// The result for one job.
@@ -138,12 +138,12 @@ async fn send(
                 }),
         );
     }
-    report(session, &items, done)
+    report(session, &items, done, false)
 }
 
 /// Prints the changed jobs. Fails if the change of a job was denied, if a job selected by ID is
 /// unchanged, or if all are.
-fn report(session: &Session, items: &[Item], done: &str) -> Result<(), CliError> {
+fn report(session: &Session, items: &[Item], done: &str, resumes: bool) -> Result<(), CliError> {
     if items.is_empty() {
         session.output.status("no matching jobs");
     }
@@ -162,7 +162,7 @@ fn report(session: &Session, items: &[Item], done: &str) -> Result<(), CliError>
     let mut required = items
         .iter()
         .filter(|item| item.is_required || none_updated || item.job.result == UpdateResult::Denied);
-    required.try_for_each(check)
+    required.try_for_each(|item| check(item, resumes))
 }
 
 fn whole_jobs_only() -> CliError {
@@ -171,8 +171,8 @@ fn whole_jobs_only() -> CliError {
         .hint("name the whole job")
 }
 
-fn check(item: &Item) -> Result<(), CliError> {
-    let id = &item.name;
+fn check(item: &Item, resumes: bool) -> Result<(), CliError> {
+    let (id, job) = (&item.name, item.job.id);
     let (kind, problem, hint) = match item.job.result {
         UpdateResult::Updated => return Ok(()),
         UpdateResult::Denied => {
@@ -180,10 +180,15 @@ fn check(item: &Item) -> Result<(), CliError> {
             let message = format!("job {id} is unchanged: {reason}");
             return Err(CliError::new(ErrorKind::Forbidden, message));
         }
+        UpdateResult::NotRunning if resumes => (
+            ErrorKind::Conflict,
+            "is not running",
+            &*format!("to let a held job start: goctl release {job}"),
+        ),
         UpdateResult::NotRunning => (
             ErrorKind::Conflict,
             "is not running",
-            "to keep a pending job from starting: goctl hold",
+            &*format!("to keep all that is pending in job {job} from starting: goctl hold {job}"),
         ),
         UpdateResult::NotFound => (
             ErrorKind::NotFound,

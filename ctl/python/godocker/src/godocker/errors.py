@@ -98,7 +98,12 @@ class JobFailedError(Error):
         text = f"job {job.id}{task} ended as {job.state}"
         if job.node:
             text += f" on {job.node}"
-        if job.exit_code:
+        # The exit code of an array may be that of the signal which has stopped one of its tasks.
+        groups = job.array.states if job.array else []
+        causes = [group for group in groups if group.state not in ("succeeded", "cancelled")]
+        if job.state == "failed" and any(group.state != "failed" for group in causes):
+            text += f" ({', '.join(f'{group.count} {group.state}' for group in groups)})"
+        elif job.exit_code:
             text += f" with exit code {job.exit_code}"
         detail = job.message or (job.cancel and job.cancel.reason)
         return f"{text}: {detail}" if detail else text

@@ -1,6 +1,8 @@
 //! Exit codes and descriptions for all job states.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
+use serde_json::json;
+
 use super::*;
 use crate::limits::EXIT_CLI_ERROR;
 
@@ -60,6 +62,35 @@ fn exit_code_of_the_job_takes_precedence() {
             expected,
             "{state:?} {code:?} {signal:?}"
         );
+    }
+}
+
+#[test]
+fn mixed_array_exits_as_its_failed_tasks() {
+    let cases = [
+        ("succeeded timed_out", Some(143), 124),
+        ("cancelled timed_out", Some(143), 124),
+        ("failed timed_out", Some(143), 124),
+        ("succeeded preempted", Some(143), 125),
+        ("succeeded output_failed", Some(0), 125),
+        ("succeeded image_pull_failed", None, 125),
+        ("succeeded dependency_failed", None, 125),
+        ("timed_out node_failed", Some(143), 125),
+        ("succeeded start_failed", None, 126),
+        ("succeeded out_of_memory", None, 137),
+        ("succeeded disk_limit_exceeded", Some(0), 153),
+        ("succeeded failed cancelled", Some(3), 3),
+        ("succeeded failed", Some(143), 143),
+        ("failed out_of_memory", Some(137), 137),
+    ];
+    for (states, code, expected) in cases {
+        let groups = states
+            .split(' ')
+            .map(|state| json!({"state": state, "count": 1}));
+        let status = json!({"count": 2, "states": Vec::from_iter(groups)});
+        let mut array = job(JobState::Failed, code, None);
+        array.array = serde_json::from_value(status).unwrap();
+        assert_eq!(exit_code(&array, EXIT_CLI_ERROR), expected, "{states}");
     }
 }
 
