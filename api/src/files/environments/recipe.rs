@@ -64,8 +64,8 @@ impl FileError {
         FileError {
             line: None,
             value: None,
-            message: message.into(),
-            hint: hint.into(),
+            message: without_credentials(&message.into()),
+            hint: without_credentials(&hint.into()),
         }
     }
 
@@ -153,13 +153,39 @@ pub(super) fn consists_of(text: &str, others: &str) -> bool {
             .all(|c| c.is_ascii_alphanumeric() || others.contains(c))
 }
 
-/// Error messages end up in logs.
+/// Hides the passwords and tokens of all URLs in a text, because error messages end up in logs.
 fn without_credentials(text: &str) -> String {
-    let hidden = text.split_once("://").and_then(|(scheme, rest)| {
-        let at = rest.split('/').next()?.rfind('@')?;
-        Some(format!("{scheme}://***{}", &rest[at..]))
+    let words = text.split_inclusive(char::is_whitespace).map(|word| {
+        let url = word.trim_end_matches(|end: char| end.is_whitespace() || "`'\",".contains(end));
+        match url.split_once("://") {
+            Some((scheme, rest)) => format!("{scheme}://{}{}", masked(rest), &word[url.len()..]),
+            None => word.into(),
+        }
     });
-    hidden.unwrap_or_else(|| text.into())
+    words.collect()
+}
+
+/// Masks the user information, the token of a conda channel and the query of a URL without scheme.
+fn masked(url: &str) -> String {
+    let authority = url.split('/').next().unwrap_or_default();
+    // People paste passwords with a slash as they are. What precedes it then is no port.
+    let has_password = (authority.rsplit(']').next())
+        .and_then(|host| host.split_once(':'))
+        .is_some_and(|(_, port)| port.parse::<u16>().is_err());
+    let searched = if has_password { url } else { authority };
+    let (user, rest) = searched
+        .rfind('@')
+        .map_or(("", url), |at| ("***", &url[at..]));
+    let (path, query) = rest
+        .split_once('?')
+        .map_or((rest, ""), |(path, _)| (path, "?***"));
+    match path.split_once("/t/") {
+        Some((host, token)) => {
+            let channel = token.find('/').map_or("", |end| &token[end..]);
+            format!("{user}{host}/t/***{channel}{query}")
+        }
+        None => format!("{user}{path}{query}"),
+    }
 }
 
 #[cfg(test)]
@@ -168,11 +194,20 @@ mod tests {
 
     #[test]
     fn error_hides_the_password_of_a_url() {
-        let message = |url| FileError::of(url, "is refused", "").message;
-        assert_eq!(
-            message("https://ada:p@ss@lab/a"),
-            "`https://***@lab/a` is refused"
-        );
-        assert_eq!(message("https://lab/a@v1"), "`https://lab/a@v1` is refused");
+        for (url, shown) in [
+            ("https://ada:p@ss@lab/a", "https://***@lab/a"),
+            ("https://ada:p/s?s@lab:8/a", "https://***@lab:8/a"),
+            ("https://token@lab/a@v1", "https://***@lab/a@v1"),
+            ("https://lab:8/a@v1", "https://lab:8/a@v1"),
+            ("https://lab/t/token/bio", "https://lab/t/***/bio"),
+            ("https://lab/a?key=secret", "https://lab/a?***"),
+            ("-f http://a -i http://b:c@d", "-f http://a -i http://***@d"),
+        ] {
+            let error = FileError::of(url, "is refused", format!("use {url}, or ask"));
+            assert_eq!(error.message, format!("`{shown}` is refused"));
+            assert_eq!(error.hint, format!("use {shown}, or ask"));
+            let of_parser = FileError::new(format!("invalid string \"{url}\""), "");
+            assert_eq!(of_parser.message, format!("invalid string \"{shown}\""));
+        }
     }
 }
