@@ -5,9 +5,12 @@
 mod cell_format;
 mod delimited;
 mod header;
+mod hidden_rows;
 mod table;
 mod variable;
 mod workbook;
+
+use std::collections::BTreeSet;
 
 use crate::format;
 use crate::usage_error::UsageError;
@@ -40,6 +43,8 @@ struct Grid {
     is_workbook: bool,
     /// The number of the last row with a cell that is merged with the one above it.
     last_merged: usize,
+    /// The numbers of the rows that a spreadsheet program does not show.
+    hidden: BTreeSet<usize>,
 }
 
 struct Row {

@@ -7,6 +7,8 @@ use super::{Budget, Grid, Row, Sheet, header, letters, variable};
 use crate::format::sanitize;
 use crate::usage_error::UsageError;
 
+/// The number of ranges of rows that a note names.
+const NOTED_RANGES_MAX: usize = 20;
 const TOTALS: [&str; 6] = ["total", "totals", "grand total", "sum", "summe", "gesamt"];
 
 pub(super) fn from_grid(mut grid: Grid, budget: &mut Budget) -> Result<Sheet, UsageError> {
@@ -52,6 +54,7 @@ pub(super) fn from_grid(mut grid: Grid, budget: &mut Budget) -> Result<Sheet, Us
             .retain(|_| names.next().is_some_and(|name| !name.is_empty()));
     }
     note_doubtful_rows(&mut grid, &columns);
+    note_hidden_rows(&mut grid);
     Ok(Sheet {
         columns,
         rows: grid.rows.into_iter().map(|row| row.cells).collect(),
@@ -220,4 +223,31 @@ fn note_doubtful_rows(grid: &mut Grid, columns: &[String]) {
     if let Some(row) = grid.rows.iter().find(|row| row.cell(0).starts_with('#')) {
         grid.note(row.number, "begins with #, but is a task too");
     }
+}
+
+fn note_hidden_rows(grid: &mut Grid) {
+    let numbers = grid.rows.iter().map(|row| row.number);
+    let hidden = Vec::from_iter(numbers.filter(|number| grid.hidden.contains(number)));
+    let mut ranges = hidden.chunk_by(|above, below| above + 1 == *below);
+    let named = ranges
+        .by_ref()
+        .take(NOTED_RANGES_MAX)
+        .map(|range| match range {
+            [first, .., last] => format!("{first}-{last}"),
+            _ => range[0].to_string(),
+        });
+    let mut list = Vec::from_iter(named).join(", ");
+    if let more @ 1.. = ranges.map(<[usize]>::len).sum::<usize>() {
+        list = format!("{list} and {more} more");
+    }
+    grid.notes.extend(match hidden.len() {
+        0 => None,
+        1 => Some(format!(
+            "row {list} is hidden or filtered out, but is a task too: delete it to leave it out"
+        )),
+        _ => Some(format!(
+            "rows {list} are hidden or filtered out, but are tasks too: delete them to leave \
+             them out"
+        )),
+    });
 }

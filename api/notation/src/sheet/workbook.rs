@@ -6,7 +6,7 @@ use std::io::{Cursor, Read};
 
 use calamine::{DataRef, Reader, SheetType, SheetVisible, Xlsx};
 
-use super::{Budget, Grid, Row, SAVE_AS, cell_format, letters, trim};
+use super::{Budget, Grid, Row, SAVE_AS, cell_format, hidden_rows, letters, trim};
 use crate::usage_error::UsageError;
 
 const WORKSHEETS_MAX: usize = 32;
@@ -147,6 +147,12 @@ fn only_worksheet(bytes: &[u8], unpacked: usize, budget: &mut Budget) -> Result<
         .filter(|row| *row <= last_row)
         .max()
         .unwrap_or_default();
+    match hidden_rows::find(bytes, name, &grid.rows) {
+        Some(rows) => grid.hidden = rows,
+        None => grid
+            .notes
+            .push("hidden rows could not be found; they are tasks too".into()),
+    }
     if !hidden.is_empty() {
         grid.notes.push(format!(
             "read the worksheet `{name:.40}`, and skipped the hidden ones"

@@ -168,6 +168,35 @@ fn workbooks_are_read_as_shown_or_refused() {
 }
 
 #[test]
+fn hidden_rows_are_named() {
+    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/goctl/scripts/sheets");
+    let home = Home::offline();
+    for (name, is_noted) in [("hidden", true), ("saved/hidden", true), ("formats", false)] {
+        let output = home.run(&format!(
+            "submit --dry-run --each-row '{dir}/{name}.xlsx' -- true"
+        ));
+        output.success();
+        let note = "  rows 5, 7-8 are hidden or filtered out, but are tasks too";
+        assert_eq!(output.stderr.contains(note), is_noted, "{output:?}");
+        assert!(!output.stderr.contains("could not be found"), "{output:?}");
+    }
+}
+
+#[test]
+fn only_variables_that_programs_obey_are_renamed() {
+    let obeyed = "https_proxy NO_PROXY JAVA_TOOL_OPTIONS R_PROFILE_USER RUBYOPT TAR_OPTIONS \
+        GOCTL_SERVER SBATCH_PARTITION SRUN_CPUS_PER_TASK OMPI_MCA_btl MKL_NUM_THREADS PATH";
+    let ordinary = "proxy STAR_OPTIONS FASTQ_PATH R_value R1 TF_NAME UV_DOSE PET_SCAN PMI_HOURS \
+        GIT_COMMIT PIP NODE RANK options";
+    for (names, prefix) in [(obeyed, "ROW_"), (ordinary, "")] {
+        for name in names.split(' ') {
+            let file = format!("id,{name}\na,b\n");
+            check(file.as_bytes(), &format!("id|{prefix}{name}/a|b"));
+        }
+    }
+}
+
+#[test]
 fn damaged_text_gives_an_error_or_complete_rows() {
     let mut rows = 0;
     for file in EQUAL {

@@ -1,6 +1,7 @@
-"""Writes the workbooks in this directory. Requires openpyxl, pandas and XlsxWriter."""
+"""Writes the workbooks in this directory. Requires openpyxl, pandas, XlsxWriter and LibreOffice."""
 
 import datetime
+import subprocess
 import zipfile
 
 import openpyxl
@@ -45,6 +46,18 @@ def add_styles(sheet):
         sheet.cell(row, 1).number_format = "0" * row
 
 
+def hide_rows(sheet):
+    """Hides the title, three samples and an empty row, and a row of another worksheet."""
+    for sample in "cdef":
+        sheet.append([sample, 1])
+    for row in (1, 5, 7, 8, 12):
+        sheet.row_dimensions[row].hidden = True
+    sheet.title = "R&D"
+    sheet.parent.create_sheet("Empty", 0).row_dimensions[4].hidden = True
+
+
+write("hidden", hide_rows)
+subprocess.run(["soffice", "--convert-to", "xlsx", "--outdir", "saved", "hidden.xlsx"], check=True)
 write("formats", add_formats)
 write("two", lambda sheet: sheet.parent.copy_worksheet(sheet))
 write("formula", lambda sheet: sheet.cell(5, 2, "=B4"))
