@@ -27,7 +27,7 @@ def test_stream_file_behaves_like_one_that_the_job_opened(lab):
     assert lab.goctl("alice", "logs", "--stderr", job).split() == ["4"] * 8
     assert "warm" in lab.goctl("alice", "show", f"{job}_1", f"{job}_8")
     assert lab.goctl("alice", "ps", "-oname", f"{job}_*", "--state", "failed") == ""
-    assert "COMPLETED" in lab.goctl("alice", "slurm", "sacct", "-j", f"{job}_1.0")
+    assert "COMPLETED" in lab.goctl("alice", "slurm", "sacct", "-j", f"{job}_1.batch")
 
 
 def test_copies_keep_times_and_permissions(lab):

@@ -34,6 +34,12 @@ pub struct Node {
     /// end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain_deadline: Option<String>,
+    /// Time of the drain. Absent if the node was drained before cluster version 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drained_at: Option<String>,
+    /// User who drained the node. Absent as `drained_at` is, and if the cluster has drained it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drained_by: Option<String>,
     /// Labels that operators have set. A value may be empty.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,

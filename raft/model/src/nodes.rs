@@ -99,6 +99,18 @@ pub struct Node {
     pub approved_capacity: Option<Resources>,
     /// Attempts that the node has failed since its last successful one, by owner.
     pub failures: BTreeMap<UserName, FailureCount>,
+    /// Who has set `drain_reason`, and when; `None` if that was before cluster version 3.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub drained: Option<Drain>,
+}
+
+/// See [`Node::drained`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Drain {
+    /// When it was committed.
+    pub at: Timestamp,
+    /// The operator; `None` if the cluster has drained the node by itself.
+    pub by: Option<UserName>,
 }
 
 /// Why a node cannot run a task even if it is idle, in the order of the checks.

@@ -4,13 +4,14 @@ use api_types::jobs::{JobState, Usage};
 
 use super::columns::{Field, Layout, sized};
 use super::context::Context;
-use super::options::{Options, Support, Syntax, items};
+use super::options::{Options, Support, Syntax, items, refused};
 use super::row::{COMMENT_TAG, QOS_TAG, Row, Tasks, WCKEY_TAG};
-use super::select::Selection;
+use super::select::{self, Selection};
 use super::state;
-use super::values::{self, format_size, long_duration};
+use super::values::{self, Target, format_size, long_duration};
 use crate::error::CliError;
 use crate::output::write_stdout;
+use crate::parse::indices;
 
 pub(super) const SYNTAX: Syntax = Syntax {
     usage: "sacct [OPTIONS]",
@@ -56,6 +57,8 @@ pub(super) const SYNTAX: Syntax = Syntax {
     runs_program: false,
 };
 
+/// Follows the ID of a job in that of the step of its script.
+const BATCH: &str = ".batch";
 const DEFAULT_FORMAT: &str = "JobID,JobName,Partition,Account,AllocCPUS,State,ExitCode";
 const BRIEF_FORMAT: &str = "JobID,State,ExitCode";
 /// Fields for which the tasks of an array need not be read.
@@ -165,7 +168,7 @@ const FIELDS: &[Field<Row>] = &[
 ];
 
 fn step_suffix(row: &Row) -> &'static str {
-    if row.is_step { ".batch" } else { "" }
+    if row.is_step { BATCH } else { "" }
 }
 
 /// A value that a job has and its step has not.
@@ -214,11 +217,10 @@ pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, 
         _ => items(default.unwrap_or(DEFAULT_FORMAT)),
     };
     let layout = Layout::of_accounting_command(FIELDS, EMPTY, options, &format)?;
-    let mut selection = Selection::of_ids(
-        context,
-        options,
-        options.list("jobs").into_iter().map(without_step),
-    )?;
+    let ids = options.list("jobs");
+    ids.iter().copied().try_for_each(check_step)?;
+    let whole = select::targets(ids.iter().copied().filter(|id| !id.ends_with(BATCH)))?;
+    let mut selection = Selection::new(context, options, &[])?;
     let time = |name| options.parsed(name, |text| values::time(text, &context.now));
     let midnight = context.now.start_of_day().ok().map(|at| at.timestamp());
     selection.since = time("starttime")?.or(midnight.filter(|_| selection.targets.is_empty()));
@@ -231,21 +233,40 @@ pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, 
     selection.reads_tasks = !options.has("allocations") || !layout.headers().all(is_of_array);
     let jobs = selection.jobs(context).await?;
     let has_steps = !options.has("allocations");
-    let step = |row: &Row| {
+    let shows_all_jobs = !has_steps || whole.len() == ids.len();
+    let with_step = |row: Row| {
         let has_run = row.node().is_some() && !matches!(row.tasks, Tasks::Many(_));
-        (has_run && has_steps).then(|| Row {
+        let step = (has_run && has_steps).then(|| Row {
             is_step: true,
             ..row.clone()
-        })
+        });
+        let shows_job = shows_all_jobs || whole.iter().any(|target| is_named(&row, target));
+        [shows_job.then_some(row), step]
     };
-    selection.print(context, jobs, layout, step).await?;
+    selection.print(context, jobs, layout, with_step).await?;
     Ok(0)
 }
 
-/// Steps have no records of their own, so `12.0` stands for its job.
-fn without_step(id: &str) -> &str {
+/// Refuses a step of `srun`. It may have run, so an empty list would be as wrong as its job.
+fn check_step(id: &str) -> Result<(), CliError> {
     match id.split_once('.') {
-        Some((job, step)) if step == "extern" || step.parse::<u32>().is_ok() => job,
-        Some(_) | None => id,
+        Some((job, step)) if step == "extern" || step.parse::<u32>().is_ok() => Err(refused(
+            &format!("the step {id}"),
+            &format!("only jobs and their scripts have records: use -j {job} or -j {job}{BATCH}"),
+        )),
+        Some(_) | None => Ok(()),
     }
+}
+
+/// Whether a target names the job or the task of a row.
+fn is_named(row: &Row, target: &Target) -> bool {
+    let ranges = target.tasks.as_deref().and_then(indices::parse);
+    target.job == row.job.id
+        && match (&row.tasks, ranges) {
+            (Tasks::One(index), Some(ranges)) => ranges.iter().any(|range| {
+                (range.first..=range.last).contains(index)
+                    && (index - range.first).is_multiple_of(range.step)
+            }),
+            _ => true,
+        }
 }

@@ -200,13 +200,13 @@ impl<'a> Selection<'a> {
         self.complete(context, self.expand_all(jobs)?).await
     }
 
-    /// Prints the selected rows of jobs, each followed by its `step`. Holds one page of tasks.
-    pub(super) async fn print(
+    /// Prints the selected rows of jobs, each as its `lines`. Holds one page of tasks.
+    pub(super) async fn print<const N: usize>(
         &self,
         context: &Context<'_>,
         jobs: Vec<Job>,
         mut layout: Layout<Row>,
-        step: impl Fn(&Row) -> Option<Row>,
+        lines: impl Fn(Row) -> [Option<Row>; N],
     ) -> Result<(), CliError> {
         let mut rows = self.expand_all(jobs)?.into_iter();
         let size = if layout.needs_all_rows() {
@@ -215,15 +215,9 @@ impl<'a> Selection<'a> {
             TASK_PAGE_MAX as usize
         };
         loop {
-            let mut page = Vec::new();
-            for row in self
-                .complete(context, rows.by_ref().take(size).collect())
-                .await?
-            {
-                let step = step(&row);
-                page.push(row);
-                page.extend(step);
-            }
+            let page = rows.by_ref().take(size).collect();
+            let page = self.complete(context, page).await?;
+            let page = Vec::from_iter(page.into_iter().flat_map(&lines).flatten());
             layout.print_part(&page, context)?;
             if rows.len() == 0 {
                 return Ok(());

@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use api_types::nodes::{Amount, Node, NodeList, NodeStatus};
 use api_types::projects::{Queue, QueueList};
+use jiff::Timestamp;
 
 use super::columns::{Field, Layout, field};
 use super::context::Context;
@@ -57,7 +58,7 @@ const FORMATS: [(&str, &str); 5] = [
     ("long", "%#P %.5a %.10l %.6D %.11T %N"),
     ("summarize", "%#P %.5a %.10l %.16F %N"),
     ("Node", "%#N %.6D %#P %6t"),
-    ("list-reasons", "%20E %19H %N"),
+    ("list-reasons", "%20E %9u %19H %N"),
 ];
 /// Headers of the fields that sum up nodes. Nodes share a row if their other fields are equal.
 const SUMS: &str = "NODES NODELIST NODES(A/I) NODES(A/I/O/T) CPUS(A/I/O/T)";
@@ -122,6 +123,21 @@ fn reason(node: &Node) -> String {
     let is_silent = matches!(node.status, NodeStatus::Suspect | NodeStatus::Down);
     let default = if is_silent { "Not responding" } else { "none" };
     reason.map_or(default, String::as_str).into()
+}
+
+/// Since when the [`reason`] applies; `None` without one, or if the cluster has not recorded it.
+fn reason_time(node: &Node) -> Option<Timestamp> {
+    match node.drain_reason {
+        Some(_) => node.drained_at.as_ref()?.parse().ok(),
+        None if node.status == NodeStatus::Ready => None,
+        None => node.status_since.parse().ok(),
+    }
+}
+
+/// Who has set the [`reason`]. Slurm names its own account for what it does by itself.
+fn reason_user(node: &Node) -> String {
+    let cluster = reason_time(node).map_or("Unknown", |_| "slurm");
+    node.drained_by.as_deref().unwrap_or(cluster).into()
 }
 
 fn features(node: &Node) -> String {
@@ -211,8 +227,9 @@ pub(super) const FIELDS: &[Field<Group>] = &[
     }),
     field("E Reason", "REASON", |group, _| group.each(reason)),
     field("H TimeStamp", "TIMESTAMP", |group, context| {
-        group.each(|node| context.time(node.status_since.parse().ok(), "Unknown"))
+        group.each(|node| context.time(reason_time(node), "Unknown"))
     }),
+    field("u User", "USER", |group, _| group.each(reason_user)),
     field("c CPUs", "CPUS", |group, _| {
         group.capacity().cpu.floor().to_string()
     }),

@@ -189,7 +189,9 @@ pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, 
         },
     )
     .await?;
-    selection.print(context, jobs, layout, |_| None).await?;
+    selection
+        .print(context, jobs, layout, |row| [Some(row)])
+        .await?;
     Ok(0)
 }
 

@@ -7,7 +7,6 @@
 use alloc::format;
 
 use crate::apply::ApplyContext;
-use crate::change::Event;
 use crate::history::accounting::UsageRecord;
 use crate::jobs::attempt::Outcome;
 use crate::limits::{DRAIN_USERS_MIN, NODE_FAILURE_USERS_MAX};
@@ -50,15 +49,12 @@ impl ApplyContext<'_> {
             .count();
         if users >= DRAIN_USERS_MIN && self.state.can_spare(&node) {
             // All users see the reason, so it omits the message of the attempt.
-            node.drain_reason = Some(format!(
+            let reason = format!(
                 "failed {threshold} attempts in a row for each of {users} users; the last {what}: \
                  goctl show {}",
                 record.attempt.task
-            ));
-            self.emit(Event::NodeDrain {
-                node: node.id,
-                reason: node.drain_reason.clone(),
-            });
+            );
+            self.set_drain_reason(&mut node, Some(reason));
         }
         self.put_node(node);
     }
