@@ -60,6 +60,8 @@ pub struct Client {
     ca_retired_at: OnceCell<String>,
     /// Replaces the hint of an error with code `UNAUTHENTICATED`.
     pub login_hint: Option<&'static str>,
+    /// The job through whose socket the requests go.
+    pub own_job: Option<u64>,
 }
 
 impl Client {
@@ -94,6 +96,7 @@ impl Client {
             ca_retired_at: OnceCell::new(),
             has_warned_of_stale: Cell::new(false),
             login_hint: None,
+            own_job: None,
         })
     }
 

@@ -2,6 +2,7 @@
 
 mod arrays;
 mod batch;
+mod last;
 
 use std::collections::HashSet;
 use std::io::Read;
@@ -11,7 +12,7 @@ use api_types::query::JobQuery;
 
 use crate::client::{Client, Request};
 use crate::error::{CliError, ErrorKind};
-use crate::limits::{PAGE_SIZE, RECENT_FINISHED_MAX, SELECTED_JOBS_MAX};
+use crate::limits::{PAGE_SIZE, SELECTED_JOBS_MAX};
 use crate::parse::selector::{Selector, literal, matches, parse_reference};
 pub use arrays::{each_finished_task, jobs_and_tasks, states, tasks, with_finished_tasks};
 pub use batch::{BATCH_MIN, Detail, Reading, read_each};
@@ -171,7 +172,7 @@ async fn find(
         }],
         Selector::Tasks(job, indices) => tasks(client, *job, indices).await?,
         Selector::Stdin => numbers(&mut std::io::stdin().lock())?,
-        Selector::Last(count) => newest(client, *count).await?,
+        Selector::Last(count) => last::jobs(client, *count).await?,
         Selector::Name(_) | Selector::Tag(_) | Selector::All => {
             return matching(client, selector, scope).await;
         }
@@ -297,25 +298,6 @@ pub fn finished_states() -> String {
         .filter(|state| state.is_finished());
     let names: Vec<&str> = finished.map(JobState::as_str).collect();
     names.join(",")
-}
-
-/// Returns the user's newest job IDs, from the active and the most recently finished jobs.
-async fn newest(client: &Client, count: usize) -> Result<Vec<JobRef>, CliError> {
-    let mut jobs = list(client, JobQuery::default(), count).await?.jobs;
-    let query = JobQuery {
-        state: Some(finished_states()),
-        ..JobQuery::default()
-    };
-    let max_finished = count.max(RECENT_FINISHED_MAX as usize);
-    jobs.extend(list(client, query, max_finished).await?.jobs);
-    let mut ids: Vec<JobRef> = jobs.iter().map(Job::reference).collect();
-    ids.sort_unstable_by(|a, b| b.cmp(a));
-    ids.dedup();
-    ids.truncate(count);
-    match ids.is_empty() {
-        true => Err(CliError::new(ErrorKind::NotFound, "you have no jobs").hint("goctl submit …")),
-        false => Ok(ids),
-    }
 }
 
 /// A list of jobs, possibly truncated.

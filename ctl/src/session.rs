@@ -220,7 +220,7 @@ impl Session {
                     ServerTrust::System(None),
                     None,
                 )?
-                .through_socket(socket)?;
+                .through_socket(socket, self.environment.get("GO_JOB_ID"))?;
             return Ok(ConnectedCluster {
                 context: None,
                 client,

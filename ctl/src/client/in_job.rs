@@ -7,11 +7,12 @@ use super::{Client, READ_TIMEOUT, http_client};
 use crate::error::CliError;
 
 impl Client {
-    /// Sends all requests to a Unix socket.
+    /// Sends all requests to the Unix socket of the job with the ID `job`.
     ///
     /// # Errors
     /// If no HTTP client can be created.
-    pub fn through_socket(mut self, path: &str) -> Result<Client, CliError> {
+    pub fn through_socket(mut self, path: &str, job: Option<&str>) -> Result<Client, CliError> {
+        self.own_job = job.and_then(|id| id.parse().ok());
         self.http = http_client(ServerTrust::System(None), |builder| {
             with_socket(builder, path).read_timeout(READ_TIMEOUT)
         })?;

@@ -1,5 +1,12 @@
 //! Job selectors: tags, names and ranges.
 
+use api::JobPeer;
+use axum::Extension;
+use axum::extract::ConnectInfo;
+use model::id::AttemptRef;
+use model::store::ReplicatedStore;
+use model::{Command, TaskId};
+
 use crate::cluster::{Cluster, task};
 use crate::proxy::Fault;
 
@@ -11,6 +18,67 @@ fn nightly() -> Cluster {
     cluster.complete(cluster.submit("--tag nightly"), 0);
     cluster.submit("");
     cluster
+}
+
+/// Serves the API as the socket of a running task. Returns the variables that lead `goctl` to it.
+fn enter(cluster: &Cluster, id: TaskId) -> String {
+    let state = cluster.head.store.read();
+    let task = &state.job(id.job).unwrap().tasks[&id.index];
+    let peer = JobPeer {
+        attempt: AttemptRef {
+            attempt: task.attempt_id().unwrap(),
+            fencing_token: task.attempt().unwrap().fencing_token,
+        },
+        address: ([127, 0, 0, 1], 1).into(),
+    };
+    let routes = cluster.head.router.clone().layer(Extension(peer));
+    let routes = routes.layer(Extension(ConnectInfo(peer.address)));
+    let (path, _context) = (cluster.path("api.sock"), cluster.runtime.enter());
+    let listener = tokio::net::UnixListener::bind(&path).unwrap();
+    cluster
+        .runtime
+        .spawn(axum::serve(listener, routes).into_future());
+    let socket = path.display();
+    format!(
+        "GOCTL_CONFIG=none/config.toml GO_JOB_ID={} GO_API_SOCKET={socket}",
+        id.job
+    )
+}
+
+#[test]
+fn last_is_what_the_caller_has_submitted() {
+    let cluster = Cluster::new();
+    cluster.apply(Command::SetClusterVersion(3));
+    cluster.ok("schedule set often --cron '* * * * *' -- true");
+    let run_schedule = || {
+        cluster.advance(61);
+        let due = api::run_due_schedules(cluster.head.backend.clone());
+        cluster.runtime.block_on(due);
+    };
+    run_schedule();
+    assert_eq!(cluster.json("show 1")["schedule"], "often");
+    cluster.run("show last").assert_exit(3, &["yourself"]);
+    cluster.complete(task(1, 0), 0);
+    let parent = cluster.submit("");
+    cluster.start(parent);
+    let inside = enter(&cluster, parent);
+    let last = |variables: &str| cluster.ok(&format!("{variables} ps -o name last"));
+    assert_eq!(last(&inside), "2\n");
+    cluster.ok(&format!("{inside} submit --image debian:12 -- true"));
+    run_schedule();
+    assert_eq!(cluster.state_of(4), "pending");
+    assert_eq!([last(""), last(&inside)], ["2\n", "3\n"]);
+    cluster.submit("");
+    assert_eq!([last(""), last(&inside)], ["5\n", "3\n"]);
+    // The jobs of others fill the first pages.
+    cluster.exit(parent, 0);
+    for job in [5, 3, 4] {
+        cluster.complete(task(job, 0), 0);
+    }
+    let paged = cluster.intercept("ps -o name last:3", |route, _| {
+        Fault::PageSize(1).only_if(route == "GET /jobs")
+    });
+    assert_eq!(paged.success(), "5\n2\n");
 }
 
 #[test]
