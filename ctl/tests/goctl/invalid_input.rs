@@ -158,4 +158,8 @@ fn none_is_a_valid_idle_time() {
         .accepted();
     assert_eq!(sent["jobs"]["idle_timeout_seconds"], 0);
     assert_eq!(sent["jobs"]["idle_warning_seconds"], 0);
+    cluster.apply(model::Command::SetClusterVersion(2));
+    cluster.ok("admin policy set --app-idle-timeout 2h");
+    let sent = cluster.run("admin policy set --app-idle-timeout none");
+    assert_eq!(sent.accepted()["app_idle_timeout_seconds"], 0);
 }
