@@ -1,5 +1,6 @@
 //! The rules for headers, on the way to an app and back.
 
+use hyper::body::Body;
 use hyper::header::{self, HeaderMap, HeaderValue};
 use hyper::{Method, Request, Uri, Version};
 
@@ -67,7 +68,7 @@ pub(crate) fn is_websocket(headers: &HeaderMap) -> bool {
 }
 
 /// The head of the request that the app at `origin` receives.
-pub(crate) fn for_app<B>(request: &Request<B>, origin: &str) -> Request<()> {
+pub(crate) fn for_app<B: Body>(request: &Request<B>, origin: &str) -> Request<()> {
     let mut forwarded = Request::new(());
     *forwarded.method_mut() = request.method().clone();
     *forwarded.uri_mut() = request
@@ -87,6 +88,18 @@ pub(crate) fn for_app<B>(request: &Request<B>, origin: &str) -> Request<()> {
         }
     }
     remove_hop_by_hop(headers, is_websocket(request.headers()));
+    // Without this header, hyper sends a GET or HEAD without its body of unknown length.
+    let has_length = request.headers().contains_key(header::CONTENT_LENGTH)
+        && !request.headers().contains_key(header::TRANSFER_ENCODING);
+    if !has_length
+        && !request.body().is_end_stream()
+        && request.body().size_hint().exact().is_none()
+    {
+        headers.insert(
+            header::TRANSFER_ENCODING,
+            HeaderValue::from_static("chunked"),
+        );
+    }
     // HTTP/2 sends each cookie in a header of its own.
     let cookies = Vec::from_iter(cookie_pairs(request.headers()).filter(|pair| !is_reserved(pair)))
         .join(&b"; "[..]);
@@ -173,7 +186,8 @@ fn remove_hop_by_hop(headers: &mut HeaderMap, is_upgrade: bool) {
     }
 }
 
-fn cookie_pairs(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {
+/// The cookies of a request, each as `NAME=VALUE`.
+pub fn cookie_pairs(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {
     headers
         .get_all(header::COOKIE)
         .iter()

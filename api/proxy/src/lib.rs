@@ -3,6 +3,7 @@
 //! The caller decides who gets in, and opens the connections. This package keeps other origins out
 //! of the app, and the credentials of the cluster away from it.
 
+mod early_response;
 mod headers;
 mod upstream;
 
@@ -14,7 +15,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::header::{self, HeaderValue};
 use hyper::{Response, StatusCode};
 
-pub use headers::{COOKIE, authority, cookies, is_foreign, is_navigation};
+pub use headers::{COOKIE, authority, cookie_pairs, cookies, is_foreign, is_navigation};
 pub use upstream::{Error, Upstream};
 
 /// The path at which a browser exchanges the query for a cookie. It never reaches the app.

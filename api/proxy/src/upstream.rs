@@ -9,10 +9,11 @@ use hyper::client::conn::http1::{Builder, SendRequest};
 use hyper::upgrade::OnUpgrade;
 use hyper::{Method, Request, Response, StatusCode, Version};
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy, split};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy, join, split};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
+use crate::early_response::{LingeringBody, QuietWriter};
 use crate::{Body, BoxError, boxed, headers, message};
 
 /// Requests without a body whose responses an app prepares at once. Others wait for a connection.
@@ -83,7 +84,12 @@ impl Upstream {
         let browser =
             headers::is_websocket(head.headers()).then(|| hyper::upgrade::on(&mut request));
         let (parts, body) = request.into_parts();
-        let request = head.map(|()| boxed(body));
+        // HTTP/2 tells the client to stop sending instead.
+        let request = if parts.version < Version::HTTP_2 {
+            head.map(|()| boxed(LingeringBody(boxed(body))))
+        } else {
+            head.map(|()| boxed(body))
+        };
         // A body that waits would fill the window of its HTTP/2 connection, and block the others.
         let permit = if hyper::body::Body::is_end_stream(request.body()) {
             timeout(QUEUE_TIMEOUT, self.requests.acquire()).await.ok()
@@ -143,7 +149,8 @@ impl Upstream {
                     .ok_or_else(|| Error::App(failure.into_error()))?,
             };
         }
-        let io = TokioIo::new(connect.await.map_err(Error::Connect)?);
+        let (reader, writer) = split(connect.await.map_err(Error::Connect)?);
+        let io = TokioIo::new(join(reader, QuietWriter(Some(writer))));
         let handshake = Builder::new()
             .max_buf_size(BUFFER_BYTES)
             .title_case_headers(true)
