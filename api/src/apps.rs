@@ -2,5 +2,6 @@
 
 pub(crate) mod access;
 pub(crate) mod catalog;
+mod cookies;
 pub(crate) mod definitions;
 pub(crate) mod gateway;

@@ -59,8 +59,8 @@ test("only the owner gets in, and the app sees no credential @short", async ({ p
   await logIn(page, own.user);
   await expect(page).toHaveURL(`${own.origin}/deep/link?a=b%20c`);
   await page.goto(`${own.origin}/cookies`);
-  const seen = await page.evaluate(async () => (await fetch("/")).json());
-  expect(seen.Cookie).toBe("own=1");
+  const cookies = () => page.evaluate(async () => (await (await fetch("/")).json()).Cookie);
+  expect(await cookies()).toBe("own=1");
   expect(await page.evaluate(openSocket, own.origin)).toBe("hello");
 
   // The other user sends the owner a link to their own app, whose script then runs.
@@ -81,6 +81,12 @@ test("only the owner gets in, and the app sees no credential @short", async ({ p
     }, url);
     expect(isRead).toBe(false);
   }
+  await page.evaluate((domain) => {
+    for (const name of ["own", "_xsrf"]) document.cookie = `${name}=other; Domain=${domain}`;
+  }, DOMAIN);
+  await page.goto(own.origin);
+  expect(await page.evaluate(() => document.cookie)).toContain("_xsrf=other");
+  expect(await cookies()).toBe("own=1");
   const log = await own.user.api("GET", `/jobs/${own.job}/logs?stream=stderr`);
   expect(log).toContain("/deep/link");
   expect(log).not.toMatch(/refused|godocker/);

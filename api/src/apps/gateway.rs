@@ -19,6 +19,7 @@ use proxy::Upstream;
 use tokio::sync::Notify;
 
 use super::access::ticket_purpose;
+use super::cookies::{self, access_cookie};
 use crate::admission::connections::Connection;
 use crate::credentials::TOKEN_PREFIX;
 use crate::front_end::auth::token_of;
@@ -118,10 +119,16 @@ impl Gateway {
                 .enter(target, uri.query().unwrap_or_default(), info)
                 .await;
         }
-        match self
-            .authenticate(target.id, request.headers_mut(), info)
-            .await
+        // Programs send a token of the cluster, and no other app can add to their cookies. Other
+        // credentials are meant for the app.
+        if let Ok(token) = token_of(request.headers())
+            && token.starts_with(TOKEN_PREFIX)
         {
+            request.headers_mut().remove(header::AUTHORIZATION);
+            let caller = self.service.authenticate(&token, info).await?;
+            return self.forward(target, &caller, request).await;
+        }
+        match self.authenticate(target.id, request.headers(), info).await {
             Err(error) if error.code == Code::Unauthenticated && proxy::is_navigation(&request) => {
                 let path = uri.path_and_query().map_or("/", |path| path.as_str());
                 let url = self
@@ -138,7 +145,12 @@ impl Gateway {
                     None,
                 ))
             }
-            caller => self.forward(target, &caller?, request).await,
+            caller => {
+                cookies::remove_foreign(request.headers_mut());
+                let mut reply = self.forward(target, &caller?, request).await?;
+                cookies::add_companions(reply.headers_mut(), uri.path());
+                Ok(reply)
+            }
         }
     }
 
@@ -159,25 +171,19 @@ impl Gateway {
             .seal(&cookie_purpose(target.id), caller.token_id())?;
         Ok(proxy::redirect(
             &location,
-            Some(&format!("{}={value}; Secure", cookie_name())),
+            Some(&format!("{}={value}; Secure", access_cookie())),
         ))
     }
 
-    /// Takes a token of the cluster out of the headers. Other credentials are meant for the app.
+    /// Authenticates a browser by its cookie.
     async fn authenticate(
         &self,
         id: JobRef,
-        headers: &mut HeaderMap,
+        headers: &HeaderMap,
         info: RequestInfo,
     ) -> Result<Caller, Error> {
-        if let Ok(token) = token_of(headers)
-            && token.starts_with(TOKEN_PREFIX)
-        {
-            headers.remove(header::AUTHORIZATION);
-            return self.service.authenticate(&token, info).await;
-        }
         let state = self.service.state();
-        let token = proxy::cookies(headers, &cookie_name())
+        let token = proxy::cookies(headers, &access_cookie())
             .next()
             .and_then(|value| self.service.unseal(&cookie_purpose(id), value))
             .and_then(|token| state.token(&TokenId(token)));
@@ -240,11 +246,6 @@ impl Gateway {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// With this prefix, browsers let no other app set it.
-fn cookie_name() -> String {
-    format!("__Host-{}", proxy::COOKIE)
 }
 
 fn cookie_purpose(id: JobRef) -> String {
