@@ -147,3 +147,26 @@ impl SiteCertificate {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+
+    use super::*;
+
+    #[test]
+    fn files_that_were_joined_without_a_line_end_keep_all_their_items() {
+        let [leaf, issuer] = ["hpc.lab", "ca.lab"]
+            .map(|name| rcgen::generate_simple_self_signed([name.to_owned()]).unwrap());
+        let joined = [
+            leaf.cert.pem(),
+            issuer.cert.pem(),
+            leaf.signing_key.serialize_pem(),
+        ]
+        .map(|item| item.trim_end().to_owned())
+        .concat();
+        let site = SiteCertificate::parse(joined.as_bytes(), joined.as_bytes()).unwrap();
+        assert_eq!(site.names, ["hpc.lab"]);
+        assert_eq!(site.key.cert.len(), 2);
+    }
+}
