@@ -66,17 +66,21 @@ test("a folder arrives without what git ignores, and resumes", async ({
   git("init", "--quiet");
   const expected = git("ls-files", "-z", "--others", "--exclude-standard").split("\0").slice(0, -1);
 
-  let parts = 0;
+  // The head lists the missing parts by digest, so the last one may have any of the sizes.
+  const sizes = [];
   expectedErrors.push(/ERR_FAILED/);
   await page.route("**/upload-parts/*", async (route) => {
     await expect(button(page, "Submit")).toBeDisabled();
-    await (++parts === 3 ? route.abort() : route.continue());
+    sizes.push(route.request().postDataBuffer().length);
+    await (sizes.length === 3 ? route.abort() : route.continue());
   });
   await openForm(page, "./run.sh");
   await attach(page, "Folder", folder);
   await expect(page.getByRole("alert")).toContainText("The upload was interrupted");
   await attach(page, "Folder", folder);
-  await expect(attached(page)).toContainText(/study 9M.*Sent 1M\. Left out: \.git\/, a\+b/);
+  await expect(attached(page)).toContainText("study 9M");
+  expect(sizes.slice(3)).toEqual([sizes[2]]);
+  await expect(attached(page)).toContainText(`Sent ${sizes[2] >> 20}M. Left out: .git/, a+b`);
   await checkPage(page);
 
   const [digest, ...paths] = (await user.goctl("logs", "-f", await submit(page))).split("\n");
