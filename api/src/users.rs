@@ -12,7 +12,7 @@ pub(crate) mod sign_on;
 pub(crate) mod tokens;
 
 use api_types::query::PageQuery;
-use api_types::users::{self as api, PasswordRequest, UserList, UserRequest};
+use api_types::users::{self as api, PasswordRequest, UserList, UserRequest, is_mail};
 use axum::http::StatusCode;
 use model::State;
 use model::command::{Command, PutUser, SetPassword};
@@ -66,7 +66,8 @@ pub(crate) async fn put_user(
     PathName(name): PathName,
     Json(mut request): Json<UserRequest>,
 ) -> Result<Stored<api::User>, Error> {
-    let is_new = caller.service.state().user(&name).is_none();
+    let state = caller.service.state();
+    let is_new = state.user(&name).is_none();
     if let Some(provider) = request.identity_provider.take() {
         caller.require(Scope::Admin, Role::Admin)?;
         let user = caller.service.create_external(&provider, &name).await?;
@@ -76,6 +77,15 @@ pub(crate) async fn put_user(
         request.groups = user.groups;
         request.home = user.home;
         request.mail = user.mail;
+    }
+    // Earlier releases stored any text, which must not block other changes of the account.
+    let is_unchanged = state
+        .user(&name)
+        .is_some_and(|user| user.mail == request.mail);
+    if !(request.mail.is_empty() || is_mail(&request.mail) || is_unchanged) {
+        caller.require(Scope::Admin, Role::Admin)?;
+        let hint = "use an address such as ada@example.org, or leave it empty";
+        return Err(Error::invalid("mail", "is not a mail address", hint));
     }
     let ids = match (request.uid, request.gid) {
         (Some(uid), Some(gid)) => Some(UnixIds {

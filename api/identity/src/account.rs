@@ -171,8 +171,7 @@ fn validate_home(path: String) -> Result<Option<String>, IdentityError> {
 /// Checks a mail address. Nobody is identified by it, so an invalid one is dropped instead of
 /// rejecting the account.
 fn is_mail(mail: &str) -> bool {
-    let invalid = |c: char| c.is_control() || c.is_whitespace();
-    mail.len() <= TEXT_BYTES_MAX && mail.contains('@') && !mail.contains(invalid)
+    mail.len() <= TEXT_BYTES_MAX && primitives::mail::is_mail(mail)
 }
 
 /// Checks the syntax of a login: ASCII letters, digits, `.`, `_` and `-`, starting with a letter, a

@@ -8,6 +8,7 @@ pub mod sign_on;
 pub mod token;
 
 pub use primitives::Role;
+pub use primitives::mail::is_mail;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

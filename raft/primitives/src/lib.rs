@@ -5,6 +5,7 @@ extern crate alloc;
 
 mod enums;
 pub mod limits;
+pub mod mail;
 pub mod pem;
 pub mod row;
 pub mod unit;

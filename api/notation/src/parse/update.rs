@@ -58,7 +58,7 @@ pub fn home(text: &str) -> Result<String, String> {
 pub fn mail(text: &str) -> Result<String, String> {
     match text {
         "none" => Ok(String::new()),
-        text if text.contains('@') && !text.contains(char::is_whitespace) => Ok(text.to_owned()),
+        text if api_types::users::is_mail(text) => Ok(text.to_owned()),
         text => Err(format!(
             "`{text}` is not an email address: use ada@example.org or none"
         )),

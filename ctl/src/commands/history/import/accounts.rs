@@ -6,7 +6,7 @@ use api_types::projects::{Project, ProjectRequest, Quota, QuotaStatus};
 use api_types::users::identity_provider::{
     IdentityProviderList, IdentityProviderTestRequest, IdentityProviderTestResponse,
 };
-use api_types::users::{User, UserRequest};
+use api_types::users::{User, UserRequest, is_mail};
 use reqwest::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -67,6 +67,14 @@ impl Importer<'_> {
             }
             return Ok(false);
         }
+        let mut mail = text(user, "/email").unwrap_or_default();
+        if providers.is_none() && !mail.is_empty() && !is_mail(mail) {
+            warn(
+                position,
+                &format!("the mail address of {name} is invalid, and is left out"),
+            );
+            mail = "";
+        }
         let request = match providers {
             Some(providers) => UserRequest {
                 identity_provider: Some(self.provider_of(name, providers).await?),
@@ -84,7 +92,7 @@ impl Importer<'_> {
                     .filter_map(|gid| integer(gid, "")))
                 .collect(),
                 home: text(user, "/homeDirectory").unwrap_or_default().into(),
-                mail: text(user, "/email").unwrap_or_default().into(),
+                mail: mail.into(),
                 ..UserRequest::default()
             },
         };
