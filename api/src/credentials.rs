@@ -51,6 +51,7 @@ pub(crate) fn new_token_with_id(
         expires_at,
         scopes: Scope::ALL.into(),
         signed_on_at: None,
+        is_device_code: false,
     };
     (text, token)
 }

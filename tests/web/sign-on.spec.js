@@ -9,6 +9,9 @@ test.afterEach(async ({ site }) => {
   await site.configureSignOn({});
 });
 
+// Both end on the page Account, which is not live. A live page that loses its cookie goes to the
+// login by itself, and that races with the next `goto`.
+
 async function signOnAnew(page, subject) {
   await page.context().clearCookies();
   await page.goto("/account");
@@ -18,7 +21,7 @@ async function signOnAnew(page, subject) {
 /** Signs on with the session that the browser has at the provider. */
 async function signOnAgain(page) {
   await page.context().clearCookies({ name: "__Host-session" });
-  await page.goto("/login/sso/campus");
+  await page.goto("/login/sso/campus?next=/account");
 }
 
 async function expectUser(page, name) {
@@ -76,7 +79,8 @@ test("an account belongs to one subject, with the IDs of its claims", async ({ p
   await signOnAnew(page, "one");
   await expectUser(page, "bea");
   expect(await site.cluster.admin.api("GET", "/users/bea")).toMatchObject({
-    uid: 24001, gid: 24000, groups: [3001], mail: "bea@example.org", identity_provider: "campus",
+    uid: site.provider.uid("one"), gid: 24000, groups: [3001], mail: "bea@example.org",
+    identity_provider: "campus",
   });
   claims.one.preferred_username = "admin";
   await signOnAgain(page);
@@ -88,6 +92,7 @@ test("an account belongs to one subject, with the IDs of its claims", async ({ p
   for (const [changes, settings, text] of [
     [{ preferred_username: "admin" }, {}, "not managed by this identity provider"],
     [{ uidNumber: 0 }, {}, "reserved for system accounts"],
+    [{ uidNumber: site.provider.uid("one") }, {}, "in use by another account"],
     [{ uidNumber: undefined }, {}, "uidNumber is missing"],
     [{ preferred_username: "cy@b.org" }, { login_suffix: "@a.org" }, "does not end in @a.org"],
     [{ email: "cy@a.org" }, { login_suffix: "@a.org", claims: { login: "email" } }, "not verified"],
@@ -116,6 +121,16 @@ test("IDs come from LDAP, whose accounts move to single sign-on", async ({ page,
   await site.configureSignOn({ directory: "ldap" });
   expect(await site.admin("idp", "test", "campus", "lea")).toMatch(/callback\nuid +25001/);
   await signOnAnew(page, "lea");
+  await expectRefusal(page, "lea exists, and is not bound");
+  await checkPage(page);
+  const enter = async (password) => {
+    await page.getByLabel("Password").fill(password);
+    await page.getByRole("button", { name: "Log in" }).click();
+  };
+  await enter("a guess");
+  await expect(page.locator("form [role=alert]")).toContainText("wrong user name or password");
+  await enter(login.password);
+  await expect(page).toHaveURL("/account");
   await expectUser(page, "lea");
   const account = await site.cluster.admin.api("GET", "/users/lea");
   expect(account).toMatchObject({ uid: 25001, gid: 25000, groups: [25002] });
@@ -182,6 +197,6 @@ test("a broken provider lets nobody in, and ends no job or login", async ({ page
   }
   site.provider.spoil = (context) => context.socket.destroy();
   await expect(site.admin("idp", "test", "campus", "fay")).rejects.toThrow("discovery");
-  expect(await user.goctl("exec", "-n", job, "--", "id", "-u")).toBe("24001");
+  expect(await user.goctl("exec", "-n", job, "--", "id", "-u")).toBe(`${site.provider.uid("fay")}`);
   await user.goctl("cancel", job);
 });

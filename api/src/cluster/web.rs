@@ -15,7 +15,10 @@ use crate::users::identity_clients::is_directory;
     responses((status = 200, body = api::WebPolicy)),
 )]
 pub(crate) async fn show_web_policy(caller: Caller) -> Result<Json<api::WebPolicy>, Error> {
-    Ok(Json(to_api(caller.read()?.policy().web.clone())))
+    Ok(Json(to_api(
+        caller.read()?.policy().web.clone(),
+        caller.revision,
+    )))
 }
 
 /// Set the policy for browsers. For administrators.
@@ -66,18 +69,30 @@ pub(crate) async fn put_web_policy(
         }),
         app_idle_timeout: Millis::seconds(request.app_idle_timeout_seconds),
         deny_passwords: request.deny_passwords,
+        max_token_lifetime: request
+            .max_token_lifetime_seconds
+            .map(Millis::seconds)
+            .or(state
+                .policy()
+                .web
+                .max_token_lifetime
+                .filter(|_| caller.revision < 3)),
     };
     let state = caller
         .apply_and_read(Command::SetWebPolicy(Box::new(policy)))
         .await?;
-    Ok(Json(to_api(state.policy().web.clone())))
+    Ok(Json(to_api(state.policy().web.clone(), caller.revision)))
 }
 
-fn to_api(policy: WebPolicy) -> api::WebPolicy {
+fn to_api(policy: WebPolicy, revision: u32) -> api::WebPolicy {
     api::WebPolicy {
         url: policy.url,
         app_domain: policy.app_domain,
         app_idle_timeout_seconds: policy.app_idle_timeout.0 / 1000,
         deny_passwords: policy.deny_passwords,
+        max_token_lifetime_seconds: policy
+            .max_token_lifetime
+            .filter(|_| revision >= 3)
+            .map(|max| max.0 / 1000),
     }
 }

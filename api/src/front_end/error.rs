@@ -65,6 +65,7 @@ impl ApiError {
             hint: Some(self.error.hint.to_string()),
             request_id: request_id.into(),
             errors: self.error.errors.clone(),
+            flow: self.error.flow.clone(),
         }
     }
 }

@@ -29,6 +29,8 @@ pub(crate) struct Details {
     pub(crate) errors: Vec<FieldError>,
     /// Seconds to wait before retrying.
     pub(crate) retry_after: Option<u64>,
+    /// The encrypted state with which a sign-on continues.
+    pub(crate) flow: Option<String>,
 }
 
 /// The kind of an [`Error`]. Each calls for a different reaction of the client.
@@ -129,6 +131,7 @@ impl Error {
             hint: hint.into(),
             errors: Vec::new(),
             retry_after: None,
+            flow: None,
         }))
     }
 
@@ -144,6 +147,11 @@ impl Error {
 
     pub(crate) fn with_hint(mut self, hint: impl Into<Cow<'static, str>>) -> Error {
         self.0.hint = hint.into();
+        self
+    }
+
+    pub(crate) fn with_flow(mut self, flow: String) -> Error {
+        self.0.flow = Some(flow);
         self
     }
 

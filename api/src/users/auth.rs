@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use identity::{Account, IdentityError};
 use model::command::{Command, SyncUser};
-use model::users::{Token, UnixIds, User, UserName};
+use model::users::{SignOnProof, Token, UnixIds, User, UserName};
 use model::{Credential, State, Timestamp};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -22,6 +22,15 @@ use crate::limits::{BARRIER_TIMEOUT, PASSWORD_BYTES_MAX, PASSWORD_BYTES_MIN};
 use crate::service::caller::{Caller, RequestInfo};
 use crate::service::error::{Code, Error};
 use crate::service::{Service, blocking};
+
+/// What a password is checked for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum PasswordUse {
+    /// As the only proof, which the policy may deny.
+    Alone,
+    /// To bind an account to a person who has just signed on.
+    AfterSignOn,
+}
 
 impl Service {
     /// Authenticates the caller of a request by a bearer token.
@@ -74,6 +83,17 @@ impl Service {
         password: &str,
         source: LoginSource,
     ) -> Result<User, Error> {
+        self.check_password_for(PasswordUse::Alone, name, password, source)
+            .await
+    }
+
+    pub(super) async fn check_password_for(
+        &self,
+        usage: PasswordUse,
+        name: &str,
+        password: &str,
+        source: LoginSource,
+    ) -> Result<User, Error> {
         if password.len() > PASSWORD_BYTES_MAX || name.len() > model::limits::NAME_BYTES_MAX {
             return Err(wrong_credentials());
         }
@@ -98,7 +118,7 @@ impl Service {
             .identity_providers()
             .filter(|record| is_directory(record))
             .count();
-        let user = if state.policy().web.deny_passwords {
+        let user = if usage == PasswordUse::Alone && state.policy().web.deny_passwords {
             let admin = account.filter(|user| user.is_local_admin()).cloned();
             Some(
                 check_local_password(admin, permit, password)
@@ -299,6 +319,7 @@ pub(super) fn sync_command(provider: &str, account: Account) -> SyncUser {
         name: UserName(account.login),
         provider: provider.into(),
         subject: None,
+        proof: SignOnProof::None,
         ids: UnixIds {
             uid: account.uid,
             gid: account.gid,

@@ -3,19 +3,23 @@
 //! The device invents a secret, and shows a code that is a digest of it. Confirming the code stores
 //! a [marker](super::login_code), which the device redeems with the secret. So nothing is stored
 //! for clients that are not logged in, and any head can serve each step.
+//!
+//! A code works once. The state rejects a second confirmation for some hours, and by then the
+//! secret has another code, because the hour is part of the digest.
 
 use api_types::users::login::LoginCode;
 use api_types::users::sign_on::{DeviceLogin, DeviceLoginRequest};
 use axum::extract::State;
 use axum::http::StatusCode;
-use model::users::{Token, TokenId};
+use model::users::{Token, TokenId, USED_CODE_TTL};
+use model::{Millis, State as ClusterState, Timestamp};
 
 use crate::credentials::{digest, token_id_for};
 use crate::front_end::extract::Json;
 use crate::limits::PASSWORD_REQUEST_BYTES_MAX;
 use crate::service::Service;
 use crate::service::caller::{Caller, RequestInfo};
-use crate::service::error::Error;
+use crate::service::error::{Code, Error};
 
 /// The label of a marker, before the ID of the token that has created it.
 const LABEL: &str = "device confirmed by ";
@@ -27,6 +31,8 @@ const DIGEST_CHARS: usize = 14;
 const CHECK_CHARS: usize = 2;
 const GROUP_CHARS: usize = 4;
 const SECRET_BYTES_MIN: usize = 32;
+/// The code of a secret changes at this interval. Heads accept it in three intervals.
+const CODE_INTERVAL: Millis = Millis(USED_CODE_TTL.0 / 4);
 
 /// Log in by a code that the user confirms in a browser.
 ///
@@ -49,11 +55,15 @@ pub(crate) async fn log_in_device(
             "use random characters",
         ));
     }
-    let code = complete(&short_digest(&request.secret, DIGEST_CHARS));
     let state = service.state();
+    let codes = codes_of(&request.secret, &state, service.now());
+    let marker = codes.iter().find_map(|code| {
+        let marker = state.token(&token_id_for(code))?;
+        (marker.hash == digest(code)).then_some(marker)
+    });
+    let [code, ..] = codes;
     let mut login = None;
-    if let Some(marker) = state.token(&token_id_for(&code))
-        && marker.hash == digest(&code)
+    if let Some(marker) = marker
         && let Some(creator) = marker.label.strip_prefix(LABEL)
         && let Some(caller) = service
             .redeem_marker(&TokenId(creator.into()), marker.id.clone(), info)
@@ -89,20 +99,38 @@ pub(crate) async fn confirm_device(
                 "enter all 16 characters that `goctl login` shows",
             )
         })?;
-    if caller.service.state().token(&token_id_for(&code)).is_some() {
-        return Err(Error::conflict(
-            "this code has been confirmed already",
-            "for a new one, run `goctl login` again",
-        ));
-    }
     let marker = Token {
         id: token_id_for(&code),
         // A code is too short to pass as the secret of a bearer token.
         hash: digest(&code),
+        is_device_code: caller.service.state().meta().version >= 3,
         ..caller.new_marker(&format!("{LABEL}{}", caller.token_id()))
     };
-    caller.store_login_token(marker).await?;
+    caller.store_login_token(marker).await.map_err(|error| {
+        if error.code != Code::Conflict {
+            return error;
+        }
+        Error::conflict(
+            "this code has been confirmed already",
+            "for a new one, run `goctl login` again",
+        )
+    })?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// The current code of a secret, the previous one, and the next, which a head with a fast clock may
+/// have shown.
+fn codes_of(secret: &str, state: &ClusterState, now: Timestamp) -> [String; 3] {
+    let interval = now.0 / CODE_INTERVAL.0;
+    [interval, interval.saturating_sub(1), interval + 1].map(|interval| {
+        // Heads of release 0.2.0 must compute the same code.
+        let text = if state.meta().version < 3 {
+            secret.to_owned()
+        } else {
+            format!("{interval} {secret}")
+        };
+        complete(&short_digest(&text, DIGEST_CHARS))
+    })
 }
 
 fn short_digest(text: &str, chars: usize) -> String {

@@ -179,6 +179,7 @@ pub(crate) async fn test_identity_provider(
 /// Checks what a provider for single sign-on needs of the cluster.
 fn check_sign_on(state: &State, name: &str, settings: &OidcSettings) -> Result<(), Error> {
     sign_on::redirect_url(state, name)?;
+    check_no_account_is_given_away(state, name)?;
     let is_usable = |directory: &String| {
         directory != name
             && state
@@ -193,6 +194,32 @@ fn check_sign_on(state: &State, name: &str, settings: &OidcSettings) -> Result<(
         "directory: must name a provider of the kind ldap, pam or exec",
         "add that provider first",
     ))
+}
+
+/// An OpenID provider gives its unbound accounts to whoever has their names. So it must not inherit
+/// those of a directory whose name it takes.
+fn check_no_account_is_given_away(state: &State, name: &str) -> Result<(), Error> {
+    let is_inherited = |user: &&users::User| {
+        user.external.as_ref().is_some_and(|identity| {
+            identity.provider == name
+                && identity.subject.is_none()
+                && identity.awaited_issuer.is_none()
+        })
+    };
+    let is_new = state
+        .identity_provider(name)
+        .is_none_or(identity_clients::is_directory);
+    match state.users().find(is_inherited).filter(|_| is_new) {
+        Some(user) => Err(Error::conflict(
+            format!(
+                "accounts of an earlier provider {name}, such as {}, would go to whoever \
+                 signs on with their names",
+                user.name
+            ),
+            "choose another name; then set `directory`, or use `goctl admin user rebind`",
+        )),
+        None => Ok(()),
+    }
 }
 
 /// Fails if passwords are off, and no provider but this one offers single sign-on.

@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use model::command::{Command, Rejection, Reply, RevokeToken, SetPassword};
 use model::users::{Token, TokenId, UserName};
-use model::{Millis, State as ClusterState};
+use model::{Millis, State as ClusterState, Timestamp};
 
 use super::user_to_api;
 use crate::admission::logins::LoginSource;
@@ -54,7 +54,7 @@ pub(crate) async fn log_in(
         .await?;
     let caller = Caller::with_password(service.clone(), user, info);
     check_password_change(&caller, &request).await?;
-    let expiry = service.now().plus(Millis::seconds(LOGIN_TOKEN_SECONDS));
+    let expiry = service.token_expiry(LOGIN_TOKEN_SECONDS);
     let (text, token) = credentials::new_token(caller.name().clone(), LABEL, expiry);
     Ok(Json(LoginResponse {
         device: service.new_device_proof(&caller.name().0),
@@ -105,7 +105,7 @@ impl Caller {
     }
 
     /// When the caller signed on at an OpenID provider to get their token.
-    pub(super) fn signed_on_at(&self) -> Option<model::Timestamp> {
+    pub(super) fn signed_on_at(&self) -> Option<Timestamp> {
         self.service
             .state()
             .token(&TokenId(self.token_id().into()))?
@@ -142,6 +142,13 @@ impl Caller {
 }
 
 impl Service {
+    /// When a new token expires that is meant to last this long. The policy may shorten that.
+    pub(super) fn token_expiry(&self, seconds: u64) -> Timestamp {
+        let now = self.now();
+        let requested = now.plus(Millis::seconds(seconds));
+        self.state().policy().web.token_expiry(now, requested)
+    }
+
     /// The ID of a device that has logged this user in before, from the proof in the request.
     fn device(&self, request: &LoginRequest) -> Option<Vec<u8>> {
         let ciphertext = URL_SAFE_NO_PAD.decode(request.device.as_ref()?).ok()?;

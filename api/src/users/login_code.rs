@@ -7,7 +7,6 @@ use api_types::problem::{MEDIA_TYPE, Problem};
 use api_types::users::login::{LoginCode, LoginResponse};
 use axum::extract::State;
 use axum::http::StatusCode;
-use model::Millis;
 use model::users::{Scope, Token, TokenId};
 
 use super::login;
@@ -129,11 +128,7 @@ impl Caller {
 
     /// A token with the scopes of the caller that expires after `seconds`, or with the caller's.
     fn derive_token(&self, label: &str, seconds: u64) -> (String, Token) {
-        let expiry = self
-            .service
-            .now()
-            .plus(Millis::seconds(seconds))
-            .min(self.expires_at);
+        let expiry = self.service.token_expiry(seconds).min(self.expires_at);
         let (text, token) = credentials::new_token(self.name().clone(), label, expiry);
         (
             text,

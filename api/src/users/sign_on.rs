@@ -10,12 +10,14 @@ use axum::http::StatusCode;
 use identity::IdentityError;
 use identity::oidc::{Flow, OidcSettings, Person};
 use model::command::{Command, RebindUser, SyncUser};
-use model::users::{SignOnSubject, User, UserName};
+use model::users::{SignOnProof, SignOnSubject, TokenId, User, UserName};
 use model::{Millis, State as ClusterState, Timestamp};
+use serde::{Deserialize, Serialize};
 
-use super::auth::sync_command;
+use super::auth::{PasswordUse, sync_command};
 use super::identity_clients::{lookup_error, oidc_settings, open_oidc};
 use super::login;
+use crate::admission::logins::LoginSource;
 use crate::admission::pool::Client;
 use crate::credentials;
 use crate::front_end::extract::{Json, PathName};
@@ -25,6 +27,18 @@ use crate::limits::{
 use crate::service::Service;
 use crate::service::caller::{Caller, RequestInfo};
 use crate::service::error::{Code, Error};
+
+/// A person whom the provider has identified, and who must still send the password of the account.
+#[derive(Serialize, Deserialize)]
+struct PendingBinding {
+    name: UserName,
+    /// The identity provider that has the account.
+    directory: String,
+    subject: Option<SignOnSubject>,
+    /// The ID of the token to create.
+    token: TokenId,
+    expires_at: Timestamp,
+}
 
 /// Show the ways to log in. Needs no token.
 #[utoipa::path(
@@ -83,6 +97,9 @@ pub(crate) async fn begin_sign_on(
 }
 
 /// Finish a single sign-on and create a bearer token, for the web UI.
+///
+/// The first sign-on to an existing account of a directory fails with `PASSWORD_REQUIRED`. Repeat
+/// the request with the `flow` of that problem and the password of the account.
 #[utoipa::path(
     post, path = "/login:finish", tag = "login",
     request_body = SignOnFinish,
@@ -91,7 +108,7 @@ pub(crate) async fn begin_sign_on(
         (status = 401, body = Problem, content_type = MEDIA_TYPE,
             description = "The sign-on is invalid, has expired, or has been used"),
         (status = 403, body = Problem, content_type = MEDIA_TYPE,
-            description = "The person has no usable account"),
+            description = "The person has no usable account, or must send its password"),
     ),
 )]
 pub(crate) async fn finish_sign_on(
@@ -99,31 +116,12 @@ pub(crate) async fn finish_sign_on(
     info: RequestInfo,
     Json(request): Json<SignOnFinish, PASSWORD_REQUEST_BYTES_MAX>,
 ) -> Result<Json<LoginResponse>, Error> {
-    let provider = &request.provider;
-    let flow = service
-        .unseal(&purpose(provider), &request.flow)
-        .ok_or_else(invalid)?;
-    let (expires_at, flow): (Timestamp, Flow) =
-        serde_json::from_str(&flow).map_err(|_| invalid())?;
-    let id = credentials::token_id_for(&flow.state);
-    if expires_at <= service.now()
-        || flow.state != request.state
-        || service.state().token(&id).is_some()
-    {
-        return Err(invalid());
-    }
-    let _permit = service
-        .admission
-        .sign_ons
-        .acquire(&Client::at(info.source_ip))?;
-    let oidc = open_oidc(service.backend(), &service.state(), provider).await?;
-    let person = Box::pin(oidc.finish(flow, request.code))
-        .await
-        .map_err(|error| provider_error(provider, &error))?;
-    let user = service
-        .account_of(&person, provider, &oidc.settings)
-        .await?;
-    let expiry = service.now().plus(Millis::seconds(LOGIN_TOKEN_SECONDS));
+    let client = Client::at(info.source_ip);
+    let (user, id) = match &request.password {
+        Some(password) => service.bind(&request, password, client).await?,
+        None => service.identify(request, &client).await?,
+    };
+    let expiry = service.token_expiry(LOGIN_TOKEN_SECONDS);
     let (text, mut token) =
         credentials::new_token_with_id(id, user.name.clone(), login::LABEL, expiry);
     token.signed_on_at = Some(service.now());
@@ -150,13 +148,19 @@ pub(crate) async fn rebind_user(
     let record = state
         .identity_provider(&provider)
         .ok_or_else(|| Error::unknown("identity provider", &provider))?;
-    let provider = oidc_settings(record)
+    let settings = oidc_settings(record);
+    let issuer = settings
+        .as_ref()
+        .filter(|_| state.meta().version >= 3)
+        .map(|settings| settings.issuer.to_string());
+    let provider = settings
         .and_then(|settings| settings.directory)
         .unwrap_or(provider);
     caller
         .apply(Command::RebindUser(RebindUser {
             name: UserName(name),
             provider,
+            issuer,
         }))
         .await?;
     Ok(StatusCode::NO_CONTENT)
@@ -175,13 +179,122 @@ pub(super) fn redirect_url(state: &ClusterState, provider: &str) -> Result<Strin
 }
 
 impl Service {
-    /// Creates or updates the account of a person. Their claims name it only the first time.
+    /// Exchanges the code at the provider. Returns the account, and the ID of the token to create.
+    async fn identify(
+        &self,
+        request: SignOnFinish,
+        client: &Client,
+    ) -> Result<(User, TokenId), Error> {
+        let provider = &request.provider;
+        let flow = self
+            .unseal(&purpose(provider), &request.flow)
+            .ok_or_else(invalid)?;
+        let (expires_at, flow): (Timestamp, Flow) =
+            serde_json::from_str(&flow).map_err(|_| invalid())?;
+        let token = credentials::token_id_for(&flow.state);
+        if expires_at <= self.now()
+            || flow.state != request.state
+            || self.state().token(&token).is_some()
+        {
+            return Err(invalid());
+        }
+        let _permit = self.admission.sign_ons.acquire(client)?;
+        let oidc = open_oidc(self.backend(), &self.state(), provider).await?;
+        let person = Box::pin(oidc.finish(flow, request.code))
+            .await
+            .map_err(|error| provider_error(provider, &error))?;
+        let sync = self.account_of(&person, provider, &oidc.settings).await?;
+        let state = self.state();
+        let with_password = SyncUser {
+            proof: SignOnProof::Password,
+            ..sync.clone()
+        };
+        if oidc.settings.directory.is_some()
+            && let Err(rejection) = state.check_sign_on(&sync)
+            && state.check_sign_on(&with_password).is_ok()
+        {
+            let pending = PendingBinding {
+                name: sync.name,
+                directory: sync.provider,
+                subject: sync.subject,
+                token,
+                expires_at,
+            };
+            let flow = self.seal(
+                &binding_purpose(provider),
+                &serde_json::json!(pending).to_string(),
+            )?;
+            return Err(Error::from(rejection)
+                .with_code(Code::PasswordRequired)
+                .with_hint(
+                    "if the account is yours, enter its password once, or ask an administrator \
+                     for `goctl admin user rebind`",
+                )
+                .with_flow(flow));
+        }
+        Ok((self.store_sign_on(sync).await?, token))
+    }
+
+    /// Binds an account to the person of a [`PendingBinding`], if the password is right.
+    async fn bind(
+        &self,
+        request: &SignOnFinish,
+        password: &str,
+        client: Client,
+    ) -> Result<(User, TokenId), Error> {
+        let pending = self
+            .unseal(&binding_purpose(&request.provider), &request.flow)
+            .and_then(|text| serde_json::from_str::<PendingBinding>(&text).ok())
+            .filter(|pending| pending.expires_at > self.now())
+            .ok_or_else(invalid)?;
+        let source = LoginSource::Address(client);
+        let user = self
+            .check_password_for(PasswordUse::AfterSignOn, &pending.name.0, password, source)
+            .await?;
+        // Otherwise it could be used again, without the provider.
+        if user.subject() == pending.subject.as_ref() {
+            return Err(invalid());
+        }
+        let sync = SyncUser {
+            name: pending.name,
+            provider: pending.directory,
+            ids: user.ids.unwrap_or_default(),
+            home: user.home,
+            mail: user.mail,
+            subject: pending.subject,
+            proof: SignOnProof::Password,
+        };
+        Ok((self.store_sign_on(sync).await?, pending.token))
+    }
+
+    /// Creates or updates the account of a person who has signed on.
+    async fn store_sign_on(&self, mut sync: SyncUser) -> Result<User, Error> {
+        let refusal = |error: Error| {
+            if error.code != Code::Conflict {
+                return error;
+            }
+            error.with_code(Code::Forbidden).with_hint(
+                "if that account is yours, ask an administrator for `goctl admin user rebind`",
+            )
+        };
+        // Before cluster version 3, only this check applies. Afterwards `apply` repeats it.
+        let state = self.state();
+        state
+            .check_sign_on(&sync)
+            .map_err(|rejection| refusal(rejection.into()))?;
+        if state.meta().version < 3 {
+            sync.proof = SignOnProof::None;
+        }
+        self.apply_sync(sync).await.map_err(refusal)
+    }
+
+    /// The account that a person asks for. Their claims name it only the first time.
     async fn account_of(
         &self,
         person: &Person<'_>,
         provider: &str,
         settings: &OidcSettings,
-    ) -> Result<User, Error> {
+    ) -> Result<SyncUser, Error> {
         let denied = |error| provider_error(provider, &error);
         self.barrier(BARRIER_TIMEOUT).await?;
         let state = self.state();
@@ -214,22 +327,20 @@ impl Service {
                     .await?;
                 sync_command(directory, account.ok_or_else(missing)?)
             }
-            None => sync_command(provider, person.account(&name).map_err(denied)?),
+            None => SyncUser {
+                proof: SignOnProof::OwnProvider,
+                ..sync_command(provider, person.account(&name).map_err(denied)?)
+            },
         };
-        self.apply_sync(SyncUser {
+        Ok(SyncUser {
             subject: Some(subject),
             ..sync
         })
-        .await
-        .map_err(|error| {
-            if error.code != Code::Conflict {
-                return error;
-            }
-            error
-                .with_code(Code::Forbidden)
-                .with_hint("if it is yours, ask an administrator for `goctl admin user rebind`")
-        })
     }
+}
+
+fn binding_purpose(provider: &str) -> String {
+    format!("binding of an account at {provider}")
 }
 
 fn purpose(provider: &str) -> String {

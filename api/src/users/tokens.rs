@@ -67,7 +67,7 @@ pub(crate) async fn revoke_user_tokens(
 /// Create a token for the caller.
 ///
 /// Without the password or a single sign-on in the last ten minutes, the new token cannot outlive
-/// the token of this request.
+/// the token of this request. The policy of the cluster may limit the life of all tokens.
 #[utoipa::path(
     post, path = "/tokens", tag = "tokens", request_body = TokenRequest,
     responses((status = 201, body = TokenResponse)),
@@ -80,10 +80,7 @@ pub(crate) async fn create_token(
         let message = "must be at most 128 printable bytes";
         return Err(Error::invalid("label", message, "choose a short label"));
     }
-    let default_expiry = caller
-        .service
-        .now()
-        .plus(Millis::seconds(TOKEN_SECONDS_DEFAULT));
+    let default_expiry = caller.service.token_expiry(TOKEN_SECONDS_DEFAULT);
     let with_password = request.password.is_some() || has_just_signed_on(&caller);
     let expiry = token_expiry(&caller, request.ttl_seconds, default_expiry, with_password)?;
     let scopes = scopes(&caller, request.scopes)?;
@@ -187,6 +184,16 @@ fn token_expiry(
             default_expiry.min(own_expiry)
         });
     };
+    if let Some(max) = caller.service.state().policy().web.max_token_lifetime
+        && Millis::seconds(seconds) > max
+    {
+        let message = format!(
+            "this cluster limits the life of tokens to {} seconds",
+            max.0 / 1000
+        );
+        let hint = "choose a shorter lifetime, or ask an administrator about --max-token-lifetime";
+        return Err(Error::invalid("ttl_seconds", message, hint));
+    }
     if !(TOKEN_SECONDS_MIN..=TOKEN_SECONDS_MAX).contains(&seconds) {
         let message = format!("must be {TOKEN_SECONDS_MIN} to {TOKEN_SECONDS_MAX} seconds");
         let hint = "choose a lifetime within these limits";

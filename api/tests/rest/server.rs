@@ -3,10 +3,12 @@
 //! The certificates in `server/` are test data, valid for a hundred years.
 
 mod anonymous;
+mod apps;
 mod client;
 #[allow(dead_code, reason = "shared with the end-to-end tests")]
 mod session_client;
 mod sessions;
+mod sign_on;
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;

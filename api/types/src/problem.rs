@@ -38,6 +38,9 @@ pub struct Problem {
     /// All invalid fields, if the request has any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub errors: Vec<FieldError>,
+    /// With `PASSWORD_REQUIRED` of `POST /login:finish`: the `flow` to send with the password.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flow: Option<String>,
 }
 
 /// An error in one field of a request.

@@ -55,6 +55,21 @@ pub struct User {
     pub external: Option<ExternalIdentity>,
     /// The user's quota; `None`: the default for all users.
     pub quota: Option<Quota>,
+    /// The codes of devices that the user has confirmed lately.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub used_codes: Vec<UsedCode>,
+}
+
+/// How long a [`UsedCode`] is rejected. No head may accept its secret for longer.
+pub const USED_CODE_TTL: Millis = Millis::seconds(4 * 3_600);
+
+/// A token that was created with [`Token::is_device_code`]. The record outlasts its revocation.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct UsedCode {
+    /// The ID of the token.
+    pub id: TokenId,
+    /// When it was created.
+    pub at: Timestamp,
 }
 
 /// The identity provider that manages an account.
@@ -67,6 +82,9 @@ pub struct ExternalIdentity {
     /// Who may sign on to the account; `None` before the first time.
     #[serde(default, with = "versioned::Since::<2>")]
     pub subject: Option<SignOnSubject>,
+    /// An administrator has given the account to the next subject of this issuer who has its name.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub awaited_issuer: Option<String>,
 }
 
 /// A person at an OpenID provider. Unlike a name, it is never given to another.
@@ -76,6 +94,18 @@ pub struct SignOnSubject {
     pub issuer: String,
     /// The claim `sub`.
     pub subject: String,
+}
+
+/// What shows at a first sign-on that an existing account is that of the person.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub enum SignOnProof {
+    /// Only its name, which suffices after [`ExternalIdentity::awaited_issuer`] was set.
+    #[default]
+    None,
+    /// It is an account of the OpenID provider itself. Only an administrator can unbind such a one.
+    OwnProvider,
+    /// The directory has accepted the password of the account, which also proves its IDs.
+    Password,
 }
 
 impl User {
@@ -145,6 +175,9 @@ pub struct Token {
     /// When the user signed on at an OpenID provider to get it.
     #[serde(default, with = "versioned::Since::<2>")]
     pub signed_on_at: Option<Timestamp>,
+    /// True if it stands for the code of a device, which nobody may confirm again.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub is_device_code: bool,
 }
 
 /// In which role a user changes a job. Nobody can undo the change of a higher role.

@@ -56,7 +56,11 @@ impl Replica {
             "command changed by encoding and decoding: {decoded:?}"
         );
         let (clock, next) = (self.state.now(), self.state.meta().next_job);
+        let before = crate::account_oracle::is_checked(command).then(|| self.state.clone());
         let (reply, changes) = self.state.apply(at, decoded);
+        if let Some(before) = before.filter(|_| reply == Reply::Done) {
+            crate::account_oracle::check(&before, command, &self.state)?;
+        }
         self.state.check().map_err(anyhow::Error::msg)?;
         // Time may go back only when a clock that was too far ahead is corrected.
         let reduction = clock.since(self.state.now());

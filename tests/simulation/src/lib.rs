@@ -3,6 +3,7 @@
 //!
 //! A separate package, because it runs millions of times and is compiled with optimisations.
 
+mod account_oracle;
 pub mod generator;
 mod gpu_and_license_oracle;
 pub mod invariants;

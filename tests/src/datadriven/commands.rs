@@ -150,6 +150,7 @@ fn account(world: &World, name: &str, args: &mut Args) -> Result<Option<Command>
         }),
         "token" => Command::CreateToken(Token {
             signed_on_at: None,
+            is_device_code: false,
             id: TokenId(expand(&args.next("token id")?)),
             hash: digest("secret"),
             user: user(args, "user", "ada"),

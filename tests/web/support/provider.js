@@ -15,6 +15,8 @@ export class OpenIdProvider {
   key = newKey();
   /** By subject, the claims that differ from those of a usual account with that name. */
   claims = {};
+  /** The subjects so far. Each has a user ID of its own. */
+  subjects = [];
   /** Called with the context of Koa before each response is sent. */
   spoil = null;
 
@@ -37,7 +39,8 @@ export class OpenIdProvider {
       findAccount: (_, sub) => ({
         accountId: sub,
         claims: () => ({
-          sub, preferred_username: sub, uidNumber: "24001", gidNumber: 24000, ...self.claims[sub],
+          sub, preferred_username: sub, uidNumber: `${self.uid(sub)}`, gidNumber: 24000,
+          ...self.claims[sub],
         }),
       }),
     });
@@ -49,6 +52,11 @@ export class OpenIdProvider {
     });
     self.server.on("request", provider.callback());
     return self;
+  }
+
+  uid(subject) {
+    if (!this.subjects.includes(subject)) this.subjects.push(subject);
+    return 24001 + this.subjects.indexOf(subject);
   }
 
   stop() {

@@ -19,4 +19,10 @@ pub struct WebPolicy {
     /// True if only administrators with a local account may use a password.
     #[serde(default)]
     pub deny_passwords: bool,
+    /// Seconds after its creation at which every login and token expires at the latest; at least
+    /// 60. Setting it also shortens existing tokens.
+    /// Only requests with `GoDocker-Revision: 3` receive it, and remove it by omitting it.
+    #[schema(write_only)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_token_lifetime_seconds: Option<u64>,
 }

@@ -49,12 +49,18 @@ pub struct SignOnStart {
 pub struct SignOnFinish {
     /// The provider in the path to which the browser has returned.
     pub provider: String,
-    /// From the response of `POST /login:begin`.
+    /// From the response of `POST /login:begin`; with `password`, from the problem before.
     pub flow: String,
     /// The parameter `state` from the provider.
+    #[serde(default)]
     pub state: String,
     /// The parameter `code` from the provider.
+    #[serde(default)]
     pub code: String,
+    /// The password of the account, after the problem `PASSWORD_REQUIRED`. It replaces `state` and
+    /// `code`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<String>,
 }
 
 /// Request body of `POST /login:device`.

@@ -3,14 +3,15 @@
 use api_types::users::login::{LoginCode, LoginResponse};
 use api_types::users::sign_on::{ProviderChoice, SignOnFinish, SignOnStart};
 use axum::extract::Path;
-use axum::routing::get;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
 use axum::{Extension, Router};
 use axum_extra::extract::CookieJar;
 use maud::html;
 use serde::Deserialize;
 
 use super::login::begin_session;
-use crate::api::Api;
+use crate::api::{Api, path};
 use crate::error::{Error, Result};
 use crate::form::{Form, Query, Redirect};
 use crate::page::Page;
@@ -31,10 +32,20 @@ struct Parameters {
     error: Option<String>,
 }
 
+/// The form of [`ask_for_password`].
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct PasswordForm {
+    next: String,
+    flow: String,
+    password: String,
+}
+
 pub(super) fn public_routes() -> Router {
     Router::new()
         .route("/login/sso/{provider}", get(begin))
         .route("/login/sso/{provider}/callback", get(finish))
+        .route("/login/sso/{provider}/password", post(bind))
         // Always by a new login, because that of the device expires with it.
         .route(
             "/device",
@@ -72,7 +83,7 @@ async fn finish(
     Path(provider): Path<String>,
     Query(query): Query<Parameters>,
     cookies: CookieJar,
-) -> Result<(CookieJar, Redirect)> {
+) -> Result<Response> {
     if let Some(error) = query.error {
         // Anybody can write this address, so only the code of the error is shown.
         let code = String::from_iter(
@@ -87,19 +98,62 @@ async fn finish(
         .get(COOKIE)
         .and_then(|cookie| cookie.value().split_once('.'))
         .unwrap_or_default();
-    let redirect = Redirect::to(next);
+    let next = next.to_owned();
     let request = SignOnFinish {
         provider,
         flow: flow.into(),
         state: query.state,
         code: query.code,
+        password: None,
     };
-    let login: LoginResponse = api.post(&["login:finish"]).body(&request).json().await?;
+    match log_in(&api, previous.as_deref(), cookies, &request).await {
+        Ok(cookies) => Ok((cookies, Redirect::to(next)).into_response()),
+        Err(error) => Ok(ask_for_password(error, &request.provider, &next)?.into_response()),
+    }
+}
+
+/// The page for an error that the password of the account resolves. Returns other errors.
+fn ask_for_password(error: Error, provider: &str, next: &str) -> Result<Page> {
+    let Some(flow) = &error.0.flow else {
+        return Err(error);
+    };
+    let fields = html! {
+        (field::hidden("next", next))
+        (field::hidden("flow", flow))
+        (field::password("Password", "password", "current-password").required()
+            .hint("The password that you have used on this cluster so far."))
+    };
+    let action = path(&["login", "sso", provider, "password"]);
+    let body = html! { div .card.login { (error) (ui::form(&action, "Log in", fields)) } };
+    Ok(Page::new("Confirm your account", body))
+}
+
+async fn bind(
+    Extension(api): Extension<Api>,
+    previous: Option<Extension<Session>>,
+    Path(provider): Path<String>,
+    cookies: CookieJar,
+    Form(form): Form<PasswordForm>,
+) -> Result<(CookieJar, Redirect)> {
+    let request = SignOnFinish {
+        provider,
+        flow: form.flow,
+        password: Some(form.password),
+        ..SignOnFinish::default()
+    };
+    let cookies = log_in(&api, previous.as_deref(), cookies, &request).await?;
+    Ok((cookies, Redirect::to(form.next)))
+}
+
+async fn log_in(
+    api: &Api,
+    previous: Option<&Session>,
+    cookies: CookieJar,
+    request: &SignOnFinish,
+) -> Result<CookieJar> {
+    let login: LoginResponse = api.post(&["login:finish"]).body(request).json().await?;
     let cookies = cookies.remove(session::cookie(COOKIE, ""));
-    Ok((
-        begin_session(cookies, previous.as_deref(), &login.user, login.token).await,
-        redirect,
-    ))
+    Ok(begin_session(cookies, previous, &login.user, login.token).await)
 }
 
 /// No link can fill in the code: it may come from somebody else.

@@ -2,6 +2,7 @@
 
 pub(super) mod authorize;
 pub(super) mod secret;
+mod sync;
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -22,8 +23,12 @@ use crate::text::truncated;
 use crate::unit::Timestamp;
 use crate::users::caller::Credential;
 use crate::users::{
-    ExternalIdentity, Role, Scope, SshKey, Token, TokenId, UnixIds, User, UserName,
+    ExternalIdentity, Role, Scope, SshKey, Token, TokenId, USED_CODE_TTL, UnixIds, UsedCode, User,
+    UserName,
 };
+
+/// Codes of devices that one user may confirm within [`USED_CODE_TTL`].
+const USED_CODES_MAX: usize = 100;
 
 impl ApplyContext<'_> {
     pub(super) fn put_user(&mut self, put: PutUser) -> Result<Reply, Rejection> {
@@ -63,7 +68,11 @@ impl ApplyContext<'_> {
     }
 
     pub(super) fn rebind_user(&mut self, rebind: RebindUser) -> Result<Reply, Rejection> {
-        let RebindUser { name, provider } = rebind;
+        let RebindUser {
+            name,
+            provider,
+            issuer,
+        } = rebind;
         let mut user = self.user(&name)?.clone();
         if !self.state.identity_providers.contains_key(&provider) {
             return Err(not_found(ObjectKind::IdentityProvider, &provider));
@@ -85,6 +94,7 @@ impl ApplyContext<'_> {
             provider,
             synced_at: self.now(),
             subject: None,
+            awaited_issuer: issuer,
         });
         self.state.users.insert_mut(name.clone(), user);
         self.mark_dirty(RecordKey::User(name));
@@ -178,7 +188,8 @@ impl ApplyContext<'_> {
     }
 
     pub(super) fn create_token(&mut self, token: Token) -> Result<Reply, Rejection> {
-        self.check_token_grant(&token.scopes, token.expires_at)?;
+        let expires_at = self.token_expiry(token.expires_at);
+        self.check_token_grant(&token.scopes, expires_at)?;
         if self
             .state
             .users
@@ -193,19 +204,96 @@ impl ApplyContext<'_> {
             });
         }
         let count = self.state.tokens_of(&token.user).count();
-        if count >= limits::TOKENS_PER_USER_MAX {
+        if count >= limits::TOKENS_PER_USER_MAX && !self.evict_expired_token(&token.user) {
             return Err(limit_exceeded(
                 "tokens of one user",
                 limits::TOKENS_PER_USER_MAX,
             ));
         }
+        if token.is_device_code {
+            self.use_code(&token)?;
+        }
         self.mark_dirty(RecordKey::Token(token.id.clone()));
         self.state.put_token(Token {
             created_at: self.now(),
+            expires_at,
             label: truncated(token.label),
             ..token
         });
         Ok(Reply::Done)
+    }
+
+    /// The expiry of a new token, within the limit of the policy.
+    fn token_expiry(&self, requested: Timestamp) -> Timestamp {
+        self.state.policy.web.token_expiry(self.now(), requested)
+    }
+
+    /// Applies the limit of the policy to existing tokens. That of the caller counts as new, so
+    /// that the administrator can correct a mistake.
+    pub(super) fn shorten_tokens(&mut self) {
+        let own = self.caller_token().map(|token| &token.id);
+        let shortened = self.state.tokens().filter_map(|token| {
+            let start = if own == Some(&token.id) {
+                self.now()
+            } else {
+                token.created_at.min(self.now())
+            };
+            let expires_at = self.state.policy.web.token_expiry(start, token.expires_at);
+            (expires_at < token.expires_at).then(|| Token {
+                expires_at,
+                ..token.clone()
+            })
+        });
+        for token in Vec::from_iter(shortened) {
+            self.mark_dirty(RecordKey::Token(token.id.clone()));
+            self.state.put_token(token);
+        }
+    }
+
+    /// Records that a user has confirmed the code of a device. Fails if anybody has done so before.
+    fn use_code(&mut self, token: &Token) -> Result<(), Rejection> {
+        let now = self.now();
+        let is_recent = |code: &UsedCode| now.since(code.at) < USED_CODE_TTL;
+        let is_used = self
+            .state
+            .users()
+            .flat_map(|user| &user.used_codes)
+            .any(|code| code.id == token.id && is_recent(code));
+        if is_used {
+            let what = "this code has been confirmed already".into();
+            return Err(Rejection::Conflict { what });
+        }
+        let mut user = self.user(&token.user)?.clone();
+        user.used_codes.retain(is_recent);
+        if user.used_codes.len() >= USED_CODES_MAX {
+            let hours = USED_CODE_TTL.0 / 3_600_000;
+            return Err(forbidden(format!(
+                "a user can confirm at most {USED_CODES_MAX} codes in {hours} hours"
+            )));
+        }
+        user.used_codes.push(UsedCode {
+            id: token.id.clone(),
+            at: now,
+        });
+        self.state.users.insert_mut(token.user.clone(), user);
+        self.mark_dirty(RecordKey::User(token.user.clone()));
+        Ok(())
+    }
+
+    /// Makes room for a token. A single head removes expired ones late after it was off.
+    fn evict_expired_token(&mut self, user: &UserName) -> bool {
+        let first = self
+            .state
+            .tokens_of(user)
+            .min_by_key(|token| token.expires_at);
+        let expired =
+            first.filter(|token| self.state.meta.version >= 3 && token.expires_at <= self.now());
+        let Some(id) = expired.map(|token| token.id.clone()) else {
+            return false;
+        };
+        self.state.remove_token(&id);
+        self.mark_dirty(RecordKey::Token(id));
+        true
     }
 
     pub(super) fn revoke_token(&mut self, revoke: &RevokeToken) -> Result<Reply, Rejection> {
@@ -230,7 +318,8 @@ impl ApplyContext<'_> {
                 what: "the token already exists".to_string(),
             });
         }
-        self.check_token_grant(&old.scopes, rotate.expires_at)?;
+        let expires_at = self.token_expiry(rotate.expires_at);
+        self.check_token_grant(&old.scopes, expires_at)?;
         self.state.remove_token(&old.id);
         self.mark_dirty(RecordKey::Token(old.id.clone()));
         self.mark_dirty(RecordKey::Token(rotate.id.clone()));
@@ -238,7 +327,7 @@ impl ApplyContext<'_> {
             id: rotate.id.clone(),
             hash: rotate.hash,
             created_at: self.now(),
-            expires_at: rotate.expires_at,
+            expires_at,
             ..old
         });
         Ok(Reply::Done)
@@ -298,8 +387,8 @@ impl ApplyContext<'_> {
     }
 
     /// Removes expired records, at most [`limits::EXPIRE_BATCH_MAX`] of each kind.
-    pub(super) fn expire(&mut self) -> Reply {
-        let (now, max) = (self.now(), limits::EXPIRE_BATCH_MAX);
+    pub(super) fn expire(&mut self, now: Timestamp) -> Reply {
+        let max = limits::EXPIRE_BATCH_MAX;
         let is_expired = |key: &&(UserName, String)| {
             let record = self.state.idempotency_keys.get(key);
             record.is_none_or(|record| record.at.plus(limits::IDEMPOTENCY_KEY_TTL) <= now)
@@ -320,7 +409,7 @@ impl ApplyContext<'_> {
         let join_tokens = expired(&self.state.join_token_expiries);
         let reservations = self.remove_reservations(|reservation| reservation.ends_at <= now);
         let count =
-            keys.len() + tokens.len() + join_tokens.len() + reservations + self.expire_uploads();
+            keys.len() + tokens.len() + join_tokens.len() + reservations + self.expire_uploads(now);
         for (user, key) in keys {
             self.state.remove_idempotency_key(&user, &key);
             self.mark_dirty(RecordKey::IdempotencyKey(user, key));

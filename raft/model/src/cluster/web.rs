@@ -8,12 +8,14 @@ use serde::{Deserialize, Serialize};
 use crate::id::{JobId, JobRef};
 use crate::limits::TIME_LIMIT_MAX;
 use crate::name::is_domain;
-use crate::unit::Millis;
+use crate::unit::{Millis, Timestamp};
 
 /// How the host name of an app begins.
 const APP_PREFIX: &str = "job-";
 /// The warning comes after half of the timeout, in whole seconds.
 const APP_IDLE_TIMEOUT_MIN: Millis = Millis::seconds(2);
+/// A shorter limit would leave an administrator no time to lift it.
+const TOKEN_LIFETIME_MIN: Millis = Millis::seconds(60);
 
 /// The cluster-wide policy for browsers.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -26,6 +28,9 @@ pub struct WebPolicy {
     pub app_idle_timeout: Millis,
     /// Only administrators with a local account may use a password.
     pub deny_passwords: bool,
+    /// No bearer token is valid for longer than this after its creation.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub max_token_lifetime: Option<Millis>,
 }
 
 impl WebPolicy {
@@ -48,6 +53,12 @@ impl WebPolicy {
             task: numbers.next().map(str::parse).transpose().ok()?,
         };
         (self.app_domain.as_deref() == Some(domain) && app_label(id) == label).then_some(id)
+    }
+
+    /// When a token expires that is created at `created_at`, and requested until `requested`.
+    pub fn token_expiry(&self, created_at: Timestamp, requested: Timestamp) -> Timestamp {
+        self.max_token_lifetime
+            .map_or(requested, |max| requested.min(created_at.plus(max)))
     }
 
     /// The first invalid field, with what is wrong.
@@ -82,6 +93,14 @@ impl WebPolicy {
             (
                 "app_idle_timeout_seconds",
                 "must be 0, or from 2 s to the longest time limit",
+            )
+        } else if self
+            .max_token_lifetime
+            .is_some_and(|max| max < TOKEN_LIFETIME_MIN)
+        {
+            (
+                "max_token_lifetime_seconds",
+                "must be at least 60 s; `none` removes the limit",
             )
         } else {
             return None;

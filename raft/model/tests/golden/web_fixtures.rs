@@ -11,6 +11,7 @@ pub(crate) fn commands() -> Vec<Command> {
         app_domain: Some("apps.example.org".into()),
         app_idle_timeout: Millis(7_200_000),
         deny_passwords: true,
+        max_token_lifetime: None,
     };
     vec![
         Command::SetWebPolicy(policy.into()),
@@ -21,6 +22,7 @@ pub(crate) fn commands() -> Vec<Command> {
         Command::RebindUser(RebindUser {
             name: "alice".into(),
             provider: "campus".into(),
+            issuer: None,
         }),
     ]
 }

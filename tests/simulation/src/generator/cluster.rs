@@ -1,15 +1,18 @@
 //! Commands about bootstrap, nodes, accounts and policy.
 
 use model::cluster::policy::{PreviousLeases, Timeouts, Volume};
+use model::cluster::web::WebPolicy;
 use model::command::{
-    ClearPreviousLeases, CreateJoinToken, DrainNode, InitCluster, PutUser, RedeemJoinToken,
-    RegisterNode, RemoveNode, ReportDiskUsage, ReportNodeCondition, RevokeToken, SetPassword,
-    SetRaftRole, UpdateNodeStatus,
+    ClearPreviousLeases, CreateJoinToken, DrainNode, InitCluster, PutUser, RebindUser,
+    RedeemJoinToken, RegisterNode, RemoveNode, ReportDiskUsage, ReportNodeCondition, RevokeToken,
+    SetPassword, SetRaftRole, SyncUser, UpdateNodeStatus,
 };
 use model::files::disk_usage::DiskUsage;
 use model::nodes::{DesiredRaftRole, NodeInfo, NodeRole, NodeStatus, RuntimeKind};
 use model::projects::AccessList;
-use model::users::{Role, Token, TokenId, UserName};
+use model::users::{
+    IdentityProvider, Role, SignOnProof, SignOnSubject, Token, TokenId, UnixIds, UserName,
+};
 use model::{Bytes, ClusterId, Command, MilliCpus, Millis, NodeId, Resources, State, Timestamp};
 
 use super::CommandGenerator;
@@ -115,7 +118,7 @@ impl CommandGenerator {
     }
 
     pub(super) fn account_command(&mut self, state: &State, time: Timestamp) -> Command {
-        match self.rng.below(16) {
+        match self.rng.below(20) {
             0..2 => Command::PutUser(PutUser {
                 name: self.user(),
                 role: self.rng.choose([Role::User, Role::Operator, Role::Admin]),
@@ -137,6 +140,7 @@ impl CommandGenerator {
                 id: self.token(8),
                 user: self.user(),
                 expires_at: time.plus(Millis(self.rng.below(1_000_000))),
+                is_device_code: state.meta().version >= 3 && self.rng.chance(50),
                 ..Token::default()
             }),
             5 => {
@@ -165,9 +169,65 @@ impl CommandGenerator {
                 let lease = Millis::seconds(self.rng.choose([5, 60, 120]));
                 Command::SetTimeouts(Timeouts { lease, ..before })
             }
+            14 if state.meta().version >= 3 => {
+                let lag = self.rng.choose([0, 60_000, 86_400_000]);
+                Command::ExpireBy(model::Timestamp(state.now().0.saturating_sub(lag)))
+            }
             14 => Command::Expire,
             15 => self.clear_previous_leases(state),
-            _ => self.init(),
+            _ => self.sign_on_command(state),
+        }
+    }
+
+    /// Few names, subjects and user IDs, so that they collide.
+    fn sign_on_command(&mut self, state: &State) -> Command {
+        let (provider, issuer) = ("site".to_owned(), "https://login".to_owned());
+        if state.meta().version < 3 {
+            return Command::SetClusterVersion(model::format::CLUSTER_VERSION);
+        }
+        if state.identity_provider(&provider).is_none() {
+            return Command::PutIdentityProvider(IdentityProvider {
+                name: provider,
+                cache_ttl: Millis(1_000),
+                ..IdentityProvider::default()
+            });
+        }
+        let name = self.rng.choose(["bob", "cy", "dan"]).into();
+        match self.rng.below(8) {
+            0 => Command::SetWebPolicy(Box::new(WebPolicy {
+                max_token_lifetime: self
+                    .rng
+                    .choose([None, Some(60), Some(300)])
+                    .map(Millis::seconds),
+                ..WebPolicy::default()
+            })),
+            1 => Command::RebindUser(RebindUser {
+                name,
+                provider,
+                issuer: self.rng.chance(50).then_some(issuer),
+            }),
+            _ => Command::SyncUser(SyncUser {
+                name,
+                provider,
+                ids: UnixIds {
+                    uid: self.rng.choose([1001, 1002]),
+                    gid: 1000,
+                    groups: Vec::new(),
+                },
+                subject: self
+                    .rng
+                    .choose([None, Some("one"), Some("two")])
+                    .map(|subject| SignOnSubject {
+                        issuer,
+                        subject: subject.into(),
+                    }),
+                proof: self.rng.choose([
+                    SignOnProof::None,
+                    SignOnProof::OwnProvider,
+                    SignOnProof::Password,
+                ]),
+                ..SyncUser::default()
+            }),
         }
     }
 

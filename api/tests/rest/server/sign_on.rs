@@ -1,0 +1,357 @@
+//! Single sign-on, with an OpenID provider on loopback that asserts whatever a test claims.
+
+use std::collections::HashMap;
+use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt;
+use std::sync::Arc;
+
+use axum::http::{HeaderMap, StatusCode};
+use axum::routing::{get, post};
+use axum::{Form, Json, Router};
+use axum_server::tls_rustls::RustlsConfig;
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use model::command::{Command, Reply, SyncUser};
+use model::store::ReplicatedStore;
+use model::users::{SignOnProof, SignOnSubject, UnixIds};
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use tokio::task::JoinSet;
+
+use crate::support::{TestHead, TestResponse, request};
+
+const SECRET: &str = "made-up";
+/// A directory in which everybody has the password `enigma`. `ada` and `alias` share a user ID.
+const DIRECTORY: &str = r#"#!/bin/sh
+read -r request
+case $request in
+    *'"authenticate"'*'"enigma"'*) ;;
+    *'"authenticate"'*) echo '{"status":"denied"}'; exit ;;
+esac
+for entry in ada:4001 alias:4001 boss:4002; do
+    case $request in *"\"${entry%:*}\""*)
+        printf '{"status":"granted","account":{"login":"%s","uid":%s,"gid":4000}}\n' \
+            "${entry%:*}" "${entry#*:}"
+        exit
+    esac
+done
+echo '{"status":"unknown"}'
+"#;
+
+/// A head with the directory `site`, and the OpenID provider `campus`.
+struct Site {
+    head: TestHead,
+    issuer: String,
+    _provider: JoinSet<std::io::Result<()>>,
+    _dir: tempfile::TempDir,
+}
+
+impl Site {
+    #[expect(deprecated, reason = "ring: see rustls in the root Cargo.toml")]
+    async fn new(version: u8, directory: Option<&str>) -> Site {
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let issuer = format!("https://{}", listener.local_addr().unwrap());
+        let tls = RustlsConfig::from_config(Arc::new(super::server_config()));
+        let server = axum_server::from_tcp_rustls(listener, tls).unwrap();
+        let mut provider = JoinSet::new();
+        provider.spawn(server.serve(provider_routes(&issuer).into_make_service()));
+
+        let dir = tempfile::tempdir().unwrap();
+        let program = dir.path().join("accounts");
+        std::fs::write(&program, DIRECTORY).unwrap();
+        std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).unwrap();
+        let site = Site {
+            head: TestHead::new().await,
+            issuer,
+            _provider: provider,
+            _dir: dir,
+        };
+        site.head.apply(Command::SetClusterVersion(version)).await;
+        site.put("/policy/web", json!({"url": "https://hpc.lab"}))
+            .await
+            .expect(200);
+        let settings = json!({"settings": {"kind": "exec", "command": [program]}});
+        site.put("/identity-providers/site", settings)
+            .await
+            .expect(201);
+        site.put_provider("campus", directory, SECRET)
+            .await
+            .expect(201);
+        site
+    }
+
+    async fn put(&self, path: &str, body: Value) -> TestResponse {
+        self.head
+            .request("admin", "PUT", path, &body.to_string())
+            .await
+    }
+
+    async fn put_provider(
+        &self,
+        name: &str,
+        directory: Option<&str>,
+        secret: &str,
+    ) -> TestResponse {
+        let settings = json!({
+            "kind": "oidc", "issuer": self.issuer, "client_id": "godocker", "directory": directory,
+            "ca_file": concat!(env!("CARGO_MANIFEST_DIR"), "/tests/rest/server/ca.pem"),
+        });
+        let body = json!({"settings": settings, "secret": secret});
+        self.put(&format!("/identity-providers/{name}"), body).await
+    }
+
+    async fn post(&self, path: &str, body: Value) -> TestResponse {
+        let request = request("POST", path).body(body.to_string().into());
+        self.head.send(request.unwrap()).await
+    }
+
+    async fn log_in(&self, user: &str) {
+        let body = json!({"user": user, "password": "enigma"});
+        self.post("/login", body).await.expect(200);
+    }
+
+    async fn sign_on(&self, subject: &str, name: &str, uid: u32) -> TestResponse {
+        let start = self
+            .post("/login:begin", json!({"provider": "campus"}))
+            .await
+            .expect(200);
+        let parameter = |name: &str| {
+            let mut pairs = start["url"].as_str().unwrap().split(['?', '&']);
+            pairs.find_map(|pair| pair.strip_prefix(name)).unwrap()
+        };
+        let claims = json!({
+            "iss": self.issuer, "aud": "godocker", "iat": 0, "exp": 1_u64 << 33,
+            "nonce": parameter("nonce="), "sub": subject,
+            "preferred_username": name, "uidNumber": uid, "gidNumber": 4000,
+        });
+        let body = json!({
+            "provider": "campus", "flow": start["flow"], "state": parameter("state="),
+            "code": claims.to_string(),
+        });
+        self.post("/login:finish", body).await
+    }
+
+    /// Signs on, which must ask for the password. Returns the flow to send with it.
+    async fn flow_for_password(&self, subject: &str, name: &str) -> String {
+        let response = self.sign_on(subject, name, 9000).await;
+        response.problem(403, "PASSWORD_REQUIRED").flow.unwrap()
+    }
+
+    async fn send_password(&self, flow: &str, password: &str) -> TestResponse {
+        let body = json!({"provider": "campus", "flow": flow, "password": password});
+        self.post("/login:finish", body).await
+    }
+
+    async fn rebind(&self, name: &str, provider: &str) {
+        let (path, body) = (
+            format!("/users/{name}/rebind"),
+            json!({"provider": provider}),
+        );
+        self.head
+            .request("admin", "POST", &path, &body.to_string())
+            .await
+            .expect(204);
+    }
+}
+
+/// The code that this provider accepts is the claims of the ID token.
+fn provider_routes(issuer: &str) -> Router {
+    let metadata = Json(json!({
+        "issuer": issuer,
+        "authorization_endpoint": format!("{issuer}/auth"),
+        "token_endpoint": format!("{issuer}/token"),
+        "jwks_uri": format!("{issuer}/keys"),
+        "response_types_supported": ["code"],
+        "subject_types_supported": ["public"],
+        "id_token_signing_alg_values_supported": ["HS256"],
+    }));
+    Router::new()
+        .route("/.well-known/openid-configuration", get(metadata))
+        .route("/keys", get(Json(json!({"keys": []}))))
+        .route("/token", post(exchange_code))
+}
+
+async fn exchange_code(
+    headers: HeaderMap,
+    Form(form): Form<HashMap<String, String>>,
+) -> (StatusCode, Json<Value>) {
+    let client = format!("Basic {}", STANDARD.encode(format!("godocker:{SECRET}")));
+    if headers["authorization"] != client {
+        return (
+            StatusCode::UNAUTHORIZED,
+            Json(json!({"error": "invalid_client"})),
+        );
+    }
+    if !form["code"].starts_with('{') {
+        return (
+            StatusCode::BAD_REQUEST,
+            Json(json!({"error": "invalid_grant"})),
+        );
+    }
+    let signed = [r#"{"alg":"HS256"}"#, &form["code"]]
+        .map(|part| URL_SAFE_NO_PAD.encode(part))
+        .join(".");
+    let id_token = format!("{signed}.{}", URL_SAFE_NO_PAD.encode(hmac(&signed)));
+    let tokens = json!({"access_token": "unused", "token_type": "bearer", "id_token": id_token});
+    (StatusCode::OK, Json(tokens))
+}
+
+/// HMAC-SHA-256 with [`SECRET`].
+fn hmac(text: &str) -> Vec<u8> {
+    let hash = |pad: u8, data: &[u8]| {
+        let key = SECRET
+            .bytes()
+            .chain([0; 64])
+            .take(64)
+            .map(|byte| byte ^ pad);
+        Sha256::digest([&Vec::from_iter(key), data].concat()).to_vec()
+    };
+    hash(0x5c, &hash(0x36, text.as_bytes()))
+}
+
+#[tokio::test]
+async fn existing_account_is_bound_only_after_its_password() {
+    for version in [2, 3] {
+        let site = Site::new(version, Some("site")).await;
+        site.log_in("boss").await;
+        let policy = json!({"url": "https://hpc.lab", "deny_passwords": true});
+        site.put("/policy/web", policy).await.expect(200);
+
+        let stranger = site.flow_for_password("stranger", "boss").await;
+        site.send_password(&stranger, "guess")
+            .await
+            .problem(401, "BAD_CREDENTIALS");
+        let owner = site.flow_for_password("owner", "boss").await;
+        let login = site.send_password(&owner, "enigma").await.expect(200);
+        assert_eq!(login["user"], "boss");
+        site.head.apply(Command::RevokeTokens("boss".into())).await;
+        site.send_password(&owner, "enigma")
+            .await
+            .problem(401, "BAD_CREDENTIALS");
+
+        site.sign_on("owner", "boss", 9000).await.expect(200);
+        site.send_password(&stranger, "enigma")
+            .await
+            .problem(403, "FORBIDDEN");
+        site.sign_on("stranger", "boss", 9000)
+            .await
+            .problem(403, "FORBIDDEN");
+        site.sign_on("stranger", "alice", 9000)
+            .await
+            .problem(403, "FORBIDDEN");
+    }
+}
+
+#[tokio::test]
+async fn rebind_gives_an_account_to_one_sign_on() {
+    let site = Site::new(3, Some("site")).await;
+    site.log_in("boss").await;
+    site.rebind("boss", "site").await;
+    site.flow_for_password("owner", "boss").await;
+    site.rebind("boss", "campus").await;
+    site.log_in("boss").await;
+    site.sign_on("owner", "boss", 9000).await.expect(200);
+    site.sign_on("stranger", "boss", 9000)
+        .await
+        .problem(403, "FORBIDDEN");
+}
+
+#[tokio::test]
+async fn accounts_of_a_directory_share_a_user_id_only_by_password() {
+    let site = Site::new(3, Some("site")).await;
+    site.sign_on("one", "ada", 9000).await.expect(200);
+    let flow = site.flow_for_password("two", "alias").await;
+    site.send_password(&flow, "enigma").await.expect(200);
+    site.sign_on("two", "alias", 9000).await.expect(200);
+}
+
+#[tokio::test]
+async fn provider_does_not_inherit_the_accounts_of_a_directory() {
+    let site = Site::new(3, None).await;
+    site.log_in("boss").await;
+    site.put_provider("site", None, SECRET)
+        .await
+        .problem(409, "CONFLICT");
+    site.sign_on("stranger", "boss", 9000)
+        .await
+        .problem(403, "FORBIDDEN");
+}
+
+#[tokio::test]
+async fn claimed_user_id_of_another_account_is_refused() {
+    for version in [2, 3] {
+        let site = Site::new(version, None).await;
+        let ids = json!({"uid": 5001, "gid": 4000});
+        site.put("/users/alice", ids.clone()).await.expect(200);
+        let refused = async || {
+            let problem = site
+                .sign_on("one", "cy", 5001)
+                .await
+                .problem(403, "FORBIDDEN");
+            assert!(problem.detail.contains("in use"), "{problem:?}");
+        };
+        refused().await;
+        site.sign_on("one", "cy", 5002).await.expect(200);
+        refused().await;
+
+        // An administrator can give two accounts one ID.
+        site.put("/users/bob", ids).await.expect(200);
+        site.rebind("bob", "campus").await;
+        site.sign_on("two", "bob", 5001).await.expect(200);
+    }
+}
+
+/// Each head has checked its sign-on before the other was committed.
+#[tokio::test]
+async fn second_of_two_concurrent_sign_ons_is_rejected_when_it_is_applied() {
+    let site = Site::new(3, None).await;
+    let sign_on = |name: &str| {
+        Command::SyncUser(SyncUser {
+            name: name.into(),
+            provider: "campus".into(),
+            ids: UnixIds {
+                uid: 5001,
+                gid: 4000,
+                groups: Vec::new(),
+            },
+            subject: Some(SignOnSubject {
+                issuer: site.issuer.clone(),
+                subject: name.into(),
+            }),
+            proof: SignOnProof::OwnProvider,
+            ..SyncUser::default()
+        })
+    };
+    site.head.apply(sign_on("cy")).await;
+    let second = site.head.store.propose(sign_on("dan")).await.unwrap().reply;
+    assert!(matches!(second, Reply::Rejected(_)), "{second:?}");
+}
+
+#[tokio::test]
+async fn wrong_client_secret_fails_the_test_and_lets_nobody_in() {
+    let site = Site::new(3, None).await;
+    let test = async || {
+        let path = "/identity-providers/campus/test";
+        site.head
+            .request("admin", "POST", path, r#"{"login":"cy"}"#)
+            .await
+    };
+    test().await.expect(200);
+    site.put_provider("campus", None, "wrong").await.expect(200);
+    let problem = test().await.problem(409, "CONFLICT");
+    assert!(problem.detail.contains("invalid_client"), "{problem:?}");
+    site.sign_on("one", "cy", 5001)
+        .await
+        .problem(503, "OVERLOADED");
+}
+
+#[tokio::test]
+async fn sign_on_obeys_the_limit_on_the_life_of_tokens() {
+    let site = Site::new(3, None).await;
+    let policy = json!({"url": "https://hpc.lab", "max_token_lifetime_seconds": 3600});
+    site.put("/policy/web", policy).await.expect(200);
+    let login = site.sign_on("one", "cy", 5001).await.expect(200);
+    assert_eq!(login["expires_at"], crate::login_limits::IN_AN_HOUR);
+}
