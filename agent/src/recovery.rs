@@ -13,6 +13,7 @@ use clap::Args;
 use futures_util::future::join_all;
 use head::backup::{Keys, load_ca};
 use model::cluster::recovery::{RECOVERY_USER, Recover};
+use model::files::upload::describe;
 use model::nodes::NodeRole;
 use model::{EntryMeta, JobId, NodeId, Reply, State};
 use raft::Recovery;
@@ -44,6 +45,9 @@ pub struct RecoverArgs {
     /// Confirm that all other heads are stopped or lost, and will be excluded for good
     #[arg(long, short)]
     yes: bool,
+    /// Continue even if uploads or environments are neither on this head nor in the backup
+    #[arg(long)]
+    lose_uploads: bool,
 }
 
 /// Arguments of `goagent restore`.
@@ -55,7 +59,7 @@ pub struct RestoreArgs {
     #[arg(long, value_name = "FILE")]
     passphrase_file: PathBuf,
     /// Only decrypt and load the backup; possible while the node runs
-    #[arg(long, conflicts_with_all = ["yes", "next_job_id"])]
+    #[arg(long, conflicts_with_all = ["yes", "next_job_id", "lose_uploads"])]
     check: bool,
     /// With --check: keep the history of the backup as history.restored in the data directory
     #[arg(long, requires = "check")]
@@ -135,15 +139,19 @@ pub async fn restore(config: &Config, args: &RestoreArgs) -> anyhow::Result<Stri
         {
             check_ca_is_current(&dir, &keys, &recovery.state())?;
         }
+        let gap = gap_of_backup(&manifest, &recovery.state(), &staging)?;
         let (name, index) = (manifest.cluster_name, recovery.applied());
         drop(recovery);
         if args.extract_history {
             let to = dir.0.join("history.restored");
             fs::rename(staging.0.join("history"), &to).with_context(|| to.display().to_string())?;
         }
-        return Ok(format!(
-            "The backup of cluster {name} at log entry {index} can be restored.\n"
-        ));
+        let backup = format!("backup of cluster {name} at log entry {index}");
+        return match gap {
+            None => Ok(format!("The {backup} can be restored.\n")),
+            Some(gap) if args.extract_history => Ok(format!("The {backup} lacks {gap}.\n")),
+            Some(gap) => bail!("the {backup} is incomplete: it loads, but lacks {gap}"),
+        };
     }
     let node = dir.is_initialized().then(|| dir.load()).transpose()?;
     let _lock = node.as_ref().map(|_| lock(&dir)).transpose()?;
@@ -206,6 +214,36 @@ fn unpack(args: &RestoreArgs, staging: &Staging) -> anyhow::Result<(Manifest, Ke
     Ok((manifest, keys, Recovery::open(&staging.0)?))
 }
 
+/// What an unpacked backup lacks. Its state says so, also if its manifest does not.
+fn gap_of_backup(
+    manifest: &Manifest,
+    state: &State,
+    staging: &Staging,
+) -> anyhow::Result<Option<String>> {
+    let store = blobs::Store::open(staging.0.join(head::backup::UNPACKED_UPLOADS), 0)?;
+    let uploads = state.uploads();
+    let lacking = uploads.complete_with(|user, blob| !store.has(user, blob));
+    let lacking = describe(lacking.chain(uploads.recently_lost(state.now())));
+    let segments = Some(manifest.missing_segments).filter(|count| *count > 0);
+    let segments = segments.map(|count| format!("{count} of the segments of the history"));
+    Ok(lacking
+        .into_iter()
+        .chain(segments)
+        .reduce(|first, second| format!("{first} and {second}")))
+}
+
+/// The complete uploads that are neither in the data directory nor in the backup.
+fn uploads_to_lose(
+    dir: &DataDir,
+    state: &State,
+    staging: &Staging,
+) -> anyhow::Result<Option<String>> {
+    let own = blobs::Store::open(dir.uploads(), 0)?;
+    let unpacked = blobs::Store::open(staging.0.join(head::backup::UNPACKED_UPLOADS), 0)?;
+    let is_lacking = |user: &_, blob| !own.has(user, blob) && !unpacked.has(user, blob);
+    Ok(describe(state.uploads().complete_with(is_lacking)))
+}
+
 /// Refuses to replace the CA in the data directory by an older one, whose key may be stolen.
 fn check_ca_is_current(dir: &DataDir, keys: &Keys, state: &State) -> anyhow::Result<()> {
     // Damaged keys are a reason to restore.
@@ -243,6 +281,14 @@ async fn continue_from(
     let identity = issue(config, &source.keys, &file, &state, &key)?;
     check_heads_are_stopped(&state, &file, &identity).await?;
     let (name, last) = (&state.meta().name, source.recovery.applied());
+    let lost = uploads_to_lose(&dir, &state, &source.staging)?;
+    if let Some(lost) = lost.as_ref().filter(|_| !args.lose_uploads) {
+        bail!(
+            "cluster {name} would continue from log entry {last} without {lost}: copy the folder \
+             `uploads` of another head into {}, or confirm with --yes --lose-uploads",
+            dir.0.display()
+        );
+    }
     ensure!(
         args.yes,
         "cluster {name} would continue from log entry {last} with {} as its only head, and later \
@@ -267,6 +313,10 @@ async fn continue_from(
          The next job gets the ID {next_job}.\n",
         file.name
     );
+    let earlier = describe(state.uploads().recently_lost(state.now()));
+    for uploads in lost.into_iter().chain(earlier) {
+        writeln!(text, "Lost, until their owners send them again: {uploads}.")?;
+    }
     file.set_heads(&[HeadAddr { node, addr }]);
     let previous = dir.0.join(format!("before-recovery-{}", at.time.0));
     let uploads = source.staging.0.join(head::backup::UNPACKED_UPLOADS);

@@ -108,10 +108,12 @@ pub trait Backend: Send + Sync {
     /// Takes a backup, and returns its encrypted file.
     ///
     /// # Errors
-    /// [`StoreError::Overloaded`] while this head sends another one.
+    /// [`StoreError::Overloaded`] while this head sends another one. [`BackendError::Rejected`]
+    /// with the uploads that it would lack, unless that is allowed.
     fn save_snapshot(
         &self,
         passphrase: String,
+        allow_incomplete: bool,
     ) -> BoxFuture<'_, Result<SnapshotStream, BackendError>>;
 
     /// True if a head has history or uploads that most other voters have yet to fetch.
@@ -301,6 +303,8 @@ pub struct Counters {
     pub has_disk_pressure: bool,
     /// How far the clock is ahead of those of the other heads; 0 while it needs no correction.
     pub clock_offset_millis: i64,
+    /// The blobs that this head lacks, apart from those of uploads of the last seconds.
+    pub backlog: files::Backlog,
     /// What the daemon uses of its machine.
     pub process: ProcessUsage,
     /// What is wrong with a certificate of the site on this head.

@@ -2,19 +2,21 @@
 
 pub(crate) mod join_tokens;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use api_types::cluster::raft::RemovalQuery;
 use api_types::nodes::{self as api, DrainRequest, LabelRequest, NodeList};
 use axum::http::StatusCode;
 use model::command::{Command, DrainNode, LabelNode, RemoveNode};
+use model::files::upload::describe;
 use model::limits::{LABELS_MAX, NAME_BYTES_MAX};
 use model::nodes::label::is_valid_label;
-use model::nodes::{DesiredRaftRole, Node, NodeStatus, RuntimeKind};
+use model::nodes::{DesiredRaftRole, Node, NodeRole, NodeStatus, RuntimeKind};
 use model::users::{Role, Scope};
 use model::{NodeId, State};
 
 use crate::convert::{self, amount, time};
-use crate::front_end::extract::{Json, OptionalJson, PathName};
+use crate::front_end::extract::{Json, OptionalJson, PathName, Query};
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 use crate::service::{Service, Snapshot};
@@ -110,19 +112,23 @@ pub(crate) async fn resume_node(
 }
 
 /// Remove a node that has no jobs. Its certificate is rejected from then on. For administrators.
+///
+/// The status is 409 if it is a head that may have the only copy of some uploads.
 #[utoipa::path(
     delete, path = "/nodes/{node}", tag = "nodes",
-    params(("node" = String, Path, description = "Node name or ID")),
+    params(("node" = String, Path, description = "Node name or ID"), RemovalQuery),
     responses((status = 204)),
 )]
 pub(crate) async fn remove_node(
     caller: Caller,
     PathName(name): PathName,
+    Query(query): Query<RemovalQuery>,
 ) -> Result<StatusCode, Error> {
     let state = caller.service.state();
     let found = find_node(&state, &name)?;
     let node = found.id;
     let is_leaving = found.raft_role == DesiredRaftRole::None;
+    check_uploads_stay(&caller, node, None, &query).await?;
     if is_leaving && caller.can_view_all() && caller.service.backend().is_history_source(node).await
     {
         let detail = format!("{name} has history or uploads that most voters have yet to fetch");
@@ -133,6 +139,56 @@ pub(crate) async fn remove_node(
         .apply(Command::RemoveNode(RemoveNode { node }))
         .await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// Refuses to give a head a lower Raft role, or without a role to remove its node, while it may
+/// have the only copy of an upload. Only heads that respond, and keep a higher role, count.
+pub(crate) async fn check_uploads_stay(
+    caller: &Caller,
+    head: NodeId,
+    new_role: Option<DesiredRaftRole>,
+    query: &RemovalQuery,
+) -> Result<(), Error> {
+    use DesiredRaftRole::{Learner, Voter};
+    // The command of anybody else is denied, and audited.
+    if query.lose_uploads == Some(true) || !caller.has_role(Role::Admin) {
+        return Ok(());
+    }
+    let state = caller.service.linearizable_snapshot().await?.data;
+    let Some(node) = state.node(head).filter(|node| node.role == NodeRole::Head) else {
+        return Ok(());
+    };
+    let holders: &[DesiredRaftRole] = match (node.raft_role, new_role) {
+        (Voter, Some(Learner)) => &[Voter],
+        (Voter | Learner, Some(DesiredRaftRole::None)) | (DesiredRaftRole::None, None) => {
+            &[Voter, Learner]
+        }
+        _ => return Ok(()),
+    };
+    let others = state
+        .raft_members()
+        .filter(|other| other.id != head && holders.contains(&other.raft_role));
+    let others = BTreeSet::from_iter(others.map(|other| other.id));
+    // `apply` refuses the last voter.
+    if others.is_empty() {
+        return Ok(());
+    }
+    let blobs = caller
+        .service
+        .backend()
+        .uploads()
+        .only_on(head, others)
+        .await;
+    let uploads = state
+        .uploads()
+        .complete_with(|user, blob| blobs.contains(&(user.clone(), blob)));
+    let Some(uploads) = describe(uploads) else {
+        return Ok(());
+    };
+    let detail = format!("{} may have the only copy of {uploads}", node.name);
+    let hint = "start all heads, and wait until `goctl admin raft status` shows that they have the \
+                uploads; to give them up, add --lose-uploads (`lose_uploads=true` in the API)";
+    Err(Error::conflict(detail, hint))
 }
 
 impl Service {
@@ -230,6 +286,8 @@ fn node_to_api(state: &State, node: &Node, leader: Option<NodeId>) -> api::Node 
         status_reason: state.node_condition(node.id).map(Into::into),
         drain_reason: node.drain_reason.clone(),
         drain_deadline: node.drain_deadline.map(time),
+        drained_at: node.drained.as_ref().map(|drain| time(drain.at)),
+        drained_by: (node.drained.as_ref()).and_then(|drain| Some(drain.by.as_ref()?.0.clone())),
         labels: node.labels.clone(),
         raft_role: node.raft_role,
         leader: leader == Some(node.id),

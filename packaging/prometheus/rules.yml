@@ -204,6 +204,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has lacked a part of the history for an hour."
           runbook: /docs/admin/runbook.md#godockerhistoryincomplete
+      - alert: GodockerUploadsMissing
+        expr: godocker_health_check_failing{check="uploads_missing"} == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has lacked a part of the uploads for 15 minutes."
+          runbook: /docs/admin/runbook.md#godockeruploadsmissing
+      - alert: GodockerUploadsLost
+        expr: max by (job) (godocker_health_check_failing{check="uploads_lost"}) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "No head has some uploads or environments any more."
+          runbook: /docs/admin/runbook.md#godockeruploadslost
       - alert: GodockerUpgradeIncomplete
         expr: max by (job) (godocker_health_check_failing{check="upgrade_incomplete"}) == 1
         for: 24h

@@ -707,6 +707,58 @@ tests:
       - alertname: GodockerHistoryIncomplete
         eval_time: 61m
         exp_alerts: []
+  - name: GodockerUploadsMissing fires
+    interval: 1m
+    input_series:
+      - series: 'godocker_health_check_failing{job="godocker",instance="h1",check="uploads_missing"}'
+        values: 1x20
+      - series: 'godocker_health_check_failing{job="godocker",instance="h2",check="uploads_missing"}'
+        values: 0x20
+    alert_rule_test:
+      - alertname: GodockerUploadsMissing
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: godocker, instance: h1, check: uploads_missing}
+            exp_annotations:
+              summary: "h1 has lacked a part of the uploads for 15 minutes."
+              runbook: /docs/admin/runbook.md#godockeruploadsmissing
+  - name: GodockerUploadsMissing is silent
+    interval: 1m
+    input_series:
+      - series: 'godocker_health_check_failing{job="godocker",instance="h1",check="uploads_missing"}'
+        values: 1x0 0x20
+      - series: 'godocker_health_check_failing{job="godocker",instance="h2",check="another"}'
+        values: 1x20
+    alert_rule_test:
+      - alertname: GodockerUploadsMissing
+        eval_time: 16m
+        exp_alerts: []
+  - name: GodockerUploadsLost fires
+    interval: 1m
+    input_series:
+      - series: 'godocker_health_check_failing{job="godocker",instance="h1",check="uploads_lost"}'
+        values: 1x20
+      - series: 'godocker_health_check_failing{job="godocker",instance="h2",check="uploads_lost"}'
+        values: 0x20
+    alert_rule_test:
+      - alertname: GodockerUploadsLost
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: godocker}
+            exp_annotations:
+              summary: "No head has some uploads or environments any more."
+              runbook: /docs/admin/runbook.md#godockeruploadslost
+  - name: GodockerUploadsLost is silent
+    interval: 1m
+    input_series:
+      - series: 'godocker_health_check_failing{job="godocker",instance="h1",check="uploads_lost"}'
+        values: 1x0 0x20
+      - series: 'godocker_health_check_failing{job="godocker",instance="h2",check="another"}'
+        values: 1x20
+    alert_rule_test:
+      - alertname: GodockerUploadsLost
+        eval_time: 2m
+        exp_alerts: []
   - name: GodockerUpgradeIncomplete fires
     interval: 1m
     input_series:

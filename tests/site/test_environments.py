@@ -103,6 +103,25 @@ def policy(lab, **changes):
         lab.api("admin", "PUT", "/policy/software", before)
 
 
+def test_lost_environment_is_built_again(lab, packages):
+    packages.add_wheel("tally", "1.0")
+    file = write(lab, "tally.txt", "tally\n")
+    built = environment_of(lab, run(lab, file, "tally"))
+    args = ["--hold", "--environment", file, "--", "tally"]
+    failing, held = lab.submit(*args, image=IMAGE), lab.submit(*args, image=IMAGE)
+    shutil.rmtree(lab.root / "head1/uploads")
+    shutil.rmtree(lab.root / "docker2/upload-cache/environments")
+    lab.goctl("alice", "release", failing)
+    lab.run_goctl("alice", "wait", failing, code=125)
+    assert "`tally.txt` is lost" in lab.job(failing)["message"]
+    assert "`tally.txt` is lost" in run_refused(lab, built["id"])
+
+    again = run(lab, file, "tally")
+    assert "builds it" in again.stderr and again.stdout == "tally 1.0\n"
+    lab.goctl("alice", "release", held)
+    lab.goctl("alice", "wait", held)
+
+
 def test_environment_is_built_once_for_each_user(lab, packages):
     packages.add_wheel("plot", "1.0", "base")
     file = write(lab, "requirements.txt", "plot\nbase>=1\n")

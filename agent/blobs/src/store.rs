@@ -89,9 +89,29 @@ impl Store {
 
     /// True if the disk has less free space than the store must leave.
     pub fn is_full(&self) -> bool {
-        nix::sys::statvfs::statvfs(&self.dir).is_ok_and(|disk| {
+        // The directory is created with the first blob.
+        let mut disks = self.dir.ancestors().flat_map(nix::sys::statvfs::statvfs);
+        disks.next().is_some_and(|disk| {
             disk.blocks_available().saturating_mul(disk.fragment_size()) < self.min_free
         })
+    }
+
+    /// Like [`Store::has`], but looks at the disk: it notices a file that others have removed, and
+    /// an intact one that they have put back or that can be read again.
+    pub fn find(&self, user: &UserName, blob: Blob) -> bool {
+        let path = self.path(user, blob);
+        if self.has(user, blob) {
+            let mut index = self.index();
+            let is_gone = fs::exists(&path).is_ok_and(|exists| !exists);
+            if is_gone && let Some(blobs) = index.get_mut(user) {
+                blobs.remove(&blob);
+            }
+            return !is_gone;
+        }
+        let is_intact = fs::read(&path).is_ok_and(|content| blob_of(&content) == blob);
+        is_intact
+            && File::open(path).and_then(|file| file.sync_data()).is_ok()
+            && self.add(user, blob).is_ok()
     }
 
     /// Reads and verifies a blob. A damaged one is removed, so that it is fetched again.
@@ -122,7 +142,6 @@ impl Store {
             return Ok(());
         }
         let dir = self.user_dir(user);
-        let is_first = !self.index().contains_key(user);
         DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
         if self.is_full() {
             return Err(ErrorKind::StorageFull.into());
@@ -132,11 +151,17 @@ impl Store {
         if self.is_durable {
             file.as_file().sync_data()?;
         }
+        file.persist(self.path(user, blob))?;
+        self.add(user, blob)
+    }
+
+    /// Makes the name of a complete file durable, and adds it to the index.
+    fn add(&self, user: &UserName, blob: Blob) -> io::Result<()> {
         let path = self.path(user, blob);
-        file.persist(&path)?;
         if self.is_durable {
             // The directories of the user and of the store may be new too.
-            for parent in dir.ancestors().take(if is_first { 3 } else { 1 }) {
+            let is_first = self.index().get(user).is_none_or(HashMap::is_empty);
+            for parent in path.ancestors().skip(1).take(if is_first { 3 } else { 1 }) {
                 File::open(parent)?.sync_all()?;
             }
         }
@@ -240,9 +265,26 @@ mod tests {
     }
 
     #[test]
+    fn removed_file_is_noticed_and_only_an_intact_copy_is_found_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(dir.path().join("blobs"), 0).unwrap();
+        let ada = UserName::from("ada");
+        let blob = blob_of(b"reads");
+        store.write(&ada, blob, b"reads").unwrap();
+
+        fs::remove_file(store.path(&ada, blob)).unwrap();
+        assert!(!store.find(&ada, blob) && !store.has(&ada, blob));
+        fs::write(store.path(&ada, blob), "rea").unwrap();
+        assert!(!store.find(&ada, blob));
+        fs::write(store.path(&ada, blob), "reads").unwrap();
+        assert!(store.find(&ada, blob) && store.has(&ada, blob));
+    }
+
+    #[test]
     fn reserve_of_the_disk_stays_free() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(dir.path().join("blobs"), u64::MAX).unwrap();
+        assert!(store.is_full());
         let error = store.write(&"ada".into(), blob_of(b"x"), b"x").unwrap_err();
         assert_eq!(error.kind(), ErrorKind::StorageFull);
     }

@@ -197,6 +197,7 @@ impl Backend for ApiBackend {
                 .and_then(|problem| problem.borrow().clone()),
             has_disk_pressure: log.has_disk_pressure,
             clock_offset_millis: log.clock_offset_millis,
+            backlog: self.uploads.reported_backlog(),
             process: process::usage(self.raft.dir()),
         }
     }
@@ -212,8 +213,9 @@ impl Backend for ApiBackend {
     fn save_snapshot(
         &self,
         passphrase: String,
+        allow_incomplete: bool,
     ) -> BoxFuture<'_, Result<api::backend::SnapshotStream, BackendError>> {
-        Box::pin(self.backups.clone().download(passphrase))
+        Box::pin(self.backups.clone().download(passphrase, allow_incomplete))
     }
 
     fn is_history_source(&self, node: NodeId) -> BoxFuture<'_, bool> {

@@ -10,14 +10,17 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
+use api::backend::files::Blobs;
 use api::backend::{BackendError, SnapshotStream};
 use api_types::cluster::snapshot::{Manifest, Reader, Writer};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
+use model::files::upload::describe;
 use model::store::{ReplicatedStore, StoreError};
 use model::{Command, Timestamp};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{OwnedRwLockReadGuard, Semaphore, mpsc};
 use tokio::task::spawn_blocking;
 use transport::tls::{Ca, PassphraseCipher};
 
@@ -31,6 +34,8 @@ const BLOB_PREFIX: &[u8] = b"\0blob of ";
 const PIECES_MAX: usize = 4;
 /// Concurrent downloads from one head. Each keeps a copy of the databases.
 const DOWNLOADS_MAX: usize = 1;
+/// Time in which the cause of a failure reaches the client, before its connection is aborted.
+const ABORT_DELAY: Duration = Duration::from_secs(1);
 /// The files of the keys that belong to one node begin with this. They are never copied.
 const NODE_FILE_PREFIX: &str = "node.";
 
@@ -50,6 +55,11 @@ struct Prepared {
     manifest: Manifest,
     keys: Keys,
     export: raft::Export,
+    /// The blobs to write.
+    blobs: Blobs,
+    /// The uploads that it lacks, and why.
+    gap: Option<String>,
+    _keep_blobs: OwnedRwLockReadGuard<()>,
 }
 
 impl Backups {
@@ -63,36 +73,81 @@ impl Backups {
         })
     }
 
-    /// Takes a backup for a client. It counts as the last backup once all of it has been read.
+    /// Takes a backup for a client. A complete one counts as the last backup once all of it has
+    /// been read.
     pub(crate) async fn download(
         self: Arc<Self>,
         passphrase: String,
+        allow_incomplete: bool,
     ) -> Result<SnapshotStream, BackendError> {
         let permit = self.downloads.clone().try_acquire_owned();
         let permit = permit.map_err(|_| StoreError::Overloaded)?;
         let failed = |error: io::Error| BackendError::Failed(format!("backup: {error}"));
         let taken_at = self.raft.now();
-        let content = self.start(taken_at, passphrase).await.map_err(failed)?;
+        let prepared = self.prepare(taken_at).await.map_err(failed)?;
+        if let Some(gap) = prepared.gap.as_ref().filter(|_| !allow_incomplete) {
+            return Err(BackendError::Rejected(format!("the backup lacks {gap}")));
+        }
+        let is_complete = prepared.manifest.lacks().is_none();
+        let content = self.start(prepared, passphrase);
         let record = stream::once(async move {
             drop(permit);
-            if let Err(error) = self.raft.propose(Command::RecordBackup(taken_at)).await {
+            if is_complete
+                && let Err(error) = self.raft.propose(Command::RecordBackup(taken_at)).await
+            {
                 tracing::warn!(%error, "cannot record the time of a backup");
             }
             None
         });
-        let content = content.map(move |piece| Some(piece.map_err(failed)));
+        let content = content.then(move |piece| async move {
+            if let Err(error) = &piece {
+                tracing::error!(%error, "cannot finish a backup");
+                tokio::time::sleep(ABORT_DELAY).await;
+            }
+            Some(piece.map_err(failed))
+        });
         let pieces = content.chain(record).filter_map(std::future::ready);
         Ok(Box::pin(pieces))
     }
 
-    /// Copies the databases, and returns the content of the file. Dropping it ends the work.
-    async fn start(
-        &self,
-        taken_at: Timestamp,
-        passphrase: String,
-    ) -> io::Result<impl Stream<Item = io::Result<Bytes>> + Send + use<>> {
+    /// Copies the databases, and looks for the blobs of their uploads.
+    async fn prepare(&self, taken_at: Timestamp) -> io::Result<Prepared> {
+        let keep_blobs = self.uploads.keep_blobs().await;
         let (raft, keys_dir) = (self.raft.clone(), self.keys_dir.clone());
-        let prepared = spawn_blocking(move || prepare(&raft, &keys_dir, taken_at)).await??;
+        let copy = spawn_blocking(move || copy(&raft, &keys_dir, taken_at));
+        let (mut manifest, keys, export) = copy.await??;
+        let state = export.state.clone();
+        let needed = needed_blobs(&state);
+        let census = self.uploads.census_of_all(&state, needed.clone()).await;
+
+        let uploads = state.uploads();
+        let unheld =
+            uploads.complete_with(|user, blob| census.unheld.contains(&(user.clone(), blob)));
+        let missing = Vec::from_iter(unheld.chain(uploads.recently_lost(taken_at)));
+        manifest.missing_uploads = Some(missing.len() as u64);
+        let silent = census.silent.iter().filter_map(|head| state.node(*head));
+        let silent = Vec::from_iter(silent.map(|head| head.name.as_str())).join(", ");
+        let cause = if silent.is_empty() {
+            "which no head has".to_owned()
+        } else {
+            format!("which no head has that responds; no response from {silent}")
+        };
+        Ok(Prepared {
+            manifest,
+            keys,
+            export,
+            blobs: &needed - &census.unheld,
+            gap: describe(missing.into_iter()).map(|uploads| format!("{uploads}, {cause}")),
+            _keep_blobs: keep_blobs,
+        })
+    }
+
+    /// Returns the content of the file. Dropping it ends the work.
+    fn start(
+        &self,
+        prepared: Prepared,
+        passphrase: String,
+    ) -> impl Stream<Item = io::Result<Bytes>> + Send + use<> {
         let (sender, mut pieces) = mpsc::channel(PIECES_MAX);
         let uploads = self.uploads.clone();
         let writer = spawn_blocking(move || prepared.write(&passphrase, &uploads, Pipe(sender)));
@@ -101,11 +156,15 @@ impl Backups {
             result.err().map(Err)
         });
         let pieces = stream::poll_fn(move |context| pieces.poll_recv(context));
-        Ok(pieces.map(Ok).chain(error.filter_map(std::future::ready)))
+        pieces.map(Ok).chain(error.filter_map(std::future::ready))
     }
 }
 
-fn prepare(raft: &raft::RaftNode, keys_dir: &Path, taken_at: Timestamp) -> io::Result<Prepared> {
+fn copy(
+    raft: &raft::RaftNode,
+    keys_dir: &Path,
+    taken_at: Timestamp,
+) -> io::Result<(Manifest, Keys, raft::Export)> {
     // Before the state, from which a head reads a newer CA.
     let keys = read_keys(keys_dir)?;
     load_ca(&keys)?;
@@ -126,12 +185,9 @@ fn prepare(raft: &raft::RaftNode, keys_dir: &Path, taken_at: Timestamp) -> io::R
         next_job: state.meta().next_job,
         history_bytes: export.history_bytes,
         missing_segments: export.missing_segments,
+        missing_uploads: None,
     };
-    Ok(Prepared {
-        manifest,
-        keys,
-        export,
-    })
+    Ok((manifest, keys, export))
 }
 
 /// Reads the keys of the cluster from the directory that also has those of the node. Follows
@@ -186,29 +242,43 @@ impl Prepared {
     fn write(mut self, passphrase: &str, uploads: &Uploads, output: impl Write) -> io::Result<()> {
         let (mut writer, salt) = Writer::new(BufWriter::new(output), &self.manifest)?;
         let mut cipher = cipher(passphrase, &salt)?;
-        let mut write = |block| {
+        let write = |block| {
             let block = cipher.encrypt(block);
             writer.write_block(&block.ok_or_else(|| io::Error::other("encryption failed"))?)
         };
+        match self.write_blocks(uploads, write) {
+            Ok(()) => writer.finish(),
+            Err(error) => writer.fail(&error.to_string()).and(Err(error)),
+        }
+    }
+
+    fn write_blocks(
+        &mut self,
+        uploads: &Uploads,
+        mut write: impl FnMut(Vec<u8>) -> io::Result<()>,
+    ) -> io::Result<()> {
         write(model::format::encode(&self.keys))?;
         while let Some(block) = self.export.next_block()? {
             write(block)?;
         }
         let runtime = tokio::runtime::Handle::current();
-        for (user, blob) in needed_blobs(&self.export.state) {
-            match runtime
-                .block_on(uploads.read_unless_lost(user, blob))
-                .map_err(io::Error::other)?
-            {
-                Some(content) => {
-                    write([BLOB_PREFIX, user.0.as_bytes()].concat())?;
-                    write(content.into())?;
+        let mut blobs = self.blobs.iter();
+        while let Some((user, blob)) = blobs.next() {
+            let Ok(content) = runtime.block_on(uploads.read_any(user, *blob)) else {
+                // The manifest is already written. Reading drops all damaged blobs, so that the
+                // manifest of the next backup counts them.
+                for (user, blob) in blobs {
+                    uploads.store().read(user, *blob);
                 }
-                // It was removed meanwhile, or is lost. That must not prevent all backups.
-                None => tracing::warn!(%user, "no head has a blob of an upload"),
-            }
+                return Err(io::Error::other(format!(
+                    "an upload of {user} is damaged, or the head that has it has stopped: \
+                     save the backup again"
+                )));
+            };
+            write([BLOB_PREFIX, user.0.as_bytes()].concat())?;
+            write(content.into())?;
         }
-        writer.finish()
+        Ok(())
     }
 }
 

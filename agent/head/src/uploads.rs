@@ -1,18 +1,18 @@
 //! The blobs of uploads on a head (`docs/adr/0045-uploads.md`).
 //!
-//! A new blob is written to a majority of the voters. In the background, each head fetches the
-//! blobs of complete uploads that it lacks, and removes those that the state no longer has.
+//! A new blob is written to a majority of the voters. The others fetch it in the background.
 
+mod census;
 mod serve;
+mod sync;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use api::BackendError;
-use api::backend::files::{FileError, UploadBackend};
+use api::backend::files::{Backlog, Blobs, FileError, UploadBackend};
 use blobs::{Client, Response, Store};
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -21,18 +21,13 @@ use futures_util::stream::FuturesUnordered;
 use model::files::upload::{Blob, Digest};
 use model::store::{BoxFuture, ReplicatedStore};
 use model::users::UserName;
-use model::{NodeId, State};
-use tokio::sync::Semaphore;
+use model::{LogIndex, NodeId, State};
+use tokio::sync::{OwnedRwLockReadGuard, RwLock, Semaphore, watch};
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep};
 use transport::message::{HeadAddr, UploadError, UploadOperation, UploadRequest, UploadResponse};
 
 use crate::sessions::Sessions;
 
-/// Interval at which the blobs are compared with the state, if its uploads have changed.
-const SYNC_INTERVAL: Duration = Duration::from_secs(1);
-/// The same if they have not, which finds blobs that were removed as damaged.
-const FULL_SYNC_INTERVAL: Duration = Duration::from_secs(30);
 /// Requests of workers that are served at once. Each holds one blob in memory.
 const WORKER_REQUESTS_MAX: usize = 24;
 
@@ -45,6 +40,12 @@ pub struct Uploads {
     worker_requests: Semaphore,
     /// The head that has last failed to store a blob. It is asked after the others.
     last_failed: AtomicU64,
+    /// Set when a stored blob turns out to be damaged or gone.
+    has_dropped_blob: AtomicBool,
+    /// See [`Uploads::reported_backlog`]; `None` before the first pass.
+    backlog: watch::Sender<Option<Backlog>>,
+    /// Held for writing while unused blobs are removed.
+    removal: Arc<RwLock<()>>,
 }
 
 impl Uploads {
@@ -61,128 +62,25 @@ impl Uploads {
             client,
             store: Arc::new(store),
             last_failed: AtomicU64::new(0),
+            has_dropped_blob: AtomicBool::new(false),
+            backlog: watch::Sender::default(),
+            removal: Arc::default(),
             worker_requests: Semaphore::new(WORKER_REQUESTS_MAX),
         })
     }
 
-    /// Fetches and removes blobs as the state requires, until dropped.
-    pub async fn run(self: Arc<Self>) {
-        let mut synced = None;
-        loop {
-            sleep(SYNC_INTERVAL).await;
-            let uploads = self.raft.read().uploads().clone();
-            let is_current = synced.as_ref().is_some_and(|(earlier, at)| {
-                let is_recent = Instant::now() < *at + FULL_SYNC_INTERVAL;
-                uploads.is_same(earlier) && (is_recent || uploads.users().next().is_none())
-            });
-            // A head that is behind may have blobs of uploads that it does not know yet.
-            if is_current || self.raft.barrier().await.is_err() {
-                continue;
-            }
-            let this = self.clone();
-            let sweep = move || {
-                this.store
-                    .retain(|user, blob, _| this.raft.read().uploads().has_blob(user, blob))
-            };
-            if let Err(error) = spawn_blocking(sweep).await {
-                tracing::error!(%error, "cannot remove unused blobs");
-            }
-            self.fetch_backlog().await;
-            synced = Some((uploads, Instant::now()));
-        }
+    /// Keeps the blobs of this head, also those of removed uploads, until the guard is dropped.
+    pub(crate) async fn keep_blobs(&self) -> OwnedRwLockReadGuard<()> {
+        self.removal.clone().read_owned().await
     }
 
-    async fn fetch_backlog(&self) {
-        let mut last_error = None;
-        for (user, blob) in self.backlog().await {
-            let copy = async {
-                self.write_local(&user, blob, self.read_any(&user, blob).await?)
-                    .await
-            };
-            last_error = copy.await.err().or(last_error);
-            if last_error == Some(UploadError::NoSpace) {
-                break;
-            }
-        }
-        if let Some(error) = last_error {
-            tracing::warn!(%error, "cannot fetch all uploads from the other heads");
-        }
-    }
-
-    /// The blobs of complete uploads that this head lacks.
-    async fn backlog(&self) -> Vec<(UserName, Blob)> {
-        let state = self.raft.read();
-        let store = self.store.clone();
-        let list = move || {
-            needed_blobs(&state)
-                .filter(|(user, blob)| !store.has(user, *blob))
-                .map(|(user, blob)| (user.clone(), blob))
-                .collect()
-        };
-        spawn_blocking(list).await.unwrap_or_default()
-    }
-
-    /// True if a head responds, and no majority of the other voters has all blobs.
-    pub(crate) async fn is_source(&self, node: NodeId) -> bool {
-        if self.backlog_of(node).await.is_none() {
-            return false;
-        }
-        let mut voters = self.voters();
-        voters.remove(&node);
-        let backlogs = join_all(voters.iter().map(|voter| self.backlog_of(*voter))).await;
-        let caught_up = backlogs
-            .into_iter()
-            .flatten()
-            .filter(|backlog| *backlog == 0)
-            .count();
-        self.raft.read().uploads().users().next().is_some() && caught_up <= voters.len() / 2
-    }
-
-    async fn backlog_of(&self, node: NodeId) -> Option<usize> {
-        if node == self.raft.status().node {
-            return Some(self.backlog().await.len());
-        }
-        let head = self.peers().into_iter().find(|head| head.node == node)?;
-        match self
-            .call(&head, &UserName::default(), UploadOperation::Backlog, &[])
-            .await
-            .ok()?
-            .message
-        {
-            UploadResponse::Backlog(count) => Some(count),
-            _ => None,
-        }
-    }
-
-    /// Like [`Uploads::read_any`]. `None` if the blob is no longer needed, or all other voters
-    /// respond and it still cannot be read.
-    pub(crate) async fn read_unless_lost(
-        &self,
-        user: &UserName,
-        blob: Blob,
-    ) -> Result<Option<Bytes>, UploadError> {
-        let error = match self.read_any(user, blob).await {
-            Ok(content) => return Ok(Some(content)),
-            Err(error) => error,
-        };
-        if !self.raft.read().uploads().has_blob(user, blob) {
-            return Ok(None);
-        }
-        let backlogs = join_all(
-            self.voters()
-                .into_iter()
-                .map(|voter| self.backlog_of(voter)),
-        )
-        .await;
-        match self.read_any(user, blob).await {
-            Ok(content) => Ok(Some(content)),
-            Err(_) if backlogs.iter().all(|backlog| *backlog > Some(0)) => Ok(None),
-            Err(_) => Err(error),
-        }
+    /// The blobs of this head.
+    pub(crate) fn store(&self) -> &Store {
+        &self.store
     }
 
     /// Reads a blob here, or else from another head.
-    async fn read_any(&self, user: &UserName, blob: Blob) -> Result<Bytes, UploadError> {
+    pub(crate) async fn read_any(&self, user: &UserName, blob: Blob) -> Result<Bytes, UploadError> {
         let mut result = self.read_local(user, blob).await;
         for head in self.peers() {
             if result.is_ok() {
@@ -197,12 +95,16 @@ impl Uploads {
     }
 
     async fn read_local(&self, user: &UserName, blob: Blob) -> Result<Bytes, UploadError> {
+        let was_stored = self.store.has(user, blob);
         let store = self.store.clone();
         let user = user.clone();
         let content = spawn_blocking(move || store.read(&user, blob))
             .await
             .ok()
             .flatten();
+        if was_stored && content.is_none() {
+            self.has_dropped_blob.store(true, Ordering::Relaxed);
+        }
         content.ok_or_else(|| {
             UploadError::unavailable("no head that responds has this part of the upload")
         })
@@ -291,7 +193,7 @@ impl Uploads {
         let voters = self.voters();
         let mut heads = self.peers();
         heads.retain(|head| voters.contains(&head.node));
-        let own = self.missing_here(user, id)?;
+        let own = self.missing_here(user, id).await?;
         let mut lists = Vec::from_iter(voters.contains(&self.raft.status().node).then_some(own));
         let calls = heads
             .iter()
@@ -312,17 +214,23 @@ impl Uploads {
         Ok(lacking.into_keys().collect())
     }
 
-    fn missing_here(&self, user: &UserName, id: Digest) -> Result<Vec<Blob>, UploadError> {
-        let state = self.raft.read();
-        let upload = state
-            .uploads()
-            .get(user, id)
-            .ok_or_else(|| UploadError::unavailable("the upload was removed"))?;
-        let missing: BTreeSet<_> = upload
-            .blobs()
-            .filter(|blob| !self.store.has(user, *blob))
-            .collect();
-        Ok(Vec::from_iter(missing))
+    async fn missing_here(&self, user: &UserName, id: Digest) -> Result<Vec<Blob>, UploadError> {
+        let upload = self.raft.read().uploads().get(user, id).cloned();
+        let upload = upload.ok_or_else(|| UploadError::unavailable("the upload was removed"))?;
+        self.lacking_here(user, Vec::from_iter(upload.blobs()))
+            .await
+    }
+
+    /// Those of the blobs that are not on the disk of this head, each once.
+    async fn lacking_here(
+        &self,
+        user: &UserName,
+        blobs: Vec<Blob>,
+    ) -> Result<Vec<Blob>, UploadError> {
+        let blobs = blobs.into_iter().map(|blob| (user.clone(), blob));
+        let lacking = self.find_here(blobs.collect()).await;
+        let lacking = lacking.ok_or_else(|| UploadError::unavailable("the head is stopping"))?;
+        Ok(lacking.into_iter().map(|(_, blob)| blob).collect())
     }
 
     async fn call(
@@ -332,10 +240,23 @@ impl Uploads {
         operation: UploadOperation,
         content: &[u8],
     ) -> Result<Response, UploadError> {
+        // A head that has left the Raft group applies no more entries, but still has its blobs.
+        let needs_state = match operation {
+            UploadOperation::Read(_) => false,
+            UploadOperation::Find(_) => {
+                let mut members = self.raft.status().members.into_iter();
+                members.any(|member| member.node == head.node)
+            }
+            _ => true,
+        };
         let request = UploadRequest {
             user: user.clone(),
             attempt: None,
-            index: self.raft.applied(),
+            index: if needs_state {
+                self.raft.applied()
+            } else {
+                LogIndex(0)
+            },
             operation,
         };
         self.client.call(head, &request, content).await
@@ -366,16 +287,13 @@ impl Uploads {
     }
 }
 
-/// The blobs of all complete uploads, each once.
-pub(crate) fn needed_blobs(state: &State) -> impl Iterator<Item = (&UserName, Blob)> {
-    state.uploads().users().flat_map(|user| {
-        let complete = state
-            .uploads()
-            .of(user)
-            .filter(|(_, upload)| upload.is_complete);
-        let blobs: BTreeSet<_> = complete.flat_map(|(_, upload)| upload.blobs()).collect();
-        blobs.into_iter().map(move |blob| (user, blob))
-    })
+/// The blobs of all complete uploads.
+pub(crate) fn needed_blobs(state: &State) -> Blobs {
+    let uploads = state.uploads().all();
+    let complete = uploads.filter(|(_, _, upload)| upload.is_complete);
+    complete
+        .flat_map(|(user, _, upload)| upload.blobs().map(|blob| (user.clone(), blob)))
+        .collect()
 }
 
 impl UploadBackend for Uploads {
@@ -402,6 +320,19 @@ impl UploadBackend for Uploads {
 
     fn read(&self, user: UserName, blob: Blob) -> BoxFuture<'_, Result<Bytes, BackendError>> {
         Box::pin(async move { self.read_any(&user, blob).await.map_err(to_api) })
+    }
+
+    fn backlog_of(&self, head: NodeId) -> BoxFuture<'_, Option<Backlog>> {
+        Box::pin(self.request_backlog(head))
+    }
+
+    fn only_on(&self, head: NodeId, others: BTreeSet<NodeId>) -> BoxFuture<'_, Blobs> {
+        Box::pin(async move {
+            let needed = needed_blobs(&self.raft.read());
+            let unheld = self.census(needed, &others).await.unheld;
+            let lacking = self.find_on(head, &unheld).await.unwrap_or_default();
+            &unheld - &lacking
+        })
     }
 }
 

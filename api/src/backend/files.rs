@@ -1,5 +1,6 @@
 //! Access to job files on any node.
 
+use std::collections::BTreeSet;
 use std::pin::Pin;
 
 use bytes::Bytes;
@@ -83,6 +84,20 @@ pub trait FileBackend: Send + Sync {
     fn unpack(&self, at: FileRef, archive: Content) -> BoxFuture<'_, Result<u64, BackendError>>;
 }
 
+/// Blobs with their owners.
+pub type Blobs = BTreeSet<(UserName, Blob)>;
+
+/// The blobs of complete uploads that a head lacks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Backlog {
+    /// Their number.
+    pub blobs: usize,
+    /// True if there are some, and its disk has no room for them.
+    pub has_no_room: bool,
+    /// The number of those that no responding head has. A head reports this only about itself.
+    pub unavailable: usize,
+}
+
 /// Access to the blobs of uploads. All methods fail if too few heads respond.
 pub trait UploadBackend: Send + Sync {
     /// The blobs of an upload that no majority of the voters has.
@@ -99,6 +114,13 @@ pub trait UploadBackend: Send + Sync {
 
     /// Reads a blob.
     fn read(&self, user: UserName, blob: Blob) -> BoxFuture<'_, Result<Bytes, BackendError>>;
+
+    /// Asks a head what it lacks. `None` if it does not respond.
+    fn backlog_of(&self, head: NodeId) -> BoxFuture<'_, Option<Backlog>>;
+
+    /// The blobs of complete uploads that none of the `others` reports, and that `head` has. If it
+    /// does not respond, it may have all of them.
+    fn only_on(&self, head: NodeId, others: BTreeSet<NodeId>) -> BoxFuture<'_, Blobs>;
 }
 
 /// A path in the directory of an attempt.

@@ -1,26 +1,32 @@
 //! The Raft group: status, membership and leadership.
 
-use api_types::cluster::raft::{Member, RaftStatus, StateHash, TransferRequest};
+use std::time::Duration;
+
+use api_types::cluster::raft::{Member, RaftStatus, RemovalQuery, StateHash, TransferRequest};
 use api_types::nodes::{Node, RaftMemberRequest};
+use futures_util::future::join_all;
 use model::command::{Command, SetRaftRole};
 use model::users::{Role, Scope};
 use model::{NodeId, State};
 use tokio::time::timeout;
 
+use crate::backend::files::Backlog;
 use crate::backend::{self, BackendError, RaftRole};
 use crate::convert::time;
-use crate::front_end::extract::{Json, OptionalJson, PathName};
+use crate::front_end::extract::{Json, OptionalJson, PathName, Query};
 use crate::limits::NODE_TIMEOUT;
-use crate::nodes::{alarms_to_api, find_node};
+use crate::nodes::{alarms_to_api, check_uploads_stay, find_node};
 use crate::service::caller::Caller;
 use crate::service::error::Error;
+
+/// How long the status waits for a head to say which blobs it lacks.
+const BACKLOG_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Show the status of the Raft group, as this head sees it. For operators.
 #[utoipa::path(get, path = "/raft", tag = "raft", responses((status = 200, body = RaftStatus)))]
 pub(crate) async fn raft_status(caller: Caller) -> Result<Json<RaftStatus>, Error> {
     caller.require(Scope::Admin, Role::Operator)?;
-    let status = caller.service.backend().raft_status();
-    Ok(Json(raft_to_api(&caller.service.state(), &status)))
+    Ok(Json(current_status(&caller).await))
 }
 
 /// Compute a hash of the replicated state on this head. For operators.
@@ -40,20 +46,23 @@ pub(crate) async fn state_hash(caller: Caller) -> Result<Json<StateHash>, Error>
 
 /// Set the Raft role that a head should have. For administrators.
 ///
-/// The leader then changes the membership; `GET /raft` shows the progress.
+/// The leader then changes the membership; `GET /raft` shows the progress. The status is 409 if the
+/// head may have the only copy of some uploads.
 #[utoipa::path(
     put, path = "/raft/members/{node}", tag = "raft",
-    params(("node" = String, Path, description = "Name or ID of the head")),
+    params(("node" = String, Path, description = "Name or ID of the head"), RemovalQuery),
     request_body = RaftMemberRequest,
     responses((status = 200, body = Node)),
 )]
 pub(crate) async fn put_raft_member(
     caller: Caller,
     PathName(name): PathName,
+    Query(query): Query<RemovalQuery>,
     Json(request): Json<RaftMemberRequest>,
 ) -> Result<Json<Node>, Error> {
     let node = find_node(&caller.service.state(), &name)?.id;
     let raft_role = request.raft_role;
+    check_uploads_stay(&caller, node, Some(raft_role), &query).await?;
     let state = caller
         .apply_and_read(Command::SetRaftRole(SetRaftRole { node, raft_role }))
         .await?;
@@ -83,8 +92,26 @@ pub(crate) async fn transfer_leadership(
     .await;
     let timed_out = || BackendError::Rejected("leadership transfer timed out".into());
     result.unwrap_or_else(|_| Err(timed_out()))?;
-    let status = caller.service.backend().raft_status();
-    Ok(Json(raft_to_api(&caller.service.state(), &status)))
+    Ok(Json(current_status(&caller).await))
+}
+
+/// The status of the Raft group, with the blobs that each member lacks.
+async fn current_status(caller: &Caller) -> RaftStatus {
+    let backend = caller.service.backend();
+    let mut status = raft_to_api(&caller.service.state(), &backend.raft_status());
+    let has_uploads = status.uploads > 0;
+    let requests = status.members.iter_mut().map(|member| async move {
+        let backlog = if has_uploads {
+            let request = backend.uploads().backlog_of(NodeId(member.node));
+            timeout(BACKLOG_TIMEOUT, request).await.ok().flatten()
+        } else {
+            Some(Backlog::default())
+        };
+        member.missing_blobs = backlog.map(|backlog| backlog.blobs as u64);
+        member.no_room_for_blobs = backlog.is_some_and(|backlog| backlog.has_no_room);
+    });
+    join_all(requests).await;
+    status
 }
 
 /// Converts the status of the Raft group. The names of the nodes come from `state`.
@@ -105,7 +132,9 @@ fn raft_to_api(state: &State, status: &backend::RaftStatus) -> RaftStatus {
             .unwrap_or_default(),
         matched: member.matched.map(|index| index.0),
         lag: member.lag,
+        ..Member::default()
     });
+    let complete = state.uploads().complete_with(|_, _| true);
     RaftStatus {
         node: status.node.0,
         name: name(status.node),
@@ -126,6 +155,8 @@ fn raft_to_api(state: &State, status: &backend::RaftStatus) -> RaftStatus {
         quorum_ack_age_ms: status.millis_since_quorum_ack,
         history_bytes: status.history_bytes,
         missing_segments: status.missing_segments,
+        uploads: complete.count() as u64,
+        lost_uploads: state.uploads().lost_count() as u64,
         members: members.collect(),
         alarms: alarms_to_api(state, true),
     }

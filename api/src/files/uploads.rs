@@ -60,7 +60,7 @@ pub(crate) async fn create_upload(
         .iter()
         .map(part_from_api)
         .collect::<Result<Vec<_>, _>>()?;
-    let id = Digest(Sha256::digest(model::format::encode(&(&content, &parts))).into());
+    let id = upload_id(&content, &parts, caller.confined_job());
     let state = caller.service.linearizable_snapshot().await?.data;
     if state.uploads().get(caller.name(), id).is_none() {
         let name = request.name[..request.name.floor_char_boundary(TEXT_BYTES_MAX)].into();
@@ -88,6 +88,16 @@ pub(crate) async fn create_upload(
         id: id.to_string(),
         missing: missing.iter().map(|blob| blob.digest.to_string()).collect(),
     }))
+}
+
+/// The ID of an upload. That of a confined job covers the job too, which shows later that it had
+/// the files.
+pub(crate) fn upload_id(content: &Content, parts: &[Part], job: Option<model::JobId>) -> Digest {
+    let mut hash = Sha256::new_with_prefix(model::format::encode(&(content, parts)));
+    if let Some(job) = job {
+        hash.update(job.0.to_be_bytes());
+    }
+    Digest(hash.finalize().into())
 }
 
 /// Send a part of an upload.
@@ -237,6 +247,7 @@ fn summary(caller: &Caller, state: &State, id: Digest, upload: &Upload) -> api::
         size_bytes: upload.size().0,
         entries: upload.entry_count(),
         complete: upload.is_complete,
+        lost_at: upload.lost_at.map(time),
         expires_at: needed_by
             .is_none()
             .then(|| time(upload.expires_at(&state.policy().software))),

@@ -37,6 +37,7 @@ pub(crate) fn gather(
     families.extend(jobs(&state, &counters));
     families.extend(nodes(&state));
     families.extend(log(&state, &raft, &counters));
+    families.extend(uploads(&state, &counters));
     families.extend(scheduler(&counters));
     families.push(alarms(&state));
     families.push(monitoring::health(backend, has_quorum));
@@ -284,6 +285,29 @@ fn positions(raft: &RaftStatus) -> [Family; 8] {
             "raft_snapshot_entry",
             "Index of the last entry in the newest snapshot.",
             snapshot,
+        ),
+    ]
+}
+
+fn uploads(state: &State, counters: &Counters) -> [Family; 3] {
+    [
+        gauge(
+            "uploads_missing_blobs",
+            "Blobs of uploads that this head has yet to fetch from other heads.",
+            None,
+            counters.backlog.blobs as f64,
+        ),
+        gauge(
+            "uploads_no_room",
+            "1 while this head lacks blobs, and its disk has no room for them.",
+            None,
+            f64::from(u8::from(counters.backlog.has_no_room)),
+        ),
+        gauge(
+            "uploads_lost",
+            "Uploads and environments that no head has any more. The same on every head.",
+            None,
+            state.uploads().lost_count() as f64,
         ),
     ]
 }

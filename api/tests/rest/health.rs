@@ -3,6 +3,7 @@
 //! `head_unavailable` needs several heads: see `tests/tests/e2e/monitoring.rs`.
 
 use api::backend::Counters;
+use api::backend::files::Backlog;
 use model::cluster::alarm;
 use model::command::{Command, DrainNode, RegisterNode, ReportNodeCondition, SetAlarm};
 use model::id::FIRST_HEAD_ID;
@@ -100,6 +101,27 @@ async fn faults_of_the_head_are_reported_worst_first() {
         "warning history_incomplete: head1 has yet to fetch 2 segments of the history",
     ];
     assert_findings(&head, &lines).await;
+}
+
+#[tokio::test]
+async fn blobs_that_a_head_lacks_are_reported_with_the_cause() {
+    let head = healthy_head().await;
+    for (has_no_room, unavailable, cause) in [
+        (false, 0, ""),
+        (true, 0, ", and has no room for them"),
+        (false, 2, ", and no head that responds has 2 of them"),
+    ] {
+        set_counters(&head, |it| {
+            it.backlog = Backlog {
+                blobs: 26,
+                has_no_room,
+                unavailable,
+            }
+        });
+        let line =
+            format!("warning uploads_missing: head1 lacks 26 of the blobs of uploads{cause}");
+        assert_findings(&head, &[&line]).await;
+    }
 }
 
 #[tokio::test]

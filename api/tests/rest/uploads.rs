@@ -1,6 +1,8 @@
 //! Tests of uploads: who sees them, how long they stay, and the jobs that use them.
 
+use model::command::{ChangeUpload, SetRaftRole, UploadChange};
 use model::files::upload::Digest;
+use model::nodes::{DesiredRaftRole, NodeRole};
 use model::store::ReplicatedStore;
 use model::{Command, JobId};
 use serde_json::{Value, json};
@@ -12,7 +14,7 @@ const DAY_MILLIS: u64 = 86_400_000;
 
 async fn head() -> TestHead {
     let head = TestHead::new().await;
-    head.apply(Command::SetClusterVersion(2)).await;
+    head.apply(Command::SetClusterVersion(3)).await;
     head
 }
 
@@ -185,6 +187,90 @@ async fn upload_expires_once_no_job_and_no_template_needs_it() {
         .await
         .expect(204);
     assert!(after_days(8).await.is_empty());
+}
+
+#[tokio::test]
+async fn upload_outlives_a_clock_that_jumps() {
+    let head = head().await;
+    upload(&head, "data").await;
+    let before = head.store.read().now();
+    head.store.advance(365 * DAY_MILLIS);
+    let reply = head.apply(Command::ExpireBy(before)).await;
+    assert_eq!(reply, model::Reply::Expired(0));
+    head.apply(Command::ExpireBy(model::Timestamp::MAX)).await;
+    assert_eq!(head.store.read().uploads().all().count(), 0);
+}
+
+#[tokio::test]
+async fn lost_upload_is_reported_and_refused_until_it_is_sent_again() {
+    let head = head().await;
+    let id = upload(&head, "data").await;
+    head.backend.files.blobs.lock().unwrap().clear();
+    head.apply(Command::ChangeUpload(Box::new(ChangeUpload {
+        user: "alice".into(),
+        id: Digest::parse(&id).unwrap(),
+        change: UploadChange::SetLost {
+            is_lost: true,
+            build: None,
+        },
+    })))
+    .await;
+    let is_reported = async || {
+        let health = head.request("op", "GET", "/health", "").await.expect(200);
+        let list = head
+            .request("alice", "GET", "/uploads", "")
+            .await
+            .expect(200);
+        let is_lost = list["items"][0]["lost_at"].is_string();
+        assert_eq!(list["items"][0]["complete"], !is_lost);
+        assert_eq!(
+            health.to_string().contains("any more: 1, of alice"),
+            is_lost
+        );
+        is_lost
+    };
+    assert!(is_reported().await);
+    let refused = head
+        .request("alice", "POST", "/jobs", &job(&id))
+        .await
+        .expect(422);
+    assert!(refused["detail"].to_string().contains("`data` is lost"));
+
+    assert_eq!(upload(&head, "data").await, id);
+    assert!(!is_reported().await);
+    head.request("alice", "POST", "/jobs", &job(&id))
+        .await
+        .expect(201);
+}
+
+#[tokio::test]
+async fn last_holder_of_an_upload_leaves_only_with_a_confirmation() {
+    let head = head().await;
+    let node = head.join("head2", NodeRole::Head).await;
+    let raft_role = DesiredRaftRole::Voter;
+    head.apply(Command::SetRaftRole(SetRaftRole { node, raft_role }))
+        .await;
+    upload(&head, "data").await;
+    for (method, path, body, status) in [
+        (
+            "PUT",
+            "/raft/members/head1",
+            r#"{"raft_role":"learner"}"#,
+            200,
+        ),
+        ("PUT", "/raft/members/head1", r#"{"raft_role":"none"}"#, 200),
+        ("DELETE", "/nodes/head1", "", 204),
+    ] {
+        let denied = head.request("op", method, path, body).await.expect(403);
+        assert!(!denied.to_string().contains("alice"));
+        let refused = head.request("admin", method, path, body).await;
+        let detail = refused.problem(409, "CONFLICT").detail;
+        assert!(detail.contains("only copy of 1 upload") && detail.contains("`data` of alice"));
+        let confirmed = format!("{path}?lose_uploads=true");
+        head.request("admin", method, &confirmed, body)
+            .await
+            .expect(status);
+    }
 }
 
 #[tokio::test]

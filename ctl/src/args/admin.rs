@@ -151,6 +151,9 @@ pub enum Head {
     Demote {
         /// Name or ID of the head
         head: String,
+        /// Proceed even if the head may have the only copy of some uploads
+        #[arg(long)]
+        lose_uploads: bool,
     },
     /// Remove a head from the Raft cluster; use `goctl admin node remove` to delete the node
     Remove {
@@ -159,6 +162,9 @@ pub enum Head {
         /// Do not prompt for confirmation
         #[arg(short, long)]
         yes: bool,
+        /// Proceed even if the head may have the only copy of some uploads
+        #[arg(long)]
+        lose_uploads: bool,
     },
 }
 
@@ -208,6 +214,9 @@ pub enum Node {
         /// Do not prompt for confirmation
         #[arg(short, long)]
         yes: bool,
+        /// Proceed even if the head may have the only copy of some uploads
+        #[arg(long)]
+        lose_uploads: bool,
     },
 }
 
@@ -703,7 +712,7 @@ pub enum Snapshot {
         /// The backup
         file: PathBuf,
     },
-    /// Read a whole backup and verify its checksum; needs neither the cluster nor the passphrase
+    /// Verify that a backup is intact and complete; needs neither the cluster nor the passphrase
     Verify {
         /// The backup
         file: PathBuf,
@@ -718,5 +727,8 @@ pub enum Snapshot {
         /// Do not prompt for confirmation
         #[arg(short, long)]
         yes: bool,
+        /// Continue even if uploads or environments are neither in the backup nor on this machine
+        #[arg(long)]
+        lose_uploads: bool,
     },
 }

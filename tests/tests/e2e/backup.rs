@@ -4,6 +4,7 @@ mod quorum;
 mod restore;
 mod rotation;
 mod schedule;
+mod uploads;
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;

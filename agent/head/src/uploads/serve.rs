@@ -13,7 +13,7 @@ use model::jobs::assignment::AttemptRef;
 use model::limits::{ENTRY_BYTES_MAX, UPLOAD_PARTS_MAX};
 use model::nodes::NodeRole;
 use model::store::ReplicatedStore;
-use model::{Command, LogIndex, NodeId, Rejection, Reply};
+use model::{Command, LogIndex, NodeId, Rejection, Reply, State};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use transport::limits::UPLOAD_STREAMS_MAX;
@@ -103,9 +103,15 @@ impl Uploads {
                 UploadResponse::Done.into()
             }
             UploadOperation::Missing(id) => {
-                UploadResponse::Missing(self.missing_here(user, id)?).into()
+                UploadResponse::Missing(self.missing_here(user, id).await?).into()
             }
-            UploadOperation::Backlog => UploadResponse::Backlog(self.backlog().await.len()).into(),
+            UploadOperation::Backlog => {
+                let backlog = self.current_backlog();
+                UploadResponse::Backlog(backlog.blobs, backlog.has_no_room).into()
+            }
+            UploadOperation::Find(blobs) => {
+                UploadResponse::Missing(self.lacking_here(user, blobs).await?).into()
+            }
             _ => return Err(denied()),
         })
     }
@@ -120,6 +126,9 @@ impl Uploads {
         let state = self.raft.read();
         let job = state.job_of_attempt(node, attempt).ok_or_else(denied)?;
         let attachments = job.spec.attachments();
+        if !attachments.is_build {
+            check_uploads(&state, job)?;
+        }
         let upload = |id: Option<Digest>| {
             let id = id.filter(|id| attachments.ids().any(|own| own == *id));
             id.and_then(|id| state.uploads().get(&job.owner, id))
@@ -233,6 +242,26 @@ impl Uploads {
             Ok(_) | Err(_) => Err(UploadError::unavailable("the head is behind the leader")),
         }
     }
+}
+
+/// Fails if an upload of a job is lost, or its environment is being built again after a loss.
+fn check_uploads(state: &State, job: &Job) -> Result<(), UploadError> {
+    let ids = job.spec.attachments().ids();
+    for upload in ids.filter_map(|id| state.uploads().get(&job.owner, id)) {
+        if let Some(message) = upload.loss_message() {
+            return Err(UploadError::Rejected(message));
+        }
+        if let Some(built) = upload.environment().filter(|_| !upload.is_complete) {
+            let build = built.build;
+            return Err(match state.job(build) {
+                Some(_) => UploadError::unavailable(format!("job {build} still builds it")),
+                None => UploadError::Rejected(format!(
+                    "its build, job {build}, has failed: submit with its file again"
+                )),
+            });
+        }
+    }
+    Ok(())
 }
 
 fn denied() -> UploadError {

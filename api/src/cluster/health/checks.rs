@@ -1,6 +1,7 @@
 //! The health checks. `GET /health` and the metric `health_check_failing` both run them; each has a
 //! section in `docs/src/admin/runbook.md`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api_types::cluster::health::Severity;
@@ -25,7 +26,7 @@ const NAMES_MAX: usize = 3;
 pub(crate) type Check = fn(&Observed) -> Option<Problem>;
 
 /// All checks by name, causes before their effects.
-pub(crate) const CHECKS: [(&str, Check); 21] = [
+pub(crate) const CHECKS: [(&str, Check); 23] = [
     ("no_leader", no_leader),
     ("state_inconsistent", state_inconsistent),
     ("disk_pressure", disk_pressure),
@@ -40,6 +41,8 @@ pub(crate) const CHECKS: [(&str, Check); 21] = [
     ("node_not_ready", node_not_ready),
     ("node_failing", node_failing),
     ("jobs_unknown", jobs_unknown),
+    ("uploads_missing", uploads_missing),
+    ("uploads_lost", uploads_lost),
     (alarm::BACKUP, backup),
     (alarm::CERTIFICATE_RENEWAL, certificate_renewal),
     (alarm::SCHEDULER_PLUGIN, scheduler_plugin),
@@ -126,10 +129,13 @@ fn problem(severity: Severity, message: String, remedy: &'static str) -> Problem
 
 /// The first names, and the number of the others. `None` without nodes.
 fn names(nodes: &[&Node]) -> Option<String> {
-    let first = nodes.iter().take(NAMES_MAX).map(|node| node.name.as_str());
-    let first = first.collect::<Vec<_>>().join(", ");
-    match nodes.len().saturating_sub(NAMES_MAX) {
-        0 => (!nodes.is_empty()).then_some(first),
+    first_of(&Vec::from_iter(nodes.iter().map(|node| node.name.as_str())))
+}
+
+fn first_of(names: &[&str]) -> Option<String> {
+    let first = names[..names.len().min(NAMES_MAX)].join(", ");
+    match names.len().saturating_sub(NAMES_MAX) {
+        0 => (!names.is_empty()).then_some(first),
         others => Some(format!("{first} and {others} more")),
     }
 }
@@ -254,8 +260,47 @@ fn jobs_unknown(seen: &Observed) -> Option<Problem> {
     Some(problem(Warning, message, remedy))
 }
 
+fn uploads_missing(seen: &Observed) -> Option<Problem> {
+    let backlog = seen.counters.backlog;
+    let (cause, remedy) = if backlog.has_no_room {
+        (
+            ", and has no room for them".to_owned(),
+            "free more than `raft.min_free_mib` plus `storage.min_free_mib` on the disk of its \
+             data directory, and remove no other head until then",
+        )
+    } else if backlog.unavailable > 0 {
+        (
+            format!(
+                ", and no head that responds has {} of them",
+                backlog.unavailable
+            ),
+            "start the other heads; if they are lost for good, remove their nodes",
+        )
+    } else {
+        (
+            String::new(),
+            "wait, and remove no other head; if the number does not fall, read its log",
+        )
+    };
+    let message = format!("lacks {} of the blobs of uploads{cause}", backlog.blobs);
+    (backlog.blobs > 0).then(|| seen.local(Warning, &message, remedy))
+}
+
+fn uploads_lost(seen: &Observed) -> Option<Problem> {
+    let lost = || seen.state.uploads().recently_lost(seen.now);
+    let owners = BTreeSet::from_iter(lost().map(|(user, _)| user.0.as_str()));
+    let owners = first_of(&Vec::from_iter(owners))?;
+    let message = format!(
+        "uploads that no head has any more: {}, of {owners}",
+        lost().count()
+    );
+    let remedy = "ask the owners to submit the files again, or to remove what `goctl uploads` \
+                  shows as lost; or copy the folder `uploads` from a former head";
+    Some(problem(Warning, message, remedy))
+}
+
 fn backup(seen: &Observed) -> Option<Problem> {
-    let remedy = "correct that; the next successful backup clears the alarm";
+    let remedy = "correct that; the next complete backup clears the alarm";
     seen.alarm(alarm::BACKUP, remedy)
 }
 

@@ -1,12 +1,12 @@
 //! A mock backend whose responses are set by the test.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use api::Backend;
 use api::backend::files::FileBackend;
-use api::backend::files::UploadBackend;
+use api::backend::files::{Backlog, Blobs, UploadBackend};
 use api::backend::samples::{AttemptLocation, PointStream, SampleBackend};
 use api::backend::sessions::{NodeSession, OpenSession, Output, SessionError, SessionInfo};
 use api::backend::{
@@ -225,6 +225,7 @@ impl Backend for MockBackend {
     fn save_snapshot(
         &self,
         _: String,
+        _: bool,
     ) -> BoxFuture<'_, Result<api::backend::SnapshotStream, BackendError>> {
         let content: api::backend::SnapshotStream = Box::pin(futures_util::stream::empty());
         Box::pin(async { Ok(content) })
@@ -397,5 +398,20 @@ impl UploadBackend for MockBackend {
     fn read(&self, user: UserName, blob: Blob) -> BoxFuture<'_, Result<Bytes, BackendError>> {
         let content = self.files.blobs.lock().unwrap().get(&(user, blob)).cloned();
         Box::pin(async { content.ok_or(BackendError::Missing) })
+    }
+
+    fn backlog_of(&self, _: NodeId) -> BoxFuture<'_, Option<Backlog>> {
+        Box::pin(async { Some(self.counters.lock().unwrap().backlog) })
+    }
+
+    /// The first head has all blobs, and the others have none.
+    fn only_on(&self, head: NodeId, _: BTreeSet<NodeId>) -> BoxFuture<'_, Blobs> {
+        let stored = self.files.blobs.lock().unwrap();
+        let blobs = stored
+            .keys()
+            .filter(|_| head == FIRST_HEAD_ID)
+            .cloned()
+            .collect();
+        Box::pin(async { blobs })
     }
 }

@@ -1,7 +1,7 @@
 //! Status of the Raft group, as one head sees it.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use crate::nodes::{Alarm, DesiredRaftRole};
 
@@ -37,6 +37,12 @@ pub struct RaftStatus {
     /// Number of segments of the history that this head has yet to fetch from other heads.
     #[serde(default)]
     pub missing_segments: u64,
+    /// Number of complete uploads and environments.
+    #[serde(default)]
+    pub uploads: u64,
+    /// Number of those that are lost, because no head has a part of them.
+    #[serde(default)]
+    pub lost_uploads: u64,
     /// When the newest complete backup was taken, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup_at: Option<String>,
@@ -66,6 +72,21 @@ pub struct Member {
     /// Number of entries that the member lags behind. Only set on the leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<u64>,
+    /// Number of blobs of uploads that the member has yet to fetch. Absent if it does not respond.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_blobs: Option<u64>,
+    /// True if the member lacks blobs, and its disk has no room for them.
+    #[serde(default)]
+    pub no_room_for_blobs: bool,
+}
+
+/// Query parameters of the requests that demote or remove a head.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct RemovalQuery {
+    /// Proceed even if the head may have the only copy of some uploads. Default: false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lose_uploads: Option<bool>,
 }
 
 /// Response of `GET /raft/hash`.

@@ -2,7 +2,8 @@
 //!
 //! A file has a line with the format, a line with the [`Manifest`] as JSON, encrypted blocks that
 //! each begin with their length (32 bits, big-endian), a length of zero, and the SHA-256 of
-//! everything before. The checksum can therefore be verified without the passphrase.
+//! everything before. The checksum can therefore be verified without the passphrase. A head that
+//! cannot finish a file ends it with the highest length, and a line with the cause.
 
 use std::fmt;
 use std::io::{self, BufRead, Read, Write};
@@ -19,6 +20,8 @@ pub const PASSPHRASE_BYTES_MAX: usize = 1_024;
 const FORMAT_LINE: &[u8] = b"GO-Docker snapshot 1\n";
 const LINE_BYTES_MAX: u64 = 16 << 10;
 const BLOCK_BYTES_MAX: u32 = 16 << 20;
+/// In place of the length of a block: the cause of a failure follows.
+const FAILURE: u32 = u32::MAX;
 
 /// Request body of `POST /snapshots`.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
@@ -26,6 +29,9 @@ const BLOCK_BYTES_MAX: u32 = 16 << 20;
 pub struct SnapshotRequest {
     /// Encrypts the backup: 16 to 1,024 bytes. The cluster does not store it.
     pub passphrase: String,
+    /// Take the backup even if it lacks uploads. Default: false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub allow_incomplete: Option<bool>,
 }
 
 impl fmt::Debug for SnapshotRequest {
@@ -61,6 +67,23 @@ pub struct Manifest {
     pub history_bytes: u64,
     /// Segments of the history that the head lacked, and so does the backup.
     pub missing_segments: u64,
+    /// Uploads that it lacks, because they were lost or no responding head had them. Releases
+    /// up to 0.2.0 did not count them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_uploads: Option<u64>,
+}
+
+impl Manifest {
+    /// What the backup lacks; `None` if it is complete.
+    pub fn lacks(&self) -> Option<String> {
+        let counts = [
+            (self.missing_uploads.unwrap_or(0), "of the uploads"),
+            (self.missing_segments, "of the segments of the history"),
+        ];
+        let lacking = counts.into_iter().filter(|(count, _)| *count > 0);
+        let texts = Vec::from_iter(lacking.map(|(count, what)| format!("{count} {what}")));
+        (!texts.is_empty()).then(|| texts.join(" and "))
+    }
 }
 
 /// Returns the passphrase in the text of a file, without the line break at its end.
@@ -117,6 +140,16 @@ impl<W: Write> Writer<W> {
         self.output.flush()
     }
 
+    /// Ends the file with the reason why it cannot be finished, which [`Reader`] reports.
+    ///
+    /// # Errors
+    /// Those of the output.
+    pub fn fail(mut self, cause: &str) -> io::Result<()> {
+        self.write(&FAILURE.to_be_bytes())?;
+        writeln!(self.output, "{cause}")?;
+        self.output.flush()
+    }
+
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.hash.update(bytes);
         self.output.write_all(bytes)
@@ -157,7 +190,8 @@ impl<R: BufRead> Reader<R> {
     /// Reads the next block; `None` at the end, after the checksum is verified.
     ///
     /// # Errors
-    /// Those of the input, or if it is truncated or damaged.
+    /// Those of the input, or if it is truncated or damaged. [`io::ErrorKind::Other`] with the
+    /// cause that [`Writer::fail`] has written.
     pub fn next_block(&mut self) -> io::Result<Option<Vec<u8>>> {
         let mut length = [0; 4];
         self.read(&mut length)?;
@@ -167,6 +201,14 @@ impl<R: BufRead> Reader<R> {
                 let mut block = vec![0; length as usize];
                 self.read(&mut block)?;
                 Ok(Some(block))
+            }
+            FAILURE => {
+                let mut cause = String::new();
+                (self.input.by_ref().take(LINE_BYTES_MAX)).read_line(&mut cause)?;
+                let cause = cause.replace(char::is_control, "");
+                Err(io::Error::other(format!(
+                    "the head could not finish the backup: {cause}"
+                )))
             }
             _ => Err(invalid("the snapshot is damaged: a block is too large")),
         }
@@ -207,6 +249,18 @@ fn invalid(reason: &str) -> io::Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn unfinished_file_names_the_cause() -> io::Result<()> {
+        let mut file = Vec::new();
+        let (mut writer, _) = Writer::new(&mut file, &Manifest::default())?;
+        writer.write_block(b"first")?;
+        writer.fail("the disk has failed")?;
+        let error = Reader::new(&file[..])?.verify().unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::Other);
+        assert!(error.to_string().ends_with(": the disk has failed"));
+        Ok(())
+    }
 
     #[test]
     fn every_flipped_bit_and_every_truncation_is_detected() -> io::Result<()> {

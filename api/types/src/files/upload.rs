@@ -73,6 +73,10 @@ pub struct Upload {
     pub entries: u64,
     /// True if the heads have all of it.
     pub complete: bool,
+    /// Since when no head has a part of it. Upload the same content, or create the environment,
+    /// again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_at: Option<String>,
     /// An unfinished job or a template that needs it, as text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub needed_by: Option<String>,

@@ -185,6 +185,9 @@ fn row(head: &Node, raft: &RaftStatus, is_admin: bool) -> Markup {
                 @if role != head.raft_role {
                     span .muted { ", soon " (role_name(head.raft_role)) }
                 }
+                @if let Some(blobs @ 1..) = member.and_then(|member| member.missing_blobs) {
+                    span .muted { ", lacks " (blobs) " of the blobs of uploads" }
+                }
             }
             td .number { (format::or_empty(member.and_then(|member| member.matched))) }
             td .number { (format::or_empty(member.and_then(|member| member.lag))) }

@@ -16,7 +16,9 @@ pub(crate) fn summary(id: &str, upload: &Result<Upload>) -> Markup {
         @match upload {
             Ok(upload) => {
                 strong { (super::line(&upload.name)) } " "
-                @if upload.complete { (format::size(upload.size_bytes)) } @else { "not ready" }
+                @if upload.complete { (format::size(upload.size_bytes)) }
+                @else if upload.lost_at.is_some() { "is lost: no head has it any more" }
+                @else { "not ready" }
             },
             Err(error) => {
                 code { (super::clip(id, ID_CHARS_MAX)) } " "

@@ -145,7 +145,7 @@ fn print(session: &Session, status: &RaftStatus) -> Result<(), CliError> {
     let backup = status.last_backup_at.iter();
     let backup = backup.map(|at| format::format_time(at, &session.output.view));
     let backup = backup.map(|at| format!("last backup {at}\n"));
-    let summary = summary(status) + &backup.chain(alarms).collect::<String>();
+    let summary = summary(status) + &uploads(status) + &backup.chain(alarms).collect::<String>();
     session
         .output
         .print_with_table(status, &summary, &rows, &columns())
@@ -177,6 +177,35 @@ fn summary(status: &RaftStatus) -> String {
         format::sanitize(&status.name),
         format::size(status.history_bytes),
     )
+}
+
+/// Says which heads lack blobs. Empty if the cluster has no uploads.
+fn uploads(status: &RaftStatus) -> String {
+    if status.uploads == 0 && status.lost_uploads == 0 {
+        return String::new();
+    }
+    let gaps = status.members.iter().filter_map(|member| {
+        let name = name_of(status, member.node);
+        Some(match member.missing_blobs {
+            Some(0) => return None,
+            Some(count) if member.no_room_for_blobs => {
+                format!("  {name} lacks {count} of their blobs, and has no room for them\n")
+            }
+            Some(count) => format!("  {name} lacks {count} of their blobs\n"),
+            None => format!("  {name} does not say which it has\n"),
+        })
+    });
+    let gaps = String::from_iter(gaps);
+    let place = if gaps.is_empty() && status.uploads > 0 {
+        " on every head"
+    } else {
+        ""
+    };
+    let lost = match status.lost_uploads {
+        0 => String::new(),
+        count => format!(", {count} lost"),
+    };
+    format!("uploads {}{place}{lost}\n{gaps}", status.uploads)
 }
 
 /// A head in the list of members.

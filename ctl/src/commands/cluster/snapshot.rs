@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use api_types::cluster::snapshot::{Manifest, Reader, SnapshotRequest, parse_passphrase};
-use reqwest::Method;
+use api_types::problem::code;
+use reqwest::{Method, Response};
 
 use crate::args::admin::Snapshot;
 use crate::client::{Request, response_interrupted};
@@ -28,7 +29,7 @@ pub async fn run(session: &Session, args: Snapshot) -> Result<(), CliError> {
             passphrase_file,
         } => {
             let save = save(session, &file, &passphrase_file);
-            let manifest = session.client()?.with_timeout(save).await?;
+            let (manifest, file) = session.client()?.with_timeout(save).await?;
             report(session, &manifest, &file, "saved")
         }
         Snapshot::Inspect { file } => {
@@ -40,7 +41,8 @@ pub async fn run(session: &Session, args: Snapshot) -> Result<(), CliError> {
             file,
             passphrase_file,
             yes,
-        } => restore(session, &file, &passphrase_file, yes),
+            lose_uploads,
+        } => restore(session, &file, &passphrase_file, yes, lose_uploads),
     }
 }
 
@@ -54,15 +56,17 @@ impl Drop for Unfinished {
     }
 }
 
-/// Replaces the file only by a backup that is complete and on disk.
-async fn save(session: &Session, to: &Path, passphrase_file: &Path) -> Result<Manifest, CliError> {
+/// Replaces the file only by a backup that is complete and on disk. Returns the file that it wrote.
+async fn save(
+    session: &Session,
+    to: &Path,
+    passphrase_file: &Path,
+) -> Result<(Manifest, PathBuf), CliError> {
     let text = read_text(passphrase_file, CONFIG_BYTES_MAX)?;
     let passphrase = parse_passphrase(&text).map_err(|reason| {
         let error = CliError::usage(reason).field("--passphrase-file");
         error.hint("generate one: openssl rand -base64 32")
     })?;
-    let passphrase = passphrase.to_owned();
-    let request = Request::new(Method::POST, "/snapshots").body(&SnapshotRequest { passphrase })?;
     if to.exists() && !to.is_file() {
         let message = format!("{}: not a regular file", to.display());
         return Err(CliError::usage(message).hint("name the file to write"));
@@ -74,16 +78,44 @@ async fn save(session: &Session, to: &Path, passphrase_file: &Path) -> Result<Ma
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
     let mut file = options.open(&part).map_err(failed(to))?;
     let part = Unfinished(part);
-    let mut response = session.client()?.send(&request.idempotent().slow()).await?;
-    let interrupted = |error| response_interrupted(&error);
+    let mut response = request(session, passphrase).await?;
+    let interrupted = |error| match open(&part.0).and_then(Reader::verify) {
+        // The head has written why it gives up.
+        Err(cause) if cause.kind() == io::ErrorKind::Other => failed(to)(cause),
+        Ok(_) | Err(_) => response_interrupted(&error),
+    };
     while let Some(chunk) = response.chunk().await.map_err(interrupted)? {
         file.write_all(&chunk).map_err(failed(to))?;
     }
     file.sync_all().map_err(failed(to))?;
     let manifest = open(&part.0).and_then(Reader::verify);
     let manifest = manifest.map_err(failed(to))?;
-    fs::rename(&part.0, to).map_err(failed(to))?;
-    Ok(manifest)
+    let to = if manifest.lacks().is_some() && to.exists() {
+        to.with_added_extension("incomplete")
+    } else {
+        to.to_owned()
+    };
+    fs::rename(&part.0, &to).map_err(failed(&to))?;
+    Ok((manifest, to))
+}
+
+/// Requests a complete backup, or else prints what it lacks and requests the rest.
+async fn request(session: &Session, passphrase: &str) -> Result<Response, CliError> {
+    let send = async |allow_incomplete| {
+        let body = SnapshotRequest {
+            passphrase: passphrase.into(),
+            allow_incomplete,
+        };
+        let request = Request::new(Method::POST, "/snapshots").body(&body)?;
+        session.client()?.send(&request.idempotent().slow()).await
+    };
+    match send(None).await {
+        Err(error) if error.has_code(code::CONFLICT) => {
+            print_stderr(&format!("warning: {}", error.message));
+            send(Some(true)).await
+        }
+        result => result,
+    }
 }
 
 fn open(path: &Path) -> io::Result<Reader<BufReader<File>>> {
@@ -99,11 +131,19 @@ fn failed(path: &Path) -> impl FnOnce(io::Error) -> CliError {
 }
 
 fn report(session: &Session, manifest: &Manifest, file: &Path, what: &str) -> Result<(), CliError> {
-    if manifest.missing_segments > 0 {
-        let count = manifest.missing_segments;
-        print_stderr(&format!(
-            "warning: the backup lacks {count} segments of the history; another head may have them"
-        ));
+    if let Some(lacks) = manifest.lacks() {
+        let message = format!(
+            "{} {what}, but incomplete: it lacks {lacks}",
+            file.display()
+        );
+        let hint = "keep the earlier backups; `goctl admin health` shows what the heads lack";
+        return Err(CliError::failed(message).hint(hint));
+    }
+    if manifest.missing_uploads.is_none() {
+        session.output.status(
+            "note: an earlier release took it, so only `goagent restore --check` can tell \
+             whether it has all uploads",
+        );
     }
     let (file, index) = (file.display(), manifest.index);
     let cluster = format::sanitize(&manifest.cluster_name);
@@ -130,11 +170,20 @@ fn inspect(session: &Session, manifest: &Manifest) -> Result<(), CliError> {
         ("history", format::size(manifest.history_bytes) + &missing),
     ];
     let fields = fields.map(|(label, text)| (label, Some(format::sanitize(&text))));
+    let mut fields = Vec::from(fields);
+    let uploads = manifest.missing_uploads.filter(|count| *count > 0);
+    fields.extend(uploads.map(|count| ("uploads", Some(format!("{count} missing")))));
     (session.output).print_one(manifest, |_| format_fields(&fields))
 }
 
 /// Only `goagent` can write a data directory.
-fn restore(session: &Session, file: &Path, passphrase: &Path, yes: bool) -> Result<(), CliError> {
+fn restore(
+    session: &Session,
+    file: &Path,
+    passphrase: &Path,
+    yes: bool,
+    lose_uploads: bool,
+) -> Result<(), CliError> {
     let manifest = open(file).map_err(failed(file))?.manifest;
     let prompt = format::sanitize(&format!(
         "Return cluster {} to {}, with this machine as its only head?",
@@ -142,7 +191,10 @@ fn restore(session: &Session, file: &Path, passphrase: &Path, yes: bool) -> Resu
     ));
     session.confirm(&prompt, yes)?;
     let mut goagent = Command::new("goagent");
-    goagent.args(["restore", "--yes", "--passphrase-file"]);
+    goagent
+        .arg("restore")
+        .args(lose_uploads.then_some("--lose-uploads"));
+    goagent.args(["--yes", "--passphrase-file"]);
     let status = goagent.arg(passphrase).arg("--").arg(file).status();
     let status = status.map_err(|error| {
         let hint = "run this as root on the machine that becomes the head";

@@ -10,6 +10,8 @@ use crate::output::table::{Column, ColumnPriority};
 use crate::output::{View, fields, format};
 use crate::session::Session;
 
+const LOST: &str = "no head has a lost upload any more: submit the same files again to repair it";
+
 /// `goctl uploads …`.
 ///
 /// # Errors
@@ -21,6 +23,9 @@ pub async fn run(session: &Session, action: Option<UploadAction>) -> Result<(), 
         UploadAction::List => {
             let list: UploadList = client.request_json(&Request::get("/uploads")).await?;
             session.output.list(&list.items, &columns())?;
+            if list.items.iter().any(|upload| upload.lost_at.is_some()) {
+                session.output.status(LOST);
+            }
             session.output.status(&format!(
                 "{} of {} used",
                 format::size(list.usage_bytes),
@@ -59,6 +64,7 @@ fn describe(upload: &Upload, view: &View) -> String {
         ("upload", Some(upload.id.clone())),
         ("name", Some(format::sanitize(&upload.name))),
         ("kind", Some(kind(upload, view))),
+        ("remedy", upload.lost_at.as_ref().map(|_| LOST.into())),
         ("size", Some(format::size(upload.size_bytes))),
         ("kept", Some(kept(upload, view))),
         (
@@ -85,7 +91,7 @@ fn columns() -> [Column<Upload>; 5] {
         Column::left("name", ColumnPriority::Always, |upload, _| {
             format::sanitize(&upload.name)
         }),
-        Column::left("kind", ColumnPriority::Normal, kind),
+        Column::left("kind", ColumnPriority::Always, kind),
         Column::right("size", ColumnPriority::Always, |upload: &Upload, _| {
             format::size(upload.size_bytes)
         })
@@ -102,6 +108,8 @@ fn kind(upload: &Upload, _: &View) -> String {
     };
     if upload.complete {
         kind.into()
+    } else if upload.lost_at.is_some() {
+        format!("{kind} (lost)")
     } else {
         format!("{kind} (incomplete)")
     }

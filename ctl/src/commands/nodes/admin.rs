@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api_types::cluster::raft::RemovalQuery;
 use api_types::nodes::{
     DesiredRaftRole, DrainRequest, LabelRequest, Node, NodeList, NodeRole, NodeStatus,
     RaftMemberRequest,
@@ -24,6 +25,16 @@ use crate::session::Session;
 /// # Errors
 /// Returns the error of the server.
 pub async fn head(session: &Session, args: Head) -> Result<(), CliError> {
+    let query = removal_query(matches!(
+        args,
+        Head::Demote {
+            lose_uploads: true,
+            ..
+        } | Head::Remove {
+            lose_uploads: true,
+            ..
+        }
+    ));
     let (name, raft_role, result) = match args {
         Head::List => {
             let list: NodeList = session
@@ -41,8 +52,8 @@ pub async fn head(session: &Session, args: Head) -> Result<(), CliError> {
             DesiredRaftRole::Voter,
             "becomes a voter once it is up to date",
         ),
-        Head::Demote { head } => (head, DesiredRaftRole::Learner, "becomes a learner"),
-        Head::Remove { head, yes } => {
+        Head::Demote { head, .. } => (head, DesiredRaftRole::Learner, "becomes a learner"),
+        Head::Remove { head, yes, .. } => {
             let name = format::sanitize(&head);
             session.confirm(&format!("Remove {name} from the Raft cluster?"), yes)?;
             (head, DesiredRaftRole::None, "leaves the Raft cluster")
@@ -52,7 +63,9 @@ pub async fn head(session: &Session, args: Head) -> Result<(), CliError> {
         Method::PUT,
         format!("/raft/members/{}", percent_encode(&name)),
     );
-    let request = request.body(&RaftMemberRequest { raft_role })?;
+    let request = request
+        .query(&query)?
+        .body(&RaftMemberRequest { raft_role })?;
     let node: Node = session.client()?.request_json(&request).await?;
     if raft_role != DesiredRaftRole::Voter {
         crate::commands::cluster::raft::wait_demoted(session.client()?, &node).await?;
@@ -111,11 +124,16 @@ pub async fn node(session: &Session, args: NodeArgs) -> Result<(), CliError> {
             }
             (Request::new(Method::DELETE, drain(&node)), "undrained")
         }
-        NodeArgs::Remove { node, yes } => {
+        NodeArgs::Remove {
+            node,
+            yes,
+            lose_uploads,
+        } => {
             let name = format::sanitize(&node);
             session.confirm(&format!("Remove node {name} permanently?"), yes)?;
+            let request = Request::new(Method::DELETE, path(&node));
             client
-                .execute(&Request::new(Method::DELETE, path(&node)))
+                .execute(&request.query(&removal_query(lose_uploads))?)
                 .await?;
             return session.output.stdout(&format!("node {name} removed\n"));
         }
@@ -131,6 +149,12 @@ pub async fn node(session: &Session, args: NodeArgs) -> Result<(), CliError> {
         }
         line + "\n"
     })
+}
+
+fn removal_query(lose_uploads: bool) -> RemovalQuery {
+    RemovalQuery {
+        lose_uploads: lose_uploads.then_some(true),
+    }
 }
 
 /// Refuses a deadline in the past: it is probably mistyped, and would preempt the jobs at once.

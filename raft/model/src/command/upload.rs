@@ -53,4 +53,12 @@ pub enum UploadChange {
         /// The archive of the environment, in order.
         parts: Vec<Part>,
     },
+    /// Records that no head has one of its parts, or that the heads have all of them again.
+    SetLost {
+        /// True marks a complete upload as lost, and false a lost one as complete.
+        #[serde(with = "versioned::VariantSince::<3>")]
+        is_lost: bool,
+        /// For an environment: the build job whose parts the leader has looked for.
+        build: Option<JobId>,
+    },
 }

@@ -2,6 +2,7 @@
 //! log (`docs/adr/0045-uploads.md`). The state has only the digests and sizes of their parts.
 
 use alloc::boxed::Box;
+use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -10,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::JobId;
 use crate::unit::{Bytes, Millis, Timestamp};
+use crate::users::UserName;
 
 /// Where jobs find their environment.
 pub const ENVIRONMENT_PATH: &str = "/mnt/environment";
@@ -23,6 +25,10 @@ const ALGORITHM: &str = "sha256:";
 /// The least that a blob counts against the quota: one block of a file system.
 const BLOCK_BYTES: u64 = 4 << 10;
 const DAY_SECONDS: u64 = 86_400;
+/// Uploads that one message names.
+const NAMED_MAX: usize = 5;
+/// Characters of each name in it.
+const NAME_CHARS_MAX: usize = 40;
 
 /// A SHA-256 digest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -59,6 +65,9 @@ pub struct Upload {
     pub is_complete: bool,
     /// When it was last uploaded, or a job with it has finished.
     pub used_at: Timestamp,
+    /// Since when no head has one of its parts. It is then not complete.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub lost_at: Option<Timestamp>,
 }
 
 /// What an upload contains.
@@ -212,12 +221,48 @@ impl Upload {
         }
     }
 
+    /// If it is lost: the cause and the remedy, for its owner.
+    pub fn loss_message(&self) -> Option<String> {
+        let remedy = match self.content {
+            Content::Files | Content::Entries => "submit the same files again",
+            Content::Environment(_) => "submit with its file again, which builds it anew",
+        };
+        let name = self.short_name();
+        self.lost_at
+            .map(|_| format!("{name} is lost, because no head has it any more: {remedy}"))
+    }
+
+    fn short_name(&self) -> String {
+        let printable = self.name.chars().filter(|letter| !letter.is_control());
+        format!("`{}`", String::from_iter(printable.take(NAME_CHARS_MAX)))
+    }
+
     /// When it is removed, unless a job or a template needs it.
     pub fn expires_at(&self, policy: &SoftwarePolicy) -> Timestamp {
         self.used_at.plus(match self.content {
             Content::Environment(_) => policy.environment_retention,
             Content::Files | Content::Entries => policy.upload_retention,
         })
+    }
+}
+
+/// The number and the size of some uploads, and the first names with their owners. `None` if there
+/// are none.
+pub fn describe<'a>(uploads: impl Iterator<Item = (&'a UserName, &'a Upload)>) -> Option<String> {
+    let uploads = Vec::from_iter(uploads);
+    let bytes: u64 = uploads.iter().map(|(_, upload)| upload.size().0).sum();
+    let size = match bytes.div_ceil(1 << 10) {
+        kibibytes @ ..1_024 => format!("{kibibytes}K"),
+        1_024.. => format!("{}M", bytes >> 20),
+    };
+    let first = uploads.iter().take(NAMED_MAX);
+    let names = first.map(|(user, upload)| format!("{} of {user}", upload.short_name()));
+    let names = Vec::from_iter(names).join(", ");
+    match uploads.len() {
+        0 => None,
+        1 => Some(format!("1 upload with {size} ({names})")),
+        count @ ..=NAMED_MAX => Some(format!("{count} uploads with {size} ({names})")),
+        count => Some(format!("{count} uploads with {size} ({names}, and others)")),
     }
 }
 

@@ -6,11 +6,16 @@ use rpds::RedBlackTreeMapSync as Map;
 
 use super::{State, entry};
 use crate::files::upload::{Blob, Digest, Upload};
-use crate::unit::{Bytes, Timestamp};
+use crate::unit::{Bytes, Millis, Timestamp};
 use crate::users::UserName;
 
 /// The memory that a part and its index entry take. Records and texts count in this unit too.
 const PART_MEMORY_BYTES: usize = 128;
+/// What a record counts without its texts. A constant, because all releases must agree on it.
+const RECORD_MEMORY_BYTES: usize = 64;
+/// How long health checks and backups report a lost upload that its owner has neither sent again
+/// nor removed.
+const LOSS_REPORT_PERIOD: Millis = Millis::seconds(7 * 86_400);
 
 /// The uploads of all users.
 #[derive(Clone, Default)]
@@ -44,6 +49,36 @@ impl Uploads {
     pub fn of(&self, user: &UserName) -> impl Iterator<Item = (Digest, &Upload)> + use<'_> {
         let uploads = self.users.get(user).into_iter().flat_map(|own| &own.by_id);
         uploads.map(|(id, upload)| (*id, upload))
+    }
+
+    /// The uploads of all users.
+    pub fn all(&self) -> impl Iterator<Item = (&UserName, Digest, &Upload)> {
+        self.users()
+            .flat_map(|user| self.of(user).map(move |(id, upload)| (user, id, upload)))
+    }
+
+    /// The complete uploads with a blob that `filter` accepts.
+    pub fn complete_with(
+        &self,
+        filter: impl Fn(&UserName, Blob) -> bool,
+    ) -> impl Iterator<Item = (&UserName, &Upload)> {
+        let all = self.all().map(|(user, _, upload)| (user, upload));
+        all.filter(move |(user, upload)| {
+            upload.is_complete && upload.blobs().any(|blob| filter(user, blob))
+        })
+    }
+
+    /// The number of lost uploads.
+    pub fn lost_count(&self) -> usize {
+        let lost = self.all().filter(|(_, _, upload)| upload.lost_at.is_some());
+        lost.count()
+    }
+
+    /// The lost uploads that administrators are still told about.
+    pub fn recently_lost(&self, now: Timestamp) -> impl Iterator<Item = (&UserName, &Upload)> {
+        let is_recent = move |at: Timestamp| now.since(at) < LOSS_REPORT_PERIOD;
+        let all = self.all().map(|(user, _, upload)| (user, upload));
+        all.filter(move |(_, upload)| upload.lost_at.is_some_and(is_recent))
     }
 
     /// True if an upload of the user has this blob.
@@ -119,7 +154,7 @@ fn weight(upload: &Upload) -> usize {
     let packages = upload
         .environment()
         .map_or(0, |built| built.installed.packages.len());
-    let bytes = size_of::<Upload>() + upload.name.len() + packages;
+    let bytes = RECORD_MEMORY_BYTES + upload.name.len() + packages;
     upload.parts.len() + bytes.div_ceil(PART_MEMORY_BYTES)
 }
 

@@ -45,6 +45,10 @@ pub(crate) fn commands() -> Vec<Command> {
             installed: installed(),
             parts: vec![PART],
         },
+        UploadChange::SetLost {
+            is_lost: true,
+            build: Some(JobId(300)),
+        },
     ];
     let changes = changes.map(|change| {
         Command::ChangeUpload(Box::new(ChangeUpload {
@@ -60,7 +64,10 @@ pub(crate) fn commands() -> Vec<Command> {
     };
     changes
         .into_iter()
-        .chain([Command::SetSoftwarePolicy(policy.into())])
+        .chain([
+            Command::SetSoftwarePolicy(policy.into()),
+            Command::ExpireBy(Timestamp(1_500_000_000_000)),
+        ])
         .collect()
 }
 
@@ -76,8 +83,15 @@ pub(crate) fn records(samples: &mut Samples, name: &str) {
         parts: vec![PART].into(),
         is_complete: true,
         used_at: Timestamp(1_500_000_000_000),
+        lost_at: None,
     };
     samples.put(name, &upload, &form());
+    let lost = Upload {
+        is_complete: false,
+        lost_at: Some(Timestamp(1_600_000_000_000)),
+        ..upload
+    };
+    samples.put("upload.lost", &lost, &form());
     let mut spec = fixtures::spec();
     spec.attachments = Some(
         Attachments {

@@ -40,6 +40,9 @@ pub enum UploadOperation {
     Missing(Digest),
     /// Count the blobs of all users that this head has yet to fetch.
     Backlog,
+    /// List those of these blobs that are not on the disk of this head. It needs no state for that,
+    /// so it also responds after it has left the Raft group.
+    Find(#[serde(with = "versioned::VariantSince::<3>")] Vec<Blob>),
 }
 
 /// The response to an [`UploadRequest`].
@@ -51,8 +54,11 @@ pub enum UploadResponse {
     Upload(Upload),
     /// Blobs that are missing.
     Missing(Vec<Blob>),
-    /// The number of blobs to fetch.
-    Backlog(usize),
+    /// The number of blobs to fetch, and whether the disk has no room for them.
+    Backlog(
+        usize,
+        #[serde(default, with = "versioned::OptionalSince::<3>")] bool,
+    ),
 }
 
 /// Why a request has failed.

@@ -19,7 +19,7 @@ use crate::jobs::image;
 use crate::jobs::spec::JobSpec;
 use crate::limits;
 use crate::table::RecordKey;
-use crate::unit::Millis;
+use crate::unit::{Millis, Timestamp};
 use crate::users::UserName;
 
 /// The end of a job rewrites the record of an upload at most this often.
@@ -52,6 +52,7 @@ impl ApplyContext<'_> {
                 self.use_upload(&user, id);
                 if let Some(upload) = self.state.uploads.get_mut(&user, id) {
                     upload.is_complete = true;
+                    upload.lost_at = None;
                 }
                 self.mark_dirty(RecordKey::Upload(user, id));
             }
@@ -70,6 +71,7 @@ impl ApplyContext<'_> {
                 installed,
                 parts,
             } => self.record_build(&user, id, build, installed, parts)?,
+            UploadChange::SetLost { is_lost, build } => self.set_lost(user, id, is_lost, build),
         }
         Ok(Reply::Done)
     }
@@ -126,6 +128,9 @@ impl ApplyContext<'_> {
             if upload.content != content {
                 return Err(invalid(field, format!("{id} is another kind of upload")));
             }
+            if let Some(message) = upload.loss_message() {
+                return Err(invalid(field, message));
+            }
             if !upload.is_complete {
                 return Err(invalid(
                     field,
@@ -164,6 +169,9 @@ impl ApplyContext<'_> {
         let Some(Environment { build, image, .. }) = upload.environment() else {
             return refuse(format!("{id} is another kind of upload"));
         };
+        if let Some(message) = upload.loss_message() {
+            return refuse(message);
+        }
         if *image != spec.image {
             let image = image::familiar(image);
             return refuse(format!(
@@ -236,9 +244,27 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Removes expired uploads, and returns their number.
-    pub(in crate::apply) fn expire_uploads(&mut self) -> usize {
-        let expired = Vec::from_iter(self.state.expired_uploads(self.now()).take(EXPIRED_MAX));
+    /// Does nothing if the upload was removed or built again since the leader has read it.
+    fn set_lost(&mut self, user: UserName, id: Digest, is_lost: bool, build: Option<JobId>) {
+        let now = self.now();
+        let Some(upload) = self.state.uploads.get_mut(&user, id) else {
+            return;
+        };
+        let is_due = if is_lost {
+            upload.is_complete
+        } else {
+            upload.lost_at.is_some()
+        };
+        if is_due && upload.environment().map(|built| built.build) == build {
+            upload.is_complete = !is_lost;
+            upload.lost_at = is_lost.then_some(now);
+            self.mark_dirty(RecordKey::Upload(user, id));
+        }
+    }
+
+    /// Removes the uploads that have expired by `time`, and returns their number.
+    pub(in crate::apply) fn expire_uploads(&mut self, time: Timestamp) -> usize {
+        let expired = Vec::from_iter(self.state.expired_uploads(time).take(EXPIRED_MAX));
         let count = expired.len();
         for (user, id) in expired {
             self.remove_upload(user, id);
@@ -340,6 +366,7 @@ impl ApplyContext<'_> {
             parts: Arc::new(parts),
             is_complete: false,
             used_at: self.now(),
+            lost_at: None,
         };
         let size = upload.size();
         let quota = self.state.policy.software.upload_quota;

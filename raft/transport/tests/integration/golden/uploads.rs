@@ -40,8 +40,10 @@ pub(super) fn put(samples: &mut Samples) {
         UploadOperation::Built(Installed::default(), parts.clone()),
         UploadOperation::Missing(digest),
         UploadOperation::Backlog,
+        UploadOperation::Find(vec![blob]),
     ];
-    let names = variants!(UploadOperation: Describe, Read, Write, Entry, Built, Missing, Backlog);
+    let names = variants!(UploadOperation: Describe, Read, Write, Entry, Built, Missing,
+        Backlog, Find);
     samples.put_all(names, &operations, &framed());
     let request = UploadRequest {
         user: "alice".into(),
@@ -56,12 +58,14 @@ pub(super) fn put(samples: &mut Samples) {
         parts: parts.into(),
         is_complete: true,
         used_at: model::Timestamp(5),
+        lost_at: None,
     };
     let responses = [
         UploadResponse::Done,
         UploadResponse::Upload(upload),
         UploadResponse::Missing(vec![blob]),
-        UploadResponse::Backlog(300),
+        UploadResponse::Backlog(300, false),
+        UploadResponse::Backlog(300, true),
     ];
     samples.put_all(
         variants!(UploadResponse: Done, Upload, Missing, Backlog),
