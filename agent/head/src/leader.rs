@@ -8,6 +8,7 @@
 mod certificates;
 mod context;
 mod dispatch;
+mod expiry_clock;
 pub(crate) mod influx;
 mod membership;
 mod node_alarms;
@@ -34,6 +35,7 @@ use transport::tls::SecretCipher;
 
 use crate::sessions::{LeaderStatus, Sessions};
 use context::{LeaderContext, RETRY_INTERVAL};
+use expiry_clock::ExpiryClock;
 use influx::config::InfluxConfig;
 use notifications::Notifier;
 use notifications::metrics::DeliveryMetrics;
@@ -51,6 +53,7 @@ pub struct LeaderLoop {
     influx: Arc<InfluxConfig>,
     scheduler_metrics: Arc<SchedulerMetrics>,
     scheduler_programs: PathBuf,
+    expiry_clock: Arc<ExpiryClock>,
     /// The term in which the loops run; 0 while they are stopped.
     term: AtomicU64,
 }
@@ -65,6 +68,7 @@ impl LeaderLoop {
         scheduler_programs: PathBuf,
     ) -> Arc<LeaderLoop> {
         Arc::new(LeaderLoop {
+            expiry_clock: Arc::new(ExpiryClock::open(&raft)),
             raft,
             sessions,
             cipher: cipher.map(Arc::new),
@@ -88,6 +92,13 @@ impl LeaderLoop {
 
     /// Waits for leadership and runs the loops, until dropped.
     pub async fn run(self: Arc<Self>) {
+        tokio::select! {
+            () = self.expiry_clock.run(&self.raft) => {}
+            () = self.lead_each_term() => {}
+        }
+    }
+
+    async fn lead_each_term(&self) {
         let mut changes = self.raft.status_changes();
         loop {
             changes.borrow_and_update();
@@ -116,6 +127,7 @@ impl LeaderLoop {
             raft: self.raft.clone(),
             sessions: self.sessions.clone(),
             scheduler_metrics: self.scheduler_metrics.clone(),
+            expiry_clock: self.expiry_clock.clone(),
             term,
         };
         let mut loops = JoinSet::new();

@@ -1,4 +1,4 @@
-//! Removes the directories of old attempts, and unused images.
+//! Removes the directories of old attempts, and unused environments and images.
 
 use std::convert::Infallible;
 use std::path::PathBuf;
@@ -17,6 +17,8 @@ use crate::identity::{self, DataDir};
 
 /// Interval of the garbage collection of attempt directories, in trusted time.
 const GC_INTERVAL: Millis = Millis::seconds(3_600);
+/// How long an environment stays on a node without a use.
+const ENVIRONMENT_RETENTION: Millis = Millis::seconds(14 * 86_400);
 /// Interval at which free disk space is checked.
 const FREE_SPACE_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -93,6 +95,7 @@ impl Retention {
             if is_due {
                 last_gc = self.trusted.time();
             }
+            let environment_age = self.trusted.apparent_age(ENVIRONMENT_RETENTION);
             let file = self.file.clone();
             let removed = spawn_blocking(move || {
                 if is_due {
@@ -100,6 +103,7 @@ impl Retention {
                     // An older time only keeps directories longer.
                     let _ = identity::write(&file, last_gc.0.to_string().as_bytes(), 0o644);
                 }
+                runner.gc_uploads(Duration::from_millis(environment_age.0));
                 runner.free_space(min_age);
             });
             if let Err(error) = removed.await {

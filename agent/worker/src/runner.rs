@@ -387,6 +387,15 @@ impl Runner {
         self.shared.options.storage.space_for(attempt_meta)
     }
 
+    /// Lets the node store what every release of this cluster version can read.
+    pub(crate) fn set_cluster_version(&self, version: u8) {
+        let storage = &self.shared.options.storage;
+        storage.arrays.set_cluster_version(version);
+        if let Some(shims) = self.shared.runtime.shims() {
+            shims.set_cluster_version(version);
+        }
+    }
+
     pub(crate) fn options(&self) -> &RunnerOptions {
         &self.shared.options
     }
@@ -427,9 +436,6 @@ impl Runner {
     /// Removes the oldest directories of finished attempts, but none younger than `age`, until the
     /// minimum is free. Triggers a health check if that is not enough. Blocks.
     pub fn free_space(&self, age: Duration) {
-        if let Some(uploads) = &self.shared.options.uploads {
-            uploads.gc(|| self.is_active_name());
-        }
         let storage = &self.shared.options.storage;
         let removed = storage.gc_to_min_free(age, self.is_active_name());
         if removed > 0 {
@@ -441,6 +447,13 @@ impl Runner {
         }
         if storage.is_low_on_space() {
             self.shared.health.report_failure();
+        }
+    }
+
+    /// Removes cached uploads, and the environments that were not used for `age`. Blocks.
+    pub fn gc_uploads(&self, age: Duration) {
+        if let Some(uploads) = &self.shared.options.uploads {
+            uploads.gc(age, || self.is_active_name());
         }
     }
 

@@ -97,11 +97,15 @@ impl UploadCache {
 
     /// Removes what was not used for long, or if space is short, all that is not in use. `active`
     /// returns a test for the names of the node's current attempts. Blocks.
-    pub(crate) fn gc<F: Fn(&str) -> bool>(&self, active: impl Fn() -> F) {
+    pub(crate) fn gc<F: Fn(&str) -> bool>(
+        &self,
+        environment_age: Duration,
+        active: impl Fn() -> F,
+    ) {
         let is_full = self.store.is_full();
         self.store
             .retain(|_, _, unused| !is_full && unused < BLOB_RETENTION);
-        self.gc_environments(active);
+        self.gc_environments(environment_age, active);
     }
 
     /// Requests the entry of a task whose array has its entries in an upload.

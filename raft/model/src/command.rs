@@ -195,6 +195,8 @@ pub enum Command {
     SetApp(#[serde(with = "versioned::VariantSince::<2>")] SetApp),
     /// Gives an account to an identity provider, and removes its password and its subject.
     RebindUser(#[serde(with = "versioned::VariantSince::<2>")] RebindUser),
+    /// Like [`Command::Expire`], but by this time if it is earlier than that of the entry.
+    ExpireBy(#[serde(with = "versioned::VariantSince::<3>")] Timestamp),
 }
 
 impl Command {
@@ -368,9 +370,12 @@ pub struct SyncUser {
     pub home: String,
     /// The e-mail address; may be empty.
     pub mail: String,
-    /// Who has signed on. The account is bound to the first, and rejects all others.
+    /// Who has signed on. The account is bound to them, and rejects all others.
     #[serde(default, with = "versioned::Since::<2>")]
     pub subject: Option<SignOnSubject>,
+    /// What shows that an existing account is that of the subject.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub proof: crate::users::SignOnProof,
 }
 
 impl SyncUser {
@@ -528,4 +533,7 @@ pub struct RebindUser {
     pub name: UserName,
     /// The identity provider.
     pub provider: String,
+    /// The OpenID issuer whose next subject with this name gets the account.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub issuer: Option<String>,
 }

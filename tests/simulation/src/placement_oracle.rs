@@ -84,6 +84,10 @@ impl PlacementOracle {
             }
             Command::RemoveReservation(name) => drop(self.reservations.remove(name)),
             Command::Expire => self.reservations.retain(|_, it| it.ends_at > state.now()),
+            Command::ExpireBy(time) => {
+                let time = state.now().min(*time);
+                self.reservations.retain(|_, it| it.ends_at > time);
+            }
             Command::DrainNode(drain) => {
                 let deadline = drain.reason.as_ref().and(drain.deadline);
                 self.drain_deadlines.insert(drain.node, deadline);
@@ -141,6 +145,9 @@ impl PlacementOracle {
             let is_allowed = match stop.reason {
                 StopReason::Requeue(_) => matches!(command, Command::ControlJobs(_)),
                 StopReason::GangRestart => job.spec.placement().nodes.is_some(),
+                StopReason::NodeDown => {
+                    job.spec.placement().first_node_only && state.is_down(attempt.node)
+                }
                 StopReason::DrainDeadline => {
                     let deadline = self.drain_deadlines.get(&attempt.node).copied().flatten();
                     deadline.is_some_and(|it| it <= state.now()) && requests.next().is_some()

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::expiry_clock::ExpiryClock;
 use super::scheduler_metrics::SchedulerMetrics;
 use crate::sessions::Sessions;
 
@@ -15,6 +16,7 @@ pub(super) struct LeaderContext {
     pub(super) raft: raft::RaftNode,
     pub(super) sessions: Arc<Sessions>,
     pub(super) scheduler_metrics: Arc<SchedulerMetrics>,
+    pub(super) expiry_clock: Arc<ExpiryClock>,
     pub(super) term: u64,
 }
 

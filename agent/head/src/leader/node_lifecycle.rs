@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use agent_core::clock;
 use agent_core::node_lifecycle::{newly_down, node_changes, still_overdue};
 use agent_core::session_state::NODE_REMOVED;
+use agent_core::trusted_time::CLOCK_TOLERANCE;
 use futures_util::{StreamExt, stream};
 use model::cluster::certificate::{NodeCertificate, ReportCertificate};
 use model::command::{ReportDiskUsage, UpdateNodeStatus};
@@ -86,18 +87,32 @@ async fn propose_in_order(ctx: &LeaderContext, commands: Vec<Command>) {
 }
 
 /// Removes expired records. Expiry is by wall-clock time, and a removed record cannot be restored:
-/// so only while other nodes confirm the clock.
+/// so only while other nodes confirm the clock, and by a time that cannot have jumped ahead.
 pub(super) async fn expire(ctx: LeaderContext) {
     let mut interval = tokio::time::interval(EXPIRE_INTERVAL);
+    let mut has_warned = false;
     loop {
         interval.tick().await;
-        let has_expired = || ctx.raft.read().has_expired(ctx.raft.now());
-        if !has_expired() {
+        if !ctx.raft.read().has_expired(ctx.raft.now()) {
             continue;
         }
         if !is_clock_confirmed(&ctx).await {
             tracing::warn!("other nodes do not confirm the clock, not removing expired records");
-        } else if has_expired() {
+            continue;
+        }
+        let now = ctx.raft.now();
+        let time = ctx.expiry_clock.time().min(now);
+        let is_behind = now.since(time) > CLOCK_TOLERANCE;
+        if !ctx.raft.read().has_expired(time) {
+            if is_behind && !std::mem::replace(&mut has_warned, true) {
+                tracing::warn!(
+                    seconds = now.since(time).0 / 1_000,
+                    "this head was off or its clock has jumped, removing expired records later"
+                );
+            }
+        } else if ctx.raft.read().meta().version >= 3 {
+            ctx.propose(Command::ExpireBy(time)).await;
+        } else if !is_behind {
             ctx.propose(Command::Expire).await;
         }
     }

@@ -23,12 +23,14 @@ struct DelayedClock {
 }
 
 /// Purged history cannot be restored. So age counts only while other nodes confirm the clock, and
-/// only by a time that was read [`AGE_DELAY`] ago: a clock that is briefly wrong purges nothing.
+/// only by a time that was read [`AGE_DELAY`] ago: clocks that are briefly wrong purge nothing.
+/// The expiry clock covers a single head whose clock is wrong for longer.
 pub(super) async fn run(ctx: LeaderContext) {
     let mut clock = DelayedClock::new(ctx.raft.now(), Instant::now());
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let earlier = clock.read(ctx.raft.now(), Instant::now());
+        let earlier = earlier.map(|time| time.min(ctx.expiry_clock.time()));
         if ctx.raft.excess_history(earlier).is_none() {
             continue;
         }

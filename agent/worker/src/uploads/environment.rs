@@ -21,8 +21,6 @@ use transport::message::{UploadOperation, UploadResponse};
 
 use super::{AttemptUploads, UploadCache};
 
-/// How long an environment stays on a node without a use.
-const RETENTION: Duration = Duration::from_secs(14 * 86_400);
 /// How often the missing blobs of an environment are sent. Each further round follows the loss of
 /// a head.
 const ROUNDS_MAX: usize = 5;
@@ -62,7 +60,11 @@ impl UploadCache {
         Some(self.dir.join("environments").join(name))
     }
 
-    pub(super) fn gc_environments<F: Fn(&str) -> bool>(&self, active: impl Fn() -> F) {
+    pub(super) fn gc_environments<F: Fn(&str) -> bool>(
+        &self,
+        max_age: Duration,
+        active: impl Fn() -> F,
+    ) {
         let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
         let discarded = self.dir.join("discarded");
         for environment in entries(&self.dir.join("environments")) {
@@ -79,7 +81,7 @@ impl UploadCache {
                 }
             }
             let used_at = fs::metadata(&users).and_then(|users| users.modified());
-            let is_old = used_at.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > RETENTION));
+            let is_old = used_at.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > max_age));
             let is_unused = fs::read_dir(&users).is_ok_and(|mut users| users.next().is_none());
             if is_unused && (is_old || self.store.is_full()) {
                 // Fails if an earlier removal was interrupted, which is finished first.

@@ -36,6 +36,9 @@ impl Command {
             Command::UpdateJobs(update) => own(Scope::Jobs, &update.by),
             Command::ControlJobs(control) => own(Scope::Jobs, &control.by),
             Command::ChangeUpload(change) => own(Scope::Jobs, &change.user),
+            Command::ChangeSchedule(change) if change.change.is_stop() => {
+                managed(Scope::Jobs, &change.user)
+            }
             Command::ChangeSchedule(change) => own(Scope::Jobs, &change.user),
             Command::PutTemplate(template) => own(Scope::Jobs, &template.user),
             Command::RemoveTemplate(remove) => own(Scope::Jobs, &remove.user),
@@ -93,6 +96,7 @@ impl Command {
             | Command::RedeemJoinToken(_)
             | Command::AdvanceSchedule(_)
             | Command::Expire
+            | Command::ExpireBy(_)
             | Command::SetAlarm(_)
             | Command::RecordBackup(_)
             | Command::Recover(_)

@@ -72,6 +72,7 @@ const TABLE: &str = "
     UpdateNodeStatus - -
     RedeemJoinToken - -
     Expire - -
+    ExpireBy - -
     SetAlarm - -
     AuthorizeBackup admin admin
     RecordBackup - -
