@@ -154,6 +154,16 @@ impl Engine {
         }
     }
 
+    /// The size of a container's writable layer, which the engine measures.
+    pub(super) async fn layer_bytes(&self, name: &str) -> Result<u64, RuntimeError> {
+        let options = query::InspectContainerOptionsBuilder::new().size(true);
+        let request = self.docker.inspect_container(name, Some(options.build()));
+        let response = with_timeout("inspect", self.timeouts.create, request)
+            .await
+            .map_err(|error| error.into_runtime_error("inspect"))?;
+        Ok(u64::try_from(response.size_rw.unwrap_or(0)).unwrap_or(0))
+    }
+
     /// Names and labels of all containers with all of these labels, running or not.
     pub(super) async fn list_by_label(
         &self,
@@ -188,7 +198,9 @@ impl Engine {
 
     pub(super) async fn start(&self, name: &str) -> ApiResult<()> {
         let request = self.docker.start_container(name, None);
-        with_timeout("start", self.timeouts.start, request).await
+        with_timeout("start", self.timeouts.start, request)
+            .await
+            .map(drop)
     }
 
     pub(super) async fn kill(&self, name: &str, signal: &str) -> ApiResult<()> {

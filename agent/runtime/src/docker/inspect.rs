@@ -28,6 +28,8 @@ pub(super) struct ContainerInfo {
     pub(super) ports: Vec<PortBinding>,
     /// Files of the engine outside its writable layer; incomplete before it is running.
     pub(super) engine_files: Vec<PathBuf>,
+    /// The directory of its writable layer, which the containerd store does not report.
+    pub(super) layer: Option<PathBuf>,
     /// Its lifecycle phase.
     pub(super) phase: ContainerPhase,
 }
@@ -100,21 +102,37 @@ impl DockerRuntime {
         })
     }
 
-    /// Files of the engine that a running container can write to, and its writable layer. Empty if
-    /// it is not running, because the list is complete only then.
+    /// Files of the engine that a container can write to, and its writable layer. Empty before its
+    /// start, because the list is complete only then.
     pub(super) async fn extra_files_of(
         &self,
         attempt_dir: &AttemptDir,
     ) -> Result<Vec<PathBuf>, RuntimeError> {
         let found = self.must_find(attempt_dir).await?;
-        let ContainerPhase::Running { pid } = found.phase else {
-            return Ok(Vec::new());
+        let layer = match (found.phase, self.launched(attempt_dir)?) {
+            (ContainerPhase::Created, _) => return Ok(Vec::new()),
+            (ContainerPhase::Running { pid }, Some(status)) if status.state.is_alive() => {
+                // Otherwise the engine is on another host, and the pid is of an unrelated process.
+                let cgroup = self.cgroup(attempt_dir);
+                let is_local = cgroup.is_some_and(|cgroup| cgroup.pids().contains(&pid));
+                is_local.then(|| writable_layer::find(pid)).flatten()
+            }
+            (ContainerPhase::Running { .. } | ContainerPhase::Exited { .. }, _) => found.layer,
         };
-        // Otherwise the engine is on another host, and the pid is of an unrelated process.
-        let cgroup = self.cgroup(attempt_dir);
-        let is_local = cgroup.is_some_and(|cgroup| cgroup.pids().contains(&pid));
-        let layer = is_local.then(|| writable_layer::find(pid)).flatten();
         Ok(found.engine_files.into_iter().chain(layer).collect())
+    }
+
+    /// The size of the writable layer of an exited container, if the engine does not name its
+    /// directory.
+    pub(super) async fn unlisted_bytes_of(
+        &self,
+        attempt_dir: &AttemptDir,
+    ) -> Result<u64, RuntimeError> {
+        let found = self.must_find(attempt_dir).await?;
+        match found.layer {
+            Some(_) => Ok(0),
+            None => self.engine.layer_bytes(&found.id).await,
+        }
     }
 
     /// Force-removes the containers of earlier nodes that used this data directory, and the image
@@ -157,12 +175,16 @@ impl DockerRuntime {
         let port_map = response.network_settings.and_then(|network| network.ports);
         let ports = ports::published(&port_map.unwrap_or_default());
         let state = response.state.unwrap_or_default();
+        let layer = response
+            .graph_driver
+            .and_then(|mut driver| driver.data.remove("UpperDir"));
         ContainerInfo {
             id: response.id.unwrap_or_default(),
             fencing_token: identity.map(|(_, fencing_token)| fencing_token),
             started_at: parse_timestamp(state.started_at.as_deref()),
             ports,
             engine_files,
+            layer: layer.map(PathBuf::from),
             phase: phase(&state),
         }
     }
@@ -205,9 +227,17 @@ fn phase(state: &EngineState) -> ContainerPhase {
                 .unwrap_or(0);
             ContainerPhase::Running { pid }
         }
-        Some(Status::EXITED | Status::DEAD | Status::REMOVING) if has_run => exited,
+        // Podman says `stopped` until it has cleaned up after an exit.
+        Some(Status::EXITED | Status::STOPPED | Status::DEAD | Status::REMOVING) if has_run => {
+            exited
+        }
         Some(
-            Status::EXITED | Status::DEAD | Status::REMOVING | Status::CREATED | Status::EMPTY,
+            Status::EXITED
+            | Status::STOPPED
+            | Status::DEAD
+            | Status::REMOVING
+            | Status::CREATED
+            | Status::EMPTY,
         )
         | None => ContainerPhase::Created,
     }

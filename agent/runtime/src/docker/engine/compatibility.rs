@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use bollard::Docker;
 use bollard::errors::Error;
 use bollard::models::{ContainerCreateBody, ImageInspect, SystemInfo};
-use bollard::query_parameters::{ListImagesOptions, RemoveContainerOptionsBuilder};
+use bollard::query_parameters::{
+    InspectImageOptions, ListImagesOptions, RemoveContainerOptionsBuilder,
+};
 use hyper::Uri;
 use tokio::net::UnixStream;
 
@@ -15,28 +17,30 @@ const CONTAINERD_DIR: &str = "/var/lib/containerd";
 /// The database that containerd keeps open in its data directory.
 const CONTAINERD_DATABASE: &str = "io.containerd.metadata.v1.bolt/meta.db";
 
-/// Negotiates the API version, and names it in each request, which bollard omits. Without it an
-/// engine responds in its newest format.
+/// Negotiates the API version, which each request then names. An engine that no longer has that
+/// version gets requests without one, and responds in its newest format.
 pub(super) async fn negotiate(docker: Docker) -> Result<Docker, Error> {
     let docker = docker.negotiate_version().await?;
-    let version = docker.client_version();
-    let versioned = docker.clone().with_request_modifier(move |mut request| {
+    match docker.ping().await {
+        Err(Error::DockerResponseServerError {
+            status_code: 400, ..
+        }) => Ok(without_version(docker)),
+        result => result.map(|_| docker),
+    }
+}
+
+fn without_version(docker: Docker) -> Docker {
+    let prefix = format!("/v{}", docker.client_version());
+    docker.with_request_modifier(move |mut request| {
         let mut parts = request.uri().clone().into_parts();
         let path = parts.path_and_query.take();
-        let path = path.filter(|path| !path.as_str().starts_with("/v1."));
-        parts.path_and_query = path.and_then(|path| format!("/v{version}{path}").parse().ok());
+        parts.path_and_query =
+            path.and_then(|path| path.as_str().strip_prefix(&prefix)?.parse().ok());
         if let Ok(uri) = Uri::from_parts(parts) {
             *request.uri_mut() = uri;
         }
         request
-    });
-    match versioned.ping().await {
-        // The engine no longer has this version.
-        Err(Error::DockerResponseServerError {
-            status_code: 400, ..
-        }) => Ok(docker),
-        result => result.map(|_| versioned),
-    }
+    })
 }
 
 /// The data directory of containerd if it stores the images. The engine does not report it.
@@ -67,7 +71,10 @@ async fn dir_of_listener(socket: &str) -> Option<PathBuf> {
 /// Inspects an image. With the containerd store, Docker 28 to 29.1.1 omit the configuration of an
 /// image whose layers they had before in another compression (moby#49473). A container has it.
 pub(super) async fn inspect_image(docker: &Docker, name: &str) -> Result<ImageInspect, Error> {
-    match docker.inspect_image(name).await {
+    match docker
+        .inspect_image(name, None::<InspectImageOptions>)
+        .await
+    {
         Err(Error::JsonDataError { .. } | Error::JsonSerdeError { .. }) => {}
         result => return result,
     }
@@ -110,4 +117,52 @@ pub(super) async fn inspect_image(docker: &Docker, name: &str) -> Result<ImageIn
         config: serde_json::from_value(serde_json::to_value(config)?)?,
         ..ImageInspect::default()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+
+    use std::io::{BufRead, BufReader, Write};
+    use std::os::unix::net::UnixListener;
+
+    use super::*;
+
+    /// The path of a request after the negotiation with an engine that has only this version.
+    async fn path_for(version: &'static str) -> String {
+        let dir = tempfile::tempdir().unwrap();
+        let socket = dir.path().join("engine.sock");
+        let listener = UnixListener::bind(&socket).unwrap();
+        // Serves the version and two pings, whose response is their path.
+        let engine = std::thread::spawn(move || {
+            for mut connection in listener.incoming().flatten().take(3) {
+                let lines = BufReader::new(&connection).lines().map_while(Result::ok);
+                let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
+                let path = head[0].split(' ').nth(1).unwrap();
+                let (status, body) = if path == "/version" {
+                    (200, format!(r#"{{"ApiVersion":"{version}"}}"#))
+                } else if path == "/_ping" || path == format!("/v{version}/_ping") {
+                    (200, path.into())
+                } else {
+                    (400, String::new())
+                };
+                write!(
+                    connection,
+                    "HTTP/1.1 {status} X\r\nConnection: close\r\n\r\n{body}"
+                )
+                .unwrap();
+            }
+        });
+        let socket = socket.to_str().unwrap();
+        let docker = Docker::connect_with_unix(socket, 60, bollard::API_DEFAULT_VERSION).unwrap();
+        let path = negotiate(docker).await.unwrap().ping().await.unwrap();
+        engine.join().unwrap();
+        path
+    }
+
+    #[tokio::test]
+    async fn requests_name_only_a_version_that_the_engine_has() {
+        assert_eq!(path_for("1.41").await, "/v1.41/_ping");
+        assert_eq!(path_for("1.999").await, "/_ping");
+    }
 }
