@@ -34,16 +34,25 @@ fn image() -> Image {
 }
 
 fn request_json(assignment: &Assignment) -> serde_json::Value {
+    request_on(&config(), &[], assignment)
+}
+
+/// The request on a node with this configuration, whose engine lists these devices.
+fn request_on(
+    config: &DockerConfig,
+    cdi_devices: &[String],
+    assignment: &Assignment,
+) -> serde_json::Value {
     let context = HostContext {
         limits: HostLimits {
             cgroup_parent: Some("/godocker-abcdef01/12-0-2"),
             cpus: MilliCpus(2_000),
-            cdi_devices: &[],
+            cdi_devices,
         },
         image: &image(),
         mounts: &[ReadOnlyMount::of_shim("/var/lib/shim".into())],
     };
-    let body = create_body(&config(), context, assignment, &attempt_dir());
+    let body = create_body(config, context, assignment, &attempt_dir());
     serde_json::to_value(body).unwrap()
 }
 
@@ -174,6 +183,57 @@ fn host_network_adds_no_privileges() {
     let host = expected["HostConfig"].as_object_mut().unwrap();
     host["NetworkMode"] = "host".into();
     assert_eq!(request_json(&assignment), expected);
+}
+
+#[test]
+fn container_requests_exactly_its_gpus_and_prefers_cdi() {
+    let mut assignment = assignment(Program::default());
+    assignment.gpus = vec!["0".into(), "2".into()];
+    let requests = |kind: &str, listed: &str| {
+        let config = DockerConfig {
+            gpu_cdi_kind: kind.into(),
+            ..config()
+        };
+        let listed = Vec::from_iter(listed.split_whitespace().map(String::from));
+        request_on(&config, &listed, &assignment)["HostConfig"]["DeviceRequests"].take()
+    };
+    let cdi = |kind| {
+        let ids = [0, 2].map(|id| format!("{kind}={id}"));
+        serde_json::json!([{"Driver": "cdi", "DeviceIDs": ids}])
+    };
+    let listed = "a.com/gpu=0 a.com/gpu=1 a.com/gpu=2 a.com/gpu=all";
+    assert_eq!(requests("", listed), cdi("a.com/gpu"), "listed devices");
+    assert_eq!(requests("b.com/gpu", listed), cdi("b.com/gpu"));
+    let nvidia = serde_json::json!([
+        {"Driver": "nvidia", "DeviceIDs": ["0", "2"], "Capabilities": [["gpu"]]}
+    ]);
+    for unusable in ["", "a.com/gpu=0", "a.com/gpu=0 a.com/gpu=2 b.com/gpu=2"] {
+        assert_eq!(requests("", unusable), nvidia, "unusable list {unusable}");
+    }
+}
+
+#[test]
+fn only_containers_on_the_host_network_get_rdma() {
+    let device = "/dev/infiniband/uverbs0";
+    let config = DockerConfig {
+        rdma_devices: vec![device.into()],
+        ..config()
+    };
+    let host_config = |network| {
+        let mut assignment = assignment(Program::default());
+        Arc::make_mut(&mut assignment.spec).network = Some(network);
+        request_on(&config, &[], &assignment)["HostConfig"].take()
+    };
+    let on_host = host_config(Network::Host);
+    let devices = serde_json::json!([
+        {"PathOnHost": device, "PathInContainer": device, "CgroupPermissions": "rw"}
+    ]);
+    assert_eq!(on_host["Devices"], devices);
+    assert_eq!(on_host["Ulimits"][0]["Name"], "memlock");
+    for isolated in [Network::None, Network::Bridge].map(host_config) {
+        let granted = [isolated.get("Devices"), isolated.get("Ulimits")];
+        assert_eq!(granted, [None; 2], "RDMA without the host network");
+    }
 }
 
 #[test]
