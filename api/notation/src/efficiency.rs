@@ -192,15 +192,13 @@ fn suggested(job: &Job, row: &Efficiency) -> Vec<String> {
         let cpus = (row.cpu * row.cpu_used_ratio * HEADROOM).ceil().max(1.0);
         suggested.push(format!("--cpu {cpus}"));
     }
+    // Only automatic memory has a maximum, also if the queue has chosen it.
+    let max = job.sizing.as_ref().and_then(|it| it.memory_max_bytes);
     if job.oom_killed {
-        let max = job
-            .sizing
-            .as_ref()
-            .and_then(|sizing| sizing.memory_max_bytes);
         // Without a maximum of its own, the job has had all that the cluster allows.
         if job
             .full_request()
-            .is_none_or(|request| !request.auto_memory || request.memory_bytes.is_some())
+            .is_none_or(|request| max.is_none() || request.memory_bytes.is_some())
         {
             suggested.push(format!(
                 "--mem {}{}",
@@ -209,9 +207,10 @@ fn suggested(job: &Job, row: &Efficiency) -> Vec<String> {
             ));
         }
     } else if row.memory_peak_ratio < LOW_USAGE
-        && job
-            .full_request()
-            .is_none_or(|request| !request.auto_memory)
+        // Otherwise nothing was measured, or the job may have ended before its peak.
+        && row.memory_peak_ratio > 0.0
+        && job.state == JobState::Succeeded
+        && max.is_none()
         && number(job.memory_bytes) > MEMORY_STEP * 2.0
     {
         let peak = row.memory_peak_ratio * number(job.memory_bytes);
@@ -279,6 +278,15 @@ mod tests {
             [""; 0],
             "must not go below one CPU"
         );
+    }
+
+    #[test]
+    fn less_memory_is_suggested_only_after_a_whole_measured_run() {
+        assert_eq!(suggestions(&job(1.0, 90.0, 0, &json!({}))), [""; 0]);
+        for state in ["failed", "cancelled", "timed_out"] {
+            let ended_early = job(1.0, 90.0, 1 << 20, &json!({"state": state}));
+            assert_eq!(suggestions(&ended_early), [""; 0], "{state}");
+        }
     }
 
     #[test]
