@@ -134,7 +134,7 @@ mod tests {
     use model::jobs::attempt::{ExitStatus, Outcome};
 
     use super::*;
-    use crate::outcome::output_limit_exceeded;
+    use crate::outcome::limit_exceeded;
     use crate::progress::Running;
 
     fn running() -> AttemptProgress {
@@ -325,7 +325,7 @@ mod tests {
     fn output_limit_applies_unless_the_attempt_was_stopped() {
         let limited =
             |state: ContainerState, stop| match next_action(&running(), Some(&state), stop) {
-                Action::Finalize(result) => output_limit_exceeded(result).outcome,
+                Action::Finalize(result) => limit_exceeded(result, StopCause::OutputLimit).outcome,
                 other => panic!("expected an outcome, got {other:?}"),
             };
         assert_eq!(limited(exit(0, false), None), Outcome::OutputLimitExceeded);

@@ -62,15 +62,23 @@ pub fn terminal_error(error: &RuntimeError) -> Option<AttemptOutcome> {
     })
 }
 
-/// Changes the outcome of an attempt that has exceeded its output limit, unless something else has
-/// ended it.
-pub fn output_limit_exceeded(result: AttemptOutcome) -> AttemptOutcome {
-    match result.outcome {
-        Outcome::Succeeded | Outcome::Failed | Outcome::OutOfMemory => AttemptOutcome {
-            outcome: Outcome::OutputLimitExceeded,
-            message: stop_message(StopCause::OutputLimit).into(),
-            ..result
-        },
+/// Changes the outcome of an attempt whose excess over a limit was found after its exit, unless
+/// something else has ended it.
+pub fn limit_exceeded(result: AttemptOutcome, cause: StopCause) -> AttemptOutcome {
+    if !has_ended_by_itself(result.outcome) {
+        return result;
+    }
+    AttemptOutcome {
+        outcome: outcome_of(cause),
+        message: stop_message(cause).into(),
+        ..result
+    }
+}
+
+/// True if the program has run, and neither its node nor a user has stopped it.
+pub fn has_ended_by_itself(outcome: Outcome) -> bool {
+    match outcome {
+        Outcome::Succeeded | Outcome::Failed | Outcome::OutOfMemory => true,
         Outcome::Cancelled
         | Outcome::TimedOut
         | Outcome::ImagePullFailed
@@ -85,7 +93,7 @@ pub fn output_limit_exceeded(result: AttemptOutcome) -> AttemptOutcome {
         | Outcome::Requeued
         | Outcome::Preempted
         | Outcome::OutputLimitExceeded
-        | Outcome::DiskLimitExceeded => result,
+        | Outcome::DiskLimitExceeded => false,
     }
 }
 

@@ -101,7 +101,7 @@ pub trait Runtime: Send + Sync {
         Box::pin(async { Ok(Vec::new()) })
     }
 
-    /// Files and directories outside the attempt's directory that exist for a running attempt and
+    /// Files and directories outside the attempt's directory that exist for a started attempt and
     /// that the job can write to. They count towards its disk limit.
     fn extra_files<'a>(
         &'a self,
@@ -109,6 +109,15 @@ pub trait Runtime: Send + Sync {
     ) -> BoxFuture<'a, Result<Vec<PathBuf>, RuntimeError>> {
         let _ = attempt_dir;
         Box::pin(async { Ok(Vec::new()) })
+    }
+
+    /// The size of the files of an exited attempt that [`Runtime::extra_files`] cannot name.
+    fn unlisted_bytes<'a>(
+        &'a self,
+        attempt_dir: &'a AttemptDir,
+    ) -> BoxFuture<'a, Result<u64, RuntimeError>> {
+        let _ = attempt_dir;
+        Box::pin(async { Ok(0) })
     }
 
     /// The cgroup with the processes of a running attempt. `None` if it is unknown, or if there are

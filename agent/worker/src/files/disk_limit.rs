@@ -1,4 +1,4 @@
-//! The disk limit of running attempts.
+//! The disk limit of attempts, while they run and after each exit.
 //!
 //! A job could hide files from a measurement, by renaming them while its directories are read or by
 //! passing deleted ones between its processes. If that is possible, it is measured again while its
@@ -149,20 +149,21 @@ fn measure_pause(duration: Duration) -> Duration {
     (duration * PAUSE_FACTOR).clamp(MEASURE_INTERVAL, PAUSE_MAX)
 }
 
-/// Compares the directory of an attempt with its limit, between two steps. A short step ends before
-/// its first measurement.
-pub(crate) async fn excess_after_step(
+/// Compares the files of an attempt with its limit after the exit of a step or of its program. It
+/// may have written them since its last measurement, or while `goagent` was not running.
+pub(crate) async fn excess_after_exit(
     storage: &AttemptDirs,
+    runtime: &dyn Runtime,
     attempt_dir: &AttemptDir,
-    limit: Option<Bytes>,
+    limit: Bytes,
 ) -> Option<DiskLimitExcess> {
-    let limit = limit?;
-    excess(
-        &RunningAttempt::new(storage, attempt_dir, Vec::new())
-            .measure()
-            .await?,
-        limit,
-    )
+    let mut attempt = RunningAttempt::new(storage, attempt_dir, Vec::new());
+    // If the engine fails, the job directory still counts.
+    attempt.extra_files = runtime.extra_files(attempt_dir).await.unwrap_or_default();
+    let unlisted = runtime.unlisted_bytes(attempt_dir).await.unwrap_or(0);
+    let mut usage = attempt.measure().await.unwrap_or_default();
+    usage.bytes = usage.bytes.saturating_add(unlisted);
+    excess(&usage, limit)
 }
 
 /// Waits until a running attempt exceeds its disk limit. Pending forever without a limit.

@@ -5,12 +5,12 @@ use std::fs::File;
 use std::time::{Duration, UNIX_EPOCH};
 
 use agent_core::clock;
-use agent_core::outcome::{AttemptOutcome, exit_report, output_limit_exceeded};
+use agent_core::outcome::{AttemptOutcome, exit_report, limit_exceeded};
 use agent_core::progress::AttemptProgress;
 use agent_core::runtime_error::RuntimeError;
 use model::Timestamp;
 use model::files::results::Results;
-use model::jobs::assignment::{AttemptEvent, ExitReport};
+use model::jobs::assignment::{AttemptEvent, ExitReport, StopCause};
 use model::jobs::attempt::Outcome;
 use runtime::attempt_meta::AttemptMeta;
 use runtime::blocking;
@@ -37,9 +37,19 @@ impl AttemptRunner {
         self.remove_scratch(&mut result).await;
         if let Some(started) = &result.started {
             self.sample_final_usage(started).await;
+            // A silent task has files only outside its directory. It is not measured if it has
+            // written less than its limit.
+            let limit = self.assignment.spec.disk_limit;
+            let has_written_much = limit.is_some_and(|limit| self.usage.io_written >= limit);
+            if has_written_much {
+                result = self.apply_disk_limit(result).await;
+            }
             if let Some(report) = self.end_silently(&result, at).await {
                 self.run_epilog(&result).await;
                 return self.report_exit(report).await;
+            }
+            if !has_written_much {
+                result = self.apply_disk_limit(result).await;
             }
             result = self.finalize_output(result).await;
         }
@@ -203,7 +213,7 @@ impl AttemptRunner {
             })
         });
         match truncated.await {
-            Ok(true) => output_limit_exceeded(result),
+            Ok(true) => limit_exceeded(result, StopCause::OutputLimit),
             Ok(false) => result,
             Err(error) => {
                 tracing::warn!(

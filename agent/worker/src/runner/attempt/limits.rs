@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use agent_core::clock;
+use agent_core::outcome::{AttemptOutcome, has_ended_by_itself, limit_exceeded};
 use agent_core::progress::{AttemptProgress, StopCondition};
 use model::jobs::assignment::StopCause;
 use model::jobs::attempt::Outcome;
@@ -12,7 +13,7 @@ use model::unit::Millis;
 use tokio::time::Instant;
 
 use super::AttemptRunner;
-use crate::files::disk_limit::{DiskLimitExcess, wait_disk_limit};
+use crate::files::disk_limit::{DiskLimitExcess, excess_after_exit, wait_disk_limit};
 
 impl AttemptRunner {
     /// When the attempt has run for its time limit and `extra`.
@@ -43,6 +44,36 @@ impl AttemptRunner {
             let (storage, runtime) = (&shared.options.storage, &*shared.runtime);
             wait_disk_limit(storage, runtime, &attempt_dir, mounts, limit, suspended).await
         }
+    }
+
+    /// True if the files that a step or the program has left exceed the disk limit.
+    pub(super) async fn has_left_too_much(&mut self) -> bool {
+        let (storage, runtime) = (&self.shared.options.storage, &*self.shared.runtime);
+        let Some(limit) = self
+            .assignment
+            .spec
+            .disk_limit
+            .filter(|_| runtime.uses_workdir())
+        else {
+            return false;
+        };
+        let excess = Box::pin(excess_after_exit(
+            storage,
+            runtime,
+            &self.attempt_dir,
+            limit,
+        ))
+        .await;
+        self.disk_excess = excess.unwrap_or_default();
+        excess.is_some()
+    }
+
+    /// Changes the outcome of an attempt that has ended by itself with too many files.
+    pub(super) async fn apply_disk_limit(&mut self, result: AttemptOutcome) -> AttemptOutcome {
+        if has_ended_by_itself(result.outcome) && self.has_left_too_much().await {
+            return limit_exceeded(result, StopCause::DiskLimit);
+        }
+        result
     }
 
     pub(super) fn stop_for(&self, cause: StopCause, grace: Millis) {

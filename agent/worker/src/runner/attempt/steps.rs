@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use agent_core::clock;
 use agent_core::control::Step as ControlStep;
-use agent_core::outcome::{AttemptOutcome, continues_after, output_limit_exceeded};
+use agent_core::outcome::{AttemptOutcome, continues_after, limit_exceeded};
 use agent_core::progress::AttemptProgress;
 use agent_core::runtime_error::RuntimeError;
 use agent_core::steps::{StepPhase, StepProgress};
@@ -19,7 +19,6 @@ use tokio::time::sleep_until;
 
 use super::AttemptRunner;
 use crate::files;
-use crate::files::disk_limit::excess_after_step;
 use crate::state_db::StateDbError;
 
 /// Permissions of the logs.
@@ -91,14 +90,11 @@ impl AttemptRunner {
         let output = Bytes(ended.stdout_end.0.saturating_add(ended.stderr_end.0));
         let limit = self.assignment.spec.output_limit;
         if limit.is_some_and(|limit| output > limit) {
-            return self.finalize(output_limit_exceeded(result)).await;
+            return self
+                .finalize(limit_exceeded(result, StopCause::OutputLimit))
+                .await;
         }
-        let (storage, limit) = (
-            &self.shared.options.storage,
-            self.assignment.spec.disk_limit,
-        );
-        if let Some(excess) = excess_after_step(storage, &self.attempt_dir, limit).await {
-            self.disk_excess = excess;
+        if self.has_left_too_much().await {
             self.stop_for(StopCause::DiskLimit, self.assignment.spec.grace_period);
         }
         let missing_output = self.missing_output().await;

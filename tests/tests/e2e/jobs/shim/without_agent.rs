@@ -20,6 +20,8 @@ const TIME_LIMIT: &str = "--time=8s";
 const IGNORE_SIGTERM: &str = "trap 'echo term' TERM; echo up; while :; do sleep 0.1 & wait; done";
 /// Waits for the file `go`.
 const WAIT: &str = "echo up; until [ -e go ]; do sleep 0.1; done";
+/// Writes 3 MiB outside the job directory.
+const WRITE: &str = "head -c 3145728 /dev/zero >/tmp/big";
 /// Leaves an orphan, waits until it is reaped, and writes lines without their end.
 const ORPHAN: &str = r#"printf 'up\r1'; until [ -e go ]; do sleep 0.1; done
     orphan=$(sleep 0.1 > /dev/null & echo $!)
@@ -101,6 +103,7 @@ fn check(mut live: LiveCluster, signal: Signal) -> anyhow::Result<()> {
     let extended = Job::start(&live, &[TIME_LIMIT], WAIT)?;
     extended.goctl(&live, "update", &["--time=1h"])?;
     shortened.goctl(&live, "update", &[TIME_LIMIT])?;
+    let too_large = Job::start(&live, &["--disk-limit=1M"], &format!("{WAIT}; {WRITE}"))?;
     // The node receives changes in order, so it has the new limits when it confirms this one.
     let suspended = Job::start(&live, &[TIME_LIMIT], WAIT)?;
     wait_state(&live.cluster, suspended.id, "running")?;
@@ -118,7 +121,10 @@ fn check(mut live: LiveCluster, signal: Signal) -> anyhow::Result<()> {
     }
     in_time.wait_output("up\r1")?;
     in_time.release()?;
-    let stopped = [&in_time, &cancelled, &shortened, &limited, &leased];
+    too_large.release()?;
+    let stopped = [
+        &in_time, &cancelled, &shortened, &limited, &leased, &too_large,
+    ];
     let gone = stopped.into_iter().try_for_each(Job::wait_gone);
     let returned_at = now()?;
     match signal {
@@ -129,6 +135,7 @@ fn check(mut live: LiveCluster, signal: Signal) -> anyhow::Result<()> {
 
     for (job, state, code, output) in [
         (&in_time, "failed", 7, "up\r1\r2"),
+        (&too_large, "disk_limit_exceeded", 0, "up\n"),
         (&cancelled, "cancelled", 137, "up\nterm\n"),
         (&shortened, "timed_out", 137, "up\nterm\n"),
         (&limited, "timed_out", 137, "up\nterm\n"),
