@@ -47,6 +47,9 @@ def test_module_works_as_on_the_login_node(site, system):
         srun bash -c 'module swap aligner aligner/1 2>/dev/null; aligner'
         module load missing 2>/dev/null || echo refused"""
     assert site.output_of("", body, before=login) == "version 1\nversion 2\nversion 1\nrefused"
+    wrap = "module swap aligner aligner/2 2>/dev/null; aligner"
+    site.shell(f"{login}; sbatch --wait -o out --wrap '{wrap}'")
+    assert site.read("out") == "version 2"
 
 
 @long
@@ -114,8 +117,27 @@ def test_a_job_requeues_itself(site):
     assert site.read("runs") == "run 0\nrun 1"
 
 
-@long
+def test_a_confined_job_has_only_what_it_was_given(site):
+    (site.cwd / "key").write_text("private")
+    other = site.shell(f"goctl submit -q {site.options} -e KEY=private -- sleep 600")
+    small = site.options.split("-v conda")[1] + " --mem 256M"
+    script = f"""mkdir mine; echo own >mine/file
+        for command in 'cp shared:{site.cwd.name}/key .' 'logs {other}' 'template ls' \\
+            'run {small} -v shared -- true' 'run {small} --network host -- true' 'rerun {other}'
+        do goctl $command >/dev/null 2>&1 && echo allowed || echo refused; done
+        goctl show {other} -o json | grep -c private
+        goctl run -q {small} --upload mine --download out --wrap 'cp mine/file out'; cat out"""
+    (site.cwd / "job.sh").write_text(script)
+    output = site.shell(f"goctl run -q {small} job.sh").split()
+    assert output == ["refused"] * 6 + ["0", "own"]
+    copy = (
+        f"goctl run -q {small} --full-api --wrap 'goctl cp shared:{site.cwd.name}/key .; cat key'"
+    )
+    assert site.shell(copy) == "private"
+
+
 def test_the_owner_and_the_site_can_withhold_the_api(site):
+    assert site.output_of("--no-api", "squeue >/dev/null 2>&1 || echo refused") == "refused"
     command = f"goctl run {site.options} %s -- sh -c 'goctl ps >/dev/null; echo $?'"
     assert site.shell(command % "") == "0"
     assert site.shell(command % "--no-api") != "0"

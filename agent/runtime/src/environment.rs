@@ -105,6 +105,9 @@ pub(crate) fn variables(
         "GO_MEMORY",
         &assignment.spec.announced_memory().0.to_string(),
     );
+    if let Some(auto) = assignment.spec.auto_memory() {
+        set("GO_MEMORY_MAX", &auto.max.0.to_string());
+    }
     set("GO_JOBDIR", work);
     for (name, file) in FILE_VARIABLES {
         set(name, &format!("{work}/{file}"));

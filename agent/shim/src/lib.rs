@@ -69,6 +69,10 @@ if [[ -n ${CONDA_EXE-} && -r ${CONDA_EXE%/*/*}/etc/profile.d/conda.sh ]]; then
 fi
 [[ ! -r ${GO_BASH_ENV-} ]] || . "$GO_BASH_ENV"
 "#;
+/// File name of what `sh` reads before the script of a Slurm job, beside the [`SLURM_COMMANDS`].
+pub const SLURM_SH_PROFILE: &str = "slurm.sh";
+/// Its content.
+pub const SLURM_SH_PROFILE_TEXT: &str = include_str!("slurm.sh");
 /// File name of the socket, beside the executable, from which a shim in a container receives its
 /// [`launch::Launch`] message.
 pub const LAUNCH_SOCKET: &str = "launch.sock";

@@ -1,6 +1,7 @@
 //! What of Slurm works within one job: its signals, `srun`, and parts of `scontrol` and `scancel`.
 
 mod layout;
+mod memory;
 mod options;
 mod pattern;
 mod slots;

@@ -13,6 +13,8 @@ use crate::request::ProcessExit;
 
 /// The signal with which `goagent` tells a node that `srun` has exited: SIGINT.
 pub const ABORT_SIGNAL: u8 = 2;
+/// The variable in [`Task::env`] with the bytes that all tasks of the step may use on this node.
+pub const MEMORY_VARIABLE: &str = "GO_STEP_MEMORY";
 /// The ports of `torchrun`, which are below the ephemeral ones.
 const PORTS: std::ops::Range<u64> = 20_000..30_000;
 

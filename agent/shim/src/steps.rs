@@ -6,6 +6,7 @@
 pub(crate) mod client;
 pub(crate) mod hosts;
 mod link;
+mod memory;
 mod node;
 pub(crate) mod output;
 mod pmi;

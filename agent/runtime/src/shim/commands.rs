@@ -138,8 +138,17 @@ impl Shims {
 }
 
 fn create_commands(dir: &Path) -> io::Result<()> {
-    let bash_env = dir.join(shim::SLURM_BASH_ENV);
-    if fs::read(&bash_env).is_ok_and(|text| text == shim::SLURM_BASH_ENV_TEXT.as_bytes()) {
+    let profiles = [
+        (dir.join(shim::SLURM_BASH_ENV), shim::SLURM_BASH_ENV_TEXT),
+        (
+            dir.join(shim::SLURM_SH_PROFILE),
+            shim::SLURM_SH_PROFILE_TEXT,
+        ),
+    ];
+    if profiles
+        .iter()
+        .all(|(path, text)| fs::read(path).is_ok_and(|own| own == text.as_bytes()))
+    {
         return Ok(());
     }
     create_public_dir(&dir.join(shim::CLIENT_DIR))?;
@@ -151,10 +160,12 @@ fn create_commands(dir: &Path) -> io::Result<()> {
     for command in shim::SLURM_COMMANDS.into_iter().chain([shim::REMOTE_SHELL]) {
         ignore_existing(symlink(shim::EXECUTABLE, dir.join(command)))?;
     }
-    let temporary = bash_env.with_extension("new");
-    fs::write(&temporary, shim::SLURM_BASH_ENV_TEXT)?;
-    fs::set_permissions(&temporary, Permissions::from_mode(0o644))?;
-    fs::rename(temporary, bash_env)
+    profiles.into_iter().try_for_each(|(path, text)| {
+        let temporary = path.with_extension("new");
+        fs::write(&temporary, text)?;
+        fs::set_permissions(&temporary, Permissions::from_mode(0o644))?;
+        fs::rename(temporary, path)
+    })
 }
 
 /// The job's user is not the agent's.

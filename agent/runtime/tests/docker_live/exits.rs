@@ -108,7 +108,7 @@ async fn job_sees_no_private_file_of_its_shim() {
     spec.run_as_root = true;
     fixture.run(&attempt_dir, spec).await;
     let files = "bin\ngorsh\ngoshim\nhosts\nlib\nsacct\nsacctmgr\nsalloc\nsbatch\nscancel\n\
-        scontrol\nsinfo\nslurm.bash\nsqueue\nsrun\nsshare\n";
+        scontrol\nsinfo\nslurm.bash\nslurm.sh\nsqueue\nsrun\nsshare\n";
     assert_eq!(read_text(&attempt_dir.stdout()), files);
 }
 

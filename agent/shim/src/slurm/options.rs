@@ -80,8 +80,7 @@ const FLAGS: &[(&str, char)] = &[
 /// More nodes than a job can have.
 const NAMES_MAX: usize = 10_000;
 
-/// A parsed command line. Options that bind CPUs or limit memory have no effect: all steps share
-/// those of the job.
+/// A parsed command line. Options that bind CPUs have no effect: all steps share those of the job.
 #[derive(Debug, Default)]
 pub(super) struct Options {
     /// Long names and values, in the given order. The value of a flag may be empty.
@@ -116,6 +115,12 @@ impl Options {
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         let found = self.given.iter().rfind(|(given, _)| *given == name);
         found.map(|(_, value)| value.as_str())
+    }
+
+    /// The last of these options, and its value.
+    pub(super) fn last_of(&self, names: &[&str]) -> Option<(&'static str, &str)> {
+        let found = self.given.iter().rfind(|(given, _)| names.contains(given));
+        found.map(|(name, value)| (*name, value.as_str()))
     }
 
     pub(super) fn has(&self, name: &str) -> bool {

@@ -10,6 +10,7 @@ use rustix::thread::set_name;
 use shim::request::ProcessExit;
 
 use super::layout::Request;
+use super::memory::Memory;
 use super::options::Options;
 use super::slots;
 use super::step::Step;
@@ -54,6 +55,7 @@ pub(crate) fn run(args: &[OsString]) -> io::Result<u8> {
         hosts: &hosts,
         request: &request,
         slots: &slots,
+        memory: Memory::new(&options)?,
     };
     let (parts, output) = (step.parts()?, step.output()?);
     run_script(&options, "prolog")?;

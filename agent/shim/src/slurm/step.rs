@@ -6,9 +6,12 @@ use std::fs::File;
 use std::io;
 use std::rc::Rc;
 
-use shim::step::{Channel, Input, NodeStep, Task, compress_counts, torchrun_variables};
+use shim::step::{
+    Channel, Input, MEMORY_VARIABLE, NodeStep, Task, compress_counts, torchrun_variables,
+};
 
 use super::layout::{Request, Share};
+use super::memory::Memory;
 use super::options::Options;
 use super::pattern::Symbols;
 use super::slots::Slots;
@@ -26,6 +29,7 @@ pub(super) struct Step<'a> {
     pub(super) hosts: &'a Hosts,
     pub(super) request: &'a Request,
     pub(super) slots: &'a Slots,
+    pub(super) memory: Option<Memory>,
 }
 
 impl Step<'_> {
@@ -44,17 +48,25 @@ impl Step<'_> {
             tasks: Vec::new(),
         };
         let part = |(index, share): (usize, &Share)| {
-            (
+            let mut tasks =
+                Vec::from_iter((0..share.ranks.len()).map(|local| self.task(index, local)));
+            if let Some(memory) = self.memory
+                && let Some(limit) =
+                    memory.limit(share.cpus.len(), self.hosts.all[share.position].cpus)?
+            {
+                for task in &mut tasks {
+                    task.env.push((MEMORY_VARIABLE.into(), limit.to_string()));
+                }
+            }
+            Ok((
                 share.position,
                 NodeStep {
-                    tasks: (0..share.ranks.len())
-                        .map(|local| self.task(index, local))
-                        .collect(),
+                    tasks,
                     ..common.clone()
                 },
-            )
+            ))
         };
-        Ok(self.slots.shares.iter().enumerate().map(part).collect())
+        self.slots.shares.iter().enumerate().map(part).collect()
     }
 
     /// Opens the files. Several tasks may write to the same one.

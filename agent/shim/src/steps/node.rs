@@ -11,6 +11,7 @@ use rustix::process::{Pid, WaitOptions, getpgid, getpid, set_child_subreaper, wa
 use shim::step::{Channel, Message, NodeStep};
 
 use super::link::Link;
+use super::memory::MemoryLimit;
 use super::readiness::{self, READ_BYTES, Ready, readable, writable};
 use super::task;
 use crate::kernel;
@@ -41,6 +42,10 @@ struct Node {
     is_done: bool,
     /// A signal has asked the tasks to end, so their children must end too.
     is_stopped: bool,
+    /// `None` also after an excess was reported.
+    memory: Option<MemoryLimit>,
+    /// A task had more than that limit for a moment, or in mapped files.
+    excess_bytes: Option<u64>,
 }
 
 /// The input that not all tasks have taken yet.
@@ -92,6 +97,7 @@ impl Node {
             }
             self.accept(&ready)?;
             self.copy_input()?;
+            self.enforce_memory_limit()?;
             if !self.is_done
                 && self
                     .exited_at
@@ -122,7 +128,40 @@ impl Node {
                 .filter(|reader| reader.written < end)
                 .map(|reader| writable(&reader.pipe)),
         );
-        readiness::wait(sources, self.exited_at.map(|_| TIMER_INTERVAL))
+        let pause = self.memory.as_ref().map(MemoryLimit::pause);
+        let timers = pause
+            .into_iter()
+            .chain(self.exited_at.map(|_| TIMER_INTERVAL));
+        readiness::wait(sources, timers.min())
+    }
+
+    fn enforce_memory_limit(&mut self) -> io::Result<()> {
+        let has_tasks = !self.running.is_empty();
+        let Some(limit) = self
+            .memory
+            .take_if(|limit| !has_tasks || limit.is_exceeded())
+        else {
+            return Ok(());
+        };
+        let allowed = limit.bytes >> 20;
+        let line = match self.excess_bytes {
+            _ if has_tasks => format!(
+                "srun: error: out of memory: the step has used more than its {allowed}M on a node: \
+                 raise --mem or --mem-per-cpu\n"
+            ),
+            Some(bytes) => format!(
+                "srun: warning: the step's limit of {allowed}M was not enforced: a task had {}M \
+                 for a moment, or in mapped files\n",
+                bytes.div_ceil(1 << 20)
+            ),
+            None => return Ok(()),
+        };
+        self.is_stopped |= has_tasks;
+        for (_, pid) in &self.running {
+            signal_task(*pid, libc::SIGKILL);
+        }
+        self.link
+            .send(Message::Data(limit.rank, Channel::Stderr, line.into()))
     }
 
     fn has_client_exited(&mut self, ready: &Ready) -> bool {
@@ -187,6 +226,7 @@ impl Node {
     }
 
     fn start(&mut self, step: &NodeStep) -> io::Result<()> {
+        self.memory = MemoryLimit::of(step);
         for task in &step.tasks {
             let (rank, started) = (task.rank, task::start(step, task)?);
             self.running.push((rank, started.pid));
@@ -226,7 +266,11 @@ impl Node {
     }
 
     fn reap(&mut self) -> io::Result<()> {
-        while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
+        while let Some((pid, status, usage)) = kernel::reap(WaitOptions::NOHANG) {
+            let peak = usage.resident_peak_bytes;
+            if self.memory.as_ref().is_some_and(|limit| peak > limit.bytes) {
+                self.excess_bytes = self.excess_bytes.max(Some(peak));
+            }
             if let Some(index) = self.running.iter().position(|(_, own)| *own == pid) {
                 let (rank, _) = self.running.remove(index);
                 self.link

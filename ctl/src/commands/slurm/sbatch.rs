@@ -35,8 +35,9 @@ pub(super) async fn run(session: &Session, command_line: Options) -> Result<u8, 
             break;
         }
     }
-    if loads_modules(&script) && script.starts_with("#!/bin/sh") && !script.contains("/init/") {
-        draft.notice("warning: `module` needs bash; /bin/sh and --wrap may run another shell");
+    if options.has("wrap") {
+        // The job then stops if it lacks `module`.
+        draft.request.env.insert("SLURM_WRAPPED".into(), "1".into());
     } else if loads_modules(&script) && session.environment.get("MODULEPATH").is_none() {
         draft.notice(
             "warning: this shell has no modules; if the job has none either, `module` fails \
@@ -50,11 +51,24 @@ and the script goes on",
     if options.has("test-only") {
         return job::check(context, request).await;
     }
-    let id = job::submit(context, request).await?;
+    let has_chosen_auto = request.auto_memory;
+    let submitted = job::submit_with_response(context, request).await?;
+    let id = api_types::jobs::JobRef::from(submitted.id);
     if options.has("parsable") {
         write_stdout(format!("{id}\n").as_bytes())?;
     } else if !options.has("quiet") {
         write_stdout(format!("Submitted batch job {id}\n").as_bytes())?;
+    }
+    if submitted.auto_memory && !options.has("quiet") {
+        let note = notation::sizing::MAY_RUN_TWICE;
+        let note = format!("job {id}: {note}; --no-requeue prevents that");
+        // The default of a queue surprises scripts too. Some read both streams as one, so the note
+        // follows the ID, and never joins a bare one.
+        if has_chosen_auto || options.has("parsable") && are_streams_merged() {
+            super::print_notice("sbatch", &note);
+        } else {
+            print_stderr(&format!("sbatch: {note}"));
+        }
     }
     if !options.has("wait") {
         return Ok(0);
@@ -69,6 +83,26 @@ and the script goes on",
         JobState::Succeeded => 0,
         _ => own.unwrap_or(1).max(1),
     })
+}
+
+/// True if standard output and standard error are the same pipe or file.
+#[cfg(unix)]
+fn are_streams_merged() -> bool {
+    use std::os::fd::{AsFd, BorrowedFd};
+    use std::os::unix::fs::MetadataExt;
+    let identity = |stream: BorrowedFd<'_>| {
+        let metadata = std::fs::File::from(stream.try_clone_to_owned().ok()?)
+            .metadata()
+            .ok()?;
+        Some((metadata.dev(), metadata.ino()))
+    };
+    identity(std::io::stdout().as_fd()) == identity(std::io::stderr().as_fd())
+}
+
+/// On Windows, the standard library cannot compare pipes.
+#[cfg(windows)]
+fn are_streams_merged() -> bool {
+    true
 }
 
 /// Returns the script and the default name of its job.

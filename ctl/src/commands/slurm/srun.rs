@@ -42,7 +42,7 @@ const FLAGS: [&str; 5] = [
     "unbuffered",
 ];
 /// With `--jobid`, these too.
-const STEP_OPTIONS: [&str; 19] = [
+const STEP_OPTIONS: [&str; 22] = [
     "chdir",
     "cpus-per-task",
     "distribution",
@@ -55,6 +55,9 @@ const STEP_OPTIONS: [&str; 19] = [
     "gpus-per-task",
     "gres",
     "input",
+    "mem",
+    "mem-per-cpu",
+    "mem-per-gpu",
     "nodelist",
     "nodes",
     "ntasks",
