@@ -177,7 +177,11 @@ impl DockerRuntime {
                 self.stats.read(attempt_dir, pid)
             }
         };
-        self.stats.accumulate(attempt_dir.attempt, sample)
+        let usage = self.stats.accumulate(attempt_dir.attempt, sample)?;
+        Ok(crate::usage::with_exit(
+            usage,
+            self.launched(attempt_dir)?.as_ref(),
+        ))
     }
 
     fn local_state(&self) -> MutexGuard<'_, LocalState> {
@@ -225,6 +229,16 @@ impl Runtime for DockerRuntime {
         match self.warm.sandboxes_with(attempt_dir) {
             Some(_) => Box::pin(self.warm_task_files(attempt_dir)),
             None => Box::pin(self.extra_files_of(attempt_dir)),
+        }
+    }
+
+    fn unlisted_bytes<'a>(
+        &'a self,
+        attempt_dir: &'a AttemptDir,
+    ) -> BoxFuture<'a, Result<u64, RuntimeError>> {
+        match self.warm.sandboxes_with(attempt_dir) {
+            Some(_) => Box::pin(async { Ok(0) }),
+            None => Box::pin(self.unlisted_bytes_of(attempt_dir)),
         }
     }
 

@@ -69,19 +69,9 @@ impl ProcessRuntime {
         let tmp = self.sandboxes.tmp_dir(attempt_dir);
         let spec = spec::sandbox_spec(&self.config, assignment, attempt_dir, &tmp, &paths);
         let mut spec = spec.map_err(|error| io_error(&attempt_dir.work(), error))?;
-        // Short tasks of other arrays are spared the file.
         if let Some(sandbox) = &mut spec.launch.launch.sandbox
-            && matches!(
-                sandbox.namespaces,
-                Namespaces::Host {
-                    host_network: false,
-                    ..
-                }
-            )
-            && (assignment.array.is_none() || assignment.spec.compat.is_some())
-            && Path::new(HOSTS).exists()
+            && let Some(hosts) = hosts_file(assignment, attempt_dir, &sandbox.namespaces)
         {
-            let hosts = crate::environment::hosts_without_network(assignment);
             let file = self
                 .sandboxes
                 .shims
@@ -114,6 +104,27 @@ impl ProcessRuntime {
         })
         .await?;
         Ok(last().insert(Arc::new(paths)).clone())
+    }
+}
+
+/// The `/etc/hosts` in which an attempt finds its host name; `None` if it keeps that of the host.
+fn hosts_file(
+    assignment: &Assignment,
+    attempt_dir: &AttemptDir,
+    namespaces: &Namespaces,
+) -> Option<String> {
+    match namespaces {
+        Namespaces::Host {
+            host_network: false,
+            ..
+        } if Path::new(HOSTS).exists() => {
+            Some(crate::environment::hosts_without_network(assignment))
+        }
+        Namespaces::Host { hostname, .. } if *hostname == attempt_dir.name() => {
+            let of_host = std::fs::read_to_string(HOSTS).ok()?;
+            Some(format!("{of_host}\n127.0.0.1 {hostname}\n"))
+        }
+        Namespaces::Host { .. } | Namespaces::Container => None,
     }
 }
 

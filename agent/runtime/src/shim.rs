@@ -17,6 +17,7 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -67,6 +68,8 @@ struct ShimsDir {
     syncs: crate::group_sync::GroupSync,
     /// The files of `goctl`, once they are installed.
     client: Mutex<Option<Vec<PathBuf>>>,
+    /// See [`shim::launch::Launch::records_usage`].
+    records_usage: AtomicBool,
 }
 
 /// The shim of one attempt, which may not exist yet.
@@ -102,12 +105,18 @@ impl Shims {
                 launched: Mutex::default(),
                 syncs: Default::default(),
                 client: Mutex::default(),
+                records_usage: AtomicBool::new(false),
             })
         };
         let dir = open().map_err(|error| io_error(path, error))?;
         let shims = Shims(Arc::new(dir));
         shims.launched().extend(shims.list()?);
         Ok(shims)
+    }
+
+    /// Lets new shims write what the oldest release that may run in this cluster can read.
+    pub fn set_cluster_version(&self, version: u8) {
+        self.0.records_usage.store(version >= 3, Ordering::Relaxed);
     }
 
     /// The absolute path of the directory.

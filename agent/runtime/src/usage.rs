@@ -6,6 +6,7 @@
 
 pub(crate) mod files;
 pub mod gpus;
+mod memory_stat;
 mod network;
 pub(crate) mod oom;
 pub mod processes;
@@ -20,6 +21,9 @@ use cgroups_rs::fs::cgroup::get_cgroups_relative_paths_by_pid;
 use cgroups_rs::fs::hierarchies;
 use model::Bytes;
 use model::jobs::attempt::Usage;
+
+use self::memory_stat::MemoryStat;
+use crate::shim::{ShimState, ShimStatus};
 
 pub use files::UsageError;
 pub(crate) use samples::UsageSamples;
@@ -121,7 +125,8 @@ impl CgroupPaths {
     /// [`UsageError`]; `Gone` also if the cgroup is deleted while it is read.
     pub fn read(&self) -> Result<UsageSample, UsageError> {
         let (total, total_peak) = self.read_memory()?;
-        let page_cache = self.read_page_cache(total)?.min(total);
+        let stat = self.read_memory_stat()?;
+        let page_cache = stat.page_cache(total).min(total);
         let (processes, processes_peak) = self.read_processes()?;
         let (io_read, io_written) = self.read_io()?;
         let memory = Bytes(total - page_cache);
@@ -132,13 +137,28 @@ impl CgroupPaths {
             processes,
             processes_peak,
             io_read: Bytes(io_read),
-            io_written: Bytes(io_written),
+            io_written: Bytes(io_written.saturating_add(stat.dirty)),
         };
         Ok(UsageSample {
             usage,
             page_cache: Bytes(page_cache),
             total_peak: Bytes(total_peak),
+            faulted: Bytes(stat.faulted),
+            shared: Bytes(stat.shared),
         })
+    }
+
+    /// The part of the memory in use that consists of mapped files, which the kernel can reclaim.
+    ///
+    /// # Errors
+    /// [`UsageError`].
+    pub fn mapped_files(&self) -> Result<Bytes, UsageError> {
+        Ok(Bytes(self.read_memory_stat()?.mapped_files()))
+    }
+
+    /// See [`UsageSample::faulted`].
+    pub(crate) fn faulted(&self) -> Result<Bytes, UsageError> {
+        Ok(Bytes(self.read_memory_stat()?.faulted))
     }
 
     /// Number of processes in the cgroup that the OOM killer has killed, for a limit of the cgroup
@@ -174,28 +194,9 @@ impl CgroupPaths {
         Ok((current, peak.max(current)))
     }
 
-    /// Reclaimable memory: page cache and slab. The kernel counts shared memory as page cache, but
-    /// it is not reclaimable.
-    fn read_page_cache(&self, total: u64) -> Result<u64, UsageError> {
-        let [anonymous_key, cached_key, shared_key] = if self.unified {
-            ["anon", "file", "shmem"]
-        } else {
-            ["total_rss", "total_cache", "total_shmem"]
-        };
-        let Some(stat) = files::text(&self.memory.join("memory.stat"))? else {
-            return Ok(0);
-        };
-        let bytes = |key| files::key(&stat, key).unwrap_or(0);
-        let cache = bytes(cached_key).saturating_sub(bytes(shared_key)) + bytes("slab_reclaimable");
-        // The statistics can be two seconds older than the total. What they miss must not count as
-        // memory in use, because a peak is never corrected.
-        let listed = files::key(&stat, anonymous_key).map_or(total, |anonymous| {
-            anonymous + bytes(cached_key) + bytes("kernel")
-        });
-        Ok(match listed < total / 2 {
-            true => cache + (total - listed),
-            false => cache,
-        })
+    fn read_memory_stat(&self) -> Result<MemoryStat, UsageError> {
+        let text = files::text(&self.memory.join("memory.stat"))?;
+        Ok(MemoryStat::parse(&text.unwrap_or_default(), self.unified))
     }
 
     fn read_processes(&self) -> Result<(u64, u64), UsageError> {
@@ -213,6 +214,15 @@ impl CgroupPaths {
         }
         files::service_bytes(dir)
     }
+}
+
+/// Adds what the shim has recorded at the exit of an attempt, and samples of its cgroup can miss.
+pub(crate) fn with_exit(mut usage: Usage, status: Option<&ShimStatus>) -> Usage {
+    if let Some(ShimState::Exited(exit)) = status.map(|status| &status.state) {
+        usage.memory_peak = usage.memory_peak.max(Bytes(exit.usage.resident_peak_bytes));
+        usage.io_written = usage.io_written.max(Bytes(exit.usage.written_bytes));
+    }
+    usage
 }
 
 /// Where the cgroup file systems are mounted.

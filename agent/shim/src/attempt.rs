@@ -7,16 +7,17 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
+use std::os::unix::process::ExitStatusExt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
-use rustix::process::{Pid, WaitOptions, wait};
+use rustix::process::{Pid, WaitOptions};
 use rustix::time::{ClockId, clock_gettime};
 use shim::deadline::{Deadlines, NEVER, read_lease};
 use shim::launch::{Launch, LaunchFiles};
 use shim::request::ProcessExit;
-use shim::status::{self, Exit, Record, StopReason};
+use shim::status::{self, Exit, ProcessUsage, Record, StopReason};
 
 use crate::attempt_timer::{Action, AttemptTimer, Limits, Next};
 use crate::output::{self, Output};
@@ -67,6 +68,8 @@ struct Attempt {
     exit: Option<ProcessExit>,
     /// The value of `oom_counter` when the program failed, if the job was kept.
     was_oom_killed: bool,
+    /// Of all children that have exited.
+    usage: ProcessUsage,
 }
 
 /// Receives the launch message.
@@ -85,7 +88,7 @@ pub(crate) fn run(
 ) -> io::Result<(u8, Option<UnixStream>)> {
     slurm::add_commands(&mut launch);
     let status = File::from(files.status.try_clone()?);
-    let keep_ms = launch.keep_ms;
+    let (keep_ms, records_usage) = (launch.keep_ms, launch.records_usage);
     let keeps_connection = launch.shared_mounts.is_some();
     let mut attempt = match Attempt::start(launch, files, slot.as_deref_mut()) {
         Ok(attempt) => attempt,
@@ -99,6 +102,7 @@ pub(crate) fn run(
     };
     let (started_at, setup_micros) = (boot_millis(), cpu_micros());
     let result = status::append(&status, &Record::Started { at: unix_millis() });
+    let setup_bytes = kernel::own_usage().written_bytes;
     let mut agent = keeps_connection.then_some(agent);
     if result.and_then(|()| attempt.supervise()).is_err() {
         attempt.stopped.get_or_insert(StopReason::ShimFailed);
@@ -107,7 +111,15 @@ pub(crate) fn run(
         let _ = attempt.keep_after_failure(time);
     }
     // Closed after the record is written, because `goagent` reads it when its connection ends.
-    let (exit, _sessions) = attempt.finish(setup_micros);
+    let (mut exit, _sessions) = attempt.finish(setup_micros);
+    // The shim has written the logs.
+    let log_bytes = kernel::own_usage()
+        .written_bytes
+        .saturating_sub(setup_bytes);
+    exit.usage.written_bytes = exit.usage.written_bytes.saturating_add(log_bytes);
+    if !records_usage {
+        exit.usage = ProcessUsage::default();
+    }
     let code = exit.program.code;
     agent.take_if(|_| exit.stopped.is_some());
     if let Some(slot) = slot.filter(|_| agent.is_none()) {
@@ -177,6 +189,7 @@ impl Attempt {
             is_terminated: false,
             exit: None,
             was_oom_killed: false,
+            usage: ProcessUsage::default(),
         })
     }
 
@@ -299,13 +312,21 @@ impl Attempt {
 
     /// Handles one child that has exited. Returns false if there is none.
     fn reap(&mut self, options: WaitOptions) -> bool {
-        let Ok(Some((pid, status))) = wait(options) else {
+        let Some((pid, status, usage)) = kernel::reap(options) else {
             return false;
         };
-        if let Some(signal) = status.stopping_signal() {
+        if let Some(signal) = status.stopped_signal() {
             // It has made the shim its tracer, with PTRACE_TRACEME.
             kernel::detach(pid, if signal == libc::SIGTRAP { 0 } else { signal });
-        } else if pid == self.program && self.exit.is_none() {
+            return true;
+        }
+        self.usage = ProcessUsage {
+            resident_peak_bytes: usage
+                .resident_peak_bytes
+                .max(self.usage.resident_peak_bytes),
+            written_bytes: usage.written_bytes.saturating_add(self.usage.written_bytes),
+        };
+        if pid == self.program && self.exit.is_none() {
             // After its exit, the program's id may belong to another process.
             self.exit = Some(process_exit(status));
             self.redirection.iter().for_each(Redirection::finish);
@@ -337,6 +358,7 @@ impl Attempt {
             stopped: self.stopped,
             output_lost,
             shim_cpu_micros: cpu_micros().saturating_sub(setup_micros),
+            usage: self.usage,
         };
         (exit, self.sessions)
     }

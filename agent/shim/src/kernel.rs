@@ -7,10 +7,13 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::mem::offset_of;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
 
-use rustix::process::{Gid, Pid, Uid};
+use rustix::process::{Gid, Pid, Uid, WaitOptions};
 use rustix::thread::UnshareFlags;
 use shim::sandbox::Rlimit;
+use shim::status::ProcessUsage;
 
 /// Highest capability number that any kernel may use.
 const CAPABILITY_MAX: libc::c_ulong = 63;
@@ -57,6 +60,35 @@ pub(crate) fn fork_into(cgroup: Option<File>, child: impl FnOnce(bool) -> u8) ->
         Some(pid) => Ok(pid),
         // SAFETY: does not return, and runs no destructors of the parent.
         None => unsafe { libc::_exit(child(true).into()) },
+    }
+}
+
+/// Reaps a child. Returns its usage, including that of the children that it has reaped; `None` if
+/// there is no child, or none has exited in spite of `WNOHANG`.
+pub(crate) fn reap(options: WaitOptions) -> Option<(Pid, ExitStatus, ProcessUsage)> {
+    // SAFETY: all bytes zero is a valid structure.
+    let (mut status, mut usage) = (0, unsafe { std::mem::zeroed::<libc::rusage>() });
+    let options = options.bits().cast_signed();
+    // SAFETY: both results outlive the call.
+    let pid = unsafe { libc::wait4(-1, &raw mut status, options, &raw mut usage) };
+    let pid = Pid::from_raw(pid.max(0))?;
+    Some((pid, ExitStatus::from_raw(status), process_usage(&usage)))
+}
+
+/// The usage of this process, without its children.
+pub(crate) fn own_usage() -> ProcessUsage {
+    // SAFETY: all bytes zero is a valid structure.
+    let mut usage = unsafe { std::mem::zeroed::<libc::rusage>() };
+    // SAFETY: the result outlives the call.
+    unsafe { libc::getrusage(libc::RUSAGE_SELF, &raw mut usage) };
+    process_usage(&usage)
+}
+
+fn process_usage(usage: &libc::rusage) -> ProcessUsage {
+    const BLOCK_BYTES: u64 = 512;
+    ProcessUsage {
+        resident_peak_bytes: usage.ru_maxrss.unsigned_abs().saturating_mul(1 << 10),
+        written_bytes: usage.ru_oublock.unsigned_abs().saturating_mul(BLOCK_BYTES),
     }
 }
 

@@ -42,6 +42,10 @@ pub struct Launch {
     /// If the program fails, sessions stay possible for this many milliseconds.
     #[serde(default, with = "versioned::Since::<2>")]
     pub keep_ms: Option<u64>,
+    /// The exit gets its [`crate::status::Exit::usage`], which releases before version 3 cannot
+    /// read.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub records_usage: bool,
 }
 
 /// The parts of an image's configuration that apply to a job.

@@ -2,8 +2,9 @@
 
 use std::ffi::CStr;
 use std::fs;
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
 
-use rustix::process::WaitStatus;
 use shim::request::ProcessExit;
 
 use crate::FAILED;
@@ -51,10 +52,10 @@ pub(crate) fn is_named(pid: i32, name: &CStr) -> bool {
     own.strip_suffix(b"\n") == Some(name.to_bytes())
 }
 
-pub(crate) fn process_exit(status: WaitStatus) -> ProcessExit {
+pub(crate) fn process_exit(status: ExitStatus) -> ProcessExit {
     let byte = |number| u8::try_from(number).unwrap_or(u8::MAX);
-    let signal = status.terminating_signal();
-    let code = status.exit_status().or(signal.map(|signal| 128 + signal));
+    let signal = status.signal();
+    let code = status.code().or(signal.map(|signal| 128 + signal));
     ProcessExit {
         code: code.map_or(FAILED, byte),
         signal: signal.map(byte),

@@ -72,6 +72,18 @@ pub struct Exit {
     pub output_lost: Option<String>,
     /// The CPU time of the shim itself since the start of the program, in microseconds.
     pub shim_cpu_micros: u64,
+    /// Zero without [`crate::launch::Launch::records_usage`].
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub usage: ProcessUsage,
+}
+
+/// What the kernel has counted for processes that have exited.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct ProcessUsage {
+    /// The most memory that one of them had at any time, including the mapped pages of files.
+    pub resident_peak_bytes: u64,
+    /// What they have written to files, whether or not it has reached a disk.
+    pub written_bytes: u64,
 }
 
 /// Why the shim stops a job on its own.

@@ -15,7 +15,7 @@ use shim::launch::{Launch, ProcessPaths, SlurmJob, Terminal};
 use shim::message;
 use shim::request::{Exec, ProcessExit, Program, Request, Response, WindowSize};
 use shim::sandbox::{Mount, MountSource, Namespaces, Rlimit, Sandbox};
-use shim::status::{self, Exit, Record, StopReason};
+use shim::status::{self, Exit, ProcessUsage, Record, StopReason};
 use shim::step::{Channel, Frame, Hello, Input, Message, NodeStep, Task};
 
 const EXIT: ProcessExit = ProcessExit {
@@ -81,6 +81,7 @@ fn status_files_match_the_golden_file() {
             stopped: Some(StopReason::Detached),
             output_lost: Some("no space".into()),
             shim_cpu_micros: 300,
+            usage: ProcessUsage::default(),
         }),
         Record::Terminated,
         Record::Kept(3),
@@ -89,6 +90,19 @@ fn status_files_match_the_golden_file() {
     let all = variants!(Record: Created, Starting, SetupFailed, StartFailed, Started, Exited,
         Terminated, Kept);
     samples.put_all(all, &records, &whole_file);
+    let with_usage = Record::Exited(Exit {
+        at: 70_001,
+        program: EXIT,
+        oom_killed: false,
+        stopped: None,
+        output_lost: None,
+        shim_cpu_micros: 300,
+        usage: ProcessUsage {
+            resident_peak_bytes: 200 << 20,
+            written_bytes: 300 << 20,
+        },
+    });
+    samples.put("exit.usage", &with_usage, &whole_file);
     check(&samples, "status");
 }
 
@@ -143,6 +157,11 @@ fn messages_match_the_golden_file() {
         ..launch()
     };
     samples.put("launch.shared_mounts", &in_slot, &framed());
+    let measured = Launch {
+        records_usage: true,
+        ..launch()
+    };
+    samples.put("launch.records_usage", &measured, &framed());
     check(&samples, "messages");
 }
 
@@ -150,6 +169,7 @@ fn launch() -> Launch {
     Launch {
         shared_mounts: None,
         keep_ms: None,
+        records_usage: false,
         argv: vec!["bwa".into()],
         env: vec![("A".into(), "b".into())],
         workdir: "/job/cwd".into(),

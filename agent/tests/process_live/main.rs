@@ -9,13 +9,16 @@ mod nested_volumes;
 mod orphans;
 mod recovery;
 mod slots;
+mod slurm;
 mod temporary_files;
+mod usage;
 
 use std::time::{Duration, Instant};
 
 use agent_core::container::{ContainerState, Signal};
 use agent_core::runtime_error::RuntimeError;
 use fixture::{Fixture, argv, script, wait_for_text, with_spec};
+use model::cluster::policy::Network;
 use model::jobs::assignment::Mount;
 use model::jobs::attempt::ExitStatus;
 use model::unit::{Bytes, MilliCpus};
@@ -394,14 +397,18 @@ fn ids(uid: u32, gid: u32) -> UnixIds {
 }
 
 #[tokio::test]
-async fn slurm_job_finds_srun() {
-    let job = script(
-        190,
-        "srun --overcommit -n 2 sh -c 'echo $SLURM_PROCID' | sort",
-    );
-    let job = with_spec(job, |spec| {
-        spec.compat = Some(model::jobs::spec::Compat::Slurm)
-    });
-    let (status, stdout, stderr) = Fixture::new().run(&job).await;
-    assert_eq!((status, &*stdout, &*stderr), (code(0), "0\n1\n", ""));
+async fn task_resolves_its_host_name() {
+    let mut fixture = Fixture::new();
+    fixture.config.host_network = true;
+    fixture.runtime = fixture.restarted();
+    for (job, network) in (190..).zip([Network::None, Network::Bridge]) {
+        let task = script(job, "getent -s files hosts $(hostname) | cut -d' ' -f1");
+        let mut task = with_spec(task, |spec| spec.network = Some(network));
+        task.array = Some(Default::default());
+        assert_eq!(
+            fixture.run(&task).await.1,
+            "127.0.0.1\n",
+            "own name, {network:?}"
+        );
+    }
 }

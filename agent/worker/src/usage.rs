@@ -19,7 +19,7 @@ use model::{AttemptId, FencingToken, Millis};
 use runtime::usage::gpus::GpuSampler;
 use tokio::sync::watch;
 
-/// Shorter attempts are only sampled at their end.
+/// Shorter attempts have no series.
 pub(crate) const FIRST_SAMPLE: Millis = Millis::seconds(1);
 /// The series of shorter attempts is not stored.
 const STORE_AFTER: Millis = Millis::seconds(30);

@@ -75,6 +75,7 @@ impl StatsReader {
     /// Creates the cgroup of an attempt whose container is about to start, and watches it for OOM
     /// kills.
     pub(crate) async fn start(&self, attempt: AttemptId, container: &str) {
+        self.begin_samples(attempt);
         let Some(group) = self.groups.path(attempt) else {
             return;
         };
@@ -87,6 +88,11 @@ impl StatsReader {
         {
             self.watch_oom(attempt, || Some(paths));
         }
+    }
+
+    /// Notes that an attempt starts in a new cgroup.
+    pub(crate) fn begin_samples(&self, attempt: AttemptId) {
+        self.samples.begin(attempt, model::Bytes(0));
     }
 
     /// Watches the cgroup of a container for OOM kills, unless it is watched already.

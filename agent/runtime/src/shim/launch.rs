@@ -10,6 +10,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use agent_core::attempt_dir::AttemptDir;
@@ -18,7 +19,7 @@ use agent_core::runtime_error::RuntimeError;
 use model::Millis;
 use model::jobs::assignment::Assignment;
 use model::jobs::execution::IMAGE_PLACEHOLDER;
-use model::jobs::spec::{Compat, JobSpec};
+use model::jobs::spec::{Compat, JobSpec, Program};
 use nix::fcntl::OFlag;
 use shim::deadline::Deadlines;
 use shim::launch::{Launch, LaunchFiles, ProcessPaths, SlurmJob, Terminal};
@@ -75,7 +76,7 @@ impl LaunchSpec {
             // The shim finds the shell. A runtime may have filled in the image's command.
             Vec::new()
         } else {
-            argv
+            with_slurm_profile(spec, argv)
         };
         LaunchSpec {
             launch: Launch {
@@ -127,6 +128,24 @@ fn process_paths(spec: &JobSpec, job_dir: &Path) -> Option<ProcessPaths> {
         shared: execution.shared_streams,
         create_in: mounts.chain([job_dir.into()]).collect(),
     })
+}
+
+/// Lets `sh` read [`shim::SLURM_SH_PROFILE`] before the script of a Slurm job. Unlike bash, it has
+/// no variable for that.
+fn with_slurm_profile(spec: &JobSpec, mut argv: Vec<String>) -> Vec<String> {
+    if let Program::Script { text, args } = &spec.program
+        && spec.compat == Some(Compat::Slurm)
+        && text.lines().next().map(str::trim_end) == Some("#!/bin/sh")
+        && let Some(script) = argv.len().checked_sub(args.len() + 1)
+    {
+        let line = format!(
+            r#". {}/{}; . "$0""#,
+            mount_point(spec),
+            shim::SLURM_SH_PROFILE
+        );
+        argv.splice(script..script, ["/bin/sh".into(), "-c".into(), line]);
+    }
+    argv
 }
 
 fn slurm_job(spec: &JobSpec) -> Option<SlurmJob> {
@@ -188,7 +207,11 @@ impl Shim {
                     namespaces,
                     ..files
                 };
-                let message = (shim::VERSION, &spec.launch);
+                let launch = Launch {
+                    records_usage: self.shims.0.records_usage.load(Ordering::Relaxed),
+                    ..spec.launch.clone()
+                };
+                let message = (shim::VERSION, launch);
                 // If this fails, the status shows that the shim has not started the program.
                 let sent = connection.send(&message, &files.into_vec()).await;
                 if sent.is_ok() {

@@ -34,6 +34,18 @@ impl Drop for Frozen {
     }
 }
 
+/// Bytes that these processes and their reaped children have written to file systems. Blocks while
+/// one of them executes a program.
+pub fn written_bytes(pids: &BTreeSet<u32>) -> u64 {
+    let of_process = |pid| {
+        let text = fs::read_to_string(format!("/proc/{pid}/io")).ok()?;
+        files::key(&text, "write_bytes:")
+    };
+    pids.iter()
+        .filter_map(of_process)
+        .fold(0, u64::saturating_add)
+}
+
 impl CgroupPaths {
     /// The processes in the cgroup and below it, by their pids in the caller's pid namespace.
     pub fn pids(&self) -> BTreeSet<u32> {

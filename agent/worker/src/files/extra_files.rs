@@ -10,6 +10,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use nix::sys::statfs::{HUGETLBFS_MAGIC, TMPFS_MAGIC, statfs};
+use runtime::usage::processes::written_bytes;
 use safepath::{Credentials, PathError, Root};
 
 use super::measured_usage::{MeasuredUsage, measured_usage};
@@ -56,7 +57,10 @@ fn extra_file_usage(path: &Path, ids: &Credentials) -> Result<MeasuredUsage, Pat
 /// Measures deleted files that are open, mapped or mounted, counting each file once. The result is
 /// incomplete if the processes have more than `max` open and mapped files.
 fn unlinked(pids: &BTreeSet<u32>, mount_points: &[PathBuf], max: usize) -> MeasuredUsage {
-    let mut usage = MeasuredUsage::default();
+    let mut usage = MeasuredUsage {
+        written: written_bytes(pids),
+        ..MeasuredUsage::default()
+    };
     let mut files = BTreeMap::new();
     let mut examine = |path: &Path| {
         if let Ok(metadata) = fs::metadata(path)
@@ -74,7 +78,6 @@ fn unlinked(pids: &BTreeSet<u32>, mount_points: &[PathBuf], max: usize) -> Measu
     let mut examined = 0;
     for pid in pids {
         let proc_dir = PathBuf::from(format!("/proc/{pid}"));
-        usage.written = usage.written.saturating_add(written_bytes(&proc_dir));
         // The entries of both are numbers. `maps` has paths, which a job can make any length.
         let dirs = ["fd", "map_files"].map(|dir| fs::read_dir(proc_dir.join(dir)));
         for entry in dirs.into_iter().flatten().flatten().flatten() {
@@ -88,15 +91,6 @@ fn unlinked(pids: &BTreeSet<u32>, mount_points: &[PathBuf], max: usize) -> Measu
     }
     usage.bytes = files.into_values().fold(0, u64::saturating_add);
     usage
-}
-
-/// Bytes that a process and its reaped children have written to file systems.
-fn written_bytes(proc_dir: &Path) -> u64 {
-    let text = fs::read_to_string(proc_dir.join("io")).unwrap_or_default();
-    let number = text
-        .lines()
-        .find_map(|line| line.strip_prefix("write_bytes: "));
-    number.and_then(|bytes| bytes.parse().ok()).unwrap_or(0)
 }
 
 fn is_unlinked(metadata: &Metadata) -> bool {

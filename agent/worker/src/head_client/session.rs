@@ -240,9 +240,6 @@ impl Session<'_> {
         (self.client.cluster_version).send_replace(ack.cluster_version);
         self.client
             .runner
-            .options()
-            .storage
-            .arrays
             .set_cluster_version(ack.cluster_version.unwrap_or(versioned::FIRST));
         (self.client.runner.samples().idle_policy)
             .send_replace(Some((ack.idle, ack.app_idle_timeout)));

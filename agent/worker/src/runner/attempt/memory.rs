@@ -62,8 +62,13 @@ impl AttemptRunner {
     }
 }
 
+/// Without mapped files: the kernel can reclaim them, so no attempt is stopped for them.
 async fn memory_in_use(runtime: &dyn Runtime, dir: &AttemptDir) -> Bytes {
-    runtime.usage(dir).await.unwrap_or_default().memory
+    let used = runtime.usage(dir).await.unwrap_or_default().memory;
+    let mapped = runtime
+        .cgroup(dir)
+        .and_then(|cgroup| cgroup.mapped_files().ok());
+    Bytes(used.0.saturating_sub(mapped.unwrap_or_default().0))
 }
 
 /// New processes inherit the setting.

@@ -7,15 +7,16 @@ use agent_core::attempt_dir::AttemptDir;
 use agent_core::clock;
 use agent_core::steps::{StepPhase, total_usage};
 use agent_core::usage_recorder::{IdleRule, Reading};
-use model::Millis;
 use model::cluster::policy::Network;
 use model::jobs::assignment::Assignment;
 use model::jobs::attempt::{ContainerUse, StartInfo, Usage};
 use model::jobs::usage_series::Traffic;
+use model::{Bytes, Millis};
 use runtime::usage::merge;
+use runtime::usage::processes::written_bytes;
 use tokio::sync::{Mutex, watch};
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until};
 
 use super::AttemptRunner;
 use crate::runner::shared::Shared;
@@ -23,6 +24,9 @@ use crate::usage::FIRST_SAMPLE;
 
 /// Samples at a shorter interval only refine the peaks of a point.
 const POINT_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
+/// Interval of the samples before [`FIRST_SAMPLE`], which only serve the peaks of short attempts.
+const EARLY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Takes the samples of one attempt.
 struct Sampler {
@@ -57,7 +61,13 @@ impl AttemptRunner {
             let Some(sampler) = sampler else {
                 return std::future::pending().await;
             };
-            sleep(Duration::from_millis(FIRST_SAMPLE.minus(sampler.age()).0)).await;
+            let first = Instant::now() + Duration::from_millis(FIRST_SAMPLE.minus(sampler.age()).0);
+            while Instant::now() + EARLY_INTERVAL < first {
+                sleep(EARLY_INTERVAL).await;
+                // The runtime keeps the peaks.
+                let _ = sampler.shared.runtime.usage(&sampler.attempt_dir).await;
+            }
+            sleep_until(first).await;
             // Boxed, so that shorter attempts need no memory for it.
             Box::pin(sampler.run()).await;
         }
@@ -76,6 +86,12 @@ impl AttemptRunner {
         for usage in [previous].into_iter().chain(sampled).chain(now) {
             self.usage = merge(self.usage, usage);
         }
+        // A process also counts mapped pages that another cgroup is charged for.
+        let spec = &self.assignment.spec;
+        let limit = spec
+            .auto_memory()
+            .map_or(spec.resources.memory, |auto| auto.max);
+        self.usage.memory_peak = self.usage.memory_peak.min(limit);
         self.shared.table().set_usage(attempt, self.usage);
     }
 
@@ -114,9 +130,10 @@ impl Sampler {
         ticker.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             let tick = ticker.tick().await;
-            let Ok(now) = shared.runtime.usage(dir).await else {
+            let Ok(mut now) = shared.runtime.usage(dir).await else {
                 continue;
             };
+            now.io_written = now.io_written.max(self.written().await.unwrap_or_default());
             usage = merge(usage, total_usage(self.previous, now));
             shared.table().set_usage(dir.attempt, usage);
             if tick >= next_point {
@@ -148,6 +165,18 @@ impl Sampler {
             let wake = |previous: Option<Millis>| previous != Some(Millis(0)) || idle_for.0 > 0;
             (self.idle_for).send_if_modified(|current| wake(current.replace(idle_for)));
         }
+    }
+
+    /// What the processes have written. Cgroup v1 does not count what the kernel writes back later.
+    async fn written(&self) -> Option<Bytes> {
+        let cgroup = self
+            .shared
+            .runtime
+            .cgroup(&self.attempt_dir)
+            .filter(|cgroup| !cgroup.unified)?;
+        spawn_blocking(move || Bytes(written_bytes(&cgroup.pids())))
+            .await
+            .ok()
     }
 
     async fn traffic(&self) -> Option<Traffic> {
