@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
 use model::history::accounting::UsageRecord;
-use model::jobs::attempt::{AttemptResult, Outcome};
+use model::jobs::attempt::{Attempt, AttemptResult, Outcome};
+use model::jobs::control::StopReason;
 use model::jobs::retry::{Cause, MemoryGrowth, Retry};
 use model::jobs::spec::JobSpec;
 use model::users::UserName;
@@ -85,6 +86,14 @@ impl RetryOracle {
                     let record = records.find(|record| record.attempt == *attempt);
                     self.finished(record.context("no accounting record")?, *requeued)
                         .with_context(|| format!("{event:?}"))?;
+                }
+                (Event::NodeStatus { node, .. }, _) => {
+                    // A gang with one program is cancelled when one of its nodes goes down.
+                    let stopped = state.tasks_on(*node).filter(|(_, task)| {
+                        let stop = task.attempt().and_then(Attempt::stop);
+                        stop.is_some_and(|stop| stop.reason == StopReason::NodeDown)
+                    });
+                    self.cancelled.extend(stopped.map(|(job, _)| job.id));
                 }
                 (Event::NodeDrain { node, .. }, Command::UpdateAttempts(_)) => {
                     let users = self.affected.get(node).map_or(0, BTreeSet::len);

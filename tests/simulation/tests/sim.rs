@@ -24,6 +24,8 @@ const COVERAGE_MARKS: &[&str] = &[
     "a drain reached its deadline",
     "a gang was preempted",
     "a gang lost a node",
+    "a gang with one program ran on a node that was down",
+    "a gang was stopped because its node was down",
     "an exclusive job lost its node",
     "a node failed during a preemption",
     "a dependency failed",

@@ -10,7 +10,8 @@ use crate::users::UserName;
 /// A committed cancellation request. It cannot be withdrawn.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Cancel {
-    /// The user who requested it; `None` if an array has reached a limit, or the task is idle.
+    /// The user who requested it; `None` if an array has reached a limit, a gang has lost a task
+    /// or a node, or the task is idle.
     pub by: Option<UserName>,
     /// When it was committed.
     pub at: Timestamp,

@@ -75,6 +75,9 @@ pub enum StopReason {
     Preemption,
     /// Its node is drained, and the deadline has passed.
     DrainDeadline,
+    /// Its node went down, which ends a gang with one program.
+    #[serde(with = "versioned::UnitVariantSince::<3>")]
+    NodeDown,
 }
 
 /// See [`Control::suspension`].
@@ -175,6 +178,7 @@ impl StopReason {
         match self {
             StopReason::Requeue(_) | StopReason::GangRestart => Outcome::Requeued,
             StopReason::Preemption | StopReason::DrainDeadline => Outcome::Preempted,
+            StopReason::NodeDown => Outcome::NodeFailed,
         }
     }
 }
@@ -186,6 +190,7 @@ impl fmt::Display for StopReason {
             StopReason::GangRestart => f.write_str("requeued with another task of its gang"),
             StopReason::Preemption => f.write_str("preempted by a queue with a higher priority"),
             StopReason::DrainDeadline => f.write_str("preempted because its node is drained"),
+            StopReason::NodeDown => f.write_str("stopped because its node was down"),
         }
     }
 }

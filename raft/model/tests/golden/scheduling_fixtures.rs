@@ -99,12 +99,13 @@ pub(crate) fn enums(samples: &mut Samples) {
     samples.put_all(all, &kinds, &form());
     let all = variants!(Strategy: Pack, Spread);
     samples.put_all(all, &[Strategy::Pack, Strategy::Spread], &form());
-    let all = variants!(StopReason: Requeue, GangRestart, Preemption, DrainDeadline);
+    let all = variants!(StopReason: Requeue, GangRestart, Preemption, DrainDeadline, NodeDown);
     let reasons = [
         StopReason::Requeue("alice".into()),
         StopReason::GangRestart,
         StopReason::Preemption,
         StopReason::DrainDeadline,
+        StopReason::NodeDown,
     ];
     samples.put_all(all, &reasons, &form());
 }

@@ -8,14 +8,16 @@
 //! * oracle: late and duplicate messages change nothing. The allocated resources are those of the
 //!   running attempts, and fit. [`crate::invariants`] and [`crate::oracle`] check every entry.
 //! * exit: an exit is recorded only once the program has exited, with its exit code.
+//! * end: a job that has ended runs nowhere, unless it has a lease that an agent could not enforce.
 //! * suspension: an attempt that is suspended in the log is frozen, unless it is being stopped.
 //! * determinism: all heads have the same state.
 //! * liveness: once faults have stopped, every job finishes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
 use model::history::accounting::UsageRecord;
+use model::jobs::FinishedJob;
 use model::jobs::attempt::Outcome;
 use model::jobs::control::StopReason;
 use model::{AttemptId, ChangeSet, Command, EntryMeta, Event, FencingToken, JobId, NodeId, TaskId};
@@ -32,6 +34,8 @@ pub(super) struct GroundTruth {
     exit_codes: BTreeMap<AttemptId, i32>,
     /// Whether a job may run more than once.
     requeue: BTreeMap<JobId, bool>,
+    /// The gangs whose program runs only on their first node.
+    one_program: BTreeSet<JobId>,
 }
 
 impl World {
@@ -111,6 +115,7 @@ impl World {
             }
         }
         for job in &changes.finished_jobs {
+            self.check_runs_nowhere(job)?;
             match (job.outcome, &job.array, &job.spec.dependency) {
                 (Outcome::DependencyFailed, ..) => self.cover("a dependency failed"),
                 (Outcome::Failed, Some(_), Some(_)) => self.cover("an array ran after its parents"),
@@ -125,6 +130,17 @@ impl World {
                     .entry(JobId(id))
                     .or_insert(spec.requeue || spec.retry.is_some());
             }
+        }
+        for event in &changes.events {
+            if let Event::AttemptPlaced { attempt, .. } = event
+                && let Some(job) = self.log.state().job(attempt.task.job)
+                && job.spec.placement().first_node_only
+            {
+                self.ground_truth.one_program.insert(job.id);
+            }
+        }
+        if let Command::UpdateNodeStatus(_) = command {
+            self.cover_gangs_on_down_nodes();
         }
         if let Command::ControlJobs(control) = command {
             let is_requeue = control.action == model::command::ControlAction::Requeue;
@@ -148,6 +164,47 @@ impl World {
                 .with_context(|| format!("{:?}", record.result))?;
         }
         Ok(())
+    }
+
+    fn check_runs_nowhere(&mut self, job: &FinishedJob) -> Result<()> {
+        for agent in &mut self.agents {
+            let running = agent.engine.all_running(self.now);
+            let is_excused = job.spec.requeue && !agent.could_enforce_lease(self.now);
+            if let Some(attempt) = running.iter().find(|attempt| attempt.task.job == job.id) {
+                ensure!(
+                    is_excused,
+                    "end: job {} has ended, but {attempt} still runs",
+                    job.id
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn cover_gangs_on_down_nodes(&mut self) {
+        let (state, mut marks) = (self.log.state(), Vec::new());
+        for agent in self
+            .agents
+            .iter_mut()
+            .filter(|agent| state.is_down(agent.node))
+        {
+            let ranks = state
+                .tasks_on(agent.node)
+                .filter(|(job, _)| job.spec.placement().first_node_only);
+            for (_, task) in ranks {
+                if task
+                    .attempt_id()
+                    .is_some_and(|id| agent.engine.runs(self.now, id))
+                {
+                    marks.push("a gang with one program ran on a node that was down");
+                }
+                let stop = task.attempt().and_then(|attempt| attempt.stop());
+                if stop.is_some_and(|stop| stop.reason == StopReason::NodeDown) {
+                    marks.push("a gang was stopped because its node was down");
+                }
+            }
+        }
+        marks.into_iter().for_each(|mark| self.cover(mark));
     }
 
     fn cover_scheduling(&mut self, command: &Command, record: &UsageRecord) {
@@ -216,8 +273,11 @@ impl World {
             | Outcome::OutputLimitExceeded
             | Outcome::DiskLimitExceeded => false,
         };
+        // The other ranks take the result of the program.
+        let only_waits =
+            attempt.task.index > 0 && self.ground_truth.one_program.contains(&attempt.task.job);
         ensure!(
-            !exited_itself || code == record.result.exit.code,
+            !exited_itself || only_waits || code == record.result.exit.code,
             "exit: {attempt} was recorded with another exit code than {code:?}"
         );
         Ok(())

@@ -17,6 +17,13 @@ impl World {
             return Ok(());
         }
         self.schedule_in(100, 1_200, Event::Nemesis);
+        if let Some(agent) = self
+            .agent_of_gang_without_lease()
+            .filter(|_| self.rng.chance(50))
+        {
+            self.partition_node(agent);
+            return Ok(());
+        }
         let (agent, head) = (
             self.rng.index(self.agents.len()),
             self.rng.index(self.heads.len()),
@@ -50,6 +57,22 @@ impl World {
             _ => self.remove_container(agent),
         }
         Ok(())
+    }
+
+    /// An agent with a rank of a gang with one program. Random faults hit those too rarely.
+    fn agent_of_gang_without_lease(&mut self) -> Option<usize> {
+        let has_rank = |agent: &usize| {
+            let mut tasks = self.log.state().tasks_on(self.agents[*agent].node);
+            tasks.any(|(job, _)| {
+                job.spec.placement().first_node_only && !job.spec.requeue && job.cancel.is_none()
+            })
+        };
+        let agents = Vec::from_iter((0..self.agents.len()).filter(has_rank));
+        if agents.is_empty() {
+            None
+        } else {
+            self.rng.pick(&agents)
+        }
     }
 
     /// Makes a wall clock jump by an hour or by seconds, back or ahead, or corrects it.

@@ -91,6 +91,9 @@ impl World {
             admin_password: "once".into(),
             timeouts: timeouts(5_000),
         }))?;
+        if self.users.is_upgraded {
+            self.append_command(Command::SetClusterVersion(model::format::CLUSTER_VERSION))?;
+        }
         for name in ["ada", "bob"] {
             self.append_command(Command::PutUser(PutUser {
                 name: UserName::from(name),

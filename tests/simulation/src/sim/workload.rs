@@ -1,6 +1,8 @@
 //! Simulated users: they submit with idempotency keys, retry until they get a response (and
 //! sometimes after that), and cancel, suspend, requeue and change some of their jobs.
 
+use std::sync::Arc;
+
 use anyhow::{Result, bail, ensure};
 use model::command::{
     CancelJobs, ControlAction, ControlJobs, IdempotencyKey, SubmitJobs, UpdateJobs,
@@ -33,6 +35,9 @@ pub(super) struct Workload {
     /// Whether there are also gangs, exclusive jobs, preemption and drains with a deadline. Half of
     /// the odd seeds have them.
     pub(super) has_preemption: bool,
+    /// Whether the cluster has the newest version instead of the first, as half of the seeds of
+    /// each kind do. Only then are there gangs with one program.
+    pub(super) is_upgraded: bool,
 }
 
 impl Workload {
@@ -40,6 +45,7 @@ impl Workload {
         Workload {
             has_workflows: seed % 2 == 1,
             has_preemption: seed % 4 == 3,
+            is_upgraded: seed % 8 >= 4,
             ..Workload::default()
         }
     }
@@ -197,7 +203,28 @@ impl World {
     fn add_placement(&mut self, spec: &mut JobSpec) {
         if self.users.has_preemption {
             let width = self.agents.len().min(self.rng.choose([2, 2, 3]));
-            add_random_placement(&mut self.rng, spec, u32::try_from(width).unwrap_or(1), 30);
+            let percent = if self.users.is_upgraded { 60 } else { 30 };
+            add_random_placement(
+                &mut self.rng,
+                spec,
+                u32::try_from(width).unwrap_or(1),
+                percent,
+            );
+            let gang = spec
+                .placement
+                .as_mut()
+                .filter(|placement| placement.nodes > Some(1));
+            if let Some(gang) = gang.filter(|_| self.users.is_upgraded && self.rng.chance(70)) {
+                Arc::make_mut(gang).first_node_only = true;
+                // Most have no lease.
+                if self.rng.chance(70) {
+                    (spec.requeue, spec.retry, spec.time_limit) = (
+                        false,
+                        None,
+                        spec.time_limit.filter(|_| spec.name == "endless"),
+                    );
+                }
+            }
             spec.queue = self.rng.choose(["", PREEMPTIBLE_QUEUE]).into();
         }
     }

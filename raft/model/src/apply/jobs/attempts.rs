@@ -18,7 +18,7 @@ use crate::jobs::assignment::{AttemptEvent, ExitReport, StatusUpdate};
 use crate::jobs::attempt::{Attempt, AttemptResult, Outcome, Phase, StartInfo};
 use crate::jobs::control::StopReason;
 use crate::jobs::dependency::Trigger;
-use crate::jobs::task::{Task, TaskState};
+use crate::jobs::task::{Cancel, Task, TaskState};
 use crate::limits;
 use crate::nodes::NodeStatus;
 use crate::projects::quota::{DailyUsage, QuotaSubject};
@@ -434,8 +434,8 @@ impl ApplyContext<'_> {
     }
 
     /// Fails the attempts of a node that is down if they may be requeued: its agent stopped them
-    /// when the lease expired. A gang with one program ends too, unless it is being restarted: its
-    /// node removes the rest when it returns. The others stay on the node in state `unknown`.
+    /// when the lease expired. The others may still run, and stay on the node in state `unknown`.
+    /// A gang with one program is stopped, unless it is being restarted.
     fn fail_attempts_on(&mut self, node: NodeId, name: &str) {
         let cannot_restart = |job: &Job| {
             job.cancel.is_some()
@@ -449,10 +449,33 @@ impl ApplyContext<'_> {
         let tasks = self.state.tasks_on(node).filter(|(job, _)| {
             job.spec.requeue || job.spec.placement().first_node_only && cannot_restart(job)
         });
-        let ids: Vec<TaskId> = tasks.map(|(_, task)| task.id).collect();
-        for id in ids {
-            self.fail_lost_attempt(id, &format!("node {name} failed"));
+        let tasks = Vec::from_iter(tasks.map(|(job, task)| (task.id, job.spec.requeue)));
+        let message = format!("node {name} failed");
+        for (id, has_lease) in tasks {
+            // Heads of earlier versions end a gang without waiting for its node.
+            if has_lease || self.state.meta.version < 3 {
+                self.fail_lost_attempt(id, &message);
+            } else {
+                self.stop_gang(id, &message);
+            }
         }
+    }
+
+    /// Cancels the gang of a task whose node is down, because its steps would wait for that node
+    /// forever. The gang ends once that node has confirmed the stop, or the task is marked as lost.
+    fn stop_gang(&mut self, lost: TaskId, reason: &str) {
+        let job = self.state.job(lost.job).filter(|job| job.cancel.is_none());
+        let Some(job) = job.cloned() else {
+            return;
+        };
+        self.stop_attempt(lost, StopReason::NodeDown);
+        self.update_array(job.id, |array| array.message = reason.into());
+        let cancel = Cancel {
+            at: self.now(),
+            reason: reason.into(),
+            ..Cancel::default()
+        };
+        self.cancel_job(&job, &cancel);
     }
 
     pub(in crate::apply) fn mark_job_lost(
@@ -493,7 +516,9 @@ impl ApplyContext<'_> {
             .prefetched()
             .first()
             .map(|next| id.job.task_at(next.index));
-        let outcome = if job.is_stopping(task) {
+        let stop = task.attempt().and_then(Attempt::stop);
+        let is_for_node = stop.is_some_and(|stop| stop.reason == StopReason::NodeDown);
+        let outcome = if job.is_stopping(task) && !is_for_node {
             Outcome::Cancelled
         } else {
             Outcome::NodeFailed

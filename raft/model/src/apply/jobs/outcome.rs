@@ -21,6 +21,13 @@ impl State {
         task: &Task,
         report: &mut ExitReport,
     ) {
+        let stop = task.attempt().and_then(Attempt::stop);
+        // The other ranks were stopped, so the program's own result says nothing.
+        if let Some(stop) = stop.filter(|stop| stop.reason == StopReason::NodeDown)
+            && report.outcome != Outcome::NodeFailed
+        {
+            set_stopped(report, stop);
+        }
         if let Some(first) = job.outcome_of_first_task()
             && (first == Outcome::Succeeded || report.outcome != Outcome::NodeFailed)
         {
@@ -55,7 +62,6 @@ impl State {
             report.message.clear();
         }
         let is_cancelled = job.cancel_of(task).is_some();
-        let stop = task.attempt().and_then(Attempt::stop);
         let is_stopped = matches!(
             report.outcome,
             Outcome::Cancelled | Outcome::Requeued | Outcome::Preempted

@@ -177,13 +177,21 @@ impl World {
         }
     }
 
-    /// Returns how the program will behave. A job named `endless` never exits by itself.
+    /// Returns how the program will behave. A job named `endless` never exits by itself, and
+    /// neither does a rank that only waits for steps.
     fn execution(&mut self, agent: usize, attempt: AttemptId) -> Execution {
         let now = self.now;
         let clock = self.agents[agent].clock;
         let job = self.run(agent, attempt);
-        let endless = job.is_some_and(|run| run.handle.assignment.spec.name == "endless");
+        let endless = job.is_some_and(|run| {
+            let spec = &run.handle.assignment.spec;
+            spec.name == "endless" || spec.only_waits(attempt.task.index)
+        });
         let long = if self.rng.chance(20) { 8_000 } else { 1_500 };
+        // The program of a gang must be able to outlast the time until its node is marked as down.
+        let job = self.run(agent, attempt);
+        let is_gang = job.is_some_and(|run| run.handle.assignment.spec.placement().first_node_only);
+        let long = if is_gang { 20_000 } else { long };
         let until = if endless {
             u64::MAX
         } else {
