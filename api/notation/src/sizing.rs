@@ -7,6 +7,9 @@ use serde_json::{Value, json};
 use crate::declaration::{Kind, Merge, Merged, Parsed};
 use crate::format;
 
+/// The note for [`SubmitResponse::auto_memory`].
+pub const MAY_RUN_TWICE: &str = "its memory is automatic, so a task that needs more may run twice";
+
 /// Splits `auto`, `auto:8G` or `8G` into whether it is automatic, and its limit.
 pub fn split(text: &str) -> (bool, Option<&str>) {
     let (word, limit) = text
@@ -54,9 +57,7 @@ pub(crate) fn write(kind: Kind, is_auto: bool, limit: Option<u64>) -> Vec<String
 pub fn notes(request: &JobRequest, submitted: &SubmitResponse) -> Vec<String> {
     let id = submitted.id;
     let task = if request.is_array() { "_INDEX" } else { "" };
-    let twice = submitted
-        .auto_memory
-        .then(|| "its memory is automatic, so a task that needs more may run twice".into());
+    let twice = submitted.auto_memory.then(|| MAY_RUN_TWICE.into());
     let kept = request.debug.then(|| {
         format!("a failed task is kept for up to 10 min; to enter it: goctl exec {id}{task}")
     });
@@ -76,8 +77,13 @@ pub fn describe(job: &Job) -> Vec<String> {
         } else {
             "at the start"
         };
+        let risk = if sizing.no_rerun {
+            "ends if it cannot grow in place"
+        } else {
+            "may run twice"
+        };
         lines.push(format!(
-            "memory {chosen} {which}, up to {max}; a task that needs more may run twice"
+            "memory {chosen} {which}, up to {max}; a task that needs more {risk}"
         ));
     }
     lines.extend(sizing.runtime_seconds.map(|seconds| {

@@ -2,10 +2,10 @@
 
 use api_types::jobs::request::{DEFAULT_MEMORY_BYTES, JobRequest};
 use api_types::jobs::sizing as api;
-use model::Bytes;
 use model::jobs::sizing::{AutoMemory, Sizing};
 use model::jobs::spec::JobSpec;
 use model::projects::Queue;
+use model::{Bytes, State};
 
 /// What a request leaves to its queue, before other defaults are filled in.
 #[derive(Clone, Copy)]
@@ -13,14 +13,16 @@ pub(super) struct Omitted {
     memory: bool,
     time: bool,
     may_run_twice: bool,
+    cluster_version: u8,
 }
 
 impl Omitted {
-    pub(super) fn by(request: &JobRequest) -> Omitted {
+    pub(super) fn by(request: &JobRequest, state: &State) -> Omitted {
         Omitted {
             memory: request.memory_bytes.is_none(),
             time: request.time_limit_seconds.is_none(),
             may_run_twice: request.requeue != Some(false),
+            cluster_version: state.meta().version,
         }
     }
 
@@ -29,12 +31,31 @@ impl Omitted {
         let by_default =
             queue.auto_memory && self.may_run_twice && spec.needs_fixed_memory().is_none();
         if self.memory && (by_default || spec.auto_memory().is_some()) {
-            spec.sizing.get_or_insert_default().memory =
-                Some(auto_memory(spec.resources.memory, false));
+            let sizing = spec.sizing.get_or_insert_default();
+            sizing.is_memory_default = sizing.memory.is_none() && self.cluster_version >= 3;
+            sizing.memory = Some(auto_memory(spec.resources.memory, false));
+        }
+        if !self.may_run_twice {
+            self.forbid_reruns(spec);
         }
         if self.time && queue.auto_time {
             spec.sizing.get_or_insert_default().estimates_time = true;
         }
+    }
+
+    /// Heads of earlier versions would run a task again, so with them the memory stays fixed.
+    fn forbid_reruns(self, spec: &mut JobSpec) {
+        let Some(sizing) = &mut spec.sizing else {
+            return;
+        };
+        sizing.memory = sizing
+            .memory
+            .filter(|_| self.cluster_version >= 3)
+            .map(|auto| AutoMemory {
+                no_rerun: true,
+                ..auto
+            });
+        spec.sizing.take_if(|sizing| **sizing == Sizing::default());
     }
 }
 
@@ -56,6 +77,7 @@ fn auto_memory(size: Bytes, is_max_given: bool) -> AutoMemory {
         initial: size,
         max: size,
         is_max_given,
+        no_rerun: false,
     }
 }
 
@@ -66,8 +88,12 @@ pub(super) fn add_to(mut request: JobRequest, spec: &JobSpec) -> JobRequest {
         .as_ref()
         .is_some_and(|sizing| sizing.estimates_time);
     if let Some(auto) = spec.auto_memory() {
-        request.auto_memory = true;
+        request.auto_memory = spec.sizing.as_ref().is_some_and(|it| !it.is_memory_default);
         request.memory_bytes = auto.is_max_given.then_some(auto.max.0);
+        // Submitted again, an explicit `false` would forbid its reruns.
+        request
+            .requeue
+            .take_if(|requeue| !*requeue && !auto.no_rerun);
     }
     request
 }
@@ -77,6 +103,7 @@ pub(super) fn to_api(spec: &JobSpec) -> Option<Box<api::Sizing>> {
     Some(Box::new(api::Sizing {
         memory_bytes: sizing.memory.map(|_| spec.resources.memory.0),
         memory_max_bytes: sizing.memory.map(|auto| auto.max.0),
+        no_rerun: sizing.memory.is_some_and(|auto| auto.no_rerun),
         runtime_seconds: sizing
             .runtime
             .map(|time| spec.time_limit.unwrap_or(time).min(time).0 / 1000),

@@ -178,6 +178,7 @@ impl Replay<'_> {
                     initial: max,
                     max,
                     is_max_given: true,
+                    no_rerun: false,
                 }),
                 estimates_time: self.policy.auto_time,
                 ..Sizing::default()

@@ -367,12 +367,14 @@ impl<'a> Pass<'a> {
         count > 0
     }
 
-    /// True if the job exceeds a quota, and the policy is to fail such jobs.
+    /// True if the job exceeds a quota, and the policy is to fail such jobs. Automatic memory does
+    /// not count, because the user has not chosen its size.
     fn must_fail(&self, request: &Request<'a>) -> bool {
         let is_quota = |reason: &BlockedReason| matches!(reason, BlockedReason::Quota { .. });
         let mut quotas = QuotaTracker::of(self.state, self.now);
+        let requested = request.job.spec.least_resources();
         self.fails_over_quota()
-            && (quotas.blocked_by(request.job, request.resources).first()).is_some_and(is_quota)
+            && (quotas.blocked_by(request.job, requested).first()).is_some_and(is_quota)
     }
 
     fn fails_over_quota(&self) -> bool {

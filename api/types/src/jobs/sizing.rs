@@ -12,6 +12,10 @@ pub struct Sizing {
     /// The most that a task can get.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_max_bytes: Option<u64>,
+    /// True if a task whose memory cannot grow in place ends as `out_of_memory`, because the
+    /// request had `requeue: false`. Otherwise it runs again with more.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_rerun: bool,
     /// The estimated runtime. Absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub runtime_seconds: Option<u64>,

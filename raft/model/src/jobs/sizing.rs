@@ -26,6 +26,9 @@ pub struct Sizing {
     pub runtime: Option<Millis>,
     /// What was known at the last choice.
     pub basis: Option<Basis>,
+    /// True if the memory is automatic because of the queue, and not at the user's request.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub is_memory_default: bool,
 }
 
 /// See [`Sizing::memory`].
@@ -37,6 +40,9 @@ pub struct AutoMemory {
     pub max: Bytes,
     /// True if the user has given the maximum. Otherwise it follows from queue, quotas and nodes.
     pub is_max_given: bool,
+    /// True if a task that cannot grow in place ends as out of memory, and does not run again.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub no_rerun: bool,
 }
 
 /// See [`Sizing::basis`].

@@ -19,6 +19,7 @@ use super::gang::GangNode;
 use super::retry::{self, Retry};
 use super::signal::WarningSignal;
 use super::sizing::{AutoMemory, Sizing};
+use super::submitter::Submitter;
 use crate::files::mount;
 use crate::files::staging::Staging;
 use crate::files::upload::Attachments;
@@ -122,6 +123,9 @@ pub struct JobSpec {
     /// What the cluster chooses for it; `None`: nothing.
     #[serde(default, with = "versioned::Since::<2>")]
     pub sizing: Option<Box<Sizing>>,
+    /// What `apply` has recorded of its submitter; `None`: a user with the scope `read`.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub submitter: Option<Arc<Submitter>>,
 }
 
 /// The program of a job: a script or an argument vector.
@@ -329,6 +333,11 @@ impl JobSpec {
         self.sizing.as_ref()?.memory
     }
 
+    /// True if a task runs again when its automatic memory cannot grow in place.
+    pub fn reruns_for_memory(&self) -> bool {
+        self.auto_memory().is_some_and(|auto| !auto.no_rerun)
+    }
+
     /// The memory that its program is told.
     pub fn announced_memory(&self) -> Bytes {
         self.auto_memory()
@@ -496,7 +505,7 @@ impl JobSpec {
             let is_requeued = self.requeue && last.number < limits::PREEMPTED_ATTEMPTS_MAX;
             return is_requeued.then_some(Millis(0));
         }
-        if self.auto_memory().is_none() {
+        if !self.reruns_for_memory() {
             return retry::backoff(self.requeue, self.retry.as_deref(), earlier, last);
         }
         // Running out of automatic memory has a count of its own.

@@ -36,8 +36,10 @@ pub(crate) fn records(samples: &mut Samples, name: &str) {
             initial: Bytes(1),
             max: Bytes(2),
             is_max_given: false,
+            no_rerun: false,
         }),
         estimates_time: true,
+        is_memory_default: false,
         runtime: Some(Millis(3)),
         basis: Some(Basis {
             job: Some(JobId(4)),
@@ -54,6 +56,13 @@ pub(crate) fn records(samples: &mut Samples, name: &str) {
         },
         &form(),
     );
+    let auto = AutoMemory {
+        initial: Bytes(1),
+        max: Bytes(2),
+        is_max_given: false,
+        no_rerun: true,
+    };
+    samples.put("auto_memory.no_rerun", &auto, &form());
     let growth = Some(Growth {
         first: Bytes(1),
         needed: Bytes(2),

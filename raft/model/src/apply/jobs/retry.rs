@@ -45,7 +45,10 @@ impl State {
         if job.is_gang() {
             return gang_backoff(job, result, self.is_before_barrier(job, result));
         }
-        let backoff = job.spec.backoff(&task.finished_attempts, result)?;
+        let Some(backoff) = job.spec.backoff(&task.finished_attempts, result) else {
+            explain_no_rerun(job, result);
+            return None;
+        };
         if let Some(auto) = job
             .spec
             .auto_memory()
@@ -167,7 +170,11 @@ impl State {
         let mut attempts = job.tasks.values().filter_map(Task::attempt);
         self.meta().version >= 2
             && result.message.starts_with(PROLOG_FAILED)
-            && attempts.all(|attempt| !self.is_down(attempt.node))
+            && attempts.all(|attempt| {
+                // The barrier does not wait for a node that was down for a while.
+                let has_passed = self.meta().version >= 3 && attempt.started().is_some();
+                !has_passed && !self.is_down(attempt.node)
+            })
     }
 
     /// Returns as much of `wanted` as a task of the job could ever be given.
@@ -217,6 +224,19 @@ impl State {
             }
         }
         Some(largest)
+    }
+}
+
+/// Says why a task ends as out of memory below the maximum of its job.
+fn explain_no_rerun(job: &Job, result: &mut AttemptResult) {
+    let auto = job.spec.auto_memory().filter(|auto| auto.no_rerun);
+    if result.outcome == Outcome::OutOfMemory
+        && auto.is_some_and(|auto| result.memory_limit < auto.max)
+    {
+        result.message = format!(
+            "its memory could not grow beyond {}, and --no-requeue forbids a second start",
+            result.memory_limit
+        );
     }
 }
 

@@ -215,7 +215,12 @@ impl ApplyContext<'_> {
             .state
             .job(id)
             .filter(|job| is_enabled && job.is_schedulable());
-        let blocked = job.and_then(|job| self.blocked_by(job, job.spec.resources));
+        // The user has not chosen an automatic size, so it fails no task.
+        let requested = |job: &Job| match self.state.meta.version {
+            ..3 => job.spec.resources,
+            3.. => job.spec.least_resources(),
+        };
+        let blocked = job.and_then(|job| self.blocked_by(job, requested(job)));
         if let Some(reason @ BlockedReason::Quota { .. }) = blocked {
             self.finish_pending_tasks(id, None, Outcome::QuotaExceeded, reason.to_string());
         }
