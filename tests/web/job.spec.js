@@ -293,6 +293,14 @@ test("dependencies are a live graph", async ({ page, user }) => {
   await expect(page.locator(".conditions .badge")).toHaveText("cannot be met");
 });
 
+test("the graph of a task has the state of its array", async ({ page, user }) => {
+  const array = await user.submit("true", "--hold", "--array", "0-1");
+  await user.submit("true", "-d", `afterany:${array}`);
+  await user.goctl("cancel", `${array}_0`);
+  await page.goto(`/jobs/${array}_0/dependencies`);
+  await expect(page.locator(".graph .state")).toHaveText(["held", "pending"]);
+});
+
 test("others see only shared jobs", async ({ page, user, cluster, expectedErrors }) => {
   const [owner, project] = [await cluster.createUser(uniqueName("owner")), uniqueName("lab")];
   const members = [owner.name, user.name];

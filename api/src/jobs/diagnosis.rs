@@ -60,12 +60,22 @@ pub(crate) async fn diagnose_job(
         _ => tasks
             .tasks
             .iter()
-            .find(|task| task.has_failed)
+            .filter(|task| task.has_failed)
+            .min_by_key(|task| task.is_lost())
             .map(|task| task.attempt.clone()),
     };
     let Some(attempt) = attempt.filter(|attempt| is_failure(attempt.outcome)) else {
         return Ok(Json(Diagnosis::default()));
     };
+    // Nothing that the user has changed explains a lost node.
+    if attempt.outcome == Outcome::NodeFailed {
+        drop(reading);
+        let work = move || Diagnosis {
+            suspects: tasks.suspects(),
+            ..Diagnosis::default()
+        };
+        return Ok(Json(turn.run(work).await?));
+    }
     let failed = run_of(&caller, id.job, record.owner(), record.spec(), attempt);
     let earlier = read_similar(&caller, state, &record).await?;
     let success = earlier
@@ -150,6 +160,7 @@ async fn read_similar(
     let is_similar = |job: &FinishedJob| {
         own.is_none_or(|own| own.id != job.id)
             && caller.can_view_finished(state, job)
+            && !caller.sees_only_status(job.id, &job.spec)
             && job.spec.name_stem() == stem
             && (repository(&job.spec) == repository(spec) || job.spec.program == spec.program)
     };

@@ -1,6 +1,6 @@
 //! Converts active and finished jobs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api_types::jobs::{self as api, JobState, ReasonCode, TaskGroup, step};
@@ -10,7 +10,7 @@ use model::jobs::execution::StepResult;
 use model::jobs::index_set::IndexSet;
 use model::jobs::query::ActiveState;
 use model::jobs::spec::JobSpec;
-use model::jobs::task::{Cancel, FinishedTask};
+use model::jobs::task::{Cancel, FinishedTask, Task};
 use model::jobs::{FinishedJob, Job, image};
 use model::scheduling::blocked::BlockedReason;
 use model::sessions::PortBinding;
@@ -22,9 +22,8 @@ use crate::convert::{cpu, time};
 
 /// Maximum length of [`api::Job::parents`].
 const PARENTS_MAX: usize = 100;
-/// The reason of the state `unknown`.
-const NODE_DOWN: &str =
-    "the node is down; the job waits until the node returns or an operator marks it as lost";
+/// The nodes that the reason of the state `unknown` names.
+const DOWN_NODES_MAX: usize = 5;
 
 /// An attempt that ends at most this long before its warning signal is due may have received it.
 const WARNING_MARGIN: Millis = Millis::seconds(2);
@@ -61,6 +60,7 @@ pub(crate) fn from_active(
     let mut converted = api::Job {
         state: active_state(active),
         cancel: job.cancel.as_deref().map(cancel),
+        kept_tasks: kept_tasks(job, index),
         ..from_spec(id, &job.owner.0, job.submitted_at, &job.spec, view)
     };
     if view != View::Minimal {
@@ -68,8 +68,11 @@ pub(crate) fn from_active(
         converted.reason_code = reason
             .as_ref()
             .map(|reason| reason_code(state, job, reason));
-        let unknown = (active == ActiveState::Unknown).then(|| NODE_DOWN.into());
-        converted.reason = reason.map(|reason| reason.to_string()).or(unknown);
+        let unknown = (active == ActiveState::Unknown).then(|| unknown_reason(state, job, index));
+        converted.reason = unknown
+            .into_iter()
+            .chain(reason.map(|reason| reason.to_string()))
+            .reduce(|first, second| format!("{first}; other tasks: {second}"));
     }
     if let (None, Some(spec), Some(array)) = (index, &job.spec.array, &job.array) {
         return with_array(
@@ -110,6 +113,39 @@ pub(crate) fn from_active(
         Some(attempt) => with_control(converted, &job.spec, attempt, now),
         None => converted,
     }
+}
+
+/// The tasks that have failed and are kept for debugging: of a job, or only the one with `index`.
+fn kept_tasks(job: &Job, index: Option<u32>) -> Option<u32> {
+    if !job.spec.execution().debug {
+        return None;
+    }
+    let tasks = job
+        .tasks
+        .range(index.map_or(0..=u32::MAX, |index| index..=index));
+    let kept = tasks.filter(|(_, task)| {
+        let control = task.attempt().and_then(|attempt| attempt.control.as_ref());
+        control.is_some_and(|control| control.kept.is_some()) && !job.is_stopping(task)
+    });
+    u32::try_from(kept.count()).ok().filter(|count| *count > 0)
+}
+
+/// The reason of the state `unknown`, of a job or of one task.
+fn unknown_reason(state: &State, job: &Job, index: Option<u32>) -> String {
+    let tasks = state.unknown_tasks(job).filter(|task| {
+        let chain = task.prefetched();
+        index.is_none_or(|index| {
+            task.id.index == index || chain.iter().any(|next| next.index == index)
+        })
+    });
+    let nodes = tasks.filter_map(|task| state.node(task.attempt()?.node));
+    let nodes = BTreeSet::from_iter(nodes.map(|node| node.name.as_str()));
+    let more = (nodes.len() > DOWN_NODES_MAX).then_some("…");
+    let names = Vec::from_iter(nodes.into_iter().take(DOWN_NODES_MAX).chain(more)).join(", ");
+    format!(
+        "the node is down ({names}); the job waits until the node returns or an operator marks it \
+         as lost"
+    )
 }
 
 /// Converts a finished job. With an index, [`finished_task`] must complete the result.
@@ -215,17 +251,9 @@ fn with_array(
     let states = if matches!(view, View::Tasks | View::Full) {
         task_groups(tasks_by_state(spec, array, active))
     } else {
-        let unfinished = active.into_iter().flat_map(|(_, job)| {
-            let suspended = u64::from(job.control_totals().frozen);
-            [
-                (JobState::Pending, job.pending_count()),
-                (
-                    JobState::Running,
-                    u64::from(job.placed_count).saturating_sub(suspended),
-                ),
-                (JobState::Suspended, suspended),
-            ]
-        });
+        let unfinished = active
+            .into_iter()
+            .flat_map(|(state, job)| unfinished_counts(state, job));
         let unsuccessful = array
             .unsuccessful
             .iter()
@@ -255,9 +283,34 @@ fn with_array(
     }
 }
 
+/// Like [`unfinished_tasks`], for lists: tasks that start or stop count as running.
+fn unfinished_counts(state: &State, job: &Job) -> [(JobState, u64); 4] {
+    let attempts = || state.unknown_tasks(job).filter_map(Task::attempt);
+    let unknown = attempts().count() as u64;
+    let prefetched = state.unknown_prefetched(job).count() as u64;
+    let frozen = attempts().filter_map(Attempt::frozen_at).count() as u64;
+    let suspended = u64::from(job.control_totals().frozen).saturating_sub(frozen);
+    let running = u64::from(job.placed_count).saturating_sub(suspended + unknown);
+    [
+        (
+            JobState::Pending,
+            job.pending_count().saturating_sub(prefetched),
+        ),
+        (JobState::Running, running),
+        (JobState::Suspended, suspended),
+        (JobState::Unknown, unknown + prefetched),
+    ]
+}
+
 /// The unfinished tasks of an array by state.
 fn unfinished_tasks(state: &State, job: &Job) -> BTreeMap<JobState, IndexSet> {
-    let mut placed: BTreeMap<ActiveState, Vec<u32>> = BTreeMap::new();
+    let mut placed: BTreeMap<ActiveState, BTreeSet<u32>> = BTreeMap::new();
+    for index in state.unknown_prefetched(job) {
+        placed
+            .entry(ActiveState::Unknown)
+            .or_default()
+            .insert(index);
+    }
     for (index, _) in job
         .tasks
         .iter()
@@ -266,7 +319,7 @@ fn unfinished_tasks(state: &State, job: &Job) -> BTreeMap<JobState, IndexSet> {
         placed
             .entry(state.task_state(job, *index))
             .or_default()
-            .push(*index);
+            .insert(*index);
     }
     let mut groups = BTreeMap::new();
     let mut pending = job.unfinished();
@@ -348,7 +401,10 @@ fn from_spec(
             .build
             .map(|job| job.0)
             .or(spec.attachments().is_build.then_some(id.job.0)),
+        schedule: spec.submitter.as_ref().and_then(|by| by.schedule.clone()),
+        submitted_by_job: spec.lineage(id.job).nth(1).map(|job| job.0),
         last_line: None,
+        kept_tasks: None,
         sizing: super::sizing::to_api(spec).filter(|_| view == View::Full),
     }
 }

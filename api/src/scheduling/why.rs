@@ -72,6 +72,7 @@ pub(crate) async fn check_job(
     caller.require(Scope::Jobs, Role::User)?;
     let turn = caller.simulation_turn().await?;
     let mut submit = caller.submission(None, vec![caller.single_spec(request)?]);
+    caller.check_uploads(&submit.specs).await?;
     if submit.specs.iter().any(|it| it.parents().next().is_some()) {
         submit.finished_parents = caller.finished_parents(&submit.specs).await?;
     }
@@ -107,6 +108,9 @@ fn explain(state: &State, job: &Job, index: Option<u32>, now: Timestamp) -> api:
     let mut codes = explanation.blockers.iter().map(|it| it.reason_code);
     let start = match codes.find_map(required_action) {
         Some(action) => Err(action),
+        None if job.is_prefetched(task.index) => {
+            Err("it depends on the tasks before it on its node")
+        }
         None => scheduler::estimate::start(state, task, now).ok_or(NOT_IN_SIMULATION),
     };
     explanation.start = start.ok().map(start_to_api);

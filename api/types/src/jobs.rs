@@ -147,6 +147,12 @@ pub struct Job {
     /// The job that builds or has built its environment. A build job names itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub environment_build: Option<u64>,
+    /// The schedule that has submitted it. Recorded from cluster version 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<String>,
+    /// The job that has submitted it. Recorded from cluster version 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub submitted_by_job: Option<u64>,
     /// The last line of its error output, or else of its output. Only set on request, in lists of
     /// tasks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -154,6 +160,10 @@ pub struct Job {
     /// What the cluster has chosen, for `auto_memory` and `auto_time`. Absent in lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sizing: Option<Box<sizing::Sizing>>,
+    /// How many of its tasks have failed and are kept for debugging. Their state is `running`.
+    /// Absent if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept_tasks: Option<u32>,
 }
 
 /// A task number is the job ID followed by the index in ten digits. Job IDs are smaller.

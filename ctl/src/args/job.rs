@@ -93,7 +93,11 @@ pub struct Rerun {
     /// Run the finished tasks that neither succeeded nor were cancelled
     #[arg(long)]
     pub failed: bool,
-    /// Run the cancelled tasks; can be combined with --failed
+    /// Run the tasks without a result: those of --failed, and succeeded ones whose node does not
+    /// respond or no longer has their output
+    #[arg(long)]
+    pub missing: bool,
+    /// Run the cancelled tasks; can be combined with --failed or --missing
     #[arg(long)]
     pub cancelled: bool,
     /// What to download at the end.

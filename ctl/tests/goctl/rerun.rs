@@ -229,3 +229,54 @@ fn corrected_script_runs_with_and_without_a_new_upload() {
             .assert_exit(code, &[message]);
     }
 }
+
+#[test]
+fn missing_repeats_failed_tasks_and_those_whose_output_is_gone() {
+    let cluster = Cluster::new();
+    cluster.apply(Command::SetClusterVersion(3));
+    cluster.submit("--array 0-3");
+    for (index, code) in [0, 1, 0].into_iter().enumerate() {
+        cluster.complete(task(1, index.try_into().unwrap()), code);
+    }
+    cluster.start(task(1, 3));
+    cluster.exit_with(task(1, 3), 0, |report| report.outcome = Outcome::NodeFailed);
+    let repeated = |option: &str| {
+        let id = cluster.ok(&format!("rerun -q {option} 1"));
+        cluster.json(&format!("show {}", id.trim()))["spec"]["only_tasks"].clone()
+    };
+    assert_eq!(repeated("--missing"), "1,3");
+    *cluster.head.backend.files.files.lock().unwrap() =
+        Err(api::BackendError::Unreachable("down".into()));
+    for command in ["show 1", "why 1", "logs 1_*", "files get 1_* work"] {
+        let output = cluster.run(command);
+        let text = output.stdout + &output.stderr;
+        assert!(
+            text.contains("goctl rerun --missing 1"),
+            "{command}: {text}"
+        );
+    }
+    assert_eq!(repeated("--missing"), "0-3", "tasks without output");
+    assert_eq!(repeated("--failed"), "1,3");
+}
+
+#[test]
+fn rerun_leaves_automatic_memory_to_the_queue() {
+    let cluster = Cluster::new();
+    cluster.apply(Command::SetClusterVersion(3));
+    cluster.admin("queue set default --auto-mem");
+    cluster.admin("queue set fixed");
+    cluster.ok("submit -- true");
+    cluster.ok("submit --mem auto -- true");
+    cluster.ok("cancel 1 2");
+    for (line, is_auto) in [
+        ("1", true),
+        ("1 --queue fixed", false),
+        ("1 --no-requeue", false),
+        ("1 --exclusive", false),
+        ("2 --queue fixed", true),
+    ] {
+        cluster.ok(&format!("rerun {line}"));
+        let sizing = &cluster.json("show last")["sizing"];
+        assert_eq!(sizing["memory_bytes"].is_u64(), is_auto, "{line}");
+    }
+}

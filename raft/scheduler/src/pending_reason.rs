@@ -1,6 +1,7 @@
 //! The reasons why a job is pending, as far as they are known without a pass. Lists show the first
 //! one; [`crate::why`] reports all.
 
+use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
@@ -10,6 +11,7 @@ use model::nodes::named::NamedResources;
 use model::jobs::Job;
 use model::jobs::attempt::Outcome;
 use model::jobs::dependency::{After, Condition, Parent};
+use model::jobs::query::ActiveState;
 use model::jobs::task::{Task, TaskState};
 use model::limits::REQUEUED_TASKS_MAX;
 use model::nodes::{Mismatch, Node};
@@ -128,6 +130,9 @@ pub fn explain(
     now: Timestamp,
 ) -> Option<PendingReason> {
     let index = pending_index(state, job, index)?;
+    if job.is_prefetched(index) {
+        return Some(PendingReason::Prefetched);
+    }
     let request = Request::new(job, index);
     let own = own_reasons(state, job, index, now).into_iter().next();
     let reason = own.or_else(|| quota_reasons(state, &request, now).next());
@@ -139,11 +144,18 @@ pub(crate) fn pending_index(state: &State, job: &Job, index: Option<u32>) -> Opt
     // A requeued task has reasons of its own, so it represents an array only if no other can.
     let index = index.or_else(|| job.eligible().next());
     let index = index.or_else(|| Some(state.placeable_tasks(job).next()?.index));
-    let index = index.or_else(|| job.array.as_ref()?.prefetched.iter().next());
+    let index = index.or_else(|| {
+        let prefetched = &job.array.as_ref()?.prefetched;
+        let unknown = prefetched.subset(BTreeSet::from_iter(state.unknown_prefetched(job)));
+        prefetched.difference(&unknown).iter().next()
+    });
     let first_waiting = || job.array.as_ref()?.waiting.iter().next();
     let index = index.or_else(first_waiting).unwrap_or_default();
-    let is_placed = job.tasks.get(&index).and_then(Task::attempt).is_some();
-    (job.pending_count() > 0 && !is_placed).then_some(index)
+    let is_pending = matches!(
+        state.task_state(job, index),
+        ActiveState::Pending | ActiveState::Held
+    );
+    (is_pending && job.is_unfinished(index)).then_some(index)
 }
 
 /// What keeps a task out of the queue.
@@ -385,7 +397,9 @@ impl fmt::Display for PendingReason {
             PendingReason::Resources(busy) => busy.fmt(f),
             PendingReason::Preempting(0) => f.write_str("waiting for attempts to stop"),
             PendingReason::Preempting(count) => write!(f, "attempts to preempt first: {count}"),
-            PendingReason::Prefetched => f.write_str("on a node, behind other tasks of its array"),
+            PendingReason::Prefetched => {
+                f.write_str("on a node, behind other tasks of its array; it may have started")
+            }
             PendingReason::Priority => f.write_str("waiting for its turn"),
         }
     }

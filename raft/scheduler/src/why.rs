@@ -59,15 +59,8 @@ pub fn explain(
     let next = || Some(placeable.find(|task| !in_backoff.contains(task))?.index);
     let index = pending_reason::pending_index(state, job, index.or_else(next))?;
     let request = Request::new(job, if job.is_gang() { 0 } else { index });
-    let mut blockers = pending_reason::own_reasons(state, job, index, now);
-    let is_queued = blockers.is_empty();
     // It competes for nothing, so the queue and the nodes say nothing about it.
-    if is_queued
-        && job
-            .array
-            .as_ref()
-            .is_some_and(|array| array.prefetched.contains(index))
-    {
+    if job.is_prefetched(index) {
         return Some(Explanation {
             task: job.id.task_at(index),
             blockers: Vec::from([PendingReason::Prefetched]),
@@ -76,6 +69,8 @@ pub fn explain(
             suggestion: None,
         });
     }
+    let mut blockers = pending_reason::own_reasons(state, job, index, now);
+    let is_queued = blockers.is_empty();
     blockers.extend(pending_reason::quota_reasons(state, &request, now));
 
     let mut scheduler = Scheduler::default();

@@ -1,10 +1,11 @@
 //! What the failed tasks of an array have in common, and the others have not.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use api_types::jobs::diagnosis::Clue;
 use model::Timestamp;
-use model::jobs::attempt::AttemptResult;
+use model::jobs::attempt::{AttemptResult, Outcome};
 use model::nodes::label::Labels;
 
 use super::chance::{SIGNIFICANCE, Tally};
@@ -46,7 +47,49 @@ enum Trait<'a> {
 }
 
 impl Population {
-    pub(super) fn suspects(&self) -> Vec<Clue> {
+    /// Lost nodes come first. They are certain causes, so their tasks are not compared.
+    pub(super) fn suspects(mut self) -> Vec<Clue> {
+        let mut clues = self.lost_nodes();
+        let failed = if clues.is_empty() {
+            "failed"
+        } else {
+            "other failed"
+        };
+        self.tasks.retain(|task| !task.is_lost());
+        clues.extend(self.correlations(failed));
+        clues
+    }
+
+    fn lost_nodes(&self) -> Vec<Clue> {
+        let failed = self.tasks.iter().filter(|task| task.has_failed).count();
+        let mut nodes: BTreeMap<&str, Vec<&Task>> = BTreeMap::new();
+        for task in self.tasks.iter().filter(|task| task.is_lost()) {
+            nodes.entry(&task.attempt.node_name).or_default().push(task);
+        }
+        let mut nodes = Vec::from_iter(nodes);
+        nodes.sort_by_key(|(_, tasks)| Reverse(tasks.len()));
+        let describe = |(name, tasks): (&str, Vec<&Task>)| {
+            let unreported = match tasks.iter().filter(|task| !task.has_started()).count() {
+                0 => String::new(),
+                count => format!("; it had reported no start for {count} of them"),
+            };
+            let (lost, note) = (tasks.len(), self.note());
+            Clue {
+                code: "node".into(),
+                message: format!(
+                    "{name} was lost with {lost} of {failed} failed tasks{unreported}{note}"
+                ),
+            }
+        };
+        nodes.into_iter().take(SUSPECTS_MAX).map(describe).collect()
+    }
+
+    fn note(&self) -> &'static str {
+        if self.is_sample { " (in a sample)" } else { "" }
+    }
+
+    /// `failed` is what the messages call the failed tasks.
+    fn correlations(&self, failed: &str) -> Vec<Clue> {
         let all = Tally::of(self.tasks.iter().map(|task| task.has_failed));
         let mut groups: BTreeMap<Trait<'_>, Tally> = BTreeMap::new();
         for task in &self.tasks {
@@ -81,7 +124,7 @@ impl Population {
         found
             .into_iter()
             .take(SUSPECTS_MAX)
-            .map(|(_, shared, group)| self.describe(shared, group, all))
+            .map(|(_, shared, group)| self.describe(shared, group, all, failed))
             .collect()
     }
 
@@ -100,15 +143,20 @@ impl Population {
         ))
     }
 
-    fn describe(&self, shared: Trait<'_>, group: Tally, all: Tally) -> Clue {
+    fn describe(&self, shared: Trait<'_>, group: Tally, all: Tally, kind: &str) -> Clue {
+        let (ran, started) = if self.tasks.iter().all(Task::has_started) {
+            ("ran", "started")
+        } else {
+            ("were placed", "were placed")
+        };
         let (code, what) = match shared {
             Trait::Digest(digest) => (
                 "image_digest",
                 format!("had the image {}", short_digest(digest)),
             ),
-            Trait::Node(name) => ("node", format!("ran on {name}")),
-            Trait::Label(key, "") => ("label", format!("ran on nodes with {key}")),
-            Trait::Label(key, value) => ("label", format!("ran on nodes with {key}={value}")),
+            Trait::Node(name) => ("node", format!("{ran} on {name}")),
+            Trait::Label(key, "") => ("label", format!("{ran} on nodes with {key}")),
+            Trait::Label(key, value) => ("label", format!("{ran} on nodes with {key}={value}")),
             Trait::Cell(column, "") => ("column", format!("have an empty {column}")),
             Trait::Cell(column, value) => ("column", format!("have {column}={value:.60}")),
             Trait::Indices(first, last) => {
@@ -116,7 +164,7 @@ impl Population {
             }
             Trait::Starts(first, last) => (
                 "start",
-                format!("started between {} and {}", time(first), time(last)),
+                format!("{started} between {} and {}", time(first), time(last)),
             ),
         };
         let failed = if group.failed == all.failed {
@@ -129,11 +177,11 @@ impl Population {
         } else {
             format!("only {}", group.succeeded)
         };
-        let note = if self.is_sample { " (in a sample)" } else { "" };
+        let note = self.note();
         Clue {
             code: code.into(),
             message: format!(
-                "{failed} {} failed tasks {what}, but {others} of {} that succeeded{note}",
+                "{failed} {} {kind} tasks {what}, but {others} of {} that succeeded{note}",
                 all.failed, all.succeeded
             ),
         }
@@ -141,6 +189,14 @@ impl Population {
 }
 
 impl Task {
+    pub(super) fn is_lost(&self) -> bool {
+        self.attempt.outcome == Outcome::NodeFailed
+    }
+
+    fn has_started(&self) -> bool {
+        self.attempt.started.is_some()
+    }
+
     fn traits(&self) -> impl Iterator<Item = Trait<'_>> {
         let labels = self
             .labels

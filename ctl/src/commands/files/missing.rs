@@ -20,6 +20,8 @@ pub(super) struct Missing {
     unnamed: usize,
     /// That of the first problem.
     kind: Option<ErrorKind>,
+    /// True if a node has delivered nothing of a task.
+    lacks_node: bool,
 }
 
 impl Missing {
@@ -29,6 +31,7 @@ impl Missing {
             reasons: BTreeMap::new(),
             unnamed: 0,
             kind: None,
+            lacks_node: false,
         }
     }
 
@@ -42,6 +45,7 @@ impl Missing {
         } else {
             ErrorKind::NotFound
         };
+        self.lacks_node |= record.kind == FileRecordKind::Unavailable && record.path.is_empty();
         let reason = match record.kind {
             FileRecordKind::Purged => "any attempts have been purged from the history".into(),
             _ if message.contains(&record.path) && record.message.is_some() => message.into(),
@@ -90,6 +94,14 @@ impl Missing {
         if self.unnamed > 0 {
             print_stderr(&format!("missing: and {} more", self.unnamed));
         }
-        Err(CliError::new(kind, "not everything was delivered"))
+        let error = CliError::new(kind, "not everything was delivered");
+        Err(match self.job.filter(|_| self.lacks_node) {
+            Some(id) => error.hint(format!(
+                "if a node does not return, repeat the tasks without a result: \
+                 goctl rerun --missing {}",
+                id.job
+            )),
+            None => error,
+        })
     }
 }

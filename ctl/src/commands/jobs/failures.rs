@@ -201,12 +201,22 @@ async fn of_array(client: &Client, job: &Job, view: View) -> Vec<Field> {
     let limits = std::collections::BTreeMap::from_iter(tasks.iter().filter_map(larger_limit));
     let options: String = limits.into_values().map(|option| option + " ").collect();
     let is_gang = job.spec.as_ref().is_some_and(|spec| spec.nodes.is_some());
-    let only_failed = if is_gang { "" } else { "--failed " };
+    let only_failed = match (is_gang, has_lost_tasks(job)) {
+        (true, _) => "",
+        (false, true) => "--missing ",
+        (false, false) => "--failed ",
+    };
     let rerun = job
         .state
         .is_finished()
         .then(|| format!("goctl rerun {only_failed}{options}{id}"));
     vec![("failures", table), ("rerun", rerun)]
+}
+
+/// True if an array has lost tasks with a node, which may also have had the output of others.
+pub(in crate::commands) fn has_lost_tasks(job: &Job) -> bool {
+    job.array.as_ref().is_some_and(|array| !array.is_gang)
+        && outcome::count_tasks(job, |state| state == JobState::NodeFailed) > 0
 }
 
 async fn failed_tasks(client: &Client, id: u64, last_line: bool) -> Result<Vec<Job>, CliError> {

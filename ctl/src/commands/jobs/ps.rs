@@ -305,6 +305,9 @@ fn columns(with_owner: bool) -> Vec<Column<Job>> {
 }
 
 fn state(job: &Job, view: &View) -> String {
+    if job.state == JobState::Running && is_kept(job) {
+        return format::state(JobState::Failed, " KEPT", view);
+    }
     let code = match job.state {
         JobState::Failed | JobState::StartFailed | JobState::OutOfMemory => {
             job.exit_code.filter(|code| *code != 0)
@@ -317,6 +320,11 @@ fn state(job: &Job, view: &View) -> String {
         more.push_str(" OOM");
     }
     format::state(job.state, &more, view)
+}
+
+/// True if nothing of a job is left but containers that are kept for debugging.
+fn is_kept(job: &Job) -> bool {
+    job.kept_tasks.map(u64::from) == Some(outcome::count_tasks(job, |state| !state.is_finished()))
 }
 
 /// Returns the run time of a job, or its waiting time if it has not started.
@@ -348,9 +356,19 @@ fn node_or_reason(job: &Job, _: &View) -> String {
             job.state != JobState::Running || job.reason_code == Some(ReasonCode::Held)
         });
         let reason = reason.map(|reason| format!("; {}", format::sanitize(reason)));
-        return format!("({counts}{})", reason.unwrap_or_default());
+        let kept = job
+            .kept_tasks
+            .map(|count| format!("; of the running, {count} failed and kept"));
+        return format!(
+            "({counts}{}{})",
+            kept.unwrap_or_default(),
+            reason.unwrap_or_default()
+        );
     }
     match (&job.node, &job.reason) {
+        (Some(node), Some(reason)) if is_kept(job) => {
+            format::sanitize(&format!("{node} ({reason})"))
+        }
         (Some(node), _) => format::sanitize(node),
         (None, Some(reason)) => format!("({})", format::sanitize(reason)),
         (None, None) => String::new(),

@@ -1,5 +1,7 @@
 //! `rerun`: submit a job, or some of its tasks, again as a new job.
 
+mod missing;
+
 use std::path::Path;
 
 use api_types::files::upload::Upload;
@@ -35,7 +37,7 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     if let Some(word) = args
         .script
         .iter()
-        .find(|word| matches!(word.as_str(), "--failed" | "--cancelled"))
+        .find(|word| matches!(word.as_str(), "--failed" | "--missing" | "--cancelled"))
     {
         let message = format!("{word} follows the script, so it would not select tasks");
         return Err(CliError::usage(message)
@@ -48,10 +50,14 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
         None => (resolve::one(client, &args.job).await?, None),
     };
     let job = resolve::job(client, id).await?;
-    let selection = Selection {
-        tasks: selected,
-        failed: args.failed,
-        cancelled: args.cancelled,
+    let selection = if args.missing && selected.is_none() {
+        Box::pin(missing::select(session, &job, args.cancelled)).await?
+    } else {
+        Selection {
+            tasks: selected,
+            failed: args.failed || args.missing,
+            cancelled: args.cancelled,
+        }
     };
     let refused = |refusal| refused(refusal, id);
     let mut request = rerun::request(&job, &selection).map_err(refused)?;
@@ -70,7 +76,8 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     if !options.has("dependency") && !options.has("environment") {
         rerun::check_dependency(&job, &request).map_err(refused)?;
     }
-    let is_partial = request.only_tasks.is_some() && args.failed && !args.cancelled;
+    let is_partial =
+        request.only_tasks.is_some() && (args.failed || args.missing) && !args.cancelled;
     if is_partial && rerun::has_tasks(&job, JobState::Cancelled, ALL_INDICES) {
         print_stderr("warning: cancelled tasks are left out; to run them, use --cancelled");
     }
@@ -228,7 +235,10 @@ fn refused(refusal: Refusal, id: JobRef) -> CliError {
         Refusal::PartOfGang => CliError::usage(message)
             .field("JOB")
             .hint(format!("use goctl rerun {id}")),
-        Refusal::IndicesAndStates => CliError::usage(message).field("JOB"),
+        Refusal::IndicesAndStates => CliError::usage(message).field("JOB").hint(format!(
+            "so does --missing: name job {} without indices",
+            id.job
+        )),
         Refusal::Unfinished | Refusal::UnfinishedTask => {
             CliError::new(ErrorKind::Conflict, message).hint("wait for it, or cancel it first")
         }

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use crate::args::why::Why;
 use crate::client::Request;
+use crate::commands::jobs::failures::has_lost_tasks;
 use crate::commands::jobs::outcome;
 use crate::error::{CliError, ErrorKind};
 use crate::output::{View, fields, format};
@@ -48,7 +49,11 @@ pub async fn why(session: &Session, args: &Why) -> Result<(), CliError> {
             Ok(found) => diagnosis = Some(found),
         }
     }
-    let failures = diagnosis.as_ref().map(comparison).unwrap_or_default();
+    let rerun = has_lost_tasks(&job).then(|| format!("goctl rerun --missing {id}"));
+    let failures = diagnosis
+        .as_ref()
+        .map(|diagnosis| comparison(diagnosis, rerun))
+        .unwrap_or_default();
     let report = Report {
         explanation: &explanation,
         diagnosis,
@@ -71,7 +76,7 @@ pub async fn why(session: &Session, args: &Why) -> Result<(), CliError> {
     })
 }
 
-fn comparison(diagnosis: &Diagnosis) -> String {
+fn comparison(diagnosis: &Diagnosis, rerun: Option<String>) -> String {
     let [suspects, differences] = [&diagnosis.suspects, &diagnosis.differences].map(|clues| {
         (!clues.is_empty()).then(|| {
             Vec::from_iter(clues.iter().map(|clue| format::sanitize(&clue.message))).join("\n")
@@ -82,6 +87,7 @@ fn comparison(diagnosis: &Diagnosis) -> String {
         ("last success", success.map(|id| format!("job {id}"))),
         ("suspects", suspects.or(success.map(|_| NO_SUSPECT.into()))),
         ("also differs", differences),
+        ("rerun", rerun),
     ])
 }
 

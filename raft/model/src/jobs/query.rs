@@ -5,6 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::Job;
+use super::attempt::Attempt;
 use super::task::Task;
 use crate::id::{JobId, NodeId};
 use crate::nodes::NodeStatus;
@@ -133,22 +134,47 @@ impl State {
     /// The state of an unfinished task, as users see it.
     pub fn task_state(&self, job: &Job, index: u32) -> ActiveState {
         let attempt = job.tasks.get(&index).and_then(Task::attempt);
-        match attempt.is_some_and(|attempt| self.is_down(attempt.node)) {
+        let is_unknown = attempt.is_some_and(|attempt| self.is_down(attempt.node))
+            || job.is_prefetched(index) && self.unknown_prefetched(job).any(|other| other == index);
+        match is_unknown {
             true => ActiveState::Unknown,
             false => job.task_state(index),
         }
+    }
+
+    /// The tasks of a job whose attempts are on nodes that are down.
+    pub fn unknown_tasks<'a>(&'a self, job: &'a Job) -> impl Iterator<Item = &'a Task> {
+        let is_down = |attempt: &Attempt| self.is_down(attempt.node);
+        job.tasks
+            .values()
+            .filter(move |task| task.attempt().is_some_and(is_down))
+    }
+
+    /// The indices of the tasks that are prefetched behind [`State::unknown_tasks`]. They may have
+    /// run too.
+    pub fn unknown_prefetched<'a>(&'a self, job: &'a Job) -> impl Iterator<Item = u32> {
+        self.unknown_tasks(job)
+            .flat_map(Task::prefetched)
+            .map(|task| task.index)
     }
 
     /// Number of unfinished tasks by state. Held tasks count as pending.
     pub fn task_counts(&self) -> BTreeMap<ActiveState, u64> {
         let mut counts: BTreeMap<_, u64> = ActiveState::ALL.map(|state| (state, 0)).into();
         counts.remove(&ActiveState::Held);
+        let mut unknown_prefetched = 0;
         for (job, task) in self.nodes().flat_map(|node| self.tasks_on(node.id)) {
-            *counts
-                .entry(self.task_state(job, task.id.index))
-                .or_default() += 1;
+            let state = self.task_state(job, task.id.index);
+            *counts.entry(state).or_default() += 1;
+            if state == ActiveState::Unknown {
+                unknown_prefetched += task.prefetched().len() as u64;
+            }
         }
-        counts.insert(ActiveState::Pending, self.pending_count());
+        *counts.entry(ActiveState::Unknown).or_default() += unknown_prefetched;
+        counts.insert(
+            ActiveState::Pending,
+            self.pending_count().saturating_sub(unknown_prefetched),
+        );
         counts
     }
 

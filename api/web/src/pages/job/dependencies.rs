@@ -41,10 +41,15 @@ pub(super) async fn show(session: Session, Path(id): Path<String>) -> Result<Pag
     let mut graph = Graph::default();
     graph.add_earlier(&session, &job).await?;
     graph.add_later(&session, &job).await?;
+    // The boxes are whole jobs, also on the page of a task.
+    let array = match job.task {
+        Some(_) => Some(load(&session, &job.id.to_string()).await?),
+        None => None,
+    };
     let dependency = job.full_request().and_then(|it| it.dependency.as_deref());
     let content = html! {
         @if !graph.jobs.is_empty() {
-            (ui::card("Graph", graph.draw(&job)))
+            (ui::card("Graph", graph.draw(array.as_ref().unwrap_or(&job))))
         } @else if dependency.is_none() {
             p .empty { "This job waits for no other job, and none was found that waits for it." }
         }
@@ -71,6 +76,7 @@ pub(super) async fn show(session: Session, Path(id): Path<String>) -> Result<Pag
         .jobs
         .values()
         .flatten()
+        .chain(&array)
         .any(|it| !it.state.is_finished());
     let page = if is_active {
         page.stream("/live")
