@@ -9,6 +9,7 @@ mod workload;
 
 mod access;
 mod arrays_and_dependencies;
+mod confinement;
 mod credentials;
 mod default_memory;
 mod denial_of_service;
@@ -24,7 +25,9 @@ mod invalid_requests;
 mod job_list;
 mod job_updates;
 mod jobs;
+mod lifecycle;
 mod login;
+mod login_limits;
 mod logs;
 mod metrics;
 mod multi_tenancy;

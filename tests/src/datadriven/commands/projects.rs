@@ -147,7 +147,8 @@ fn queue(args: &mut Args) -> Result<Queue> {
     })
 }
 
-/// Parses `cpu= mem= running= pending= core_hours= gib_hours= disk= max_gpus= max_licenses=`.
+/// Parses `cpu= mem= running= pending= core_hours= gib_hours= gpu_hours= disk= max_gpus=
+/// max_licenses=`.
 fn quota(args: &mut Args) -> Result<Quota> {
     let requested = args.option("cpu").map(|cpu| (cpu, args.option("mem")));
     let amount = match requested {
@@ -171,7 +172,9 @@ fn quota(args: &mut Args) -> Result<Quota> {
         gpus: args.number("max_gpus")?,
         licenses: args.number("max_licenses")?,
         disk: args.size("disk")?,
-        gpu_time: None,
+        gpu_time: args
+            .number("gpu_hours")?
+            .map(|hours: u64| hours.saturating_mul(3_600_000)),
     })
 }
 
