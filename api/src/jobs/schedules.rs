@@ -4,51 +4,59 @@ mod cron;
 pub(crate) mod runner;
 
 use api_types::jobs::request::JobRequest;
-use api_types::jobs::schedule::{self as api, ScheduleList, ScheduleRequest, ScheduleRun};
+use api_types::jobs::schedule::{
+    self as api, ScheduleList, ScheduleListQuery, ScheduleOwnerQuery, ScheduleRequest, ScheduleRun,
+};
 use axum::http::StatusCode;
 use model::command::{ChangeSchedule, Command, Rejection, Reply, ScheduleChange};
 use model::jobs::schedule::{Run, RunResult, Schedule, ScheduleSpec};
 use model::jobs::spec::JobSpec;
-use model::users::UserName;
+use model::users::{Role, Scope, UserName};
 use model::{EntryMeta, LogIndex, RecordKey, State};
 
 use super::submit::{ErrorFields, no_prefix};
 use super::view::{active_state, job_state};
 use crate::convert::time;
-use crate::front_end::extract::{Json, PathName};
+use crate::front_end::extract::{Json, PathName, Query};
 use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
 use crate::service::{Service, Snapshot, Stored};
 
 /// List the caller's schedules, with their last runs.
 #[utoipa::path(
-    get, path = "/schedules", tag = "jobs", responses((status = 200, body = ScheduleList)),
+    get, path = "/schedules", tag = "jobs", params(ScheduleListQuery),
+    responses((status = 200, body = ScheduleList)),
 )]
-pub(crate) async fn list_schedules(caller: Caller) -> Result<Json<ScheduleList>, Error> {
+pub(crate) async fn list_schedules(
+    caller: Caller,
+    Query(query): Query<ScheduleListQuery>,
+) -> Result<Json<ScheduleList>, Error> {
     let state = caller.read()?;
-    let items = state
-        .schedules_of(caller.name())
-        .map(|schedule| to_api(&state, schedule))
-        .collect();
+    let convert = |schedule| to_api(&state, schedule);
+    let items = if query.all_users == Some(true) {
+        caller.require(Scope::Admin, Role::Admin)?;
+        state.schedules().map(convert).collect()
+    } else {
+        state.schedules_of(caller.name()).map(convert).collect()
+    };
     Ok(Json(ScheduleList { items }))
 }
 
-/// Show a schedule of the caller.
+/// Show a schedule.
 #[utoipa::path(
     get, path = "/schedules/{name}", tag = "jobs",
-    params(("name" = String, Path, description = "Schedule name")),
+    params(("name" = String, Path, description = "Schedule name"), ScheduleOwnerQuery),
     responses((status = 200, body = api::Schedule)),
 )]
 pub(crate) async fn show_schedule(
     caller: Caller,
     PathName(name): PathName,
+    Query(query): Query<ScheduleOwnerQuery>,
 ) -> Result<Snapshot<api::Schedule>, Error> {
     caller.require_reading()?;
+    let owner = owner(&caller, query)?;
     let snapshot = caller.service.linearizable_snapshot().await?;
-    Ok(snapshot.with(to_api(
-        &snapshot.data,
-        find(&caller, &snapshot.data, &name)?,
-    )))
+    Ok(snapshot.with(to_api(&snapshot.data, find(&owner, &snapshot.data, &name)?)))
 }
 
 /// Create or update a schedule of the caller.
@@ -81,21 +89,25 @@ pub(crate) async fn put_schedule(
         check_submission(&owner, &snapshot, &spec.template)?;
         Ok::<_, Error>(ScheduleChange::Put(spec, next))
     };
-    let object = apply(&caller, &name, turn.run(check).await??).await?;
+    let object = apply(&caller, caller.name(), &name, turn.run(check).await??).await?;
     Ok(Stored { is_new, object })
 }
 
-/// Pause a schedule of the caller. Its jobs continue.
+/// Pause a schedule. Its jobs continue.
 #[utoipa::path(
     put, path = "/schedules/{name}/pause", tag = "jobs",
-    params(("name" = String, Path, description = "Schedule name")),
+    params(("name" = String, Path, description = "Schedule name"), ScheduleOwnerQuery),
     responses((status = 200, body = api::Schedule)),
 )]
 pub(crate) async fn pause_schedule(
     caller: Caller,
     PathName(name): PathName,
+    Query(query): Query<ScheduleOwnerQuery>,
 ) -> Result<Json<api::Schedule>, Error> {
-    Ok(Json(apply(&caller, &name, ScheduleChange::Pause).await?))
+    let owner = owner_to_stop(&caller, query)?;
+    Ok(Json(
+        apply(&caller, &owner, &name, ScheduleChange::Pause).await?,
+    ))
 }
 
 /// Resume a schedule of the caller. The times of its pause get no run.
@@ -111,53 +123,77 @@ pub(crate) async fn resume_schedule(
     let turn = caller.simulation_turn().await?;
     let key = RecordKey::Schedule(caller.name().clone(), name.clone());
     caller.require_unchanged(key).await?;
-    let spec = find(&caller, &caller.service.state(), &name)?.spec.clone();
+    let spec = find(caller.name(), &caller.service.state(), &name)?
+        .spec
+        .clone();
     let now = caller.service.now();
     let next = turn.run(move || cron::next_run(&spec, now)).await??;
     Ok(Json(
-        apply(&caller, &name, ScheduleChange::Resume(next)).await?,
+        apply(&caller, caller.name(), &name, ScheduleChange::Resume(next)).await?,
     ))
 }
 
-/// Delete a schedule of the caller. Its jobs continue.
+/// Delete a schedule. Its jobs continue.
 ///
 /// Also deletes its template if that is named `schedule.` and the name of the schedule, and no
 /// other schedule uses it.
 #[utoipa::path(
     delete, path = "/schedules/{name}", tag = "jobs",
-    params(("name" = String, Path, description = "Schedule name")),
+    params(("name" = String, Path, description = "Schedule name"), ScheduleOwnerQuery),
     responses((status = 204)),
 )]
 pub(crate) async fn remove_schedule(
     caller: Caller,
     PathName(name): PathName,
+    Query(query): Query<ScheduleOwnerQuery>,
 ) -> Result<StatusCode, Error> {
+    let owner = owner_to_stop(&caller, query)?;
     let template = api::own_template(&name);
     caller
-        .apply(command(&caller, &name, ScheduleChange::Remove { template }))
+        .apply(command(&owner, &name, ScheduleChange::Remove { template }))
         .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// The owner of the schedule that a request names.
+fn owner(caller: &Caller, query: ScheduleOwnerQuery) -> Result<UserName, Error> {
+    let owner = query.user.map_or_else(|| caller.name().clone(), UserName);
+    if owner != *caller.name() {
+        caller.require(Scope::Admin, Role::Admin)?;
+    }
+    Ok(owner)
+}
+
+/// Like [`owner`], for a command. Heads of cluster version 2 would reject that of another user.
+fn owner_to_stop(caller: &Caller, query: ScheduleOwnerQuery) -> Result<UserName, Error> {
+    let owner = owner(caller, query)?;
+    if owner != *caller.name() && caller.service.state().meta().version < 3 {
+        let hint = "complete the upgrade, or disable the account";
+        return Err(Error::invalid("user", "needs cluster version 3", hint));
+    }
+    Ok(owner)
+}
+
 async fn apply(
     caller: &Caller,
+    owner: &UserName,
     name: &str,
     change: ScheduleChange,
 ) -> Result<api::Schedule, Error> {
-    let state = caller.apply_and_read(command(caller, name, change)).await?;
-    Ok(to_api(&state, find(caller, &state, name)?))
+    let state = caller.apply_and_read(command(owner, name, change)).await?;
+    Ok(to_api(&state, find(owner, &state, name)?))
 }
 
-fn command(caller: &Caller, name: &str, change: ScheduleChange) -> Command {
+fn command(owner: &UserName, name: &str, change: ScheduleChange) -> Command {
     Command::ChangeSchedule(Box::new(ChangeSchedule {
-        user: caller.name().clone(),
+        user: owner.clone(),
         name: name.into(),
         change,
     }))
 }
 
-fn find<'a>(caller: &Caller, state: &'a State, name: &str) -> Result<&'a Schedule, Error> {
-    state.schedule(caller.name(), name).ok_or_else(|| {
+fn find<'a>(owner: &UserName, state: &'a State, name: &str) -> Result<&'a Schedule, Error> {
+    state.schedule(owner, name).ok_or_else(|| {
         Error::unknown("schedule", name).with_hint("`goctl schedule list` shows yours")
     })
 }
@@ -206,6 +242,7 @@ fn job_spec(service: &Service, user: &UserName, request: JobRequest) -> Result<J
 fn to_api(state: &State, schedule: &Schedule) -> api::Schedule {
     api::Schedule {
         name: schedule.name.clone(),
+        owner: schedule.user.0.clone(),
         template: schedule.spec.template.clone(),
         cron: schedule.spec.cron.clone(),
         time_zone: schedule.spec.time_zone.clone(),

@@ -20,21 +20,19 @@ pub struct Schedule {
 pub enum ScheduleAction {
     /// List your schedules, with the next run and the last result
     #[command(visible_alias = "ls")]
-    List,
-    /// Show a schedule and its last runs
-    Show {
-        /// Name of the schedule
-        schedule: String,
+    List {
+        /// List those of all users; for administrators
+        #[arg(short = 'A', long)]
+        all_users: bool,
     },
+    /// Show a schedule and its last runs
+    Show(Named),
     /// Create or change a schedule; takes a template, or the script or command and the options of
     /// goctl submit
     #[command(mut_arg("idempotency_key", |option| option.hide(true)))]
     Set(Set),
     /// Submit no jobs until the schedule is resumed
-    Pause {
-        /// Name of the schedule
-        schedule: String,
-    },
+    Pause(Named),
     /// Continue a paused schedule at its next time
     Resume {
         /// Name of the schedule
@@ -42,10 +40,17 @@ pub enum ScheduleAction {
     },
     /// Delete a schedule; its jobs continue
     #[command(visible_alias = "rm")]
-    Remove {
-        /// Name of the schedule
-        schedule: String,
-    },
+    Remove(Named),
+}
+
+/// A schedule of any user.
+#[derive(Args, Debug)]
+pub struct Named {
+    /// Name of the schedule
+    pub schedule: String,
+    /// Owner of the schedule; for administrators [default: you]
+    #[arg(short, long, value_name = "NAME")]
+    pub user: Option<String>,
 }
 
 /// `goctl schedule set`.

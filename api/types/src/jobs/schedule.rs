@@ -2,7 +2,7 @@
 
 pub use primitives::Overlap;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use super::state::JobState;
 
@@ -21,11 +21,32 @@ pub struct ScheduleRequest {
     pub overlap: Overlap,
 }
 
-/// A schedule. Only its owner can see it.
+/// Query parameters of `GET /schedules`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct ScheduleListQuery {
+    /// List the schedules of all users. For administrators.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub all_users: Option<bool>,
+}
+
+/// Query parameters of operations that administrators can apply to the schedule of any user.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct ScheduleOwnerQuery {
+    /// The owner of the schedule. Default: the caller. Only administrators may name another.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+}
+
+/// A schedule. Only its owner and administrators can see it.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Schedule {
     /// Schedule name.
     pub name: String,
+    /// Its owner.
+    #[serde(default)]
+    pub owner: String,
     /// The template that it submits.
     pub template: String,
     /// The cron expression.
@@ -62,7 +83,7 @@ pub struct ScheduleRun {
 /// Response of `GET /schedules`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ScheduleList {
-    /// The caller's schedules, ordered by name.
+    /// The schedules, ordered by owner and name.
     pub items: Vec<Schedule>,
 }
 

@@ -14,7 +14,7 @@ use reqwest::Method;
 
 use super::submit;
 use crate::args::job::JobArgs;
-use crate::args::schedule::{ScheduleAction, Set};
+use crate::args::schedule::{Named, ScheduleAction, Set};
 use crate::client::{Request, percent_encode};
 use crate::error::CliError;
 use crate::output::table::{Column, ColumnPriority};
@@ -27,30 +27,37 @@ use crate::session::Session;
 /// Returns an error if the options are invalid, or the error of the server.
 pub async fn run(session: &Session, action: Option<ScheduleAction>) -> Result<(), CliError> {
     let client = session.client()?;
-    let pause = |method, name: &str| Request::new(method, format!("{}/pause", path(name)));
-    let changed: Schedule = match action.unwrap_or(ScheduleAction::List) {
-        ScheduleAction::List => return session.output.list(&list(session).await?, &columns()),
-        ScheduleAction::Show { schedule } => {
-            let schedule: Schedule = client.request_json(&Request::get(path(&schedule))).await?;
+    let changed: Schedule = match action.unwrap_or(ScheduleAction::List { all_users: false }) {
+        ScheduleAction::List { all_users } => {
+            let owner = Column::left("user", ColumnPriority::Always, |schedule: &Schedule, _| {
+                format::sanitize(&schedule.owner)
+            });
+            let columns = Vec::from_iter(all_users.then_some(owner).into_iter().chain(columns()));
+            return session
+                .output
+                .list(&list(session, all_users).await?, &columns);
+        }
+        ScheduleAction::Show(named) => {
+            let request = request(session, Method::GET, &named, "").await?;
+            let schedule: Schedule = client.request_json(&request).await?;
             return session
                 .output
                 .print_one(&schedule, |view| describe(&schedule, view));
         }
-        ScheduleAction::Remove { schedule } => {
-            client
-                .execute(&Request::new(Method::DELETE, path(&schedule)))
-                .await?;
-            let name = format::sanitize(&schedule);
+        ScheduleAction::Remove(named) => {
+            let request = request(session, Method::DELETE, &named, "").await?;
+            client.execute(&request).await?;
+            let name = format::sanitize(&named.schedule);
             return session.output.stdout(&format!("schedule {name} deleted\n"));
         }
         ScheduleAction::Set(args) => Box::pin(set(session, args)).await?,
-        ScheduleAction::Pause { schedule } => {
-            client.request_json(&pause(Method::PUT, &schedule)).await?
+        ScheduleAction::Pause(named) => {
+            let request = request(session, Method::PUT, &named, "/pause").await?;
+            client.request_json(&request).await?
         }
         ScheduleAction::Resume { schedule } => {
-            client
-                .request_json(&pause(Method::DELETE, &schedule))
-                .await?
+            let request = Request::new(Method::DELETE, format!("{}/pause", path(&schedule)));
+            client.request_json(&request).await?
         }
     };
     session.output.print_one(&changed, |view| {
@@ -65,17 +72,44 @@ pub async fn run(session: &Session, action: Option<ScheduleAction>) -> Result<()
     })
 }
 
-async fn list(session: &Session) -> Result<Vec<Schedule>, CliError> {
-    let list: ScheduleList = session
-        .client()?
-        .request_json(&Request::get("/schedules"))
-        .await?;
+async fn list(session: &Session, all_users: bool) -> Result<Vec<Schedule>, CliError> {
+    let query = if all_users { "?all_users=true" } else { "" };
+    let request = Request::get(format!("/schedules{query}"));
+    let list: ScheduleList = session.client()?.request_json(&request).await?;
+    if all_users && list.items.iter().any(|schedule| schedule.owner.is_empty()) {
+        return Err(older_head());
+    }
     Ok(list.items)
+}
+
+/// The request for a schedule, with `suffix` after its path.
+async fn request(
+    session: &Session,
+    method: Method,
+    named: &Named,
+    suffix: &str,
+) -> Result<Request, CliError> {
+    let path = path(&named.schedule);
+    let Some(user) = &named.user else {
+        return Ok(Request::new(method, format!("{path}{suffix}")));
+    };
+    // Heads of 0.2.0 ignore the parameter, and would act on the caller's own schedule.
+    let query = format!("?user={}", percent_encode(user));
+    let show = Request::get(format!("{path}{query}"));
+    let found: Schedule = session.client()?.request_json(&show).await?;
+    if found.owner != *user {
+        return Err(older_head());
+    }
+    Ok(Request::new(method, format!("{path}{suffix}{query}")))
+}
+
+fn older_head() -> CliError {
+    CliError::failed("this head shows only your own schedules").hint("upgrade the heads")
 }
 
 /// Creates a schedule, or changes what the command line names.
 async fn set(session: &Session, args: Set) -> Result<Schedule, CliError> {
-    let schedules = list(session).await?;
+    let schedules = list(session, false).await?;
     let old = schedules.iter().find(|old| old.name == args.schedule);
     let missing = |message: &str, hint: &str| CliError::usage(message).hint(hint);
     let cron = args

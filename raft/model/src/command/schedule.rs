@@ -36,6 +36,13 @@ pub enum ScheduleChange {
     },
 }
 
+impl ScheduleChange {
+    /// True if it only keeps the schedule from running. Administrators may do that for anybody.
+    pub fn is_stop(&self) -> bool {
+        matches!(self, ScheduleChange::Pause | ScheduleChange::Remove { .. })
+    }
+}
+
 /// See [`super::Command::AdvanceSchedule`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AdvanceSchedule {
