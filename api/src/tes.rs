@@ -10,6 +10,7 @@ mod operations;
 mod state;
 mod storage;
 mod submit;
+mod template;
 mod types;
 mod view;
 

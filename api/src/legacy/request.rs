@@ -123,6 +123,8 @@ struct Container {
     volumes: Option<Vec<Volume>>,
     network: Option<bool>,
     root: Option<bool>,
+    /// An extension.
+    no_api: Option<bool>,
 }
 
 #[derive(Deserialize)]
@@ -186,6 +188,7 @@ pub(super) fn job_request(Document(fields): Document) -> Result<(JobRequest, Tas
         volumes: volumes.collect(),
         network: (container.network == Some(false)).then_some(Network::None),
         run_as_root: container.root == Some(true),
+        no_api: container.no_api == Some(true),
         project: user.project.as_deref().and_then(trimmed),
         notify: wants_mail.then(|| vec![NotifyEvent::Begin, NotifyEvent::End]),
         compat: Some(Compat::Legacy),

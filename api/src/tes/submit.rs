@@ -10,22 +10,24 @@ use model::limits::{MEMORY_MIN, NAME_BYTES_MAX, SELECTOR_VALUES_MAX};
 use model::name::is_valid_name;
 use model::projects::DEFAULT;
 
-use super::annotations;
 use super::layout::escape;
 use super::storage::Storage;
 use super::types::{Executor, FileType, Resources, Task, entries, to_json};
+use super::{annotations, template};
 use crate::credentials::random_hex;
 use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
 
 /// The supported keys of `backend_parameters`.
-pub(super) const BACKEND_PARAMETERS: [&str; 12] = [
+pub(super) const BACKEND_PARAMETERS: [&str; 14] = [
     "auto_memory",
     "auto_time",
+    "full_api",
     "gpu_model",
     "gpus",
     "hide_queued",
     "network",
+    "no_api",
     "project",
     "queue",
     "run_as_root",
@@ -98,27 +100,7 @@ fn defaults(caller: &Caller, name: Option<&String>) -> Result<JobRequest, Error>
         Err(error) if error.code == Code::NotFound => JobRequest::default(),
         found => found?.full_request().cloned().unwrap_or_default(),
     };
-    Ok(JobRequest {
-        project: template.project,
-        queue: template.queue,
-        tags: template.tags,
-        cpu: template.cpu,
-        memory_bytes: template.memory_bytes,
-        auto_memory: template.auto_memory,
-        auto_time: template.auto_time,
-        gpus: template.gpus,
-        gpu_model: template.gpu_model,
-        constraints: template.constraints,
-        time_limit_seconds: template.time_limit_seconds,
-        retry: template.retry,
-        pull: template.pull,
-        env: template.env,
-        volumes: template.volumes,
-        secrets: template.secrets,
-        network: template.network,
-        run_as_root: template.run_as_root,
-        ..JobRequest::default()
-    })
+    Ok(template::defaults(template))
 }
 
 fn default_s3_secret(caller: &Caller, job: &JobRequest) -> Result<Option<String>, Error> {
@@ -173,9 +155,12 @@ impl Parameters {
             ("run_as_root", &mut job.run_as_root),
             ("auto_memory", &mut job.auto_memory),
             ("auto_time", &mut job.auto_time),
+            ("full_api", &mut job.full_api),
         ] {
             *flag = self.parse(key, "`true` or `false`")?.unwrap_or(*flag);
         }
+        // A task cannot lift this restriction of its template.
+        job.no_api |= self.parse("no_api", "`true` or `false`")? == Some(true);
         if let Some(name) = text("network") {
             let invalid = |_| invalid_parameter("network", "`none`, `bridge` or `host`");
             job.network = Some(serde_json::from_value(name.into()).map_err(invalid)?);
@@ -209,7 +194,7 @@ fn set_resources(resources: &Resources, job: &mut JobRequest) {
     let bytes = requested(resources.ram_gb).map(|gib| (gib * BYTES_PER_GIB).ceil() as u64);
     let bytes = bytes.map(|it| if it == 0 { 0 } else { it.max(MEMORY_MIN.0) });
     job.memory_bytes = bytes.or(job.memory_bytes);
-    job.requeue = resources.preemptible.filter(|is_allowed| *is_allowed);
+    job.requeue = (job.requeue).or(resources.preemptible.filter(|is_allowed| *is_allowed));
     let zones = resources.zones.iter().flatten().map(String::as_str);
     let zones = zones.filter(|zone| is_valid_name(zone));
     let zones: Vec<&str> = zones.take(SELECTOR_VALUES_MAX).collect();

@@ -255,6 +255,8 @@ fn scheduling(context: &Context<'_>, options: &Options) -> Result<JobRequest, Cl
         dependency: text("dependency"),
         begin_at: options.parsed("begin", |text| begin(context, text))?,
         hold: options.has("hold"),
+        no_api: options.has("no-api"),
+        full_api: options.has("full-api"),
         append_output: options.parsed("open-mode", appends)?.unwrap_or(false),
         ..JobRequest::default()
     };
@@ -335,10 +337,15 @@ pub(super) async fn check(context: &Context<'_>, request: JobRequest) -> Result<
 
 /// Submits a job. As in Slurm, mail that cannot be sent is no error, and a job that can never start
 /// is one.
-pub(super) async fn submit(
+pub(super) async fn submit(context: &Context<'_>, request: JobRequest) -> Result<JobRef, CliError> {
+    Ok(submit_with_response(context, request).await?.id.into())
+}
+
+/// Like [`submit`], with all that the head has responded.
+pub(super) async fn submit_with_response(
     context: &Context<'_>,
     mut request: JobRequest,
-) -> Result<JobRef, CliError> {
+) -> Result<SubmitResponse, CliError> {
     let mut result = post(context, &request).await;
     if !request.excluded_nodes.is_empty() && result.as_ref().is_err_and(needs_upgrade) {
         let notice = "ignored until the cluster is upgraded: --exclude";
@@ -347,23 +354,23 @@ pub(super) async fn submit(
         super::print_notice("warning", notice);
         result = post(context, &request).await;
     }
-    let id = match result {
+    let submitted = match result {
         Err(error) if request.notify.is_some() && is_rejection(&error) => {
             (request.notify, request.mail_user) = (None, None);
             let notice = format!("no mail is sent: {}", error.message);
             record_notice(&mut request, &notice);
-            let id = post(context, &request).await?;
+            let submitted = post(context, &request).await?;
             super::print_notice("warning", &notice);
-            id
+            submitted
         }
         result => result?,
     };
-    match pending::cancel_if_unsatisfiable(context.client, id).await {
+    match pending::cancel_if_unsatisfiable(context.client, submitted.id.into()).await {
         Some(error) if request.image.is_none() => Err(error.hint(
             "see sinfo; if an image is required, use --container-image or ask your administrators",
         )),
         Some(error) => Err(error),
-        None => Ok(id),
+        None => Ok(submitted),
     }
 }
 
@@ -383,15 +390,14 @@ fn is_rejection(error: &CliError) -> bool {
     matches!(error.kind, ErrorKind::Forbidden | ErrorKind::Usage)
 }
 
-async fn post(context: &Context<'_>, request: &JobRequest) -> Result<JobRef, CliError> {
+async fn post(context: &Context<'_>, request: &JobRequest) -> Result<SubmitResponse, CliError> {
     let post = Request::new(Method::POST, "/jobs").body(request)?;
     let post = post.idempotency_key(&new_idempotency_key()?);
     match context.client.request_json::<SubmitResponse>(&post).await {
-        Ok(submitted) => Ok(submitted.id.into()),
         Err(error) if error.kind == ErrorKind::Unreachable => {
             Err(error.hint("the job may have been submitted: see squeue"))
         }
-        Err(error) => Err(error),
+        result => result,
     }
 }
 

@@ -24,6 +24,7 @@ const SHARED: &Table = &[
             "x exclude=",
             "exclusive=?",
             "export=",
+            "full-api",
             "gpu-bind=",
             "G gpus=",
             "gpus-per-node=",
@@ -40,6 +41,7 @@ const SHARED: &Table = &[
             "mem-per-gpu=",
             "mincpus=",
             "nice=?",
+            "no-api",
             "F nodefile=",
             "w nodelist=",
             "N nodes=",
@@ -205,7 +207,7 @@ pub(super) const SALLOC: Syntax = Syntax {
 };
 
 /// Options that a variable sets, by the name after `SBATCH_`. Those without `=` are flags.
-const VARIABLES: [(&str, &str); 28] = [
+const VARIABLES: [(&str, &str); 29] = [
     ("ACCOUNT", "--account="),
     ("ARRAY_INX", "--array="),
     ("CONSTRAINT", "--constraint="),
@@ -224,6 +226,7 @@ const VARIABLES: [(&str, &str); 28] = [
     ("MEM_PER_CPU", "--mem-per-cpu="),
     ("MEM_PER_GPU", "--mem-per-gpu="),
     ("MEM_PER_NODE", "--mem="),
+    ("NO_API", "--no-api"),
     ("NO_REQUEUE", "--no-requeue"),
     ("OPEN_MODE", "--open-mode="),
     ("OUTPUT", "--output="),

@@ -28,3 +28,6 @@ class ExecutorSettings(ExecutorSettingsBase):
     auto_time: bool = field(
         default=False, metadata={"help": "Estimate runtimes by earlier jobs, to start sooner."}
     )
+    no_api: bool = field(
+        default=False, metadata={"help": "Keep the jobs from calling the cluster as you."}
+    )
