@@ -1,9 +1,9 @@
 //! Keeps the cookies of other hosts from an app.
 //!
 //! The script of any app can set a cookie for the whole domain, and a request does not show who has
-//! set its cookies. So each cookie that an app sets gets a companion with its digest, and the app
-//! receives only cookies that have one. Companions have the prefix `__Host-`, with which browsers
-//! let no other host set them.
+//! set its cookies. So each cookie that an app sets gets a companion with its digest, and the
+//! policy can hold back those without one. Companions have the prefix `__Host-`, with which
+//! browsers let no other host set them.
 
 use std::collections::HashSet;
 

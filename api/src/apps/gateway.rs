@@ -146,7 +146,9 @@ impl Gateway {
                 ))
             }
             caller => {
-                cookies::remove_foreign(request.headers_mut());
+                if self.service.state().policy().web.isolate_app_cookies {
+                    cookies::remove_foreign(request.headers_mut());
+                }
                 let mut reply = self.forward(target, &caller?, request).await?;
                 cookies::add_companions(reply.headers_mut(), uri.path());
                 Ok(reply)

@@ -77,6 +77,8 @@ pub(crate) async fn put_web_policy(
                 .web
                 .max_token_lifetime
                 .filter(|_| caller.revision < 3)),
+        isolate_app_cookies: (request.isolate_app_cookies)
+            .unwrap_or(state.policy().web.isolate_app_cookies),
     };
     let state = caller
         .apply_and_read(Command::SetWebPolicy(Box::new(policy)))
@@ -94,5 +96,6 @@ fn to_api(policy: WebPolicy, revision: u32) -> api::WebPolicy {
             .max_token_lifetime
             .filter(|_| revision >= 3)
             .map(|max| max.0 / 1000),
+        isolate_app_cookies: (revision >= 3).then_some(policy.isolate_app_cookies),
     }
 }

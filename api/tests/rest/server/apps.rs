@@ -27,11 +27,19 @@ struct Fixture {
 
 impl Fixture {
     async fn run(test: fn(Fixture)) {
+        Fixture::run_with(false, test).await;
+    }
+
+    async fn run_with(isolates_cookies: bool, test: fn(Fixture)) {
         let server = TestServer::new().await;
         let head = &server.head;
-        head.apply(Command::SetClusterVersion(2)).await;
-        let policy = r#"{"url":"https://hpc.lab","app_domain":"apps.lab"}"#;
-        head.request("admin", "PUT", "/policy/web", policy)
+        head.apply(Command::SetClusterVersion(3)).await;
+        let policy = serde_json::json!({
+            "url": "https://hpc.lab",
+            "app_domain": "apps.lab",
+            "isolate_app_cookies": isolates_cookies.then_some(true),
+        });
+        head.request("admin", "PUT", "/policy/web", &policy.to_string())
             .await
             .expect(200);
         let job = r#"{"argv":["serve"],"image":"debian:12","web_port":8000}"#;
@@ -154,8 +162,18 @@ async fn ticket_works_once_and_access_ends_with_the_logout() {
 }
 
 #[tokio::test]
-async fn app_receives_only_the_cookies_that_it_has_set() {
+async fn app_receives_the_cookies_of_its_scripts_by_default() {
     Fixture::run(|mut app| {
+        let set = app.set_cookie("GET /", "own=1");
+        let jar = format!("script=1; own=1; {}", pair(&set[1]));
+        assert_eq!(app.received_cookies(&jar), "script=1; own=1");
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn app_receives_only_the_cookies_that_it_has_set() {
+    Fixture::run_with(true, |mut app| {
         assert_eq!(app.received_cookies("_xsrf=other; nameless"), "");
         let set = app.set_cookie("GET /lab/tree", "_xsrf = own; Domain=apps.lab; Path=/");
         assert_eq!(set[0], "_xsrf = own; Path=/");

@@ -25,4 +25,9 @@ pub struct WebPolicy {
     #[schema(write_only)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_token_lifetime_seconds: Option<u64>,
+    /// True if an app receives only the cookies that its own responses have set. Omitted:
+    /// unchanged. Only requests with `GoDocker-Revision: 3` receive it.
+    #[schema(write_only)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub isolate_app_cookies: Option<bool>,
 }

@@ -31,6 +31,9 @@ pub struct WebPolicy {
     /// No bearer token is valid for longer than this after its creation.
     #[serde(default, with = "versioned::Since::<3>")]
     pub max_token_lifetime: Option<Millis>,
+    /// An app receives only the cookies that its own responses have set.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub isolate_app_cookies: bool,
 }
 
 impl WebPolicy {

@@ -48,6 +48,7 @@ fn sign_on_encoding_matches_the_golden_file() {
     samples.put("user.used_codes", &user, &form());
     let policy = WebPolicy {
         max_token_lifetime: Some(Millis(86_400_000)),
+        isolate_app_cookies: true,
         ..WebPolicy::default()
     };
     samples.put("web_policy.max_token_lifetime", &policy, &form());

@@ -12,6 +12,7 @@ pub(crate) fn commands() -> Vec<Command> {
         app_idle_timeout: Millis(7_200_000),
         deny_passwords: true,
         max_token_lifetime: None,
+        isolate_app_cookies: false,
     };
     vec![
         Command::SetWebPolicy(policy.into()),
