@@ -11,7 +11,11 @@ fn words(text: &str) -> String {
 #[test]
 fn sinfo_names_time_and_user_of_a_drain() {
     let cluster = Cluster::new();
-    let reasons = || words(&cluster.ok("slurm sinfo -R"));
+    assert_eq!(
+        words(&cluster.ok("slurm sinfo -R")),
+        "REASON TIMESTAMP NODELIST"
+    );
+    let reasons = || words(&cluster.ok("slurm sinfo -R -o '%E %u %H %N'"));
     let header = "REASON USER TIMESTAMP NODELIST";
     cluster.admin("node drain n1 --reason old");
     assert_eq!(reasons(), format!("{header} old Unknown Unknown n1"));

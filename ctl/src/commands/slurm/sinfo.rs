@@ -58,7 +58,7 @@ const FORMATS: [(&str, &str); 5] = [
     ("long", "%#P %.5a %.10l %.6D %.11T %N"),
     ("summarize", "%#P %.5a %.10l %.16F %N"),
     ("Node", "%#N %.6D %#P %6t"),
-    ("list-reasons", "%20E %9u %19H %N"),
+    ("list-reasons", "%20E %19H %N"),
 ];
 /// Headers of the fields that sum up nodes. Nodes share a row if their other fields are equal.
 const SUMS: &str = "NODES NODELIST NODES(A/I) NODES(A/I/O/T) CPUS(A/I/O/T)";
