@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use agent_core::join_token::{InvalidJoinToken, JoinToken};
 use model::cluster::certificate::LIFETIME_DEFAULT;
-use model::cluster::policy::Timeouts;
+use model::cluster::policy::{JobApi, Timeouts};
 use model::command::{CreateJoinToken, InitCluster};
 use model::id::FIRST_HEAD_ID;
 use model::nodes::{NodeInfo, NodeRole};
@@ -41,6 +41,19 @@ pub struct BootstrapResult {
     pub ca: [u8; 32],
     /// Replies to the extra commands, in order.
     pub replies: Vec<Reply>,
+}
+
+/// The options of `goagent init` and `goagent dev` for the policy of a new cluster.
+#[derive(clap::Args, Clone, Debug)]
+pub struct PolicyArgs {
+    /// What a job reaches with goctl and sbatch: confined (only what it was given), or full (all
+    /// data of its user)
+    #[arg(long, value_name = "REACH", default_value = "full", value_parser = parse_job_api)]
+    pub job_api: JobApi,
+}
+
+fn parse_job_api(text: &str) -> Result<JobApi, &'static str> {
+    serde_json::from_value(text.into()).map_err(|_| "use confined or full")
 }
 
 /// A join token that is created together with its cluster.
@@ -90,6 +103,7 @@ pub async fn init(
     config: &Config,
     name: String,
     timeouts: Timeouts,
+    job_api: JobApi,
     extra_commands: Vec<Command>,
 ) -> Result<BootstrapResult, AgentError> {
     let dir = DataDir(config.node.data_dir.clone());
@@ -143,7 +157,7 @@ pub async fn init(
     let mut commands = vec![first, queue];
     let first_extra = commands.len();
     commands.extend(extra_commands);
-    let mut replies = propose_initial(config, &dir, &file, commands).await?;
+    let mut replies = propose_initial(config, &dir, &file, commands, job_api).await?;
     dir.save(&file)?;
     Ok(BootstrapResult {
         cluster,
@@ -159,6 +173,7 @@ async fn propose_initial(
     dir: &DataDir,
     file: &NodeRecord,
     commands: Vec<Command>,
+    job_api: JobApi,
 ) -> Result<Vec<Reply>, AgentError> {
     let identity = dir.identity(file)?;
     let endpoint = Arc::new(transport::Endpoint::bind(
@@ -176,6 +191,10 @@ async fn propose_initial(
             });
         }
         replies.push(reply);
+    }
+    // A cluster that skips version 2 confines its jobs.
+    if job_api == JobApi::Full {
+        raft.propose(Command::SetClusterVersion(2)).await?;
     }
     raft.propose(Command::SetClusterVersion(model::format::CLUSTER_VERSION))
         .await?;

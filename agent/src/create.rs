@@ -5,7 +5,7 @@
 use std::iter::repeat_n;
 use std::process::ExitCode;
 
-use agent::bootstrap::{self, InitialToken};
+use agent::bootstrap::{self, InitialToken, PolicyArgs};
 use agent::check::{self, CheckStatus};
 use agent::config::Config;
 use agent::identity::DataDir;
@@ -36,6 +36,8 @@ pub(crate) struct InitArgs {
     #[arg(long, value_name = "N", default_value_t = 0)]
     #[arg(value_parser = clap::value_parser!(u16).range(..=WORKER_TOKENS_MAX))]
     join_workers: u16,
+    #[command(flatten)]
+    policy: PolicyArgs,
     #[command(flatten)]
     service: ServiceArgs,
     /// Heartbeat interval of the nodes, in milliseconds
@@ -119,7 +121,8 @@ pub(crate) async fn init(
     let tokens: Vec<InitialToken> = roles.map(InitialToken::generate).collect();
     let expires_at = clock::now().plus(TOKEN_LIFETIME);
     let commands = tokens.iter().map(|it| it.command(expires_at)).collect();
-    let created = bootstrap::init(config, args.name, timeouts, commands).await?;
+    let job_api = args.policy.job_api;
+    let created = bootstrap::init(config, args.name, timeouts, job_api, commands).await?;
     let api = bootstrap::node_info(config, NodeRole::Head).api_addr;
     let (admin, fingerprint) = (&created.admin, hex::encode(created.ca));
     println!(

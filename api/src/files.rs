@@ -133,6 +133,13 @@ impl Caller {
             let hint = "see `goctl show` for the reason; files exist once the job has started";
             Error::not_found(format!("file of job {id}: it has not started")).with_hint(hint)
         })?;
+        if access == Access::Write
+            && !requested.finished
+            && self.is_unrelated_job(&snapshot.data, id.job, record.spec())
+        {
+            let detail = format!("a job cannot write into job {id}, which is unrelated and runs");
+            return Err(Error::forbidden(detail, "pass the files through a volume"));
+        }
         let permits = (permit, self.node_permit(requested.node)?);
         let is_root_active = record.spec().run_as_root && !record.is_finished();
         let denied_hint = denied_hint(access, &path, is_root_active);

@@ -9,7 +9,6 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use model::Credential;
 use model::id::AttemptRef;
-use model::users::Scope;
 use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -56,7 +55,7 @@ pub(crate) async fn serve(mut connections: mpsc::Receiver<JobConnection>, routes
 }
 
 impl Service {
-    /// The owner of an attempt, with the scopes of a job.
+    /// The owner of an attempt, with the scopes of its job.
     pub(crate) async fn job_caller(
         &self,
         attempt: AttemptRef,
@@ -72,7 +71,7 @@ impl Service {
             .ok_or_else(|| Error::unauthenticated("the account is disabled"))?;
         Ok(Caller {
             credential: Credential::Attempt(attempt),
-            scopes: [Scope::Read, Scope::Jobs].into(),
+            scopes: job.spec.scopes(),
             ..Caller::with_password(
                 self.clone(),
                 self.sync_user(&state, user.clone()).await?,

@@ -1,5 +1,6 @@
 //! Jobs. This file shows a job and waits for its end.
 
+pub(crate) mod confinement;
 pub(crate) mod control;
 pub(crate) mod counts;
 pub(crate) mod diagnosis;

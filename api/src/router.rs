@@ -17,6 +17,7 @@ use crate::backend::Backend;
 use crate::denied_requests::record_denied;
 use crate::drain_body::drain_rejected_body;
 use crate::front_end::error::write_problems;
+use crate::jobs::confinement::check_operation;
 use crate::metrics::requests::count_requests;
 use crate::request_log::{log_request, on_panic};
 use crate::service::Service;
@@ -33,6 +34,7 @@ pub(crate) fn build(app: &AppState) -> Router {
     v1::routes(app)
         .merge(tes::routes(app))
         .merge(legacy::routes(app))
+        .layer(from_fn_with_state(app.clone(), check_operation))
         .layer(from_fn_with_state(app.service.clone(), mark_stale))
         .layer(from_fn_with_state(unauthenticated, record_denied))
         .with_state(app.clone())

@@ -160,9 +160,7 @@ impl Caller {
             let detail = format!("only {} can open sessions in job {id}", record.owner());
             return Err(Error::forbidden(detail, "read its logs and files instead"));
         }
-        if let model::Credential::Attempt(own) = self.credential
-            && own.attempt.task.job != id.job
-        {
+        if self.calling_job().is_some_and(|own| own != id.job) {
             return Err(Error::forbidden(
                 "a job cannot enter another job",
                 "run this outside of a job",

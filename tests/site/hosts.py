@@ -106,6 +106,7 @@ class Cluster(Lab):
         ]
         self.init()
         self.admin("policy", "set", "--lease", "20s", "--lease-margin", "5s")
+        self.admin("policy", "set", "--job-api", "confined")
         for name, address in self.addresses.items():
             self.launchers[name] += [
                 f"GODOCKER_NODE__ADVERTISE={address}",

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
+use crate::bootstrap::PolicyArgs;
 use crate::config::RuntimeChoice;
 
 /// Options of `goagent dev`.
@@ -40,6 +41,9 @@ pub struct DevArgs {
     /// Directory of the programs that the scheduling policy exec:PATH may name
     #[arg(long, value_name = "DIR", value_parser = |dir: &str| std::fs::canonicalize(dir))]
     pub scheduler_programs: Option<PathBuf>,
+    /// The policy of a new cluster.
+    #[command(flatten)]
+    pub policy: PolicyArgs,
     /// Log filter of the nodes, which log to DIR/NAME.log
     #[arg(long, default_value = "info")]
     pub log: String,

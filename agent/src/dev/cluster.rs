@@ -207,6 +207,7 @@ impl Cluster {
             &first.config,
             "dev".into(),
             timeouts(&self.args),
+            self.args.policy.job_api,
             extra_commands,
         )
         .await?;

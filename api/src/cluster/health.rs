@@ -5,6 +5,8 @@ pub(crate) mod checks;
 use std::cmp::Reverse;
 
 use api_types::cluster::health::{Finding, Health, NodeDiagnostics, Severity};
+use model::State;
+use model::cluster::policy::JobApi;
 use model::nodes::NodeStatus;
 use model::users::{Role, Scope};
 
@@ -44,7 +46,38 @@ pub(crate) async fn show_health(caller: Caller) -> Result<Json<Health>, Error> {
         leader: observed.is_leader(),
         summary: summary(&observed),
         findings,
+        advice: advice(&observed.state),
     }))
+}
+
+/// The settings that keep the behaviour of release 0.2.0, once the cluster can change them.
+fn advice(state: &State) -> Vec<Finding> {
+    let (jobs, web) = (&state.policy().jobs, &state.policy().web);
+    let all = [
+        (
+            jobs.job_api == JobApi::Full && !jobs.deny_job_api,
+            "job_api",
+            "every job reaches all volumes, secrets and files of its user",
+            "goctl admin policy set --job-api confined",
+        ),
+        (
+            web.app_domain.is_some() && !web.isolate_app_cookies,
+            "app_cookies",
+            "the app of one user can set cookies for the apps of others",
+            "goctl admin policy set --isolate-app-cookies yes",
+        ),
+    ];
+    let applying = all
+        .into_iter()
+        .filter(|(applies, ..)| *applies && state.meta().version >= 3);
+    let findings = applying.map(|(_, check, message, remedy)| Finding {
+        check: check.into(),
+        severity: Severity::Ok,
+        message: message.into(),
+        remedy: remedy.into(),
+        local: false,
+    });
+    findings.collect()
 }
 
 /// Show the effective configuration and the latest log of a node. For administrators.

@@ -3,7 +3,7 @@
 use api_types::cluster::policy::{self as api, Timeouts};
 use api_types::notifications::NotificationPolicy;
 use api_types::scheduling::license::{License, LicenseList};
-use model::cluster::policy::{self, ImageRule, JobPolicy, Policy};
+use model::cluster::policy::{self, ImageRule, JobApi, JobPolicy, Policy};
 use model::command::Command;
 use model::history::Retention;
 use model::scheduling::policy::PolicyKind;
@@ -61,6 +61,9 @@ impl Caller {
     pub(crate) fn show_policy(&self) -> Result<api::Policy, Error> {
         let state = self.read()?;
         let mut response = policy_to_api(state.policy(), self.revision);
+        if let Some(job_policy) = &mut response.jobs {
+            self.narrow_slurm_defaults(&state, job_policy);
+        }
         (response.announcement).take_if(|_| self.service.announcement(&state).is_none());
         (response.notifications).take_if(|_| !self.has_role(Role::Admin));
         if let Some(job_policy) = response.jobs.as_mut().filter(|_| !self.can_view_all()) {
@@ -84,7 +87,9 @@ impl Caller {
 
     /// Updates the cluster policy. For administrators.
     pub(crate) async fn put_policy(&self, request: api::Policy) -> Result<api::Policy, Error> {
-        let job_policy = request.jobs.map(job_policy_from_api).transpose()?;
+        let job_api = self.service.state().policy().jobs.job_api;
+        let job_policy = request.jobs.map(|jobs| job_policy_from_api(jobs, job_api));
+        let job_policy = job_policy.transpose()?;
         job_policy
             .iter()
             .try_for_each(|policy| self.check_qos_rules(policy))?;
@@ -268,6 +273,7 @@ fn job_policy_to_api(job_policy: &JobPolicy, revision: u32) -> api::JobPolicy {
         slurm_network: job_policy.slurm_network,
         slurm_volumes: job_policy.slurm_volumes.clone(),
         deny_job_api: job_policy.deny_job_api && revision >= 2,
+        job_api: (revision >= 3).then_some(job_policy.job_api),
         slurm_qos: if revision >= 2 {
             job_policy.slurm_qos.clone()
         } else {
@@ -276,7 +282,8 @@ fn job_policy_to_api(job_policy: &JobPolicy, revision: u32) -> api::JobPolicy {
     }
 }
 
-fn job_policy_from_api(request: api::JobPolicy) -> Result<JobPolicy, Error> {
+/// `job_api` is the current value, which stays unless the request has another.
+fn job_policy_from_api(request: api::JobPolicy, job_api: JobApi) -> Result<JobPolicy, Error> {
     let rules = request.image_rules.into_iter().map(|rule| ImageRule {
         allow: rule.allow,
         pattern: rule.pattern,
@@ -314,6 +321,7 @@ fn job_policy_from_api(request: api::JobPolicy) -> Result<JobPolicy, Error> {
         slurm_network: request.slurm_network,
         slurm_volumes: request.slurm_volumes,
         deny_job_api: request.deny_job_api,
+        job_api: request.job_api.unwrap_or(job_api),
         slurm_qos: request.slurm_qos,
     })
 }

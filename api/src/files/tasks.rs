@@ -109,7 +109,8 @@ pub(crate) async fn list_tasks(
                 .filter(|attempt| attempt.started),
         );
     }
-    if query.last_line == Some(true) && require_version(&caller).is_ok() {
+    let wants_last_line = query.last_line == Some(true) && !tasks.record.shows_only_status;
+    if wants_last_line && require_version(&caller).is_ok() {
         let query = RecordQuery {
             logs: vec![LogStream::Stdout, LogStream::Stderr],
             tail: Some(LAST_LINES),

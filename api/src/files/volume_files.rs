@@ -207,6 +207,8 @@ fn root(
     let unknown =
         || Error::unknown("volume", name).with_hint("`goctl volumes` lists those that you may use");
     let volume = state.volume(name).ok_or_else(unknown)?;
+    let confined = caller.confined_job().and_then(|own| state.job(own));
+    let project = project.or(confined.map(|job| job.spec.project.as_str()));
     let projects = state.projects().filter(|candidate| {
         project.is_none_or(|named| named == candidate.name)
             && candidate.can_submit(caller.name())
@@ -216,6 +218,7 @@ fn root(
     let project = projects
         .min_by_key(|candidate| candidate.name != DEFAULT)
         .ok_or_else(unknown)?;
+    caller.check_volume(state, name, &project.name, access == Access::Write)?;
     if access == Access::Write && !volume.writable {
         return Err(Error::forbidden(
             format!("volume {name} is read-only"),

@@ -20,16 +20,8 @@ pub(crate) async fn bearer(
     request: Request,
     next: Next,
 ) -> Result<Response, Error> {
-    let info = peer::request_info(request.method(), request.uri(), request.extensions());
-    let caller = match request.extensions().get::<JobPeer>() {
-        Some(job) => service.job_caller(job.attempt, info).await?,
-        None => {
-            service
-                .authenticate(bearer_token(request.headers())?, info)
-                .await?
-        }
-    };
-    Ok(run_as(caller, request, next).await)
+    let token = bearer_token(request.headers()).map(str::to_owned);
+    authenticate(&service, token, request, next).await
 }
 
 /// Like [`bearer`], but the token may also be the password of Basic authentication.
@@ -38,9 +30,23 @@ pub(super) async fn bearer_or_basic(
     request: Request,
     next: Next,
 ) -> Result<Response, Error> {
-    let token = token_of(request.headers())?;
+    let token = token_of(request.headers());
+    authenticate(&service, token, request, next).await
+}
+
+/// A job acts as itself, whatever token it has found.
+async fn authenticate(
+    service: &Service,
+    token: Result<String, Error>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Error> {
     let info = peer::request_info(request.method(), request.uri(), request.extensions());
-    Ok(run_as(service.authenticate(&token, info).await?, request, next).await)
+    let caller = match request.extensions().get::<JobPeer>() {
+        Some(job) => service.job_caller(job.attempt, info).await?,
+        None => service.authenticate(&token?, info).await?,
+    };
+    Ok(run_as(caller, request, next).await)
 }
 
 async fn run_as(mut caller: Caller, mut request: Request, next: Next) -> Response {

@@ -68,7 +68,8 @@ pub(crate) async fn count_jobs(
         let page = store.finished_jobs(search).await?;
         counts.partial_finished = page.next.is_some();
         for job in &page.jobs {
-            let converted = || from_finished(job, None, View::Minimal);
+            let converted =
+                || caller.visible_part(from_finished(job, None, View::Minimal), &job.spec);
             if results.as_ref().is_none_or(|it| it.matches(&converted())) {
                 tally.add_job(by, &job.owner, &job.spec, job_state(job.outcome));
             }

@@ -89,9 +89,12 @@ pub(crate) async fn list_jobs(
             } else {
                 View::Minimal
             };
-            from_active(&snapshot.data, job, None, now, view)
+            let converted = from_active(&snapshot.data, job, None, now, view);
+            caller.visible_part(converted, &job.spec)
         }
-        Row::Finished(job) => from_finished(job, None, View::Minimal),
+        Row::Finished(job) => {
+            caller.visible_part(from_finished(job, None, View::Minimal), &job.spec)
+        }
     });
     let items = items.filter(|job| filter.as_ref().is_none_or(|filter| filter.matches(job)));
     let page = JobPage {

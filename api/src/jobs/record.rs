@@ -10,6 +10,7 @@ use model::jobs::{FinishedJob, Job};
 use model::users::UserName;
 use model::{AttemptId, JobId, JobRef, NodeId, State, TaskId, Timestamp};
 
+use super::confinement::status_of;
 use super::view::{View, finished_task, from_active, from_finished, is_imported};
 use crate::convert;
 use crate::notifications::delivery_failures;
@@ -42,6 +43,10 @@ pub(crate) struct JobRecord<'a> {
     can_view_delivery_failures: bool,
     /// True if the caller has submitted the job.
     is_own: bool,
+    /// True if the caller is a confined job that has not submitted this one.
+    pub(crate) shows_only_status: bool,
+    /// See [`api_types::header::REVISION`].
+    revision: u32,
     /// Decrypts the environment.
     service: Service,
 }
@@ -75,8 +80,11 @@ impl Caller {
             is_purged: false,
             can_view_delivery_failures: self.can_view_all(),
             is_own: false,
+            shows_only_status: false,
+            revision: self.revision,
             service: self.service.clone(),
         };
+        record.shows_only_status = self.sees_only_status(id.job, record.spec());
         record.is_own = record.owner() == self.name();
         record.can_view_delivery_failures |= record.is_own;
         match (id.task, &record.spec().array) {
@@ -216,6 +224,17 @@ impl JobRecord<'_> {
     }
 
     pub(crate) fn to_api_as(&self, state: &State, now: Timestamp, view: View) -> api::Job {
+        let mut job = self.convert(state, now, view);
+        if let Some(request) = &mut job.request {
+            request.restrict_to(self.revision);
+        }
+        if self.shows_only_status {
+            return status_of(job);
+        }
+        job
+    }
+
+    fn convert(&self, state: &State, now: Timestamp, view: View) -> api::Job {
         let mut job = match &self.job {
             StoredJob::Active(job) => from_active(state, job, self.id.task, now, view),
             StoredJob::Finished(job) => from_finished(job, self.id.task, view),

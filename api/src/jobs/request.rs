@@ -375,6 +375,7 @@ pub(crate) fn spec_to_api(spec: &JobSpec) -> JobRequest {
         stderr: execution.paths.stderr,
         append_output: execution.append_output,
         no_api: execution.no_api,
+        full_api: execution.full_api,
         web_port: execution.web_port,
         debug: execution.debug,
         mounts: execution.mounts.into_iter().map(mount).collect(),
@@ -646,6 +647,7 @@ fn take_execution(request: &mut JobRequest) -> Option<Arc<Execution>> {
         },
         append_output: request.append_output,
         no_api: request.no_api,
+        full_api: request.full_api && !request.no_api,
         web_port: request.web_port,
         debug: request.debug,
         mounts: mounts

@@ -117,7 +117,12 @@ pub(crate) async fn submit_batch(
     let large = batch.jobs.len() >= LARGE_BATCH_JOBS;
     let state = caller.service.state();
     let now = caller.service.now();
-    let convert = move || prepare(key, batch, &state, now);
+    let submitter = caller.clone();
+    let convert = move || {
+        let mut requests = batch.jobs.iter();
+        requests.try_for_each(|request| submitter.check_options(request))?;
+        prepare(key, batch, &state, now)
+    };
     let (key, specs) = blocking::run_if(large, convert).await??;
     let submitted = caller
         .submit_specs(caller.name(), key, specs, prefix)
@@ -166,7 +171,7 @@ impl Caller {
         let key = idempotency_key(key, "job", &request)?;
         let spec = self.single_spec(request)?;
         let name = spec.name.clone();
-        let auto_memory = spec.auto_memory().is_some();
+        let auto_memory = spec.reruns_for_memory();
         let specs = vec![spec];
         let submission = self.submit_specs(owner, key, specs, no_prefix).await?;
         Ok(SubmitResponse {
@@ -184,6 +189,7 @@ impl Caller {
         specs: Vec<JobSpec>,
         prefix: fn(usize) -> String,
     ) -> Result<BatchSubmitResponse, Error> {
+        self.check_uploads(&specs).await?;
         let fields = ErrorFields::new(&self.service.state(), &specs, prefix);
         let mut command = self.submission(key, specs);
         command.by = owner.clone();
@@ -204,6 +210,7 @@ impl Caller {
 
     /// See [`Service::single_spec`].
     pub(crate) fn single_spec(&self, request: JobRequest) -> Result<JobSpec, Error> {
+        self.check_options(&request)?;
         self.service.single_spec(request)
     }
 
@@ -443,7 +450,7 @@ fn to_spec(
             }]);
         }
     }
-    let omitted = super::sizing::Omitted::by(&request);
+    let omitted = super::sizing::Omitted::by(&request, state);
     if request.memory_bytes.is_none() {
         request.memory_bytes = queue.and_then(|queue| default_memory(queue, &request));
     }

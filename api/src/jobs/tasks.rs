@@ -197,6 +197,9 @@ impl Samples {
         job: &JobRecord<'_>,
         index: u32,
     ) -> Option<String> {
+        if job.shows_only_status {
+            return None;
+        }
         let Some(id) = job.spec().attachments().entries else {
             return job
                 .spec()

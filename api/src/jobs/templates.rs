@@ -72,8 +72,9 @@ pub(crate) async fn put_template(
         user: caller.name().clone(),
         name: name.clone(),
         request,
-        // `apply` sets it, from the cluster's clock.
+        // `apply` sets these two.
         changed_at: Timestamp(0),
+        lacks_read: false,
         uploads,
     };
     let state = caller
@@ -111,6 +112,7 @@ impl Caller {
         let template = template.ok_or_else(|| Error::unknown("template", name))?;
         let spec = serde_json::from_str(&template.request);
         let mut spec: JobRequest = spec.map_err(|error| Error::internal(error.to_string()))?;
+        spec.restrict_to(self.revision);
         Ok(Template {
             request: spec.split_off_additions(),
             spec: Some(spec),

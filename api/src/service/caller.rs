@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use api_types::projects as api;
-use model::command::{AuditedCommand, Command, Precondition, Reply};
+use model::command::{AuditedCommand, Command, Precondition, Rejection, Reply};
 use model::jobs::FinishedJob;
 use model::projects::AccessList;
 use model::store::CommitResult;
@@ -104,7 +104,7 @@ impl Caller {
     }
 
     /// Proposes a command, whose permissions are checked when it is applied. A rejection by the
-    /// state machine is returned as a reply, not as an error.
+    /// state machine is returned as a reply, not as an error, unless it forbids a job something.
     pub(crate) async fn propose(&self, command: Command) -> Result<CommitResult, Error> {
         // Older heads would reject it with another text, which the audit log stores.
         let version = self.service.state().meta().version;
@@ -141,6 +141,14 @@ impl Caller {
         }
         if let Some(reply) = reply.filter(|_| self.user.role < Role::Admin) {
             rate.count(user.clone(), kind, reply, size, Instant::now());
+        }
+        if let Some(Reply::Rejected(rejection @ Rejection::Forbidden { .. })) = reply
+            && matches!(self.credential, Credential::Attempt(_))
+        {
+            return Err(Error::from(rejection.clone()).with_hint(
+                "if the calling job is confined, submit it with what it lacks, or with --full-api; \
+                 otherwise ask an administrator",
+            ));
         }
         result
     }
@@ -272,7 +280,8 @@ impl Caller {
     /// regularly.
     pub(crate) fn is_valid(&self, state: &State, now: Timestamp) -> bool {
         let has_credential = match &self.credential {
-            Credential::Token(id) => state.token(id).is_some(),
+            // The policy may have shortened the token since.
+            Credential::Token(id) => state.token(id).is_some_and(|token| token.expires_at > now),
             Credential::SshKey(fingerprint) => state.ssh_key(self.name(), fingerprint).is_some(),
             Credential::Password => true,
             Credential::Attempt(attempt) => state.calling_job(*attempt).is_some(),

@@ -27,9 +27,9 @@ pub const FILE_ATTEMPT: &str = "GoDocker-Attempt";
 /// Request header of a submission: the client will follow the job, so its token must be able to.
 pub const FOLLOW: &str = "GoDocker-Follow";
 
-/// Request header with the newest revision of the policies and quotas that the client knows.
+/// Request header with the newest revision of policies, quotas and jobs that the client knows.
 /// Released clients reject unknown fields there. So responses have the fields of later revisions
 /// only for clients that know them, and other clients do not remove them by omitting them.
 pub const REVISION: &str = "GoDocker-Revision";
 /// The value of [`REVISION`] in this release.
-pub const NEWEST_REVISION: &str = "2";
+pub const NEWEST_REVISION: &str = "3";

@@ -47,6 +47,7 @@ max-suspend-time   1:00:00
 max-extension      10:00
 idle-warning       30:00
 idle-timeout       never
+job-api            full
 heartbeat          250ms
 suspect-after      15s
 lease              60s
@@ -70,6 +71,7 @@ build-network      none
 package-indexes    https://pypi.org/simple
 conda-channels     conda-forge, bioconda
 deny-passwords     no
+isolate-cookies    no
 ";
     assert_eq!(cluster.ok("admin policy show"), expected);
     assert_eq!(cluster.ok("admin policy"), expected);

@@ -210,6 +210,18 @@ pub enum RootVolumes {
     Denied,
 }
 
+/// What a job reaches when it calls the API through its node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum JobApi {
+    /// All files, volumes, secrets, templates and schedules of its owner.
+    #[default]
+    Full,
+    /// Only what it was given, and the jobs that it has submitted.
+    Confined,
+}
+
 /// Scope of a token. A scope never permits more than the user's own role.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(ToSchema))]

@@ -329,6 +329,8 @@ pub const TEMPLATE_BYTES_MAX: usize = 64 << 10;
 pub const SCHEDULES_MAX: usize = 10_000;
 /// Schedules of one user.
 pub const SCHEDULES_PER_USER_MAX: usize = 20;
+/// Generations of jobs that a job remembers as its submitters. Earlier ones count as unrelated.
+pub const ANCESTORS_MAX: usize = 16;
 /// Runs that a schedule remembers.
 pub const SCHEDULE_RUNS_MAX: usize = 10;
 /// Bytes of a cron expression.

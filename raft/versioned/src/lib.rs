@@ -36,7 +36,12 @@ pub const FIRST: u8 = 1;
 /// | | calls of jobs to the API; gangs with one program, and their steps |
 /// | | apps; single sign-on |
 /// | | automatic memory and time; containers that are kept for debugging |
-pub const NEWEST: u8 = 2;
+/// | 3 | confined jobs; the submitter of a job, and its scopes; stopping the schedules of others |
+/// | | lost uploads; finding blobs on heads; expiry by a trusted time |
+/// | | proofs of a first sign-on; used device codes; the life of tokens; the cookies of apps |
+/// | | gangs that wait for a node that is down; automatic memory without reruns, or by default |
+/// | | time and user of a drain; the usage that a shim records at an exit |
+pub const NEWEST: u8 = 3;
 
 /// A value needs this version, which its reader does not support.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -182,6 +182,16 @@ const OPTIONS: &[Declaration] = &[
     option("no-api", "no_api", Flag)
         .help("Keep the job from calling the cluster as you, with goctl or sbatch")
         .field(CONTAINER, 13, "Keep the job from calling the cluster"),
+    option("full-api", "full_api", Flag)
+        .help(
+            "Let the job reach all your files, volumes and secrets with goctl, also where jobs are \
+             confined. --no-api takes precedence",
+        )
+        .field(
+            CONTAINER,
+            14,
+            "Let the job reach all your data through the cluster",
+        ),
     option("time", "time_limit_seconds", PositiveSeconds)
         .help(
             "Time limit, for example 90s, 2h or 1h30m. auto, or auto:LIMIT: also estimate the \
@@ -215,7 +225,10 @@ const OPTIONS: &[Declaration] = &[
         .field(FAILURES, 5, "If its node fails")
         .field_kind(Choice(REQUEUE)),
     option("no-requeue", "requeue", Off)
-        .help("Never requeue the job; wait for its node to return (default in other queues)")
+        .help(
+            "Never requeue the job; wait for its node to return (default in other queues). If \
+             given, --mem auto starts no task twice either",
+        )
         .clap(|arg| arg.overrides_with("requeue")),
     option("debug", "debug", Flag)
         .help("Keep the container of a failed task for ten minutes, to enter it with goctl exec")
@@ -380,7 +393,7 @@ const OPTIONS: &[Declaration] = &[
         .value_name("PORT")
         .clearable()
         .parsed(|text| Ok(json!(port(text)?)))
-        .field(CONTAINER, 14, "Web port")
+        .field(CONTAINER, 15, "Web port")
         .hint("Only you can open it"),
     option("disk-limit", "disk_limit_bytes", Size)
         .help("Stop the job when its directory exceeds this size, for example 10G")

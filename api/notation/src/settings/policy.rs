@@ -35,11 +35,13 @@ const HOST: Section = section(3, "Who may use the host network").tab("Permission
 const PUBLISH: Section = section(4, "Who may publish ports").tab("Permissions");
 const ROOT: Section = section(5, "Who may run jobs as root").tab("Permissions");
 const ROOT_JOBS: Section = section(6, "Jobs that run as root").tab("Permissions");
+const JOB_CALLS: Section = section(7, "Jobs that call the cluster").tab("Permissions");
 const IMAGES: Section = section(1, "Images that jobs may use").tab("Images");
 
 const ACTIONS: &[(&str, &str)] = &[("wait", "waits"), ("fail", "fails")];
 const NETWORKS: &[(&str, &str)] = &[("none", "none"), ("bridge", "bridge"), ("host", "host")];
 const ROOT_VOLUMES: &[(&str, &str)] = &[("read-only", "read-only"), ("denied", "denied")];
+const JOB_APIS: &[(&str, &str)] = &[("confined", "confined"), ("full", "full")];
 const PLACEMENTS: &[(&str, &str)] = &[("pack", "pack"), ("spread", "spread")];
 
 const JOBS: &[Declaration] = &[
@@ -169,9 +171,17 @@ const JOBS: &[Declaration] = &[
         .parsed(|text| Ok(json!(parse::network_or_default(text)?)))
         .field(SLURM, 2, "Network for sbatch")
         .hint("none, bridge or host. Users still need the permission."),
+    option("job-api", "job_api", Choice(JOB_APIS))
+        .help(
+            "What a job reaches with goctl and sbatch: confined (only what it was given), full \
+             (all data of its user)",
+        )
+        .value_name("REACH")
+        .field(JOB_CALLS, 1, "What a job reaches")
+        .hint("confined: only what it was given. full: all data of its user."),
     option("deny-job-api", "deny_job_api", YesNo)
         .help("Keep jobs from calling the cluster with goctl and sbatch [initially: no]")
-        .field(SLURM, 5, "Keep jobs from calling the cluster"),
+        .field(JOB_CALLS, 2, "Keep jobs from calling the cluster"),
     option("slurm-qos", "slurm_qos", List)
         .help("Queues for --qos of sbatch and srun, as in long=week,gpu/long=gpuweek,normal=")
         .value_name("RULES")
@@ -198,13 +208,29 @@ const WEB: &[Declaration] = &[
     option("deny-passwords", "deny_passwords", YesNo)
         .help("Allow passwords only for administrators with a local account [initially: no]")
         .field(LOGIN, 2, "Allow passwords only for local administrators"),
+    option("max-token-lifetime", "max_token_lifetime_seconds", Seconds)
+        .help(
+            "Longest life of a login or token, for example 12h, or none. Existing ones are \
+             shortened, and end at once if they are older [initially: none]",
+        )
+        .limit()
+        .line("token-lifetime")
+        .shown(|time| time.as_u64().map(format::duration))
+        .field(LOGIN, 3, "Longest life of logins and tokens")
+        .or("no limit")
+        .hint("Existing ones are shortened, and end at once if they are older."),
     option("app-domain", "app_domain", Name)
         .help("Domain whose subdomains lead to the heads, such as apps.example.org, or none")
         .value_name("DOMAIN")
         .clearable()
         .field(APPS, 1, "Domain of apps")
         .hint("It needs a wildcard in DNS and in a certificate of the site."),
+    option("isolate-app-cookies", "isolate_app_cookies", YesNo)
+        .help("Pass an app only the cookies that its own responses have set [initially: no]")
+        .line("isolate-cookies")
+        .field(APPS, 3, "Pass an app only the cookies that it has set"),
     option("app-idle-timeout", "app_idle_timeout_seconds", Seconds)
+        .parsed(seconds_or_never)
         .help("Time after which an idle app is cancelled; 0: like other jobs [initially: 0]")
         .shown(|time| {
             time.as_u64()

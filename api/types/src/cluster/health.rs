@@ -16,6 +16,9 @@ pub struct Health {
     pub summary: String,
     /// What is wrong, worst first.
     pub findings: Vec<Finding>,
+    /// Settings that are worth changing. Their severity is `ok`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub advice: Vec<Finding>,
 }
 
 /// A failed health check.
@@ -23,7 +26,7 @@ pub struct Health {
 pub struct Finding {
     /// Name of the check, for example `node_down`. Later versions may add checks.
     pub check: String,
-    /// `warning` or `critical`.
+    /// `warning` or `critical`; `ok` for advice.
     pub severity: Severity,
     /// What is wrong.
     pub message: String,

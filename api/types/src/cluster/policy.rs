@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-pub use primitives::{QuotaExceededAction, RootVolumes};
+pub use primitives::{JobApi, QuotaExceededAction, RootVolumes};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -150,6 +150,11 @@ pub struct JobPolicy {
     #[schema(write_only)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deny_job_api: bool,
+    /// What a job reaches through this API, unless it has `full_api`. Omitted: unchanged.
+    /// Only requests with `GoDocker-Revision: 3` receive it.
+    #[schema(write_only, inline)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job_api: Option<JobApi>,
 }
 
 /// A rule that allows or denies container images.

@@ -131,6 +131,11 @@ pub struct JobRequest {
     #[schema(write_only)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_api: bool,
+    /// Lets the job reach all files, volumes and secrets of its owner through this API, also if the
+    /// policy confines jobs. Only requests with `GoDocker-Revision: 3` receive it.
+    #[schema(write_only)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub full_api: bool,
     /// Port on which the job serves HTTP, at `127.0.0.1`. Its owner can open it in a browser.
     #[schema(write_only)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -167,7 +172,8 @@ pub struct JobRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signal: Option<String>,
     /// Requeue the job if it is preempted, or if its node goes down and has certainly stopped it.
-    /// Default: `false`, unless the queue is preemptible or `retry` has the cause `node`.
+    /// Default: `false`, unless the queue is preemptible or `retry` has the cause `node`. An
+    /// explicit `false` also keeps `auto_memory` from running a task again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requeue: Option<bool>,
     /// How often each task is retried, and optionally after which failures: `3` or
@@ -318,6 +324,7 @@ impl JobRequest {
         self.excluded_nodes.clear();
         self.first_node_only = false;
         self.no_api = false;
+        self.full_api = false;
         self.web_port = None;
         self.auto_memory = false;
         self.auto_time = false;
@@ -328,6 +335,12 @@ impl JobRequest {
         self.annotations
             .insert(INCOMPLETE.into(), "see `request`".into());
         Some(complete)
+    }
+
+    /// Removes the fields that clients of this [revision](crate::header::REVISION) reject. The job
+    /// that remains reaches no more than the complete one.
+    pub fn restrict_to(&mut self, revision: u32) {
+        self.full_api &= revision >= 3;
     }
 
     /// The uploads, entries and environment that it names.
@@ -479,7 +492,8 @@ pub struct SubmitResponse {
     /// True if the idempotency key was used before. The response then names the job of that
     /// request.
     pub replayed: bool,
-    /// True if its memory is automatic, also by the default of its queue: a task may run twice.
+    /// True if a task may run twice because its memory is automatic, also by the default of its
+    /// queue.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub auto_memory: bool,
 }

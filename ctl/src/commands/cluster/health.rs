@@ -39,6 +39,10 @@ pub(in crate::commands) async fn run(session: &Session) -> Result<u8, CliError> 
         }
     };
     session.output.print_one(&health, |_| text(&health))?;
+    for advice in &health.advice {
+        let line = format!("advice: {}. Remedy: {}", advice.message, advice.remedy);
+        session.output.status(&sanitize(&line));
+    }
     Ok(match health.status {
         Severity::Ok => 0,
         Severity::Warning => 1,

@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 
 use super::{ApplyContext, invalid, limit_exceeded};
 use crate::change::Event;
-use crate::cluster::policy::{Policy, Timeouts};
+use crate::cluster::policy::{JobApi, Policy, Timeouts};
 use crate::command::{
     ClearPreviousLeases, DrainNode, InitCluster, LabelNode, RegisterNode, Rejection, RemoveNode,
     Reply, ReportNodeCondition, SetRaftRole,
@@ -23,7 +23,7 @@ use crate::id::{ClusterId, FIRST_HEAD_ID, NodeId};
 use crate::limits;
 use crate::name::{is_printable_name, is_valid_name};
 use crate::nodes::label::is_valid_label;
-use crate::nodes::{DesiredRaftRole, Node, NodeInfo, NodeRole, NodeStatus};
+use crate::nodes::{DesiredRaftRole, Drain, Node, NodeInfo, NodeRole, NodeStatus};
 use crate::state::Meta;
 use crate::table::RecordKey;
 use crate::text::truncated;
@@ -91,6 +91,11 @@ impl ApplyContext<'_> {
     /// one.
     pub(super) fn set_cluster_version(&mut self, version: u8) -> Reply {
         if version > self.state.meta.version {
+            // Only version 2 gave jobs the full API, so skipping it keeps them confined.
+            if self.state.meta.version < 2 && version > 2 {
+                Arc::make_mut(&mut self.state.policy).jobs.job_api = JobApi::Confined;
+                self.mark_dirty(RecordKey::Policy);
+            }
             self.state.meta.version = version;
             self.mark_dirty(RecordKey::Meta);
         }
@@ -131,6 +136,7 @@ impl ApplyContext<'_> {
             certificate: None,
             approved_capacity: None,
             failures: BTreeMap::new(),
+            drained: None,
         });
         id
     }
@@ -194,16 +200,27 @@ impl ApplyContext<'_> {
 
     pub(super) fn drain_node(&mut self, drain: DrainNode) -> Result<Reply, Rejection> {
         let mut node = self.node(drain.node)?;
-        node.drain_reason = drain.reason.map(truncated);
+        self.set_drain_reason(&mut node, drain.reason.map(truncated));
         node.drain_deadline = drain.deadline.filter(|_| node.drain_reason.is_some());
         if node.drain_reason.is_none() {
             node.approved_capacity = node.info.capacity;
             node.failures.clear();
         }
-        let (id, reason) = (node.id, node.drain_reason.clone());
         self.put_node(node);
-        self.emit(Event::NodeDrain { node: id, reason });
         Ok(Reply::Done)
+    }
+
+    /// Drains a node, or without a reason resumes it. The caller stores the node.
+    fn set_drain_reason(&mut self, node: &mut Node, reason: Option<String>) {
+        node.drained = (reason.is_some() && self.state.meta.version >= 3).then(|| Drain {
+            at: self.now(),
+            by: self.caller.as_ref().map(|caller| caller.user.clone()),
+        });
+        node.drain_reason.clone_from(&reason);
+        self.emit(Event::NodeDrain {
+            node: node.id,
+            reason,
+        });
     }
 
     pub(super) fn label_node(&mut self, label: LabelNode) -> Result<Reply, Rejection> {

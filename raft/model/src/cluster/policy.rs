@@ -3,7 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-pub use primitives::{Network, QuotaExceededAction, RootVolumes};
+pub use primitives::{JobApi, Network, QuotaExceededAction, RootVolumes};
 use serde::{Deserialize, Serialize};
 
 use super::web::WebPolicy;
@@ -185,6 +185,9 @@ pub struct JobPolicy {
     /// No job may call the API through its node.
     #[serde(default, with = "versioned::Since::<2>")]
     pub deny_job_api: bool,
+    /// What jobs reach through the API, unless they ask for more.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub job_api: JobApi,
 }
 
 impl Default for JobPolicy {
@@ -214,6 +217,7 @@ impl Default for JobPolicy {
             slurm_volumes: Vec::new(),
             slurm_qos: Vec::new(),
             deny_job_api: false,
+            job_api: JobApi::Full,
         }
     }
 }

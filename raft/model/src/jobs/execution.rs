@@ -54,6 +54,9 @@ pub struct Execution {
     /// If the program fails, its container is kept for [`crate::limits::DEBUG_TIME`].
     #[serde(default, with = "versioned::Since::<2>")]
     pub debug: bool,
+    /// The job is not confined, whatever the policy.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub full_api: bool,
 }
 
 /// The directory and the streams of a program: paths as it sees them, with placeholders.
@@ -126,6 +129,7 @@ impl Execution {
         no_api: false,
         web_port: None,
         debug: false,
+        full_api: false,
     };
 
     /// All texts that the user supplied.

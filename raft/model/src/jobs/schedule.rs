@@ -15,7 +15,7 @@ use crate::users::UserName;
 /// A schedule.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Schedule {
-    /// The owner of the schedule and its jobs. Nobody else can see the schedule.
+    /// The owner of the schedule and its jobs. Besides, only administrators can see it.
     pub user: UserName,
     /// The name, unique among the schedules of the owner.
     pub name: String,
@@ -29,6 +29,9 @@ pub struct Schedule {
     pub last_job: Option<JobId>,
     /// The last [`crate::limits::SCHEDULE_RUNS_MAX`] runs, newest first.
     pub runs: Vec<Run>,
+    /// True if it was saved without the scope `read`, which its jobs then lack too.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub lacks_read: bool,
 }
 
 /// What a schedule submits, and when.

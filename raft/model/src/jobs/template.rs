@@ -25,4 +25,8 @@ pub struct Template {
     /// The uploads that the request names. They are kept as long as the template.
     #[serde(default, with = "versioned::Since::<2>")]
     pub uploads: Vec<Digest>,
+    /// True if it was saved without the scope `read`, which the jobs of its schedules then lack
+    /// too. `apply` sets it.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub lacks_read: bool,
 }

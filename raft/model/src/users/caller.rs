@@ -24,7 +24,7 @@ pub enum Credential {
     Password,
     /// The registered SSH key with this fingerprint. It grants the scopes `read` and `jobs`.
     SshKey(String),
-    /// An attempt of the user, which its node has identified. It grants the scopes `read` and
-    /// `jobs` while [`crate::State::calling_job`] finds it.
+    /// An attempt of the user, which its node has identified. It grants the scopes of its job
+    /// while [`crate::State::calling_job`] finds it.
     Attempt(#[serde(with = "versioned::VariantSince::<2>")] crate::id::AttemptRef),
 }

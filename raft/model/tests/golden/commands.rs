@@ -44,7 +44,7 @@ pub(crate) fn commands(samples: &mut Samples) {
         PutTemplate, RemoveTemplate,
         ChangeCa, ReportCertificate,
         AuthorizeBackup, RecordBackup, Recover, ImportJobs, ChangeUpload, SetSoftwarePolicy,
-        ChangeSchedule, AdvanceSchedule, SetWebPolicy, SetApp, RebindUser);
+        ChangeSchedule, AdvanceSchedule, SetWebPolicy, SetApp, RebindUser, ExpireBy);
     samples.put_all(all, &values(), &form());
 }
 
@@ -122,6 +122,7 @@ fn projects_and_identities() -> Vec<Command> {
         Command::PurgeHistory(purge_point()),
         Command::SyncUser(SyncUser {
             subject: None,
+            proof: model::users::SignOnProof::None,
             name: alice(),
             provider: "ldap".into(),
             ids: ids(),

@@ -118,6 +118,7 @@ pub(crate) fn node_info() -> NodeInfo {
 pub(crate) fn spec() -> JobSpec {
     JobSpec {
         sizing: None,
+        submitter: None,
         name: "align".into(),
         tags: vec!["genome".into(), "2026".into()],
         image: "registry/bwa:1".into(),
@@ -266,6 +267,7 @@ fn execution() -> Execution {
             ignore_error: true,
         }],
         no_api: false,
+        full_api: false,
     }
 }
 
@@ -305,6 +307,7 @@ pub(crate) fn secret() -> Secret {
 pub(crate) fn template() -> Template {
     Template {
         uploads: Vec::new(),
+        lacks_read: false,
         user: "alice".into(),
         name: "align".into(),
         request: r#"{"cpu":2.0}"#.into(),

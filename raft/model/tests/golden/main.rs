@@ -3,15 +3,18 @@
 
 mod certificate_fixtures;
 mod commands;
+mod confinement;
 mod enums;
 mod fixtures;
 mod harness;
 mod notification_fixtures;
+mod origins;
 mod permissions;
 mod policy_fixtures;
 mod records;
 mod schedule_fixtures;
 mod scheduling_fixtures;
+mod sign_on;
 mod sizing_fixtures;
 mod upload_fixtures;
 mod web_fixtures;

@@ -13,6 +13,7 @@ use model::users::{IdentityProvider, Scope, SshKey, Token, TokenId};
 pub(crate) fn token() -> Token {
     Token {
         signed_on_at: None,
+        is_device_code: false,
         id: TokenId("tk".into()),
         hash: [6; 32],
         user: "alice".into(),
@@ -78,6 +79,7 @@ pub(crate) fn job_policy() -> JobPolicy {
         slurm_volumes: vec!["home".into()],
         slurm_qos: Vec::new(),
         deny_job_api: false,
+        job_api: model::cluster::policy::JobApi::Full,
     }
 }
 

@@ -48,7 +48,7 @@ fn job() -> Job {
     }
 }
 
-fn node() -> Node {
+pub(crate) fn node() -> Node {
     let failures = model::nodes::FailureCount {
         count: 2,
         at: model::LogIndex(411),
@@ -70,6 +70,7 @@ fn node() -> Node {
         certificate: Some(certificate()),
         approved_capacity: node_info().capacity,
         failures: [("alice".into(), failures)].into(),
+        drained: None,
     }
 }
 
@@ -278,10 +279,12 @@ fn user(samples: &mut Samples, name: &str) {
         mail: "alice@lab".into(),
         external: Some(ExternalIdentity {
             subject: None,
+            awaited_issuer: None,
             provider: "ldap".into(),
             synced_at: Timestamp(1_700_000_000_500),
         }),
         quota: Some(quota()),
+        used_codes: Vec::new(),
     };
     samples.put(name, &user, &form());
 }

@@ -38,6 +38,7 @@ pub(crate) fn schedule() -> Schedule {
         revision: LogIndex(700),
         last_job: Some(JobId(300)),
         runs: runs.into(),
+        lacks_read: false,
     }
 }
 

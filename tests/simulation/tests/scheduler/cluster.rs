@@ -284,7 +284,10 @@ impl Cluster {
         }
         if !plan.is_empty() {
             let (runtimes, placements) = (&self.runtimes, plan.placements.clone());
-            let started = self.simulation.commit(plan, |job, _| runtimes[&job.id]);
+            let started = self.simulation.commit(plan, |job, _| {
+                // Jobs that other jobs have submitted run to the end of the test.
+                *runtimes.get(&job.id).unwrap_or(&minutes(1_000_000))
+            });
             let planned = placements.iter().map(|placement| placement.task);
             let is_accepted = planned.eq(started.iter().map(|attempt| attempt.task));
             assert!(is_accepted, "only {started:?} of {placements:?} started");

@@ -5,6 +5,7 @@
 
 mod backfill;
 mod cluster;
+mod confinement;
 mod decay;
 mod fair_share;
 mod node_resources;

@@ -1,4 +1,4 @@
-//! Updates the job policy, named volumes and identity providers, and syncs users from them.
+//! Updates the job policy, named volumes and identity providers.
 
 use alloc::format;
 use alloc::string::String;
@@ -7,14 +7,14 @@ use alloc::sync::Arc;
 use crate::apply::{ApplyContext, check_name, invalid, limit_exceeded, not_found};
 use crate::cluster::policy::{Announcement, JobPolicy, Network, Policy, Volume};
 use crate::cluster::web::WebPolicy;
-use crate::command::{ObjectKind, Rejection, Reply, SyncUser};
+use crate::command::{ObjectKind, Rejection, Reply};
 use crate::files::mount;
 use crate::ip_network::IpNetwork;
 use crate::jobs::image::Reference;
 use crate::limits;
 use crate::name::is_valid_name;
 use crate::table::RecordKey;
-use crate::users::{ExternalIdentity, IdentityProvider, User};
+use crate::users::IdentityProvider;
 
 impl ApplyContext<'_> {
     pub(in crate::apply) fn set_job_policy(
@@ -108,63 +108,12 @@ impl ApplyContext<'_> {
         if let Some((field, message)) = policy.error() {
             return Err(invalid(field, message));
         }
+        let has_new_limit = policy.max_token_lifetime != self.state.policy.web.max_token_lifetime;
         Arc::make_mut(&mut self.state.policy).web = policy;
+        if has_new_limit {
+            self.shorten_tokens();
+        }
         self.mark_dirty(RecordKey::Policy);
-        Ok(Reply::Done)
-    }
-
-    /// Does not take over local accounts or those of another identity provider.
-    pub(in crate::apply) fn sync_user(&mut self, sync: SyncUser) -> Result<Reply, Rejection> {
-        if !self.state.identity_providers.contains_key(&sync.provider) {
-            return Err(not_found(ObjectKind::IdentityProvider, &sync.provider));
-        }
-        check_name(&sync.name.0)?;
-        check_unix_account(&sync.ids, &sync.home, &sync.mail)?;
-        let now = self.now();
-        let previous = match self.state.users.get(&sync.name) {
-            None if self.state.users.size() >= limits::USERS_MAX => {
-                return Err(limit_exceeded("users", limits::USERS_MAX));
-            }
-            None => User {
-                name: sync.name.clone(),
-                created_at: now,
-                ..User::default()
-            },
-            Some(user) => match &user.external {
-                Some(identity) if identity.provider == sync.provider => user.clone(),
-                Some(_) | None => {
-                    let what = format!(
-                        "account {} is not managed by this identity provider",
-                        sync.name
-                    );
-                    return Err(Rejection::Conflict { what });
-                }
-            },
-        };
-        if let Some(subject) = &sync.subject
-            && previous.subject() != Some(subject)
-            && (previous.subject().is_some()
-                || self
-                    .state
-                    .users()
-                    .any(|user| user.subject() == Some(subject)))
-        {
-            let what = format!("account {} is bound to another identity", sync.name);
-            return Err(Rejection::Conflict { what });
-        }
-        let user = User {
-            ids: Some(sync.ids),
-            home: sync.home,
-            mail: sync.mail,
-            external: Some(ExternalIdentity {
-                provider: sync.provider,
-                synced_at: now,
-                subject: sync.subject.or_else(|| previous.subject().cloned()),
-            }),
-            ..previous
-        };
-        self.state.users.insert_mut(sync.name.clone(), user);
-        self.mark_dirty(RecordKey::User(sync.name));
         Ok(Reply::Done)
     }
 

@@ -23,9 +23,9 @@ impl ApplyContext<'_> {
             precondition,
             command,
         } = audited;
+        self.caller = Some(caller.clone());
         let authorized = self.authorize(&caller, &command);
         let authorized = authorized.and_then(|()| self.check_precondition(precondition.as_ref()));
-        self.caller = Some(caller.clone());
         let reply = authorized.and_then(|()| self.dispatch(*command));
         self.caller = None;
         let result = match &reply {

@@ -16,6 +16,7 @@ use crate::id::JobId;
 use crate::jobs::FinishedJob;
 use crate::jobs::schedule::{NextRun, Overlap, Run, RunResult, Schedule, ScheduleSpec};
 use crate::jobs::spec::JobSpec;
+use crate::jobs::submitter::Submitter;
 use crate::limits;
 use crate::table::RecordKey;
 use crate::text::truncated;
@@ -27,7 +28,9 @@ impl ApplyContext<'_> {
         command: ChangeSchedule,
     ) -> Result<Reply, Rejection> {
         let ChangeSchedule { user, name, change } = command;
-        self.user(&user)?;
+        if !change.is_stop() {
+            self.user(&user)?;
+        }
         let mut schedule = match (self.state.schedule(&user, &name), &change) {
             (Some(schedule), _) => schedule.clone(),
             (None, ScheduleChange::Put(_, next)) => self.new_schedule(&user, &name, *next)?,
@@ -41,6 +44,7 @@ impl ApplyContext<'_> {
                     schedule.runs.retain(|run| !run.is_postponed());
                 }
                 schedule.spec = spec;
+                schedule.lacks_read = self.caller_lacks_read();
             }
             ScheduleChange::Pause => pause(&mut schedule),
             ScheduleChange::Resume(next) => schedule.next = schedule.next.or(Some(next)),
@@ -121,7 +125,7 @@ impl ApplyContext<'_> {
     fn submit_scheduled(
         &mut self,
         schedule: &mut Schedule,
-        spec: JobSpec,
+        mut spec: JobSpec,
     ) -> Result<RunResult, Rejection> {
         if schedule.spec.overlap == Overlap::Skip
             && let Some(job) = schedule.last_job.and_then(|id| self.state.job(id))
@@ -131,6 +135,14 @@ impl ApplyContext<'_> {
                 job.id
             )));
         }
+        let template = self.state.template(&schedule.user, &schedule.spec.template);
+        let lacks_read = schedule.lacks_read || template.is_some_and(|found| found.lacks_read);
+        let submitter = Submitter {
+            lacks_read,
+            schedule: Some(schedule.name.clone()),
+            ..Submitter::default()
+        };
+        spec.submitter = (self.state.meta.version >= 3).then(|| submitter.into());
         let id = JobId(self.state.meta.next_job);
         let submitted = self.submit_jobs(SubmitJobs {
             by: schedule.user.clone(),

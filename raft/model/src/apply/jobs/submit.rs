@@ -8,14 +8,16 @@ use alloc::vec::Vec;
 use rpds::RedBlackTreeMapSync;
 
 use super::admission::SubmissionCounts;
-use crate::apply::{ApplyContext, invalid, limit_exceeded};
+use crate::apply::{ApplyContext, forbidden, invalid, limit_exceeded};
 use crate::change::Event;
 use crate::command::{Rejection, Reply, SubmitJobs};
 use crate::id::JobId;
 use crate::jobs::Job;
 use crate::jobs::array::Array;
+use crate::jobs::confinement::refusal;
 use crate::jobs::index_set::IndexSet;
 use crate::jobs::spec::JobSpec;
+use crate::jobs::submitter::Submitter;
 use crate::limits;
 use crate::scheduling::blocked::BlockedReason;
 use crate::state::IdempotencyRecord;
@@ -45,12 +47,17 @@ impl ApplyContext<'_> {
         let spec_bytes = submit.specs.iter().map(JobSpec::reserved_bytes).sum();
         self.check_spec_bytes_limit(&submit.by, spec_bytes)?;
         let mut counts = SubmissionCounts::default();
+        let submitter = Submitter::record(self.submitting_job(), self.caller_lacks_read());
         for spec in &mut submit.specs {
             if let Some(error) = spec.first_error(self.state.meta().version) {
                 return Err(invalid(&error.field, error.message));
             }
             self.state.limit_auto_memory(&submit.by, spec);
-            self.admit(&submit.by, spec)?;
+            self.admit_within_caller(&submit.by, spec)?;
+            // A schedule has no caller, and sets this itself.
+            if self.caller.is_some() {
+                spec.submitter.clone_from(&submitter);
+            }
             self.check_satisfiable(&submit.by, spec)?;
             self.state.size_new_job(&submit.by, spec);
             counts.add(spec);
@@ -59,6 +66,18 @@ impl ApplyContext<'_> {
         self.check_class_limit(&submit.by, &submit.specs)?;
         self.resolve_parents(&mut submit)?;
         Ok(self.create_jobs(submit))
+    }
+
+    /// Admits a job. If a confined job submits it, it must reach nothing that this one lacks.
+    fn admit_within_caller(&self, by: &UserName, spec: &mut JobSpec) -> Result<(), Rejection> {
+        let parent = self.submitting_job();
+        let Some(parent) = parent.filter(|job| self.state.is_confined(&job.spec)) else {
+            return self.admit(by, spec);
+        };
+        self.state.narrow_defaults(parent, spec);
+        self.admit(by, spec)?;
+        let checked = self.state.check_within(parent, spec);
+        checked.map_err(|what| forbidden(refusal(parent.id, &what)))
     }
 
     /// Enforces a user's share of the limit of unfinished jobs.

@@ -21,6 +21,7 @@ impl ApplyContext<'_> {
             request,
             changed_at: self.now(),
             uploads: Vec::new(),
+            lacks_read: false,
         })
     }
 
@@ -56,6 +57,7 @@ impl ApplyContext<'_> {
             self.upload("uploads", &user, *id)?;
         }
         template.changed_at = self.now();
+        template.lacks_read = self.caller_lacks_read();
         self.mark_dirty(RecordKey::Template(user.clone(), name.clone()));
         self.state.templates.insert_mut((user, name), template);
         Ok(Reply::Done)

@@ -8,8 +8,9 @@ use alloc::string::String;
 
 use crate::apply::{ApplyContext, forbidden};
 use crate::command::{Command, Precondition, Rejection};
-use crate::id::AttemptRef;
+use crate::id::{AttemptRef, JobId};
 use crate::jobs::Job;
+use crate::jobs::confinement::refusal;
 use crate::state::State;
 use crate::users::caller::{Caller, Credential};
 use crate::users::permission::Subject;
@@ -34,7 +35,7 @@ impl State {
                 let job = self
                     .calling_job(*attempt)
                     .filter(|job| job.owner == caller.user);
-                job.map(|_| [Scope::Read, Scope::Jobs].into())
+                job.map(|job| job.spec.scopes())
             }
             Credential::Token(id) => {
                 let token = self.token(id)?;
@@ -73,6 +74,12 @@ impl ApplyContext<'_> {
             let (name, role) = (&caller.user, permission.role.as_str());
             return Err(forbidden(format!("{name} lacks the role `{role}`")));
         }
+        if let Some(job) = self
+            .submitting_job()
+            .filter(|job| self.state.is_confined(&job.spec))
+        {
+            self.authorize_confined(job.id, command)?;
+        }
         let is_admin = account.role >= Role::Admin && scopes.contains(&Scope::Admin);
         if let Command::RemoveSshKey(remove) = command
             && remove.user != caller.user
@@ -92,6 +99,38 @@ impl ApplyContext<'_> {
                 Err(forbidden(format!("{name} may not act for {user}")))
             }
         }
+    }
+
+    /// The commands of a confined job. All others are denied.
+    fn authorize_confined(&self, own: JobId, command: &Command) -> Result<(), Rejection> {
+        let changed = match command {
+            Command::SubmitJobs(_) | Command::CancelJobs(_) | Command::ChangeUpload(_) => {
+                return Ok(());
+            }
+            Command::UpdateJobs(update) => &update.jobs,
+            Command::ControlJobs(control) => &control.jobs,
+            _unlisted => return Err(forbidden(refusal(own, "this operation"))),
+        };
+        let mut jobs = changed.iter().filter_map(|id| self.state.job(*id));
+        jobs.find(|job| !job.spec.is_or_descends_from(job.id, own))
+            .map_or(Ok(()), |job| {
+                let what = format!("control of job {}, which it has not submitted", job.id);
+                Err(forbidden(refusal(own, &what)))
+            })
+    }
+
+    /// The job that has sent the command, from the cluster version that records it.
+    pub(in crate::apply) fn submitting_job(&self) -> Option<&Job> {
+        let Credential::Attempt(attempt) = self.caller.as_ref()?.credential else {
+            return None;
+        };
+        let job = self.state.calling_job(attempt);
+        job.filter(|_| self.state.meta().version >= 3)
+    }
+
+    /// True if the caller lacks the scope `read`, from the cluster version that records it.
+    pub(in crate::apply) fn caller_lacks_read(&self) -> bool {
+        self.state.meta().version >= 3 && !self.has_scope(Scope::Read)
     }
 
     /// True if an account may act with a role: it has the role, and the caller's credential has the
