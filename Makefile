@@ -11,7 +11,7 @@ SHELL := /bin/bash
 
 # Arguments for the script, e.g. make test ARGS='-E "package(raft)"', or make demo ARGS=--keep
 ARGS ?=
-# Cargo profile that `make bench` measures. `dev` compiles faster and runs slower.
+# Cargo profile that `make bench` measures. `dist` is that of the packages, and compiles slower.
 PROFILE ?= release
 
 ENV := source packaging/env.sh
@@ -55,7 +55,8 @@ bench package: export GODOCKER_PROFILE := release
 
 bench: ## measure throughput, failover and memory; writes target/bench/report.json
 	@packaging/setup.sh bench
-	@$(ENV); cargo build --locked --profile $(PROFILE) --workspace --bins --features tests/bench; \
+	@$(ENV); cargo build --locked --profile $(PROFILE) --workspace --features tests/bench \
+	    --bin goagent --bin goctl --bin end_to_end; \
 	engine=$$(packaging/docker.sh start); eval "$$engine"; \
 	export DOCKER_HOST GODOCKER_TEST_DOCKER=$$DOCKER_HOST; packaging/images.sh godocker/busybox:1; \
 	export GODOCKER_BIN_DIR=$$CARGO_TARGET_DIR/$(PROFILE:dev=debug) TMPDIR=$$GODOCKER_CACHE; \

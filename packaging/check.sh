@@ -13,7 +13,8 @@ source packaging/env.sh
 cargo fmt --all --check
 packaging/lint-scripts.sh
 export RUSTC_WORKSPACE_WRAPPER=$PWD/packaging/linted-rustc.sh
-targets=(--workspace --lib --bins --test={golden,property,releases,rest,scripts,sim,tidy})
+targets=(--workspace --features tests/bench --lib --bins
+    --test={golden,property,releases,rest,scripts,sim,tidy})
 # Also builds goagent and goctl, which nextest would not.
 cargo build --locked "${targets[@]}"
 GODOCKER_BIN_DIR=$CARGO_TARGET_DIR/debug SEEDS=${SEEDS:-10} CASES=${CASES:-50} \

@@ -61,10 +61,12 @@ source packaging/env.sh
 start_step "format, build, lints"
 cargo fmt --all --check
 packaging/lint-scripts.sh
-# Builds programs and tests in one call: separate calls would build shared crates twice, with other
-# features. The tests run with the same compiler wrapper, because cargo rebuilds when it changes.
+# Builds programs, benchmarks and tests in one call: separate calls would build shared crates twice,
+# with other features. The tests run with the same features and compiler wrapper, for the same reason.
 export RUSTC_WORKSPACE_WRAPPER=$PWD/packaging/linted-rustc.sh
-cargo build --locked --workspace --bins --tests
+cargo build --locked --workspace --features tests/bench --bins --tests
+# As in the packages: without the mock runtime and the features that tests enable.
+RUSTC_WORKSPACE_WRAPPER='' cargo check --locked --package agent --package ctl --bins
 export GODOCKER_BIN_DIR=$CARGO_TARGET_DIR/debug
 packaging/package/check.sh
 # Flushes the build output now. Otherwise fsync calls of the tests would wait for gigabytes of it.
@@ -87,4 +89,5 @@ export GODOCKER_TEST_LOGS=$GODOCKER_CACHE/test-logs
 rm -rf --one-file-system "$GODOCKER_TEST_LOGS"
 # With arguments, long tests can be selected too.
 [ $# -gt 0 ] || set -- --profile short
-cargo nextest run --locked --workspace --test-threads $((2 * $(nproc))) "$@" 8>&-
+cargo nextest run --locked --workspace --features tests/bench \
+    --test-threads $((2 * $(nproc))) "$@" 8>&-
