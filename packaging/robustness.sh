@@ -7,14 +7,14 @@
 # Each part is an ordinary test with larger counts. Environment variables override a count, e.g.
 # `KILLS=5 packaging/robustness.sh crash`. All parts run, even after one has failed. The output of a
 # part goes to target/robustness/PART.log, the results to target/robustness/report.txt. FROM names
-# the version from which the upgrade test starts: a commit, or a directory with its programs. The
-# default is the last release.
+# the versions from which the upgrade test starts: commits, or directories with their programs. The
+# default is every release.
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "$0")/.."
 source packaging/env.sh
 
-FROM=${FROM:-$(packaging/last-release.sh)}
+FROM=${FROM:-$(sed -n 's/.*"commit": "\(.*\)".*/\1/p' tests/releases/*/release.json)}
 # Nothing else may run on this host: the tests also check for spurious elections, and compare
 # latencies with their baselines.
 export IDLE_HOST=${IDLE_HOST:-1}
@@ -152,11 +152,13 @@ part_power_loss() {
     run_module storage::power_loss POWER_LOSSES="${POWER_LOSSES:-100}"
 }
 part_rolling_upgrade() {
-    local old_bin_dir=$FROM
-    [ -d "$old_bin_dir" ] || old_bin_dir=$(build_commit "$FROM")
-    run_module rolling_upgrade FROM_BIN_DIR="$old_bin_dir"
+    local old
     start_engine
-    FROM_BIN_DIR=$old_bin_dir tests/releases/run.sh pytest test_upgrade.py
+    for old in $FROM; do
+        [ -d "$old" ] || old=$(build_commit "$old")
+        run_module rolling_upgrade FROM_BIN_DIR="$old"
+        FROM_BIN_DIR=$old tests/releases/run.sh pytest test_upgrade.py
+    done
 }
 
 # Builds the programs of commit $1 and prints their directory. The worktree and the target directory

@@ -153,9 +153,19 @@ def check(site, expected):
     assert_none(differences(expected, observe(site)))
 
 
+def check_job_api(site, old_version):
+    """Awaits the newest cluster version. Jobs then reach as much as in the old release."""
+    wait_until(lambda: site.cluster_version() >= 3, "the cluster version is raised")
+    policy = json.loads(site.goctl("admin", "admin", "policy", "show", "-o", "json"))
+    advice = [line["check"] for line in site.api("admin", "GET", "/health").get("advice", [])]
+    reach = "goctl template ls >/dev/null 2>&1 && echo full || echo confined"
+    seen = site.goctl("bob", "run", "-q", "--cpu", "0.5", "--mem", "256M", "--wrap", reach)
+    expected = ("confined", "confined", 0) if old_version == 1 else ("full", "full", 1)
+    assert (policy["jobs"]["job_api"], seen, advice.count("job_api")) == expected
+
+
 def check_default_memory(site):
     """Uses the first setting that needs cluster version 2."""
-    wait_until(lambda: site.cluster_version() >= 2, "the cluster version is raised")
     site.goctl("admin", *"admin queue set wide --max-time 1h --default-mem-per-cpu 100M".split())
     job = site.goctl("bob", "submit", "-q", "--wait", "--queue", "wide", "--cpu", 3, "--", "true")
     assert site.api("bob", "GET", f"/jobs/{job}")["memory_bytes"] == 300 << 20

@@ -54,8 +54,10 @@ def test_data_directories_and_status_file_open(release, data, site, check):
     check()
 
     # process2 never returns, and holds back the cluster version.
-    assert site.cluster_version() == load(release / "release.json")["cluster_version"]
+    version = load(release / "release.json")["cluster_version"]
+    assert site.cluster_version() == version
     site.goctl("admin", "admin", "node", "remove", "process2", "--yes")
+    scenario.check_job_api(site, version)
     scenario.check_default_memory(site)
     site.stop("head1")
     site.start("head1")

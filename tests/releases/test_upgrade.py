@@ -4,8 +4,10 @@ import os
 from pathlib import Path
 
 import scenario
+import scenario_2
 from nodes import Site
 from release import PROGRAMS
+from sign_on import Provider
 from support.processes import wait_until
 
 OLD = Path(os.environ["FROM_BIN_DIR"])
@@ -24,15 +26,31 @@ def install(site, name, programs):
     site.start(name)
 
 
+def fill(site, provider):
+    """Stores every kind of data that the old release has. Returns a function that compares it."""
+    scenario.fill(site)
+    has_version_2 = site.cluster_version() >= 2
+    if has_version_2:
+        scenario_2.fill(site, provider)
+    expected_2 = has_version_2 and scenario_2.observe(site, provider)
+    expected = scenario.observe(site)
+
+    def check():
+        scenario.check(site, expected)
+        if has_version_2:
+            scenario_2.check(site, provider, expected_2)
+
+    return check
+
+
 def test_everything_is_as_before():
-    with Site.create(OLD) as site:
+    with Site.create(OLD) as site, Provider.start(site) as provider, scenario_2.mount_point():
         site.init()
         for name in ("head2", "head3", "process1", "docker1"):
             site.join(name)
         site.heads = ["head1", "head2", "head3"]
-        scenario.fill(site)
+        check = fill(site, provider)
         jobs = [scenario.start_long_job(site, *args) for args in ([], IMAGE, [*IMAGE, "--warm"])]
-        expected = scenario.observe(site)
         version = site.cluster_version()
 
         # docker1 is the last, so the others can return to the old release.
@@ -47,15 +65,19 @@ def test_everything_is_as_before():
             ("head1", PROGRAMS),
         ]
         for name, programs in steps:
+            chains = version >= 2 and scenario_2.start_chains(site)
             install(site, name, programs)
+            if chains:
+                scenario_2.check_chains(site, chains)
             jobs.append(scenario.start_long_job(site))
-            scenario.check(site, expected)
+            check()
             assert site.cluster_version() == version
             if version == 1:
                 code = 2 if site.api("admin", "GET", "/cluster")["version"] == "0.1.0" else 9
                 error = site.goctl("admin", *SET_MEMORY, code=code, programs=PROGRAMS)
                 assert "finish the upgrade" in error
         install(site, "docker1", PROGRAMS)
+        scenario.check_job_api(site, version)
         scenario.check_default_memory(site)
 
         (site.root / "end").touch()
@@ -65,11 +87,11 @@ def test_everything_is_as_before():
             site.goctl("bob", "files", "put", job, "end")
             scenario.check_long_job(site, job)
         scenario.join_new_head(site, "head4")
-        scenario.check(site, expected)
+        check()
 
         # Users upgrade goctl later.
         site.programs = OLD
-        scenario.check(site, expected)
+        check()
         site.goctl("admin", "admin", "queue", "set", "wide", "--priority", 60)
         assert "wide" in site.goctl("bob", "queues")
         assert "100M per CPU" in site.goctl("bob", "queue", "show", "wide", programs=PROGRAMS)
