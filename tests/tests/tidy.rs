@@ -437,6 +437,32 @@ fn architecture_page_matches_the_workspace() {
     assert_none(&violations);
 }
 
+/// The last column of the table has, for each mutant, its test and then its name in brackets.
+#[test]
+fn every_guarantee_names_a_test_that_a_mutant_fails() {
+    let root = Workspace::read().unwrap().root;
+    let read = |path: &str| std::fs::read_to_string(root.join(path)).unwrap_or_default();
+    let page = read("docs/src/concepts/guarantees.md");
+    let table = page.lines().skip_while(|line| !line.starts_with("|---"));
+    let rows = Vec::from_iter(table.skip(1).take_while(|line| line.starts_with('|')));
+    assert!(rows.len() >= 18, "only {} rows were found", rows.len());
+    let mut violations = Vec::new();
+    for row in rows {
+        let last = row.rsplit('|').nth(1).unwrap_or_default();
+        for entry in last.split(", ") {
+            let names = Vec::from_iter(entry.split('`').skip(1).step_by(2));
+            let is_caught = matches!(names[..], [test, mutant]
+                if read(&format!("tests/mutants/{mutant}.patch"))
+                    .lines()
+                    .any(|line| line.starts_with("layer: ") && line.ends_with(test)));
+            if !is_caught {
+                violations.push(format!("{row:.60}: `{entry}` is no test with its mutant"));
+            }
+        }
+    }
+    assert_none(&violations);
+}
+
 #[test]
 fn every_mutant_applies() {
     let workspace = Workspace::read().unwrap();

@@ -15,7 +15,7 @@ use super::{Heads, Load, with_timeout};
 use crate::error::RaftError;
 use crate::failpoints::{Failpoint, Failpoints};
 use crate::limits;
-use crate::tests::stores::{FaultSwitch, user, users};
+use crate::tests::stores::{FaultSwitch, submit, user, users};
 
 /// The leader's disk fails at `point`: it stops and acknowledges nothing more, the others elect a
 /// new leader, and it rejoins when its disk works again.
@@ -81,6 +81,18 @@ async fn leader_stops_when_the_state_machine_cannot_be_written() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_with_a_full_disk_stops_and_recovers() {
     leader_fails_at(Failpoint::LogWrite, io::ErrorKind::StorageFull).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nearly_full_disk_rejects_only_new_jobs() {
+    let heads = Heads::new().start_all(1).await;
+    heads.propose(1, user("user-1")).await.unwrap();
+    heads.handle(1).set_disk_pressure(true);
+    let rejected = heads.handle(1).propose(submit("job", 10)).await;
+    assert!(matches!(rejected, Err(StoreError::NoSpace)), "{rejected:?}");
+    heads.propose(1, user("user-2")).await.unwrap();
+    heads.handle(1).set_disk_pressure(false);
+    heads.handle(1).propose(submit("job", 10)).await.unwrap();
 }
 
 /// A single head with a full disk commits nothing, and has all acknowledged commands when there is
