@@ -140,6 +140,14 @@ impl Caller {
             let detail = format!("a job cannot write into job {id}, which is unrelated and runs");
             return Err(Error::forbidden(detail, "pass the files through a volume"));
         }
+        // Other jobs of the user run what a build installs.
+        if access == Access::Write
+            && self.calling_job().is_some()
+            && record.spec().attachments().is_build
+        {
+            let detail = format!("a job cannot write into job {id}, which builds an environment");
+            return Err(Error::forbidden(detail, "name the package in its file"));
+        }
         let permits = (permit, self.node_permit(requested.node)?);
         let is_root_active = record.spec().run_as_root && !record.is_finished();
         let denied_hint = denied_hint(access, &path, is_root_active);

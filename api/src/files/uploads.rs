@@ -90,8 +90,8 @@ pub(crate) async fn create_upload(
     }))
 }
 
-/// The ID of an upload. That of a confined job covers the job too, which shows later that it had
-/// the files.
+/// The ID of an upload. That of a confined job covers the job too, which shows later that it knew
+/// the digests of the parts.
 pub(crate) fn upload_id(content: &Content, parts: &[Part], job: Option<model::JobId>) -> Digest {
     let mut hash = Sha256::new_with_prefix(model::format::encode(&(content, parts)));
     if let Some(job) = job {
@@ -212,6 +212,7 @@ impl Caller {
     /// Converts one of the caller's uploads with all its fields.
     pub(crate) fn show_upload(&self, state: &State, id: &str) -> Result<api::Upload, Error> {
         let (id, upload) = find(self, state, id)?;
+        self.check_upload(state, id)?;
         let packages = upload
             .environment()
             .map_or("", |built| &built.installed.packages);

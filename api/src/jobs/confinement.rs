@@ -3,6 +3,8 @@
 //! Operations and options are denied unless they are listed here. The state machine checks the
 //! values of the options (`model::jobs::confinement`).
 
+use std::collections::BTreeSet;
+
 use api_types::cluster::policy::JobPolicy;
 use api_types::jobs::request::{JobRequest, Network};
 use api_types::jobs::{Attempt, Job};
@@ -11,6 +13,7 @@ use axum::RequestExt;
 use axum::extract::{MatchedPath, Request};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use model::files::upload::{Digest, Upload};
 use model::jobs::confinement::refusal;
 use model::jobs::spec::{JobSpec, VolumeMount};
 use model::{Credential, JobId, State};
@@ -130,7 +133,10 @@ pub(crate) async fn check_operation(
     let info = peer::request_info(request.method(), request.uri(), request.extensions());
     let caller = service.job_caller(peer.attempt, info).await?;
     let checked = match reach_of(&request) {
-        None => Err(denied(own, "this operation")),
+        None => Err(Error::forbidden(
+            refusal(own, "this operation"),
+            "submit the calling job with --full-api; no job manages accounts or the cluster",
+        )),
         Some(Any) => Ok(()),
         Some(OwnJobs) => {
             let JobIdPath(id) = request.extract_parts_with_state(&app).await?;
@@ -231,29 +237,40 @@ impl Caller {
         })
     }
 
-    /// Fails if the caller is confined, and a job has files that it neither has nor has uploaded.
+    /// Fails if the caller is confined, and a job has an upload that the caller cannot pass on.
     pub(crate) async fn check_uploads(&self, specs: &[JobSpec]) -> Result<(), Error> {
-        let uploads_of = |spec: &JobSpec| {
-            let attachments = spec.attachments();
-            Vec::from_iter(attachments.files.iter().copied().chain(attachments.entries))
-        };
-        let Some(own) = self.confined_job() else {
+        if self.confined_job().is_none() {
             return Ok(());
-        };
-        let wanted = std::collections::BTreeSet::from_iter(specs.iter().flat_map(uploads_of));
+        }
+        let wanted = BTreeSet::from_iter(specs.iter().flat_map(uploads_of));
         if wanted.is_empty() {
             return Ok(());
         }
         let state = self.service.linearizable_snapshot().await?.data;
-        let given = state.job(own).map(|job| uploads_of(&job.spec));
-        for id in wanted {
-            let is_given = given.as_ref().is_some_and(|given| given.contains(&id));
-            let upload = state.uploads().get(self.name(), id);
-            let is_own = upload
-                .is_some_and(|upload| upload_id(&upload.content, &upload.parts, Some(own)) == id);
-            if !is_given && !is_own {
-                return Err(denied(own, &format!("upload {id}")).with_field("uploads"));
+        (wanted.into_iter()).try_for_each(|id| self.check_upload(&state, id))
+    }
+
+    /// Fails if the caller is confined, unless it has this upload, has created it, or could build it.
+    pub(crate) fn check_upload(&self, state: &State, id: Digest) -> Result<(), Error> {
+        let Some(own) = self.confined_job() else {
+            return Ok(());
+        };
+        let spec = state.job(own).map(|job| &job.spec);
+        let is_given = spec.is_some_and(|spec| uploads_of(spec).contains(&id));
+        let upload = state.uploads().get(self.name(), id);
+        let (is_own, what) = match upload {
+            Some(upload) if upload.environment().is_some() => {
+                let network = state.policy().software.build_network;
+                let what = format!("environment {id}, or the network that builds it");
+                (spec.is_some_and(|spec| spec.covers_network(network)), what)
             }
+            _ => {
+                let id_of = |it: &Upload| upload_id(&it.content, &it.parts, Some(own));
+                (upload.map(id_of) == Some(id), format!("upload {id}"))
+            }
+        };
+        if !is_given && !is_own {
+            return Err(denied(own, &what).with_field("uploads"));
         }
         Ok(())
     }
@@ -293,6 +310,12 @@ impl Caller {
             policy.host_network_access = AccessList::default();
         }
     }
+}
+
+fn uploads_of(spec: &JobSpec) -> Vec<Digest> {
+    let attachments = spec.attachments();
+    let files = attachments.files.iter().copied().chain(attachments.entries);
+    files.chain(attachments.environment).collect()
 }
 
 fn is_listed(option: &str) -> bool {

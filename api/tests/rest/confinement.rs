@@ -342,6 +342,35 @@ async fn confined_job_passes_on_only_uploads_that_it_has_had() {
 }
 
 #[tokio::test]
+async fn confined_job_neither_takes_nor_changes_an_environment() {
+    let head = head("confined").await;
+    let software = json!({"build_network": "bridge"});
+    admin(&head, "/policy/software", software).await;
+    let file = r#"{"name":"requirements.txt","content":"six","image":"debian:12"}"#;
+    let (offline, online) = (json!({}), json!({"network": "bridge"}));
+    let (offline, online) = (running(&head, offline).await, running(&head, online).await);
+    let built = call(&head, online, "POST /environments", file).await;
+    let built = built.expect(200);
+
+    let show = format!("GET /uploads/{}", built["id"].as_str().unwrap());
+    let child = job(&json!({"environment": built["id"]}));
+    for (line, body) in [
+        ("POST /environments", file),
+        (&show, ""),
+        ("POST /jobs", &child),
+    ] {
+        assert_confined(&call(&head, offline, line, body).await, "environment");
+        assert!(call(&head, online, line, body).await.status.is_success());
+    }
+
+    let build = start_id(&head, JobId(built["build"].as_u64().unwrap())).await;
+    let write = format!("PUT /jobs/{}/files/content?path=work/x", id(build));
+    let refused = call(&head, online, &write, "x").await;
+    let detail = refused.problem(403, "FORBIDDEN").detail;
+    assert!(detail.contains("builds an environment"), "{detail}");
+}
+
+#[tokio::test]
 async fn full_api_reaches_all_but_the_directory_of_an_unrelated_running_job() {
     for (policy, full_api) in [("full", false), ("confined", true)] {
         let head = head(policy).await;

@@ -97,7 +97,10 @@ impl State {
         let owner = self.user(&job.owner.0);
         let host_path = |project| self.volume(name)?.host_path_for(owner?, project);
         if host_path(project) != host_path(&job.spec.project) {
-            return Err(format!("volume {name} of project {project}"));
+            let own = &job.spec.project;
+            return Err(format!(
+                "volume {name} of project {project}, but of project {own}"
+            ));
         }
         Ok(())
     }

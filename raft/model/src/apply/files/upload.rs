@@ -383,6 +383,11 @@ impl ApplyContext<'_> {
             let is_fresh = self.now().since(upload.used_at) < RETENTION_MIN;
             (is_fresh, upload.environment().is_some(), upload.used_at)
         });
+        // A new build may install other versions, which a confined job must not cause for others.
+        let caller = self.submitting_job();
+        if caller.is_some_and(|job| self.state.is_confined(&job.spec)) {
+            others.retain(|(_, upload)| upload.environment().is_none());
+        }
         let others = others.into_iter().map(|(other, _)| other);
         let mut unneeded =
             others.filter(|other| self.state.upload_needed_by(user, *other).is_none());
