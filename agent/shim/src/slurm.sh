@@ -14,18 +14,33 @@ if ! command -v module >/dev/null; then
         # Lmod's profile does nothing in a job of Slurm.
         SLURM_NODELIST=
         # shellcheck source=/dev/null
-        [ -z "$_go_modules" ] || . "$_go_modules"
+        . "$_go_modules"
         SLURM_NODELIST=$_go_nodes
         case $_go_options in *e*) set -e ;; esac
         case $_go_options in *u*) set -u ;; esac
-        command -v module >/dev/null && return
-        echo "module: not found, so the job stops: give it a volume with Lmod or Environment" \
-            "Modules, or an image with the software" >&2
-        exit 127
+    }
+    # Fails, and ends the job unless the command loads nothing or the script tests its result.
+    _go_lack_modules() {
+        echo "module: not found: give the job a volume with Lmod or Environment Modules, or an" \
+            "image with the software" >&2
+        for _go_word in "$@" list; do
+            case $_go_word in -*) ;; *) break ;; esac
+        done
+        case $_go_word in purge | list | avail | unload | rm) return 127 ;; esac
+        _go_options=$-
+        set +e
+        # `set -e` has no effect within a command whose result is tested.
+        (set -e; false; true)
+        case $? in 0) ;; *) exit 127 ;; esac
+        case $_go_options in *e*) set -e ;; esac
+        return 127
     }
     # A script may test for `module`. The line of `sbatch --wrap` must not go on without it.
-    if [ -n "$_go_modules${SLURM_WRAPPED-}" ]; then
+    if [ -n "$_go_modules" ]; then
         module() { _go_read_modules; module "$@"; }
         command -v ml >/dev/null || ml() { _go_read_modules; ml "$@"; }
+    elif [ -n "${SLURM_WRAPPED-}" ]; then
+        module() { _go_lack_modules "$@"; }
+        command -v ml >/dev/null || ml() { _go_lack_modules "$@"; }
     fi
 fi

@@ -106,6 +106,14 @@ async fn wrapped_line_stops_if_module_is_missing() {
     let (exit, stdout, stderr) = run("module load x; echo on", &[("SLURM_WRAPPED", "1")]).await;
     assert_eq!((exit.code, &*stdout), (Some(127), ""), "it goes on");
     assert!(stderr.contains("Lmod"), "{stderr}");
+    for line in [
+        "module load x 2>/dev/null || true; echo on",
+        "if ! module load x; then echo on; fi",
+        "module --force purge; echo on",
+    ] {
+        let (exit, stdout, _) = run(line, &[("SLURM_WRAPPED", "1")]).await;
+        assert_eq!((exit.code, &*stdout), (Some(0), "on\n"), "{line}");
+    }
     assert_eq!(run("command -v module || echo none", &[]).await.1, "none\n");
 }
 

@@ -136,14 +136,15 @@ fn with_slurm_profile(spec: &JobSpec, mut argv: Vec<String>) -> Vec<String> {
     if let Program::Script { text, args } = &spec.program
         && spec.compat == Some(Compat::Slurm)
         && text.lines().next().map(str::trim_end) == Some("#!/bin/sh")
-        && let Some(script) = argv.len().checked_sub(args.len() + 1)
+        // An entrypoint gets the script itself.
+        && argv.len() == args.len() + 1
     {
         let line = format!(
             r#". {}/{}; . "$0""#,
             mount_point(spec),
             shim::SLURM_SH_PROFILE
         );
-        argv.splice(script..script, ["/bin/sh".into(), "-c".into(), line]);
+        argv.splice(..0, ["/bin/sh".into(), "-c".into(), line]);
     }
     argv
 }
