@@ -57,7 +57,7 @@ struct Prepared {
     export: raft::Export,
     /// The blobs to write.
     blobs: Blobs,
-    /// The uploads that it lacks, and why.
+    /// The uploads that it lacks and does not record as lost, and why.
     gap: Option<String>,
     _keep_blobs: OwnedRwLockReadGuard<()>,
 }
@@ -123,7 +123,13 @@ impl Backups {
         let uploads = state.uploads();
         let unheld =
             uploads.complete_with(|user, blob| census.unheld.contains(&(user.clone(), blob)));
-        let missing = Vec::from_iter(unheld.chain(uploads.recently_lost(taken_at)));
+        let unheld = Vec::from_iter(unheld);
+        let missing = Vec::from_iter(
+            unheld
+                .iter()
+                .copied()
+                .chain(uploads.recently_lost(taken_at)),
+        );
         manifest.missing_uploads = Some(missing.len() as u64);
         let silent = census.silent.iter().filter_map(|head| state.node(*head));
         let silent = Vec::from_iter(silent.map(|head| head.name.as_str())).join(", ");
@@ -137,7 +143,7 @@ impl Backups {
             keys,
             export,
             blobs: &needed - &census.unheld,
-            gap: describe(missing.into_iter()).map(|uploads| format!("{uploads}, {cause}")),
+            gap: describe(unheld.into_iter()).map(|uploads| format!("{uploads}, {cause}")),
             _keep_blobs: keep_blobs,
         })
     }
