@@ -87,7 +87,8 @@ impl Caller {
 
     /// Updates the cluster policy. For administrators.
     pub(crate) async fn put_policy(&self, request: api::Policy) -> Result<api::Policy, Error> {
-        let job_api = self.service.state().policy().jobs.job_api;
+        let current = self.service.linearizable_snapshot().await?.data;
+        let job_api = current.policy().jobs.job_api;
         let job_policy = request.jobs.map(|jobs| job_policy_from_api(jobs, job_api));
         let job_policy = job_policy.transpose()?;
         job_policy
