@@ -49,7 +49,10 @@ impl Refusal {
             Refusal::EnvironmentRebuilt => {
                 format!("the environment of job {id} was built again, and its versions may differ")
             }
-            Refusal::NoRequest => "the response contains no job request".into(),
+            Refusal::NoRequest => format!(
+                "the response contains no job request: a confined job sees that of job {id} only \
+                 if it has submitted it"
+            ),
             Refusal::PartOfGang => format!("the tasks of job {id} run only together"),
             Refusal::IndicesAndStates => "--failed and --cancelled apply to a whole job".into(),
             Refusal::Unfinished => format!("job {id} has not finished"),

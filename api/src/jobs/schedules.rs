@@ -194,7 +194,8 @@ fn command(owner: &UserName, name: &str, change: ScheduleChange) -> Command {
 
 fn find<'a>(owner: &UserName, state: &'a State, name: &str) -> Result<&'a Schedule, Error> {
     state.schedule(owner, name).ok_or_else(|| {
-        Error::unknown("schedule", name).with_hint("`goctl schedule list` shows yours")
+        Error::unknown("schedule", name)
+            .with_hint("`goctl schedule list` shows yours, and with --all-users those of others")
     })
 }
 

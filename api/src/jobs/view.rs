@@ -68,7 +68,9 @@ pub(crate) fn from_active(
         converted.reason_code = reason
             .as_ref()
             .map(|reason| reason_code(state, job, reason));
-        let unknown = (active == ActiveState::Unknown).then(|| unknown_reason(state, job, index));
+        let has_unknown = index.is_none() && state.unknown_tasks(job).next().is_some();
+        let unknown = (active == ActiveState::Unknown || has_unknown)
+            .then(|| unknown_reason(state, job, index));
         converted.reason = unknown
             .into_iter()
             .chain(reason.map(|reason| reason.to_string()))

@@ -210,7 +210,10 @@ impl Caller {
         if !self.scopes.contains(&scope) {
             let scope = scope.as_str();
             let detail = format!("the token lacks the scope `{scope}`");
-            let hint = "use a token with that scope, or log in";
+            let hint = match self.credential {
+                Credential::Attempt(_) => "a job cannot do this: run the command outside of jobs",
+                _ => "use a token with that scope, or log in",
+            };
             return Err(Error::forbidden(detail, hint));
         }
         if self.user.role >= role {

@@ -162,6 +162,10 @@ impl Cluster {
         self.runtime.block_on(self.head.apply(command));
     }
 
+    pub(crate) fn mark_node_down(&self) {
+        self.runtime.block_on(self.head.mark_node_down());
+    }
+
     pub(crate) fn join(&self, name: &str, role: NodeRole) -> NodeId {
         self.runtime.block_on(self.head.join(name, role))
     }

@@ -260,6 +260,18 @@ fn missing_repeats_failed_tasks_and_those_whose_output_is_gone() {
 }
 
 #[test]
+fn why_and_logs_name_a_node_that_is_down() {
+    let cluster = Cluster::new();
+    cluster.submit("--array 0-3");
+    cluster.place(task(1, 0));
+    cluster.mark_node_down();
+    let why = cluster.ok("why 1");
+    assert!(why.contains("the node is down (n1)"), "{why}");
+    let logs = cluster.run("logs 1_0");
+    logs.assert_exit(1, &["on a node that is down"]);
+}
+
+#[test]
 fn rerun_leaves_automatic_memory_to_the_queue() {
     let cluster = Cluster::new();
     cluster.apply(Command::SetClusterVersion(3));

@@ -165,8 +165,11 @@ impl Run {
     }
 
     pub(super) fn memory_limit(&self) -> model::Bytes {
+        // Without a second start, a job can run out of memory below its maximum.
+        let is_oom = self.attempt.outcome == Outcome::OutOfMemory;
         self.spec
             .auto_memory()
+            .filter(|auto| !(auto.no_rerun && is_oom))
             .map_or(self.attempt.memory_limit, |auto| auto.max)
     }
 }

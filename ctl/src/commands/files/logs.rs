@@ -146,20 +146,25 @@ async fn print(session: &Session, job: JobRef, args: &Logs) -> Result<(), CliErr
         }
     }
     if !has_output && args.attempt.is_none() {
-        print_outcome(session, client, job).await;
+        return explain_no_output(session, client, job).await;
     }
     Ok(())
 }
 
-/// Prints how a job without output finished, unless it succeeded.
-async fn print_outcome(session: &Session, client: &Client, job: JobRef) {
+/// Prints how a job without output finished, unless it succeeded. Fails if its node is down.
+async fn explain_no_output(session: &Session, client: &Client, id: JobRef) -> Result<(), CliError> {
     // The output was printed successfully, so errors are ignored here.
-    if let Ok(job) = resolve::job(client, job).await
-        && job.state.is_finished()
-        && job.state != JobState::Succeeded
-    {
+    let Ok(job) = resolve::job(client, id).await else {
+        return Ok(());
+    };
+    if job.state == JobState::Unknown {
+        let message = format!("job {id} may have written output on a node that is down");
+        return Err(CliError::failed(message).hint(format!("see goctl why {id}")));
+    }
+    if job.state.is_finished() && job.state != JobState::Succeeded {
         session.output.status(&outcome::describe(&job));
     }
+    Ok(())
 }
 
 /// Follows both output streams of a job from start to end.

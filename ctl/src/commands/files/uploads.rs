@@ -10,7 +10,7 @@ use crate::output::table::{Column, ColumnPriority};
 use crate::output::{View, fields, format};
 use crate::session::Session;
 
-const LOST: &str = "no head has a lost upload any more: submit the same files again to repair it";
+const LOST: &str = "a lost upload is on no head: submit the same files again to repair it";
 
 /// `goctl uploads …`.
 ///

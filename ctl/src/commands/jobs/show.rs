@@ -79,15 +79,15 @@ pub async fn show(session: &Session, args: &Show) -> Result<(), CliError> {
 
 async fn show_one(session: &Session, job: &Selector, only_spec: bool) -> Result<(), CliError> {
     let client = session.client()?;
-    let mut job = resolve::job(client, resolve::one(client, job).await?).await?;
+    let id = resolve::one(client, job).await?;
+    let mut job = resolve::job(client, id).await?;
     if only_spec {
         if job.task.is_some() {
             return Err(CliError::usage("--spec requires a whole job")
                 .hint("to run a task again: goctl rerun"));
         }
-        let spec = job
-            .full_request()
-            .ok_or_else(|| CliError::failed("the response contains no job request"))?;
+        let refusal = notation::rerun::Refusal::NoRequest.message(id);
+        let spec = job.full_request().ok_or(CliError::failed(refusal))?;
         return session.output.print_document(&spec);
     }
     let (mut usage_error, mut progress) = (None, None);

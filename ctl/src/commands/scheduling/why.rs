@@ -68,9 +68,13 @@ pub async fn why(session: &Session, args: &Why) -> Result<(), CliError> {
         Some(index) => format!("job {id} has pending tasks; the next is {id}_{index}"),
         None => format!("job {id} is {}", explanation.state.as_str()),
     };
+    let unknown = outcome::count_tasks(&job, |state| state == JobState::Unknown);
+    let reason = job.reason.as_deref().filter(|_| unknown > 0);
+    let down = reason.map(|it| format!("{unknown} tasks are unknown: {}\n", format::sanitize(it)));
+    let down = down.unwrap_or_default();
     session.output.print_one(&report, |view| {
         format!(
-            "{title}\n{}{failures}",
+            "{title}\n{down}{}{failures}",
             details(&explanation, Some(id.job), view)
         )
     })

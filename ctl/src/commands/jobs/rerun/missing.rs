@@ -35,7 +35,12 @@ pub(super) async fn select(
         ));
     }
     if by_state + lost == 0 {
-        let message = format!("job {id} has no failed tasks, and no output is missing");
+        let so_far = if job.finished_at.is_none() {
+            " so far"
+        } else {
+            ""
+        };
+        let message = format!("job {id} has no failed tasks{so_far}, and no output is missing");
         return Err(
             CliError::new(ErrorKind::Conflict, message).hint(format!("see goctl show {id}"))
         );
