@@ -73,7 +73,7 @@ pub fn request(job: &Job, selection: &Selection) -> Result<JobRequest, Refusal> 
     let mut request = JobRequest {
         hold: false,
         max_running: job.array.as_ref().and_then(|array| array.max_running),
-        ..job.full_request().cloned().ok_or(Refusal::NoRequest)?
+        ..equal_request(job).ok_or(Refusal::NoRequest)?
     };
     remove_implied_requeue(&mut request);
     let is_gang = request.nodes.is_some();
@@ -98,6 +98,16 @@ pub fn request(job: &Job, selection: &Selection) -> Result<JobRequest, Refusal> 
         }
     }
     Ok(request)
+}
+
+/// The request that gives an equal job. A response has `requeue: false` also if the user has said
+/// nothing, and in a request that forbids the reruns of automatic memory.
+pub fn equal_request(job: &Job) -> Option<JobRequest> {
+    let mut request = job.full_request()?.clone();
+    let sizing = job.sizing.as_ref();
+    let may_rerun = sizing.is_some_and(|it| it.memory_max_bytes.is_some() && !it.no_rerun);
+    request.requeue.take_if(|requeue| !*requeue && may_rerun);
+    Some(request)
 }
 
 /// Removes `requeue` from the request of a job if the retry cause `node` implies it. It would

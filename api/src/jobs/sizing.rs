@@ -90,10 +90,6 @@ pub(super) fn add_to(mut request: JobRequest, spec: &JobSpec) -> JobRequest {
     if let Some(auto) = spec.auto_memory() {
         request.auto_memory = spec.sizing.as_ref().is_some_and(|it| !it.is_memory_default);
         request.memory_bytes = auto.is_max_given.then_some(auto.max.0);
-        // Submitted again, an explicit `false` would forbid its reruns.
-        request
-            .requeue
-            .take_if(|requeue| !*requeue && !auto.no_rerun);
     }
     request
 }

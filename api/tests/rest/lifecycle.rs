@@ -173,8 +173,7 @@ async fn no_requeue_keeps_automatic_memory_from_starting_a_task_twice() {
         end(&head, task, OutOfMemory, 500).await;
         let shown = show(&head, task).await;
         assert_eq!(shown["state"], expected, "{requeue:?} at version {version}");
-        // A rerun must behave alike.
-        assert_eq!(shown["spec"]["requeue"], json!(requeue));
+        assert_eq!(shown["spec"]["requeue"], false, "as in 0.2.0");
         assert_eq!(
             shown["message"].to_string().contains("--no-requeue"),
             (version, requeue) == (3, Some(false))

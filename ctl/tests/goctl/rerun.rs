@@ -290,5 +290,6 @@ fn rerun_leaves_automatic_memory_to_the_queue() {
         cluster.ok(&format!("rerun {line}"));
         let sizing = &cluster.json("show last")["sizing"];
         assert_eq!(sizing["memory_bytes"].is_u64(), is_auto, "{line}");
+        assert_ne!(sizing["no_rerun"], true, "{line}");
     }
 }

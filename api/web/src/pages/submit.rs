@@ -118,7 +118,7 @@ async fn show(session: Session, Query(source): Query<Source>) -> Result<Page> {
 
 /// The request of a job. A task of an array selects only itself; one of a gang cannot.
 fn to_run_again(job: &Job, task: Option<u32>) -> JobRequest {
-    let mut request = job.full_request().cloned().unwrap_or_default();
+    let mut request = rerun::equal_request(job).unwrap_or_default();
     if let Some(index) = task.filter(|_| request.array.is_some() && request.nodes.is_none()) {
         request.only_tasks = Some(index.to_string());
     }

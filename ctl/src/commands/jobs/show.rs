@@ -87,7 +87,7 @@ async fn show_one(session: &Session, job: &Selector, only_spec: bool) -> Result<
                 .hint("to run a task again: goctl rerun"));
         }
         let refusal = notation::rerun::Refusal::NoRequest.message(id);
-        let spec = job.full_request().ok_or(CliError::failed(refusal))?;
+        let spec = notation::rerun::equal_request(&job).ok_or(CliError::failed(refusal))?;
         return session.output.print_document(&spec);
     }
     let (mut usage_error, mut progress) = (None, None);

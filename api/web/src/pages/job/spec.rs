@@ -18,7 +18,7 @@ const SHOWN_CHARS_MAX: usize = 40_000;
 
 pub(super) async fn show(session: Session, Path(id): Path<String>) -> Result<Page> {
     let job = load(&session, &id).await?;
-    let mut spec = request(&job)?.clone();
+    let mut spec = request(&job)?;
     let script = spec.script.take();
     let words = spec.entrypoint.iter().flatten().chain(&spec.argv);
     let command = shlex::try_join(words.map(String::as_str)).unwrap_or_default();
@@ -45,12 +45,12 @@ pub(super) async fn download(session: Session, Path(id): Path<u64>) -> Result<Re
         (header::CONTENT_TYPE, "application/yaml".into()),
         (header::CONTENT_DISPOSITION, disposition),
     ];
-    Ok((headers, yaml(request(&job)?)?).into_response())
+    Ok((headers, yaml(&request(&job)?)?).into_response())
 }
 
-fn request(job: &Job) -> Result<&JobRequest> {
+fn request(job: &Job) -> Result<JobRequest> {
     let missing = || Error::not_found("the specification of this job is no longer kept");
-    job.full_request().ok_or_else(missing)
+    notation::rerun::equal_request(job).ok_or_else(missing)
 }
 
 fn yaml(spec: &JobRequest) -> Result<String> {
