@@ -139,7 +139,7 @@ impl CliError {
         };
         let mut hint = problem.hint.clone();
         if problem.code == code::UNAUTHENTICATED {
-            hint = Some("goctl login".into());
+            hint = Some("goctl login URL".into());
         }
         // goctl sends only the fields of its own release, but the user writes `settings`.
         if first.is_some_and(|error| {

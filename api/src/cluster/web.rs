@@ -54,6 +54,14 @@ pub(crate) async fn put_web_policy(
             "remove the identity providers of the kind oidc first",
         ));
     }
+    // The administrator of `goagent dev` has a token, and was never told that password.
+    if request.max_token_lifetime_seconds.is_some() && caller.user.must_change_password {
+        return Err(Error::invalid(
+            "max_token_lifetime_seconds",
+            "you have no password of your own, and could not log in again",
+            "create an administrator with a password, and set the limit as that user",
+        ));
+    }
     let policy = WebPolicy {
         // As browsers write an origin.
         url: request.url.map(|url| {

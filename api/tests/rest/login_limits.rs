@@ -15,6 +15,7 @@ const HOUR: Millis = Millis::seconds(3600);
 async fn new_head() -> TestHead {
     let head = TestHead::new().await;
     head.apply(Command::SetClusterVersion(3)).await;
+    head.set_password("admin", false).await;
     head
 }
 
@@ -122,6 +123,17 @@ async fn every_new_token_ends_with_the_limit() {
             .tokens()
             .all(|token| token.expires_at == NOW.plus(HOUR))
     );
+}
+
+#[tokio::test]
+async fn administrator_without_an_own_password_cannot_set_the_limit() {
+    let head = new_head().await;
+    head.set_password("admin", true).await;
+    let admin = head.token("admin").await;
+    let limit = json!({"max_token_lifetime_seconds": 3600});
+    let refused = send(&head, &admin, "PUT", "/policy/web", limit).await;
+    refused.problem(422, "INVALID");
+    assert_eq!(head.store.read().policy().web.max_token_lifetime, None);
 }
 
 #[tokio::test]

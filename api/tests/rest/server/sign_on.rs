@@ -69,6 +69,7 @@ impl Site {
             _dir: dir,
         };
         site.head.apply(Command::SetClusterVersion(version)).await;
+        site.head.set_password("admin", false).await;
         site.put("/policy/web", json!({"url": "https://hpc.lab"}))
             .await
             .expect(200);
