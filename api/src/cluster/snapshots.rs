@@ -16,7 +16,8 @@ use crate::service::error::{Code, Error};
 ///
 /// It has the state, the history and the keys of the cluster, encrypted with the passphrase. Any
 /// head with a quorum takes it, one at a time. A complete file ends with its SHA-256. The status is
-/// 409 if the backup would lack uploads that are not marked as lost, unless the request allows that.
+/// 409 if the backup would lack uploads that are not marked as lost, unless the request allows
+/// that.
 #[utoipa::path(
     post, path = "/snapshots", tag = "raft", request_body = SnapshotRequest,
     responses((status = 200, body = Vec<u8>, content_type = "application/octet-stream")),

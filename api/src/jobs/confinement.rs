@@ -135,7 +135,8 @@ pub(crate) async fn check_operation(
     let checked = match reach_of(&request) {
         None => Err(Error::forbidden(
             refusal(own, "this operation"),
-            "submit the calling job with --full-api; no job manages accounts or the cluster",
+            "for jobs, files and schedules, submit the calling job with --full-api; \
+             for accounts and the cluster, run the command outside of jobs",
         )),
         Some(Any) => Ok(()),
         Some(OwnJobs) => {
@@ -250,7 +251,7 @@ impl Caller {
         (wanted.into_iter()).try_for_each(|id| self.check_upload(&state, id))
     }
 
-    /// Fails if the caller is confined, unless it has this upload, has created it, or could build it.
+    /// Fails if the caller is confined, unless it has, has created or could build this upload.
     pub(crate) fn check_upload(&self, state: &State, id: Digest) -> Result<(), Error> {
         let Some(own) = self.confined_job() else {
             return Ok(());

@@ -150,9 +150,9 @@ pub struct JobPolicy {
     #[schema(write_only)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deny_job_api: bool,
-    /// What a job reaches through this API, unless it has `full_api`. Omitted: unchanged.
-    /// Only requests with `GoDocker-Revision: 3` receive it.
-    #[schema(write_only, inline)]
+    /// What a job without `full_api` reaches through this API: `full` or `confined`. Omitted:
+    /// unchanged. Only requests with `GoDocker-Revision: 3` receive it.
+    #[schema(write_only, value_type = Option<String>, pattern = "^(full|confined)$")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job_api: Option<JobApi>,
 }
