@@ -150,11 +150,23 @@ pub struct JobPolicy {
     #[schema(write_only)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deny_job_api: bool,
-    /// What a job without `full_api` reaches through this API: `full` or `confined`. Omitted:
-    /// unchanged. Only requests with `GoDocker-Revision: 3` receive it.
-    #[schema(write_only, value_type = Option<String>, pattern = "^(full|confined)$")]
+    /// What a job without `full_api` reaches through this API.
+    #[schema(schema_with = job_api_schema)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job_api: Option<JobApi>,
+}
+
+/// The derived schema of an optional enum cannot be marked as write-only.
+fn job_api_schema() -> utoipa::openapi::Object {
+    utoipa::openapi::ObjectBuilder::new()
+        .schema_type(utoipa::openapi::Type::String)
+        .enum_values(Some(["full", "confined"]))
+        .write_only(true)
+        .description(Some(
+            "What a job without `full_api` reaches through this API. Omitted: unchanged.\n\
+             Only requests with `GoDocker-Revision: 3` receive it.",
+        ))
+        .build()
 }
 
 /// A rule that allows or denies container images.
