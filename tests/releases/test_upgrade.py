@@ -46,7 +46,7 @@ def fill(site, provider):
 def test_everything_is_as_before():
     with Site.create(OLD) as site, Provider.start(site) as provider, scenario_2.mount_point():
         site.init()
-        for name in ("head2", "head3", "process1", "docker1"):
+        for name in ("head2", "head3", "process1", "process2", "docker1"):
             site.join(name)
         site.heads = ["head1", "head2", "head3"]
         check = fill(site, provider)
@@ -61,6 +61,7 @@ def test_everything_is_as_before():
             ("process1", OLD),
             ("head1", OLD),
             ("head3", PROGRAMS),
+            ("process2", PROGRAMS),
             ("process1", PROGRAMS),
             ("head1", PROGRAMS),
         ]
