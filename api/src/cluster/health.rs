@@ -16,6 +16,7 @@ use crate::history::audit_buffer::Outcome;
 use crate::nodes::find_node;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
+use crate::users::identity_clients::oidc_settings;
 
 /// Say what is wrong with the cluster, and what to do. For operators.
 ///
@@ -65,6 +66,15 @@ fn advice(state: &State) -> Vec<Finding> {
             "app_cookies",
             "the app of one user can set cookies for the apps of others",
             "goctl admin policy set --isolate-app-cookies yes",
+        ),
+        (
+            state
+                .identity_providers()
+                .filter_map(oidc_settings)
+                .any(|settings| settings.directory.is_some() && !settings.verify_accounts),
+            "sign_on",
+            "a first sign-on gets an account of the directory by its name alone",
+            "add `verify_accounts = true` to the settings of each OpenID provider with a directory",
         ),
     ];
     let applying = all

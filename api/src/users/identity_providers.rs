@@ -76,6 +76,14 @@ pub(crate) async fn put_identity_provider(
     // Reports an inconsistent configuration now, not at the next login.
     let opened = match settings {
         ProviderConfig::Oidc(settings) => {
+            // Heads of earlier releases reject settings with this key, whatever its value.
+            if state.meta().version < 3 && request.settings.get("verify_accounts").is_some() {
+                return Err(Error::invalid(
+                    "settings",
+                    "`verify_accounts` needs cluster version 3",
+                    "finish the upgrade of all nodes",
+                ));
+            }
             check_sign_on(&state, &name, &settings)?;
             Oidc::open(*settings, secret).map(drop)
         }

@@ -9,7 +9,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use identity::IdentityError;
 use identity::oidc::{Flow, OidcSettings, Person};
-use model::command::{Command, RebindUser, SyncUser};
+use model::command::{Command, RebindUser, Rejection, SyncUser};
 use model::users::{SignOnProof, SignOnSubject, TokenId, User, UserName};
 use model::{Millis, State as ClusterState, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -209,10 +209,15 @@ impl Service {
             proof: SignOnProof::Password,
             ..sync.clone()
         };
+        let without_password = state
+            .check_sign_on(&sync)
+            .and_then(|()| check_new_account(&state, &oidc.settings, &person, &sync));
         if oidc.settings.directory.is_some()
-            && let Err(rejection) = state.check_sign_on(&sync)
-            && state.check_sign_on(&with_password).is_ok()
+            && let Err(rejection) = without_password
         {
+            state
+                .check_sign_on(&with_password)
+                .map_err(|rejection| refusal(rejection.into()))?;
             let pending = PendingBinding {
                 name: sync.name,
                 directory: sync.provider,
@@ -269,14 +274,6 @@ impl Service {
 
     /// Creates or updates the account of a person who has signed on.
     async fn store_sign_on(&self, mut sync: SyncUser) -> Result<User, Error> {
-        let refusal = |error: Error| {
-            if error.code != Code::Conflict {
-                return error;
-            }
-            error.with_code(Code::Forbidden).with_hint(
-                "if that account is yours, ask an administrator for `goctl admin user rebind`",
-            )
-        };
         // Before cluster version 3, only this check applies. Afterwards `apply` repeats it.
         let state = self.state();
         state
@@ -337,6 +334,35 @@ impl Service {
             ..sync
         })
     }
+}
+
+/// Checks that an account which only the directory has is that of the person, if the site wants
+/// more proof than its name.
+fn check_new_account(
+    state: &ClusterState,
+    settings: &OidcSettings,
+    person: &Person<'_>,
+    sync: &SyncUser,
+) -> Result<(), Rejection> {
+    let is_new = state.user(&sync.name.0).is_none();
+    if is_new && settings.verify_accounts && !person.has_verified_mail(&sync.mail) {
+        let what = format!(
+            "account {} exists in the directory, and does not have your verified mail address",
+            sync.name
+        );
+        return Err(Rejection::Conflict { what });
+    }
+    Ok(())
+}
+
+/// Turns a conflict with another account into a refusal of the sign-on.
+fn refusal(error: Error) -> Error {
+    if error.code != Code::Conflict {
+        return error;
+    }
+    error
+        .with_code(Code::Forbidden)
+        .with_hint("if that account is yours, ask an administrator for `goctl admin user rebind`")
 }
 
 fn binding_purpose(provider: &str) -> String {

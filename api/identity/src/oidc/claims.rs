@@ -95,6 +95,13 @@ impl<'a> Person<'a> {
         Account::new(login, entry, &self.settings.ids)
     }
 
+    /// True if the provider has verified that this mail address is theirs.
+    pub fn has_verified_mail(&self, address: &str) -> bool {
+        // `email_verified` says nothing about other claims, whatever `claims.mail` names.
+        let is_same = |own: String| !own.is_empty() && own.eq_ignore_ascii_case(address);
+        self.values("email_verified") == ["true"] && self.single("email").is_ok_and(is_same)
+    }
+
     fn single(&self, name: &str) -> Result<String, IdentityError> {
         match <[String; 1]>::try_from(self.values(name)) {
             Ok([value]) => Ok(value),

@@ -27,6 +27,9 @@ pub struct OidcSettings {
     pub ca_file: Option<PathBuf>,
     /// The identity provider that has the ids and groups. Without it, they are claims.
     pub directory: Option<String>,
+    /// A first sign-on gets an account of the directory only if more than its name matches.
+    #[serde(default)]
+    pub verify_accounts: bool,
     /// The claims that describe the account.
     #[serde(default)]
     pub claims: ClaimNames,
@@ -95,6 +98,12 @@ impl OidcSettings {
         self.scopes
             .iter()
             .try_for_each(|scope| check_text("scopes", scope))?;
+        if self.verify_accounts && self.directory.is_none() {
+            return Err(IdentityError::misconfigured(
+                "verify_accounts",
+                "compares claims with a `directory`: name one, or remove this key",
+            ));
+        }
         if self.require.values().any(Vec::is_empty) {
             return Err(IdentityError::misconfigured(
                 "require",

@@ -30,8 +30,8 @@ case $request in
 esac
 for entry in ada:4001 alias:4001 boss:4002; do
     case $request in *"\"${entry%:*}\""*)
-        printf '{"status":"granted","account":{"login":"%s","uid":%s,"gid":4000}}\n' \
-            "${entry%:*}" "${entry#*:}"
+        printf '{"status":"granted","account":{"login":"%s","uid":%s,"gid":4000,"mail":"%s"}}\n' \
+            "${entry%:*}" "${entry#*:}" "${entry%:*}@hpc.lab"
         exit
     esac
 done
@@ -95,12 +95,22 @@ impl Site {
         directory: Option<&str>,
         secret: &str,
     ) -> TestResponse {
-        let settings = json!({
+        let body = json!({"settings": self.settings(directory), "secret": secret});
+        self.put(&format!("/identity-providers/{name}"), body).await
+    }
+
+    fn settings(&self, directory: Option<&str>) -> Value {
+        json!({
             "kind": "oidc", "issuer": self.issuer, "client_id": "godocker", "directory": directory,
             "ca_file": concat!(env!("CARGO_MANIFEST_DIR"), "/tests/rest/server/ca.pem"),
-        });
-        let body = json!({"settings": settings, "secret": secret});
-        self.put(&format!("/identity-providers/{name}"), body).await
+        })
+    }
+
+    async fn verify_accounts(&self, directory: Option<&str>) -> TestResponse {
+        let mut settings = self.settings(directory);
+        settings["verify_accounts"] = true.into();
+        self.put("/identity-providers/campus", json!({"settings": settings}))
+            .await
     }
 
     async fn post(&self, path: &str, body: Value) -> TestResponse {
@@ -114,6 +124,11 @@ impl Site {
     }
 
     async fn sign_on(&self, subject: &str, name: &str, uid: u32) -> TestResponse {
+        self.sign_on_with(subject, name, json!({"uidNumber": uid}))
+            .await
+    }
+
+    async fn sign_on_with(&self, subject: &str, name: &str, more: Value) -> TestResponse {
         let start = self
             .post("/login:begin", json!({"provider": "campus"}))
             .await
@@ -122,11 +137,14 @@ impl Site {
             let mut pairs = start["url"].as_str().unwrap().split(['?', '&']);
             pairs.find_map(|pair| pair.strip_prefix(name)).unwrap()
         };
-        let claims = json!({
+        let mut claims = json!({
             "iss": self.issuer, "aud": "godocker", "iat": 0, "exp": 1_u64 << 33,
             "nonce": parameter("nonce="), "sub": subject,
-            "preferred_username": name, "uidNumber": uid, "gidNumber": 4000,
+            "preferred_username": name, "gidNumber": 4000,
         });
+        for (name, value) in more.as_object().unwrap() {
+            claims[name] = value.clone();
+        }
         let body = json!({
             "provider": "campus", "flow": start["flow"], "state": parameter("state="),
             "code": claims.to_string(),
@@ -242,6 +260,47 @@ async fn existing_account_is_bound_only_after_its_password() {
         site.sign_on("stranger", "alice", 9000)
             .await
             .problem(403, "FORBIDDEN");
+    }
+}
+
+#[tokio::test]
+async fn account_that_only_the_directory_has_needs_its_mail_address_or_password() {
+    let site = Site::new(3, Some("site")).await;
+    let is_advised = async || {
+        let health = site.head.request("admin", "GET", "/health", "").await;
+        health.expect(200)["advice"]
+            .to_string()
+            .contains("verify_accounts")
+    };
+    assert!(is_advised().await);
+    site.verify_accounts(Some("site")).await.expect(200);
+    assert!(!is_advised().await);
+    for claims in [
+        json!({"uidNumber": 4002}),
+        json!({"email": "boss@hpc.lab"}),
+        json!({"email": "boss@hpc.lab", "email_verified": false}),
+        json!({"email": "ada@hpc.lab", "email_verified": true}),
+    ] {
+        let response = site.sign_on_with("stranger", "boss", claims).await;
+        response.problem(403, "PASSWORD_REQUIRED");
+    }
+    let flow = site.flow_for_password("owner", "boss").await;
+    site.send_password(&flow, "guess")
+        .await
+        .problem(401, "BAD_CREDENTIALS");
+    site.send_password(&flow, "enigma").await.expect(200);
+    site.sign_on("owner", "boss", 9000).await.expect(200);
+
+    let verified = json!({"email": "Ada@hpc.lab", "email_verified": true});
+    site.sign_on_with("one", "ada", verified).await.expect(200);
+}
+
+#[tokio::test]
+async fn verifying_accounts_needs_a_directory_and_version_3() {
+    for (version, directory, cause) in [(2, Some("site"), "version 3"), (3, None, "`directory`")] {
+        let site = Site::new(version, directory).await;
+        let problem = site.verify_accounts(directory).await.expect(422);
+        assert!(problem.to_string().contains(cause), "{problem}");
     }
 }
 

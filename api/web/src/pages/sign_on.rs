@@ -121,7 +121,7 @@ fn ask_for_password(error: Error, provider: &str, next: &str) -> Result<Page> {
         (field::hidden("next", next))
         (field::hidden("flow", flow))
         (field::password("Password", "password", "current-password").required()
-            .hint("The password that you have used on this cluster so far."))
+            .hint("The password of your account in the site's directory."))
     };
     let action = path(&["login", "sso", provider, "password"]);
     let body = html! { div .card.login { (error) (ui::form(&action, "Log in", fields)) } };
