@@ -177,11 +177,9 @@ impl DockerRuntime {
                 self.stats.read(attempt_dir, pid)
             }
         };
-        let usage = self.stats.accumulate(attempt_dir.attempt, sample)?;
-        Ok(crate::usage::with_exit(
-            usage,
-            self.launched(attempt_dir)?.as_ref(),
-        ))
+        let status = self.launched(attempt_dir)?;
+        self.stats
+            .accumulate(attempt_dir.attempt, sample, status.as_ref())
     }
 
     fn local_state(&self) -> MutexGuard<'_, LocalState> {

@@ -294,9 +294,9 @@ impl Runtime for PluginRuntime {
     ) -> BoxFuture<'a, Result<Usage, RuntimeError>> {
         Box::pin(async {
             let sample = self.stats.read(attempt_dir, None);
-            let usage = self.stats.accumulate(attempt_dir.attempt, sample)?;
             let status = self.shims.shim(attempt_dir).status()?;
-            Ok(crate::usage::with_exit(usage, status.as_ref()))
+            self.stats
+                .accumulate(attempt_dir.attempt, sample, status.as_ref())
         })
     }
 

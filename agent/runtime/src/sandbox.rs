@@ -22,7 +22,6 @@ use agent_core::attempt_dir::AttemptDir;
 use agent_core::container::{ContainerState, ContainerStatus, Signal};
 use agent_core::cpu_set::CpuSet;
 use agent_core::runtime_error::RuntimeError;
-use model::Bytes;
 use model::jobs::assignment::AttemptRef;
 use model::jobs::attempt::{ExitStatus, StartInfo, Usage};
 use model::resource::Resources;
@@ -34,7 +33,7 @@ use crate::blocking;
 use crate::shim::{
     Connection, LaunchSpec, STATUS, ShimState, ShimStatus, Shims, io_error, older_attempts,
 };
-use crate::usage::{CgroupPaths, UsageSamples, with_exit};
+use crate::usage::{CgroupPaths, UsageSamples};
 use cgroup::Cgroup;
 use fork_server::ForkServer;
 
@@ -59,8 +58,6 @@ struct Created {
     slot: Slot,
     /// Its status, once that cannot change.
     exited: OnceLock<ShimStatus>,
-    /// What earlier tasks of its slot have left in [`crate::usage::UsageSample::faulted`].
-    faulted_before: OnceLock<Bytes>,
     /// The CPUs to start it on; empty: all.
     cpus: tokio::sync::watch::Sender<CpuSet>,
     /// The connection to the shim of its slot, and whether that was seen to be idle.
@@ -186,7 +183,6 @@ impl Sandboxes {
                 spec,
                 slot,
                 exited: OnceLock::new(),
-                faulted_before: OnceLock::new(),
                 cpus: Default::default(),
                 shim: Mutex::default(),
             }),
@@ -334,20 +330,15 @@ impl Sandboxes {
     /// exit, it includes the CPU time of the shim, which is outside of the cgroup.
     pub(crate) fn usage(&self, attempt_dir: &AttemptDir) -> Result<Usage, RuntimeError> {
         let cgroup = self.cgroup(attempt_dir).ok_or(RuntimeError::NotFound)?;
-        if let Some(created) = self.find(attempt_dir)
-            && let Some(faulted) = created.faulted_before.get()
-        {
-            self.samples.begin(attempt_dir.attempt, *faulted);
+        if let Ok(sample) = cgroup.read() {
+            self.samples.add(attempt_dir.attempt, sample);
         }
-        let mut usage = match cgroup.read() {
-            Ok(sample) => self.samples.add(attempt_dir.attempt, sample),
-            Err(_) => self.samples.last(attempt_dir.attempt),
-        };
         let status = self.status(attempt_dir)?;
+        let mut usage = self.samples.total(attempt_dir.attempt, status.as_ref());
         if let Some(ShimState::Exited(exit)) = status.as_ref().map(|status| &status.state) {
             usage.cpu_micros = usage.cpu_micros.saturating_add(exit.shim_cpu_micros);
         }
-        Ok(with_exit(usage, status.as_ref()))
+        Ok(usage)
     }
 
     /// Kills the attempt, and removes its cgroup and files. Succeeds if it does not exist.
@@ -489,11 +480,7 @@ impl Created {
 
     /// Creates its slot. Blocking.
     fn prepare(&self, idle: Option<slot::Idle>) -> std::io::Result<()> {
-        let may_be_used = idle.is_some() && !cgroup::is_unified();
         Slots::create(&self.slot, idle)?;
-        let faulted = may_be_used.then(|| self.slot.cgroup.paths()?.faulted());
-        self.faulted_before
-            .get_or_init(|| faulted.and_then(Result::ok).unwrap_or_default());
         let cpus = self.cpus.borrow().clone();
         if cpus.is_empty() {
             Ok(())

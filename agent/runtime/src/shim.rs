@@ -68,7 +68,7 @@ struct ShimsDir {
     syncs: crate::group_sync::GroupSync,
     /// The files of `goctl`, once they are installed.
     client: Mutex<Option<Vec<PathBuf>>>,
-    /// See [`shim::launch::Launch::records_usage`].
+    /// See [`shim::launch::Launch::usage_interval_ms`].
     records_usage: AtomicBool,
 }
 

@@ -6,7 +6,6 @@
 
 pub(crate) mod files;
 pub mod gpus;
-mod memory_stat;
 mod network;
 pub(crate) mod oom;
 pub mod processes;
@@ -21,9 +20,7 @@ use cgroups_rs::fs::cgroup::get_cgroups_relative_paths_by_pid;
 use cgroups_rs::fs::hierarchies;
 use model::Bytes;
 use model::jobs::attempt::Usage;
-
-use self::memory_stat::MemoryStat;
-use crate::shim::{ShimState, ShimStatus};
+use shim::memory_stat::{MemoryStat, total_and_peak_files};
 
 pub use files::UsageError;
 pub(crate) use samples::UsageSamples;
@@ -143,8 +140,6 @@ impl CgroupPaths {
             usage,
             page_cache: Bytes(page_cache),
             total_peak: Bytes(total_peak),
-            faulted: Bytes(stat.faulted),
-            shared: Bytes(stat.shared),
         })
     }
 
@@ -154,11 +149,6 @@ impl CgroupPaths {
     /// [`UsageError`].
     pub fn mapped_files(&self) -> Result<Bytes, UsageError> {
         Ok(Bytes(self.read_memory_stat()?.mapped_files()))
-    }
-
-    /// See [`UsageSample::faulted`].
-    pub(crate) fn faulted(&self) -> Result<Bytes, UsageError> {
-        Ok(Bytes(self.read_memory_stat()?.faulted))
     }
 
     /// Number of processes in the cgroup that the OOM killer has killed, for a limit of the cgroup
@@ -182,11 +172,7 @@ impl CgroupPaths {
 
     /// Current and peak memory, including the page cache.
     fn read_memory(&self) -> Result<(u64, u64), UsageError> {
-        let (current, peak) = if self.unified {
-            ("memory.current", "memory.peak")
-        } else {
-            ("memory.usage_in_bytes", "memory.max_usage_in_bytes")
-        };
+        let (current, peak) = total_and_peak_files(self.unified);
         // With v2, the files are missing if the controller is not enabled. `memory.peak` needs
         // Linux 5.19.
         let current = files::number(&self.memory.join(current))?.unwrap_or(0);
@@ -214,15 +200,6 @@ impl CgroupPaths {
         }
         files::service_bytes(dir)
     }
-}
-
-/// Adds what the shim has recorded at the exit of an attempt, and samples of its cgroup can miss.
-pub(crate) fn with_exit(mut usage: Usage, status: Option<&ShimStatus>) -> Usage {
-    if let Some(ShimState::Exited(exit)) = status.map(|status| &status.state) {
-        usage.memory_peak = usage.memory_peak.max(Bytes(exit.usage.resident_peak_bytes));
-        usage.io_written = usage.io_written.max(Bytes(exit.usage.written_bytes));
-    }
-    usage
 }
 
 /// Where the cgroup file systems are mounted.

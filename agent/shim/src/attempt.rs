@@ -8,18 +8,19 @@ use std::io::{self, Read};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::process::{Pid, WaitOptions};
-use rustix::time::{ClockId, clock_gettime};
 use shim::deadline::{Deadlines, NEVER, read_lease};
 use shim::launch::{Launch, LaunchFiles};
 use shim::request::ProcessExit;
 use shim::status::{self, Exit, ProcessUsage, Record, StopReason};
 
 use crate::attempt_timer::{Action, AttemptTimer, Limits, Next};
+use crate::clock::{boot_millis, cpu_micros, unix_millis};
+use crate::memory_peak::MemorySampler;
 use crate::output::{self, Output};
 use crate::processes::process_exit;
 use crate::redirect::Redirection;
@@ -57,6 +58,9 @@ struct Attempt {
     /// A pidfd of PID 1 of the warm container.
     container: Option<OwnedFd>,
     oom_counter: Option<File>,
+    memory: Option<MemorySampler>,
+    /// The result of `memory`, once the program has exited.
+    memory_peak_bytes: Option<u64>,
     /// The job's own terminal stays open even if the job closes it, for later output.
     _terminal: Option<OwnedFd>,
     detach_timeout_ms: Option<u64>,
@@ -88,7 +92,8 @@ pub(crate) fn run(
 ) -> io::Result<(u8, Option<UnixStream>)> {
     slurm::add_commands(&mut launch);
     let status = File::from(files.status.try_clone()?);
-    let (keep_ms, records_usage) = (launch.keep_ms, launch.records_usage);
+    let keep_ms = launch.keep_ms;
+    let records_usage = launch.usage_interval_ms.is_some();
     let keeps_connection = launch.shared_mounts.is_some();
     let mut attempt = match Attempt::start(launch, files, slot.as_deref_mut()) {
         Ok(attempt) => attempt,
@@ -143,7 +148,14 @@ impl Attempt {
             return Err(io::Error::other("the shim is not PID 1").into());
         }
         let signals = kernel::Signals::block_all()?;
-        let oom_counter = launch.oom_counters.iter().flat_map(File::open).next();
+        let (oom_counter, cgroup) = launch
+            .oom_counters
+            .iter()
+            .find_map(|path| Some((File::open(path).ok()?, path.parent()?)))
+            .unzip();
+        let memory = cgroup
+            .zip(launch.usage_interval_ms)
+            .and_then(|(dir, interval_ms)| MemorySampler::open(dir, interval_ms));
         let enter = |sandbox| {
             let slot = slot.ok_or(io::Error::from(io::ErrorKind::Unsupported))?;
             slot.enter(sandbox, launch.shared_mounts, files.namespaces.as_ref())
@@ -169,6 +181,7 @@ impl Attempt {
         status::append(&status, &Record::Starting)?;
         let redirect = |paths| spawner.redirect(paths, &mut streams);
         let redirection = launch.paths.map(redirect).transpose()?;
+        let memory = memory.map(|memory| memory.starting_at(boot_millis()));
         let program = spawner.start_program(&launch.argv, streams, redirection.as_ref())?;
         Ok(Attempt {
             status,
@@ -181,6 +194,8 @@ impl Attempt {
             lease: launch.stop_on_lease_expiry.then(|| files.lease.into()),
             container: files.namespaces,
             oom_counter,
+            memory,
+            memory_peak_bytes: None,
             _terminal: slave,
             detach_timeout_ms: launch.terminal.and_then(|it| it.detach_timeout_ms),
             last_attached_at: boot_millis() + FIRST_CLIENT_MS,
@@ -204,12 +219,20 @@ impl Attempt {
             if now >= check_at {
                 check_at = self.enforce_limits(now)?.min(now + RECHECK_INTERVAL_MS);
             }
-            let mut timeout = Duration::from_millis(check_at - now);
+            let sample_at = self
+                .memory
+                .as_mut()
+                .map_or(NEVER, |memory| memory.poll(now));
+            let mut timeout = Duration::from_millis(check_at.min(sample_at) - now);
             if self.output.is_disk_full() {
                 timeout = timeout.min(output::RETRY_INTERVAL);
             }
             self.handle_events(timeout)?;
         }
+        self.memory_peak_bytes = self
+            .memory
+            .take()
+            .map(|memory| memory.finish(boot_millis()));
         Ok(())
     }
 
@@ -359,6 +382,7 @@ impl Attempt {
             output_lost,
             shim_cpu_micros: cpu_micros().saturating_sub(setup_micros),
             usage: self.usage,
+            memory_peak_bytes: self.memory_peak_bytes,
         };
         (exit, self.sessions)
     }
@@ -369,22 +393,4 @@ fn has_oom_kills(counter: File) -> bool {
     let _ = counter.take(u64::MAX).read_to_string(&mut text);
     let mut counts = text.lines().filter_map(|it| it.strip_prefix("oom_kill "));
     counts.any(|count| count != "0")
-}
-
-fn boot_millis() -> u64 {
-    millis(Duration::try_from(clock_gettime(ClockId::Boottime)).unwrap_or_default())
-}
-
-fn cpu_micros() -> u64 {
-    let time = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
-    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
-}
-
-fn unix_millis() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    millis(now.unwrap_or_default())
-}
-
-fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -26,7 +26,8 @@ pub struct Launch {
     pub terminal: Option<Terminal>,
     /// Kill the job when the lease of the node expires.
     pub stop_on_lease_expiry: bool,
-    /// Files of the attempt's cgroup with an `oom_kill` line. The first that exists is used.
+    /// Files of the attempt's cgroup with an `oom_kill` line. The first that exists is used, and
+    /// the files about memory beside it.
     pub oom_counters: Vec<PathBuf>,
     /// The isolation that the shim must set up. `None` in a container, where the engine has.
     pub sandbox: Option<Sandbox>,
@@ -42,10 +43,10 @@ pub struct Launch {
     /// If the program fails, sessions stay possible for this many milliseconds.
     #[serde(default, with = "versioned::Since::<2>")]
     pub keep_ms: Option<u64>,
-    /// The exit gets its [`crate::status::Exit::usage`], which releases before version 3 cannot
-    /// read.
+    /// How often to measure the memory of the job. Only with this, the exit has its peak and its
+    /// [`crate::status::Exit::usage`], which releases before version 3 cannot read.
     #[serde(default, with = "versioned::Since::<3>")]
-    pub records_usage: bool,
+    pub usage_interval_ms: Option<u64>,
 }
 
 /// The parts of an image's configuration that apply to a job.

@@ -7,6 +7,7 @@
 
 pub mod deadline;
 pub mod launch;
+pub mod memory_stat;
 pub mod message;
 pub mod request;
 pub mod sandbox;

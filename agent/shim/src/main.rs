@@ -6,12 +6,14 @@
 
 mod attempt;
 mod attempt_timer;
+mod clock;
 mod commands;
 mod context;
 mod exec_error;
 mod fork_server;
 mod isolation;
 mod kernel;
+mod memory_peak;
 mod mounts;
 mod network;
 mod output;

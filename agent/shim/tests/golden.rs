@@ -82,6 +82,7 @@ fn status_files_match_the_golden_file() {
             output_lost: Some("no space".into()),
             shim_cpu_micros: 300,
             usage: ProcessUsage::default(),
+            memory_peak_bytes: None,
         }),
         Record::Terminated,
         Record::Kept(3),
@@ -101,6 +102,7 @@ fn status_files_match_the_golden_file() {
             resident_peak_bytes: 200 << 20,
             written_bytes: 300 << 20,
         },
+        memory_peak_bytes: Some(300 << 20),
     });
     samples.put("exit.usage", &with_usage, &whole_file);
     check(&samples, "status");
@@ -158,10 +160,10 @@ fn messages_match_the_golden_file() {
     };
     samples.put("launch.shared_mounts", &in_slot, &framed());
     let measured = Launch {
-        records_usage: true,
+        usage_interval_ms: Some(20),
         ..launch()
     };
-    samples.put("launch.records_usage", &measured, &framed());
+    samples.put("launch.usage_interval", &measured, &framed());
     check(&samples, "messages");
 }
 
@@ -169,7 +171,7 @@ fn launch() -> Launch {
     Launch {
         shared_mounts: None,
         keep_ms: None,
-        records_usage: false,
+        usage_interval_ms: None,
         argv: vec!["bwa".into()],
         env: vec![("A".into(), "b".into())],
         workdir: "/job/cwd".into(),

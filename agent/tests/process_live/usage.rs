@@ -6,10 +6,22 @@ use runtime::shim::ShimState;
 
 use crate::fixture::{Fixture, script};
 
+/// Needs 100M for a moment, and then has more page cache than that.
+const SHORT_LIVED_FILE: &str =
+    "head -c 100M /dev/zero >/dev/shm/file; rm /dev/shm/file; head -c 200M /dev/zero >file";
+
 async fn usage_of(text: &str) -> Usage {
+    usage_at_version(3, text).await
+}
+
+async fn usage_at_version(version: u8, text: &str) -> Usage {
     // `/tmp` may be in memory.
     let fixture = Fixture::below("/var/lib");
-    fixture.runtime.shims().unwrap().set_cluster_version(3);
+    fixture
+        .runtime
+        .shims()
+        .unwrap()
+        .set_cluster_version(version);
     let attempt_dir = fixture.start(&script(1, text)).await;
     assert_eq!(fixture.wait_exit(&attempt_dir).await.code, Some(0));
     let usage = fixture.runtime.usage(&attempt_dir).await.unwrap();
@@ -31,6 +43,18 @@ async fn later_page_cache_hides_no_peak_of_several_processes() {
         usage.memory_peak.0 < 10 << 20,
         "the cache counts: {usage:?}"
     );
+}
+
+#[tokio::test]
+async fn later_page_cache_hides_no_short_lived_file_in_memory() {
+    // At version 2, the shim measures nothing.
+    for version in [3, 2] {
+        let usage = usage_at_version(version, SHORT_LIVED_FILE).await;
+        assert!(
+            usage.memory_peak.0 >= 95 << 20,
+            "peak at version {version}: {usage:?}"
+        );
+    }
 }
 
 #[tokio::test]

@@ -8,6 +8,8 @@ use serde::Serialize;
 const LOW_USAGE: f64 = 0.5;
 /// Headroom of a suggestion, relative to the usage.
 const HEADROOM: f64 = 1.25;
+/// The least headroom of memory, in bytes: about what a process fills between two samples.
+const MEMORY_HEADROOM_MIN: f64 = 33_554_432.0;
 /// Minimum run time for a suggestion of CPUs, in seconds.
 const SECONDS_MIN: f64 = 10.0;
 /// Suggested memory is a multiple of this number of bytes.
@@ -121,10 +123,8 @@ impl ArrayUsage {
             .iter()
             .any(|option| option.starts_with("--mem"));
         if !has_memory && self.memory_peak_bytes > number(array.memory_bytes) {
-            row.suggested.push(format!(
-                "--mem {}",
-                memory(self.memory_peak_bytes * HEADROOM)
-            ));
+            row.suggested
+                .push(format!("--mem {}", memory_above(self.memory_peak_bytes)));
         }
         row.cpu_used_ratio = share(self.busy_seconds, self.seconds);
         (self.tasks > 0).then_some(row)
@@ -214,7 +214,7 @@ fn suggested(job: &Job, row: &Efficiency) -> Vec<String> {
         && number(job.memory_bytes) > MEMORY_STEP * 2.0
     {
         let peak = row.memory_peak_ratio * number(job.memory_bytes);
-        suggested.push(format!("--mem {}", memory(peak * HEADROOM)));
+        suggested.push(format!("--mem {}", memory_above(peak)));
     }
     match job.time_limit_seconds {
         Some(limit) if job.state == JobState::TimedOut => {
@@ -223,6 +223,11 @@ fn suggested(job: &Job, row: &Efficiency) -> Vec<String> {
         Some(_) | None => {}
     }
     suggested
+}
+
+/// Formats a peak with its headroom for `--mem`.
+fn memory_above(peak: f64) -> String {
+    memory((peak * HEADROOM).max(peak + MEMORY_HEADROOM_MIN))
 }
 
 /// Formats memory for `--mem`, rounded up.
@@ -271,6 +276,10 @@ mod tests {
         assert_eq!(
             suggestions(&job(4.0, 100.0, 1 << 28, &none)),
             ["--cpu 2", "--mem 320M"]
+        );
+        assert_eq!(
+            suggestions(&job(1.0, 90.0, 50 << 20, &none)),
+            ["--mem 128M"]
         );
         assert_eq!(suggestions(&job(4.0, 300.0, 900 << 20, &none)), [""; 0]);
         assert_eq!(

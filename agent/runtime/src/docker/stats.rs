@@ -22,6 +22,7 @@ use model::jobs::attempt::Usage;
 use tokio::time::sleep;
 
 use super::groups::Groups;
+use crate::shim::ShimStatus;
 use crate::systemd;
 use crate::usage::oom::OomWatcher;
 use crate::usage::{CgroupPaths, UsageError, UsageSample, UsageSamples};
@@ -75,7 +76,6 @@ impl StatsReader {
     /// Creates the cgroup of an attempt whose container is about to start, and watches it for OOM
     /// kills.
     pub(crate) async fn start(&self, attempt: AttemptId, container: &str) {
-        self.begin_samples(attempt);
         let Some(group) = self.groups.path(attempt) else {
             return;
         };
@@ -88,11 +88,6 @@ impl StatsReader {
         {
             self.watch_oom(attempt, || Some(paths));
         }
-    }
-
-    /// Notes that an attempt starts in a new cgroup.
-    pub(crate) fn begin_samples(&self, attempt: AttemptId) {
-        self.samples.begin(attempt, model::Bytes(0));
     }
 
     /// Watches the cgroup of a container for OOM kills, unless it is watched already.
@@ -132,17 +127,17 @@ impl StatsReader {
         &self,
         attempt: AttemptId,
         sample: Result<UsageSample, UsageError>,
+        status: Option<&ShimStatus>,
     ) -> Result<Usage, RuntimeError> {
         match sample {
-            Ok(sample) => Ok(self.samples.add(attempt, sample)),
-            Err(UsageError::Gone { .. } | UsageError::Missing { .. }) => {
-                Ok(self.samples.last(attempt))
+            Ok(sample) => self.samples.add(attempt, sample),
+            Err(UsageError::Gone { .. } | UsageError::Missing { .. }) => {}
+            Err(UsageError::File { path, reason }) => {
+                let source = std::io::Error::other(reason);
+                return Err(RuntimeError::Io { path, source });
             }
-            Err(UsageError::File { path, reason }) => Err(RuntimeError::Io {
-                path,
-                source: std::io::Error::other(reason),
-            }),
         }
+        Ok(self.samples.total(attempt, status))
     }
 
     /// Reads the attempt's cgroup, or its container's if that is running.

@@ -55,7 +55,6 @@ impl PluginRuntime {
         );
         let running = running.await?;
         super::affinity::set(running.pid, &created.cpus.borrow());
-        self.stats.begin_samples(attempt_dir.attempt);
         let cgroup = || CgroupPaths::of_pid(running.pid).ok();
         self.stats.watch_oom(attempt_dir.attempt, cgroup);
         let info = ContainerInfo {

@@ -35,6 +35,8 @@ use super::{
 };
 use crate::{blocking, output_bytes};
 
+/// How often the shim measures the memory of a job that has a core or more.
+const USAGE_INTERVAL_MS: u64 = 20;
 /// How long a shim may take to execute the program. Then the attempt counts as running, so that
 /// limits and stop requests apply to it.
 const EXEC_TIMEOUT: Duration = Duration::from_secs(10);
@@ -90,6 +92,7 @@ impl LaunchSpec {
                 keep_ms: (spec.execution().debug
                     && !spec.only_waits(assignment.attempt.task.index))
                 .then_some(model::limits::DEBUG_TIME.0),
+                usage_interval_ms: Some(usage_interval_ms(spec.resources.cpu)),
                 ..Launch::default()
             },
             metadata: Vec::new(),
@@ -147,6 +150,12 @@ fn with_slurm_profile(spec: &JobSpec, mut argv: Vec<String>) -> Vec<String> {
         argv.splice(..0, ["/bin/sh".into(), "-c".into(), line]);
     }
     argv
+}
+
+/// A job with a part of a core fills memory more slowly. Its shim must also use less CPU time, or
+/// the job would never be idle.
+fn usage_interval_ms(cpu: model::MilliCpus) -> u64 {
+    USAGE_INTERVAL_MS * 1_000 / cpu.0.clamp(1, 1_000)
 }
 
 fn slurm_job(spec: &JobSpec) -> Option<SlurmJob> {
@@ -208,8 +217,9 @@ impl Shim {
                     namespaces,
                     ..files
                 };
+                let records_usage = self.shims.0.records_usage.load(Ordering::Relaxed);
                 let launch = Launch {
-                    records_usage: self.shims.0.records_usage.load(Ordering::Relaxed),
+                    usage_interval_ms: spec.launch.usage_interval_ms.filter(|_| records_usage),
                     ..spec.launch.clone()
                 };
                 let message = (shim::VERSION, launch);

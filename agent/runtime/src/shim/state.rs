@@ -267,6 +267,7 @@ mod tests {
                 output_lost: None,
                 shim_cpu_micros: 0,
                 usage: status::ProcessUsage::default(),
+                memory_peak_bytes: None,
             }));
             let state = ShimStatus::new(records, false, 2).container_state(StartInfo::default());
             matches!(state, ContainerState::Exited { killed_by_engine, .. } if killed_by_engine)

@@ -7,6 +7,8 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
+use shim::memory_stat::key;
+
 /// Bytes of a file that one system call reads: all of `memory.stat`.
 const READ_BYTES: usize = 4_096;
 
@@ -83,14 +85,6 @@ pub(super) fn required_number(path: &Path) -> Result<u64, UsageError> {
         path: path.to_path_buf(),
         reason: "the file is missing or contains no number".into(),
     })
-}
-
-/// Finds the value of `key` in lines of `key value`.
-pub(super) fn key(text: &str, key: &str) -> Option<u64> {
-    let mut pairs = text.lines().filter_map(|line| line.split_once(' '));
-    pairs
-        .find(|(name, _)| *name == key)
-        .and_then(|(_, number)| number.trim().parse().ok())
 }
 
 /// Reads the value of `name` from a file with lines of `key value`.

@@ -39,7 +39,7 @@ impl Drop for Frozen {
 pub fn written_bytes(pids: &BTreeSet<u32>) -> u64 {
     let of_process = |pid| {
         let text = fs::read_to_string(format!("/proc/{pid}/io")).ok()?;
-        files::key(&text, "write_bytes:")
+        shim::memory_stat::key(&text, "write_bytes:")
     };
     pids.iter()
         .filter_map(of_process)

@@ -59,8 +59,6 @@ fn v1_usage_is_read_per_controller() {
         usage: expected,
         page_cache: Bytes(524_288),
         total_peak: Bytes(4_194_304),
-        faulted: Bytes(0),
-        shared: Bytes(524_288),
     };
     assert_eq!(v1_paths(dir.path()).read().unwrap(), expected);
     assert_eq!(v1_paths(dir.path()).oom_kills().unwrap(), 3);
@@ -104,8 +102,6 @@ fn v2_usage_is_read_from_one_directory() {
         usage: expected,
         page_cache: Bytes(270_336),
         total_peak: Bytes(3 << 20),
-        faulted: Bytes(0),
-        shared: Bytes(262_144),
     };
     let paths = CgroupPaths::unified(dir.path());
     assert_eq!(paths.read().unwrap(), expected);
@@ -115,9 +111,8 @@ fn v2_usage_is_read_from_one_directory() {
 #[test]
 fn mapped_files_and_shared_memory_are_in_use_and_dirty_pages_are_written() {
     let v1 = "total_rss 100\ntotal_cache 900\ntotal_shmem 50\ntotal_mapped_file 400\n\
-        total_dirty 300\ntotal_pgfault 1\n";
-    let v2 = "anon 100\nfile 900\nshmem 50\nfile_mapped 400\nfile_dirty 300\npgfault 1\n\
-        thp_fault_alloc 1\n";
+        total_dirty 300\n";
+    let v2 = "anon 100\nfile 900\nshmem 50\nfile_mapped 400\nfile_dirty 300\n";
     let dir = tempfile::tempdir().unwrap();
     let files = [
         ("cpuacct/cpuacct.usage", "1"),
@@ -132,10 +127,7 @@ fn mapped_files_and_shared_memory_are_in_use_and_dirty_pages_are_written() {
         ("io.stat", "8:0 wbytes=7\n"),
     ];
     write_files(dir.path(), &files);
-    for (paths, faulted_min) in [
-        (v1_paths(dir.path()), 4 << 10),
-        (CgroupPaths::unified(dir.path()), 2 << 20),
-    ] {
+    for paths in [v1_paths(dir.path()), CgroupPaths::unified(dir.path())] {
         let sample = paths.read().unwrap();
         assert_eq!(sample.usage.memory, Bytes(550), "mapped files are in use");
         assert_eq!(
@@ -143,7 +135,6 @@ fn mapped_files_and_shared_memory_are_in_use_and_dirty_pages_are_written() {
             Bytes(307),
             "dirty pages are written"
         );
-        assert!(sample.faulted.0 >= faulted_min, "{sample:?}");
         assert_eq!(paths.mapped_files().unwrap(), Bytes(400));
     }
 }

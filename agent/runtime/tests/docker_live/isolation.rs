@@ -174,6 +174,7 @@ async fn usage_is_complete_after_exit_and_cgroup_is_removed() {
 #[tokio::test]
 async fn peak_memory_excludes_page_cache() {
     let fixture = Fixture::new().await;
+    fixture.runtime.shims().unwrap().set_cluster_version(3);
     let attempt_dir = fixture.attempt_dir(1, 10);
     let command = "dd if=/dev/zero of=file bs=1M count=50 2>/dev/null";
     chown_to(&attempt_dir.work(), 65534, 65534);
@@ -185,6 +186,20 @@ async fn peak_memory_excludes_page_cache() {
         assert!(usage.memory_peak.0 > 100_000, "{usage:?}");
         assert!(usage.memory_peak.0 < 20 << 20, "{usage:?}");
     }
+}
+
+/// Only the shim can see it: nothing else samples this attempt before its end.
+#[tokio::test]
+async fn peak_memory_includes_a_deleted_file_in_memory() {
+    let fixture = Fixture::new().await;
+    fixture.runtime.shims().unwrap().set_cluster_version(3);
+    let attempt_dir = fixture.attempt_dir(1, 10);
+    let command = "head -c 30m /dev/zero >/dev/shm/file; sleep 0.3; rm /dev/shm/file; sleep 0.3
+        dd if=/dev/zero of=file bs=1M count=60 2>/dev/null";
+    chown_to(&attempt_dir.work(), 65534, 65534);
+    fixture.run(&attempt_dir, script(command)).await;
+    let usage = fixture.runtime.usage(&attempt_dir).await.unwrap();
+    assert!((29..50).contains(&(usage.memory_peak.0 >> 20)), "{usage:?}");
 }
 
 /// Needs no response from the engine.

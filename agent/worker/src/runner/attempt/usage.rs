@@ -16,7 +16,7 @@ use runtime::usage::merge;
 use runtime::usage::processes::written_bytes;
 use tokio::sync::{Mutex, watch};
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
 use super::AttemptRunner;
 use crate::runner::shared::Shared;
@@ -24,9 +24,6 @@ use crate::usage::FIRST_SAMPLE;
 
 /// Samples at a shorter interval only refine the peaks of a point.
 const POINT_INTERVAL_MIN: Duration = Duration::from_secs(1);
-
-/// Interval of the samples before [`FIRST_SAMPLE`], which only serve the peaks of short attempts.
-const EARLY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Takes the samples of one attempt.
 struct Sampler {
@@ -61,13 +58,7 @@ impl AttemptRunner {
             let Some(sampler) = sampler else {
                 return std::future::pending().await;
             };
-            let first = Instant::now() + Duration::from_millis(FIRST_SAMPLE.minus(sampler.age()).0);
-            while Instant::now() + EARLY_INTERVAL < first {
-                sleep(EARLY_INTERVAL).await;
-                // The runtime keeps the peaks.
-                let _ = sampler.shared.runtime.usage(&sampler.attempt_dir).await;
-            }
-            sleep_until(first).await;
+            sleep(Duration::from_millis(FIRST_SAMPLE.minus(sampler.age()).0)).await;
             // Boxed, so that shorter attempts need no memory for it.
             Box::pin(sampler.run()).await;
         }
