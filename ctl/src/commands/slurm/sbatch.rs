@@ -36,8 +36,10 @@ pub(super) async fn run(session: &Session, command_line: Options) -> Result<u8, 
         }
     }
     if options.has("wrap") {
-        // The job then stops if it lacks `module`.
-        draft.request.env.insert("SLURM_WRAPPED".into(), "1".into());
+        // The job then stops if it lacks `module`, by a substitute that a look-up would find.
+        if !looks_for_module(&script) {
+            draft.request.env.insert("SLURM_WRAPPED".into(), "1".into());
+        }
     } else if loads_modules(&script) && session.environment.get("MODULEPATH").is_none() {
         draft.notice(
             "warning: this shell has no modules; if the job has none either, `module` fails \
@@ -174,4 +176,35 @@ fn loads_modules(script: &str) -> bool {
             .iter()
             .any(|command| line.trim_start().starts_with(command))
     })
+}
+
+/// True if the line may ask the shell whether it has `module`. It then runs as in Slurm.
+fn looks_for_module(line: &str) -> bool {
+    let words: Vec<&str> = line
+        .split(|c: char| !c.is_alphanumeric() && c != '-')
+        .filter(|word| !word.is_empty() && !word.starts_with('-'))
+        .collect();
+    words.windows(2).any(|pair| {
+        matches!(
+            pair,
+            ["command" | "type" | "hash" | "declare", "module" | "ml"]
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn line_that_looks_for_module_gets_no_substitute() {
+        for line in [
+            "command -v module && module load x; work",
+            "type 'module'>/dev/null || . /opt/init/sh; module load x",
+            "[ -z \"$(type -t ml)\" ] || ml x",
+        ] {
+            assert!(looks_for_module(line), "{line}");
+        }
+        assert!(!looks_for_module("command -v bwa || module load bwa"));
+    }
 }
