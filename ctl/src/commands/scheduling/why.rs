@@ -70,7 +70,8 @@ pub async fn why(session: &Session, args: &Why) -> Result<(), CliError> {
     };
     let unknown = outcome::count_tasks(&job, |state| state == JobState::Unknown);
     let reason = job.reason.as_deref().filter(|_| unknown > 0);
-    let down = reason.map(|it| format!("{unknown} tasks are unknown: {}\n", format::sanitize(it)));
+    let subject = if unknown == 1 { "task is" } else { "tasks are" };
+    let down = reason.map(|it| format!("{unknown} {subject} unknown: {}\n", format::sanitize(it)));
     let down = down.unwrap_or_default();
     session.output.print_one(&report, |view| {
         format!(
