@@ -40,7 +40,7 @@ test-vm: ## install, upgrade and recover a cluster in VMs; ARGS selects stages
 	@packaging/vm/test.sh $(ARGS)
 
 mutants: ## apply known bugs one at a time and check that the tests catch each
-	@packaging/setup.sh build
+	@packaging/setup.sh
 	@packaging/mutants.sh $(ARGS)
 
 fuzz-api: ## fuzz every REST operation of a running cluster with schemathesis

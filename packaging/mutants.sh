@@ -6,6 +6,8 @@
 # Each patch begins with a description of the bug, and then
 #   layer: PACKAGE TARGET [FILTER]   the tests that must fail (TARGET `lib` or `bins`: unit tests)
 #   caught by: REGEX                 the message with which they must fail
+# These tests must first pass without any mutant, so that no other failure counts as a catch.
+#
 # Tests the last commit, not the working tree, in a temporary worktree. The worktree always has the
 # same path, and the target directory is kept, so each mutant recompiles only what it changes. The
 # target directory must not be shared: cargo compares paths and modification times, and could reuse
@@ -22,8 +24,9 @@ for package in raft tests; do
     PROFILE+=(--config "profile.dev.package.$package.opt-level=0"
         --config "profile.dev.package.$package.codegen-units=256")
 done
-# Time limit for the tests of one mutant.
-TEST_SECONDS=${MUTANTS_LAYER_SECONDS:-120}
+# Time limit for the tests of one mutant. An end-to-end test waits 150 s for a condition.
+TEST_SECONDS=${MUTANTS_LAYER_SECONDS:-400}
+export GODOCKER_BIN_DIR=$CARGO_TARGET_DIR/debug
 
 repo=$PWD
 scratch=$(mktemp -d)
@@ -60,33 +63,61 @@ print_row() {
     printf '%-34s | %-44s | %11s | %s\n' "$@"
 }
 
+# Runs `cargo test` with the further arguments, for the target $2 of package $1.
+cargo_test() {
+    # --workspace selects the same crate features for all targets, so dependencies are built once.
+    local kind=(--workspace --test "$2") limit=$TEST_SECONDS
+    if [ "$2" = lib ] || [ "$2" = bins ]; then
+        kind=(--package "$1" "--$2")
+        # Some bugs of the log store need more seeds than `make test` simulates.
+        local -x SEEDS=50
+    fi
+    [ "$3" != --no-run ] || limit=0
+    timeout --kill-after 5 "$limit" \
+        cargo test --quiet --locked "${PROFILE[@]}" "${kind[@]}" "${@:3}"
+}
+
+# Compiles the tests of PACKAGE TARGET, and the programs that they start.
+build_tests() {
+    if [ "$2" = e2e ]; then
+        cargo build --quiet --locked "${PROFILE[@]}" --workspace \
+            --bin goagent --bin goctl --test e2e
+    else
+        cargo_test "$1" "$2" --no-run
+    fi
+}
+
+# Exits unless the tests PACKAGE TARGET [FILTER] exist and pass.
+require_pass() {
+    local log=$scratch/unchanged.log
+    echo "without a mutant: $*"
+    if ! { build_tests "$1" "$2" && cargo_test "$1" "$2" -- "${@:3}"; } >"$log" 2>&1 ||
+        ! grep --quiet '^test result: ok\. [1-9]' "$log"; then
+        tail -n 30 "$log" >&2
+        echo "mutants: \`$*\` fails without a mutant, or selects no test" >&2
+        exit 1
+    fi
+}
+
 # Runs the tests for mutant $1 (patch $2) and prints the result. Fails if they do not catch it.
 test_mutant() {
     local name=$1 patch=$2 package target filter expected log begin elapsed message
     read -r package target filter <<<"$(patch_field layer "$patch")"
     expected=$(patch_field 'caught by' "$patch")
     log=$scratch/$name.log
-    # --workspace selects the same crate features for all targets, so dependencies are built once.
-    local kind=(--workspace --test "$target")
-    if [ "$target" = lib ] || [ "$target" = bins ]; then
-        kind=(--package "$package" "--$target")
-        # Some bugs of the log store need more seeds than `make test` simulates.
-        local -x SEEDS=50
-    fi
-    if ! cargo test --quiet --locked "${PROFILE[@]}" "${kind[@]}" --no-run >"$log" 2>&1; then
+    if ! build_tests "$package" "$target" >"$log" 2>&1; then
         print_row "$name" "$package $target" - "DOES NOT COMPILE: $(grep -m 1 '^error' "$log")"
         return 1
     fi
     begin=$SECONDS
-    if timeout --kill-after 5 "$TEST_SECONDS" cargo test --quiet --locked "${PROFILE[@]}" \
-        "${kind[@]}" -- ${filter:+"$filter"} >"$log" 2>&1; then
+    if cargo_test "$package" "$target" -- ${filter:+"$filter"} >"$log" 2>&1; then
         print_row "$name" "$package $target $filter" - "MISSED: the tests pass"
         return 1
     fi
     elapsed=$((SECONDS - begin))
     if ! message=$(grep --max-count 1 --extended-regexp -- "$expected" "$log"); then
         print_row "$name" "$package $target $filter" - "MISSED: no failure matches \"$expected\""
-        grep -E 'seed|I[0-9]+:|panicked|error' "$log" | cut -c1-300 | head -5
+        grep -E 'seed|I[0-9]+:|panicked|[Ee]rror' "$log" | cut -c1-300 | head -5
         return 1
     fi
     message=${message#"${message%%[! ]*}"}
@@ -99,6 +130,20 @@ if [ ${#names[@]} -eq 0 ]; then
     mapfile -t names < <(awk '/^layer: / { tests = $2 } /^\+\+\+ / && !seen[FILENAME]++ {
         print tests, $2, FILENAME }' tests/mutants/*.patch | sort | cut -d' ' -f3)
 fi
+layers=$(for name in "${names[@]}"; do
+    patch_field layer "tests/mutants/$(basename "$name" .patch).patch"
+done | sort --unique)
+if grep --quiet --extended-regexp '^[^ ]+ (e2e|docker_live)' <<<"$layers"; then
+    engine=$("$repo/packaging/docker.sh" start 9>&-)
+    eval "$engine"
+    export DOCKER_HOST GODOCKER_TEST_DOCKER=$DOCKER_HOST
+    mapfile -t images < <(packaging/images.sh wanted)
+    packaging/images.sh "${images[@]}"
+fi
+while read -r -a layer; do
+    require_pass "${layer[@]}" </dev/null 9>&-
+done <<<"$layers"
+
 print_row mutant tests 'caught in s' message
 caught=0 missed=0
 for name in "${names[@]}"; do
