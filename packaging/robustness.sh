@@ -22,13 +22,17 @@ OUT=target/robustness
 # Interval of the progress messages.
 PROGRESS_INTERVAL_SECONDS=30
 
+# With the compiler wrapper and the features of `make test`, both share one build.
+export RUSTC_WORKSPACE_WRAPPER=$PWD/packaging/linted-rustc.sh
+WORKSPACE=(--locked --workspace --features tests/bench)
+
 # Runs the tests that match the nextest filter $1, one at a time. Further arguments are environment
 # variables (NAME=VALUE).
 run_tests() {
     local filter=$1
     shift
     # --workspace reuses the build below: --package would rebuild with other crate features.
-    env "$@" cargo nextest run --locked --workspace --profile robustness --no-capture \
+    env "$@" cargo nextest run "${WORKSPACE[@]}" --profile robustness --no-capture \
         --run-ignored all --no-tests fail -E "$filter"
 }
 
@@ -62,7 +66,7 @@ part_security() {
         export GODOCKER_PROFILE=release
         packaging/setup.sh build
         source packaging/env.sh
-        cargo build --locked --release --workspace --bins
+        RUSTC_WORKSPACE_WRAPPER='' cargo build --locked --release --workspace --bins
     )
     run_module security GODOCKER_BIN_DIR="$CARGO_TARGET_DIR/release" \
         EACH="${EACH:-1}" ATTACK_SECONDS="${ATTACK_SECONDS:-20}"
@@ -82,7 +86,7 @@ part_long() {
     start_engine
     mapfile -t images < <(packaging/images.sh wanted)
     packaging/images.sh "${images[@]}"
-    env -u IDLE_HOST cargo nextest run --locked --workspace --test-threads $((2 * $(nproc))) \
+    env -u IDLE_HOST cargo nextest run "${WORKSPACE[@]}" --test-threads $((2 * $(nproc))) \
         --profile short --ignore-default-filter -E 'not default()'
 }
 part_site() {
@@ -104,7 +108,7 @@ part_current_engine() {
     # Builds them where there is a network.
     packaging/images.sh "${images[@]}"
     packaging/current-engine.sh run bash -c "packaging/images.sh ${images[*]} &&
-        env -u IDLE_HOST cargo nextest run --offline --workspace \
+        env -u IDLE_HOST cargo nextest run --offline ${WORKSPACE[*]} \
             -E 'binary(=docker_live) or (binary(=e2e) or binary(=worker)) and test(/docker/)'"
 }
 part_engine() {
@@ -172,7 +176,7 @@ build_commit() {
         git worktree add --quiet --force --detach "$worktree" "$commit"
     fi
     echo "building $commit" >&2
-    CARGO_TARGET_DIR=$target cargo build --locked --quiet \
+    RUSTC_WORKSPACE_WRAPPER='' CARGO_TARGET_DIR=$target cargo build --locked --quiet \
         --manifest-path "$worktree/Cargo.toml" --workspace --bins >&2
     echo "$target/debug"
 }
@@ -199,7 +203,7 @@ write_report() { echo "$*" | tee -a "$report"; }
 write_report "commit $(git rev-parse --short HEAD), $(nproc) cores, $(uname -r), $(date -u +%FT%TZ)"
 
 echo "== build"
-cargo build --locked --workspace --bins --tests
+cargo build "${WORKSPACE[@]}" --bins --tests
 export GODOCKER_BIN_DIR=$CARGO_TARGET_DIR/debug
 
 # Prints the last line of the part's log at regular intervals, until killed.
