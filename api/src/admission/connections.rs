@@ -21,6 +21,8 @@ use axum::http::header;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum_server::accept::Accept;
+use futures_util::FutureExt;
+use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -241,6 +243,12 @@ where
             Ok(address) => address.ip(),
             Err(error) => return Box::pin(async move { Err(error) }),
         };
+        // A busy head that made handshakes for clients that have given up would stay too busy for
+        // their retries.
+        let readiness = stream.ready(Interest::READABLE).now_or_never();
+        if matches!(readiness, Some(Ok(ready)) if ready.is_read_closed()) {
+            return Box::pin(async { Err(io::ErrorKind::ConnectionAborted.into()) });
+        }
         let Some(connection) = self.connections.open(address, Instant::now()) else {
             let error = io::Error::new(io::ErrorKind::ResourceBusy, "too many new connections");
             return Box::pin(async move { Err(error) });
@@ -299,6 +307,30 @@ mod tests {
 
     fn later() -> Instant {
         Instant::now() + ANONYMOUS_CONNECTION_AGE_MIN
+    }
+
+    #[tokio::test]
+    async fn client_that_has_given_up_gets_no_handshake() {
+        let connections = Connections::new(Pool::new("connections", 1, 1));
+        let acceptor =
+            ConnectionLimit::new(axum_server::accept::NoDelayAcceptor::new(), connections);
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        for is_waiting in [true, false] {
+            let mut client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+            io::Write::write_all(&mut client, b"hello").unwrap();
+            let _client = is_waiting.then_some(client);
+            let (stream, _) = listener.accept().await.unwrap();
+            while stream
+                .ready(Interest::READABLE)
+                .await
+                .unwrap()
+                .is_read_closed()
+                == is_waiting
+            {
+                tokio::task::yield_now().await;
+            }
+            assert_eq!(acceptor.accept(stream, ()).await.is_ok(), is_waiting);
+        }
     }
 
     #[test]
