@@ -328,7 +328,12 @@ pub fn identity_provider_settings(text: &str) -> Result<Value, String> {
     let mut settings: Value = if text.trim_start().starts_with('{') {
         serde_json::from_str(text).map_err(|error| error.to_string())?
     } else {
-        toml::from_str(text).map_err(|error| error.message().to_owned())?
+        // Without the text of the line, which may have a secret.
+        toml::from_str(text).map_err(|error| {
+            let before = text.bytes().take(error.span().map_or(0, |span| span.start));
+            let line = before.filter(|byte| *byte == b'\n').count() + 1;
+            format!("line {line}: {}", error.message())
+        })?
     };
     Ok(match settings.get_mut("identity_provider") {
         Some(inner) => inner.take(),

@@ -3,6 +3,7 @@
 pub(crate) mod checks;
 
 use std::cmp::Reverse;
+use std::collections::HashMap;
 
 use api_types::cluster::health::{Finding, Health, NodeDiagnostics, Severity};
 use model::State;
@@ -51,9 +52,10 @@ pub(crate) async fn show_health(caller: Caller) -> Result<Json<Health>, Error> {
     }))
 }
 
-/// The settings that keep the behaviour of release 0.2.0, once the cluster can change them.
+/// What release 0.2.0 has allowed and is unsafe, once the cluster can change it.
 fn advice(state: &State) -> Vec<Finding> {
     let (jobs, web) = (&state.policy().jobs, &state.policy().web);
+    let shared = user_id_of_two_providers(state);
     let all = [
         (
             jobs.job_api == JobApi::Full && !jobs.deny_job_api,
@@ -76,6 +78,12 @@ fn advice(state: &State) -> Vec<Finding> {
             "a first sign-on gets an account of the directory by its name alone",
             "add `verify_accounts = true` to the settings of each OpenID provider with a directory",
         ),
+        (
+            shared.is_some(),
+            "user_ids",
+            shared.as_deref().unwrap_or_default(),
+            "unless they are one person, disable one and give it another ID at its provider",
+        ),
     ];
     let applying = all
         .into_iter()
@@ -88,6 +96,22 @@ fn advice(state: &State) -> Vec<Finding> {
         local: false,
     });
     findings.collect()
+}
+
+/// Describes two accounts to which different identity providers have given one user ID. A sign-on
+/// cannot know the IDs of those in a directory who have not logged in yet.
+fn user_id_of_two_providers(state: &State) -> Option<String> {
+    let mut first_by_id = HashMap::new();
+    state
+        .users()
+        .filter(|user| !user.disabled)
+        .find_map(|user| {
+            let uid = user.ids.as_ref()?.uid;
+            let provider = &user.external.as_ref()?.provider;
+            let (first, its_provider) = *first_by_id.entry(uid).or_insert((&user.name, provider));
+            (its_provider != provider)
+                .then(|| format!("{first} and {} both have the user ID {uid}", user.name))
+        })
 }
 
 /// Show the effective configuration and the latest log of a node. For administrators.

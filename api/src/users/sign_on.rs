@@ -148,6 +148,11 @@ pub(crate) async fn rebind_user(
     let record = state
         .identity_provider(&provider)
         .ok_or_else(|| Error::unknown("identity provider", &provider))?;
+    if state.user(&name).is_none() {
+        return Err(Error::unknown("user", &name).with_hint(
+            "if only the directory has it, run `goctl admin user create --no-password` first",
+        ));
+    }
     let settings = oidc_settings(record);
     let issuer = settings
         .as_ref()

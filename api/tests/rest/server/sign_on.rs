@@ -305,6 +305,21 @@ async fn verifying_accounts_needs_a_directory_and_version_3() {
 }
 
 #[tokio::test]
+async fn health_names_a_user_id_that_two_providers_have_given() {
+    let site = Site::new(3, None).await;
+    site.sign_on("one", "cy", 4002).await.expect(200);
+    for user in ["ada", "alias", "boss"] {
+        site.log_in(user).await;
+    }
+    let health = site.head.request("admin", "GET", "/health", "").await;
+    let advice = health.expect(200)["advice"].to_string();
+    assert!(
+        advice.contains("boss and cy both have the user ID 4002"),
+        "{advice}"
+    );
+}
+
+#[tokio::test]
 async fn rebind_gives_an_account_to_one_sign_on() {
     let site = Site::new(3, Some("site")).await;
     site.log_in("boss").await;
