@@ -4,7 +4,7 @@
 //! base64.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
+use std::io::{BufRead, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -65,12 +65,11 @@ fn halves(word: &[u8]) -> [Vec<u8>; 2] {
 /// True if the bytes contain the word.
 fn contains_bytes(bytes: &[u8], word: &[u8]) -> bool {
     let mut rest = bytes;
-    while let Some(at) = rest.iter().position(|byte| *byte == word[0]) {
-        rest = &rest[at..];
-        if rest.starts_with(word) {
+    // Unlike a loop here, this search is optimised. Each node has a copy of `goctl`.
+    while rest.skip_until(word[0]).is_ok() && !rest.is_empty() {
+        if rest.starts_with(&word[1..]) {
             return true;
         }
-        rest = &rest[1..];
     }
     false
 }
