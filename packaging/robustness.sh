@@ -142,14 +142,18 @@ part_dependencies() {
     run_tests 'binary_id(tests::e2e) and test(/^jobs::dependencies::/)' \
         PARENTS="${PARENTS:-5000}" PARENT_SECONDS="${PARENT_SECONDS:-5}" PURGE_PARENTS=1
 }
+# The next three need optimised test programs, which the wrapper prevents.
 part_property() {
+    unset RUSTC_WORKSPACE_WRAPPER
     run_tests 'package(simulation) and test(/any_stream|in_any_order/)' CASES="${CASES:-100000}"
     run_tests 'binary_id(simulation::scheduler) and not test(/starvation|fair_share/)' CASES=5000
 }
 part_simulation() {
+    unset RUSTC_WORKSPACE_WRAPPER
     run_tests 'test(faults_break_no_invariant_and_every_job_finishes)' SEEDS="${SEEDS:-3000}"
 }
 part_raft() {
+    unset RUSTC_WORKSPACE_WRAPPER
     run_tests 'test(cluster_survives_injected_faults)' SEEDS="${SEEDS:-1000}"
 }
 part_power_loss() {
