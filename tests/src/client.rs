@@ -192,24 +192,8 @@ impl Client {
         key: &str,
         job: &JobRequest,
     ) -> CallResult<SubmitResponse> {
-        self.submit_again(head, key, job, Duration::ZERO).await
-    }
-
-    /// Submits a job for which the caller has `waited` already, and waits about as long again.
-    ///
-    /// Without a connection, each request opens one. With a fixed timeout, hundreds of retries can
-    /// keep a slow head so busy with handshakes that none of them ends in time.
-    pub async fn submit_again(
-        &self,
-        head: usize,
-        key: &str,
-        job: &JobRequest,
-        waited: Duration,
-    ) -> CallResult<SubmitResponse> {
         let request = self.http.post(self.url(head, "/jobs")).json(job);
-        let timeout = waited.clamp(REQUEST_TIMEOUT, WRITE_TIMEOUT);
-        self.send_within(request.header(IDEMPOTENCY_KEY, key), timeout)
-            .await
+        self.send(request.header(IDEMPOTENCY_KEY, key)).await
     }
 
     /// Submits a job to one head, and reports why it was not accepted.

@@ -27,8 +27,11 @@ use crate::robustness::{Times, is_idle_host};
 const SUBMIT_INTERVAL: Duration = Duration::from_millis(25);
 /// The same for a cluster that has the host to itself.
 const IDLE_HOST_SUBMIT_INTERVAL: Duration = Duration::from_millis(12);
-/// Most submissions that wait for a response.
-const IN_FLIGHT_MAX: usize = 512;
+/// Most submissions that wait for a response. Beside other tests, a cluster can be slower than the
+/// rate. More would then wait beyond their timeout, and their retries would keep it overloaded.
+const IN_FLIGHT_MAX: usize = 32;
+/// The same for a cluster that has the host to itself.
+const IDLE_HOST_IN_FLIGHT_MAX: usize = 512;
 /// Number of reading clients.
 const READERS: usize = 4;
 /// Acknowledgements that precede each fault.
@@ -189,13 +192,13 @@ impl Workload {
 }
 
 async fn submitter(shared: Arc<Shared>, stop: watch::Receiver<bool>) {
-    let permits = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
-    let mut jobs = JoinSet::new();
-    let interval = if is_idle_host() {
-        IDLE_HOST_SUBMIT_INTERVAL
+    let (interval, in_flight_max) = if is_idle_host() {
+        (IDLE_HOST_SUBMIT_INTERVAL, IDLE_HOST_IN_FLIGHT_MAX)
     } else {
-        SUBMIT_INTERVAL
+        (SUBMIT_INTERVAL, IN_FLIGHT_MAX)
     };
+    let permits = Arc::new(Semaphore::new(in_flight_max));
+    let mut jobs = JoinSet::new();
     let mut ticks = tokio::time::interval(interval);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     for number in 0_usize.. {

@@ -73,8 +73,7 @@ async fn submit(shared: &Shared, first: usize, key: &str, job: &JobRequest) -> O
         let head = at(shared, first, tries);
         let sent_at = Instant::now();
         tries += 1;
-        let waited = sent_at - began;
-        let error = match shared.client.submit_again(head, key, job, waited).await {
+        let error = match shared.client.submit(head, key, job).await {
             CallResult::Done(response) => {
                 let ack = Ack {
                     id: response.id,
