@@ -17,6 +17,7 @@ pub mod image;
 pub mod index_set;
 pub mod prefetch;
 pub mod query;
+mod result;
 pub mod retry;
 pub mod schedule;
 pub mod signal;

@@ -1,17 +1,15 @@
 //! Attempts and their results.
 
-mod result;
-
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-pub use self::result::{AttemptResult, ContainerUse, ExitStatus, Outcome, StartInfo, Usage};
 use super::control::{Control, ControlEvent, DesiredState, Stop, Suspension};
 use super::execution::StepResult;
 use super::idle::{IdlePolicy, IdleStatus};
 use super::prefetch::Chain;
+pub use super::result::{AttemptResult, ContainerUse, ExitStatus, Outcome, StartInfo, Usage};
 use super::spec::JobSpec;
 use crate::id::{FencingToken, NodeId};
 use crate::resource::Resources;

@@ -9,9 +9,9 @@ use alloc::vec::Vec;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
-use super::attempt::Outcome;
 use super::execution::StepResult;
 use super::idle::IdleStatus;
+use super::result::Outcome;
 use super::sizing::Growth;
 use super::spec::JobSpec;
 use crate::resource::ResourceTime;

@@ -10,7 +10,7 @@ use core::fmt;
 use core::str::FromStr;
 use serde::{Deserialize, Serialize};
 
-use super::attempt::{AttemptResult, Outcome};
+use super::result::{AttemptResult, Outcome};
 use crate::limits;
 use crate::unit::{Bytes, Millis};
 

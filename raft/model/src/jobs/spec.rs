@@ -12,10 +12,10 @@ pub use primitives::{Compat, PullPolicy};
 use serde::{Deserialize, Serialize};
 
 use super::array::ArraySpec;
-use super::attempt::{AttemptResult, Outcome};
 use super::dependency::{After, Dependency};
 use super::execution::{Entrypoint, Execution, IMAGE_PLACEHOLDER, Step, StepResult};
 use super::gang::GangNode;
+use super::result::{AttemptResult, Outcome};
 use super::retry::{self, Retry};
 use super::signal::WarningSignal;
 use super::sizing::{AutoMemory, Sizing};
