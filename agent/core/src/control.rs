@@ -2,7 +2,7 @@
 //! and when it has reached its time limit.
 //!
 //! No I/O and no clock: `now` is the time since boot. The caller persists [`Running`] whenever it
-//! has changed, before it executes a step or reports an event.
+//! has changed, before it makes an adjustment or reports an event.
 
 use model::jobs::control::{ControlEvent, DesiredState};
 use model::jobs::idle::IdlePolicy;
@@ -18,7 +18,7 @@ pub const REFREEZE_INTERVAL: Millis = Millis::seconds(5);
 
 /// What to do next.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Step {
+pub enum Adjustment {
     /// Freeze the processes, then call [`AttemptReconciler::on_freeze`].
     Freeze,
     /// Thaw the processes, then call [`AttemptReconciler::on_thawed`].
@@ -49,14 +49,14 @@ enum Freezer {
 }
 
 impl AttemptReconciler {
-    /// Returns the next step. `is_stopping`: the attempt has a stop request.
-    pub fn next_step(
+    /// Returns the next adjustment. `is_stopping`: the attempt has a stop request.
+    pub fn next_adjustment(
         &mut self,
         running: &mut Running,
         spec: &JobSpec,
         is_stopping: bool,
         now: Millis,
-    ) -> Step {
+    ) -> Adjustment {
         if is_stopping {
             self.give_up(running, "the task is being stopped");
         }
@@ -67,18 +67,18 @@ impl AttemptReconciler {
         let limit = running.time_limit(spec).filter(|_| !is_stopping);
         let left = limit.map(|limit| limit.minus(running.elapsed(now)));
         match self.freezer {
-            _ if left == Some(Millis(0)) && !running.is_suspended() => return Step::TimeOut,
+            _ if left == Some(Millis(0)) && !running.is_suspended() => return Adjustment::TimeOut,
             Freezer::Frozen(at) if suspend && now < at.plus(REFREEZE_INTERVAL) => {
-                return Step::Wait(Some(at.plus(REFREEZE_INTERVAL).minus(now)));
+                return Adjustment::Wait(Some(at.plus(REFREEZE_INTERVAL).minus(now)));
             }
             _ if suspend => {
                 // Until the result is known: the caller may be interrupted.
                 self.freezer = Freezer::Unknown;
-                return Step::Freeze;
+                return Adjustment::Freeze;
             }
             Freezer::Frozen(_) | Freezer::Unknown if running.control.desired.is_some() => {
                 self.freezer = Freezer::Unknown;
-                return Step::Thaw;
+                return Adjustment::Thaw;
             }
             Freezer::Frozen(_) | Freezer::Unknown | Freezer::Thawed => {}
         }
@@ -86,13 +86,13 @@ impl AttemptReconciler {
             .warning_signal
             .filter(|_| running.control.warned_of != limit);
         match left.zip(warning) {
-            Some((left, warning)) if left <= warning.before => Step::Warn(warning.signal),
-            Some((left, warning)) => Step::Wait(Some(left.minus(warning.before))),
-            None => Step::Wait(left),
+            Some((left, warning)) if left <= warning.before => Adjustment::Warn(warning.signal),
+            Some((left, warning)) => Adjustment::Wait(Some(left.minus(warning.before))),
+            None => Adjustment::Wait(left),
         }
     }
 
-    /// Records the result of [`Step::Freeze`]. After an error, the suspension is given up.
+    /// Records the result of [`Adjustment::Freeze`]. After an error, the suspension is given up.
     pub fn on_freeze(&mut self, running: &mut Running, result: Result<(), String>, now: Millis) {
         match result {
             Ok(()) => {
@@ -103,7 +103,7 @@ impl AttemptReconciler {
         }
     }
 
-    /// Records that [`Step::Thaw`] has succeeded.
+    /// Records that [`Adjustment::Thaw`] has succeeded.
     pub fn on_thawed(&mut self) {
         self.freezer = Freezer::Thawed;
     }
@@ -208,7 +208,7 @@ impl Running {
             .map(ControlEvent::Kept)
     }
 
-    /// Records that [`Step::Warn`] was executed.
+    /// Records that [`Adjustment::Warn`] was executed.
     pub fn on_warned(&mut self, spec: &JobSpec) {
         self.control.warned_of = self.time_limit(spec);
     }
@@ -259,25 +259,25 @@ mod tests {
                 .set_desired(Some(desired), &self.2, Millis::seconds(at));
         }
 
-        /// Executes steps up to a wait or the time limit, and returns them.
-        fn steps(&mut self, at: u64) -> Vec<Step> {
+        /// Makes adjustments up to a wait or the time limit, and returns them.
+        fn steps(&mut self, at: u64) -> Vec<Adjustment> {
             let (Fixture(reconciler, running, spec), now) = (self, Millis::seconds(at));
             let mut steps = Vec::new();
             loop {
-                let step = reconciler.next_step(running, spec, false, now);
-                steps.push(step);
-                match step {
-                    Step::Freeze => reconciler.on_freeze(running, Ok(()), now),
-                    Step::Thaw => reconciler.on_thawed(),
-                    Step::Warn(_) => running.on_warned(spec),
-                    Step::TimeOut | Step::Wait(_) => return steps,
+                let adjustment = reconciler.next_adjustment(running, spec, false, now);
+                steps.push(adjustment);
+                match adjustment {
+                    Adjustment::Freeze => reconciler.on_freeze(running, Ok(()), now),
+                    Adjustment::Thaw => reconciler.on_thawed(),
+                    Adjustment::Warn(_) => running.on_warned(spec),
+                    Adjustment::TimeOut | Adjustment::Wait(_) => return steps,
                 }
             }
         }
     }
 
-    fn wait(seconds: u64) -> Step {
-        Step::Wait(Some(Millis::seconds(seconds)))
+    fn wait(seconds: u64) -> Adjustment {
+        Adjustment::Wait(Some(Millis::seconds(seconds)))
     }
 
     #[test]
@@ -285,19 +285,22 @@ mod tests {
         let mut attempt = Fixture::new();
         attempt.desire(30, Some(1), 100);
         assert_eq!(attempt.0.event(&attempt.1, Millis(0)), None);
-        assert_eq!(attempt.steps(30), [Step::Freeze, wait(5)]);
+        assert_eq!(attempt.steps(30), [Adjustment::Freeze, wait(5)]);
         assert_eq!(
             attempt.0.event(&attempt.1, Millis(0)),
             Some(ControlEvent::Frozen(1))
         );
         attempt.0 = AttemptReconciler::default();
         attempt.desire(20, None, 100);
-        assert_eq!(attempt.steps(500), [Step::Freeze, wait(5)]);
+        assert_eq!(attempt.steps(500), [Adjustment::Freeze, wait(5)]);
         attempt.desire(1_000, None, 100);
-        assert_eq!(attempt.steps(1_000), [Step::Thaw, wait(60)]);
-        assert_eq!(attempt.steps(1_060), [Step::Warn(Signal::Usr1), wait(10)]);
+        assert_eq!(attempt.steps(1_000), [Adjustment::Thaw, wait(60)]);
+        assert_eq!(
+            attempt.steps(1_060),
+            [Adjustment::Warn(Signal::Usr1), wait(10)]
+        );
         attempt.desire(1_070, Some(2), 100);
-        assert_eq!(attempt.steps(1_070), [Step::TimeOut]);
+        assert_eq!(attempt.steps(1_070), [Adjustment::TimeOut]);
     }
 
     #[test]
@@ -309,21 +312,24 @@ mod tests {
             Err("no freezer".into()),
             Millis::seconds(30),
         );
-        assert_eq!(attempt.steps(40), [Step::Thaw, wait(50)]);
+        assert_eq!(attempt.steps(40), [Adjustment::Thaw, wait(50)]);
         let failed = ControlEvent::NotFrozen(1, "no freezer".into());
         assert_eq!(attempt.0.event(&attempt.1, Millis(0)), Some(failed));
         attempt.desire(50, Some(2), 100);
-        assert_eq!(attempt.steps(50), [Step::Freeze, wait(5)]);
+        assert_eq!(attempt.steps(50), [Adjustment::Freeze, wait(5)]);
     }
 
     #[test]
     fn longer_limit_is_announced_again_and_shorter_one_leaves_the_grace_period() {
         let mut attempt = Fixture::new();
-        assert_eq!(attempt.steps(90), [Step::Warn(Signal::Usr1), wait(10)]);
+        assert_eq!(
+            attempt.steps(90),
+            [Adjustment::Warn(Signal::Usr1), wait(10)]
+        );
         attempt.desire(95, None, 200);
-        assert_eq!(attempt.steps(95), [Step::Thaw, wait(95)]);
+        assert_eq!(attempt.steps(95), [Adjustment::Thaw, wait(95)]);
         attempt.desire(150, None, 1);
-        assert_eq!(attempt.steps(150), [Step::TimeOut]);
+        assert_eq!(attempt.steps(150), [Adjustment::TimeOut]);
         assert_eq!(attempt.1.time_limit(&attempt.2), Some(Millis::seconds(150)));
     }
 
@@ -340,9 +346,10 @@ mod tests {
         attempt.steps(30);
         let grace = attempt.1.shortened_stop(stop).map(|stop| stop.grace);
         assert_eq!(grace, Some(SUSPENDED_GRACE_PERIOD_MAX));
-        let step = attempt
-            .0
-            .next_step(&mut attempt.1, &attempt.2, true, Millis::seconds(31));
-        assert_eq!(step, Step::Thaw);
+        let adjustment =
+            attempt
+                .0
+                .next_adjustment(&mut attempt.1, &attempt.2, true, Millis::seconds(31));
+        assert_eq!(adjustment, Adjustment::Thaw);
     }
 }

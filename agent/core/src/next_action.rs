@@ -8,9 +8,9 @@ use model::jobs::assignment::StopCause;
 use model::jobs::attempt::StartInfo;
 
 use crate::container::ContainerState;
+use crate::init_steps::InitStepPhase;
 use crate::outcome::{AttemptOutcome, container_missing, exited, never_started, not_started};
 use crate::progress::AttemptProgress;
-use crate::steps::StepPhase;
 
 /// Failed tries to create or start an attempt after which the node gives up.
 const START_TRIES: u32 = 5;
@@ -32,8 +32,8 @@ pub enum Action {
     Finalize(AttemptOutcome),
     /// Remove the container, which has not started, then finalize with this outcome.
     RemoveUnstarted(AttemptOutcome),
-    /// Remove the container of the init step that has ended, then persist [`StepPhase::Next`].
-    RemoveStep,
+    /// Remove the container of the init step that has ended, then persist [`InitStepPhase::Next`].
+    RemoveInitStep,
     /// Remove everything that is left of the attempt.
     CleanUp,
 }
@@ -46,12 +46,14 @@ pub fn next_action(
     stop: Option<StopCause>,
 ) -> Action {
     let progress = match progress.running().map(|running| running.steps.phase) {
-        Some(StepPhase::Ended) => {
-            return stop.map_or(Action::RemoveStep, |it| Action::Finalize(never_started(it)));
+        Some(InitStepPhase::Ended) => {
+            return stop.map_or(Action::RemoveInitStep, |it| {
+                Action::Finalize(never_started(it))
+            });
         }
         // A later step starts like the first.
-        Some(StepPhase::Next) => &AttemptProgress::Accepted,
-        Some(StepPhase::Started) | None => progress,
+        Some(InitStepPhase::Next) => &AttemptProgress::Accepted,
+        Some(InitStepPhase::Started) | None => progress,
     };
     match (progress, state) {
         (AttemptProgress::Finished(_), _) => Action::CleanUp,

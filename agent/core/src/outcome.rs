@@ -2,7 +2,7 @@
 
 use model::jobs::assignment::{ExitReport, StopCause};
 use model::jobs::attempt::{ExitStatus, Outcome, StartInfo, Usage};
-use model::jobs::execution::Step;
+use model::jobs::execution::InitStep;
 use model::{Bytes, Timestamp};
 
 use crate::container::{ShimExit, ShimStop, Signal};
@@ -248,7 +248,7 @@ fn stop_message(cause: StopCause) -> &'static str {
 }
 
 /// True if the attempt goes on after an init step with this result.
-pub fn continues_after(step: &Step, result: &AttemptOutcome) -> bool {
+pub fn continues_after(step: &InitStep, result: &AttemptOutcome) -> bool {
     let has_failed = [Outcome::Failed, Outcome::OutOfMemory, Outcome::StartFailed];
     let has_failed = has_failed.contains(&result.outcome) && result.exit.code.is_some();
     result.outcome == Outcome::Succeeded || step.ignore_error && has_failed

@@ -7,7 +7,7 @@ use model::jobs::signal::Signal;
 use model::unit::Millis;
 use serde::{Deserialize, Serialize};
 
-use crate::steps::StepProgress;
+use crate::init_steps::InitStepProgress;
 
 /// Persisted state of an attempt.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -60,7 +60,7 @@ pub struct Running {
     /// Suspensions and changes of the time limit.
     pub control: ControlProgress,
     /// Its init steps.
-    pub steps: StepProgress,
+    pub steps: InitStepProgress,
 }
 
 /// What a worker has done about the [`DesiredState`] of an attempt. Times are since boot.

@@ -1,4 +1,4 @@
-//! Uploads to the job directory, and removal of files there. Only for the owner of the job.
+//! Writes and removes files in the job directory. Only for the owner of the job.
 //!
 //! These changes are not commands, so front ends record them in the audit log: see
 //! [`crate::history::audit::PendingEvent`].
@@ -30,17 +30,17 @@ use crate::limits::{BODY_CHUNK_TIMEOUT, UPLOAD_BYTES_MAX, UPLOAD_RATE_MIN};
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 
-/// Maximum size of an upload.
-struct UploadLimit {
+/// Maximum size of a file.
+struct FileLimit {
     bytes: u64,
     /// The disk quota that limits the size, if it is less than [`UPLOAD_BYTES_MAX`].
     quota: Option<QuotaSubject>,
 }
 
-/// An upload, with the number of bytes received and the time spent waiting for them. Time in which
+/// A file, with the number of bytes received and the time spent waiting for them. Time in which
 /// the node accepts no data does not count.
-struct Upload<S> {
-    limit: UploadLimit,
+struct IncomingFile<S> {
+    limit: FileLimit,
     chunks: S,
     bytes: u64,
     waited: Duration,
@@ -122,14 +122,14 @@ async fn write_file<E: Display + Send + 'static>(
         .find_file(id, query.attempt, query.path, Access::Write)
         .await?;
     let attempt = target.file.attempt.to_string();
-    let limit = UploadLimit::new(&target.disk_quotas);
+    let limit = FileLimit::new(&target.disk_quotas);
     if limit.bytes == 0 || size.is_some_and(|bytes| bytes > limit.bytes) {
         return Err(limit.exceeded().into());
     }
     let bytes_max = limit.bytes;
     let files = caller.service.backend().files();
-    let content = Box::pin(limit_upload(content, limit));
-    // If this future is dropped, the node aborts the upload and discards the partial file.
+    let content = Box::pin(limit_file(content, limit));
+    // If this future is dropped, the node aborts the transfer and discards the partial file.
     let written = tokio::select! {
         written = files.write(target.file, bytes_max, target.disk_quotas, content) => written,
         error = caller.access_revoked(Some(id.job)) => Err(error),
@@ -143,14 +143,14 @@ async fn write_file<E: Display + Send + 'static>(
     })
 }
 
-impl UploadLimit {
-    fn new(quotas: &[RemainingQuota]) -> UploadLimit {
+impl FileLimit {
+    fn new(quotas: &[RemainingQuota]) -> FileLimit {
         match quotas.iter().min_by_key(|quota| quota.bytes) {
-            Some(quota) if quota.bytes.0 < UPLOAD_BYTES_MAX => UploadLimit {
+            Some(quota) if quota.bytes.0 < UPLOAD_BYTES_MAX => FileLimit {
                 bytes: quota.bytes.0,
                 quota: Some(quota.subject.clone()),
             },
-            Some(_) | None => UploadLimit {
+            Some(_) | None => FileLimit {
                 bytes: UPLOAD_BYTES_MAX,
                 quota: None,
             },
@@ -172,38 +172,38 @@ impl UploadLimit {
     }
 }
 
-/// Like [`limit_upload`] for a volume, whose size is the concern of its file system.
+/// Like [`limit_file`] for a volume, whose size is the concern of its file system.
 pub(super) fn limit_rate(body: Body) -> crate::backend::files::Content {
-    Box::pin(limit_upload(
+    Box::pin(limit_file(
         body.into_data_stream(),
-        UploadLimit {
+        FileLimit {
             bytes: u64::MAX,
             quota: None,
         },
     ))
 }
 
-/// Limits the size of an upload, the pauses in it, and its average rate to at least
+/// Limits the size of a file, the pauses in it, and its average rate to at least
 /// [`UPLOAD_RATE_MIN`].
-fn limit_upload<E: Display + Send + 'static>(
+fn limit_file<E: Display + Send + 'static>(
     content: impl Stream<Item = Result<Bytes, E>> + Send + Unpin + 'static,
-    limit: UploadLimit,
+    limit: FileLimit,
 ) -> impl Stream<Item = Result<Bytes, BackendError>> + Send + 'static {
-    let upload = Upload {
+    let file = IncomingFile {
         limit,
         chunks: content,
         bytes: 0,
         waited: Duration::ZERO,
     };
-    stream::unfold(Some(upload), async |upload| {
-        let mut upload = upload?;
-        let chunk = upload.next().await?;
-        let rest = chunk.is_ok().then_some(upload);
+    stream::unfold(Some(file), async |file| {
+        let mut file = file?;
+        let chunk = file.next().await?;
+        let rest = chunk.is_ok().then_some(file);
         Some((chunk, rest))
     })
 }
 
-impl<S, E> Upload<S>
+impl<S, E> IncomingFile<S>
 where
     S: Stream<Item = Result<Bytes, E>> + Unpin,
     E: Display,

@@ -9,10 +9,10 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use api_types::files::staging;
+use api_types::jobs::init_step;
 use api_types::jobs::request::{
     self as api, DEFAULT_CPU, DEFAULT_GRACE_SECONDS, DEFAULT_MEMORY_BYTES, JobRequest,
 };
-use api_types::jobs::step;
 use api_types::notifications;
 use api_types::problem::FieldError;
 use api_types::sessions::terminal::{
@@ -22,7 +22,7 @@ use model::files::staging::{Input, Location, Output, Staging};
 use model::files::upload::Attachments;
 use model::jobs::array::ArraySpec;
 use model::jobs::dependency::Dependency;
-use model::jobs::execution::{Execution, ProcessPaths, Step, WorkMount};
+use model::jobs::execution::{Execution, InitStep, ProcessPaths, WorkMount};
 use model::jobs::image;
 use model::jobs::index_set::IndexSet;
 use model::jobs::retry::{Cause, MemoryGrowth, Retry};
@@ -302,7 +302,7 @@ pub(crate) fn spec_to_api(spec: &JobSpec) -> JobRequest {
     let notify = spec.notify.as_deref();
     let placement = spec.placement();
     let execution = spec.execution().clone();
-    let mount = |WorkMount { path, target }| step::WorkMount { path, target };
+    let mount = |WorkMount { path, target }| init_step::WorkMount { path, target };
     let request = JobRequest {
         name: Some(spec.name.clone()),
         tags: spec.tags.clone(),
@@ -651,7 +651,7 @@ fn take_execution(request: &mut JobRequest) -> Option<Arc<Execution>> {
         web_port: request.web_port,
         debug: request.debug,
         mounts: mounts
-            .map(|step::WorkMount { path, target }| WorkMount { path, target })
+            .map(|init_step::WorkMount { path, target }| WorkMount { path, target })
             .collect(),
         init_steps: steps.map(step_from_api).collect(),
         ..Execution::default()
@@ -659,8 +659,8 @@ fn take_execution(request: &mut JobRequest) -> Option<Arc<Execution>> {
     (execution != *Execution::DEFAULT).then(|| Arc::new(execution))
 }
 
-fn step_from_api(step: step::Step) -> Step {
-    Step {
+fn step_from_api(step: init_step::InitStep) -> InitStep {
+    InitStep {
         image: step.image,
         argv: step.argv,
         entrypoint: step.entrypoint,
@@ -675,8 +675,8 @@ fn step_from_api(step: step::Step) -> Step {
     }
 }
 
-fn step_to_api(step: Step) -> step::Step {
-    step::Step {
+fn step_to_api(step: InitStep) -> init_step::InitStep {
+    init_step::InitStep {
         image: step.image.as_deref().map(image::familiar),
         argv: step.argv,
         entrypoint: step.entrypoint,

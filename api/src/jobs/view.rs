@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api_types::jobs::{self as api, JobState, ReasonCode, TaskGroup, step};
+use api_types::jobs::{self as api, JobState, ReasonCode, TaskGroup, init_step};
 use model::jobs::array::{Array, ArraySpec};
 use model::jobs::attempt::{Attempt, AttemptResult, ContainerUse, Outcome, Usage};
-use model::jobs::execution::StepResult;
+use model::jobs::execution::InitStepResult;
 use model::jobs::index_set::IndexSet;
 use model::jobs::query::ActiveState;
 use model::jobs::spec::JobSpec;
@@ -738,8 +738,8 @@ fn task_counts(spec: &ArraySpec, mut counts: BTreeMap<JobState, u64>) -> Vec<Tas
 }
 
 /// Converts the results of init steps.
-fn step_results(results: &[StepResult]) -> Vec<step::StepResult> {
-    let convert = |result: &StepResult| step::StepResult {
+fn step_results(results: &[InitStepResult]) -> Vec<init_step::InitStepResult> {
+    let convert = |result: &InitStepResult| init_step::InitStepResult {
         started_at: time(result.started_at),
         finished_at: time(result.finished_at),
         exit_code: result.exit_code,

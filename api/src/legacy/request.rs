@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use api_types::files::staging::Input;
 use api_types::history::import::{DESCRIPTION, GIB, IMAGE};
+use api_types::jobs::init_step::WorkMount;
 use api_types::jobs::request::{Compat, JobRequest, Network, VolumeMount};
 use api_types::jobs::split_task_number;
-use api_types::jobs::step::WorkMount;
 use api_types::notifications::NotifyEvent;
 use model::limits::ANNOTATION_BYTES_MAX;
 use serde::Deserialize;

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use api_types::files::staging::Input;
-use api_types::jobs::step::WorkMount;
+use api_types::jobs::init_step::WorkMount;
 use model::files::mount::{invalid_work_target, overlaps, reserved_mount_path};
 use model::limits::{JOB_MOUNTS_MAX, PATH_BYTES_MAX};
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+use api_types::jobs::init_step::{INIT_STEPS_MAX, InitStep};
 use api_types::jobs::request::JobRequest;
-use api_types::jobs::step::{INIT_STEPS_MAX, Step};
 use model::jobs::execution::IMAGE_PLACEHOLDER;
 use model::limits::{MEMORY_MIN, NAME_BYTES_MAX, SELECTOR_VALUES_MAX};
 use model::name::is_valid_name;
@@ -219,7 +219,7 @@ fn set_executors(executors: &[Executor], job: &mut JobRequest) -> Result<(), Err
     let to_step = |executor: &Executor| {
         let path = |text: &Option<String>| text.as_deref().filter(|it| !it.is_empty()).map(escape);
         let env = job.env.iter().chain(entries(executor.env.as_ref()));
-        Step {
+        InitStep {
             image: Some(executor.image.clone()),
             argv: executor.command.clone(),
             entrypoint: None,

@@ -1,12 +1,12 @@
 //! Jobs, their attempts and their resource usage.
 
 pub mod diagnosis;
+pub mod init_step;
 pub mod overview;
 pub mod request;
 pub mod schedule;
 pub mod sizing;
 mod state;
-pub mod step;
 pub mod tasks;
 pub mod template;
 pub mod top;
@@ -18,8 +18,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use self::init_step::InitStepResult;
 use self::request::JobRequest;
-use self::step::StepResult;
 use crate::notifications::DeliveryFailure;
 
 pub use self::state::{JobState, ReasonCode};
@@ -303,7 +303,7 @@ pub struct Attempt {
     pub gpus: Vec<String>,
     /// Its init steps that have ended, in their order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub steps: Vec<StepResult>,
+    pub steps: Vec<InitStepResult>,
     /// Exit code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i32>,

@@ -20,7 +20,7 @@ type Change = ChangeMembers<u64, BasicNode>;
 
 /// The next step of a membership change.
 #[derive(PartialEq, Eq, Debug)]
-enum Step {
+enum Transition {
     /// The members are as requested.
     Done,
     /// Commit a change; `retain` keeps a removed voter as a learner.
@@ -65,9 +65,9 @@ impl RaftNode {
                 let leader = metrics.current_leader.map(NodeId);
                 return Err(RaftError::NotLeader { leader });
             }
-            match next_step(self.me().0, &current(&metrics), &voters, &all) {
-                Step::Done => return Ok(()),
-                Step::Change { change, retain } => {
+            match next_transition(self.me().0, &current(&metrics), &voters, &all) {
+                Transition::Done => return Ok(()),
+                Transition::Change { change, retain } => {
                     let retain = retain || !self.can_apply(&change, &voters).await;
                     if retain && matches!(change, ChangeMembers::RemoveNodes(_)) {
                         release_checks += 1;
@@ -76,13 +76,13 @@ impl RaftNode {
                         self.change(change, retain).await?;
                     }
                 }
-                Step::Promote(node) => {
+                Transition::Promote(node) => {
                     self.wait_caught_up(node).await?;
                     self.change(ChangeMembers::AddVoterIds(BTreeSet::from([node])), true)
                         .await?;
                 }
                 // To the most advanced responsive voter; all others stay voters.
-                Step::TransferLeadership => self.transfer_leadership(None).await?,
+                Transition::TransferLeadership => self.transfer_leadership(None).await?,
             }
         }
         Err(RaftError::Membership {
@@ -196,11 +196,16 @@ fn current(metrics: &openraft::RaftMetrics<TypeConfig>) -> Members {
 }
 
 /// Plans addresses and new learners first, then new voters one by one, then removals one by one.
-fn next_step(me: u64, now: &Members, voters: &BTreeSet<u64>, all: &BTreeMap<u64, String>) -> Step {
+fn next_transition(
+    me: u64,
+    now: &Members,
+    voters: &BTreeSet<u64>,
+    all: &BTreeMap<u64, String>,
+) -> Transition {
     // An interrupted change leaves the joint configuration, which tolerates fewer failures. An
     // empty change completes it.
     if now.joint {
-        return Step::Change {
+        return Transition::Change {
             change: ChangeMembers::AddVoterIds(BTreeSet::new()),
             retain: true,
         };
@@ -211,41 +216,41 @@ fn next_step(me: u64, now: &Members, voters: &BTreeSet<u64>, all: &BTreeMap<u64,
         .find(|(id, addr)| now.all.get(id).is_some_and(|at| at != *addr));
     if let Some((id, addr)) = changed {
         let change = ChangeMembers::SetNodes(BTreeMap::from([(*id, node(addr))]));
-        return Step::Change {
+        return Transition::Change {
             change,
             retain: true,
         };
     }
     if let Some((id, addr)) = all.iter().find(|(id, _)| !now.all.contains_key(id)) {
         let change = ChangeMembers::AddNodes(BTreeMap::from([(*id, node(addr))]));
-        return Step::Change {
+        return Transition::Change {
             change,
             retain: true,
         };
     }
     if let Some(id) = voters.difference(&now.voters).next() {
-        return Step::Promote(*id);
+        return Transition::Promote(*id);
     }
     // Other voters first: a leader that must leave is removed by its successor.
     let mut leaving = now.voters.difference(voters);
     if let Some(id) = leaving.clone().find(|id| **id != me) {
         let change = ChangeMembers::RemoveVoters(BTreeSet::from([*id]));
-        return Step::Change {
+        return Transition::Change {
             change,
             retain: all.contains_key(id),
         };
     }
     if leaving.next().is_some() {
-        return Step::TransferLeadership;
+        return Transition::TransferLeadership;
     }
     if let Some(id) = now.all.keys().find(|id| !all.contains_key(id)) {
         let change = ChangeMembers::RemoveNodes(BTreeSet::from([*id]));
-        return Step::Change {
+        return Transition::Change {
             change,
             retain: false,
         };
     }
-    Step::Done
+    Transition::Done
 }
 
 #[cfg(test)]
@@ -264,25 +269,25 @@ mod tests {
         }
     }
 
-    fn step(now: &Members, voters: &[u64], all: &[u64]) -> Step {
-        next_step(1, now, &voters.iter().copied().collect(), &named(all))
+    fn transition(now: &Members, voters: &[u64], all: &[u64]) -> Transition {
+        next_transition(1, now, &voters.iter().copied().collect(), &named(all))
     }
 
     #[test]
     fn new_head_is_a_learner_before_it_votes() {
         let change = ChangeMembers::AddNodes(named_nodes(&[2]));
-        let expected = Step::Change {
+        let expected = Transition::Change {
             change,
             retain: true,
         };
-        assert_eq!(step(&members(&[1], &[1]), &[1, 2], &[1, 2]), expected);
+        assert_eq!(transition(&members(&[1], &[1]), &[1, 2], &[1, 2]), expected);
         assert_eq!(
-            step(&members(&[1], &[1, 2]), &[1, 2], &[1, 2]),
-            Step::Promote(2)
+            transition(&members(&[1], &[1, 2]), &[1, 2], &[1, 2]),
+            Transition::Promote(2)
         );
         assert_eq!(
-            step(&members(&[1, 2], &[1, 2]), &[1, 2], &[1, 2]),
-            Step::Done
+            transition(&members(&[1, 2], &[1, 2]), &[1, 2], &[1, 2]),
+            Transition::Done
         );
     }
 
@@ -291,32 +296,35 @@ mod tests {
         let now = members(&[1, 2, 3], &[1, 2, 3]);
         let change = ChangeMembers::RemoveVoters(BTreeSet::from([2]));
         assert_eq!(
-            step(&now, &[3], &[3]),
-            Step::Change {
+            transition(&now, &[3], &[3]),
+            Transition::Change {
                 change,
                 retain: false
             }
         );
         assert_eq!(
-            step(&members(&[1, 3], &[1, 3]), &[3], &[3]),
-            Step::TransferLeadership
+            transition(&members(&[1, 3], &[1, 3]), &[3], &[3]),
+            Transition::TransferLeadership
         );
     }
 
     #[test]
     fn demoted_voter_stays_a_learner() {
         let change = ChangeMembers::RemoveVoters(BTreeSet::from([2]));
-        let expected = Step::Change {
+        let expected = Transition::Change {
             change,
             retain: true,
         };
-        assert_eq!(step(&members(&[1, 2], &[1, 2]), &[1], &[1, 2]), expected);
+        assert_eq!(
+            transition(&members(&[1, 2], &[1, 2]), &[1], &[1, 2]),
+            expected
+        );
         let change = ChangeMembers::RemoveNodes(BTreeSet::from([2]));
-        let expected = Step::Change {
+        let expected = Transition::Change {
             change,
             retain: false,
         };
-        assert_eq!(step(&members(&[1], &[1, 2]), &[1], &[1]), expected);
+        assert_eq!(transition(&members(&[1], &[1, 2]), &[1], &[1]), expected);
     }
 
     fn named_nodes(ids: &[u64]) -> BTreeMap<u64, BasicNode> {

@@ -19,6 +19,7 @@ mod apps;
 mod array_reads;
 mod arrays;
 mod command;
+mod costs;
 mod engine;
 mod etcd;
 mod failover;
@@ -30,7 +31,6 @@ mod plan;
 mod report;
 mod rest;
 mod short_tasks;
-mod sizing;
 mod start_latency;
 mod submissions;
 mod transfers;
@@ -129,7 +129,7 @@ fn main() -> anyhow::Result<()> {
         workers::measure(&mut bench)?;
     }
     if is_selected("sizing") {
-        sizing::measure(&mut bench)?;
+        costs::measure(&mut bench)?;
     }
     if selected.is_empty() {
         bench.report.write()?;

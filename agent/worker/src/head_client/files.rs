@@ -10,7 +10,7 @@ mod download;
 mod error;
 mod records;
 mod target;
-mod upload;
+mod write;
 
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
@@ -97,7 +97,7 @@ pub(super) async fn serve(
             FileOperation::Archive(kind) => return archive::send(target, kind, stream).await,
             FileOperation::Write { limit, quotas } => {
                 let quota = client.runner.quota_reservation(quotas);
-                return upload::receive(target, limit, free_space, quota, remeasure, stream).await;
+                return write::receive(target, limit, free_space, quota, remeasure, stream).await;
             }
             FileOperation::Records(_) | FileOperation::Unpack => Err(unsupported()),
             FileOperation::Remove => {
@@ -128,7 +128,7 @@ async fn serve_foreign(
             }
             FileOperation::Read => return download::send(target, stream).await,
             FileOperation::Archive(kind) => return archive::send(target, kind, stream).await,
-            FileOperation::Unpack if is_volume => return upload::unpack(target, stream).await,
+            FileOperation::Unpack if is_volume => return write::unpack(target, stream).await,
             _ => Err(unsupported()),
         },
         Err(error) => Err(error),

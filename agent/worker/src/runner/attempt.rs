@@ -10,12 +10,12 @@ mod debug;
 mod end;
 mod extend;
 mod hooks;
+mod init_steps;
 mod limits;
 mod memory;
 mod running;
 mod scratch;
 mod staging;
-mod steps;
 mod turn;
 mod usage;
 
@@ -28,6 +28,7 @@ use agent_core::backoff::Backoff;
 use agent_core::clock;
 use agent_core::container::ContainerState;
 use agent_core::cpu_set::CpuSet;
+use agent_core::init_steps::InitStepPhase;
 use agent_core::next_action::{
     Action, StartRetries, fail_if_container_missing, fail_if_retries_exhausted, next_action,
     wait_if_previous_remain,
@@ -35,7 +36,6 @@ use agent_core::next_action::{
 use agent_core::outcome::terminal_error;
 use agent_core::progress::{AttemptProgress, PersistedAttempt, Running, StopCondition};
 use agent_core::runtime_error::RuntimeError;
-use agent_core::steps::StepPhase;
 use model::jobs::assignment::{Assignment, AttemptEvent, AttemptRef};
 use model::jobs::attempt::{StartInfo, Usage};
 use runtime::blocking;
@@ -217,7 +217,7 @@ impl AttemptRunner {
                 Action::RecordStarted(started) => self.record_started(started, None).await?,
                 Action::Wait => self.watch().await,
                 Action::Finalize(result) => self.end_step(result).await?,
-                Action::RemoveStep => Box::pin(self.remove_step()).await?,
+                Action::RemoveInitStep => Box::pin(self.remove_step()).await?,
                 Action::RemoveUnstarted(result) => self.remove_unstarted(result).await?,
                 Action::CleanUp => return self.clean_up().await,
             }
@@ -421,7 +421,7 @@ impl AttemptRunner {
     ) -> Result<(), StateDbError> {
         self.failures = 0;
         if let AttemptProgress::Running(running) = &mut self.persisted.progress {
-            running.steps.phase = StepPhase::Started;
+            running.steps.phase = InitStepPhase::Started;
             // The new shim has only the deadlines of its launch.
             self.stop_time = None;
             self.save().await?;

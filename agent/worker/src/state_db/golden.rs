@@ -42,11 +42,11 @@ fn records_match_the_golden_file() {
             suspended_for: Millis(300),
             warned_of: Some(Millis(90_000)),
         },
-        steps: agent_core::steps::StepProgress {
+        steps: agent_core::init_steps::InitStepProgress {
             ended: vec![fixtures::step_result()],
             usage: fixtures::exit_report().usage,
             missing_output: Some("no space".into()),
-            phase: agent_core::steps::StepPhase::Next,
+            phase: agent_core::init_steps::InitStepPhase::Next,
         },
     };
     let progress = [

@@ -9,7 +9,7 @@ use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
-use super::step::{INIT_STEPS_MAX, Step, WorkMount};
+use super::init_step::{INIT_STEPS_MAX, InitStep, WorkMount};
 use crate::files::staging::{Input, Output};
 use crate::files::upload::EnvironmentRequest;
 use crate::notifications::NotifyEvent;
@@ -76,7 +76,7 @@ pub struct JobRequest {
     /// Containers that run one after the other before the program, at most 32.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "deserialize_steps")]
-    pub init_steps: Vec<Step>,
+    pub init_steps: Vec<InitStep>,
     /// CPU cores, in steps of 0.001. Default: 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu: Option<f64>,
@@ -456,7 +456,7 @@ fn deserialize_jobs<'de, D: Deserializer<'de>>(json: D) -> Result<Vec<JobRequest
     json.deserialize_seq(BoundedList(BATCH_MAX, "jobs", PhantomData))
 }
 
-fn deserialize_steps<'de, D: Deserializer<'de>>(json: D) -> Result<Vec<Step>, D::Error> {
+fn deserialize_steps<'de, D: Deserializer<'de>>(json: D) -> Result<Vec<InitStep>, D::Error> {
     json.deserialize_seq(BoundedList(INIT_STEPS_MAX, "steps", PhantomData))
 }
 

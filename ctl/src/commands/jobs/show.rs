@@ -1,8 +1,8 @@
 //! `show`: print the details of a job, or its job file.
 
 use api_types::files::results::{Progress, Summary};
+use api_types::jobs::init_step::{InitStep, InitStepResult};
 use api_types::jobs::request::{DEFAULT_GRACE_SECONDS, JobRequest, Network, PullPolicy};
-use api_types::jobs::step::{Step, StepResult};
 use api_types::jobs::{ArrayStatus, Attempt, Job, JobState, LiveUsage, Usage};
 use api_types::scheduling::priority::Priority;
 use serde::Serialize;
@@ -613,7 +613,7 @@ fn step_fields(job: &Job) -> [Field; 2] {
 }
 
 /// For example `2. make check (in gcc:14): exit code 1, ignored`.
-fn step_line(number: usize, step: &Step, result: Option<&StepResult>) -> String {
+fn step_line(number: usize, step: &InitStep, result: Option<&InitStepResult>) -> String {
     let command = command(&JobRequest {
         argv: step.argv.clone(),
         entrypoint: step.entrypoint.clone(),

@@ -1,7 +1,7 @@
 //! `cp`: copy files between this machine and a running job, with SFTP over a session.
 
-mod download;
-mod upload;
+mod from_job;
+mod to_job;
 
 use std::cell::Cell;
 use std::fmt::Display;
@@ -81,7 +81,7 @@ async fn copy(session: &Session, source: &Location, args: &Cp) -> Result<(), Cli
             // A mistyped name is reported before the wait for the job.
             from.metadata().map_err(local_error(from))?;
             let id = running(session, job, enter::list_command).await?;
-            run(session, id, open, async |it| it.upload(from, to).await).await
+            run(session, id, open, async |it| it.send(from, to).await).await
         }
         (Location::Local(from), Location::Local(to)) => {
             let in_volume = |path: &std::path::Path| VolumePath::parse(path.to_str()?);

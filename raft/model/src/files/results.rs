@@ -7,7 +7,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-use crate::jobs::execution::StepResult;
+use crate::jobs::execution::InitStepResult;
 use crate::limits::{INIT_STEPS_MAX, RESULT_BYTES_MAX, RESULT_DEPTH_MAX};
 
 /// The file `$GO_PROGRESS`: lines with a fraction and a text.
@@ -27,7 +27,7 @@ pub struct Results {
     /// True if the attempt has written a summary.
     pub has_summary: bool,
     /// Its init steps that have ended.
-    pub steps: Vec<StepResult>,
+    pub steps: Vec<InitStepResult>,
 }
 
 impl Results {

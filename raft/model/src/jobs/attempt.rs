@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::control::{Control, ControlEvent, DesiredState, Stop, Suspension};
-use super::execution::StepResult;
+use super::execution::InitStepResult;
 use super::idle::{IdlePolicy, IdleStatus};
 use super::prefetch::Chain;
 pub use super::result::{AttemptResult, ContainerUse, ExitStatus, Outcome, StartInfo, Usage};
@@ -113,7 +113,7 @@ impl Attempt {
     }
 
     /// See [`Control::steps`].
-    pub fn steps(&self) -> &[StepResult] {
+    pub fn steps(&self) -> &[InitStepResult] {
         self.control.as_ref().map_or(&[], |it| &it.steps)
     }
 

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
-use super::execution::StepResult;
+use super::execution::InitStepResult;
 use super::idle::IdleStatus;
 use super::result::Outcome;
 use super::sizing::Growth;
@@ -44,7 +44,7 @@ pub struct Control {
     /// Whether it is idle.
     pub idle: IdleStatus,
     /// Its init steps that have ended.
-    pub steps: Vec<StepResult>,
+    pub steps: Vec<InitStepResult>,
     /// Why the last suspension failed or the last extension was not granted in full; may be empty.
     pub message: String,
     /// Set once it has needed more than its automatic memory.
@@ -165,7 +165,7 @@ pub enum ControlEvent {
     /// It has been idle for at least this long; 0 if it is active again.
     Idle(Millis),
     /// These init steps have ended, from the first one on.
-    StepsEnded(Vec<StepResult>),
+    StepsEnded(Vec<InitStepResult>),
     /// It uses this much, which is more than its automatic memory.
     MemoryNeeded(#[serde(with = "versioned::VariantSince::<2>")] Bytes),
     /// Its program has failed with this code, and its container is kept for debugging.

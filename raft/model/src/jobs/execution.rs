@@ -40,7 +40,7 @@ pub struct Execution {
     /// Parts of the working directory that also appear at other paths, in every step.
     pub mounts: Vec<WorkMount>,
     /// Run in this order before the program.
-    pub init_steps: Vec<Step>,
+    pub init_steps: Vec<InitStep>,
     /// Whether all tasks of an array have the same file for standard output, and for standard
     /// error. Set by [`Execution::expand`].
     #[serde(skip)]
@@ -83,7 +83,7 @@ pub struct WorkMount {
 
 /// A program that runs in a container of its own before that of the job.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Step {
+pub struct InitStep {
     /// The image reference; `None`: that of the job.
     pub image: Option<String>,
     /// The argument vector. Empty: the image's default command.
@@ -100,7 +100,7 @@ pub struct Step {
 
 /// An init step that has ended, as its node saw it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct StepResult {
+pub struct InitStepResult {
     /// When it started.
     pub started_at: Timestamp,
     /// When it ended.
@@ -135,7 +135,7 @@ impl Execution {
     /// All texts that the user supplied.
     pub fn texts(&self) -> impl Iterator<Item = &String> {
         let mounts = self.mounts.iter().flat_map(|it| [&it.path, &it.target]);
-        let steps = self.init_steps.iter().flat_map(Step::texts);
+        let steps = self.init_steps.iter().flat_map(InitStep::texts);
         self.paths.texts().chain(mounts).chain(steps)
     }
 
@@ -186,7 +186,7 @@ impl ProcessPaths {
     }
 }
 
-impl Step {
+impl InitStep {
     fn texts(&self) -> impl Iterator<Item = &String> {
         let argv = self.argv.iter().chain(self.entrypoint.iter().flatten());
         let env = self.env.iter().flat_map(|(name, value)| [name, value]);
@@ -218,9 +218,9 @@ mod tests {
 
     #[test]
     fn step_inherits_only_the_image() {
-        let step = |image: Option<&str>| Step {
+        let step = |image: Option<&str>| InitStep {
             image: image.map(Into::into),
-            ..Step::default()
+            ..InitStep::default()
         };
         let mut execution = Execution {
             init_steps: vec![step(Some("first")), step(None)],

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::array::ArraySpec;
 use super::dependency::{After, Dependency};
-use super::execution::{Entrypoint, Execution, IMAGE_PLACEHOLDER, Step, StepResult};
+use super::execution::{Entrypoint, Execution, IMAGE_PLACEHOLDER, InitStep, InitStepResult};
 use super::gang::GangNode;
 use super::result::{AttemptResult, Outcome};
 use super::retry::{self, Retry};
@@ -474,7 +474,7 @@ impl JobSpec {
             .as_deref()
             .map_or(0, Dependency::corresponding_count);
         let ranges = self.array.as_deref().map_or(0, ArraySpec::range_bytes_max);
-        let steps = self.main_step() * size_of::<Step>();
+        let steps = self.main_step() * size_of::<InitStep>();
         let text = text + size_of_val(self.attachments().files.as_slice());
         let text = text + self.encrypted_env.as_deref().map_or(0, <[u8]>::len);
         text + steps + arrays * ranges + self.condition_count() * limits::CONDITION_BYTES
@@ -495,7 +495,7 @@ impl JobSpec {
             .as_ref()
             .map_or(0, |retry| retry.count.min(limits::RETRIES_MAX) as usize)
             + self.auto_memory().map_or(0, |_| limits::MEMORY_RERUNS_MAX);
-        let attempt = limits::RETRY_BYTES + self.main_step() * size_of::<StepResult>();
+        let attempt = limits::RETRY_BYTES + self.main_step() * size_of::<InitStepResult>();
         tasks.min(limits::REQUEUED_TASKS_MAX) * retries * attempt
     }
 

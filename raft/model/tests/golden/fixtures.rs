@@ -16,7 +16,7 @@ use model::jobs::attempt::{
 };
 use model::jobs::control::{Control, DesiredState, Stop, StopReason, Suspension};
 use model::jobs::dependency::FinishedParent;
-use model::jobs::execution::{Execution, ProcessPaths, Step, StepResult, WorkMount};
+use model::jobs::execution::{Execution, InitStep, InitStepResult, ProcessPaths, WorkMount};
 use model::jobs::retry::{MemoryGrowth, Retry};
 use model::jobs::signal::Signal;
 use model::jobs::spec::{ContainerReuse, JobSpec, Program, PullPolicy, VolumeMount};
@@ -258,7 +258,7 @@ fn execution() -> Execution {
             path: "data".into(),
             target: "/work".into(),
         }],
-        init_steps: vec![Step {
+        init_steps: vec![InitStep {
             image: Some("alpine:3".into()),
             argv: vec!["index".into()],
             entrypoint: Some(vec!["env".into()]),
@@ -271,8 +271,8 @@ fn execution() -> Execution {
     }
 }
 
-pub(crate) fn step_result() -> StepResult {
-    StepResult {
+pub(crate) fn step_result() -> InitStepResult {
+    InitStepResult {
         started_at: Timestamp(1_700_000_001_100),
         finished_at: Timestamp(1_700_000_001_200),
         exit_code: Some(3),

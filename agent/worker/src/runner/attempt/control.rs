@@ -1,11 +1,11 @@
-//! Executes the steps of [`AttemptReconciler`]: freezes and thaws a running attempt, and sends its
-//! warning signal.
+//! Executes the adjustments of [`AttemptReconciler`]: freezes and thaws a running attempt, and
+//! sends its warning signal.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use agent_core::clock;
-use agent_core::control::{AttemptReconciler, Step};
+use agent_core::control::{Adjustment, AttemptReconciler};
 use agent_core::progress::{AttemptProgress, ControlProgress, PersistedAttempt};
 use agent_core::runtime_error::RuntimeError;
 use model::jobs::control::DesiredState;
@@ -76,8 +76,8 @@ impl AttemptRunner {
     }
 
     /// Follows the desired state until the attempt has reached its time limit; between steps only
-    /// while it is suspended. Returns the step that was due then. Cancel safe.
-    pub(super) async fn follow_desired_state(&mut self) -> Step {
+    /// while it is suspended. Returns the adjustment that was due then. Cancel safe.
+    pub(super) async fn follow_desired_state(&mut self) -> Adjustment {
         let (spec, is_stopping) = (self.assignment.spec.clone(), self.persisted.stop.is_some());
         let mut extension = self.control.extension.subscribe();
         let mut idle_for = self.control.idle_for.subscribe();
@@ -89,7 +89,7 @@ impl AttemptRunner {
             };
             let (reconciler, now) = (&mut self.control.reconciler, clock::boottime());
             running.set_desired(*self.control.desired.borrow_and_update(), &spec, now);
-            let step = reconciler.next_step(running, &spec, is_stopping, now);
+            let adjustment = reconciler.next_adjustment(running, &spec, is_stopping, now);
             let event = reconciler.event(running, *extension.borrow_and_update());
             let event = event
                 .or(running.memory_event(*memory_needed.borrow_and_update()))
@@ -106,7 +106,7 @@ impl AttemptRunner {
                 self.control.saved = progress;
             }
             if !is_stopping {
-                self.publish_time_limit(step == Step::Freeze);
+                self.publish_time_limit(adjustment == Adjustment::Freeze);
             }
             if self
                 .shared
@@ -115,14 +115,14 @@ impl AttemptRunner {
             {
                 self.shared.notify_outbox();
             }
-            match step {
-                Step::TimeOut => return step,
-                Step::Wait(_) | Step::Warn(_)
+            match adjustment {
+                Adjustment::TimeOut => return adjustment,
+                Adjustment::Wait(_) | Adjustment::Warn(_)
                     if self.is_between_steps() && progress.suspended_since.is_none() =>
                 {
-                    return step;
+                    return adjustment;
                 }
-                Step::Wait(time) => tokio::select! {
+                Adjustment::Wait(time) => tokio::select! {
                     () = sleep(time.map_or(Duration::MAX, |it| Duration::from_millis(it.0))) => {}
                     Ok(()) = self.control.desired.changed() => {}
                     _ = extension.changed() => {}
@@ -130,29 +130,31 @@ impl AttemptRunner {
                     _ = memory_needed.changed() => {}
                     _ = kept_with.changed() => {}
                 },
-                Step::Freeze | Step::Thaw | Step::Warn(_) => self.execute(step).await,
+                Adjustment::Freeze | Adjustment::Thaw | Adjustment::Warn(_) => {
+                    self.execute(adjustment).await
+                }
             }
         }
     }
 
-    async fn execute(&mut self, step: Step) {
-        let result = match step {
-            Step::Warn(signal) => self.shared.runtime.signal(&self.attempt_dir, signal).await,
-            _ => self.set_frozen(step == Step::Freeze).await,
+    async fn execute(&mut self, adjustment: Adjustment) {
+        let result = match adjustment {
+            Adjustment::Warn(signal) => self.shared.runtime.signal(&self.attempt_dir, signal).await,
+            _ => self.set_frozen(adjustment == Adjustment::Freeze).await,
         };
         // The attempt is suspended before its next step instead.
         if result.is_err() && self.init_step().is_some() && self.has_shim_exited() {
             return sleep(RETRY_INTERVAL).await;
         }
         if let Err(error) = &result {
-            tracing::warn!(attempt = %self.attempt_ref.attempt, %error, "{step:?} failed");
+            tracing::warn!(attempt = %self.attempt_ref.attempt, %error, "{adjustment:?} failed");
         }
         let AttemptProgress::Running(running) = &mut self.persisted.progress else {
             return;
         };
         let reconciler = &mut self.control.reconciler;
-        match (step, result) {
-            (Step::Freeze, result) => {
+        match (adjustment, result) {
+            (Adjustment::Freeze, result) => {
                 let result = result.map_err(|error| match error {
                     RuntimeError::Unavailable { reason, .. } => reason,
                     other => other.to_string(),
@@ -160,7 +162,7 @@ impl AttemptRunner {
                 reconciler.on_freeze(running, result, clock::boottime());
             }
             (_, Err(_)) => sleep(RETRY_INTERVAL).await,
-            (Step::Warn(_), Ok(())) => running.on_warned(&self.assignment.spec),
+            (Adjustment::Warn(_), Ok(())) => running.on_warned(&self.assignment.spec),
             (_, Ok(())) => reconciler.on_thawed(),
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::clock;
-use agent_core::steps::{StepPhase, total_usage};
+use agent_core::init_steps::{InitStepPhase, total_usage};
 use agent_core::usage_recorder::{IdleRule, Reading};
 use model::cluster::policy::Network;
 use model::jobs::assignment::Assignment;
@@ -72,7 +72,10 @@ impl AttemptRunner {
         let now = self.shared.runtime.usage(&self.attempt_dir).await.ok();
         let previous = self.steps().map(|steps| steps.usage).unwrap_or_default();
         // In this phase, the container is that of a previous step.
-        let now = now.filter(|_| self.steps().is_none_or(|it| it.phase != StepPhase::Ended));
+        let now = now.filter(|_| {
+            self.steps()
+                .is_none_or(|it| it.phase != InitStepPhase::Ended)
+        });
         let now = now.map(|now| total_usage(previous, now));
         for usage in [previous].into_iter().chain(sampled).chain(now) {
             self.usage = merge(self.usage, usage);

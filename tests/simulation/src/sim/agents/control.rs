@@ -2,7 +2,7 @@
 //! attempt whose CPUs are released does not use them.
 
 use agent_core::container::Signal;
-use agent_core::control::Step;
+use agent_core::control::Adjustment;
 use agent_core::progress::{AttemptProgress, StopCondition};
 use anyhow::{Result, ensure};
 use model::jobs::assignment::{AttemptRef, StopCause};
@@ -11,7 +11,7 @@ use model::{AttemptId, Millis};
 use super::super::World;
 
 impl World {
-    /// Executes the next step. Returns true if the attempt can receive signals.
+    /// Executes the next adjustment. Returns true if the attempt can receive signals.
     pub(super) fn control(&mut self, agent: usize, attempt: AttemptId) -> Result<bool> {
         let now = self.agents[agent].clock.monotonic(self.now);
         let Some(run) = self.run(agent, attempt) else {
@@ -23,9 +23,9 @@ impl World {
         };
         let (spec, before) = (&assignment.spec, running.control);
         running.set_desired(*run.handle.desired.borrow(), spec, now);
-        let step = run
+        let adjustment = run
             .reconciler
-            .next_step(running, spec, state.stop.is_some(), now);
+            .next_adjustment(running, spec, state.stop.is_some(), now);
         let event = run.reconciler.event(running, Millis(0));
         if running.control != before {
             self.save(agent, attempt);
@@ -37,7 +37,7 @@ impl World {
         let Some(process) = &mut self.agents[agent].process else {
             return Ok(false);
         };
-        if step == Step::TimeOut {
+        if adjustment == Adjustment::TimeOut {
             let stop = StopCondition {
                 cause: StopCause::TimeLimit,
                 grace: spec.grace_period,
@@ -48,13 +48,15 @@ impl World {
         if process.attempts.set_control_event(attempt_ref, event) {
             self.report(agent);
         }
-        match step {
-            Step::TimeOut => self.cover("a job reached its time limit"),
-            Step::Freeze | Step::Thaw => self.set_frozen(agent, attempt, step == Step::Freeze),
-            Step::Warn(_) | Step::Wait(_) => {}
+        match adjustment {
+            Adjustment::TimeOut => self.cover("a job reached its time limit"),
+            Adjustment::Freeze | Adjustment::Thaw => {
+                self.set_frozen(agent, attempt, adjustment == Adjustment::Freeze)
+            }
+            Adjustment::Warn(_) | Adjustment::Wait(_) => {}
         }
         self.check_released_cpus(agent, attempt)?;
-        Ok(matches!(step, Step::Wait(_)))
+        Ok(matches!(adjustment, Adjustment::Wait(_)))
     }
 
     fn set_frozen(&mut self, agent: usize, attempt: AttemptId, frozen: bool) {

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use super::{excerpt, is_relative_subpath};
 use crate::files::mount;
-use crate::jobs::execution::{ProcessPaths, Step, WorkMount};
+use crate::jobs::execution::{InitStep, ProcessPaths, WorkMount};
 use crate::jobs::spec::{FieldError, JobSpec, Program, field_error};
 use crate::limits::{
     ARGV_MAX, ENV_MAX, EXEC_BYTES_MAX, INIT_STEPS_MAX, JOB_MOUNTS_MAX, PATH_BYTES_MAX,
@@ -59,7 +59,7 @@ impl JobSpec {
     }
 
     /// Checks a step like the program of a job.
-    fn step_error(&self, step: &Step) -> Option<FieldError> {
+    fn step_error(&self, step: &InitStep) -> Option<FieldError> {
         let image = step.image.as_ref();
         if image.is_some_and(|image| image.is_empty() || self.image.is_empty()) {
             let message = "must not be empty, and requires that the job has an image".into();
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
     use crate::jobs::execution::Execution;
 
-    fn invalid_field(mounts: &[(&str, &str)], init_steps: Vec<Step>) -> Option<String> {
+    fn invalid_field(mounts: &[(&str, &str)], init_steps: Vec<InitStep>) -> Option<String> {
         let mount = |(path, target): &(&str, &str)| WorkMount {
             path: (*path).into(),
             target: (*target).into(),
@@ -170,13 +170,13 @@ mod tests {
 
     #[test]
     fn steps_are_checked_like_jobs() {
-        let reserved = Step {
+        let reserved = InitStep {
             env: vec![("GO_CPUS".into(), "9".into())],
-            ..Step::default()
+            ..InitStep::default()
         };
-        let found = invalid_field(&[], vec![Step::default(), reserved]);
+        let found = invalid_field(&[], vec![InitStep::default(), reserved]);
         assert_eq!(found.as_deref(), Some("init_steps[1].env.GO_CPUS"));
-        let found = invalid_field(&[], vec![Step::default(); INIT_STEPS_MAX + 1]);
+        let found = invalid_field(&[], vec![InitStep::default(); INIT_STEPS_MAX + 1]);
         assert_eq!(found.as_deref(), Some("init_steps"));
     }
 }

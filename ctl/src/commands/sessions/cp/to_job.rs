@@ -17,7 +17,7 @@ use crate::error::CliError;
 
 impl Transfer<SftpSession> {
     /// Copies a file or directory. If `from` itself is a link, it copies the target.
-    pub(super) async fn upload(&self, from: &Path, to: &str) -> Result<(), CliError> {
+    pub(super) async fn send(&self, from: &Path, to: &str) -> Result<(), CliError> {
         let metadata = fs::metadata(from).map_err(local_error(from))?;
         let to = match base_name(&from.to_string_lossy().replace(MAIN_SEPARATOR, "/")) {
             Some(name) if self.is_directory(to).await => join(to, name),
@@ -29,20 +29,15 @@ impl Transfer<SftpSession> {
             }
             Some(_) | None => to.to_owned(),
         };
-        self.upload_entry(from, &metadata, &to).await
+        self.send_entry(from, &metadata, &to).await
     }
 
-    async fn upload_entry(
-        &self,
-        from: &Path,
-        metadata: &Metadata,
-        to: &str,
-    ) -> Result<(), CliError> {
+    async fn send_entry(&self, from: &Path, metadata: &Metadata, to: &str) -> Result<(), CliError> {
         if metadata.is_dir() {
-            return Box::pin(self.upload_directory(from, metadata, to)).await;
+            return Box::pin(self.send_directory(from, metadata, to)).await;
         }
         if metadata.is_file() {
-            return self.upload_file(from, metadata, to).await;
+            return self.send_file(from, metadata, to).await;
         }
         if !metadata.is_symlink() {
             return Err(file_error(from.display(), "not a file, directory or link"));
@@ -57,7 +52,7 @@ impl Transfer<SftpSession> {
         created.map_err(|error| remote_error(to, error))
     }
 
-    async fn upload_directory(
+    async fn send_directory(
         &self,
         from: &Path,
         metadata: &Metadata,
@@ -73,22 +68,17 @@ impl Transfer<SftpSession> {
         for entry in entries {
             let entry = entry.map_err(local_error(from))?;
             let (path, name) = (entry.path(), entry.file_name());
-            let upload = async {
+            let send = async {
                 let to = join(to, name.to_str().ok_or_else(|| not_utf8(&path))?);
                 let metadata = entry.metadata().map_err(local_error(&path))?;
-                self.upload_entry(&path, &metadata, &to).await
+                self.send_entry(&path, &metadata, &to).await
             };
-            self.report(upload.await);
+            self.report(send.await);
         }
         Ok(())
     }
 
-    async fn upload_file(
-        &self,
-        from: &Path,
-        metadata: &Metadata,
-        to: &str,
-    ) -> Result<(), CliError> {
+    async fn send_file(&self, from: &Path, metadata: &Metadata, to: &str) -> Result<(), CliError> {
         let mut source = File::open(from).map_err(local_error(from))?;
         let flags = OpenFlags::WRITE | OpenFlags::CREATE | OpenFlags::TRUNCATE;
         let attrs = with_mode(mode(metadata));

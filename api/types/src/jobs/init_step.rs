@@ -10,7 +10,8 @@ use utoipa::ToSchema;
 /// inherits only the image from the job.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct Step {
+#[schema(as = Step)]
+pub struct InitStep {
     /// Container image. Default: that of the job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
@@ -52,7 +53,8 @@ pub struct WorkMount {
 
 /// An init step that has ended.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
-pub struct StepResult {
+#[schema(as = StepResult)]
+pub struct InitStepResult {
     /// Start time, by the node's clock.
     pub started_at: String,
     /// End time, by the node's clock.

@@ -5,14 +5,14 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::sync::Arc;
 
 use agent_core::clock;
-use agent_core::control::Step as ControlStep;
+use agent_core::control::Adjustment;
+use agent_core::init_steps::{InitStepPhase, InitStepProgress};
 use agent_core::outcome::{AttemptOutcome, continues_after, limit_exceeded};
 use agent_core::progress::AttemptProgress;
 use agent_core::runtime_error::RuntimeError;
-use agent_core::steps::{StepPhase, StepProgress};
 use model::jobs::assignment::{Assignment, StopCause};
 use model::jobs::attempt::{Outcome, StartInfo};
-use model::jobs::execution::{Step, StepResult};
+use model::jobs::execution::{InitStep, InitStepResult};
 use model::{Bytes, Millis};
 use runtime::blocking;
 use tokio::time::sleep_until;
@@ -26,7 +26,7 @@ const LOG_MODE: u32 = 0o640;
 
 impl AttemptRunner {
     /// `None` before the start of the first step.
-    pub(super) fn steps(&self) -> Option<&StepProgress> {
+    pub(super) fn steps(&self) -> Option<&InitStepProgress> {
         self.persisted.progress.running().map(|it| &it.steps)
     }
 
@@ -35,7 +35,7 @@ impl AttemptRunner {
     }
 
     /// The current step, unless that is the job's own program.
-    pub(super) fn init_step(&self) -> Option<&Step> {
+    pub(super) fn init_step(&self) -> Option<&InitStep> {
         let steps = &self.assignment.spec.execution().init_steps;
         steps.get(self.step_index())
     }
@@ -43,7 +43,7 @@ impl AttemptRunner {
     /// True from the end of a step until the start of the next one is recorded.
     pub(super) fn is_between_steps(&self) -> bool {
         self.steps()
-            .is_some_and(|it| it.phase != StepPhase::Started)
+            .is_some_and(|it| it.phase != InitStepPhase::Started)
     }
 
     /// The assignment for the runtime: the current step is its program, with the time that is
@@ -111,7 +111,7 @@ impl AttemptRunner {
             running.steps.ended.push(ended);
             running.steps.usage = self.usage;
             running.steps.missing_output = missing_output;
-            running.steps.phase = StepPhase::Ended;
+            running.steps.phase = InitStepPhase::Ended;
         }
         self.start_requested = false;
         self.tries = Default::default();
@@ -140,7 +140,7 @@ impl AttemptRunner {
             return Ok(());
         }
         if let AttemptProgress::Running(running) = &mut self.persisted.progress {
-            running.steps.phase = StepPhase::Next;
+            running.steps.phase = InitStepPhase::Next;
         }
         self.save().await
     }
@@ -148,15 +148,15 @@ impl AttemptRunner {
     /// Between steps, waits while the attempt is suspended. Returns false if it must stop.
     pub(super) async fn may_continue(&mut self) -> bool {
         let mut stops = self.stops.clone();
-        let step = tokio::select! {
+        let due = tokio::select! {
             biased;
             _ = stops.changed() => return false,
-            step = Box::pin(self.follow_desired_state()) => step,
+            due = Box::pin(self.follow_desired_state()) => due,
         };
-        if step == ControlStep::TimeOut {
+        if due == Adjustment::TimeOut {
             self.stop_for(StopCause::TimeLimit, self.assignment.spec.grace_period);
         }
-        step != ControlStep::TimeOut
+        due != Adjustment::TimeOut
     }
 
     /// Between steps, waits for the time limit or a request to suspend the attempt.
@@ -200,7 +200,7 @@ impl AttemptRunner {
 
     /// The results of all init steps, of which the current one has ended with `last`. Names that
     /// step in the message.
-    pub(super) async fn step_results(&self, last: &mut AttemptOutcome) -> Vec<StepResult> {
+    pub(super) async fn step_results(&self, last: &mut AttemptOutcome) -> Vec<InitStepResult> {
         let mut results = self.steps().map(|it| it.ended.clone()).unwrap_or_default();
         let has_run = last.started.is_some() || last.exit.code.is_some();
         let name = format!("init step {}", results.len() + 1);
@@ -216,10 +216,10 @@ impl AttemptRunner {
         results
     }
 
-    async fn step_result(&self, result: &AttemptOutcome) -> StepResult {
+    async fn step_result(&self, result: &AttemptOutcome) -> InitStepResult {
         let finished_at = result.exited_at.unwrap_or_else(clock::now);
         let size = async |path| Bytes(tokio::fs::metadata(path).await.map_or(0, |it| it.len()));
-        StepResult {
+        InitStepResult {
             started_at: result.started.as_ref().map_or(finished_at, |it| it.at),
             finished_at,
             exit_code: result.exit.code,

@@ -21,7 +21,7 @@ const QUEUE_MAX: usize = 1;
 /// Message to the writing thread.
 enum Chunk {
     Bytes(Bytes),
-    /// End of the file. A closed channel without it means that the upload was aborted.
+    /// End of the file. A closed channel without it means that the transfer was aborted.
     End,
 }
 
@@ -35,7 +35,7 @@ struct ChannelReader {
 /// Counts what is read against the limits of a job directory.
 struct CountedReader<'a> {
     reader: ChannelReader,
-    /// Remaining bytes of this upload's limit.
+    /// Remaining bytes of this transfer's limit.
     remaining: u64,
     free_space: Arc<FreeSpace>,
     quota: &'a mut QuotaReservation,
@@ -69,7 +69,7 @@ impl Read for ChannelReader {
 impl Read for CountedReader<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let count = self.reader.read(into)?;
-        // `Root::write` reports an upload above its own limit.
+        // `Root::write` reports a file above its own limit.
         if let Some(remaining) = self.remaining.checked_sub(count as u64) {
             self.quota.grow(count as u64)?;
             self.free_space.reserve(count as u64)?;
@@ -100,7 +100,7 @@ pub(super) async fn receive(
             quota: &mut quota,
         };
         let written = target.root.write(&target.path, reader, limit);
-        // A failed upload leaves no file, so it releases its reservation at once.
+        // A failed transfer leaves no file, so it releases its reservation at once.
         let _quota = written.is_ok().then_some(quota);
         // Fails if the request was aborted.
         let _ = result_tx.send(written);
@@ -111,7 +111,11 @@ pub(super) async fn receive(
     let response = match result_rx.await {
         Ok(Ok(bytes)) => FilesResponse::Done { bytes },
         Ok(Err(error)) => FileErrorResponse::from(error).into_response(),
-        Err(_) => return Err(TransportError::Closed("the upload thread panicked".into())),
+        Err(_) => {
+            return Err(TransportError::Closed(
+                "the transfer thread panicked".into(),
+            ));
+        }
     };
     stream.sender.send(&response).await
 }
@@ -139,7 +143,7 @@ pub(super) async fn unpack(target: FileTarget, stream: &mut Stream) -> Result<()
         .await
 }
 
-/// Forwards chunks until the end of the upload, or until the writing thread has failed.
+/// Forwards chunks until the end of the transfer, or until the writing thread has failed.
 async fn forward(chunks: mpsc::Sender<Chunk>, stream: &mut Stream) -> Result<(), TransportError> {
     loop {
         let Some(bytes) = stream.receiver.receive_bytes().await? else {

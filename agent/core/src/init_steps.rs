@@ -1,28 +1,28 @@
 //! The progress of an attempt through its init steps.
 //!
-//! A runtime knows one container of an attempt at a time. The persisted [`StepPhase`] says which
+//! A runtime knows one container of an attempt at a time. The persisted [`InitStepPhase`] says which
 //! step that container belongs to, so that a restarted worker neither repeats nor skips one.
 
 use model::jobs::attempt::Usage;
-use model::jobs::execution::StepResult;
+use model::jobs::execution::InitStepResult;
 use serde::{Deserialize, Serialize};
 
 /// The init steps of a running attempt.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct StepProgress {
+pub struct InitStepProgress {
     /// The steps that have ended. Their number is the index of the current step.
-    pub ended: Vec<StepResult>,
+    pub ended: Vec<InitStepResult>,
     /// What they have used together.
     pub usage: Usage,
     /// Why output of one of them is missing.
     pub missing_output: Option<String>,
     /// Whose container the runtime has.
-    pub phase: StepPhase,
+    pub phase: InitStepPhase,
 }
 
-/// See [`StepProgress::phase`].
+/// See [`InitStepProgress::phase`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub enum StepPhase {
+pub enum InitStepPhase {
     /// The current step has started.
     #[default]
     Started,
@@ -32,10 +32,10 @@ pub enum StepPhase {
     Next,
 }
 
-impl StepProgress {
+impl InitStepProgress {
     /// True until the job's own program has started. `main_step` is its index.
     pub fn is_before_main(&self, main_step: usize) -> bool {
-        self.ended.len() < main_step || self.phase != StepPhase::Started
+        self.ended.len() < main_step || self.phase != InitStepPhase::Started
     }
 }
 
@@ -61,14 +61,18 @@ mod tests {
     use crate::next_action::{Action, next_action};
     use crate::progress::{AttemptProgress, Running};
 
-    fn action(phase: StepPhase, state: Option<&ContainerState>, stop: Option<StopCause>) -> Action {
+    fn action(
+        phase: InitStepPhase,
+        state: Option<&ContainerState>,
+        stop: Option<StopCause>,
+    ) -> Action {
         let running = Running {
             started: StartInfo::default(),
             boot_ms: 0,
             control: Default::default(),
-            steps: StepProgress {
+            steps: InitStepProgress {
                 phase,
-                ..StepProgress::default()
+                ..InitStepProgress::default()
             },
         };
         next_action(&AttemptProgress::Running(running), state, stop)
@@ -77,15 +81,15 @@ mod tests {
     #[test]
     fn main_step_begins_only_with_its_start() {
         for (ended, phase, is_before_main) in [
-            (0, StepPhase::Started, true),
-            (1, StepPhase::Ended, true),
-            (1, StepPhase::Next, true),
-            (1, StepPhase::Started, false),
+            (0, InitStepPhase::Started, true),
+            (1, InitStepPhase::Ended, true),
+            (1, InitStepPhase::Next, true),
+            (1, InitStepPhase::Started, false),
         ] {
-            let steps = StepProgress {
-                ended: vec![StepResult::default(); ended],
+            let steps = InitStepProgress {
+                ended: vec![InitStepResult::default(); ended],
                 phase,
-                ..StepProgress::default()
+                ..InitStepProgress::default()
             };
             assert_eq!(steps.is_before_main(1), is_before_main, "{ended} {phase:?}");
         }
@@ -100,13 +104,16 @@ mod tests {
             shim: None,
         };
         for state in [None, Some(&exited)] {
-            assert_eq!(action(StepPhase::Ended, state, None), Action::RemoveStep);
+            assert_eq!(
+                action(InitStepPhase::Ended, state, None),
+                Action::RemoveInitStep
+            );
         }
-        assert_eq!(action(StepPhase::Next, None, None), Action::Create);
+        assert_eq!(action(InitStepPhase::Next, None, None), Action::Create);
         let is_final = |action| matches!(action, Action::Finalize(_));
-        assert!(is_final(action(StepPhase::Next, Some(&exited), None)));
-        assert!(is_final(action(StepPhase::Started, None, None)));
-        for phase in [StepPhase::Ended, StepPhase::Next] {
+        assert!(is_final(action(InitStepPhase::Next, Some(&exited), None)));
+        assert!(is_final(action(InitStepPhase::Started, None, None)));
+        for phase in [InitStepPhase::Ended, InitStepPhase::Next] {
             assert!(is_final(action(phase, None, Some(StopCause::Cancel))));
         }
     }
