@@ -2,7 +2,6 @@
 
 use model::ClusterId;
 use model::jobs::assignment::Assignment;
-use model::jobs::spec::ContainerReuse;
 use model::users::UnixIds;
 
 /// The job directory inside the container, which is also the working directory.
@@ -36,13 +35,4 @@ pub(crate) fn runs_as(assignment: &Assignment, default_ids: (u32, u32)) -> UnixI
         return UnixIds::default();
     }
     assignment.runs_as(default_ids)
-}
-
-/// True if the attempt should share its container with other tasks.
-pub(crate) fn wants_reuse(assignment: &Assignment) -> bool {
-    match assignment.spec.container_reuse {
-        ContainerReuse::Default => assignment.array.as_ref().is_some_and(|it| it.count > 1),
-        ContainerReuse::Fresh => false,
-        ContainerReuse::Warm => true,
-    }
 }

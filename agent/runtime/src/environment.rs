@@ -10,6 +10,7 @@ use model::files::results;
 use model::files::upload::ENVIRONMENT_PATH;
 use model::jobs::array::ArrayTask;
 use model::jobs::assignment::Assignment;
+use model::jobs::plan::AttemptPlan;
 use model::row;
 
 use crate::gang;
@@ -142,7 +143,7 @@ fn add_commands(
         .or(of_image)
         .unwrap_or(DEFAULT_PATH);
     let mut path = format!("{own}:{dir}/{}", shim::BIN_DIR);
-    if gang::has_steps(assignment) {
+    if AttemptPlan::of(assignment).ranks.has_steps {
         path = format!("{path}:{dir}");
         vars.insert(
             shim::STEPS_VARIABLE.into(),

@@ -3,7 +3,7 @@
 use model::MilliCpus;
 use model::jobs::assignment::Assignment;
 use model::jobs::gang::GangNode;
-use model::jobs::spec::{Compat, JobSpec};
+use model::jobs::plan::AttemptPlan;
 
 /// The host file in the job directory: `$GO_HOSTFILE`.
 pub(crate) const HOST_FILE: &str = ".go-hostfile";
@@ -37,44 +37,14 @@ pub(crate) fn host_file(hosts: &[GangNode]) -> Option<String> {
 /// A host file of `mpirun`.
 pub(crate) fn mpi_hosts(assignment: &Assignment, separator: &str) -> Option<String> {
     let hosts = assignment.hosts();
+    let ranks = AttemptPlan::of(assignment).ranks;
     let line = |(rank, host): (u64, &GangNode)| {
-        let slots = mpi_slots(&assignment.spec, host.cpu, rank);
+        let slots = ranks.tasks_on(rank, whole_cpus(host.cpu));
         format!("{}{separator}{slots}\n", host.name)
     };
-    has_steps(assignment).then(|| (0..).zip(hosts).map(line).collect())
-}
-
-/// True if it can start processes in other ranks. A Slurm job that runs on each node is a step
-/// itself.
-pub(crate) fn has_steps(assignment: &Assignment) -> bool {
-    let spec = &assignment.spec;
-    !assignment.hosts().is_empty()
-        && (spec.placement().first_node_only || spec.compat != Some(Compat::Slurm))
-}
-
-/// How many processes `mpirun` starts on a node: its share of the tasks that `sbatch` has
-/// requested, or else as many as fit.
-pub(crate) fn mpi_slots(spec: &JobSpec, cpu: MilliCpus, rank: u64) -> u64 {
-    let nodes = u64::from(spec.placement().nodes.unwrap_or(1));
-    let tasks = number(spec, "SLURM_NTASKS").filter(|_| number(spec, "SLURM_FILL_NODES").is_none());
-    tasks
-        .map_or(whole_cpus(cpu) / cpus_per_task(spec), |tasks| {
-            tasks / nodes + u64::from(rank < tasks % nodes)
-        })
-        .max(1)
-}
-
-pub(crate) fn cpus_per_task(spec: &JobSpec) -> u64 {
-    number(spec, "SLURM_CPUS_PER_TASK").unwrap_or(1).max(1)
-}
-
-fn number(spec: &JobSpec, variable: &str) -> Option<u64> {
-    spec.env
-        .iter()
-        .rfind(|(name, _)| name == variable)?
-        .1
-        .parse()
-        .ok()
+    ranks
+        .has_steps
+        .then(|| (0..).zip(hosts).map(line).collect())
 }
 
 /// Whole CPUs, rounded up, because tools take a thread count: `make -j$GO_CPUS`.

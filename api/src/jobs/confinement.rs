@@ -376,6 +376,7 @@ pub(crate) fn status_of(job: Job) -> Job {
         request: None,
         last_line: None,
         sizing: None,
+        reuse_prevented: Default::default(),
     }
 }
 

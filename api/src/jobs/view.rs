@@ -8,6 +8,7 @@ use model::jobs::array::{Array, ArraySpec};
 use model::jobs::attempt::{Attempt, AttemptResult, ContainerUse, Outcome, Usage};
 use model::jobs::execution::InitStepResult;
 use model::jobs::index_set::IndexSet;
+use model::jobs::plan::{AttemptPlan, Reuse};
 use model::jobs::query::ActiveState;
 use model::jobs::spec::JobSpec;
 use model::jobs::task::{Cancel, FinishedTask, Task};
@@ -407,8 +408,27 @@ fn from_spec(
         submitted_by_job: spec.lineage(id.job).nth(1).map(|job| job.0),
         last_line: None,
         kept_tasks: None,
+        reuse_prevented: reuse_prevented(spec, view),
         sizing: super::sizing::to_api(spec).filter(|_| view == View::Full),
     }
+}
+
+fn reuse_prevented(spec: &JobSpec, view: View) -> BTreeMap<String, String> {
+    if view != View::Full {
+        return BTreeMap::new();
+    }
+    let plan = AttemptPlan::of_job(spec);
+    let kinds = [
+        ("warm_containers", plan.warm_container),
+        ("prefetching", plan.prefetch),
+        ("silent_tasks", plan.silent_task),
+    ];
+    BTreeMap::from_iter(kinds.into_iter().filter_map(|(kind, reuse)| match reuse {
+        // Without an image, there is no container.
+        _ if kind == "warm_containers" && spec.image.is_empty() => None,
+        Reuse::Prevented(reason) => Some((kind.into(), reason.into())),
+        Reuse::Unwanted | Reuse::Allowed => None,
+    }))
 }
 
 fn current_attempt(state: &State, task: TaskId, attempt: &Attempt, job: &api::Job) -> api::Attempt {

@@ -164,6 +164,10 @@ pub struct Job {
     /// Absent if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept_tasks: Option<u32>,
+    /// What in its request prevents `warm_containers`, `prefetching` or `silent_tasks`, by these
+    /// names. Absent in lists.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+    pub reuse_prevented: std::collections::BTreeMap<String, String>,
 }
 
 /// A task number is the job ID followed by the index in ten digits. Job IDs are smaller.

@@ -15,6 +15,7 @@ pub mod gang;
 pub mod idle;
 pub mod image;
 pub mod index_set;
+pub mod plan;
 pub mod prefetch;
 pub mod query;
 mod result;

@@ -24,13 +24,14 @@ use agent_core::attempt_dir::AttemptDir;
 use agent_core::runtime_error::RuntimeError;
 use model::jobs::assignment::{Assignment, AttemptRef};
 use model::jobs::attempt::{ContainerUse, StartInfo};
+use model::jobs::plan::{AttemptPlan, Reuse};
 use model::jobs::spec::{ContainerReuse, JobSpec};
 use tokio::sync::Notify;
 
 use super::DockerRuntime;
 use super::engine::Engine;
 use super::responses::Image;
-use crate::container::{JOB_DIR, wants_reuse};
+use crate::container::JOB_DIR;
 use crate::sandbox::{SandboxInfo, SandboxSpec, Sandboxes};
 use crate::shim::{LaunchSpec, ShimState, Shims};
 use crate::{blocking, environment, script};
@@ -108,10 +109,13 @@ impl DockerRuntime {
         attempt_dir: &AttemptDir,
         image: &Image,
     ) -> Result<Option<ContainerUse>, RuntimeError> {
-        if !wants_reuse(assignment) {
-            return Ok(None);
-        }
-        if let Some(reason) = needs_own_container(assignment) {
+        let obstacle = match AttemptPlan::of(assignment).warm_container {
+            Reuse::Unwanted => return Ok(None),
+            _ if !nix::unistd::geteuid().is_root() => Some("goagent is not root"),
+            Reuse::Prevented(reason) => Some(reason),
+            Reuse::Allowed => None,
+        };
+        if let Some(reason) = obstacle {
             return Ok(Some(ContainerUse::Fresh(reason.into())));
         }
         self.warm.sandboxes.remove_older(attempt_dir).await?;
@@ -452,23 +456,6 @@ impl Drop for PendingSpare<'_> {
         (self.warm.state().pool).on_spare_started(self.key, container, now);
         self.warm.changed.notify_waiters();
     }
-}
-
-/// Why an attempt cannot share a container. Completes "fresh, because".
-fn needs_own_container(assignment: &Assignment) -> Option<&'static str> {
-    let spec = &assignment.spec;
-    let reasons = [
-        (!nix::unistd::geteuid().is_root(), "goagent is not root"),
-        (spec.run_as_root, "the job runs as root"),
-        (!assignment.gpus.is_empty(), "the job has GPUs"),
-        (!spec.ports.is_empty(), "the job publishes ports"),
-        (spec.resources.scratch.0 > 0, "the job has scratch space"),
-        (spec.main_step() > 0, "the job has init steps"),
-        (!spec.execution().mounts.is_empty(), "the job has mounts"),
-        (!assignment.hosts().is_empty(), "the job has several nodes"),
-    ];
-    let mut reasons = reasons.into_iter();
-    reasons.find_map(|(applies, reason)| applies.then_some(reason))
 }
 
 fn key(assignment: &Assignment, image: &Image) -> Key {

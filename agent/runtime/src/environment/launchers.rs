@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use model::cluster::policy::Network;
 use model::jobs::assignment::Assignment;
+use model::jobs::plan::AttemptPlan;
 use model::jobs::spec::{Compat, JobSpec, Program};
 use nix::ifaddrs::getifaddrs;
 
@@ -25,25 +26,26 @@ pub(super) fn add_defaults(
     image_sets: impl Fn(&str) -> bool,
 ) {
     let spec = &assignment.spec;
-    let mut defaults = if gang::has_steps(assignment)
-        && (spec.placement().first_node_only || leaves_nodes_to_launcher(spec))
-    {
-        [
-            several_nodes(assignment, work),
-            network(assignment),
-            torchrun(assignment),
-        ]
-        .concat()
-    } else if spec.compat == Some(Compat::Slurm) {
-        let slots = gang::mpi_slots(spec, spec.resources.cpu, 0).to_string();
-        vec![
-            ("OMPI_MCA_orte_set_default_slots", slots.clone()),
-            ("PRTE_MCA_prte_set_default_slots", slots),
-            ("HYDRA_LAUNCHER", "fork".into()),
-        ]
-    } else {
-        return;
-    };
+    let ranks = AttemptPlan::of(assignment).ranks;
+    let cpus = gang::whole_cpus(spec.resources.cpu);
+    let mut defaults =
+        if ranks.has_steps && (ranks.first_node_only || leaves_nodes_to_launcher(spec)) {
+            [
+                several_nodes(assignment, work),
+                network(assignment),
+                torchrun(assignment),
+            ]
+            .concat()
+        } else if spec.compat == Some(Compat::Slurm) {
+            let slots = ranks.tasks_on(0, cpus).to_string();
+            vec![
+                ("OMPI_MCA_orte_set_default_slots", slots.clone()),
+                ("PRTE_MCA_prte_set_default_slots", slots),
+                ("HYDRA_LAUNCHER", "fork".into()),
+            ]
+        } else {
+            return;
+        };
     // They would start their daemons with `srun`, and expect more of Slurm than its commands.
     defaults.extend(
         [
@@ -64,10 +66,10 @@ pub(super) fn add_defaults(
             .map(|name| (name, "none".into())),
         );
     }
-    let threads = if spec.placement().first_node_only && uses_mpi(spec) {
-        gang::cpus_per_task(spec)
+    let threads = if ranks.first_node_only && uses_mpi(spec) {
+        ranks.cpus_per_task
     } else {
-        gang::whole_cpus(spec.resources.cpu)
+        cpus
     };
     defaults.push(("OMP_NUM_THREADS", threads.to_string()));
     defaults.retain(|(name, _)| !image_sets(name) && spec.env.iter().all(|(own, _)| own != name));

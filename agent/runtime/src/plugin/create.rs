@@ -12,6 +12,7 @@ use model::files::mount::ENGINE_MOUNT_PATHS;
 use model::jobs::assignment::Assignment;
 use model::jobs::attempt::{ContainerUse, StartInfo};
 use model::jobs::image::Reference;
+use model::jobs::plan::{AttemptPlan, Reuse};
 use model::jobs::spec::{JobSpec, PullPolicy};
 
 use super::PluginRuntime;
@@ -57,12 +58,13 @@ impl PluginRuntime {
         let container = describe(assignment, attempt_dir, &image, self.config.default_ids)?;
         let ids = assignment.runs_as(self.config.default_ids);
         script::write_files(attempt_dir, assignment, (ids.uid, ids.gid)).await?;
+        let wants_reuse = AttemptPlan::of(assignment).warm_container != Reuse::Unwanted;
         let fresh = || ContainerUse::Fresh("the node uses a runtime plugin".into());
         let created = Arc::new(CreatedAttempt {
             container,
             start_info: StartInfo {
                 image_digest: image.digest,
-                reuse: container::wants_reuse(assignment).then(fresh),
+                reuse: wants_reuse.then(fresh),
                 ..StartInfo::default()
             },
             spec,

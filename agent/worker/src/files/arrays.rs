@@ -19,7 +19,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use agent_core::attempt_dir::AttemptDir;
 use model::jobs::assignment::Assignment;
-use model::jobs::spec::Compat;
+use model::jobs::plan::{AttemptPlan, Reuse};
 use model::{AttemptId, JobId};
 use runtime::attempt_meta::AttemptMeta;
 use runtime::group_sync::GroupSync;
@@ -31,10 +31,6 @@ use super::{WORK_MODE, create_job_dir, create_work_dir, log_options, set_mode};
 
 /// The directory of the arrays, in that of the attempts.
 pub(super) const DIRECTORY: &str = "arrays";
-/// Smaller arrays would save less than their own files cost.
-const TASKS_MIN: u64 = 64;
-/// Each unused index is a hole in the file of the records.
-const UNUSED_INDICES_MAX: u64 = 100_000;
 const SCRIPT_MODE: u32 = 0o755;
 /// `work`, the two logs and their links.
 const ENTRIES: usize = 5;
@@ -81,19 +77,11 @@ impl Arrays {
 
     /// Adds a new attempt to its array, if it could be silent.
     pub(crate) fn join(&self, assignment: &Assignment, ids: (u32, u32)) -> Option<Arc<ArrayFiles>> {
-        let (spec, attempt) = (&assignment.spec, assignment.attempt);
-        let size = assignment.array.as_ref()?;
-        let is_plain = size.count >= TASKS_MIN
-            && u64::from(size.max) < size.count + UNUSED_INDICES_MAX
-            && attempt.number == 1
-            && !spec.run_as_root
-            && spec.compat != Some(Compat::Legacy)
-            && spec.staging.is_none()
-            && spec.attachments().files.is_empty()
-            && spec.attachments().build.is_none()
-            && spec.execution().mounts.is_empty()
-            && spec.main_step() == 0;
-        if !is_plain || !self.is_enabled.load(Ordering::Relaxed) {
+        let attempt = assignment.attempt;
+        if AttemptPlan::of(assignment).silent_task != Reuse::Allowed
+            || attempt.number != 1
+            || !self.is_enabled.load(Ordering::Relaxed)
+        {
             return None;
         }
         let meta = AttemptMeta::of(assignment, ids);

@@ -38,6 +38,7 @@ use agent_core::progress::{AttemptProgress, PersistedAttempt, Running, StopCondi
 use agent_core::runtime_error::RuntimeError;
 use model::jobs::assignment::{Assignment, AttemptEvent, AttemptRef};
 use model::jobs::attempt::{StartInfo, Usage};
+use model::jobs::plan::AttemptPlan;
 use runtime::blocking;
 use runtime::shim::StopTime;
 use tokio::sync::watch;
@@ -438,10 +439,8 @@ impl AttemptRunner {
                 self.keep_launch_deadlines(requested_at);
             }
             // If a task has exited already, the record of that follows, and includes the start.
-            let spec = &self.assignment.spec;
-            let is_plain_task =
-                self.assignment.array.is_some() && spec.staging.is_none() && spec.main_step() == 0;
-            if !is_plain_task || !self.has_shim_exited() {
+            if !AttemptPlan::of(&self.assignment).reports_start_with_exit || !self.has_shim_exited()
+            {
                 self.save().await?;
                 self.report_start(started);
             }

@@ -144,6 +144,7 @@ async fn show_one(session: &Session, job: &Selector, only_spec: bool) -> Result<
         lines.extend(step_fields(&job));
         lines.extend(result_fields(&details));
         lines.extend(scheduling_fields(&job, details.priority.as_ref()));
+        lines.push(("reuse", prevented_reuse(&job)));
         fields::format_fields(&lines)
     })
 }
@@ -547,6 +548,14 @@ fn container(job: &Job) -> Option<String> {
         Some(reason) => Some(format!("fresh, because {}", format::sanitize(reason))),
         None => attempt.warm.then(|| "warm".into()),
     }
+}
+
+/// A line for each kind of reuse that the request prevents.
+fn prevented_reuse(job: &Job) -> Option<String> {
+    let lines = Vec::from_iter(job.reuse_prevented.iter().map(|(kind, reason)| {
+        format::sanitize(&format!("no {}, because {reason}", kind.replace('_', " ")))
+    }));
+    (!lines.is_empty()).then(|| lines.join("\n"))
 }
 
 /// Requests the priority of a job that has pending tasks. The job is shown even if that fails.

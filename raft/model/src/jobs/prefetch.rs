@@ -78,27 +78,4 @@ impl Job {
             .as_ref()
             .map_or(0, |array| array.prefetched.len())
     }
-
-    /// True if it is an array whose next task needs only the resources of the last one.
-    pub fn allows_prefetch(&self) -> bool {
-        let spec = &self.spec;
-        self.placements_left() == u32::MAX
-            && self.cancel.is_none()
-            && !self.has_too_many_requeued()
-            && spec
-                .array
-                .as_ref()
-                .is_some_and(|array| array.max_failures.is_none())
-            && !self.is_gang()
-            && !spec.placement().exclusive
-            && spec.resources.gpus == 0
-            && spec.licenses.is_empty()
-            && spec.resources.scratch.0 == 0
-            && spec.placement().resources.is_empty()
-            && spec.ports.is_empty()
-            && spec.auto_memory().is_none()
-            && !spec.execution().debug
-            && spec.staging.is_none()
-            && spec.main_step() == 0
-    }
 }

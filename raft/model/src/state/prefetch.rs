@@ -8,6 +8,7 @@ use super::State;
 use crate::id::NodeId;
 use crate::jobs::Job;
 use crate::jobs::assignment::AttemptRef;
+use crate::jobs::plan::{AttemptPlan, Reuse};
 use crate::jobs::prefetch::CHAIN_TASKS_MAX;
 use crate::jobs::task::Task;
 use crate::nodes::Node;
@@ -53,7 +54,10 @@ impl State {
     pub fn may_prefetch(&self, job: &Job, node: &Node, now: Timestamp) -> bool {
         let spec = &job.spec;
         let period = (now, spec.latest_end(now.plus(WAIT_MAX)));
-        if !job.allows_prefetch()
+        if AttemptPlan::of_job(spec).prefetch != Reuse::Allowed
+            || job.placements_left() != u32::MAX
+            || job.cancel.is_some()
+            || job.has_too_many_requeued()
             || !node.is_schedulable()
             || !node.can_run(spec, &spec.resources)
             || !node.capacity().fits(&self.allocated(node.id))

@@ -3,6 +3,7 @@
 //! A case is a seed. In the environment, `CASES=10000` runs more, `SEED=7` one.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod attempt_plan;
 mod backfill;
 mod cluster;
 mod confinement;

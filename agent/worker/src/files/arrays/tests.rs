@@ -39,7 +39,7 @@ fn assignment(index: u32) -> Assignment {
         gpus: Vec::new(),
         stop_on_lease_expiry: false,
         array: Some(ArrayTask {
-            count: TASKS_MIN,
+            count: 64,
             ..ArrayTask::default()
         }),
     }
