@@ -11,17 +11,6 @@ use crate::attempt_table::AttemptTable;
 /// Unanswered heartbeats after which the session is closed.
 const UNANSWERED_MAX: usize = 10;
 
-/// Close reason that a head sends to a removed node once it has no attempts left.
-pub const NODE_REMOVED: &str = "this node was removed from the cluster";
-/// The reason with which the leader refuses a copy of a node that is connected.
-pub const DUPLICATE_NODE: &str = "another machine runs this node";
-/// The reason with which other heads refuse it.
-pub const SESSION_EXISTS: &str = "the node has another session";
-/// The reason with which a head closes a session when its node opens another.
-pub const SESSION_REPLACED: &str = "replaced by a new session of the node";
-/// Begins the reason with which a head refuses a node that does not support the cluster version.
-pub const INCOMPATIBLE_RELEASE: &str = "incompatible release";
-
 /// State of one session with a head.
 #[derive(Clone, Debug, Default)]
 pub struct SessionState {

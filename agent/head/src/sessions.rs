@@ -15,7 +15,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use agent_core::session_state::{INCOMPATIBLE_RELEASE, SESSION_REPLACED};
 use agent_core::update_inbox::UpdateInbox;
 use agent_core::worker_view::{Acks, WorkerView};
 use agent_core::{activity, clock};
@@ -31,7 +30,7 @@ use transport::message::{
     HeadAddr, HeartbeatAck, LeaderLease, NodeWarnings, SecretRequest, SecretResponse, ToHead,
     ToWorker, WorkerCommand,
 };
-use transport::{Connection, FrameReceiver, Protocol, TransportError};
+use transport::{Connection, FrameReceiver, Protocol, Refusal, TransportError};
 
 pub use changes::ChangedNodes;
 use changes::Subscribers;
@@ -217,7 +216,7 @@ impl Sessions {
         }
         let previous = self.sessions().insert(node, session);
         if let Some(previous) = previous {
-            previous.connection.close(SESSION_REPLACED);
+            previous.connection.close(Refusal::SessionReplaced.phrase());
         }
         self.changed.notify(node);
     }
@@ -477,5 +476,8 @@ fn refusal(info: &NodeInfo, cluster_version: Option<u8>) -> Option<String> {
         return Some(format!("{field}: {message}"));
     }
     let reason = info.cluster_versions.incompatibility(cluster_version?)?;
-    Some(format!("{INCOMPATIBLE_RELEASE}: {reason}"))
+    Some(format!(
+        "{}: {reason}",
+        Refusal::IncompatibleRelease.phrase()
+    ))
 }

@@ -4,13 +4,12 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
-use agent_core::session_state::{DUPLICATE_NODE, SESSION_EXISTS};
 use futures_util::future::join_all;
 use model::nodes::NodeInfo;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 use transport::message::{HeadAddr, Hello, StreamRequest};
-use transport::{Endpoint, Identity, Protocol};
+use transport::{Endpoint, Identity, Protocol, Refusal};
 
 use crate::error::AgentError;
 use crate::identity::{self, DataDir, NodeRecord};
@@ -71,7 +70,7 @@ pub(super) async fn check(
     let (endpoint, heads) = (Endpoint::dialer(own)?, file.head_addrs());
     let refusals = heads.iter().map(|head| refusal(&endpoint, head, current));
     let is_copy =
-        |reason: &String| reason.contains(DUPLICATE_NODE) || reason.contains(SESSION_EXISTS);
+        |refusal: &Refusal| matches!(refusal, Refusal::DuplicateNode | Refusal::SessionExists);
     if join_all(refusals).await.iter().flatten().any(is_copy) {
         return Err(retire(dir));
     }
@@ -79,7 +78,7 @@ pub(super) async fn check(
 }
 
 /// Asks a head for a session that ends at once, and returns why it was closed.
-async fn refusal(endpoint: &Endpoint, head: &HeadAddr, instance: u64) -> Option<String> {
+async fn refusal(endpoint: &Endpoint, head: &HeadAddr, instance: u64) -> Option<Refusal> {
     let connect = async {
         // An address that can be bound is local and unused.
         UdpSocket::bind(&head.addr).await.err()?;
@@ -97,10 +96,8 @@ async fn refusal(endpoint: &Endpoint, head: &HeadAddr, instance: u64) -> Option<
         .await
         .ok()?;
     stream.sender.finish().ok()?;
-    Some(
-        timeout(REFUSAL_TIMEOUT, connection.closed())
-            .await
-            .ok()?
-            .to_string(),
-    )
+    timeout(REFUSAL_TIMEOUT, connection.closed())
+        .await
+        .ok()?
+        .refusal()
 }

@@ -17,11 +17,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use agent_core::backoff::Backoff;
-use agent_core::session_state::{
-    DUPLICATE_NODE, INCOMPATIBLE_RELEASE, NODE_REMOVED, SESSION_REPLACED,
-};
 use model::NodeId;
 use tokio::task::JoinSet;
+use transport::Refusal;
 use transport::TransportError;
 use transport::message::HeadAddr;
 
@@ -97,21 +95,23 @@ impl HeadClient {
                         TransportError::Unreachable { .. } | TransportError::PeerExpired { .. }
                     );
                     let reason = error.to_string();
-                    if reason.contains(DUPLICATE_NODE) {
+                    let refusal = error.refusal();
+                    if refusal == Some(Refusal::DuplicateNode) {
                         return self.is_duplicate.notify_one();
                     }
                     // A machine that was cloned with its memory has the same instance.
-                    if reason.contains(SESSION_REPLACED)
+                    if refusal == Some(Refusal::SessionReplaced)
                         && let Ok(instance) = getrandom::u64()
                     {
                         self.instance.store(instance, Ordering::Relaxed);
                     }
-                    if reason != last_error && reason.contains(NODE_REMOVED) {
+                    if reason != last_error && refusal == Some(Refusal::NodeRemoved) {
                         let hint = "join again with an empty data directory";
                         tracing::error!(
                             head = %node, reason, hint, "node removed from the cluster"
                         );
-                    } else if reason != last_error && reason.contains(INCOMPATIBLE_RELEASE) {
+                    } else if reason != last_error && refusal == Some(Refusal::IncompatibleRelease)
+                    {
                         tracing::error!(head = %node, reason, "the head refuses this node");
                     } else if reason != last_error && is_unreachable {
                         let hint = "if no head is at its address any more: goagent reconnect";

@@ -80,3 +80,52 @@ pub enum TransportError {
         limit: usize,
     },
 }
+
+/// Why a head closes a connection, if the node must act on that.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Refusal {
+    /// The node is no member any more.
+    NodeRemoved,
+    /// The leader has a session with another copy of the node.
+    DuplicateNode,
+    /// Another head has one.
+    SessionExists,
+    /// The node has opened another session.
+    SessionReplaced,
+    /// The node does not support the cluster version.
+    IncompatibleRelease,
+}
+
+impl Refusal {
+    /// Its encoding as the reason phrase of QUIC, in all releases. A colon and details may follow.
+    pub const fn phrase(self) -> &'static str {
+        match self {
+            Refusal::NodeRemoved => "this node was removed from the cluster",
+            Refusal::DuplicateNode => "another machine runs this node",
+            Refusal::SessionExists => "the node has another session",
+            Refusal::SessionReplaced => "replaced by a new session of the node",
+            Refusal::IncompatibleRelease => "incompatible release",
+        }
+    }
+}
+
+impl TransportError {
+    /// Decodes the refusal with which the peer has closed the connection.
+    pub fn refusal(&self) -> Option<Refusal> {
+        use Refusal::{
+            DuplicateNode, IncompatibleRelease, NodeRemoved, SessionExists, SessionReplaced,
+        };
+        let (TransportError::Closed(reason) | TransportError::Forbidden(reason)) = self else {
+            return None;
+        };
+        let all = [
+            NodeRemoved,
+            DuplicateNode,
+            SessionExists,
+            SessionReplaced,
+            IncompatibleRelease,
+        ];
+        all.into_iter()
+            .find(|refusal| reason.split(':').next() == Some(refusal.phrase()))
+    }
+}

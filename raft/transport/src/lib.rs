@@ -12,7 +12,7 @@ mod pool;
 mod protocol;
 pub mod tls;
 pub use endpoint::{Connection, Datagrams, Endpoint, FrameReceiver, FrameSender, Stream};
-pub use error::TransportError;
+pub use error::{Refusal, TransportError};
 pub use local_address::is_local_address;
 pub use pool::ConnectionPool;
 pub use protocol::Protocol;

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use agent_core::clock;
 use agent_core::node_lifecycle::{newly_down, node_changes, still_overdue};
-use agent_core::session_state::NODE_REMOVED;
 use agent_core::trusted_time::CLOCK_TOLERANCE;
 use futures_util::{StreamExt, stream};
 use model::cluster::certificate::{NodeCertificate, ReportCertificate};
@@ -18,6 +17,7 @@ use model::store::ReplicatedStore;
 use model::unit::Millis;
 use model::{Command, NodeId, State};
 use scheduler::failure_detector::FailureDetector;
+use transport::Refusal;
 
 use super::context::LeaderContext;
 use super::node_alarms::is_clock_confirmed;
@@ -162,7 +162,7 @@ fn node_updates(
         let Some(node) = state.node(*id) else {
             // A removed node: `dispatch` stops its attempts first, as the state assigns it none.
             if session.is_idle(ctx.term) {
-                session.connection.close(NODE_REMOVED);
+                session.connection.close(Refusal::NodeRemoved.phrase());
             }
             return true;
         };

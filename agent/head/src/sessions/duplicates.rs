@@ -5,10 +5,10 @@ use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use agent_core::session_state::{DUPLICATE_NODE, SESSION_EXISTS};
 use model::NodeId;
 use tokio::time::{Instant, timeout};
 use transport::Connection;
+use transport::Refusal;
 use transport::limits::IDLE_TIMEOUT;
 
 use super::{LeaderStatus, Session, Sessions};
@@ -72,8 +72,10 @@ impl Sessions {
             }
             self.duplicates.recent().insert(node, duplicate);
             // Heads may have chosen different copies, so only the leader stops one for good.
-            let reason = status.leader_lease().map(|_| DUPLICATE_NODE);
-            connection.close(reason.unwrap_or(SESSION_EXISTS));
+            let reason = status
+                .leader_lease()
+                .map(|_| Refusal::DuplicateNode.phrase());
+            connection.close(reason.unwrap_or(Refusal::SessionExists.phrase()));
             return false;
         }
         connection.is_open()

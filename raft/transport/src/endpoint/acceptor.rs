@@ -13,12 +13,12 @@ use tokio::sync::mpsc;
 
 use super::connection::{self, Connection, FORBIDDEN, WeakConnection};
 use super::handshakes::{self, Handshakes};
-use crate::error::TransportError;
+use crate::error::{Refusal, TransportError};
 use crate::limits;
 use crate::protocol::Protocol;
 use crate::tls::{self, Peer};
 
-const NODE_REMOVED: &str = "this node was removed from the cluster";
+const NODE_REMOVED: &str = Refusal::NodeRemoved.phrase();
 const CA_REPLACED: &str = "the CA of the cluster was replaced";
 /// Minimum number of connections before closed ones are removed from the list.
 const SWEEP_MIN: usize = 64;
