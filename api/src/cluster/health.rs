@@ -19,6 +19,9 @@ use crate::service::caller::Caller;
 use crate::service::error::Error;
 use crate::users::identity_clients::oidc_settings;
 
+/// Pairs of accounts with one user ID that are named.
+const SHOWN_PAIRS_MAX: usize = 20;
+
 /// Say what is wrong with the cluster, and what to do. For operators.
 ///
 /// The head responds also without a quorum, and the status is 200 whatever it finds. Ask every
@@ -55,7 +58,7 @@ pub(crate) async fn show_health(caller: Caller) -> Result<Json<Health>, Error> {
 /// What release 0.2.0 has allowed and is unsafe, once the cluster can change it.
 fn advice(state: &State) -> Vec<Finding> {
     let (jobs, web) = (&state.policy().jobs, &state.policy().web);
-    let shared = user_id_of_two_providers(state);
+    let shared = user_ids_of_two_providers(state);
     let all = [
         (
             jobs.job_api == JobApi::Full && !jobs.deny_job_api,
@@ -79,10 +82,10 @@ fn advice(state: &State) -> Vec<Finding> {
             "add `verify_accounts = true` to the settings of each OpenID provider with a directory",
         ),
         (
-            shared.is_some(),
+            !shared.is_empty(),
             "user_ids",
-            shared.as_deref().unwrap_or_default(),
-            "unless they are one person, disable one and give it another ID at its provider",
+            shared.as_str(),
+            "unless they are one person, disable one until its provider has given it another ID",
         ),
     ];
     let applying = all
@@ -98,20 +101,25 @@ fn advice(state: &State) -> Vec<Finding> {
     findings.collect()
 }
 
-/// Describes two accounts to which different identity providers have given one user ID. A sign-on
+/// Describes the accounts to which different identity providers have given one user ID. A sign-on
 /// cannot know the IDs of those in a directory who have not logged in yet.
-fn user_id_of_two_providers(state: &State) -> Option<String> {
+fn user_ids_of_two_providers(state: &State) -> String {
     let mut first_by_id = HashMap::new();
-    state
+    let mut pairs = state
         .users()
         .filter(|user| !user.disabled)
-        .find_map(|user| {
+        .filter_map(|user| {
             let uid = user.ids.as_ref()?.uid;
             let provider = &user.external.as_ref()?.provider;
             let (first, its_provider) = *first_by_id.entry(uid).or_insert((&user.name, provider));
             (its_provider != provider)
                 .then(|| format!("{first} and {} both have the user ID {uid}", user.name))
-        })
+        });
+    let mut shown = Vec::from_iter(pairs.by_ref().take(SHOWN_PAIRS_MAX));
+    if let more @ 1.. = pairs.count() {
+        shown.push(format!("and {more} more"));
+    }
+    shown.join("; ")
 }
 
 /// Show the effective configuration and the latest log of a node. For administrators.

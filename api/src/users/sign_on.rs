@@ -150,7 +150,8 @@ pub(crate) async fn rebind_user(
         .ok_or_else(|| Error::unknown("identity provider", &provider))?;
     if state.user(&name).is_none() {
         return Err(Error::unknown("user", &name).with_hint(
-            "if only the directory has it, run `goctl admin user create --no-password` first",
+            "check the name; if only the directory has it, first run \
+             `goctl admin user create --no-password NAME`",
         ));
     }
     let settings = oidc_settings(record);
