@@ -18,10 +18,11 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+pub(crate) use model::files::census::needed_blobs;
 use model::files::upload::{Blob, Digest};
 use model::store::{BoxFuture, ReplicatedStore};
 use model::users::UserName;
-use model::{LogIndex, NodeId, State};
+use model::{LogIndex, NodeId};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock, Semaphore, watch};
 use tokio::task::spawn_blocking;
 use transport::message::{HeadAddr, UploadError, UploadOperation, UploadRequest, UploadResponse};
@@ -287,15 +288,6 @@ impl Uploads {
     }
 }
 
-/// The blobs of all complete uploads.
-pub(crate) fn needed_blobs(state: &State) -> Blobs {
-    let uploads = state.uploads().all();
-    let complete = uploads.filter(|(_, _, upload)| upload.is_complete);
-    complete
-        .flat_map(|(user, _, upload)| upload.blobs().map(|blob| (user.clone(), blob)))
-        .collect()
-}
-
 impl UploadBackend for Uploads {
     fn missing(
         &self,
@@ -329,9 +321,8 @@ impl UploadBackend for Uploads {
     fn only_on(&self, head: NodeId, others: BTreeSet<NodeId>) -> BoxFuture<'_, Blobs> {
         Box::pin(async move {
             let needed = needed_blobs(&self.raft.read());
-            let unheld = self.census(needed, &others).await.unheld;
-            let lacking = self.find_on(head, &unheld).await.unwrap_or_default();
-            &unheld - &lacking
+            let census = self.census(needed, &others).await;
+            census.only_on_other(self.find_on(head, &census.unheld).await)
         })
     }
 }

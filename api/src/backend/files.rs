@@ -15,6 +15,7 @@ use model::{AttemptId, NodeId};
 
 use super::BackendError;
 
+pub use model::files::census::Blobs;
 pub use primitives::{ArchiveKind, FileKind};
 
 /// Streamed content. An error means that it is incomplete. Dropping it stops the transfer.
@@ -83,9 +84,6 @@ pub trait FileBackend: Send + Sync {
     /// See [`FileBackend::write`].
     fn unpack(&self, at: FileRef, archive: Content) -> BoxFuture<'_, Result<u64, BackendError>>;
 }
-
-/// Blobs with their owners.
-pub type Blobs = BTreeSet<(UserName, Blob)>;
 
 /// The blobs of complete uploads that a head lacks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

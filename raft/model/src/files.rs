@@ -1,5 +1,6 @@
 //! The files of jobs: inputs and outputs, mounts, results, and the space that they use.
 
+pub mod census;
 pub mod disk_usage;
 pub mod mount;
 pub mod record;

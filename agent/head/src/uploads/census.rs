@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use api::backend::files::{Backlog, Blobs};
 use futures_util::future::join_all;
+use model::files::census::Census;
 use model::files::upload::Blob;
 use model::nodes::NodeRole;
 use model::store::ReplicatedStore;
@@ -23,14 +24,6 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 const FIND_BLOBS_MAX: usize = 4_096;
 /// The cluster version from which heads list the blobs that they lack, and lost uploads are marked.
 pub(super) const CENSUS_VERSION: u8 = 3;
-
-/// What some heads have reported about some blobs.
-pub(crate) struct Census {
-    /// The blobs that none of them has reported.
-    pub(crate) unheld: Blobs,
-    /// The heads that have not responded.
-    pub(crate) silent: Vec<NodeId>,
-}
 
 impl Uploads {
     /// Looks for blobs on all heads, also on those that have left the Raft group and are still
@@ -149,55 +142,5 @@ impl Uploads {
         let head = self.peers().into_iter().find(|head| head.node == node)?;
         let response = timeout(RESPONSE_TIMEOUT, self.call(&head, user, operation, &[])).await;
         Some(response.ok()?.ok()?.message)
-    }
-}
-
-impl Census {
-    fn record(&mut self, head: NodeId, lacking: Option<Blobs>) {
-        match lacking {
-            Some(lacking) => self.unheld.retain(|blob| lacking.contains(blob)),
-            None => self.silent.push(head),
-        }
-    }
-
-    /// Whether an upload with these blobs is lost. `None` while a silent head may have the rest.
-    pub(super) fn is_lost(
-        &self,
-        user: &UserName,
-        mut blobs: impl Iterator<Item = Blob>,
-    ) -> Option<bool> {
-        let is_lacking = blobs.any(|blob| self.unheld.contains(&(user.clone(), blob)));
-        (!is_lacking || self.silent.is_empty()).then_some(is_lacking)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn upload_is_lost_only_if_every_head_has_said_that_it_lacks_a_blob() {
-        let ada = UserName::from("ada");
-        let [first, second] = [b"a", b"b"].map(|content| blobs::blob_of(content));
-        let set = |blobs: &[Blob]| Blobs::from_iter(blobs.iter().map(|blob| (ada.clone(), *blob)));
-        let is_lost = |responses: &[Option<&[Blob]>]| {
-            let mut census = Census {
-                unheld: set(&[first, second]),
-                silent: Vec::new(),
-            };
-            for lacking in responses {
-                census.record(NodeId(1), lacking.map(set));
-            }
-            census.is_lost(&ada, [first, second].into_iter())
-        };
-        assert_eq!(
-            is_lost(&[Some(&[first]), Some(&[first, second])]),
-            Some(true)
-        );
-        assert_eq!(is_lost(&[Some(&[first]), Some(&[first]), None]), None);
-        assert_eq!(
-            is_lost(&[Some(&[first]), Some(&[second]), None]),
-            Some(false)
-        );
     }
 }

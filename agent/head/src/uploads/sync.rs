@@ -6,14 +6,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use api::backend::files::{Backlog, Blobs};
-use model::command::{ChangeUpload, UploadChange};
 use model::store::ReplicatedStore;
 use model::{Command, State};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use transport::message::UploadError;
 
-use super::census::{CENSUS_VERSION, Census};
+use super::census::CENSUS_VERSION;
 use super::{Uploads, needed_blobs};
 
 /// Interval of the passes while the uploads change.
@@ -163,7 +162,7 @@ impl Uploads {
         }
         let census = self.census_of_all(state, wanted).await;
         if is_leader {
-            for change in changes(state, &census) {
+            for change in census.changes(state) {
                 tracing::warn!(user = %change.user, upload = %change.id, change = ?change.change,
                     "an upload is lost, or was found again");
                 let command = Command::ChangeUpload(Box::new(change));
@@ -174,24 +173,4 @@ impl Uploads {
         }
         &census.unheld & backlog
     }
-}
-
-/// The uploads whose records contradict a census.
-fn changes(state: &State, census: &Census) -> Vec<ChangeUpload> {
-    let uploads = state.uploads().all();
-    let changes = uploads.filter_map(|(user, id, upload)| {
-        let is_lost = census.is_lost(user, upload.blobs())?;
-        let differs = if is_lost {
-            upload.is_complete
-        } else {
-            upload.lost_at.is_some()
-        };
-        let build = upload.environment().map(|built| built.build);
-        differs.then(|| ChangeUpload {
-            user: user.clone(),
-            id,
-            change: UploadChange::SetLost { is_lost, build },
-        })
-    });
-    changes.collect()
 }

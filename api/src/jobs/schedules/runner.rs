@@ -51,7 +51,7 @@ async fn run_due(service: &Service) {
         service
             .state()
             .schedules()
-            .filter(|schedule| needs_advance(schedule, now))
+            .filter(|schedule| schedule.needs_advance(now))
             .cloned(),
     );
     if due.is_empty() || !service.backend().check_clock().await {
@@ -62,17 +62,10 @@ async fn run_due(service: &Service) {
         .await;
 }
 
-/// True if a schedule is due, or the clock was set back since its next run was computed.
-fn needs_advance(schedule: &Schedule, now: Timestamp) -> bool {
-    schedule
-        .next
-        .is_some_and(|next| next.due_at <= now || next.computed_at.since(now) > CLOCK_SKEW_MAX)
-}
-
 async fn advance(service: &Service, schedule: Schedule) {
     // The comparison of the clocks may have corrected the time.
     let now = service.now();
-    if !needs_advance(&schedule, now) {
+    if !schedule.needs_advance(now) {
         return;
     }
     let (action, next) = decide(service, &schedule, now)

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::attempt::Outcome;
 use crate::id::{JobId, LogIndex};
+use crate::limits::CLOCK_SKEW_MAX;
 use crate::unit::Timestamp;
 use crate::users::UserName;
 
@@ -76,6 +77,14 @@ pub enum RunResult {
     Skipped(String),
     /// It is tried again, for this reason. The next run replaces this one.
     Postponed(String),
+}
+
+impl Schedule {
+    /// True if it is due, or the clock was set back since its next run was computed.
+    pub fn needs_advance(&self, now: Timestamp) -> bool {
+        self.next
+            .is_some_and(|next| next.due_at <= now || next.computed_at.since(now) > CLOCK_SKEW_MAX)
+    }
 }
 
 impl Run {
