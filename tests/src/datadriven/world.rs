@@ -65,7 +65,12 @@ impl World {
                     .collect());
             }
             "schedule" => return finish(args, self.schedule()),
-            "cluster" => return finish(args, self.cluster()),
+            "cluster" => {
+                let version = args
+                    .number("version")?
+                    .unwrap_or(model::format::CLUSTER_VERSION);
+                return finish(args, self.cluster(version));
+            }
             "node" => return self.join_and_register(args),
             "clock" => return self.clock(args),
             "skew" => {
@@ -207,8 +212,11 @@ impl World {
     }
 
     /// Creates the usual cluster, without a trace.
-    fn cluster(&mut self) -> Result<String> {
+    fn cluster(&mut self, version: u8) -> Result<String> {
         self.apply(&first_entry(Timeouts::default()))?;
+        // It takes no index of its own, because scripts name the ids that follow from indices.
+        self.index -= 1;
+        self.apply(&Command::SetClusterVersion(version))?;
         for (name, role) in [
             ("ops", model::users::Role::Operator),
             ("ada", model::users::Role::User),
