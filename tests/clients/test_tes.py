@@ -217,6 +217,8 @@ def test_ignore_error(cluster, tes):
     assert task["id"] in tes.ids(state="COMPLETE")
     for without_output in (shell("exit 3", ignore_error=True), missing):
         tes.wait(tes.create(without_output, outputs=outputs), "SYSTEM_ERROR")
+    own_error = shell("touch /out/file; echo 'outputs: few' >$GO_ERROR; exit 3", ignore_error=True)
+    assert exit_codes(tes.wait(tes.create(own_error, outputs=outputs))) == [3]
 
 
 def test_unknown_paths_are_not_found_for_every_method(cluster, tes):

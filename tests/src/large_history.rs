@@ -251,6 +251,7 @@ async fn run(raft: &RaftNode, result: &AttemptResult, tasks: Vec<TaskId>) -> any
             },
             message: String::new(),
             results: None,
+            not_started: None,
         };
         let update = StatusUpdate {
             attempt: task.attempt(1),

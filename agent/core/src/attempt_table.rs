@@ -69,6 +69,8 @@ pub struct AttemptHandle {
     pub previous_attempts: Vec<watch::Receiver<bool>>,
     /// Set for a prefetched task that is not known to have started.
     pub turn: Option<watch::Receiver<Turn>>,
+    /// True if an earlier process has accepted it, and it waits behind no other task.
+    pub may_have_begun: bool,
 }
 
 impl AttemptTable {
@@ -82,7 +84,11 @@ impl AttemptTable {
         restored.sort_by_key(|(assignment, _)| (assignment.fencing_token, assignment.attempt));
         let handles = restored.into_iter().filter_map(|(assignment, persisted)| {
             let assignment = Arc::new(assignment);
-            table.insert(assignment, persisted, lease_valid)
+            let handle = table.insert(assignment, persisted, lease_valid)?;
+            Some(AttemptHandle {
+                may_have_begun: handle.turn.iter().all(|turn| *turn.borrow() == Turn::Now),
+                ..handle
+            })
         });
         let handles = handles.collect();
         // Their job may have been cancelled meanwhile.
@@ -172,6 +178,7 @@ impl AttemptTable {
         }
         Some(AttemptHandle {
             turn,
+            may_have_begun: false,
             assignment,
             state: persisted,
             stop_request: stops,

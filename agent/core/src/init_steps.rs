@@ -58,7 +58,7 @@ mod tests {
 
     use super::*;
     use crate::container::ContainerState;
-    use crate::next_action::{Action, next_action};
+    use crate::next_action::{Action, container_action};
     use crate::progress::{AttemptProgress, Running};
 
     fn action(
@@ -75,7 +75,7 @@ mod tests {
                 ..InitStepProgress::default()
             },
         };
-        next_action(&AttemptProgress::Running(running), state, stop)
+        container_action(&AttemptProgress::Running(running), state, stop)
     }
 
     #[test]

@@ -1,16 +1,20 @@
-//! The next action for one attempt: a pure function of its persisted progress, the container's
-//! state and the stop request.
+//! The next action for one attempt: a pure function of its persisted progress, the stages that are
+//! left, the container's state and the stop request.
 //!
-//! No I/O and no clock. Whatever happened while `goagent` was down, the same inputs lead to the
-//! same action.
+//! No I/O and no clock. The runner of a worker and the simulation only execute the actions.
 
+use model::Millis;
 use model::jobs::assignment::StopCause;
-use model::jobs::attempt::StartInfo;
+use model::jobs::attempt::{Outcome, StartInfo};
 
 use crate::container::ContainerState;
 use crate::init_steps::InitStepPhase;
-use crate::outcome::{AttemptOutcome, container_missing, exited, never_started, not_started};
-use crate::progress::AttemptProgress;
+use crate::outcome::{
+    AttemptOutcome, container_missing, exited, has_ended_by_itself, limit_exceeded, never_started,
+    not_started,
+};
+use crate::progress::{AttemptProgress, PersistedAttempt, StopCondition};
+use crate::run_state::{RunState, StartRetries, TurnState};
 
 /// Failed tries to create or start an attempt after which the node gives up.
 const START_TRIES: u32 = 5;
@@ -18,29 +22,114 @@ const START_TRIES: u32 = 5;
 /// The next action.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Action {
-    /// Create the container.
-    Create,
-    /// Start the container.
-    Start,
+    /// Ask the runtime for the state of the container.
+    Inspect,
+    /// Wait until the tasks before it in its chain have ended, or it is recalled.
+    WaitForTurn,
+    /// End a prefetched task with [`RunState::give_back`].
+    GiveBack,
     /// Wait until the containers of all previous attempts of the task are removed.
     WaitForPrevious,
+    /// Run the prolog of the node.
+    Prolog,
+    /// Fetch inputs, uploads and the environment.
+    FetchInputs,
+    /// Create the container.
+    Create,
+    /// Wait until all ranks of the gang have their containers.
+    WaitForGang,
+    /// Start the container.
+    Start,
     /// Persist and report the start.
     RecordStarted(StartInfo),
     /// Wait for the exit; send signals if a stop was requested.
     Wait,
-    /// Complete the logs, then persist and report this outcome; or go on to the next step.
+    /// Report that the container is kept after this exit code, and wait as before.
+    HoldForDebugging(u8),
+    /// Complete the logs and result files for this outcome; or go on to the next init step.
     Finalize(AttemptOutcome),
     /// Remove the container, which has not started, then finalize with this outcome.
     RemoveUnstarted(AttemptOutcome),
     /// Remove the container of the init step that has ended, then persist [`InitStepPhase::Next`].
     RemoveInitStep,
+    /// Copy the outputs after this outcome. A new stop request interrupts that.
+    CopyOutputs(Outcome),
+    /// Run the epilog of the node.
+    Epilog(AttemptOutcome),
+    /// Persist and report this outcome.
+    Report(AttemptOutcome),
     /// Remove everything that is left of the attempt.
     CleanUp,
 }
 
-/// Returns the next action. `state`: the container's state, `None` if it does not exist. `stop`:
-/// why a stop was requested, if it was.
+/// Returns the next action. `inspected` is set if the last one was [`Action::Inspect`], and has the
+/// state of the container if that exists.
 pub fn next_action(
+    persisted: &PersistedAttempt,
+    run: &RunState,
+    inspected: Option<Option<ContainerState>>,
+    previous_remain: bool,
+) -> Action {
+    let progress = &persisted.progress;
+    let stop = persisted.stop.map(|stop| stop.cause);
+    if let Some(action) = action_after_exit(persisted, run) {
+        return action;
+    }
+    let state = match (run.turn, inspected) {
+        (TurnState::Awaited, _) if stop.is_none() => return Action::WaitForTurn,
+        (_, None) => return Action::Inspect,
+        (TurnState::Awaited | TurnState::Recalled, Some(None)) => return Action::GiveBack,
+        (_, Some(state)) => state,
+    };
+    let action = container_action(progress, state.as_ref(), stop);
+    let action = fail_if_container_missing(action, run.start_requested, stop);
+    let action = wait_if_previous_remain(action, previous_remain);
+    let is_first_container = *progress == AttemptProgress::Accepted;
+    match fail_if_retries_exhausted(action, &run.tries) {
+        Action::Create if is_first_container && run.prolog => Action::Prolog,
+        Action::Create if is_first_container && run.stages.inputs => Action::FetchInputs,
+        Action::Start if is_first_container && run.stages.barrier => Action::WaitForGang,
+        Action::Wait => run.kept_with.map_or(Action::Wait, Action::HoldForDebugging),
+        // Without a lease it must not copy its outputs, so its own result does not count.
+        Action::Finalize(result) if run.stages.outputs && stop == Some(StopCause::LeaseExpired) => {
+            Action::Finalize(limit_exceeded(result, StopCause::LeaseExpired))
+        }
+        action => action,
+    }
+}
+
+/// `None` until the outcome is known. A stop request before the outputs are copied changes it.
+fn action_after_exit(persisted: &PersistedAttempt, run: &RunState) -> Option<Action> {
+    if let AttemptProgress::Finished(_) = persisted.progress {
+        return Some(Action::CleanUp);
+    }
+    let (result, stop) = run.ended.as_ref()?;
+    let has_outputs = run.stages.outputs && !run.container_missing;
+    if has_outputs && may_copy_outputs(result.outcome, &persisted.progress, *stop) {
+        (*stop == persisted.stop).then_some(Action::CopyOutputs(result.outcome))
+    } else if run.epilog {
+        Some(Action::Epilog(result.clone()))
+    } else {
+        Some(Action::Report(result.clone()))
+    }
+}
+
+fn may_copy_outputs(
+    outcome: Outcome,
+    progress: &AttemptProgress,
+    stop: Option<StopCondition>,
+) -> bool {
+    let is_start_error = matches!(outcome, Outcome::StartFailed | Outcome::ImagePullFailed);
+    let has_run = has_ended_by_itself(outcome)
+        || outcome == Outcome::TimedOut
+        || is_start_error && progress.is_between_steps();
+    // After a stop without a grace period, the expiry of the lease would go unnoticed, and this
+    // attempt could overwrite the outputs of the next one.
+    has_run && stop.is_none_or(|stop| stop.grace > Millis(0))
+}
+
+/// What the container needs next. `state` is `None` if it does not exist.
+pub(crate) fn container_action(
     progress: &AttemptProgress,
     state: Option<&ContainerState>,
     stop: Option<StopCause>,
@@ -85,18 +174,9 @@ pub fn next_action(
     }
 }
 
-/// Consecutive failed tries to create or start an attempt.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct StartRetries {
-    /// Number of tries.
-    pub count: u32,
-    /// The last error.
-    pub reason: String,
-}
-
 /// Does not create or start an attempt before all previous ones of the same task are removed. If
 /// the kill of one hangs, the task would otherwise run twice on one node.
-pub fn wait_if_previous_remain(action: Action, previous_remain: bool) -> Action {
+fn wait_if_previous_remain(action: Action, previous_remain: bool) -> Action {
     match action {
         Action::Create | Action::Start if previous_remain => Action::WaitForPrevious,
         other => other,
@@ -105,7 +185,7 @@ pub fn wait_if_previous_remain(action: Action, previous_remain: bool) -> Action 
 
 /// Does not recreate a container after a start request: it may have run and been removed since,
 /// even if the request timed out.
-pub fn fail_if_container_missing(
+fn fail_if_container_missing(
     action: Action,
     start_requested: bool,
     stop: Option<StopCause>,
@@ -122,7 +202,7 @@ pub fn fail_if_container_missing(
 /// The task is then requeued, so the attempt must not have started and must never start: a created
 /// container is removed, and for a missing one no start was requested
 /// ([`fail_if_container_missing`] comes first).
-pub fn fail_if_retries_exhausted(action: Action, tries: &StartRetries) -> Action {
+fn fail_if_retries_exhausted(action: Action, tries: &StartRetries) -> Action {
     let exhausted = tries.count >= START_TRIES;
     match action {
         Action::Create if exhausted => Action::Finalize(not_started(&tries.reason)),
@@ -133,10 +213,9 @@ pub fn fail_if_retries_exhausted(action: Action, tries: &StartRetries) -> Action
 
 #[cfg(test)]
 mod tests {
-    use model::jobs::attempt::{ExitStatus, Outcome};
+    use model::jobs::attempt::ExitStatus;
 
     use super::*;
-    use crate::outcome::limit_exceeded;
     use crate::progress::Running;
 
     fn running() -> AttemptProgress {
@@ -173,17 +252,17 @@ mod tests {
     fn accepted_attempt_is_created_started_and_recorded() {
         let running_state = ContainerState::Running(StartInfo::default());
         let accepted = AttemptProgress::Accepted;
-        assert_eq!(next_action(&accepted, None, None), Action::Create);
+        assert_eq!(container_action(&accepted, None, None), Action::Create);
         assert_eq!(
-            next_action(&accepted, Some(&ContainerState::Created), None),
+            container_action(&accepted, Some(&ContainerState::Created), None),
             Action::Start
         );
         assert_eq!(
-            next_action(&accepted, Some(&running_state), None),
+            container_action(&accepted, Some(&running_state), None),
             Action::RecordStarted(StartInfo::default())
         );
         assert_eq!(
-            next_action(&running(), Some(&running_state), None),
+            container_action(&running(), Some(&running_state), None),
             Action::Wait
         );
     }
@@ -191,7 +270,8 @@ mod tests {
     #[test]
     fn stop_before_the_start_creates_nothing() {
         for state in [None, Some(&ContainerState::Created)] {
-            let action = next_action(&AttemptProgress::Accepted, state, Some(StopCause::Cancel));
+            let action =
+                container_action(&AttemptProgress::Accepted, state, Some(StopCause::Cancel));
             assert_eq!(outcome(action), Outcome::Cancelled);
         }
     }
@@ -221,7 +301,7 @@ mod tests {
         ];
         for (state, stop, expected) in cases {
             assert_eq!(
-                outcome(next_action(&running(), Some(&state), stop)),
+                outcome(container_action(&running(), Some(&state), stop)),
                 expected,
                 "{state:?} {stop:?}"
             );
@@ -231,7 +311,7 @@ mod tests {
     #[test]
     fn attempt_waits_until_previous_ones_are_removed() {
         let running_state = ContainerState::Running(StartInfo::default());
-        let next = |state, stop| next_action(&AttemptProgress::Accepted, state, stop);
+        let next = |state, stop| container_action(&AttemptProgress::Accepted, state, stop);
         assert_eq!(
             wait_if_previous_remain(next(None, None), true),
             Action::WaitForPrevious
@@ -258,7 +338,7 @@ mod tests {
             reason: "no answer".into(),
         };
         let unstarted = fail_if_retries_exhausted(
-            next_action(
+            container_action(
                 &AttemptProgress::Accepted,
                 Some(&ContainerState::Created),
                 None,
@@ -270,12 +350,14 @@ mod tests {
             "{unstarted:?}"
         );
         assert_eq!(outcome(unstarted), Outcome::NotStarted);
-        let missing =
-            fail_if_retries_exhausted(next_action(&AttemptProgress::Accepted, None, None), &tries);
+        let missing = fail_if_retries_exhausted(
+            container_action(&AttemptProgress::Accepted, None, None),
+            &tries,
+        );
         assert_eq!(outcome(missing), Outcome::NotStarted);
         // After a start request it may have run, and must not be reported as not started.
         let removed = fail_if_container_missing(
-            next_action(&AttemptProgress::Accepted, None, None),
+            container_action(&AttemptProgress::Accepted, None, None),
             true,
             None,
         );
@@ -285,7 +367,7 @@ mod tests {
         );
         let running_state = ContainerState::Running(StartInfo::default());
         let action = fail_if_retries_exhausted(
-            next_action(&AttemptProgress::Accepted, Some(&running_state), None),
+            container_action(&AttemptProgress::Accepted, Some(&running_state), None),
             &tries,
         );
         assert_eq!(action, Action::RecordStarted(StartInfo::default()));
@@ -294,7 +376,7 @@ mod tests {
     #[test]
     fn exit_counts_even_if_the_start_was_not_recorded() {
         assert_eq!(
-            outcome(next_action(
+            outcome(container_action(
                 &AttemptProgress::Accepted,
                 Some(&exit(3, false)),
                 None
@@ -305,14 +387,14 @@ mod tests {
 
     #[test]
     fn missing_container_is_not_recreated_after_a_start_request() {
-        let create = || next_action(&AttemptProgress::Accepted, None, None);
+        let create = || container_action(&AttemptProgress::Accepted, None, None);
         assert_eq!(
             fail_if_container_missing(create(), false, None),
             Action::Create
         );
         let missing = fail_if_container_missing(create(), true, None);
         assert_eq!(outcome(missing), Outcome::SystemError);
-        let created = next_action(
+        let created = container_action(
             &AttemptProgress::Accepted,
             Some(&ContainerState::Created),
             None,
@@ -326,7 +408,7 @@ mod tests {
     #[test]
     fn output_limit_applies_unless_the_attempt_was_stopped() {
         let limited =
-            |state: ContainerState, stop| match next_action(&running(), Some(&state), stop) {
+            |state: ContainerState, stop| match container_action(&running(), Some(&state), stop) {
                 Action::Finalize(result) => limit_exceeded(result, StopCause::OutputLimit).outcome,
                 other => panic!("expected an outcome, got {other:?}"),
             };
@@ -338,7 +420,7 @@ mod tests {
     #[test]
     fn missing_container_is_a_system_error() {
         assert_eq!(
-            outcome(next_action(&running(), None, None)),
+            outcome(container_action(&running(), None, None)),
             Outcome::SystemError
         );
     }

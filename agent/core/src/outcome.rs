@@ -1,6 +1,6 @@
 //! Outcomes of attempts: from exits, stop requests and errors to the report for the leader.
 
-use model::jobs::assignment::{ExitReport, StopCause};
+use model::jobs::assignment::{ExitReport, NotStarted, StopCause};
 use model::jobs::attempt::{ExitStatus, Outcome, StartInfo, Usage};
 use model::jobs::execution::InitStep;
 use model::{Bytes, Timestamp};
@@ -22,9 +22,31 @@ pub struct AttemptOutcome {
     pub message: String,
     /// When the program has exited, if that was recorded.
     pub exited_at: Option<Timestamp>,
+    /// The cause of [`Outcome::NotStarted`].
+    pub not_started: Option<NotStarted>,
 }
 
 impl AttemptOutcome {
+    /// The outcome of an attempt without a start and an exit.
+    pub fn new(outcome: Outcome, message: String) -> AttemptOutcome {
+        AttemptOutcome {
+            started: None,
+            outcome,
+            exit: ExitStatus::default(),
+            message,
+            exited_at: None,
+            not_started: None,
+        }
+    }
+
+    /// The outcome of an attempt that never starts: its task is placed again.
+    pub fn unstarted(cause: NotStarted, message: String) -> AttemptOutcome {
+        AttemptOutcome {
+            not_started: Some(cause),
+            ..AttemptOutcome::new(Outcome::NotStarted, message)
+        }
+    }
+
     /// Appends a note to the message.
     pub fn add_note(&mut self, note: &str) {
         if !self.message.is_empty() {
@@ -54,11 +76,8 @@ pub fn terminal_error(error: &RuntimeError) -> Option<AttemptOutcome> {
         ..ExitStatus::default()
     };
     Some(AttemptOutcome {
-        started: None,
-        outcome,
         exit,
-        message: error.to_string(),
-        exited_at: None,
+        ..AttemptOutcome::new(outcome, error.to_string())
     })
 }
 
@@ -99,13 +118,7 @@ pub fn has_ended_by_itself(outcome: Outcome) -> bool {
 
 /// The outcome of an attempt whose inputs could not be fetched.
 pub fn input_failed(message: String) -> AttemptOutcome {
-    AttemptOutcome {
-        started: None,
-        outcome: Outcome::InputFailed,
-        exit: ExitStatus::default(),
-        message,
-        exited_at: None,
-    }
+    AttemptOutcome::new(Outcome::InputFailed, message)
 }
 
 /// Builds the report of an exit that was observed at `at`. Text lengths are bounded: engines quote
@@ -132,6 +145,7 @@ pub fn exit_report(
         },
         message: first_line(&result.message),
         results: None,
+        not_started: result.not_started,
     };
     report.truncate();
     report
@@ -182,29 +196,20 @@ pub(crate) fn exited(
         exit,
         message: message.into(),
         exited_at: shim.map(|shim| shim.at),
+        not_started: None,
     }
 }
 
 /// The outcome of an attempt that the node gave up: the task is requeued.
 pub fn not_started(reason: &str) -> AttemptOutcome {
-    AttemptOutcome {
-        started: None,
-        outcome: Outcome::NotStarted,
-        exit: ExitStatus::default(),
-        message: format!("the node could not start the attempt: {reason}"),
-        exited_at: None,
-    }
+    let message = format!("the node could not start the attempt: {reason}");
+    AttemptOutcome::unstarted(NotStarted::NodeFault, message)
 }
 
 /// The outcome of an attempt that was stopped before it started.
 pub(crate) fn never_started(cause: StopCause) -> AttemptOutcome {
-    AttemptOutcome {
-        started: None,
-        outcome: outcome_of(cause),
-        exit: ExitStatus::default(),
-        message: format!("{} before it started", stop_message(cause)),
-        exited_at: None,
-    }
+    let message = format!("{} before it started", stop_message(cause));
+    AttemptOutcome::new(outcome_of(cause), message)
 }
 
 /// The outcome of an attempt that may have started, but has no container.
@@ -212,12 +217,11 @@ pub(crate) fn container_missing(
     started: Option<&StartInfo>,
     stop: Option<StopCause>,
 ) -> AttemptOutcome {
+    let message = "the container is missing: it was removed by something other than goagent";
+    let outcome = stop.map_or(Outcome::SystemError, outcome_of);
     AttemptOutcome {
         started: started.cloned(),
-        outcome: stop.map_or(Outcome::SystemError, outcome_of),
-        exit: ExitStatus::default(),
-        message: "the container is missing: it was removed by something other than goagent".into(),
-        exited_at: None,
+        ..AttemptOutcome::new(outcome, message.into())
     }
 }
 
@@ -295,6 +299,7 @@ mod tests {
             exit: ExitStatus::default(),
             message: long,
             exited_at: None,
+            not_started: None,
         };
         let report = exit_report(
             result,

@@ -7,7 +7,7 @@ use model::jobs::signal::Signal;
 use model::unit::Millis;
 use serde::{Deserialize, Serialize};
 
-use crate::init_steps::InitStepProgress;
+use crate::init_steps::{InitStepPhase, InitStepProgress};
 
 /// Persisted state of an attempt.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -41,6 +41,12 @@ pub enum AttemptProgress {
 }
 
 impl AttemptProgress {
+    /// True from the end of an init step until the start of what follows is recorded.
+    pub fn is_between_steps(&self) -> bool {
+        self.running()
+            .is_some_and(|running| running.steps.phase != InitStepPhase::Started)
+    }
+
     /// `None` before the start and after the exit.
     pub fn running(&self) -> Option<&Running> {
         match self {

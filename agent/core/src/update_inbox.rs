@@ -114,6 +114,7 @@ mod tests {
             usage: Usage::default(),
             message,
             results: None,
+            not_started: None,
         })
     }
 

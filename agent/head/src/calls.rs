@@ -1,12 +1,12 @@
 //! Serves the calls of nodes: the connections of jobs to the API and to their other ranks, the
 //! common start of a gang, and drains after a failed hook (ADR 48).
 
-mod barrier;
 mod relay;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_core::barrier::Barriers;
 use agent_core::limit::{ConcurrencyLimit, Permit};
 use api::{JobConnection, JobPeer};
 use model::command::DrainNode;
@@ -26,7 +26,6 @@ use transport::message::{
 };
 use transport::{Connection, Stream};
 
-use self::barrier::Barriers;
 use crate::api_backend::worker_client;
 use crate::sessions::Sessions;
 
@@ -37,6 +36,8 @@ const STEPS_MAX: usize = 2_048;
 const STEPS_PER_USER_MAX: usize = 1_024;
 /// Timeout for receiving a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long one call waits for the other ranks.
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 /// A connection without calls is closed after this time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -178,12 +179,12 @@ impl Calls {
 
     async fn wait_for_gang(&self, node: NodeId, attempt: AttemptRef) -> Result<Target, CallError> {
         let state = self.raft.read();
-        let arrival = self
+        let mut is_open = self
             .barriers
             .arrive(&state, job_on(&state, node, attempt)?, attempt);
         drop(state);
-        arrival
-            .await
+        let opened = timeout(BARRIER_TIMEOUT, is_open.wait_for(|is_open| *is_open));
+        matches!(opened.await, Ok(Ok(_)))
             .then_some(Target::Nothing)
             .ok_or_else(|| CallError::unavailable("other ranks are not ready"))
     }

@@ -133,6 +133,7 @@ fn exit_update(job: u64, message: String) -> StatusUpdate {
             usage: Usage::default(),
             message,
             results: None,
+            not_started: None,
         }),
     }
 }

@@ -11,6 +11,7 @@ mod shared;
 
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -88,6 +89,7 @@ impl Runner {
             options,
             health,
             before_boot,
+            cluster_version: 0.into(),
             head_time: watch::Sender::new(None),
             disk_usage,
             usage: UsageTable::new(),
@@ -389,6 +391,9 @@ impl Runner {
 
     /// Lets the node store what every release of this cluster version can read.
     pub(crate) fn set_cluster_version(&self, version: u8) {
+        self.shared
+            .cluster_version
+            .store(version, Ordering::Relaxed);
         let storage = &self.shared.options.storage;
         storage.arrays.set_cluster_version(version);
         if let Some(shims) = self.shared.runtime.shims() {

@@ -449,6 +449,7 @@ fn current_attempt(state: &State, task: TaskId, attempt: &Attempt, job: &api::Jo
         ports: attempt.ports.iter().map(port).collect(),
         gpus: attempt.gpus.clone(),
         steps: step_results(attempt.steps()),
+        outputs_copied: None,
         exit_code: None,
         signal: None,
         oom_killed: false,
@@ -487,6 +488,10 @@ fn finished_attempt(task: TaskId, result: &AttemptResult) -> api::Attempt {
         ports: Vec::new(),
         gpus: Vec::new(),
         steps: step_results(result.results.as_ref().map_or(&[], |it| &it.steps)),
+        outputs_copied: result
+            .results
+            .as_ref()
+            .and_then(|results| results.outputs_copied),
         exit_code: result.exit.code,
         signal: result.exit.signal,
         oom_killed: result.exit.oom_killed,

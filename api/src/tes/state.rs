@@ -28,16 +28,22 @@ pub(super) fn of(task: &JobWithSpec, dialect: Dialect) -> TaskState {
         JobState::Failed | JobState::StartFailed
             if has(IGNORES_ERROR) && has_reached_last(task) =>
         {
-            // A failed job stays `failed` if an output is missing, and only its message says so.
+            // A failed job stays `failed` if an output is missing. Before version 3, only its
+            // message has said so.
             let message = job.message.as_deref().unwrap_or_default();
-            let has_error = message.contains(&format!("output {ROOT}"));
+            let has_error = match job.attempts.last().and_then(|last| last.outputs_copied) {
+                Some(are_copied) => !are_copied,
+                None => {
+                    message.contains(&format!("output {ROOT}")) || message.contains("outputs: ")
+                }
+            };
             // A job in which nothing has run does not copy its outputs.
             let has_run = job.state == JobState::Failed || spec.main_step() > 0;
             let has_outputs = spec
                 .staging
                 .as_ref()
                 .is_some_and(|it| !it.outputs.is_empty());
-            if has_error || message.contains("outputs: ") || has_outputs && !has_run {
+            if has_outputs && (has_error || !has_run) {
                 TaskState::SystemError
             } else {
                 TaskState::Complete

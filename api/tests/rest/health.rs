@@ -204,6 +204,7 @@ async fn node_that_was_drained_for_its_failures_is_reported() {
                 usage: Usage::default(),
                 message: String::new(),
                 results: None,
+                not_started: None,
             };
             head.report(job, AttemptEvent::Exited(exit)).await;
         }

@@ -29,6 +29,7 @@ async fn finish_with(head: &TestHead, json: &str) {
             json: json.into(),
             ..Results::default()
         })),
+        not_started: None,
     };
     head.report(job, AttemptEvent::Exited(report)).await;
 }

@@ -393,6 +393,7 @@ impl TestHead {
                 usage,
                 message: String::new(),
                 results: None,
+                not_started: None,
             }),
         )
         .await;

@@ -49,6 +49,7 @@ fn stopped() -> AttemptEvent {
         usage: Default::default(),
         message: String::new(),
         results: None,
+        not_started: None,
     })
 }
 

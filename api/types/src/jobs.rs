@@ -308,6 +308,9 @@ pub struct Attempt {
     /// Its init steps that have ended, in their order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<InitStepResult>,
+    /// Whether all its outputs were copied, if it has any and its node has recorded that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outputs_copied: Option<bool>,
     /// Exit code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i32>,

@@ -243,6 +243,7 @@ impl Cluster {
             },
             message: String::new(),
             results: None,
+            not_started: None,
         };
         change(&mut report);
         self.report(task, AttemptEvent::Exited(report));

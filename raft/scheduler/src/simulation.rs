@@ -171,6 +171,7 @@ impl Simulation {
                 },
                 message: String::new(),
                 results: None,
+                not_started: None,
             };
             exits.push((attempt, AttemptEvent::Exited(report)));
         }

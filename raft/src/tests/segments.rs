@@ -125,6 +125,7 @@ impl Log {
                     usage: Default::default(),
                     message: String::new(),
                     results: None,
+                    not_started: None,
                 }),
             };
             let updates = ids.iter().map(|task| (node, exit(task))).collect();

@@ -41,6 +41,7 @@ pub const FIRST: u8 = 1;
 /// | | proofs of a first sign-on; used device codes; the life of tokens; the cookies of apps |
 /// | | gangs that wait for a node that is down; automatic memory without reruns, or by default |
 /// | | time and user of a drain; the usage that a shim records at an exit |
+/// | | why an attempt was not started; whether its outputs were copied |
 pub const NEWEST: u8 = 3;
 
 /// A value needs this version, which its reader does not support.

@@ -3,18 +3,24 @@
 
 mod cluster;
 mod control;
+mod follow_up;
+mod operations;
 mod progress;
 mod projects;
+mod saved;
 mod scheduling;
 
 use std::collections::BTreeSet;
 
 use model::command::{
     CancelJobs, CommitPlan, IdempotencyKey, MarkJobLost, Placement, SubmitJobs, UpdateAttempts,
+    encode_command,
 };
+use model::format::CLUSTER_VERSION;
 use model::jobs::assignment::{AttemptEvent, ExitReport, StatusUpdate};
 use model::jobs::attempt::{Attempt, ExitStatus, Outcome, StartInfo, Usage};
 use model::jobs::dependency::Parent;
+use model::jobs::prefetch::Prefetch;
 use model::jobs::spec::{JobSpec, Program, VolumeMount};
 use model::sessions::PortBinding;
 use model::users::secret::SecretRef;
@@ -51,6 +57,10 @@ pub struct CommandGenerator {
     pub(crate) rng: Rng,
     /// Whether it helps the stream to get attempts running; true for one seed in five.
     makes_progress: bool,
+    /// Whether the cluster is upgraded only on the way; true for one seed in four.
+    starts_old: bool,
+    /// What may come next, because it needs the last command.
+    follow_up: Option<Command>,
     index: u64,
     now: Timestamp,
     /// Updates already sent, some of which are sent again.
@@ -63,6 +73,8 @@ impl CommandGenerator {
         CommandGenerator {
             rng: Rng::new(seed),
             makes_progress: seed.is_multiple_of(5),
+            starts_old: seed.is_multiple_of(4),
+            follow_up: None,
             index: 1,
             now: Timestamp(1_000),
             sent_updates: Vec::new(),
@@ -82,7 +94,17 @@ impl CommandGenerator {
             0
         };
         let time = Timestamp(self.now.0.saturating_sub(lag));
-        let command = self.command(state, time);
+        let follow_up = self.follow_up.take().filter(|_| self.rng.chance(30));
+        let mut command = follow_up.unwrap_or_else(|| self.command(state, time));
+        self.follow_up = follow_up::of(&command, state);
+        let version = state.meta().version;
+        if state.is_initialized() && version < CLUSTER_VERSION {
+            if !self.starts_old {
+                command = Command::SetClusterVersion(CLUSTER_VERSION);
+            } else if encode_command(version, &command).is_err() {
+                command = Command::SetClusterVersion(version + 1);
+            }
+        }
         (
             EntryMeta {
                 index: LogIndex(self.index),
@@ -111,7 +133,7 @@ impl CommandGenerator {
         if let Some(command) = self.control_command(state) {
             return command;
         }
-        match self.rng.below(100) {
+        match self.rng.below(116) {
             0..18 => Command::SubmitJobs(self.submit(state)),
             18..30 => Command::CommitPlan(scheduler::plan(state, &BTreeSet::new(), time)),
             30..34 => Command::CommitPlan(self.unchecked_plan(state)),
@@ -126,6 +148,8 @@ impl CommandGenerator {
             73..85 => self.node_command(state),
             85..88 => self.scheduling_command(state),
             88..93 => self.project_command(time),
+            93..104 => self.saved_command(state),
+            104..109 => self.operations_command(state),
             _ => self.account_command(state, time),
         }
     }
@@ -145,6 +169,9 @@ impl CommandGenerator {
             let mut spec = with_random_retry(&mut self.rng, spec);
             add_random_requests(&mut self.rng, state, &mut spec);
             self.add_placement(&mut spec);
+            if state.meta().version >= 3 && self.rng.chance(15) {
+                random_tasks::add_sizing(&mut self.rng, &mut spec);
+            }
             if self.rng.chance(25) {
                 spec.dependency = Some(random_tasks::dependency(&mut self.rng, &spec, &parents));
             }
@@ -254,7 +281,13 @@ impl CommandGenerator {
             resume: vec![self.job(state).task()],
             preemptions: Vec::new(),
             promoted: vec![self.job(state)],
-            prefetches: Vec::new(),
+            prefetches: Vec::from_iter(state.tasks().filter_map(|(_, task)| {
+                Some(Prefetch {
+                    node: task.attempt()?.node,
+                    chain: task.chain()?,
+                    count: self.rng.choose([1, 2, 200]),
+                })
+            })),
             new_promotions: Vec::new(),
         }
     }
@@ -279,9 +312,20 @@ impl CommandGenerator {
         let active = state
             .tasks()
             .filter_map(|(_, task)| task.attempt_id().zip(task.attempt()));
-        let active: Vec<_> = active
+        let mut active: Vec<_> = active
             .map(|(id, attempt)| (id, attempt.fencing_token, attempt.node))
             .collect();
+        for (job, task) in state.tasks() {
+            let waiting = task
+                .prefetched()
+                .iter()
+                .map(|next| next.attempt_ref(job.id));
+            active.extend(
+                waiting.filter_map(|next| {
+                    Some((next.attempt, next.fencing_token, task.attempt()?.node))
+                }),
+            );
+        }
         let unknown = (
             self.job(state).task().attempt(1),
             FencingToken(self.index),
@@ -307,6 +351,8 @@ impl CommandGenerator {
                 0 => AttemptEvent::PortsBound(started, vec![self.port(), self.port()]),
                 _ => AttemptEvent::Running(started),
             }
+        } else if self.rng.chance(10) {
+            AttemptEvent::Exited(ExitReport::given_back(at))
         } else {
             AttemptEvent::Exited(ExitReport {
                 start_info: self.rng.chance(50).then_some(started),
@@ -322,6 +368,7 @@ impl CommandGenerator {
                 },
                 message: String::new(),
                 results: None,
+                not_started: None,
             })
         };
         (
@@ -383,6 +430,7 @@ impl CommandGenerator {
                 },
                 message: String::new(),
                 results: None,
+                not_started: None,
             })));
         }
         reports

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail, ensure};
-use model::command::SubmitJobs;
+use model::command::{RunAction, SubmitJobs, UploadChange};
 use model::format::{FIRST_CLUSTER_VERSION, decode, encode};
 use model::history::accounting::UsageRecord;
 use model::jobs::FinishedJob;
@@ -85,16 +85,22 @@ impl Replica {
             );
         }
         self.write(&changes)?;
+        let submission = implied_submission(command);
+        let command = submission.as_ref().unwrap_or(command);
         self.oracle.observe(at, command, &reply, &changes)?;
-        self.oracle.record_memory(&self.state);
+        self.oracle.record_memory(&self.state)?;
+        self.oracle.record_chains(at, &self.state, command)?;
         self.oracle.record_kept_cpus(&self.state, &changes.events);
         self.oracle.compare(&self.state)?;
         self.quotas.observe(&self.state, command, &changes)?;
-        gpu_and_license_oracle::check(&self.state, &changes)?;
+        if let Command::CommitPlan(_) = command {
+            gpu_and_license_oracle::check(&self.state, &changes)?;
+        }
         (self.placements).observe(&self.state, command, &reply, &changes)?;
         self.retries.observe(&self.state, command, &changes)?;
         self.tasks
             .observe(self.state.now(), command, &reply, &changes)?;
+        self.tasks.forget_given_back(&self.state);
         Ok((reply, changes))
     }
 
@@ -192,6 +198,27 @@ impl Replica {
             .map(|byte| format!("{byte:02x}"))
             .collect()
     }
+}
+
+/// The job that a schedule or an environment submits, which the oracles check like any other.
+fn implied_submission(command: &Command) -> Option<Command> {
+    let (by, spec) = if let Command::AdvanceSchedule(advance) = command
+        && let RunAction::Submit(spec) = &advance.action
+    {
+        (&advance.user, spec)
+    } else if let Command::ChangeUpload(upload) = command
+        && let UploadChange::Build { spec, .. } = &upload.change
+    {
+        (&upload.user, spec)
+    } else {
+        return None;
+    };
+    Some(Command::SubmitJobs(SubmitJobs {
+        by: by.clone(),
+        key: None,
+        specs: vec![(**spec).clone()],
+        finished_parents: Default::default(),
+    }))
 }
 
 /// Returns the position of a table in the order of loading.

@@ -13,6 +13,7 @@ mod quota_oracle;
 mod random_tasks;
 mod retry_oracle;
 pub mod rng;
+mod samples;
 pub mod seeds;
 pub mod sim;
 mod task_oracle;

@@ -6,6 +6,7 @@
 //! active attempts, and fitted its capacity at placement; a finished job allocates nothing; every
 //! finished attempt has one accounting record.
 
+mod chains;
 mod control;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +30,8 @@ pub struct Oracle {
     removed: BTreeSet<NodeId>,
     records: BTreeSet<AttemptId>,
     suspend_keeps_cpu: bool,
+    /// Tasks that were put into chains, and not given back.
+    prefetched: BTreeMap<AttemptId, (NodeId, FencingToken)>,
 }
 
 #[derive(Clone)]
@@ -83,9 +86,13 @@ impl Oracle {
         self.record_capacity(command, reply);
         self.record_requests(command, reply);
         for event in &changes.events {
+            if let Event::JobFinished { job, .. } = event {
+                self.take_back(command, Some(*job));
+            }
             self.event(at, command, event, changes)
                 .with_context(|| format!("{event:?}"))?;
         }
+        self.take_back(command, None);
         for task in &changes.finished_tasks {
             if let Some(job) = self.jobs.get_mut(&task.id.job) {
                 job.tasks.remove(&task.id.index);
@@ -144,7 +151,10 @@ impl Oracle {
                 self.job_model(*job)?.cancelled |= tasks.is_none();
                 Ok(())
             }
-            Event::AttemptPlaced { attempt, node, .. } => self.placed(at, *attempt, *node),
+            Event::AttemptPlaced { attempt, node, .. } => match command {
+                Command::CommitPlan(_) => self.placed(at, *attempt, *node),
+                _ => self.took_turn(*attempt, *node),
+            },
             Event::AttemptStarted { attempt, node, .. } => self.started(command, *attempt, *node),
             Event::AttemptFinished {
                 attempt,
@@ -191,6 +201,8 @@ impl Oracle {
             &init.head_info
         } else if let Command::RedeemJoinToken(redeem) = command {
             &redeem.info
+        } else if let Command::Recover(recover) = command {
+            &recover.info
         } else {
             bail!("a node joined without a join command")
         };
@@ -411,13 +423,36 @@ impl Oracle {
         sum
     }
 
-    /// Records the memory of requeued tasks, with which their next placement must fit.
-    pub fn record_memory(&mut self, state: &State) {
+    /// Records automatic memory, and that of requeued tasks, with which placements must fit.
+    ///
+    /// # Errors
+    /// A running task has grown beyond its node.
+    pub fn record_memory(&mut self, state: &State) -> Result<()> {
         for task in state.requeued_tasks() {
             if let Ok(tracked) = self.task_model(task.id.attempt(1)) {
                 tracked.grown_memory = task.grown_memory;
             }
         }
+        let mut grown_on = Vec::new();
+        for job in state.jobs().filter(|job| job.spec.auto_memory().is_some()) {
+            let requested = &mut self.job_model(job.id)?.requested.memory;
+            let before = std::mem::replace(requested, job.spec.resources.memory);
+            for task in job.tasks.values() {
+                let Some(attempt) = task.attempt() else {
+                    continue;
+                };
+                let memory = job.resources_of(Some(task)).memory;
+                let tracked = &mut self.task_model(task.id.attempt(1))?.grown_memory;
+                let had = tracked.replace(memory).unwrap_or(before);
+                ensure!(memory >= had, "task {} has lost memory", task.id);
+                grown_on.extend((memory > had).then_some(attempt.node));
+            }
+        }
+        for node in grown_on {
+            let fits = self.allocated(node).memory <= self.node_model(node)?.usable().memory;
+            ensure!(fits, "a task has grown beyond the memory of node {node}");
+        }
+        Ok(())
     }
 
     /// Compares the model with the state.

@@ -53,7 +53,9 @@ impl PlacementOracle {
         }
         let mut placed: BTreeMap<JobId, BTreeSet<NodeId>> = BTreeMap::new();
         for event in &changes.events {
-            if let Event::AttemptPlaced { attempt, node, .. } = event {
+            if let Event::AttemptPlaced { attempt, node, .. } = event
+                && matches!(command, Command::CommitPlan(_))
+            {
                 let job = state.job(attempt.task.job).context("the job is missing")?;
                 self.check_node(job, *node, state.now())?;
                 placed.entry(job.id).or_default().insert(*node);

@@ -64,6 +64,7 @@ impl QuotaOracle {
         let (mut started, mut submitted) = (BTreeMap::new(), BTreeMap::new());
         for event in &changes.events {
             if let Event::AttemptPlaced { attempt, .. } = event
+                && matches!(command, Command::CommitPlan(_))
                 && let Some(job) = state.job(attempt.task.job)
             {
                 started.insert(limits_key(job), job);

@@ -1,10 +1,12 @@
-//! Random arrays and dependencies.
+//! Random arrays, dependencies and automatic sizes.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
+use model::Bytes;
 use model::jobs::array::ArraySpec;
 use model::jobs::dependency::{After, Condition, Dependency, Parent};
+use model::jobs::sizing::{AutoMemory, Sizing};
 use model::jobs::spec::JobSpec;
 
 use crate::rng::Rng;
@@ -49,4 +51,20 @@ pub(crate) fn dependency(
         any,
         conditions: conditions.collect(),
     })
+}
+
+/// Makes the memory of a job automatic, if its other options allow that. Needs version 3.
+pub(crate) fn add_sizing(rng: &mut Rng, spec: &mut JobSpec) {
+    let memory = AutoMemory {
+        initial: spec.resources.memory,
+        max: Bytes::mebi(4_096),
+        is_max_given: true,
+        no_rerun: spec.retry.is_none() && !spec.requeue && rng.chance(50),
+    };
+    let sizing = Sizing {
+        memory: Some(memory),
+        estimates_time: rng.chance(50),
+        ..Sizing::default()
+    };
+    spec.sizing = spec.needs_fixed_memory().is_none().then(|| sizing.into());
 }

@@ -35,6 +35,7 @@ pub(crate) struct RetryOracle {
 struct TaskModel {
     retries: u32,
     requeues: u32,
+    memory_reruns: usize,
     /// Memory and outcome of the last attempt.
     last: Option<(Bytes, Outcome)>,
 }
@@ -132,7 +133,12 @@ impl RetryOracle {
         let never_started = result.outcome == Outcome::NotStarted && result.started.is_none();
         let retry = spec.retry.as_ref();
         let retry = retry.filter(|retry| causes.iter().any(|cause| retry.causes.contains(cause)));
-        let is_allowed = if let Some(retry) = retry.filter(|_| !never_started) {
+        let is_allowed = if result.outcome == Outcome::OutOfMemory
+            && spec.auto_memory().is_some_and(|auto| !auto.no_rerun)
+        {
+            task.memory_reruns += 1;
+            task.memory_reruns <= limits::MEMORY_RERUNS_MAX
+        } else if let Some(retry) = retry.filter(|_| !never_started) {
             task.retries += 1;
             task.retries <= retry.count
         } else if never_started || spec.requeue && causes == [Cause::Node] {
@@ -143,8 +149,10 @@ impl RetryOracle {
         } else {
             false
         };
-        // The other tasks may have started.
-        let is_allowed = is_allowed && (!is_gang || !never_started || spec.requeue);
+        // The other tasks may have started, unless they wait for this one's prolog.
+        let is_at_barrier = requeued && result.message.starts_with("prolog failed");
+        let is_allowed =
+            is_allowed && (!is_gang || !never_started || spec.requeue || is_at_barrier);
         // Requeues on request are checked by `crate::oracle`.
         let requeued = requeued && result.outcome != Outcome::Requeued;
         ensure!(is_allowed || !requeued, "the task must not be requeued");
@@ -181,6 +189,12 @@ fn causes(result: &AttemptResult) -> Vec<Cause> {
 fn check_memory(spec: &JobSpec, last: Option<(Bytes, Outcome)>, memory: Bytes) -> Result<()> {
     let growth = spec.retry.as_ref().and_then(|retry| retry.memory);
     let is_right = match (last, growth) {
+        _ if spec.auto_memory().is_some() => {
+            spec.auto_memory().is_some_and(|auto| memory <= auto.max)
+                && last.is_none_or(|(before, outcome)| {
+                    outcome != Outcome::OutOfMemory || before < memory
+                })
+        }
         (None, _) => memory == spec.resources.memory,
         (Some((before, Outcome::OutOfMemory)), Some(growth)) => {
             let most = before.0 * u64::from(growth.percent) / 100 + (1 << 20);

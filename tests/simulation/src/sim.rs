@@ -3,7 +3,7 @@
 //! Production code makes the decisions: `State::apply` (on every head, and once more checked by
 //! [`crate::oracle`]), the scheduler and the failure detector, the leader's view of each
 //! worker, its acknowledgements and registrations, and on the worker the lease, the terms, the
-//! attempt table and `next_action`.
+//! attempt table and `next_action`; also the barrier of gangs and the census of blobs.
 //!
 //! Everything around them is simulated: a log that commits, loses, duplicates and adopts proposals
 //! as Raft may; sessions that break, lag and lose one or both directions; an engine that fails,
@@ -15,6 +15,7 @@
 //! the steps, faults stop and every job must finish.
 
 mod agents;
+mod blobs;
 mod engine;
 mod ground_truth;
 mod heads;
@@ -22,6 +23,7 @@ mod leader_tasks;
 mod membership;
 mod nemesis;
 mod network;
+mod schedules;
 mod setup;
 mod workload;
 
@@ -81,6 +83,8 @@ enum Event {
     Tick(usize, u64),
     /// A user submits or cancels.
     User,
+    /// Uploads are sent, copied or lost, and schedules are run.
+    Saved,
     /// A fault is injected.
     Nemesis,
     /// Administrators resume drained nodes.
@@ -196,6 +200,11 @@ impl World {
             }
             Event::Tick(agent, generation) => self.tick(agent, generation),
             Event::User => self.user(),
+            Event::Saved => {
+                self.schedule_in(30, 200, Event::Saved);
+                self.run_schedule();
+                self.move_blobs()
+            }
             Event::Nemesis => self.inject_fault(),
             Event::ResumeNodes => {
                 self.resume_nodes();

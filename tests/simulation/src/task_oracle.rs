@@ -13,7 +13,7 @@ use model::jobs::dependency::{After, Condition, Parent};
 use model::jobs::index_set::IndexSet;
 use model::jobs::spec::JobSpec;
 use model::users::UserName;
-use model::{ChangeSet, Command, Event, JobId, Reply, TaskId, Timestamp};
+use model::{ChangeSet, Command, Event, JobId, Reply, State, TaskId, Timestamp};
 
 /// The model: all jobs that were ever submitted.
 #[derive(Clone, Default)]
@@ -87,6 +87,15 @@ impl TaskOracle {
         Ok(())
     }
 
+    /// These have no event. [`crate::oracle`] checks them.
+    pub(crate) fn forget_given_back(&mut self, state: &State) {
+        for job in state.jobs() {
+            if let Some(model) = self.jobs.get_mut(&job.id) {
+                model.placed.retain(|index| job.tasks.contains_key(index));
+            }
+        }
+    }
+
     fn event(&mut self, now: Timestamp, command: &Command, event: &Event) -> Result<()> {
         match (event, command) {
             (Event::JobsSubmitted { first, .. }, Command::SubmitJobs(submit)) => {
@@ -95,7 +104,15 @@ impl TaskOracle {
             (Event::CancelRequested { job, .. }, Command::CancelJobs(cancel)) => {
                 self.job(*job)?.cancelled.push(cancel.tasks.clone())
             }
-            (Event::AttemptPlaced { attempt, .. }, _) => self.placed(attempt.task, now)?,
+            (Event::AttemptPlaced { attempt, .. }, Command::CommitPlan(_)) => {
+                self.placed(attempt.task, now)?
+            }
+            // A prefetched task may have started before a hold or a cancellation.
+            (Event::AttemptPlaced { attempt, .. }, _) => {
+                self.job(attempt.task.job)?
+                    .placed
+                    .insert(attempt.task.index);
+            }
             (Event::AttemptStarted { attempt, .. }, _) => {
                 self.job(attempt.task.job)?.has_started = true
             }

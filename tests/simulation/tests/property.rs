@@ -12,6 +12,8 @@ use model::jobs::assignment::StatusUpdate;
 use model::limits::RUNTIME_SAMPLES_MAX;
 use model::scheduling::association::Association;
 use model::{ChangeSet, Command, EntryMeta, LogIndex, NodeId, Reply, State, Table};
+use serde::Deserialize;
+use serde::de::value::StrDeserializer;
 use simulation::generator::CommandGenerator;
 use simulation::invariants::{Disk, Replica, ensure_equal, reload};
 use simulation::rng::Rng;
@@ -20,7 +22,7 @@ use simulation::seeds::for_each_seed;
 /// Cases per property.
 const CASES: u64 = 7_000;
 /// Entries in the longest stream.
-const ENTRIES_MAX: u64 = 48;
+const ENTRIES_MAX: u64 = 56;
 /// Most entries that are left out on trial to shrink a failing stream.
 const SHRINK_MAX: usize = 2_000;
 
@@ -68,11 +70,54 @@ fn updates_in_any_order_give_the_same_state() {
     });
 }
 
+#[test]
+fn every_command_is_generated_and_accepted() {
+    let unknown = StrDeserializer::<Variants>::new("");
+    let mut missing = Command::deserialize(unknown).unwrap_err().0;
+    assert!(missing.contains(&"InitCluster"));
+    for seed in 0..CASES {
+        let (mut state, mut stream) = (State::default(), CommandGenerator::new(seed));
+        for _ in 0..stream_length(seed) {
+            let (at, command) = stream.next(&state);
+            let text = format!("{command:?}");
+            if !matches!(state.apply(at, command).0, Reply::Rejected(_)) {
+                missing.retain(|name| text.split('(').next() != Some(name));
+            }
+        }
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("no stream has an accepted {missing:?}: add it to tests/simulation/src/generator");
+}
+
+/// The names of an enum's variants, which serde passes to the error for an unknown one.
+#[derive(Debug)]
+struct Variants(Vec<&'static str>);
+
+impl serde::de::Error for Variants {
+    fn custom<T>(_: T) -> Variants {
+        Variants(Vec::new())
+    }
+
+    fn unknown_variant(_: &str, expected: &'static [&'static str]) -> Variants {
+        Variants(expected.into())
+    }
+}
+
+impl std::error::Error for Variants {}
+
+impl std::fmt::Display for Variants {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.0.join(", ").fmt(f)
+    }
+}
+
 /// Generates a stream and checks every invariant after each entry.
 fn generate(seed: u64) -> Result<Vec<Entry>> {
     let (mut replica, mut stream) = (Replica::default(), CommandGenerator::new(seed));
     let mut log: Vec<Entry> = Vec::new();
-    for _ in 0..8 + Rng::new(seed).below(ENTRIES_MAX - 8) {
+    for _ in 0..stream_length(seed) {
         let (at, command) = stream.next(&replica.state);
         log.push((at, command.clone()));
         let stepped = catch_unwind(AssertUnwindSafe(|| replica.step(at, &command)));
@@ -84,6 +129,10 @@ fn generate(seed: u64) -> Result<Vec<Entry>> {
         return Err(shrink(log).context(error));
     }
     Ok(log)
+}
+
+fn stream_length(seed: u64) -> u64 {
+    8 + Rng::new(seed).below(ENTRIES_MAX - 8)
 }
 
 /// Checks the invariants of a whole stream.
@@ -105,8 +154,8 @@ fn shrink(mut log: Vec<Entry>) -> anyhow::Error {
         at -= 1;
         attempts += 1;
         let mut shorter = log.clone();
-        shorter.remove(at);
-        if check_all(&shorter).is_err() {
+        let is_upgrade = matches!(shorter.remove(at).1, Command::SetClusterVersion(_));
+        if !is_upgrade && check_all(&shorter).is_err() {
             log = shorter;
             at = at.min(log.len());
         }
@@ -170,12 +219,15 @@ fn log_with_updates(rng: &mut Rng) -> Result<(Replica, Vec<Entry>, Vec<NodeUpdat
     let entry = (stream.next(&replica.state).0, Command::SetJobPolicy(policy));
     replica.step(entry.0, &entry.1)?;
     log.push(entry);
-    reports.retain(|(node, report)| !is_current(&replica.state, *node, report));
+    reports.retain(|(node, report)| {
+        !is_current(&replica.state, *node, report) && !replica.state.is_new_status(*node, report)
+    });
     for (job, task) in replica.state.tasks() {
         // Whether a task is requeued depends on whether the limit of failures is reached by then,
-        // and in a gang on which task ends first.
+        // and in a gang on which task ends first. Sizes and chains follow the order too.
         let mut array = job.spec.array.iter();
-        if job.is_gang() || array.any(|array| array.max_failures.is_some()) {
+        let learns_in_order = job.spec.sizing.is_some() || job.prefetched_count() > 0;
+        if learns_in_order || job.is_gang() || array.any(|array| array.max_failures.is_some()) {
             continue;
         }
         let Some((id, attempt)) = task.attempt_id().zip(task.attempt()) else {
@@ -218,10 +270,18 @@ fn apply_updates(
 }
 
 /// The disk without the order of the last runtimes of each association, which is that of the
-/// reports. In a full list, that order also decides which are retained.
+/// reports. In a full list, that order also decides which are retained. Also without the count of
+/// short tasks in a row.
 fn unordered_disk(replica: &Replica) -> Result<Disk> {
     let mut disk = replica.disk.clone();
     for ((table, _), record) in &mut disk {
+        if Table::ALL[*table] == Table::Job {
+            let mut job: model::jobs::Job = decode(record)?;
+            if let Some(array) = &mut job.array {
+                array.short_tasks = 0;
+            }
+            *record = encode(&job);
+        }
         if Table::ALL[*table] == Table::Association {
             let mut association: Association = decode(record)?;
             let runtimes = &mut association.runtimes;

@@ -29,12 +29,10 @@ use agent_core::clock;
 use agent_core::container::ContainerState;
 use agent_core::cpu_set::CpuSet;
 use agent_core::init_steps::InitStepPhase;
-use agent_core::next_action::{
-    Action, StartRetries, fail_if_container_missing, fail_if_retries_exhausted, next_action,
-    wait_if_previous_remain,
-};
+use agent_core::next_action::{Action, next_action};
 use agent_core::outcome::terminal_error;
 use agent_core::progress::{AttemptProgress, PersistedAttempt, Running, StopCondition};
+use agent_core::run_state::{RunState, StartRetries};
 use agent_core::runtime_error::RuntimeError;
 use model::jobs::assignment::{Assignment, AttemptEvent, AttemptRef};
 use model::jobs::attempt::{StartInfo, Usage};
@@ -76,15 +74,14 @@ pub(super) struct AttemptRunner {
     attempt_dir: AttemptDir,
     attempt_ref: AttemptRef,
     failures: u32,
-    tries: StartRetries,
+    run: RunState,
+    has_prolog: bool,
+    /// What [`Action::Finalize`] has found, for the report.
+    exit: end::ExitDetails,
     /// Set once the inputs are fetched.
     inputs: Option<staging::FetchedInputs>,
     /// The secrets are mounted for the runtime.
     secrets_mounted: bool,
-    /// A start was requested, and may have taken effect.
-    start_requested: bool,
-    /// The attempt may have started, but its container is missing: processes may still be running.
-    container_missing: bool,
     usage: Usage,
     /// When it started, by the clock of its usage series.
     start_since_boot: Option<model::Millis>,
@@ -98,9 +95,6 @@ pub(super) struct AttemptRunner {
     stop_time: Option<StopTime>,
     /// The CPUs that it was started with, until it is watched.
     first_cpus: CpuSet,
-    /// The other ranks of its gang may not be ready to start.
-    waits_for_gang: bool,
-    needs_prolog: bool,
     control: control::ControlState,
 }
 
@@ -110,6 +104,12 @@ impl AttemptRunner {
         handle: AttemptHandle,
         array_files: Option<Arc<ArrayFiles>>,
     ) -> AttemptRunner {
+        let mut stages = AttemptPlan::of(&handle.assignment).stages;
+        stages.inputs &= shared.runtime.uses_workdir();
+        stages.outputs &= shared.runtime.uses_workdir();
+        let mut run = RunState::new(&handle, stages, shared.options.hooks.is_some());
+        // Saves an inspection.
+        run.prolog &= shared.options.hooks.iter().any(|hooks| hooks.has("prolog"));
         let AttemptHandle {
             assignment,
             state: persisted,
@@ -118,6 +118,7 @@ impl AttemptRunner {
             exit_acked,
             turn,
             previous_attempts,
+            may_have_begun: _,
         } = handle;
         let attempt_ref = assignment.attempt_ref();
         let storage = &shared.options.storage;
@@ -127,14 +128,6 @@ impl AttemptRunner {
             storage.without_directory(attempt_ref.attempt, attempt_ref.fencing_token)
         };
         let ports_reported = assignment.spec.ports.is_empty();
-        let needs_prolog = persisted.progress == AttemptProgress::Accepted
-            && shared
-                .options
-                .hooks
-                .as_ref()
-                .is_some_and(|hooks| hooks.has("prolog"));
-        let waits_for_gang =
-            !assignment.hosts().is_empty() && persisted.progress == AttemptProgress::Accepted;
         AttemptRunner {
             shared,
             assignment,
@@ -149,11 +142,11 @@ impl AttemptRunner {
             attempt_dir,
             attempt_ref,
             failures: 0,
-            tries: StartRetries::default(),
+            has_prolog: run.prolog,
+            run,
+            exit: Default::default(),
             inputs: None,
             secrets_mounted: false,
-            start_requested: false,
-            container_missing: false,
             usage: Usage::default(),
             start_since_boot: None,
             ports_reported,
@@ -161,8 +154,6 @@ impl AttemptRunner {
             stopping_since: None,
             stop_time: None,
             first_cpus: CpuSet::new(),
-            needs_prolog,
-            waits_for_gang,
         }
     }
 
@@ -187,52 +178,58 @@ impl AttemptRunner {
     }
 
     async fn run_actions(&mut self) -> Result<(), StateDbError> {
-        self.wait_for_turn().await?;
+        let mut inspected = None;
         loop {
-            let stop = self.apply_stop_request().await?;
-            let state = match &self.persisted.progress {
-                AttemptProgress::Finished(_) => None,
-                AttemptProgress::Accepted | AttemptProgress::Running(_) => self.inspect().await,
-            };
-            let has_started = self.steps().is_some() && !self.is_between_steps();
-            let may_have_started = has_started || self.start_requested;
-            self.container_missing = may_have_started && state.is_none();
-            let cause = stop.map(|condition| condition.cause);
-            let next = next_action(&self.persisted.progress, state.as_ref(), cause);
-            let next = fail_if_container_missing(next, self.start_requested, cause);
-            let next = wait_if_previous_remain(next, any_remaining(&self.previous_attempts));
-            let next = fail_if_retries_exhausted(next, &self.tries);
-            let begins_step = matches!(next, Action::Create | Action::Start);
-            if begins_step && self.is_between_steps() && !self.may_continue().await {
-                continue;
+            // A stop request that has come since does not change how the program has ended.
+            if !matches!(inspected, Some(Some(ContainerState::Exited { .. }))) {
+                self.apply_stop_request().await?;
             }
-            match next {
-                Action::Create if self.needs_prolog && !self.is_between_steps() => {
-                    Box::pin(self.run_prolog()).await?
+            let previous_remain = any_remaining(&self.previous_attempts);
+            match next_action(
+                &self.persisted,
+                &self.run,
+                inspected.take(),
+                previous_remain,
+            ) {
+                Action::Inspect => {
+                    let state = self.inspect().await;
+                    self.run
+                        .on_inspected(&self.persisted.progress, state.as_ref());
+                    inspected = Some(state);
                 }
-                Action::Create if self.needs_inputs() => Box::pin(self.fetch_inputs()).await?,
-                Action::Create => self.create().await?,
-                Action::Start if self.waits_for_gang => Box::pin(self.wait_for_gang()).await,
-                Action::Start => self.start().await?,
+                Action::WaitForTurn => self.wait_for_turn().await,
+                Action::GiveBack => self.run.give_back(),
                 Action::WaitForPrevious => self.wait_for_previous().await,
+                Action::Prolog => Box::pin(self.run_prolog()).await?,
+                Action::FetchInputs => Box::pin(self.fetch_inputs()).await?,
+                Action::Create => self.create().await?,
+                Action::WaitForGang => Box::pin(self.wait_for_gang()).await,
+                Action::Start => self.start().await?,
                 Action::RecordStarted(started) => self.record_started(started, None).await?,
                 Action::Wait => self.watch().await,
+                Action::HoldForDebugging(code) => {
+                    self.control.kept_with.send_replace(Some(code));
+                    self.watch().await;
+                }
                 Action::Finalize(result) => self.end_step(result).await?,
                 Action::RemoveInitStep => Box::pin(self.remove_step()).await?,
                 Action::RemoveUnstarted(result) => self.remove_unstarted(result).await?,
+                Action::CopyOutputs(outcome) => Box::pin(self.copy_outputs(outcome)).await,
+                Action::Epilog(result) => self.run_epilog(&result).await,
+                Action::Report(result) => self.report_exit(result).await?,
                 Action::CleanUp => return self.clean_up().await,
             }
         }
     }
 
     /// Persists a new stop request before it takes effect.
-    async fn apply_stop_request(&mut self) -> Result<Option<StopCondition>, StateDbError> {
+    async fn apply_stop_request(&mut self) -> Result<(), StateDbError> {
         let stop = *self.stops.borrow_and_update();
         if stop != self.persisted.stop {
             self.persisted.stop = stop;
             self.save().await?;
         }
-        Ok(self.persisted.stop)
+        Ok(())
     }
 
     async fn save(&self) -> Result<(), StateDbError> {
@@ -291,10 +288,13 @@ impl AttemptRunner {
                 _ = self.stops.changed() => return,
             }
         }
-        self.waits_for_gang = false;
+        self.run.stages.barrier = false;
     }
 
     async fn create(&mut self) -> Result<(), StateDbError> {
+        if self.is_between_steps() && !self.may_continue().await {
+            return Ok(());
+        }
         if let Err(error) = self.create_scratch().await {
             return self.handle_start_error("create", Err(error)).await;
         }
@@ -330,11 +330,14 @@ impl AttemptRunner {
     }
 
     async fn start(&mut self) -> Result<(), StateDbError> {
+        if self.is_between_steps() && !self.may_continue().await {
+            return Ok(());
+        }
         if let Err(error) = self.mount_all().await {
             return self.handle_start_error("mount volumes", Err(error)).await;
         }
         self.set_first_cpus().await;
-        let first_request = (!self.start_requested).then(Instant::now);
+        let first_request = (!self.run.start_requested).then(Instant::now);
         let result = {
             let mut started = self.shared.runtime.start(&self.attempt_dir);
             match timeout(SLOW_START, &mut started).await {
@@ -346,7 +349,7 @@ impl AttemptRunner {
             }
         };
         // A missing container cannot have been started.
-        self.start_requested |= !matches!(result, Err(RuntimeError::NotFound));
+        self.run.start_requested |= !matches!(result, Err(RuntimeError::NotFound));
         match result {
             Ok(started) => self.record_started(started, first_request).await,
             Err(error) => self.handle_start_error("start", Err(error)).await,
@@ -375,12 +378,12 @@ impl AttemptRunner {
     ) -> Result<(), StateDbError> {
         let Err(error) = result else {
             self.failures = 0;
-            self.tries = StartRetries::default();
+            self.run.tries = StartRetries::default();
             return Ok(());
         };
         if let Some(result) = terminal_error(&error) {
             // If it runs despite the error, the next action records the start.
-            if self.start_requested && self.is_running().await {
+            if self.run.start_requested && self.is_running().await {
                 return Ok(());
             }
             return self.end_step(result).await;
@@ -388,8 +391,8 @@ impl AttemptRunner {
         // Like a running step, the next one outlasts an outage of the heads.
         let waits =
             self.is_between_steps() && matches!(error, RuntimeError::NoHeadAvailable { .. });
-        self.tries = StartRetries {
-            count: self.tries.count.saturating_add((!waits).into()),
+        self.run.tries = StartRetries {
+            count: self.run.tries.count.saturating_add((!waits).into()),
             reason: error.to_string(),
         };
         self.wait_before_retry(what, &error).await;

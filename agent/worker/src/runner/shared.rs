@@ -27,6 +27,8 @@ pub(super) struct Shared {
     pub(super) before_boot: Vec<AttemptRef>,
     /// The last time that a head on another machine has sent, and the boot time at which it came.
     pub(super) head_time: watch::Sender<Option<(Timestamp, Millis)>>,
+    /// 0 until a head has named it.
+    pub(super) cluster_version: std::sync::atomic::AtomicU8,
     pub(super) disk_usage: DiskUsageTable,
     pub(super) usage: UsageTable,
     pub(super) table: Mutex<AttemptTable>,

@@ -28,6 +28,9 @@ pub struct Results {
     pub has_summary: bool,
     /// Its init steps that have ended.
     pub steps: Vec<InitStepResult>,
+    /// Whether all outputs were copied. `None` without outputs, and before version 3.
+    #[serde(default, with = "versioned::OptionalSince::<3>")]
+    pub outputs_copied: Option<bool>,
 }
 
 impl Results {

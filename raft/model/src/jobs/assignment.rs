@@ -26,9 +26,6 @@ use crate::text::truncated;
 use crate::unit::{Millis, Timestamp};
 use crate::users::{UnixIds, UserName};
 
-/// How the message of an attempt begins that was not started because of the node's prolog.
-pub const PROLOG_FAILED: &str = "prolog failed";
-
 /// The order to run an attempt on a node. Self-contained: the node needs no further requests.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Assignment {
@@ -279,6 +276,20 @@ pub struct ExitReport {
     pub message: String,
     /// What the job has left in its result files.
     pub results: Option<Box<Results>>,
+    /// Read it with [`ExitReport::why_not_started`].
+    #[serde(default, with = "versioned::OptionalSince::<3>")]
+    pub not_started: Option<NotStarted>,
+}
+
+/// The cause of [`Outcome::NotStarted`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum NotStarted {
+    /// A prefetched task has not had its turn. That counts as no attempt.
+    GivenBack,
+    /// The prolog of the node has failed, so its gang has not passed the barrier.
+    PrologFailed,
+    /// The node or its engine has failed.
+    NodeFault,
 }
 
 impl ExitReport {
@@ -292,17 +303,29 @@ impl ExitReport {
             usage: Usage::default(),
             message: message.into(),
             results: None,
+            not_started: None,
         }
     }
 
-    /// Gives a prefetched task back. Unlike an attempt that could not start, it has no reason.
+    /// Gives a prefetched task back, in the form of version 2.
     pub fn given_back(at: Timestamp) -> ExitReport {
         ExitReport::without_start(at, Outcome::NotStarted, "")
     }
 
-    /// See [`ExitReport::given_back`].
+    /// `None` for any other outcome. Reports before version 3 have encoded it in their message.
+    pub fn why_not_started(&self) -> Option<NotStarted> {
+        Some(match self.not_started {
+            _ if self.outcome != Outcome::NotStarted => return None,
+            Some(cause) => cause,
+            None if *self == ExitReport::given_back(self.exited_at) => NotStarted::GivenBack,
+            None if self.message.starts_with("prolog failed") => NotStarted::PrologFailed,
+            None => NotStarted::NodeFault,
+        })
+    }
+
+    /// See [`NotStarted::GivenBack`].
     pub fn is_given_back(&self) -> bool {
-        *self == ExitReport::given_back(self.exited_at)
+        self.why_not_started() == Some(NotStarted::GivenBack)
     }
 
     /// Truncates its texts to their limits: the message may quote an engine or registry.

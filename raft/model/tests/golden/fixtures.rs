@@ -286,6 +286,7 @@ fn results() -> Box<Results> {
         json: r#"{"auc":0.93}"#.into(),
         has_summary: true,
         steps: vec![step_result()],
+        outputs_copied: None,
     })
 }
 
@@ -372,6 +373,7 @@ pub(crate) fn exit_report() -> ExitReport {
         usage: usage(),
         message: "too much".into(),
         results: Some(results()),
+        not_started: None,
     }
 }
 

@@ -2,6 +2,7 @@
 
 use model::cluster::alarm::Alarm;
 use model::command::{LabelNode, SetAlarm};
+use model::jobs::assignment::NotStarted;
 use model::jobs::control::StopReason;
 use model::scheduling::association::{Association, RuntimeSample};
 use model::scheduling::decay::DecayedUsage;
@@ -108,4 +109,14 @@ pub(crate) fn enums(samples: &mut Samples) {
         StopReason::NodeDown,
     ];
     samples.put_all(all, &reasons, &form());
+    for cause in [
+        NotStarted::GivenBack,
+        NotStarted::PrologFailed,
+        NotStarted::NodeFault,
+    ] {
+        let mut report = crate::fixtures::exit_report();
+        report.not_started = Some(cause);
+        report.results.get_or_insert_default().outputs_copied = Some(false);
+        samples.put(&format!("ExitReport/{cause:?}"), &report, &form());
+    }
 }

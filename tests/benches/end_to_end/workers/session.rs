@@ -179,6 +179,7 @@ fn succeeded(assignment: &Assignment) -> StatusUpdate {
             usage: Usage::default(),
             message: String::new(),
             results: None,
+            not_started: None,
         }),
     }
 }

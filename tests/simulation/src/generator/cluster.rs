@@ -319,7 +319,7 @@ impl CommandGenerator {
             .into()
     }
 
-    fn token(&mut self, count: u64) -> TokenId {
+    pub(super) fn token(&mut self, count: u64) -> TokenId {
         TokenId(format!("t{}", self.rng.below(count)))
     }
 

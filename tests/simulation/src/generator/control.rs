@@ -4,7 +4,7 @@ use model::command::{ControlAction, ControlJobs, UpdateAttempts, UpdateJobs};
 use model::jobs::assignment::{AttemptEvent, StatusUpdate};
 use model::jobs::attempt::StartInfo;
 use model::jobs::control::ControlEvent;
-use model::{Command, Millis, State};
+use model::{Bytes, Command, Millis, State};
 
 use super::CommandGenerator;
 
@@ -50,6 +50,9 @@ impl CommandGenerator {
                 let time = Millis(self.rng.choose([1_000, 7_200_000, u64::MAX]));
                 AttemptEvent::Control(ControlEvent::ExtensionRequested(time))
             }
+            (14..18, _) if job.spec.auto_memory().is_some() => AttemptEvent::Control(
+                ControlEvent::MemoryNeeded(Bytes::mebi(self.rng.choose([100, 1_500, 9_000]))),
+            ),
             (9, _) => {
                 return Some(Command::UpdateJobs(UpdateJobs {
                     jobs: vec![job.id],

@@ -4,12 +4,14 @@
 use std::collections::BTreeMap;
 
 use agent_core::attempt_table::{AttemptHandle, AttemptTable};
+use agent_core::chain::Turn;
 use agent_core::lease_deadline::{LeaseDeadline, PersistedLease};
-use agent_core::next_action::StartRetries;
 use agent_core::probe_state::ProbeState;
 use agent_core::progress::{AttemptProgress, PersistedAttempt};
+use agent_core::run_state::RunState;
 use agent_core::session_state::{TermOrder, compare_term};
 use model::jobs::assignment::Assignment;
+use model::jobs::plan::AttemptPlan;
 use model::nodes::NodeInfo;
 use model::{AttemptId, Millis, NodeId};
 use transport::message::{HeartbeatAck, ToHead, ToWorker, WorkerCommand};
@@ -20,6 +22,9 @@ use crate::rng::Rng;
 
 mod attempts;
 mod control;
+mod stages;
+
+pub(super) use stages::StagesDone;
 
 /// The boot id of every node. Nodes do not reboot here, only agents restart.
 const BOOT: u128 = 7;
@@ -70,9 +75,9 @@ pub(super) struct Process {
 struct AttemptRunner {
     handle: AttemptHandle,
     reconciler: agent_core::control::AttemptReconciler,
-    retries: StartRetries,
-    /// The start was requested, so the program may have run.
-    start_requested: bool,
+    state: RunState,
+    /// Its place in its chain, and since when it has that.
+    turn: Option<(Turn, u64)>,
     /// Earliest time of the next action.
     not_before: u64,
     failures: u32,
@@ -83,11 +88,15 @@ struct AttemptRunner {
 }
 
 impl AttemptRunner {
-    fn new(handle: AttemptHandle) -> (AttemptId, AttemptRunner) {
+    fn new(handle: AttemptHandle, has_hooks: bool) -> (AttemptId, AttemptRunner) {
         let run = AttemptRunner {
-            retries: StartRetries::default(),
+            state: RunState::new(
+                &handle,
+                AttemptPlan::of(&handle.assignment).stages,
+                has_hooks,
+            ),
             reconciler: Default::default(),
-            start_requested: false,
+            turn: None,
             not_before: 0,
             failures: 0,
             stopping_since: None,
@@ -145,7 +154,7 @@ impl Agent {
         let runs = self.process.as_ref().map(|process| &process.runs);
         let is_start_requested = |attempt: &AttemptId| {
             runs.and_then(|runs| runs.get(attempt))
-                .is_some_and(|run| run.start_requested)
+                .is_some_and(|run| run.state.start_requested)
         };
         let start_known = |attempt: &AttemptId| match self.disk.attempts.get(attempt) {
             Some((_, state)) => match state.progress {
@@ -193,7 +202,10 @@ impl World {
         started.process = Some(Process {
             sessions: BTreeMap::new(),
             attempts: table,
-            runs: handles.into_iter().map(AttemptRunner::new).collect(),
+            runs: handles
+                .into_iter()
+                .map(|handle| AttemptRunner::new(handle, self.users.has_hooks))
+                .collect(),
             lease: span,
             lease_expired: false,
             heartbeat: Millis(1_000),
@@ -389,6 +401,10 @@ impl World {
             WorkerCommand::Assign(assignments) => {
                 let has_lease = process.lease.remaining(worker.clock.monotonic(now)) > Millis(0);
                 for new in assignments {
+                    if process.attempts.make_room(new.attempt_ref()).is_some() {
+                        process.attempts.mark_removed(new.attempt);
+                        process.attempts.remove(new.attempt);
+                    }
                     if !process.attempts.is_new(new.attempt) {
                         continue;
                     }
@@ -399,7 +415,9 @@ impl World {
                     let written = (new.clone(), state.clone());
                     worker.disk.attempts.insert(new.attempt, written);
                     let handle = process.attempts.insert(new.into(), state, has_lease);
-                    process.runs.extend(handle.map(AttemptRunner::new));
+                    process.runs.extend(
+                        handle.map(|handle| AttemptRunner::new(handle, self.users.has_hooks)),
+                    );
                 }
                 if !has_lease {
                     self.cover("an assignment arrived without a lease");

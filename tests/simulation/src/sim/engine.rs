@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use agent_core::container::{ContainerState, Signal};
+use agent_core::container::{ContainerState, ShimExit, ShimStop, Signal};
 use agent_core::runtime_error::RuntimeError;
 use model::jobs::attempt::{ExitStatus, StartInfo};
-use model::{AttemptId, FencingToken};
+use model::{AttemptId, FencingToken, Millis};
 
 /// A program that exits with this code has run out of memory.
 const OOM_CODE: i32 = 200;
@@ -31,7 +31,8 @@ struct Container {
 enum ContainerStage {
     Created,
     Running(Execution),
-    Exited(Execution, ExitStatus, bool),
+    /// Without a record of the shim, the engine has killed it.
+    Exited(Execution, ExitStatus, Option<ShimExit>),
 }
 
 /// What a program does unless it is signalled.
@@ -39,12 +40,38 @@ enum ContainerStage {
 pub(super) struct Execution {
     /// Reported by the engine when it starts.
     pub(super) started: StartInfo,
+    /// When it starts.
+    pub(super) since: u64,
+    /// Its container runs on after a failure, until it is signalled.
+    pub(super) is_debugged: bool,
     /// When it exits.
     pub(super) until: u64,
     /// Its exit code.
     pub(super) code: i32,
     /// Ignores SIGTERM.
     pub(super) ignores_sigterm: bool,
+}
+
+impl Execution {
+    /// Ends it at this time, by itself or by a signal.
+    fn exit(&self, at: u64, signal: Option<Signal>) -> ContainerStage {
+        let signal = signal.filter(|_| !self.is_kept(at)).map(Signal::number);
+        let code = signal.map_or(self.code, |number| 128 + i32::from(number));
+        let status = ExitStatus {
+            code: Some(code),
+            signal,
+            oom_killed: code == OOM_CODE,
+        };
+        let shim = ShimExit {
+            at: self.started.at.plus(Millis(at - self.since)),
+            stop: self.is_kept(at).then_some(ShimStop::Kept),
+        };
+        ContainerStage::Exited(self.clone(), status, Some(shim))
+    }
+
+    fn is_kept(&self, now: u64) -> bool {
+        self.is_debugged && self.code != 0 && self.until <= now
+    }
 }
 
 /// A fault injected into one engine call.
@@ -86,14 +113,10 @@ impl Engine {
         for container in self.containers.values_mut() {
             if let ContainerStage::Running(execution) = &container.stage
                 && execution.until <= now
+                && !execution.is_kept(now)
                 && container.frozen_at.is_none()
             {
-                let exit = ExitStatus {
-                    code: Some(execution.code),
-                    oom_killed: execution.code == OOM_CODE,
-                    ..ExitStatus::default()
-                };
-                container.stage = ContainerStage::Exited(execution.clone(), exit, false);
+                container.stage = execution.exit(execution.until, None);
             }
         }
     }
@@ -188,16 +211,11 @@ impl Engine {
             let Some(container) = engine.containers.get_mut(&attempt) else {
                 return Ok(());
             };
-            let code = 128 + i32::from(signal.number());
             if let ContainerStage::Running(execution) = &container.stage
                 && (signal == Signal::Kill || !execution.ignores_sigterm)
                 && container.frozen_at.is_none()
             {
-                let exit = ExitStatus {
-                    code: Some(code),
-                    ..ExitStatus::default()
-                };
-                container.stage = ContainerStage::Exited(execution.clone(), exit, false);
+                container.stage = execution.exit(now, Some(signal));
             }
             Ok(())
         })
@@ -211,6 +229,19 @@ impl Engine {
         {
             let since = std::mem::replace(&mut container.frozen_at, frozen.then_some(now));
             execution.until = execution.until.saturating_add(now - since.unwrap_or(now));
+        }
+    }
+
+    /// The exit code of a program whose container is kept for debugging.
+    pub(super) fn kept_with(&self, now: u64, attempt: AttemptId) -> Option<u8> {
+        let container = self.containers.get(&attempt)?;
+        match &container.stage {
+            ContainerStage::Running(execution)
+                if execution.is_kept(container.frozen_at.unwrap_or(now)) =>
+            {
+                execution.code.try_into().ok()
+            }
+            _ => None,
         }
     }
 
@@ -235,11 +266,11 @@ impl Engine {
             ContainerStage::Running(execution) => {
                 ContainerState::Running(execution.started.clone())
             }
-            ContainerStage::Exited(execution, exit, killed_by_engine) => ContainerState::Exited {
+            ContainerStage::Exited(execution, exit, shim) => ContainerState::Exited {
                 start_info: execution.started.clone(),
                 exit: *exit,
-                killed_by_engine: *killed_by_engine,
-                shim: None,
+                killed_by_engine: shim.is_none(),
+                shim: *shim,
             },
         })
     }
@@ -266,7 +297,7 @@ impl Engine {
                     code: Some(137),
                     ..ExitStatus::default()
                 };
-                container.stage = ContainerStage::Exited(execution.clone(), exit, true);
+                container.stage = ContainerStage::Exited(execution.clone(), exit, None);
                 exited += 1;
             }
         }

@@ -10,6 +10,7 @@
 //! * exit: an exit is recorded only once the program has exited, with its exit code.
 //! * end: a job that has ended runs nowhere, unless it has a lease that an agent could not enforce.
 //! * suspension: an attempt that is suspended in the log is frozen, unless it is being stopped.
+//! * stages, blobs, schedule: see the modules of these names.
 //! * determinism: all heads have the same state.
 //! * liveness: once faults have stopped, every job finishes.
 
@@ -18,20 +19,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, Result, ensure};
 use model::history::accounting::UsageRecord;
 use model::jobs::FinishedJob;
+use model::jobs::assignment::AttemptRef;
 use model::jobs::attempt::Outcome;
 use model::jobs::control::StopReason;
-use model::{AttemptId, ChangeSet, Command, EntryMeta, Event, FencingToken, JobId, NodeId, TaskId};
+use model::{AttemptId, ChangeSet, Command, Event, FencingToken, JobId, NodeId, TaskId};
 use transport::message::WorkerCommand;
 
 use super::World;
+use super::agents::StagesDone;
 
 /// What really happened.
 #[derive(Default)]
 pub(super) struct GroundTruth {
     /// Committed placements.
-    placements: BTreeMap<AttemptId, (NodeId, FencingToken)>,
+    placements: BTreeSet<(AttemptId, NodeId, FencingToken)>,
+    /// What has happened to each attempt.
+    pub(super) stages: BTreeMap<AttemptRef, StagesDone>,
+    /// The revisions of the schedule that have had a run.
+    pub(super) runs: BTreeSet<model::LogIndex>,
     /// Exit code of every program that started.
-    exit_codes: BTreeMap<AttemptId, i32>,
+    pub(super) exit_codes: BTreeMap<AttemptId, i32>,
     /// Whether a job may run more than once.
     requeue: BTreeMap<JobId, bool>,
     /// The gangs whose program runs only on their first node.
@@ -45,9 +52,9 @@ impl World {
             return Ok(());
         };
         for sent in assignments {
-            let placements = self.ground_truth.placements.get(&sent.attempt);
+            let placement = (sent.attempt, node, sent.fencing_token);
             ensure!(
-                placements == Some(&(node, sent.fencing_token)),
+                self.ground_truth.placements.contains(&placement),
                 "at-most-once: {} with token {} is sent to node {node} before it is committed",
                 sent.attempt,
                 sent.fencing_token
@@ -94,17 +101,13 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn on_entry(
-        &mut self,
-        at: EntryMeta,
-        command: &Command,
-        changes: &ChangeSet,
-    ) -> Result<()> {
+    pub(super) fn on_entry(&mut self, command: &Command, changes: &ChangeSet) -> Result<()> {
+        match command {
+            Command::CommitPlan(_) | Command::UpdateNodeStatus(_) => self.record_placements(),
+            Command::AdvanceSchedule(advance) => self.check_run(advance, changes)?,
+            _ => {}
+        }
         for event in &changes.events {
-            if let Event::AttemptPlaced { attempt, node, .. } = event {
-                let placements = (*node, FencingToken(at.index.0));
-                self.ground_truth.placements.insert(*attempt, placements);
-            }
             if let Event::AttemptFinished {
                 outcome: Outcome::Failed,
                 requeued: true,
@@ -125,10 +128,11 @@ impl World {
         if let Command::SubmitJobs(submit) = command {
             let first = self.log.state().meta().next_job - submit.specs.len() as u64;
             for (id, spec) in (first..).zip(&submit.specs) {
-                self.ground_truth
-                    .requeue
-                    .entry(JobId(id))
-                    .or_insert(spec.requeue || spec.retry.is_some());
+                self.ground_truth.requeue.entry(JobId(id)).or_insert(
+                    spec.requeue
+                        || spec.retry.is_some()
+                        || spec.auto_memory().is_some_and(|auto| !auto.no_rerun),
+                );
             }
         }
         for event in &changes.events {
@@ -159,11 +163,37 @@ impl World {
             if job.is_some_and(|job| job.spec.resources.memory < record.requested.memory) {
                 self.cover("a task ran with more memory");
             }
+            self.check_outputs(record)?;
             self.cover_scheduling(command, record);
             self.attempt_finished(command, record)
                 .with_context(|| format!("{:?}", record.result))?;
         }
         Ok(())
+    }
+
+    fn record_placements(&mut self) {
+        let (state, truth) = (self.log.state(), &mut self.ground_truth);
+        for (job, task) in state.tasks() {
+            let Some((attempt, placed)) = task.attempt_id().zip(task.attempt()) else {
+                continue;
+            };
+            let own = AttemptRef {
+                attempt,
+                fencing_token: placed.fencing_token,
+            };
+            let chain = task
+                .prefetched()
+                .iter()
+                .map(|next| next.attempt_ref(job.id));
+            truth.placements.extend(
+                chain
+                    .chain([own])
+                    .map(|next| (next.attempt, placed.node, next.fencing_token)),
+            );
+            if state.is_down(placed.node) || state.meta().version < 2 {
+                truth.stages.entry(own).or_default().is_ready = true;
+            }
+        }
     }
 
     fn check_runs_nowhere(&mut self, job: &FinishedJob) -> Result<()> {

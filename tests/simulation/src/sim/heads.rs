@@ -7,9 +7,13 @@
 
 use std::collections::BTreeMap;
 
+use agent_core::barrier::Barriers;
 use agent_core::node_lifecycle;
 use agent_core::update_inbox::UpdateInbox;
 use anyhow::{Context, Result, bail, ensure};
+use model::command::encode_command;
+use model::files::census::Blobs;
+use model::format::decode;
 use model::jobs::assignment::StatusUpdate;
 use model::nodes::NodeStatus;
 use model::{ChangeSet, Command, EntryMeta, LogIndex, NodeId, Reply, State};
@@ -92,6 +96,10 @@ pub(super) struct Head {
     pub(super) pending_status: Vec<(NodeId, NodeStatus)>,
     /// Until when it is partitioned from the other heads.
     pub(super) partitioned_until: u64,
+    pub(super) barriers: Barriers,
+    pub(super) blobs: Blobs,
+    /// Until when its disk has no room for blobs.
+    pub(super) full_until: u64,
 }
 
 impl Log {
@@ -131,6 +139,9 @@ impl Head {
             sessions: BTreeMap::new(),
             pending_status: Vec::new(),
             partitioned_until: 0,
+            barriers: Barriers::default(),
+            blobs: Blobs::new(),
+            full_until: 0,
         }
     }
 
@@ -151,6 +162,11 @@ impl World {
     /// Proposes a command as the head that believes it is leader.
     pub(super) fn propose(&mut self, head: usize, term: u64, command: &Command, waiter: Waiter) {
         let time = self.heads[head].clock.wall(self.now);
+        // Refuses what the cluster version lacks, and omits what is optional.
+        let Ok(bytes) = encode_command(self.heads[head].state.meta().version, command) else {
+            return;
+        };
+        let command: Command = decode(&bytes).expect("an encoded command decodes");
         let may_duplicate = match waiter {
             Waiter::Task(
                 _,
@@ -229,7 +245,7 @@ impl World {
     pub(super) fn append_at(&mut self, at: EntryMeta, command: Command) -> Result<Reply> {
         let result = self.log.replica.step(at, &command);
         let result = result.with_context(|| format!("oracle: entry {command:?}"))?;
-        self.on_entry(at, &command, &result.1)?;
+        self.on_entry(&command, &result.1)?;
         let reply = result.0.clone();
         self.log.entries.push(Entry {
             at,
@@ -386,6 +402,7 @@ impl World {
         crashed.up = false;
         crashed.stop_leading();
         crashed.sessions.clear();
+        crashed.barriers = Barriers::default();
         let links: Vec<u64> = self.links_of_head(head);
         for link in links {
             self.close_head_end(link);

@@ -97,6 +97,7 @@ impl World {
             plan.is_empty() || plan == fresh(),
             "a new scheduler does not make the plan {plan:?}"
         );
+        plan.prefetches = scheduler::prefetch::plan(&leader.state, leader.state.now());
         // Sometimes retries a task on the node where it failed, as in a cluster with no other node.
         for placement in &mut plan.placements {
             let task = leader.state.task(placement.task);

@@ -20,6 +20,9 @@ impl World {
         self.receive_snapshot(new)?;
         self.follow(new, self.log.entries.len())?;
         let at = self.rng.index(self.log.voters.len());
+        if !self.remove_blobs_of(self.log.voters[at], leader)? {
+            return Ok(());
+        }
         let old = std::mem::replace(&mut self.log.voters[at], new);
         self.next_index();
         self.trace_event(|| format!("  head {new} votes instead of head {old}"));

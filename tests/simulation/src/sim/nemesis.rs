@@ -181,6 +181,7 @@ impl World {
         self.healed = true;
         for head in 0..self.heads.len() {
             self.heads[head].partitioned_until = 0;
+            self.heads[head].full_until = 0;
             self.schedule_in(0, 500, Event::HeadUp(head));
         }
         for agent in 0..self.agents.len() {
@@ -204,10 +205,16 @@ impl World {
         };
         let lost = self.agents.iter().filter(lost);
         let attempts = lost.flat_map(|agent| {
-            let attempts = state
-                .tasks_on(agent.node)
-                .filter_map(|(_, task)| task.attempt_id());
-            attempts.filter(|attempt| agent.has_finished(*attempt))
+            let ended = state.tasks_on(agent.node).filter(|(job, task)| {
+                let chain = task
+                    .prefetched()
+                    .iter()
+                    .map(|next| next.attempt_ref(job.id).attempt);
+                chain
+                    .chain(task.attempt_id())
+                    .all(|attempt| agent.has_finished(attempt))
+            });
+            ended.filter_map(|(_, task)| task.attempt_id())
         });
         let tasks: Vec<JobRef> = attempts.map(|attempt| attempt.task.into()).collect();
         let Some(job) = self.rng.pick(&tasks) else {

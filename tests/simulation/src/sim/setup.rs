@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
+use model::cluster::policy::Volume;
 use model::command::{CreateJoinToken, InitCluster, PutUser, RedeemJoinToken};
 use model::nodes::{NodeInfo, NodeRole, RuntimeKind};
-use model::projects::Queue;
+use model::projects::{AccessList, Queue};
 use model::users::{Role, TokenId, UserName};
 use model::{
     Bytes, ClusterId, Command, EntryMeta, MilliCpus, Millis, NodeId, Reply, Resources, Timestamp,
@@ -69,6 +70,9 @@ impl World {
         world.schedule_in(500, 1_000, Event::User);
         world.schedule_in(1_000, 3_000, Event::Nemesis);
         world.schedule_in(3_000, 8_000, Event::MarkJobLost);
+        if world.users.has_saved {
+            world.schedule_in(500, 1_000, Event::Saved);
+        }
         Ok(world)
     }
 
@@ -91,9 +95,14 @@ impl World {
             admin_password: "once".into(),
             timeouts: timeouts(5_000),
         }))?;
-        if self.users.is_upgraded {
-            self.append_command(Command::SetClusterVersion(model::format::CLUSTER_VERSION))?;
-        }
+        self.append_command(Command::SetClusterVersion(self.users.first_version))?;
+        self.append_command(Command::PutVolume(Volume {
+            name: "data".into(),
+            host_path: "/srv/data".into(),
+            mount_path: "/data".into(),
+            writable: true,
+            access: AccessList::everyone(),
+        }))?;
         for name in ["ada", "bob"] {
             self.append_command(Command::PutUser(PutUser {
                 name: UserName::from(name),

@@ -7,6 +7,9 @@ use anyhow::{Result, bail, ensure};
 use model::command::{
     CancelJobs, ControlAction, ControlJobs, IdempotencyKey, SubmitJobs, UpdateJobs,
 };
+use model::files::staging::{Input, Output, Staging};
+use model::format::CLUSTER_VERSION;
+use model::jobs::array::ArraySpec;
 use model::jobs::dependency::Parent;
 use model::jobs::spec::{JobSpec, Program};
 use model::users::UserName;
@@ -35,9 +38,16 @@ pub(super) struct Workload {
     /// Whether there are also gangs, exclusive jobs, preemption and drains with a deadline. Half of
     /// the odd seeds have them.
     pub(super) has_preemption: bool,
-    /// Whether the cluster has the newest version instead of the first, as half of the seeds of
-    /// each kind do. Only then are there gangs with one program.
-    pub(super) is_upgraded: bool,
+    /// Whether most jobs are large arrays of short tasks, as for a quarter of the even seeds.
+    pub(super) has_chains: bool,
+    /// Whether there are uploads and a schedule, as for another quarter.
+    pub(super) has_saved: bool,
+    /// Whether the nodes have a prolog and an epilog.
+    pub(super) has_hooks: bool,
+    /// Two of five clusters begin with an earlier version, and are upgraded on the way.
+    pub(super) first_version: u8,
+    /// How many jobs the schedule has submitted.
+    pub(super) scheduled_jobs: usize,
 }
 
 impl Workload {
@@ -45,7 +55,14 @@ impl Workload {
         Workload {
             has_workflows: seed % 2 == 1,
             has_preemption: seed % 4 == 3,
-            is_upgraded: seed % 8 >= 4,
+            has_chains: seed % 8 == 2,
+            has_saved: seed % 8 == 6,
+            has_hooks: !seed.is_multiple_of(4) && !seed.is_multiple_of(3),
+            first_version: match seed % 5 {
+                0 => 1,
+                1 => 2,
+                _ => CLUSTER_VERSION,
+            },
             ..Workload::default()
         }
     }
@@ -62,9 +79,21 @@ impl World {
     pub(super) fn user(&mut self) -> Result<()> {
         self.schedule_in(10, 120, Event::User);
         let active = self.log.state().active_jobs();
-        if !self.healed && active < ACTIVE_JOBS_MAX && self.rng.chance(40) {
+        let has_room = if self.users.has_chains {
+            // Another job ends the chains.
+            active == 0 && self.users.first_open == self.users.requests.len()
+                || self.rng.below(200) == 0
+        } else {
+            active < ACTIVE_JOBS_MAX
+        };
+        if !self.healed && has_room && self.rng.chance(40) {
             self.new_request();
         }
+        if !self.is_upgraded() && self.rng.chance(1) {
+            self.cover("a cluster was upgraded");
+            self.call(&Command::SetClusterVersion(CLUSTER_VERSION), Waiter::None);
+        }
+        self.cancel_kept_task();
         if self.users.has_workflows && self.rng.chance(25) {
             self.change_job();
             self.resume_idle_array();
@@ -84,6 +113,29 @@ impl World {
             self.submit(old);
         }
         Ok(())
+    }
+
+    fn is_upgraded(&self) -> bool {
+        self.log.state().meta().version == CLUSTER_VERSION
+    }
+
+    /// Nothing else ends a task that is kept for debugging here.
+    fn cancel_kept_task(&mut self) {
+        let kept = self.log.state().tasks().find_map(|(job, task)| {
+            task.attempt()?.control.as_ref()?.kept?;
+            job.cancel.is_none().then_some(job.id)
+        });
+        if let Some(job) = kept
+            && let Some(request) = self
+                .users
+                .requests
+                .iter_mut()
+                .find(|request| request.job == Some(job))
+        {
+            request.cancel = true;
+            self.users.first_open = 0;
+            self.cover("a failed attempt was kept for debugging");
+        }
     }
 
     /// Changes a job that is on a node. Once faults have stopped, jobs are only resumed.
@@ -170,6 +222,20 @@ impl World {
             spec = with_random_retry(&mut self.rng, spec);
         }
         self.add_placement(&mut spec);
+        if has_workflows {
+            self.add_stages(&mut spec);
+        }
+        if self.users.has_chains && self.log.state().active_jobs() == 0 {
+            let array = ArraySpec {
+                indices: "1-300".parse().unwrap_or_default(),
+                ..ArraySpec::default()
+            };
+            spec = JobSpec {
+                array: Some(array.into()),
+                requeue,
+                ..small_job("short")
+            };
+        }
         if has_workflows && self.rng.chance(20) {
             let recent = self.users.requests.iter().rev().take(5);
             let parents = recent.filter_map(|request| {
@@ -200,10 +266,32 @@ impl World {
         self.submit(number);
     }
 
+    fn add_stages(&mut self, spec: &mut JobSpec) {
+        if self.rng.chance(40) {
+            let input = Input {
+                source: "data/in".into(),
+                path: "in".into(),
+                ..Input::default()
+            };
+            let output = Output {
+                path: "out".into(),
+                destination: "data/out-{task}".into(),
+                ..Output::default()
+            };
+            spec.staging = Some(Staging::new(vec![input], vec![output], Vec::new()).into());
+        }
+        if self.is_upgraded() && self.rng.chance(25) {
+            random_tasks::add_sizing(&mut self.rng, spec);
+        }
+        if self.is_upgraded() && self.rng.chance(10) {
+            Arc::make_mut(spec.execution.get_or_insert_default()).debug = true;
+        }
+    }
+
     fn add_placement(&mut self, spec: &mut JobSpec) {
         if self.users.has_preemption {
             let width = self.agents.len().min(self.rng.choose([2, 2, 3]));
-            let percent = if self.users.is_upgraded { 60 } else { 30 };
+            let percent = if self.is_upgraded() { 60 } else { 30 };
             add_random_placement(
                 &mut self.rng,
                 spec,
@@ -214,7 +302,7 @@ impl World {
                 .placement
                 .as_mut()
                 .filter(|placement| placement.nodes > Some(1));
-            if let Some(gang) = gang.filter(|_| self.users.is_upgraded && self.rng.chance(70)) {
+            if let Some(gang) = gang.filter(|_| self.is_upgraded() && self.rng.chance(70)) {
                 Arc::make_mut(gang).first_node_only = true;
                 // Most have no lease.
                 if self.rng.chance(70) {
@@ -309,6 +397,7 @@ impl World {
         let is_acknowledged = |request: &Request| request.job.is_some() && !request.cancel;
         self.users.requests.iter().all(is_acknowledged)
             && self.log.state().active_jobs() == 0
+            && self.unsettled_uploads() == 0
             && self.agents.iter().all(super::Agent::is_idle)
     }
 
@@ -329,7 +418,10 @@ impl World {
             .nodes()
             .map(|n| (n.id, n.status, &n.drain_reason))
             .collect();
-        format!("jobs {jobs:?}\n{open} requests\nagents {agents:#?}\nnodes {nodes:?}")
+        let uploads = self.unsettled_uploads();
+        format!(
+            "jobs {jobs:?}, {uploads} uploads\n{open} requests\nagents {agents:#?}\nnodes {nodes:?}"
+        )
     }
 
     /// Checks that every acknowledged job has finished exactly once.
@@ -347,7 +439,7 @@ impl World {
             );
         }
         let (requested, finished) = (
-            self.users.requests.len(),
+            self.users.requests.len() + self.users.scheduled_jobs,
             self.log.replica.finished_jobs.len(),
         );
         ensure!(
@@ -355,5 +447,20 @@ impl World {
             "idempotency: {requested} requests became {finished} jobs"
         );
         Ok(())
+    }
+}
+
+/// A job without options. Its name says how its program behaves.
+pub(super) fn small_job(name: &str) -> JobSpec {
+    JobSpec {
+        name: name.into(),
+        image: "debian".into(),
+        program: Program::Exec(vec!["true".into()]),
+        resources: Resources {
+            cpu: MilliCpus(500),
+            memory: Bytes::mebi(64),
+            ..Resources::default()
+        },
+        ..JobSpec::default()
     }
 }

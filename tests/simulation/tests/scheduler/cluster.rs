@@ -373,6 +373,7 @@ impl Cluster {
                 usage: Default::default(),
                 message: String::new(),
                 results: None,
+                not_started: None,
             }),
         };
         let updates = vec![(attempt.node, update)];

@@ -434,5 +434,6 @@ fn exit_report(world: &World, args: &mut Args) -> Result<ExitReport> {
         usage,
         message,
         results: None,
+        not_started: None,
     })
 }

@@ -7,22 +7,15 @@ use super::AttemptRunner;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 impl AttemptRunner {
-    /// Never returns.
-    pub(super) fn report_if_kept(&self) -> impl Future<Output = ()> + use<> {
-        let watched = self
-            .assignment
-            .spec
-            .execution()
-            .debug
-            .then(|| (self.shim(), self.control.kept_with.clone()));
+    /// Returns the exit code of its program, unless that is known already.
+    pub(super) fn wait_kept(&self) -> impl Future<Output = u8> + use<> {
+        let is_awaited = self.run.stages.debug_hold && self.run.kept_with.is_none();
+        let shim = is_awaited.then(|| self.shim()).flatten();
         async move {
-            while let Some((Some(shim), kept_with)) = &watched {
+            while let Some(shim) = &shim {
                 tokio::time::sleep(CHECK_INTERVAL).await;
-                if let Ok(Some(status)) = shim.status()
-                    && status.kept_with.is_some()
-                {
-                    kept_with.send_replace(status.kept_with);
-                    break;
+                if let Some(code) = shim.status().ok().and_then(|status| status?.kept_with) {
+                    return code;
                 }
             }
             std::future::pending().await

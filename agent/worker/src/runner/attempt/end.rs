@@ -1,7 +1,8 @@
-//! End of an attempt: completes the logs, gives the files to the user, copies the outputs, reports
-//! the exit, measures the directory and removes the container.
+//! End of an attempt: completes the logs, gives the files to the user, reports the exit, measures
+//! the directory and removes the container.
 
 use std::fs::File;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, UNIX_EPOCH};
 
 use agent_core::clock;
@@ -10,7 +11,7 @@ use agent_core::progress::AttemptProgress;
 use agent_core::runtime_error::RuntimeError;
 use model::Timestamp;
 use model::files::results::Results;
-use model::jobs::assignment::{AttemptEvent, ExitReport, StopCause};
+use model::jobs::assignment::{AttemptEvent, StopCause};
 use model::jobs::attempt::Outcome;
 use runtime::attempt_meta::AttemptMeta;
 use runtime::blocking;
@@ -25,13 +26,22 @@ use crate::state_db::StateDbError;
 /// Tries to change the owner of a job directory.
 const CHOWN_TRIES: u32 = 3;
 
+/// What the report of an exit has beside the outcome.
+#[derive(Default)]
+pub(super) struct ExitDetails {
+    pub(super) at: Option<Timestamp>,
+    pub(super) outputs_copied: Option<bool>,
+    results: Option<Box<Results>>,
+}
+
 impl AttemptRunner {
     pub(super) async fn finalize(
         &mut self,
         mut result: AttemptOutcome,
     ) -> Result<(), StateDbError> {
         // Taken first, because the steps below may take long.
-        let mut at = result.exited_at.unwrap_or_else(clock::now);
+        let at = result.exited_at.unwrap_or_else(clock::now);
+        self.exit.at = Some(at);
         let steps = Box::pin(self.step_results(&mut result)).await;
         self.include_earlier_steps(&mut result);
         self.remove_scratch(&mut result).await;
@@ -44,9 +54,10 @@ impl AttemptRunner {
             if has_written_much {
                 result = self.apply_disk_limit(result).await;
             }
-            if let Some(report) = self.end_silently(&result, at).await {
-                self.run_epilog(&result).await;
-                return self.report_exit(report).await;
+            self.is_silent = self.end_silently(&result, at).await;
+            if self.is_silent {
+                self.run.on_finalized(result, self.persisted.stop);
+                return Ok(());
             }
             if !has_written_much {
                 result = self.apply_disk_limit(result).await;
@@ -62,50 +73,53 @@ impl AttemptRunner {
                 "the job directory is only accessible to root: {reason}"
             ));
         }
-        let results = self.read_results(&mut result).await;
-        if self.assignment.spec.staging.is_some() {
-            match Box::pin(self.copy_outputs(result)).await {
-                Some(copied) => (result, at) = (copied, clock::now()),
-                // The next action finalizes the attempt again, with the new stop request.
-                None => return Ok(()),
-            }
-        }
-        self.run_epilog(&result).await;
-        let mut report = exit_report(result, &self.persisted.progress, at, self.usage);
-        report.results = results;
+        self.exit.results = self.read_results(&mut result).await;
         if !steps.is_empty() {
-            report.results.get_or_insert_default().steps = steps;
+            self.exit.results.get_or_insert_default().steps = steps;
         }
-        if self.shared.runtime.uses_workdir() {
-            let ids = self.shared.options.default_ids;
-            files::summary::write_summary(&self.attempt_dir, &self.assignment, &report, ids).await;
+        if self.assignment.spec.staging.is_some() {
+            self.exit.at = Some(clock::now());
         }
-        self.report_exit(report).await
+        self.exit.outputs_copied = self.run.stages.outputs.then_some(false);
+        self.run.on_finalized(result, self.persisted.stop);
+        Ok(())
     }
 
     /// Replaces the directory by a record, if the task has succeeded and written nothing.
-    async fn end_silently(&mut self, result: &AttemptOutcome, at: Timestamp) -> Option<ExitReport> {
-        let array = self.array_files.clone()?;
+    async fn end_silently(&self, result: &AttemptOutcome, at: Timestamp) -> bool {
+        let Some(array) = self.array_files.clone() else {
+            return false;
+        };
         if result.outcome != Outcome::Succeeded || self.missing_output().await.is_some() {
-            return None;
+            return false;
         }
         let report = exit_report(result.clone(), &self.persisted.progress, at, self.usage);
-        let (dir, summary) = (
-            self.attempt_dir.clone(),
-            Summary::of(&self.assignment, &report),
-        );
-        self.is_silent = spawn_blocking(move || array.replace_dir(&dir, &summary))
-            .await
-            .ok()?
-            .ok()?;
-        self.is_silent.then_some(report)
+        let dir = self.attempt_dir.clone();
+        let summary = Summary::of(&self.assignment, &report);
+        let replaced = spawn_blocking(move || array.replace_dir(&dir, &summary));
+        matches!(replaced.await, Ok(Ok(true)))
     }
 
     /// Persists and reports the exit. The next task of its chain need not wait for that.
-    pub(super) async fn report_exit(&mut self, report: ExitReport) -> Result<(), StateDbError> {
+    pub(super) async fn report_exit(&mut self, result: AttemptOutcome) -> Result<(), StateDbError> {
+        let at = self.exit.at.unwrap_or_else(clock::now);
+        let mut report = exit_report(result, &self.persisted.progress, at, self.usage);
+        report.results = self.exit.results.take();
+        // Until then, the node can be downgraded to a release that could not read its database.
+        if self.shared.cluster_version.load(Ordering::Relaxed) < 3 {
+            report.not_started = None;
+        } else if self.exit.outputs_copied.is_some() && !self.assignment.spec.attachments().is_build
+        {
+            report.results.get_or_insert_default().outputs_copied = self.exit.outputs_copied;
+        }
+        if self.shared.runtime.uses_workdir() && !self.is_silent && !report.is_given_back() {
+            let ids = self.shared.options.default_ids;
+            files::summary::write_summary(&self.attempt_dir, &self.assignment, &report, ids).await;
+        }
         self.release_cpus();
-        // One that has not started would do so after a crash.
-        if report.start_info.is_some() {
+        // One that has not started would do so after a crash. And only the persisted exit then
+        // shows that the next task may have had its prolog.
+        if report.start_info.is_some() && !self.has_prolog {
             self.shared.table().end_turn(self.attempt_ref.attempt);
         }
         self.persisted.progress = AttemptProgress::Finished(report.clone());
@@ -140,7 +154,7 @@ impl AttemptRunner {
             return None;
         }
         // A root process that is still running could write where the user has access.
-        if self.container_missing || self.is_running().await {
+        if self.run.container_missing || self.is_running().await {
             return Some("the container may still be running".into());
         }
         let mut reason = String::new();

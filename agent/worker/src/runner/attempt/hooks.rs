@@ -2,7 +2,7 @@
 //! has recorded what follows them.
 
 use agent_core::outcome::AttemptOutcome;
-use model::jobs::attempt::{ExitStatus, Outcome};
+use model::jobs::assignment::NotStarted;
 
 use super::AttemptRunner;
 use crate::state_db::StateDbError;
@@ -10,23 +10,17 @@ use crate::state_db::StateDbError;
 impl AttemptRunner {
     /// After a failure, the task is placed again elsewhere.
     pub(super) async fn run_prolog(&mut self) -> Result<(), StateDbError> {
-        self.needs_prolog = false;
+        self.run.prolog = false;
         let Some(message) = self.run_hook("prolog", None).await else {
             return Ok(());
         };
-        debug_assert!(message.starts_with(model::jobs::assignment::PROLOG_FAILED));
-        let result = AttemptOutcome {
-            started: None,
-            outcome: Outcome::NotStarted,
-            exit: ExitStatus::default(),
-            message,
-            exited_at: None,
-        };
+        let result = AttemptOutcome::unstarted(NotStarted::PrologFailed, message);
         Box::pin(self.finalize(result)).await
     }
 
     /// A failure does not change the outcome.
-    pub(super) async fn run_epilog(&self, result: &AttemptOutcome) {
+    pub(super) async fn run_epilog(&mut self, result: &AttemptOutcome) {
+        self.run.epilog = false;
         self.run_hook("epilog", Some(result)).await;
     }
 

@@ -42,8 +42,7 @@ impl AttemptRunner {
 
     /// True from the end of a step until the start of the next one is recorded.
     pub(super) fn is_between_steps(&self) -> bool {
-        self.steps()
-            .is_some_and(|it| it.phase != InitStepPhase::Started)
+        self.persisted.progress.is_between_steps()
     }
 
     /// The assignment for the runtime: the current step is its program, with the time that is
@@ -113,8 +112,8 @@ impl AttemptRunner {
             running.steps.missing_output = missing_output;
             running.steps.phase = InitStepPhase::Ended;
         }
-        self.start_requested = false;
-        self.tries = Default::default();
+        self.run.start_requested = false;
+        self.run.tries = Default::default();
         self.save().await?;
         if is_first_report {
             self.report_start(started);

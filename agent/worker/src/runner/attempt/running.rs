@@ -40,7 +40,7 @@ impl AttemptRunner {
         let mut extension = std::pin::pin!(self.serve_extension());
         let mut cpus = std::pin::pin!(self.follow_cpus());
         let mut memory = std::pin::pin!(self.wait_memory_refusal());
-        let mut kept = std::pin::pin!(self.report_if_kept());
+        let mut kept = std::pin::pin!(self.wait_kept());
         let mut stops = self.stops.clone();
         loop {
             let ports_reported = self.ports_reported;
@@ -72,7 +72,10 @@ impl AttemptRunner {
                 ports = &mut ports, if !ports_reported => self.report_ports(ports),
                 () = &mut usage => {}
                 () = &mut cpus => {}
-                () = &mut kept => {}
+                code = &mut kept => {
+                    self.run.kept_with = Some(code);
+                    return;
+                }
                 () = &mut extension => {}
             }
         }

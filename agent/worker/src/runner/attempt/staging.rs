@@ -1,16 +1,12 @@
 //! When the inputs of an attempt are fetched and its outputs copied, and for how long.
-//!
-//! Neither step is persisted. After a restart of `goagent`, an attempt without a container fetches
-//! its inputs again, and one whose exit is not persisted copies its outputs again.
 
 use std::time::Duration;
 
-use agent_core::outcome::{AttemptOutcome, input_failed, not_started};
+use agent_core::outcome::{input_failed, not_started};
 use agent_core::runtime_error::RuntimeError;
 use model::files::staging::Staging;
 use model::jobs::attempt::Outcome;
 use model::limits::OUTPUT_TIMEOUT_MIN;
-use model::unit::Millis;
 use runtime::attempt_meta::AttemptMeta;
 use tokio::time::Instant;
 use transport::message::SecretFile;
@@ -30,17 +26,6 @@ pub(super) struct FetchedInputs {
 }
 
 impl AttemptRunner {
-    /// True if the attempt has inputs that were not fetched yet.
-    pub(super) fn needs_inputs(&self) -> bool {
-        let attachments = self.assignment.spec.attachments();
-        let has_uploads = self.shared.runtime.uses_workdir()
-            && (!attachments.files.is_empty() || attachments.build.is_some());
-        let has_inputs = self
-            .staging()
-            .is_some_and(|staging| !staging.inputs.is_empty());
-        self.inputs.is_none() && !self.is_between_steps() && (has_uploads || has_inputs)
-    }
-
     /// Milliseconds of the time limit that fetching the inputs has used.
     pub(super) fn input_millis(&self) -> u64 {
         let duration = self.inputs.as_ref().map(|inputs| inputs.duration);
@@ -92,6 +77,7 @@ impl AttemptRunner {
         match fetched.await {
             Some(Ok(_quota)) => {
                 let duration = started.elapsed();
+                self.run.stages.inputs = false;
                 self.inputs = Some(FetchedInputs { duration, _quota });
                 Ok(())
             }
@@ -110,40 +96,23 @@ impl AttemptRunner {
         self.finalize(result).await
     }
 
-    /// Copies the outputs, and changes the outcome if that fails. Returns `None` if a stop request
-    /// has interrupted it, which changes the outcome as well.
-    pub(super) async fn copy_outputs(&self, mut result: AttemptOutcome) -> Option<AttemptOutcome> {
-        if self.assignment.spec.attachments().is_build
-            && result.outcome == Outcome::Succeeded
-            && self.shared.runtime.uses_workdir()
-        {
+    /// Copies the outputs. Returns early on a stop request.
+    pub(super) async fn copy_outputs(&mut self, outcome: Outcome) {
+        if let Some(copied) = self.transfer_outputs(outcome).await {
+            self.exit.outputs_copied = Some(copied.is_ok());
+            self.exit.at = Some(agent_core::clock::now());
+            self.run.on_outputs(copied.map_err(|error| error.message));
+        }
+    }
+
+    async fn transfer_outputs(&self, outcome: Outcome) -> Option<Result<(), TransferError>> {
+        if self.assignment.spec.attachments().is_build {
+            if outcome != Outcome::Succeeded {
+                return Some(Ok(()));
+            }
             let uploads = self.shared.options.uploads.clone();
             let store = move |transfer: &Transfer| transfer.store_environment(uploads.as_ref());
-            if let Err(error) = self.transfer(TRANSFER_TIMEOUT, store).await? {
-                result.add_note(&error.message);
-                result.outcome = Outcome::OutputFailed;
-            }
-        }
-        let has_outputs = self
-            .staging()
-            .is_some_and(|staging| !staging.outputs.is_empty());
-        let has_ended = matches!(
-            result.outcome,
-            Outcome::Succeeded | Outcome::Failed | Outcome::OutOfMemory | Outcome::TimedOut
-        );
-        let is_start_error = matches!(
-            result.outcome,
-            Outcome::StartFailed | Outcome::ImagePullFailed
-        );
-        let has_ended = has_ended || is_start_error && self.is_between_steps();
-        // After a stop without a grace period, the expiry of the lease would go unnoticed, and this
-        // attempt could overwrite the outputs of the next one.
-        let is_killed = self
-            .persisted
-            .stop
-            .is_some_and(|stop| stop.grace == Millis(0));
-        if !has_outputs || !has_ended || is_killed || self.container_missing {
-            return Some(result);
+            return self.transfer(TRANSFER_TIMEOUT, store).await;
         }
         let deadline = self.time_limit_deadline(self.assignment.spec.grace_period);
         let remaining = deadline.map_or(TRANSFER_TIMEOUT, |deadline| deadline - Instant::now());
@@ -153,21 +122,14 @@ impl AttemptRunner {
             secrets = self.output_secrets(started + limit) => secrets,
             () = self.wait_new_stop() => return None,
         };
-        let copied = match secrets {
+        match secrets {
             Ok(secrets) => {
                 let limit = limit.saturating_sub(started.elapsed());
                 let copy = move |transfer: &Transfer| transfer.copy_outputs(&secrets);
-                self.transfer(limit, copy).await?
+                self.transfer(limit, copy).await
             }
-            Err(error) => Err(format!("outputs: {error}").into()),
-        };
-        if let Err(error) = copied {
-            result.add_note(&error.message);
-            if result.outcome == Outcome::Succeeded {
-                result.outcome = Outcome::OutputFailed;
-            }
+            Err(error) => Some(Err(format!("outputs: {error}").into())),
         }
-        Some(result)
     }
 
     /// Returns the secrets that the outputs need. Waits for a head until the deadline.
@@ -183,10 +145,8 @@ impl AttemptRunner {
         }
     }
 
-    /// `None` also if the runtime has no job directories.
     fn staging(&self) -> Option<&Staging> {
-        let staging = self.assignment.spec.staging.as_deref();
-        staging.filter(|_| self.shared.runtime.uses_workdir())
+        self.assignment.spec.staging.as_deref()
     }
 
     /// Creates the working directory, and returns the secrets that the inputs need.

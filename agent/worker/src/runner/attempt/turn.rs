@@ -3,29 +3,27 @@
 use std::time::Duration;
 
 use agent_core::chain::Turn;
-use agent_core::clock;
-use model::jobs::assignment::ExitReport;
+use agent_core::run_state::TurnState;
 use tokio::time::sleep;
 
 use super::AttemptRunner;
-use crate::state_db::StateDbError;
 
 /// Tasks are given back if their chain has not moved for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl AttemptRunner {
-    pub(super) async fn wait_for_turn(&mut self) -> Result<(), StateDbError> {
-        let Some(mut turn) = self.turn.take() else {
-            return Ok(());
-        };
+    pub(super) async fn wait_for_turn(&mut self) {
+        self.run.turn = TurnState::Recalled;
         let mut before = None;
-        while self.stops.borrow_and_update().is_none() {
+        while let Some(turn) = &mut self.turn
+            && self.stops.borrow_and_update().is_none()
+        {
             let now = *turn.borrow_and_update();
             if now == Turn::Now {
-                return Ok(());
+                self.run.turn = TurnState::Taken;
             }
-            if now == Turn::Recalled || before.replace(now) == Some(now) {
-                break;
+            if !matches!(now, Turn::Behind(_)) || before.replace(now) == Some(now) {
+                return;
             }
             tokio::select! {
                 _ = turn.changed() => {}
@@ -33,10 +31,5 @@ impl AttemptRunner {
                 () = sleep(STALL_TIMEOUT) => {}
             }
         }
-        // It may have had its turn before a restart of `goagent`.
-        if self.inspect().await.is_some() {
-            return Ok(());
-        }
-        self.report_exit(ExitReport::given_back(clock::now())).await
     }
 }

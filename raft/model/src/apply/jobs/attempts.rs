@@ -14,7 +14,7 @@ use crate::command::{MarkJobLost, ObjectKind, Rejection, Reply, UpdateAttempts, 
 use crate::history::accounting::UsageRecord;
 use crate::id::{AttemptId, JobId, NodeId, TaskId};
 use crate::jobs::Job;
-use crate::jobs::assignment::{AttemptEvent, ExitReport, StatusUpdate};
+use crate::jobs::assignment::{AttemptEvent, ExitReport, NotStarted, StatusUpdate};
 use crate::jobs::attempt::{Attempt, AttemptResult, Outcome, Phase, StartInfo};
 use crate::jobs::control::StopReason;
 use crate::jobs::dependency::Trigger;
@@ -169,6 +169,7 @@ impl ApplyContext<'_> {
             ..requested
         };
         self.state.correct_outcome(job, task, &mut report);
+        let cause = report.why_not_started();
         let mut task = task.clone();
         if report.start_info.is_some() {
             task.started_at.get_or_insert(self.now());
@@ -224,7 +225,7 @@ impl ApplyContext<'_> {
         let previous = attempt.chain.is_some().then(|| attempt.clone());
         self.count_short_task(id.job, &result);
         self.learn_usage(id.job, &result);
-        self.finish_attempt(task, result);
+        self.finish_attempt(task, result, cause);
         if let Some(previous) = previous
             && let Some(chain) = &previous.chain
         {
@@ -265,12 +266,17 @@ impl ApplyContext<'_> {
 
     /// Finishes the current attempt: releases its resources, writes the accounting record, and
     /// requeues or finishes the task.
-    fn finish_attempt(&mut self, mut task: Task, mut result: AttemptResult) {
+    fn finish_attempt(
+        &mut self,
+        mut task: Task,
+        mut result: AttemptResult,
+        cause: Option<NotStarted>,
+    ) {
         let Some(job) = self.state.job(task.id.job) else {
             return;
         };
         let (outcome, requested) = (result.outcome, job.resources_of(Some(&task)));
-        let backoff = self.state.prepare_retry(job, &mut task, &mut result);
+        let backoff = self.state.prepare_retry(job, &mut task, &mut result, cause);
         let record = usage_record(job, &task, requested, &result);
         let (time_limit, is_gang) = (job.spec.time_limit, job.is_gang());
         let is_whole_job = is_gang || job.array.is_none();

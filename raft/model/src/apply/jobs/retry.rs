@@ -6,7 +6,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::jobs::Job;
-use crate::jobs::assignment::PROLOG_FAILED;
+use crate::jobs::assignment::NotStarted;
 use crate::jobs::attempt::{AttemptResult, Outcome};
 use crate::jobs::sizing::{AutoMemory, with_room_to_grow};
 use crate::jobs::spec::JobSpec;
@@ -31,6 +31,7 @@ impl State {
         job: &Job,
         task: &mut Task,
         result: &mut AttemptResult,
+        cause: Option<NotStarted>,
     ) -> Option<Millis> {
         if job.cancel_of(task).is_some() || job.is_incomplete_gang() {
             return None;
@@ -43,7 +44,7 @@ impl State {
             return Some(Millis(0));
         }
         if job.is_gang() {
-            return gang_backoff(job, result, self.is_before_barrier(job, result));
+            return gang_backoff(job, result, self.is_before_barrier(job, cause));
         }
         let Some(backoff) = job.spec.backoff(&task.finished_attempts, result) else {
             explain_no_rerun(job, result);
@@ -166,10 +167,10 @@ impl State {
     }
 
     /// True if a failed prolog has ended the attempt, for which the other ranks still wait.
-    fn is_before_barrier(&self, job: &Job, result: &AttemptResult) -> bool {
+    fn is_before_barrier(&self, job: &Job, cause: Option<NotStarted>) -> bool {
         let mut attempts = job.tasks.values().filter_map(Task::attempt);
         self.meta().version >= 2
-            && result.message.starts_with(PROLOG_FAILED)
+            && cause == Some(NotStarted::PrologFailed)
             && attempts.all(|attempt| {
                 // The barrier does not wait for a node that was down for a while.
                 let has_passed = self.meta().version >= 3 && attempt.started().is_some();

@@ -3,21 +3,20 @@
 //! The agent may crash between recording an action and performing it, and the other way round.
 
 use agent_core::attempt_table::any_remaining;
-use agent_core::container::Signal;
-use agent_core::next_action::{
-    Action, StartRetries, fail_if_container_missing, fail_if_retries_exhausted, next_action,
-    wait_if_previous_remain,
-};
+use agent_core::container::{ContainerState, Signal};
+use agent_core::next_action::{Action, next_action};
 use agent_core::outcome::{AttemptOutcome, exit_report, terminal_error};
 use agent_core::progress::{AttemptProgress, Running, StopCondition};
+use agent_core::run_state::StartRetries;
 use agent_core::runtime_error::RuntimeError;
-use model::AttemptId;
 use model::jobs::assignment::{AttemptEvent, AttemptRef};
 use model::jobs::attempt::{StartInfo, Usage};
+use model::{AttemptId, Bytes};
 
 use super::super::World;
 use super::super::engine::{CallFault, Execution};
 use super::AttemptRunner;
+use super::control::memory_use;
 
 /// Milliseconds between two SIGKILLs.
 const KILL_INTERVAL: u64 = 2_000;
@@ -37,25 +36,31 @@ impl World {
             return Ok(());
         }
         let stop = self.record_stop_request(agent, attempt);
-        let progress = self.progress(agent, attempt);
-        let seen = match progress {
-            AttemptProgress::Finished(_) => None,
-            AttemptProgress::Accepted | AttemptProgress::Running(_) => {
-                let (now, fault) = (self.now, self.next_fault(agent));
-                match self.agents[agent].engine.inspect(now, fault, attempt) {
-                    Ok(seen) => seen,
-                    Err(_) => return self.back_off(agent, attempt),
-                }
-            }
-        };
-        let Some(run) = self.run(agent, attempt) else {
+        let mut action = self.decide(agent, attempt, None);
+        if action == Some(Action::Inspect) {
+            let fault = self.next_fault(agent);
+            let Ok(seen) = self.agents[agent].engine.inspect(now, fault, attempt) else {
+                return self.back_off(agent, attempt);
+            };
+            action = self.decide(agent, attempt, Some(seen));
+        }
+        let Some(action) = action else {
             return Ok(());
         };
-        let next = next_action(&progress, seen.as_ref(), stop.map(|request| request.cause));
-        let next =
-            fail_if_container_missing(next, run.start_requested, stop.map(|request| request.cause));
-        let next = wait_if_previous_remain(next, any_remaining(&run.handle.previous_attempts));
-        match fail_if_retries_exhausted(next, &run.retries) {
+        if !matches!(action, Action::Wait | Action::WaitForTurn | Action::CleanUp) {
+            self.trace_event(|| format!("  {attempt} on agent {agent}: {action:?}"));
+        }
+        match action {
+            Action::Inspect => anyhow::bail!("{attempt} is inspected twice"),
+            Action::WaitForTurn
+            | Action::GiveBack
+            | Action::Prolog
+            | Action::FetchInputs
+            | Action::WaitForGang
+            | Action::CopyOutputs(_)
+            | Action::Epilog(_) => self.run_stage(agent, attempt, &action),
+            Action::HoldForDebugging(code) => self.supervise(agent, attempt, stop, Some(code)),
+            Action::Report(outcome) => self.report_exit(agent, attempt, outcome),
             Action::Create => self.prepare(agent, attempt),
             Action::Start => self.start(agent, attempt),
             Action::WaitForPrevious => {
@@ -63,12 +68,30 @@ impl World {
                 Ok(())
             }
             Action::RecordStarted(started) => self.record_started(agent, attempt, started),
-            Action::Wait => self.supervise(agent, attempt, stop),
+            Action::Wait => self.supervise(agent, attempt, stop, None),
             Action::Finalize(outcome) => self.finalize_attempt(agent, attempt, outcome),
             Action::RemoveUnstarted(outcome) => self.discard(agent, attempt, outcome),
-            Action::RemoveStep => anyhow::bail!("simulated jobs have no init steps"),
+            Action::RemoveInitStep => anyhow::bail!("simulated jobs have no init steps"),
             Action::CleanUp => self.clean_up(agent, attempt),
         }
+    }
+
+    fn decide(
+        &mut self,
+        agent: usize,
+        attempt: AttemptId,
+        inspected: Option<Option<ContainerState>>,
+    ) -> Option<Action> {
+        let AttemptRunner { handle, state, .. } = self.run(agent, attempt)?;
+        if let Some(seen) = &inspected {
+            state.on_inspected(&handle.state.progress, seen.as_ref());
+        }
+        Some(next_action(
+            &handle.state,
+            state,
+            inspected,
+            any_remaining(&handle.previous_attempts),
+        ))
     }
 
     pub(super) fn run(&mut self, agent: usize, attempt: AttemptId) -> Option<&mut AttemptRunner> {
@@ -104,7 +127,8 @@ impl World {
 
     /// Crashes the agent between two actions with a small probability.
     pub(super) fn crashes(&mut self, agent: usize) -> bool {
-        let crashes = self.has_fault(3);
+        // Otherwise, a node with short tasks would hardly ever be up.
+        let crashes = self.has_fault(3) && (!self.users.has_chains || self.rng.chance(10));
         if crashes {
             self.cover("an agent crashed between two actions");
             self.crash_agent(agent);
@@ -163,13 +187,14 @@ impl World {
         let engine = &mut self.agents[agent].engine;
         let done = engine.start(now, fault, attempt, execution, &mut has_started);
         if has_started {
+            self.check_stages_before_start(agent, attempt)?;
             self.on_start(agent, attempt, code)?;
         }
         if self.crashes(agent) {
             return Ok(());
         }
         if let Some(run) = self.run(agent, attempt) {
-            run.start_requested |= !matches!(done, Err(RuntimeError::NotFound));
+            run.state.start_requested |= !matches!(done, Err(RuntimeError::NotFound));
         }
         match done {
             Ok(started) => self.record_started(agent, attempt, started),
@@ -192,6 +217,12 @@ impl World {
         let job = self.run(agent, attempt);
         let is_gang = job.is_some_and(|run| run.handle.assignment.spec.placement().first_node_only);
         let long = if is_gang { 20_000 } else { long };
+        let spec = self
+            .run(agent, attempt)
+            .map(|run| run.handle.assignment.spec.clone())
+            .unwrap_or_default();
+        let is_short = spec.name == "short" && self.rng.below(200) > 0;
+        let long = if is_short { 100 } else { long };
         let until = if endless {
             u64::MAX
         } else {
@@ -203,8 +234,14 @@ impl World {
                 container: format!("c{attempt}"),
                 ..StartInfo::default()
             },
+            since: now,
+            is_debugged: spec.execution().debug,
             until,
-            code: self.rng.choose([0, 0, 0, 1, 7, 200]),
+            code: if is_short {
+                0
+            } else {
+                self.rng.choose([0, 0, 0, 1, 7, 200])
+            },
             ignores_sigterm: self.rng.chance(30),
         }
     }
@@ -218,7 +255,7 @@ impl World {
         let Err(error) = done else {
             if let Some(run) = self.run(agent, attempt) {
                 run.failures = 0;
-                run.retries = StartRetries::default();
+                run.state.tries = StartRetries::default();
             }
             return Ok(());
         };
@@ -226,8 +263,8 @@ impl World {
             return self.finalize_attempt(agent, attempt, outcome);
         }
         if let Some(run) = self.run(agent, attempt) {
-            run.retries.count += 1;
-            run.retries.reason = error.to_string();
+            run.state.tries.count += 1;
+            run.state.tries.reason = error.to_string();
         }
         self.back_off(agent, attempt)
     }
@@ -278,9 +315,17 @@ impl World {
         agent: usize,
         attempt: AttemptId,
         stop: Option<StopCondition>,
+        kept_with: Option<u8>,
     ) -> anyhow::Result<()> {
         let now = self.now;
-        let may_signal = self.control(agent, attempt)?;
+        let code = self.agents[agent].engine.kept_with(now, attempt);
+        if let Some(run) = self
+            .run(agent, attempt)
+            .filter(|run| run.state.stages.debug_hold)
+        {
+            run.state.kept_with = code;
+        }
+        let may_signal = self.control(agent, attempt, kept_with)?;
         let Some(request) = stop.filter(|_| may_signal) else {
             return Ok(());
         };
@@ -313,9 +358,30 @@ impl World {
         attempt: AttemptId,
         outcome: AttemptOutcome,
     ) -> anyhow::Result<()> {
-        let at = self.agents[agent].clock.wall(self.now);
-        let before = self.progress(agent, attempt);
-        let report = exit_report(outcome, &before, at, Usage::default());
+        if let Some(run) = self.run(agent, attempt) {
+            run.state.on_finalized(outcome, run.handle.state.stop);
+        }
+        Ok(())
+    }
+
+    fn report_exit(
+        &mut self,
+        agent: usize,
+        attempt: AttemptId,
+        outcome: AttemptOutcome,
+    ) -> anyhow::Result<()> {
+        self.check_epilog(agent, attempt)?;
+        let at = outcome
+            .exited_at
+            .unwrap_or(self.agents[agent].clock.wall(self.now));
+        let usage = Usage {
+            memory_peak: outcome
+                .started
+                .as_ref()
+                .map_or(Bytes(0), |_| memory_use(attempt)),
+            ..Usage::default()
+        };
+        let report = exit_report(outcome, &self.progress(agent, attempt), at, usage);
         if let Some(run) = self.run(agent, attempt) {
             run.handle.state.progress = AttemptProgress::Finished(report.clone());
         }

@@ -6,13 +6,18 @@ use agent_core::control::Adjustment;
 use agent_core::progress::{AttemptProgress, StopCondition};
 use anyhow::{Result, ensure};
 use model::jobs::assignment::{AttemptRef, StopCause};
-use model::{AttemptId, Millis};
+use model::{AttemptId, Bytes, Millis};
 
 use super::super::World;
 
 impl World {
     /// Executes the next adjustment. Returns true if the attempt can receive signals.
-    pub(super) fn control(&mut self, agent: usize, attempt: AttemptId) -> Result<bool> {
+    pub(super) fn control(
+        &mut self,
+        agent: usize,
+        attempt: AttemptId,
+        kept_with: Option<u8>,
+    ) -> Result<bool> {
         let now = self.agents[agent].clock.monotonic(self.now);
         let Some(run) = self.run(agent, attempt) else {
             return Ok(false);
@@ -26,7 +31,17 @@ impl World {
         let adjustment = run
             .reconciler
             .next_adjustment(running, spec, state.stop.is_some(), now);
-        let event = run.reconciler.event(running, Millis(0));
+        let needed = spec
+            .auto_memory()
+            .map(|_| memory_use(attempt))
+            .filter(|used| *used > spec.resources.memory);
+        let event = run
+            .reconciler
+            .event(running, Millis(0))
+            .or(running.memory_event(needed))
+            .or(running.kept_event(kept_with));
+        let growth = running.control.desired.and_then(|desired| desired.growth);
+        let is_refused = growth.is_some_and(|growth| growth.granted < growth.needed);
         if running.control != before {
             self.save(agent, attempt);
         }
@@ -45,6 +60,16 @@ impl World {
             };
             process.attempts.request_stop(attempt_ref, stop);
         }
+        if is_refused {
+            process.attempts.request_stop(
+                attempt_ref,
+                StopCondition {
+                    cause: StopCause::Memory,
+                    grace: Millis(0),
+                    signal: Signal::Kill,
+                },
+            );
+        }
         if process.attempts.set_control_event(attempt_ref, event) {
             self.report(agent);
         }
@@ -54,6 +79,11 @@ impl World {
                 self.set_frozen(agent, attempt, adjustment == Adjustment::Freeze)
             }
             Adjustment::Warn(_) | Adjustment::Wait(_) => {}
+        }
+        if is_refused {
+            self.cover("automatic memory could not grow");
+        } else if growth.is_some() {
+            self.cover("automatic memory grew in place");
         }
         self.check_released_cpus(agent, attempt)?;
         Ok(matches!(adjustment, Adjustment::Wait(_)))
@@ -105,4 +135,9 @@ impl World {
         );
         Ok(())
     }
+}
+
+/// What each attempt of a task uses if its memory is automatic.
+pub(super) fn memory_use(attempt: AttemptId) -> Bytes {
+    Bytes::mebi(50 + (attempt.task.job.0 + u64::from(attempt.task.index)) % 4 * 1_200)
 }

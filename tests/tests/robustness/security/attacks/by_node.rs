@@ -384,5 +384,6 @@ fn exit_report(message: String) -> ExitReport {
         },
         message,
         results: None,
+        not_started: None,
     }
 }

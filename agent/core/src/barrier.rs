@@ -5,20 +5,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
 
 use model::jobs::Job;
 use model::jobs::assignment::AttemptRef;
 use model::{FencingToken, JobId, State};
 use tokio::sync::watch;
-use tokio::time::timeout;
-
-/// How long one call waits.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The barriers of unfinished jobs.
 #[derive(Default)]
-pub(super) struct Barriers(Mutex<BTreeMap<(JobId, FencingToken), Barrier>>);
+pub struct Barriers(Mutex<BTreeMap<(JobId, FencingToken), Barrier>>);
 
 #[derive(Default)]
 struct Barrier {
@@ -27,13 +22,8 @@ struct Barrier {
 }
 
 impl Barriers {
-    /// Records that an attempt is ready. Resolves to true if it may start.
-    pub(super) fn arrive(
-        &self,
-        state: &State,
-        job: &Job,
-        own: AttemptRef,
-    ) -> impl Future<Output = bool> + use<> {
+    /// Records that an attempt is ready. The receiver is true once it may start.
+    pub fn arrive(&self, state: &State, job: &Job, own: AttemptRef) -> watch::Receiver<bool> {
         let mut barriers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let key = (job.id, own.fencing_token);
         if !barriers.contains_key(&key) {
@@ -53,19 +43,12 @@ impl Barriers {
         if state.meta().version < 2 || (0..job.spec.width()).all(is_ready) {
             barrier.is_open.send_replace(true);
         }
-        let mut is_open = barrier.is_open.subscribe();
-        async move {
-            matches!(
-                timeout(WAIT_TIMEOUT, is_open.wait_for(|is_open| *is_open)).await,
-                Ok(Ok(_))
-            )
-        }
+        barrier.is_open.subscribe()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use futures_util::FutureExt;
     use model::command::InitCluster;
     use model::jobs::attempt::{Attempt, Phase};
     use model::jobs::spec::JobSpec;
@@ -136,12 +119,7 @@ mod tests {
         job
     }
 
-    fn arrive(
-        barriers: &Barriers,
-        job: &Job,
-        rank: u32,
-        token: u64,
-    ) -> impl Future<Output = bool> + use<> {
+    fn arrive(barriers: &Barriers, job: &Job, rank: u32, token: u64) -> watch::Receiver<bool> {
         let own = AttemptRef {
             attempt: job.id.task_at(rank).attempt(1),
             fencing_token: FencingToken(token),
@@ -149,24 +127,27 @@ mod tests {
         barriers.arrive(&upgraded_state(), job, own)
     }
 
-    #[tokio::test]
-    async fn ranks_start_only_when_all_of_one_placement_have_arrived() {
+    #[test]
+    fn ranks_start_only_when_all_of_one_placement_have_arrived() {
         let (barriers, job) = (Barriers::default(), gang(&[0, 1, 2]));
         let first = arrive(&barriers, &job, 0, 1);
         for rank in [0, 1, 1] {
-            let early = arrive(&barriers, &job, rank, 1).now_or_never();
-            assert_eq!(early, None, "rank {rank} starts before rank 2 is ready");
+            let early = arrive(&barriers, &job, rank, 1);
+            assert!(
+                !*early.borrow(),
+                "rank {rank} starts before rank 2 is ready"
+            );
         }
-        assert!(arrive(&barriers, &job, 2, 1).await && first.await);
-        assert_eq!(arrive(&barriers, &job, 2, 2).now_or_never(), None);
+        assert!(*arrive(&barriers, &job, 2, 1).borrow() && *first.borrow());
+        assert!(!*arrive(&barriers, &job, 2, 2).borrow());
     }
 
-    #[tokio::test]
-    async fn no_rank_starts_after_another_has_failed() {
+    #[test]
+    fn no_rank_starts_after_another_has_failed() {
         let (barriers, mut job) = (Barriers::default(), gang(&[0, 1]));
         job.cancel = Some(Box::default());
         for rank in [0, 1] {
-            assert_eq!(arrive(&barriers, &job, rank, 1).now_or_never(), None);
+            assert!(!*arrive(&barriers, &job, rank, 1).borrow());
         }
     }
 }

@@ -1,0 +1,224 @@
+//! The stages around a program. Each may fail, and the agent may crash after each.
+//!
+//! Checked, from the spec and not from its plan: a program starts only in its turn, after the
+//! prolog, with its inputs, and when its gang is ready; a task that has succeeded has copied its
+//! outputs, and never over those of a later attempt; an epilog follows each prolog and the exit.
+
+use std::sync::Arc;
+
+use agent_core::chain::Turn;
+use agent_core::next_action::Action;
+use agent_core::outcome::{AttemptOutcome, input_failed};
+use agent_core::run_state::TurnState;
+use anyhow::{Context, Result, bail, ensure};
+use model::AttemptId;
+use model::history::accounting::UsageRecord;
+use model::jobs::assignment::{Assignment, AttemptRef, NotStarted};
+use model::jobs::attempt::Outcome;
+
+use super::super::World;
+use super::AttemptRunner;
+
+/// Milliseconds after which the tasks of a chain that stands are given back.
+const STALL_TIMEOUT: u64 = 1_000;
+
+/// What has really happened to an attempt.
+#[derive(Clone, Copy, Default)]
+pub(in crate::sim) struct StagesDone {
+    /// Its prolog has run, and no epilog since.
+    is_prepared: bool,
+    has_inputs: bool,
+    /// Its gang need not wait: it has arrived, or its node was down or too old to call.
+    pub(in crate::sim) is_ready: bool,
+    lacks_outputs: bool,
+}
+
+impl World {
+    pub(super) fn run_stage(
+        &mut self,
+        agent: usize,
+        attempt: AttemptId,
+        action: &Action,
+    ) -> Result<()> {
+        let assignment = self.assignment(agent, attempt)?;
+        let own = assignment.attempt_ref();
+        let fails = self.has_fault(if self.users.has_chains { 2 } else { 80 });
+        let is_slow = self.has_fault(700);
+        let is_open = *action == Action::WaitForGang && self.call_barrier(agent, own);
+        let runs = self.agents[agent].engine.runs(self.now, attempt);
+        let truth = &mut self.ground_truth;
+        let done = truth.stages.entry(own).or_default();
+        let process = self.agents[agent].process.as_mut();
+        let run = process
+            .and_then(|process| process.runs.get_mut(&attempt))
+            .context("no runner")?;
+        let stop = run.handle.state.stop;
+        let mark = match action {
+            Action::WaitForTurn => match run.await_turn(self.now) {
+                TurnState::Taken => "a prefetched task had its turn",
+                TurnState::Awaited | TurnState::Recalled => return Ok(()),
+            },
+            Action::GiveBack => {
+                run.state.give_back();
+                "a prefetched task was given back"
+            }
+            Action::Prolog if fails => {
+                let result = AttemptOutcome::unstarted(
+                    NotStarted::PrologFailed,
+                    "prolog failed: exit code 1".into(),
+                );
+                run.state.on_finalized(result, stop);
+                "a prolog failed"
+            }
+            Action::Prolog => {
+                run.state.prolog = false;
+                done.is_prepared = true;
+                "a prolog ran"
+            }
+            Action::FetchInputs | Action::CopyOutputs(_) if is_slow => return Ok(()),
+            Action::FetchInputs if fails => {
+                run.state
+                    .on_finalized(input_failed("no such file".into()), stop);
+                "an input was missing"
+            }
+            Action::FetchInputs => {
+                run.state.stages.inputs = false;
+                done.has_inputs = true;
+                "inputs were fetched"
+            }
+            Action::WaitForGang if !is_open => return Ok(()),
+            Action::WaitForGang => {
+                run.state.stages.barrier = false;
+                "a rank passed the barrier"
+            }
+            Action::CopyOutputs(_) if fails => {
+                run.state.on_outputs(Err("no space left".into()));
+                "an output could not be copied"
+            }
+            Action::CopyOutputs(_) => {
+                let attempts = attempt..attempt.task.attempt(u32::MAX);
+                let is_last = truth
+                    .exit_codes
+                    .range(attempts)
+                    .all(|(id, _)| *id == attempt);
+                ensure!(
+                    is_last && !runs,
+                    "outputs: {attempt} copies them at the wrong time"
+                );
+                run.state.on_outputs(Ok(()));
+                done.lacks_outputs = false;
+                "outputs were copied"
+            }
+            Action::Epilog(_) => {
+                ensure!(!runs, "epilog: {attempt} still runs");
+                run.state.epilog = false;
+                done.is_prepared = false;
+                "an epilog ran"
+            }
+            other => bail!("{other:?} is no stage"),
+        };
+        self.cover(mark);
+        if self.crashes(agent) {
+            self.cover("an agent crashed between two stages");
+        }
+        Ok(())
+    }
+
+    /// Calls every head that the agent reaches. A response may be lost.
+    fn call_barrier(&mut self, agent: usize, own: AttemptRef) -> bool {
+        self.ground_truth.stages.entry(own).or_default().is_ready = true;
+        let (caller, mut is_open) = (&self.agents[agent], false);
+        for (index, head) in self.heads.iter().enumerate() {
+            if head.up
+                && caller.up_blocked_until[index] <= self.now
+                && let Some((job, _)) = head.state.placed_attempt(own)
+            {
+                let response = *head.barriers.arrive(&head.state, job, own).borrow();
+                is_open |= response && caller.down_blocked_until[index] <= self.now;
+            }
+        }
+        is_open
+    }
+
+    pub(super) fn check_stages_before_start(
+        &mut self,
+        agent: usize,
+        attempt: AttemptId,
+    ) -> Result<()> {
+        let assignment = self.assignment(agent, attempt)?;
+        let own = assignment.attempt_ref();
+        let chain_of = |task: &Assignment| task.chain().unwrap_or(task.attempt_ref());
+        for other in self.agents[agent].engine.all_running(self.now) {
+            let shares = chain_of(&*self.assignment(agent, other)?) == chain_of(&assignment);
+            ensure!(
+                other == attempt || !shares,
+                "turn: {attempt} starts beside {other}"
+            );
+        }
+        let stages = &mut self.ground_truth.stages;
+        for rank in 0..assignment.spec.placement().nodes.unwrap_or(0) {
+            let other = AttemptRef {
+                attempt: attempt.task.job.task_at(rank).attempt(attempt.number),
+                ..own
+            };
+            let is_ready = other == own || stages.entry(other).or_default().is_ready;
+            ensure!(is_ready, "barrier: {attempt} starts without rank {rank}");
+        }
+        let done = stages.entry(own).or_default();
+        ensure!(
+            done.is_prepared || !self.users.has_hooks,
+            "prolog: {attempt} starts without it"
+        );
+        if let Some(staging) = &assignment.spec.staging {
+            ensure!(done.has_inputs, "inputs: {attempt} starts without them");
+            done.lacks_outputs = !staging.outputs.is_empty();
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_epilog(&mut self, agent: usize, attempt: AttemptId) -> Result<()> {
+        let own = self.assignment(agent, attempt)?.attempt_ref();
+        let done = self.ground_truth.stages.entry(own).or_default();
+        ensure!(!done.is_prepared, "epilog: {attempt} ends without it");
+        Ok(())
+    }
+
+    pub(in crate::sim) fn check_outputs(&mut self, record: &UsageRecord) -> Result<()> {
+        let attempt = record.attempt;
+        let own = AttemptRef {
+            attempt,
+            fencing_token: record.result.fencing_token,
+        };
+        let done = self.ground_truth.stages.entry(own).or_default();
+        ensure!(
+            record.result.outcome != Outcome::Succeeded || !done.lacks_outputs,
+            "outputs: {attempt} has succeeded without them"
+        );
+        Ok(())
+    }
+
+    fn assignment(&mut self, agent: usize, attempt: AttemptId) -> Result<Arc<Assignment>> {
+        let run = self
+            .run(agent, attempt)
+            .with_context(|| format!("{attempt} has no runner"))?;
+        Ok(run.handle.assignment.clone())
+    }
+}
+
+impl AttemptRunner {
+    fn await_turn(&mut self, now: u64) -> TurnState {
+        let turn = self
+            .handle
+            .turn
+            .as_ref()
+            .map_or(Turn::Now, |turn| *turn.borrow());
+        self.turn.take_if(|(before, _)| *before != turn);
+        let (_, since) = *self.turn.get_or_insert((turn, now));
+        self.state.turn = match turn {
+            Turn::Now => TurnState::Taken,
+            Turn::Behind(_) if now < since + STALL_TIMEOUT => TurnState::Awaited,
+            Turn::Behind(_) | Turn::Recalled => TurnState::Recalled,
+        };
+        self.state.turn
+    }
+}
