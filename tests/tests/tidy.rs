@@ -50,6 +50,7 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 29] = [
             "agent",
             "identity",
             "plugin",
+            "process-group",
             "raft",
             "tests",
         ],

@@ -5,15 +5,14 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use agent_core::runtime_error::first_line;
 use nix::sys::memfd::{MFdFlags, memfd_create};
-use nix::sys::signal::{Signal, killpg};
-use nix::unistd::Pid;
+use process_group::ProcessGroup;
 use serde::{Deserialize, Serialize};
-use tokio::process::Command;
+use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use transport::message::{CallError, CallRequest};
 
@@ -40,18 +39,6 @@ impl Default for Hooks {
             dir: "/etc/godocker/hooks".into(),
             timeout_seconds: 60,
             health_interval_seconds: 300,
-        }
-    }
-}
-
-/// Kills a process group when it is dropped, unless it was taken out.
-struct Group(Option<Pid>);
-
-impl Drop for Group {
-    fn drop(&mut self) {
-        if let Some(group) = self.0 {
-            // Fails only if all have exited.
-            let _ = killpg(group, Signal::SIGKILL);
         }
     }
 }
@@ -118,26 +105,28 @@ impl Hooks {
         let program = trusted(&trusted(&self.dir)?.join(name))?;
         // Not a pipe, which a daemon that the program starts would keep open.
         let output = File::from(memfd_create(c"hook", MFdFlags::MFD_CLOEXEC)?);
-        let mut child = Command::new(&program)
+        let mut command = Command::new(&program);
+        command
             .env_clear()
             .env("PATH", runtime::DEFAULT_PATH)
             .envs(env)
             .current_dir("/")
-            .process_group(0)
             .stdin(Stdio::null())
             .stdout(output.try_clone()?)
-            .stderr(output.try_clone()?)
-            .spawn()
-            .map_err(|error| {
-                let hint = "it needs chmod +x, and a script needs #!";
-                io::Error::other(format!("{}: {error}; {hint}", program.display()))
-            })?;
-        let mut group = Group(child.id().map(|id| Pid::from_raw(id.cast_signed())));
+            .stderr(output.try_clone()?);
+        let mut group = ProcessGroup::start(&mut command).map_err(|error| {
+            let hint = "it needs chmod +x, and a script needs #!";
+            io::Error::other(format!("{}: {error}; {hint}", program.display()))
+        })?;
+        // Many slow hooks would use up the pool of blocking threads.
+        let (sender, exit) = oneshot::channel();
+        let wait = group.waiter();
+        std::thread::Builder::new().spawn(move || sender.send(wait()))?;
         let seconds = self.timeout_seconds;
-        let cause = match timeout(Duration::from_secs(seconds.into()), child.wait()).await {
+        let cause = match timeout(Duration::from_secs(seconds.into()), exit).await {
             Ok(status) => {
-                group.0 = None;
-                let status = status?;
+                group.release();
+                let status = status.map_err(io::Error::other)??;
                 if status.success() {
                     return Ok(());
                 }

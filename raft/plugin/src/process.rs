@@ -1,18 +1,14 @@
-//! Starts a program in a process group that ends with its owner.
-//!
-//! The leader of the group is a shell that waits for the end of a pipe and then kills the group.
-//! That also works if this process is killed. The shell is reaped only after the group was killed,
-//! so the id of the group cannot belong to another one.
+//! Starts the program of a scheduling policy.
 
 use std::io::ErrorKind;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Component, Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use nix::sys::signal::{Signal, killpg};
-use nix::unistd::{Pid, geteuid};
+use nix::unistd::geteuid;
+use process_group::ProcessGroup;
 
 use crate::error::PluginError;
 use crate::pipes::Pipes;
@@ -36,35 +32,26 @@ pub enum Programs {
 }
 
 /// A running program. Dropping it kills its process group.
-pub(crate) struct Process {
-    group_leader: Option<Child>,
-    program: Option<Child>,
-}
+pub(crate) struct Process(ProcessGroup);
 
 impl Process {
     pub(crate) fn start(programs: &Programs, path: &Path) -> Result<(Process, Pipes), PluginError> {
         let (mut command, drops_root) = command(programs, path)?;
-        let leader = start_group_leader().map_err(PluginError::Start)?;
-        command.process_group(leader.id().cast_signed());
-        let mut process = Process {
-            group_leader: Some(leader),
-            program: None,
-        };
-        let program = command.spawn().map_err(|error| match error.kind() {
-            ErrorKind::PermissionDenied if drops_root => PluginError::StartUnprivileged(error),
-            _ => PluginError::Start(error),
-        })?;
+        let mut group =
+            ProcessGroup::start_watched(&mut command).map_err(|error| match error.kind() {
+                ErrorKind::PermissionDenied if drops_root => PluginError::StartUnprivileged(error),
+                _ => PluginError::Start(error),
+            })?;
         if drops_root {
-            // It must not inherit goagent's protection from the OOM killer. It may have exited.
-            let _ = std::fs::write(format!("/proc/{}/oom_score_adj", program.id()), "1000");
+            group.set_oom_score(1000);
         }
-        let pipes = Pipes::of(process.program.insert(program))?;
-        Ok((process, pipes))
+        let pipes = Pipes::of(group.program())?;
+        Ok((Process(group), pipes))
     }
 
     /// Says how the program has ended; `None` while it runs.
     pub(crate) fn exit_reason(&mut self) -> Option<String> {
-        let status = self.program.as_mut()?.try_wait().ok()??;
+        let status = self.0.program().try_wait().ok()??;
         Some(match status.code() {
             Some(code) => format!("the program exited with code {code}"),
             None => format!("the program was killed by signal {}", status.signal()?),
@@ -78,24 +65,6 @@ impl Process {
             thread::sleep(Duration::from_millis(1));
         }
         self.exit_reason()
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        if let Some(leader) = &self.group_leader {
-            // ESRCH: the group is already empty.
-            let _ = killpg(Pid::from_raw(leader.id().cast_signed()), Signal::SIGKILL);
-        }
-        // The program may have left the group.
-        let _ = self.program.as_mut().map(Child::kill);
-        // A process in uninterruptible sleep ends late, so another thread reaps it.
-        let children = [self.group_leader.take(), self.program.take()];
-        let _ = thread::Builder::new().spawn(move || {
-            for mut child in children.into_iter().flatten() {
-                let _ = child.wait();
-            }
-        });
     }
 }
 
@@ -121,18 +90,6 @@ fn command(programs: &Programs, path: &Path) -> Result<(Command, bool), PluginEr
         command.uid(NOBODY).gid(NOBODY);
     }
     Ok((command, is_root))
-}
-
-fn start_group_leader() -> std::io::Result<Child> {
-    Command::new("/bin/sh")
-        .args(["-c", "trap '' HUP INT TERM; read -r line; kill -s KILL 0"])
-        .env_clear()
-        .current_dir("/")
-        .stdin(Stdio::piped())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .process_group(0)
-        .spawn()
 }
 
 #[cfg(test)]

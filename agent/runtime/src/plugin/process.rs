@@ -5,17 +5,17 @@
 
 use std::collections::HashMap;
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use agent_core::runtime_error::first_line;
-use nix::sys::signal::{Signal, killpg};
-use nix::unistd::Pid;
+use process_group::ProcessGroup;
 use serde_json::Value;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
+use tokio::process::{ChildStderr, ChildStdin, ChildStdout};
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::protocol::{self, Answer, Failure, Hello};
@@ -42,7 +42,7 @@ pub(super) struct Call {
 }
 
 /// A running plugin. Dropping it kills its process group.
-pub(super) struct Process(Child);
+pub(super) struct Process(ProcessGroup);
 
 /// The requests that have been written.
 #[derive(Default)]
@@ -52,15 +52,12 @@ impl Process {
     /// Starts the program with the environment of `goagent`.
     pub(super) fn start(path: &Path) -> Result<Process, String> {
         let mut command = Command::new(path);
-        command.current_dir("/").process_group(0);
+        command.current_dir("/").stderr(Stdio::piped());
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let child = command.stderr(Stdio::piped()).kill_on_drop(true).spawn();
-        let child = child.map_err(|error| format!("cannot start {}: {error}", path.display()))?;
-        if let Some(pid) = child.id() {
-            // Jobs must not inherit goagent's protection from the OOM killer. It may have exited.
-            let _ = std::fs::write(format!("/proc/{pid}/oom_score_adj"), "0");
-        }
-        Ok(Process(child))
+        let mut group = ProcessGroup::start(&mut command)
+            .map_err(|error| format!("cannot start {}: {error}", path.display()))?;
+        group.set_oom_score(0);
+        Ok(Process(group))
     }
 
     /// Serves calls until the process fails or all senders are dropped. Passes the reason to
@@ -71,8 +68,12 @@ impl Process {
         hello_timeout: Duration,
         on_end: impl FnOnce(String),
     ) {
-        let pipes = (self.0.stdin.take(), self.0.stdout.take());
-        let ((Some(mut stdin), Some(stdout)), Some(stderr)) = (pipes, self.0.stderr.take()) else {
+        let child = self.0.program();
+        let (Some(Ok(mut stdin)), Some(Ok(stdout)), Some(Ok(stderr))) = (
+            child.stdin.take().map(ChildStdin::from_std),
+            child.stdout.take().map(ChildStdout::from_std),
+            child.stderr.take().map(ChildStderr::from_std),
+        ) else {
             return on_end("the plugin has no pipes".into());
         };
         let (pending, mut last_line) = (Pending::default(), String::new());
@@ -94,7 +95,7 @@ impl Process {
                 }
             };
             if reason.is_some() {
-                self.kill_group();
+                self.0.kill();
             }
             if is_logging {
                 let _ = timeout(EXIT_TIMEOUT, log).await;
@@ -110,26 +111,12 @@ impl Process {
 
     /// Kills the process, and says how one that has closed a pipe has ended.
     async fn stop(&mut self) -> String {
-        self.kill_group();
-        let status = timeout(EXIT_TIMEOUT, self.0.wait()).await;
-        match status.ok().and_then(|status| status.ok()?.code()) {
+        self.0.kill();
+        let status = timeout(EXIT_TIMEOUT, spawn_blocking(self.0.waiter())).await;
+        match status.ok().and_then(|status| status.ok()?.ok()?.code()) {
             Some(code) => format!("the plugin exited with code {code}"),
             None => "the plugin was killed, or closed its standard input or output".into(),
         }
-    }
-
-    /// The id is known only until the process is reaped, so it cannot be that of another group.
-    fn kill_group(&self) {
-        if let Some(pid) = self.0.id() {
-            // ESRCH: the group is empty.
-            let _ = killpg(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL);
-        }
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        self.kill_group();
     }
 }
 
