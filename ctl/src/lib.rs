@@ -23,6 +23,7 @@ pub mod entries;
 pub mod environment;
 pub mod error;
 pub mod limits;
+mod local_files;
 
 use std::ffi::OsString;
 use std::process::ExitCode;

@@ -1,7 +1,4 @@
 //! Downloads folders, and the files of many tasks, from one stream.
-//!
-//! The names come from a job, so nothing is written through a link, and no link is created that
-//! leads out of its folder. A file gets its name once it is complete.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -15,6 +12,7 @@ use super::missing::Missing;
 use crate::client::records::RecordStream;
 use crate::commands::jobs::wait::or_interrupt;
 use crate::error::{CliError, ErrorKind};
+use crate::local_files::{self, NewFile, is_file_name, stays_inside};
 use crate::output::format;
 use crate::output::progress::Progress;
 use crate::session::Session;
@@ -61,11 +59,9 @@ struct Writer<'a> {
     missing: Missing,
 }
 
-/// A file under a temporary name, which is removed unless the file is completed.
+/// A file whose last section has not arrived.
 struct Unfinished {
-    file: File,
-    temporary: PathBuf,
-    path: PathBuf,
+    new: NewFile,
     /// Its first record, with the offset of the next section.
     record: FileRecord,
 }
@@ -262,17 +258,14 @@ impl<'a> Writer<'a> {
         });
         let mut open =
             open.ok_or_else(|| io::Error::other("it has changed during the download"))?;
-        open.file.write_all(content)?;
+        open.new.file.write_all(content)?;
         open.record.offset += content.len() as u64;
         self.bytes += content.len() as u64;
         if open.record.offset < record.size_bytes {
             self.open = Some(open);
             return Ok(());
         }
-        // Some file systems do not let users set times.
-        let _ = open.file.set_modified(modified(record));
-        fs::rename(&open.temporary, &open.path)?;
-        open.temporary.clear();
+        open.new.complete(Some(modified(record)))?;
         self.files += 1;
         Ok(())
     }
@@ -306,22 +299,13 @@ impl<'a> Writer<'a> {
                 Overwrite::UnlessEdited(_) | Overwrite::Always => self.replaced += 1,
             }
         }
-        let temporary = path.with_file_name(format!(".goctl-{}.part", std::process::id()));
-        let mut options = File::options();
-        #[cfg(unix)]
-        std::os::unix::fs::OpenOptionsExt::mode(
-            &mut options,
-            if record.executable { 0o777 } else { 0o666 },
-        );
-        let file = options.write(true).create_new(true).open(&temporary)?;
+        let new = NewFile::create(&path, if record.executable { 0o777 } else { 0o666 })?;
         if let Some(local) = replaced.filter(fs::Metadata::is_file) {
             // File systems without permissions refuse this.
-            let _ = file.set_permissions(local.permissions());
+            let _ = new.file.set_permissions(local.permissions());
         }
         Ok(Some(Unfinished {
-            file,
-            temporary,
-            path,
+            new,
             record: record.clone(),
         }))
     }
@@ -338,42 +322,21 @@ impl<'a> Writer<'a> {
         let text = record.target.as_deref().unwrap_or_default();
         let target = unescape(text);
         let depth = self.relative(record)?.components().count();
-        // `..` after a name could leave the folder through another link.
-        let parts = Vec::from_iter(
-            target
-                .components()
-                .filter(|part| *part != Component::CurDir),
-        );
-        let ups = parts
-            .iter()
-            .take_while(|part| **part == Component::ParentDir)
-            .count();
-        if ups >= depth
-            || !parts[ups..]
-                .iter()
-                .all(|part| matches!(part, Component::Normal(_)))
-        {
+        if !stays_inside(&target, depth) {
             return Err(io::Error::other(format!(
                 "this link leads out of the folder, to {text}"
             )));
         }
         let path = self.place_in_directory(record)?;
-        match fs::read_link(&path) {
-            Ok(existing) if existing == target => return Ok(()),
-            Ok(_) if self.download.overwrite != Overwrite::Never => fs::remove_file(&path)?,
-            Ok(_) | Err(_) => {}
-        }
-        #[cfg(unix)]
-        return std::os::unix::fs::symlink(target, path);
-        #[cfg(windows)]
-        return std::os::windows::fs::symlink_file(target, path);
+        let replaces = path.is_symlink() && self.download.overwrite != Overwrite::Never;
+        local_files::create_link(&target, &path, replaces)
     }
 
     /// The path of a record below the one that is downloaded.
     fn relative(&self, record: &FileRecord) -> io::Result<PathBuf> {
         let path = unescape(&record.path);
         let is_name = |part| match part {
-            Component::Normal(name) => !cfg!(windows) || !name.as_encoded_bytes().contains(&b':'),
+            Component::Normal(name) => is_file_name(&name.to_string_lossy()),
             _ => false,
         };
         match path.strip_prefix(unescape(&self.download.from)) {
@@ -418,30 +381,9 @@ impl<'a> Writer<'a> {
         if self.checked == dir {
             return Ok(());
         }
-        if let Some(link) = dir.ancestors().take(depth).find(|path| path.is_symlink()) {
-            return Err(io::Error::other(format!(
-                "{} is a link here",
-                link.display()
-            )));
-        }
-        if let Some(file) = dir.ancestors().find(|path| path.is_file()) {
-            return Err(io::Error::other(format!(
-                "{} is a file here, not a folder",
-                file.display()
-            )));
-        }
-        fs::create_dir_all(dir)?;
+        local_files::create_directory(dir, depth, 0o777)?;
         self.checked = dir.into();
         Ok(())
-    }
-}
-
-impl Drop for Unfinished {
-    fn drop(&mut self) {
-        if self.temporary != Path::new("") {
-            // Nothing more can be done about a file that stays.
-            let _ = fs::remove_file(&self.temporary);
-        }
     }
 }
 

@@ -18,7 +18,9 @@ use crate::args::files::{VolumePath, without_dots};
 use crate::args::interactive::{Cp, Location};
 use crate::client::socket::ended;
 use crate::commands::files::volume_files;
-use crate::error::CliError;
+use crate::commands::jobs::wait::or_interrupt;
+use crate::error::{CliError, ErrorKind};
+use crate::local_files::is_file_name;
 use crate::output::{format, print_stderr};
 use crate::parse::selector::Selector;
 use crate::resolve;
@@ -74,7 +76,12 @@ async fn copy(session: &Session, source: &Location, args: &Cp) -> Result<(), Cli
                 sftp.init().await.map(|_| sftp)
             };
             let id = running(session, job, |id| get_command(id, from)).await?;
-            run(session, id, open, async |it| it.download(from, to).await).await
+            let copy = run(session, id, open, async |it| it.download(from, to).await);
+            // Removes the unfinished file.
+            or_interrupt(Box::pin(copy), || {
+                CliError::new(ErrorKind::Interrupted, "copy interrupted")
+            })
+            .await
         }
         (Location::Local(from), Location::Job(job, to)) => {
             let open = SftpSession::new_with_config;
@@ -183,13 +190,6 @@ fn base_name(path: &str) -> Option<&str> {
 
 fn join(directory: &str, name: &str) -> String {
     format!("{}/{name}", directory.trim_end_matches('/'))
-}
-
-/// True if the name, joined to a directory, is an entry of that directory.
-fn is_file_name(name: &str) -> bool {
-    // Windows drops dots and spaces from the end of a name.
-    let is_special = cfg!(windows) && (name.contains(['\\', ':']) || name.ends_with(['.', ' ']));
-    !matches!(name, "" | "." | "..") && !name.contains(['/', '\0']) && !is_special
 }
 
 /// The job chooses the paths and texts in errors, so they may have control characters.

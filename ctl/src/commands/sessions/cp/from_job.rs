@@ -1,18 +1,10 @@
 //! Copies from a job, which is not trusted.
 //!
-//! Below the path that the user has named, no link is followed, every name is a single component,
-//! and no link is created that leads out of the copied directory.
-//!
 //! Uses the requests of SFTP directly: `SftpSession` of `russh-sftp` 3.0 reads a directory into
 //! memory, in quadratic time.
 
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
-#[cfg(unix)]
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, symlink};
-#[cfg(windows)]
-use std::os::windows::fs::symlink_file as symlink;
-use std::path::{Component, MAIN_SEPARATOR_STR, Path};
+use std::io::{self, Write};
+use std::path::Path;
 
 use futures_util::future::{FutureExt, join_all};
 use russh_sftp::client::RawSftpSession;
@@ -20,11 +12,11 @@ use russh_sftp::client::error::Error;
 use russh_sftp::protocol::{FileAttributes, FileType, OpenFlags, StatusCode};
 
 use super::{
-    BUFFER_BYTES, Transfer, base_name, file_error, is_file_name, join, local_error, remote_error,
+    BUFFER_BYTES, OWNER_BITS, PERMISSION_BITS, Transfer, base_name, file_error, join, local_error,
+    remote_error,
 };
-#[cfg(unix)]
-use super::{OWNER_BITS, PERMISSION_BITS};
 use crate::error::CliError;
+use crate::local_files::{self, NewFile, is_file_name, stays_inside};
 
 /// Maximum depth of directories.
 const DEPTH_MAX: usize = 128;
@@ -39,10 +31,12 @@ impl Transfer<RawSftpSession> {
         match (base_name(from), to.is_dir(), attrs.file_type()) {
             (Some(name), true, _) => self.download_entry(from, &attrs, &to.join(name), 0).await,
             (None, true, _) => self.download_entries(from, to, 0).await,
-            // The user has named it, so it may be a link or a device, such as `/dev/stdout`.
             (_, false, FileType::File) => {
-                let create = || file_options(&attrs).create(true).truncate(true).open(to);
+                let create = || NewFile::in_place(to, mode(&attrs));
                 self.download_file(from, &attrs, to, create).await
+            }
+            (_, false, _) if !to.with_file_name(".").is_dir() => {
+                Err(file_error(to.display(), "its directory does not exist"))
             }
             (_, false, _) => self.download_entry(from, &attrs, to, 0).await,
         }
@@ -58,7 +52,7 @@ impl Transfer<RawSftpSession> {
     ) -> Result<(), CliError> {
         match attrs.file_type() {
             FileType::File => {
-                let create = || create_file(to, attrs);
+                let create = || NewFile::create(to, mode(attrs));
                 self.download_file(from, attrs, to, create).await
             }
             FileType::Dir if depth >= DEPTH_MAX => Err(file_error(
@@ -66,7 +60,8 @@ impl Transfer<RawSftpSession> {
                 format_args!("more than {DEPTH_MAX} levels of directories"),
             )),
             FileType::Dir => {
-                create_directory(to, attrs).map_err(local_error(to))?;
+                local_files::create_directory(to, 1, mode(attrs) | OWNER_BITS)
+                    .map_err(local_error(to))?;
                 Box::pin(self.download_entries(from, to, depth)).await
             }
             FileType::Symlink => {
@@ -77,9 +72,7 @@ impl Transfer<RawSftpSession> {
                     let reason = format_args!("the link to {target} leaves the copied directory");
                     return Err(file_error(from, reason));
                 }
-                let created = remove_file(to)
-                    .and_then(|()| symlink(target.replace('/', MAIN_SEPARATOR_STR), to));
-                created.map_err(local_error(to))
+                local_files::create_link(Path::new(&target), to, true).map_err(local_error(to))
             }
             FileType::Other => Err(file_error(from, "not a file, directory or link")),
         }
@@ -112,7 +105,7 @@ impl Transfer<RawSftpSession> {
         from: &str,
         attrs: &FileAttributes,
         to: &Path,
-        create: impl FnOnce() -> io::Result<File>,
+        create: impl FnOnce() -> io::Result<NewFile>,
     ) -> Result<(), CliError> {
         let failed = |error| remote_error(from, error);
         let source = self
@@ -120,14 +113,10 @@ impl Transfer<RawSftpSession> {
             .open(from, OpenFlags::READ, FileAttributes::empty());
         let handle = source.await.map_err(failed)?.handle;
         let copy = async {
-            let mut file = create().map_err(local_error(to))?;
-            let write = |data: &[u8]| file.write_all(data).map_err(local_error(to));
+            let mut new = create().map_err(local_error(to))?;
+            let write = |data: &[u8]| new.file.write_all(data).map_err(local_error(to));
             self.read_file(from, &handle, attrs.size, write).await?;
-            if file.metadata().is_ok_and(|metadata| metadata.is_file()) {
-                // Only the owner of a file may set its time.
-                let _ = attrs.modified().and_then(|time| file.set_modified(time));
-            }
-            Ok(())
+            new.complete(attrs.modified().ok()).map_err(local_error(to))
         };
         let copied = copy.await;
         self.close(handle);
@@ -181,72 +170,6 @@ fn until_end<T>(response: Result<T, Error>) -> Result<Option<T>, Error> {
     }
 }
 
-/// True if a link, `depth` levels below the copied directory, leads to something in it. A `..`
-/// after a name is refused, because that name can be another link.
-fn stays_inside(target: &Path, depth: usize) -> bool {
-    let components = || target.components().filter(|it| *it != Component::CurDir);
-    let ups = components().take_while(|it| *it == Component::ParentDir);
-    let ups = ups.count();
-    let mut rest = components().skip(ups);
-    ups < depth && rest.all(|component| matches!(component, Component::Normal(_)))
-}
-
-#[cfg_attr(windows, expect(unused_variables, reason = "Windows has no modes"))]
-fn file_options(attrs: &FileAttributes) -> fs::OpenOptions {
-    let mut options = File::options();
-    options.write(true);
-    #[cfg(unix)]
-    options.mode(mode(attrs));
-    options
-}
-
-#[cfg(unix)]
 fn mode(attrs: &FileAttributes) -> u32 {
     attrs.permissions.unwrap_or_default() & PERMISSION_BITS
-}
-
-/// Replaces a file or link.
-fn create_file(path: &Path, attrs: &FileAttributes) -> io::Result<File> {
-    remove_file(path)?;
-    file_options(attrs).create_new(true).open(path)
-}
-
-/// Accepts an existing directory, but not a link to one.
-#[cfg_attr(windows, expect(unused_variables, reason = "Windows has no modes"))]
-fn create_directory(path: &Path, attrs: &FileAttributes) -> io::Result<()> {
-    if fs::symlink_metadata(path).is_ok_and(|metadata| metadata.is_dir()) {
-        return Ok(());
-    }
-    #[cfg(windows)]
-    return fs::create_dir(path);
-    #[cfg(unix)]
-    fs::DirBuilder::new()
-        .mode(mode(attrs) | OWNER_BITS)
-        .create(path)
-}
-
-fn remove_file(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        result => result,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_and_links_cannot_leave_the_directory() {
-        for name in ["", ".", "..", "../a", "/etc/passwd", "a/b", "a\0"] {
-            assert!(!is_file_name(name), "{name}");
-        }
-        assert!(is_file_name("..a"));
-        for (target, depth) in [("a/b", 1), ("./a", 1), ("../a", 2), (".", 1)] {
-            assert!(stays_inside(Path::new(target), depth), "{target}");
-        }
-        for (target, depth) in [("/a", 9), ("..", 1), ("../../a", 2), ("a/..", 9), ("a", 0)] {
-            assert!(!stays_inside(Path::new(target), depth), "{target}");
-        }
-    }
 }

@@ -1,0 +1,131 @@
+//! Writes files whose names come from a job, which is not trusted.
+//!
+//! Below the path that the user has named, nothing is written through a link, and no link is
+//! created that leads out of it. A file gets its name once it is complete.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Component, Path, PathBuf};
+use std::time::SystemTime;
+
+/// A file that is being written. It is removed unless it is completed.
+pub(crate) struct NewFile {
+    pub(crate) file: File,
+    temporary: Option<PathBuf>,
+    path: PathBuf,
+}
+
+impl NewFile {
+    /// Begins a file that will replace a file or link at `path`.
+    pub(crate) fn create(path: &Path, mode: u32) -> io::Result<NewFile> {
+        let temporary = path.with_file_name(format!(".goctl-{}.part", std::process::id()));
+        Ok(NewFile {
+            file: options(mode).create_new(true).open(&temporary)?,
+            temporary: Some(temporary),
+            path: path.into(),
+        })
+    }
+
+    /// Opens a path that the user has named. It may be a link or a device, such as `/dev/stdout`.
+    pub(crate) fn in_place(path: &Path, mode: u32) -> io::Result<NewFile> {
+        Ok(NewFile {
+            file: options(mode).create(true).truncate(true).open(path)?,
+            temporary: None,
+            path: path.into(),
+        })
+    }
+
+    pub(crate) fn complete(mut self, modified: Option<SystemTime>) -> io::Result<()> {
+        if self.temporary.is_some() || self.file.metadata().is_ok_and(|own| own.is_file()) {
+            // Some file systems do not let users set times.
+            let _ = modified.map(|time| self.file.set_modified(time));
+        }
+        if let Some(temporary) = &self.temporary {
+            fs::rename(temporary, &self.path)?;
+        }
+        self.temporary = None;
+        Ok(())
+    }
+}
+
+impl Drop for NewFile {
+    fn drop(&mut self) {
+        // Nothing more can be done about a file that stays.
+        let _ = self.temporary.take().map(fs::remove_file);
+    }
+}
+
+/// Creates a directory whose last `depth` components must not be links.
+#[cfg_attr(windows, expect(unused_variables, reason = "Windows has no modes"))]
+pub(crate) fn create_directory(dir: &Path, depth: usize, mode: u32) -> io::Result<()> {
+    let refuse = |path: &Path, what| Err(io::Error::other(format!("{} is {what}", path.display())));
+    if let Some(link) = dir.ancestors().take(depth).find(|path| path.is_symlink()) {
+        return refuse(link, "a link here");
+    }
+    if let Some(file) = dir.ancestors().find(|path| path.is_file()) {
+        return refuse(file, "a file here, not a folder");
+    }
+    let mut builder = fs::DirBuilder::new();
+    #[cfg(unix)]
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, mode);
+    builder.recursive(true).create(dir)
+}
+
+/// Creates a link, for which [`stays_inside`] must hold.
+pub(crate) fn create_link(target: &Path, path: &Path, replaces: bool) -> io::Result<()> {
+    if fs::read_link(path).is_ok_and(|existing| existing == target) {
+        return Ok(());
+    }
+    if replaces && path.symlink_metadata().is_ok() {
+        fs::remove_file(path)?;
+    }
+    #[cfg(unix)]
+    return std::os::unix::fs::symlink(target, path);
+    #[cfg(windows)]
+    return std::os::windows::fs::symlink_file(PathBuf::from_iter(target), path);
+}
+
+/// True if a link, `depth` levels below the copied directory, leads to something in it. A `..`
+/// after a name is refused, because that name can be another link.
+pub(crate) fn stays_inside(target: &Path, depth: usize) -> bool {
+    let components = || target.components().filter(|it| *it != Component::CurDir);
+    let ups = components().take_while(|it| *it == Component::ParentDir);
+    let ups = ups.count();
+    let mut rest = components().skip(ups);
+    ups < depth && rest.all(|component| matches!(component, Component::Normal(_)))
+}
+
+/// True if the name, joined to a directory, is an entry of that directory.
+pub(crate) fn is_file_name(name: &str) -> bool {
+    // Windows drops dots and spaces from the end of a name.
+    let is_special = cfg!(windows) && (name.contains(['\\', ':']) || name.ends_with(['.', ' ']));
+    !matches!(name, "" | "." | "..") && !name.contains(['/', '\0']) && !is_special
+}
+
+#[cfg_attr(windows, expect(unused_variables, reason = "Windows has no modes"))]
+fn options(mode: u32) -> fs::OpenOptions {
+    let mut options = File::options();
+    options.write(true);
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, mode);
+    options
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_and_links_cannot_leave_the_directory() {
+        for name in ["", ".", "..", "../a", "/etc/passwd", "a/b", "a\0"] {
+            assert!(!is_file_name(name), "{name}");
+        }
+        assert!(is_file_name("..a"));
+        for (target, depth) in [("a/b", 1), ("./a", 1), ("../a", 2), (".", 1)] {
+            assert!(stays_inside(Path::new(target), depth), "{target}");
+        }
+        for (target, depth) in [("/a", 9), ("..", 1), ("../../a", 2), ("a/..", 9), ("a", 0)] {
+            assert!(!stays_inside(Path::new(target), depth), "{target}");
+        }
+    }
+}
