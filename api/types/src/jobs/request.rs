@@ -309,9 +309,10 @@ pub struct JobRequest {
 
 impl JobRequest {
     /// Removes the fields that clients of release 0.1.0 reject in a response. Returns the complete
-    /// request if it had any.
+    /// request if it had any. The list is that of 0.2.0, and does not grow.
     pub fn split_off_additions(&mut self) -> Option<Box<JobRequest>> {
         let complete = Box::new(self.clone());
+        self.restrict_to(1);
         self.uploads.clear();
         self.environment = None;
         self.columns.clear();
@@ -324,7 +325,6 @@ impl JobRequest {
         self.excluded_nodes.clear();
         self.first_node_only = false;
         self.no_api = false;
-        self.full_api = false;
         self.web_port = None;
         self.auto_memory = false;
         self.auto_time = false;
