@@ -18,7 +18,7 @@ pub mod index_set;
 pub mod plan;
 pub mod prefetch;
 pub mod query;
-mod result;
+pub(crate) mod result;
 pub mod retry;
 pub mod schedule;
 pub mod signal;

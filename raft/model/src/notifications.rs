@@ -17,7 +17,7 @@ pub use self::policy::{NotificationPolicy, Smtp, SmtpSecurity};
 pub(crate) use self::policy::{mail_domain, webhook_url_error};
 
 use crate::id::{JobId, TaskId};
-use crate::jobs::attempt::{ExitStatus, Outcome};
+use crate::jobs::result::{ExitStatus, Outcome};
 use crate::unit::{Millis, Timestamp};
 
 /// The notifications that a job requests.

@@ -10,9 +10,9 @@ use alloc::vec::Vec;
 use core::num::NonZeroU32;
 use serde::{Deserialize, Serialize};
 
-use super::attempt::Outcome;
 use super::gang::GangNode;
 use super::index_set::IndexSet;
+use super::result::Outcome;
 use crate::id::AttemptRef;
 use crate::limits;
 use crate::unit::Timestamp;
