@@ -22,6 +22,12 @@ REPLACED_LAYOUTS = {
     "VoteRequest<TypeConfig>": "VoteRequest",
     "TransferLeaderRequest<TypeConfig>": "TransferRequest",
     "meta:SnapshotMeta": "meta:Applied,id:String",
+    # Renamed.
+    "\nStep (": "\nInitStep (",
+    "Vec<Step>": "Vec<InitStep>",
+    "StepResult": "InitStepResult",
+    "StepProgress": "InitStepProgress",
+    "StepPhase": "InitStepPhase",
 }
 
 

@@ -1,7 +1,7 @@
 //! The progress of an attempt through its init steps.
 //!
-//! A runtime knows one container of an attempt at a time. The persisted [`InitStepPhase`] says which
-//! step that container belongs to, so that a restarted worker neither repeats nor skips one.
+//! A runtime knows one container of an attempt at a time. The persisted [`InitStepPhase`] says
+//! which step that container belongs to, so that a restarted worker neither repeats nor skips one.
 
 use model::jobs::attempt::Usage;
 use model::jobs::execution::InitStepResult;
