@@ -1,4 +1,4 @@
-//! Compiles `goshim` to a static executable that `goagent` embeds.
+//! Compiles `goshim` to a static executable, and the package `preload`. `goagent` embeds both.
 
 #![allow(
     clippy::print_stdout,
@@ -12,6 +12,7 @@ use std::process::Command;
 /// Runs a second cargo, because a package cannot have its own linker options for the C library.
 fn main() {
     for input in [
+        "../preload/src",
         "../shim/src",
         "../shim/Cargo.toml",
         "../../raft/versioned/src",
@@ -19,25 +20,39 @@ fn main() {
     ] {
         println!("cargo::rerun-if-changed={input}");
     }
+    build(
+        "build --package=shim",
+        "-Ctarget-feature=+crt-static",
+        "goshim",
+    );
+    build(
+        "rustc --package=preload --crate-type=cdylib",
+        "-Ctarget-feature=-crt-static",
+        "libpreload.so",
+    );
+}
+
+fn build(arguments: &str, flags: &str, file: &str) {
     let out_dir = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
     // OUT_DIR is TARGET_DIR/PROFILE/build/PACKAGE/out. All profiles share one build of the shim.
     let target_dir = out_dir.ancestors().nth(4).unwrap_or(&out_dir).join("shim");
     let target = env::var("TARGET").unwrap_or_default();
     let status = Command::new(env::var_os("CARGO").unwrap_or_default())
-        .args(["build", "--locked", "--package=shim", "--profile=shim"])
+        .args(arguments.split(' '))
+        .args(["--locked", "--profile=shim"])
         // With an explicit target, the flags do not apply to procedural macros.
         .args(["--target", &target, "--target-dir"])
         .arg(&target_dir)
-        .env("CARGO_ENCODED_RUSTFLAGS", "-Ctarget-feature=+crt-static")
+        .env("CARGO_ENCODED_RUSTFLAGS", flags)
         .env_remove("RUSTC_WORKSPACE_WRAPPER")
         .stdout(std::io::stderr())
         .status();
     assert!(
         status.as_ref().is_ok_and(std::process::ExitStatus::success),
-        "cannot build goshim as a static executable ({status:?}). If linking has failed, install \
+        "cannot build {file} ({status:?}). If linking has failed, install \
          the static C library (Debian: libc6-dev, Fedora: glibc-static)"
     );
-    let built = target_dir.join(target).join("shim/goshim");
-    let copied = std::fs::copy(&built, out_dir.join("goshim"));
+    let built = target_dir.join(target).join("shim").join(file);
+    let copied = std::fs::copy(&built, out_dir.join(file));
     assert!(copied.is_ok(), "{}: {copied:?}", built.display());
 }

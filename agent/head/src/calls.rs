@@ -236,8 +236,9 @@ fn step_request(
     }
 
     let target = job.tasks.get(&rank).and_then(|task| task.attempt());
-    if !job.spec.placement().first_node_only && (caller.attempt.task.index != 0 || target.is_none())
-    {
+    // Other ranks ask rank 0 whether `torchrun` trains on all nodes together.
+    let has_first = caller.attempt.task.index == 0 || rank == 0;
+    if !job.spec.placement().first_node_only && (!has_first || target.is_none()) {
         return Err(refused(
             "each node runs the program, and ends with it: submit the job with --first-node-only",
         ));

@@ -119,7 +119,7 @@ pub(crate) fn variables(
         vars.extend(array_variables(task.index, array));
     }
     add_commands(&mut vars, assignment, image_env);
-    launchers::add_defaults(&mut vars, assignment, work, image_sets);
+    launchers::add_defaults(&mut vars, assignment, work, image_env);
     if attachments.build.is_some() {
         activate_environment(&mut vars);
     }
@@ -145,6 +145,9 @@ fn add_commands(
     let mut path = format!("{own}:{dir}/{}", shim::BIN_DIR);
     if AttemptPlan::of(assignment).ranks.has_steps {
         path = format!("{path}:{dir}");
+        if !assignment.spec.placement().first_node_only {
+            vars.insert(shim::EACH_NODE_VARIABLE.into(), "1".into());
+        }
         vars.insert(
             shim::STEPS_VARIABLE.into(),
             format!("{dir}/{}", shim::STEPS_SOCKET),

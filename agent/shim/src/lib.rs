@@ -7,6 +7,7 @@
 
 pub mod deadline;
 pub mod launch;
+pub mod launcher;
 pub mod memory_stat;
 pub mod message;
 pub mod request;
@@ -43,6 +44,8 @@ pub const STEPS_SOCKET: &str = "steps.sock";
 pub const STEPS_VARIABLE: &str = "GO_STEPS_SOCKET";
 /// The variable that is set if the ranks have no network in common.
 pub const NO_NETWORK_VARIABLE: &str = "GO_RANKS_ISOLATED";
+/// The variable that is set if each node runs the program. Only rank 0 then starts steps.
+pub const EACH_NODE_VARIABLE: &str = "GO_EACH_NODE";
 /// File name of the `BASH_ENV` of a Slurm job, beside the [`SLURM_COMMANDS`].
 pub const SLURM_BASH_ENV: &str = "slurm.bash";
 /// Its content. A login shell, as in `#!/bin/bash -l`, reads it after a profile that may have
@@ -90,3 +93,5 @@ pub const MODE_SECCOMP: &str = "seccomp";
 pub const MODE_STEP: &str = "step";
 /// Argument of `goshim`: be the program of a rank that only waits for steps.
 pub const MODE_WAIT: &str = "wait";
+/// Argument of `goshim`: start the [`launcher`] whose file and command line follow.
+pub const MODE_LAUNCHER: &str = "launcher";

@@ -13,6 +13,7 @@ mod exec_error;
 mod fork_server;
 mod isolation;
 mod kernel;
+mod launchers;
 mod memory_peak;
 mod mounts;
 mod network;
@@ -48,8 +49,9 @@ fn main() -> ExitCode {
     if let Some(code) = commands::run(&args) {
         return ExitCode::from(code);
     }
-    let args: Vec<&str> = args.iter().map_while(|arg| arg.to_str()).collect();
-    let result = match args[..] {
+    let words: Vec<&str> = args.iter().map_while(|arg| arg.to_str()).collect();
+    let result = match words[..] {
+        [_, shim::MODE_LAUNCHER, ..] if args.len() > 2 => launchers::start(&args[2], &args[3..]),
         // Further arguments only show the job's command in `docker ps`.
         [program, shim::MODE_INIT, ..] => run_in_container(Path::new(program)),
         [_, shim::MODE_PAUSE] => pause(),

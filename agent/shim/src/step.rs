@@ -137,9 +137,3 @@ pub fn torchrun_variables(
         ("PET_MASTER_PORT", port.to_string()),
     ]
 }
-
-/// True if a command keeps `torchrun` from looking for other nodes.
-pub fn is_torchrun_on_one_node(command: &str) -> bool {
-    let words = Vec::from_iter(command.split([' ', '=', '\n']));
-    words.contains(&"--standalone") || words.windows(2).any(|pair| pair == ["--nnodes", "1"])
-}

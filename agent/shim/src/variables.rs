@@ -7,6 +7,25 @@ use std::str::FromStr;
 /// `NAME=VALUE` in one with this prefix.
 const EXPORTED_PREFIX: &str = "SLURM_EXPORTED_";
 
+/// A task has the variables with these beginnings from its own node, not from `srun`.
+pub(crate) const NODE_VARIABLES: [&str; 15] = [
+    "GO_RANK",
+    "GO_TASK_ID",
+    "GO_CPU",
+    "GO_MEMORY",
+    "GODOCKER_TASK_ID",
+    "GOGOCKER_TASK_ID",
+    "HOSTNAME",
+    "CUDA_VISIBLE_DEVICES",
+    "NVIDIA_VISIBLE_DEVICES",
+    "SLURMD_NODENAME",
+    "SLURM_NODEID",
+    "SLURM_CPUS_ON_NODE",
+    "SLURM_JOB_GPUS",
+    "SLURM_MEM_PER_NODE",
+    "GO_DEFAULTS",
+];
+
 pub(crate) fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok()
 }

@@ -1,4 +1,6 @@
 //! The variables with which the image's own `mpirun` and `torchrun` find the nodes of the job.
+//!
+//! `goshim` adapts them to the arguments when a launcher starts (ADR 55).
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -23,19 +25,28 @@ pub(super) fn add_defaults(
     vars: &mut BTreeMap<String, String>,
     assignment: &Assignment,
     work: &str,
-    image_sets: impl Fn(&str) -> bool,
+    image_env: &[String],
 ) {
     let spec = &assignment.spec;
     let ranks = AttemptPlan::of(assignment).ranks;
     let cpus = gang::whole_cpus(spec.resources.cpu);
+    let of_image = |name: &str| {
+        image_env
+            .iter()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix('='))
+    };
     let mut defaults =
-        if ranks.has_steps && (ranks.first_node_only || leaves_nodes_to_launcher(spec)) {
-            [
-                several_nodes(assignment, work),
-                network(assignment),
-                torchrun(assignment),
-            ]
-            .concat()
+        if ranks.has_steps && (ranks.first_node_only || spec.network == Some(Network::Host)) {
+            let own = vars.get("LD_PRELOAD").map(String::as_str);
+            let own = own.or(of_image("LD_PRELOAD")).unwrap_or_default();
+            let list = shim::launcher::with_library(own.as_bytes(), mount_point(spec).as_bytes());
+            vars.insert("LD_PRELOAD".into(), String::from_utf8_lossy(&list).into());
+            let nodes = if ranks.first_node_only {
+                host_files(work)
+            } else {
+                torchrun(assignment)
+            };
+            [nodes, remote_shell(spec), network(assignment)].concat()
         } else if spec.compat == Some(Compat::Slurm) {
             let slots = ranks.tasks_on(0, cpus).to_string();
             vec![
@@ -66,13 +77,10 @@ pub(super) fn add_defaults(
             .map(|name| (name, "none".into())),
         );
     }
-    let threads = if ranks.first_node_only && uses_mpi(spec) {
-        ranks.cpus_per_task
-    } else {
-        cpus
-    };
-    defaults.push(("OMP_NUM_THREADS", threads.to_string()));
-    defaults.retain(|(name, _)| !image_sets(name) && spec.env.iter().all(|(own, _)| own != name));
+    defaults.push(("OMP_NUM_THREADS", cpus.to_string()));
+    defaults.retain(|(name, _)| {
+        of_image(name).is_none() && spec.env.iter().all(|(own, _)| own != name)
+    });
     let listed = Vec::from_iter(
         defaults
             .iter()
@@ -86,23 +94,18 @@ pub(super) fn add_defaults(
     );
 }
 
-/// A program that runs on each node and looks at its rank connects the nodes itself, or not at all.
-fn leaves_nodes_to_launcher(spec: &JobSpec) -> bool {
-    spec.network == Some(Network::Host)
-        && (uses_mpi(spec) || mentions(spec, "torchrun"))
-        && !["GO_RANK", "GO_TASK_ID", "GO_HOSTFILE"]
-            .iter()
-            .any(|name| mentions(spec, name))
-}
-
-fn uses_mpi(spec: &JobSpec) -> bool {
-    mentions(spec, "mpirun") || mentions(spec, "mpiexec")
-}
-
 /// For Open MPI 4, Open MPI 5 and MPICH.
-fn several_nodes(assignment: &Assignment, work: &str) -> Defaults {
-    let shell = format!("{}/{}", mount_point(&assignment.spec), shim::REMOTE_SHELL);
+fn host_files(work: &str) -> Defaults {
     let hosts = format!("{work}/{}", gang::OPEN_MPI_HOSTS);
+    vec![
+        ("OMPI_MCA_orte_default_hostfile", hosts.clone()),
+        ("PRTE_MCA_prte_default_hostfile", hosts),
+        ("HYDRA_HOST_FILE", format!("{work}/{}", gang::MPICH_HOSTS)),
+    ]
+}
+
+fn remote_shell(spec: &JobSpec) -> Defaults {
+    let shell = format!("{}/{}", mount_point(spec), shim::REMOTE_SHELL);
     vec![
         // Open MPI warns if neither the account nor this names a shell.
         ("SHELL", "/bin/sh".into()),
@@ -113,32 +116,37 @@ fn several_nodes(assignment: &Assignment, work: &str) -> Defaults {
             "OMPI_MCA_plm_rsh_num_concurrent",
             model::limits::GANG_NODES_MAX.to_string(),
         ),
-        ("OMPI_MCA_orte_default_hostfile", hosts.clone()),
         ("PRTE_MCA_plm_ssh_agent", shell.clone()),
         ("PRTE_MCA_plm_ssh_no_tree_spawn", "1".into()),
-        ("PRTE_MCA_prte_default_hostfile", hosts),
         ("HYDRA_RMK", "user".into()),
         ("HYDRA_LAUNCHER", "ssh".into()),
         ("HYDRA_LAUNCHER_EXEC", shell),
-        ("HYDRA_HOST_FILE", format!("{work}/{}", gang::MPICH_HOSTS)),
     ]
 }
 
-/// If only the first node runs the program, `srun` sets these for its tasks.
 fn torchrun(assignment: &Assignment) -> Defaults {
     let (hosts, task) = (assignment.hosts(), assignment.attempt.task);
-    if assignment.spec.placement().first_node_only
-        || shim::step::is_torchrun_on_one_node(&text(&assignment.spec))
-    {
+    if !has_released_torchrun_variables(&assignment.spec) {
         return Vec::new();
     }
-    shim::step::torchrun_variables(
-        hosts.len(),
-        task.index as usize,
-        &hosts[0].address,
-        (task.job.0, 0),
-    )
-    .into()
+    let (rank, first) = (task.index as usize, &hosts[0].address);
+    shim::step::torchrun_variables(hosts.len(), rank, first, (task.job.0, 0)).into()
+}
+
+/// The rule of release 0.2.0, by which `torchrun t.py --fold $GO_RANK` trains alone on each node.
+/// It decides only if `torchrun` has no `--nnodes` and the nodes start it differently.
+fn has_released_torchrun_variables(spec: &JobSpec) -> bool {
+    let (script, args) = match &spec.program {
+        Program::Script { text, args } => (Some(text), args),
+        Program::Exec(argv) => (None, argv),
+    };
+    let names = spec.env.iter().map(|(name, _)| name);
+    let texts = args.iter().chain(script).chain(names);
+    let mentions = |word: &&str| texts.clone().any(|text| text.contains(word));
+    ["torchrun", "mpirun", "mpiexec"].iter().any(mentions)
+        && !["GO_RANK", "GO_TASK_ID", "GO_HOSTFILE"]
+            .iter()
+            .any(mentions)
 }
 
 /// Selects the network on which the nodes reach each other.
@@ -171,11 +179,7 @@ fn network(assignment: &Assignment) -> Defaults {
             ));
         }
     }
-    // Open MPI refuses to start with lists of both kinds.
-    if !excluded.is_empty()
-        && !own.is_some_and(|own| own.is_loopback())
-        && !mentions(&assignment.spec, "if_include")
-    {
+    if !excluded.is_empty() && !own.is_some_and(|own| own.is_loopback()) {
         // The daemons of Open MPI 5.0 crash on a list of subnets.
         defaults.push(("PRTE_MCA_prte_if_exclude", bridges.join(",")));
         let list = format!("127.0.0.0/8,{}", excluded.join(","));
@@ -185,21 +189,4 @@ fn network(assignment: &Assignment) -> Defaults {
         );
     }
     defaults
-}
-
-fn mentions(spec: &JobSpec, word: &str) -> bool {
-    text(spec).contains(word)
-}
-
-/// The arguments, the script, and the names of the variables.
-fn text(spec: &JobSpec) -> String {
-    let (script, args) = match &spec.program {
-        Program::Script { text, args } => (Some(text), args),
-        Program::Exec(argv) => (None, argv),
-    };
-    args.iter()
-        .chain(script)
-        .chain(spec.env.iter().map(|(name, _)| name))
-        .flat_map(|text| [text.as_str(), " "])
-        .collect()
 }

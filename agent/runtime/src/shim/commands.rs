@@ -21,6 +21,8 @@ use super::{MOUNT_POINT, Shims, client, ignore_missing, io_error};
 
 /// Where a job without an image sees the directory.
 pub(crate) const HOST_MOUNT_POINT: &str = "/run/godocker-job";
+/// The content of [`shim::launcher::LIBRARY`].
+const PRELOAD: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/libpreload.so"));
 /// The name of a file before it replaces another.
 const TEMPORARY: &str = ".new";
 
@@ -138,16 +140,18 @@ impl Shims {
 }
 
 fn create_commands(dir: &Path) -> io::Result<()> {
-    let profiles = [
-        (dir.join(shim::SLURM_BASH_ENV), shim::SLURM_BASH_ENV_TEXT),
+    let files = [
+        (shim::SLURM_BASH_ENV, shim::SLURM_BASH_ENV_TEXT.as_bytes()),
         (
-            dir.join(shim::SLURM_SH_PROFILE),
-            shim::SLURM_SH_PROFILE_TEXT,
+            shim::SLURM_SH_PROFILE,
+            shim::SLURM_SH_PROFILE_TEXT.as_bytes(),
         ),
-    ];
-    if profiles
+        (shim::launcher::LIBRARY, PRELOAD),
+    ]
+    .map(|(name, content)| (dir.join(name), content));
+    if files
         .iter()
-        .all(|(path, text)| fs::read(path).is_ok_and(|own| own == text.as_bytes()))
+        .all(|(path, content)| fs::read(path).is_ok_and(|own| own == *content))
     {
         return Ok(());
     }
@@ -160,9 +164,9 @@ fn create_commands(dir: &Path) -> io::Result<()> {
     for command in shim::SLURM_COMMANDS.into_iter().chain([shim::REMOTE_SHELL]) {
         ignore_existing(symlink(shim::EXECUTABLE, dir.join(command)))?;
     }
-    profiles.into_iter().try_for_each(|(path, text)| {
+    files.into_iter().try_for_each(|(path, content)| {
         let temporary = path.with_extension("new");
-        fs::write(&temporary, text)?;
+        fs::write(&temporary, content)?;
         fs::set_permissions(&temporary, Permissions::from_mode(0o644))?;
         fs::rename(temporary, path)
     })

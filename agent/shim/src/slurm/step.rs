@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io;
+use std::os::unix::ffi::OsStringExt;
 use std::rc::Rc;
 
+use shim::launcher;
 use shim::step::{
     Channel, Input, MEMORY_VARIABLE, NodeStep, Task, compress_counts, torchrun_variables,
 };
@@ -16,6 +18,7 @@ use super::options::Options;
 use super::pattern::Symbols;
 use super::slots::Slots;
 use crate::context::Context;
+use crate::launchers::options::Options as LauncherOptions;
 use crate::steps::hosts::Hosts;
 use crate::steps::output::Output;
 use crate::variables::{is_default, number, variable};
@@ -131,7 +134,15 @@ impl Step<'_> {
         };
         let inherited =
             std::env::vars_os().filter(|(name, _)| is_exported(&name.to_string_lossy()));
+        let preload = variable(shim::STEPS_VARIABLE).and_then(|socket| {
+            let list = variable("LD_PRELOAD")?;
+            let list = if is_exported("LD_PRELOAD") { &list } else { "" };
+            let list =
+                launcher::with_library(list.as_bytes(), socket.rsplit_once('/')?.0.as_bytes());
+            Some(("LD_PRELOAD".into(), OsString::from_vec(list)))
+        });
         inherited
+            .chain(preload)
             .chain(
                 self.variables()
                     .into_iter()
@@ -234,11 +245,15 @@ impl Step<'_> {
     /// The defaults of `torchrun`, for a step with one task on each of several nodes.
     fn torchrun(&self, index: usize) -> impl Iterator<Item = (&'static str, String)> {
         let shares = &self.slots.shares;
+        // A program such as `tune run` passes its options to `torchrun` in the same process.
+        let args = self.options.argv.iter().filter_map(|arg| arg.to_str());
+        let is_launcher = args
+            .clone()
+            .any(|arg| launcher::named(arg.as_bytes()).is_some());
+        let options = Vec::from_iter(args.skip_while(|arg| !arg.starts_with('-')));
         let applies = shares.len() > 1
             && shares.len() == self.request.tasks
-            && !shim::step::is_torchrun_on_one_node(
-                &self.options.argv.join(" ".as_ref()).to_string_lossy(),
-            );
+            && (is_launcher || !LauncherOptions::before_program(&options).is_torchrun_alone(None));
         let first = &self.hosts.all[shares[0].position].address;
         torchrun_variables(
             shares.len(),

@@ -72,6 +72,12 @@ pub(crate) fn run(
     limits: Limits,
     signals: &kernel::Signals,
 ) -> io::Result<Exits> {
+    let is_remote = parts.iter().any(|(position, _)| *position != hosts.own);
+    if is_remote && hosts.own != 0 && variable(shim::EACH_NODE_VARIABLE).is_some() {
+        return Err(io::Error::other(
+            "each node runs the program, and ends with it: submit the job with --first-node-only",
+        ));
+    }
     let mut client = Client {
         peers: BTreeMap::new(),
         id: RandomState::new().hash_one(()),

@@ -14,27 +14,8 @@ use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout};
 use shim::step::{Channel, Input, NodeStep, Task};
 
 use crate::context::Context;
-use crate::variables::{variable, with_exported};
+use crate::variables::{NODE_VARIABLES, variable, with_exported};
 use crate::{exec_error, kernel};
-
-/// A task has the variables with these beginnings from its own node, not from `srun`.
-const NODE_VARIABLES: [&str; 15] = [
-    "GO_RANK",
-    "GO_TASK_ID",
-    "GO_CPU",
-    "GO_MEMORY",
-    "GODOCKER_TASK_ID",
-    "GOGOCKER_TASK_ID",
-    "HOSTNAME",
-    "CUDA_VISIBLE_DEVICES",
-    "NVIDIA_VISIBLE_DEVICES",
-    "SLURMD_NODENAME",
-    "SLURM_NODEID",
-    "SLURM_CPUS_ON_NODE",
-    "SLURM_JOB_GPUS",
-    "SLURM_MEM_PER_NODE",
-    "GO_DEFAULTS",
-];
 
 /// A task that was started. None of its descriptors blocks.
 pub(super) struct Started {

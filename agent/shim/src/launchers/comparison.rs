@@ -1,0 +1,85 @@
+//! Finds out whether all nodes of a gang start the same `torchrun`.
+//!
+//! Each node writes a digest of its command to its own `/tmp`. Rank 0 reads them in steps, and
+//! writes the decision, which the others read in the same way.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::io::{self, ErrorKind, Write};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use crate::steps::hosts::{Host, Hosts};
+use crate::variables::{NODE_VARIABLES, is_default, variable};
+
+/// As long as `torchrun` itself waits for the other nodes.
+const WAIT_MAX: Duration = Duration::from_secs(900);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// False also if a node ends without starting one.
+pub(super) fn is_same_on_all_nodes(args: &[&str]) -> io::Result<bool> {
+    let hosts = Hosts::of_job()?;
+    let digest = digest(args)?;
+    let (path, mut file) = next_file()?;
+    super::notice("torchrun has no --nnodes, so it waits to see what the other nodes start");
+    let deadline = Instant::now() + WAIT_MAX;
+    let agrees = |host| read(host, &path, deadline).is_some_and(|other| other == digest);
+    if hosts.own == 0 {
+        let is_same = hosts.all[1..].iter().all(agrees);
+        file.write_all(if is_same { &digest } else { b"different" })?;
+        return Ok(is_same);
+    }
+    file.write_all(&digest)?;
+    let is_same = agrees(&hosts.all[0]);
+    // If rank 0 comes late, it must not wait for this node.
+    file.write_all(if is_same { b"" } else { b"different" })?;
+    Ok(is_same)
+}
+
+/// Leaves out what differs between nodes without the script's doing.
+fn digest(args: &[&str]) -> io::Result<Vec<u8>> {
+    let is_of_node = |name: &String| {
+        is_default(name) || NODE_VARIABLES.iter().any(|prefix| name.starts_with(prefix))
+    };
+    let variables = super::names().filter(|name| !is_of_node(name));
+    let variables = BTreeSet::from_iter(variables.map(|name| (variable(&name), name)));
+    let text = format!("{args:?} {:?} {variables:?}", std::env::current_dir()?);
+    let text = text.replace(&variable("GO_JOBDIR").unwrap_or_default(), "");
+    let digest = BuildHasherDefault::<DefaultHasher>::new().hash_one(text);
+    Ok(digest.to_string().into())
+}
+
+/// The n-th `torchrun` of a node is compared with the n-th of the others.
+fn next_file() -> io::Result<(String, File)> {
+    let attempt =
+        ["GO_JOB_ID", "GO_RANK", "GO_ATTEMPT"].map(|name| variable(name).unwrap_or_default());
+    let mut number = 0;
+    loop {
+        let path = format!("/tmp/.go-torchrun-{number}-");
+        match File::create_new(path.clone() + &attempt.join("-")) {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => number += 1,
+            file => return Ok((path + "$GO_JOB_ID-$GO_RANK-$GO_ATTEMPT", file?)),
+        }
+    }
+}
+
+/// `None` if the rank has ended.
+fn read(host: &Host, path: &str, deadline: Instant) -> Option<Vec<u8>> {
+    let mut shell = Command::new(
+        std::env::current_exe()
+            .ok()?
+            .with_file_name(shim::REMOTE_SHELL),
+    );
+    let script = format!("line=; read line <{path}; printf %s $line");
+    shell.args([&host.name, &script]).current_dir("/");
+    shell.env_remove(shim::EACH_NODE_VARIABLE);
+    while Instant::now() < deadline {
+        let output = shell.output().ok().filter(|done| done.status.success())?;
+        if !output.stdout.is_empty() {
+            return Some(output.stdout);
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    None
+}
