@@ -75,7 +75,9 @@ def slopes(output):
 
 
 def activate(package):
-    return f"export GLOO_SOCKET_IFNAME=eth0 PATH={conda_prefix(package)}/bin:$PATH\n"
+    # No resolver knows the names of these hosts.
+    network = "GLOO_SOCKET_IFNAME=eth0 PET_LOCAL_ADDR=$(hostname -I | cut -d' ' -f1)"
+    return f"export {network} PATH={conda_prefix(package)}/bin:$PATH\n"
 
 
 def with_mpi(mpi, script):
@@ -104,12 +106,13 @@ def test_real_torchrun(site, case):
 @pytest.mark.parametrize(
     "command",
     [
-        "--export=GLOO_SOCKET_IFNAME,USER torchrun --standalone train.py",
+        "--export=GLOO_SOCKET_IFNAME,PET_LOCAL_ADDR,USER torchrun --standalone train.py",
         "bash -c 'python -m torch.distributed.run --nnodes 1 train.py'",
     ],
 )
 def test_real_torchrun_alone_under_srun(site, command):
-    assert slopes(site.output_of("-N 2", f"{activate('pytorch-cpu')}srun {command}")) == ALONE
+    before = activate("pytorch-cpu") + "PET_LOCAL_ADDR=localhost"
+    assert slopes(site.output_of("-N 2", f"{before} srun {command}")) == ALONE
 
 
 @pytest.mark.parametrize("mpi", MPIS)

@@ -28,10 +28,14 @@ pub(super) fn is_same_on_all_nodes(args: &[&str]) -> io::Result<bool> {
     if hosts.own == 0 {
         let is_same = hosts.all[1..].iter().all(agrees);
         file.write_all(if is_same { &digest } else { b"different" })?;
+        // A quick command may end this rank before the others have asked.
+        for host in hosts.all[1..].iter().filter(|_| is_same) {
+            run(host, &format!("printf = >>{path}"));
+        }
         return Ok(is_same);
     }
     file.write_all(&digest)?;
-    let is_same = agrees(&hosts.all[0]);
+    let is_same = agrees(&hosts.all[0]) || file.metadata()?.len() > digest.len() as u64;
     // If rank 0 comes late, it must not wait for this node.
     file.write_all(if is_same { b"" } else { b"different" })?;
     Ok(is_same)
@@ -64,22 +68,22 @@ fn next_file() -> io::Result<(String, File)> {
     }
 }
 
-/// `None` if the rank has ended.
 fn read(host: &Host, path: &str, deadline: Instant) -> Option<Vec<u8>> {
-    let mut shell = Command::new(
-        std::env::current_exe()
-            .ok()?
-            .with_file_name(shim::REMOTE_SHELL),
-    );
-    let script = format!("line=; read line <{path}; printf %s $line");
-    shell.args([&host.name, &script]).current_dir("/");
-    shell.env_remove(shim::EACH_NODE_VARIABLE);
     while Instant::now() < deadline {
-        let output = shell.output().ok().filter(|done| done.status.success())?;
-        if !output.stdout.is_empty() {
-            return Some(output.stdout);
+        let line = run(host, &format!("line=; read line <{path}; printf %s $line"))?;
+        if !line.is_empty() {
+            return Some(line);
         }
         std::thread::sleep(POLL_INTERVAL);
     }
     None
+}
+
+/// `None` if the rank has ended.
+fn run(host: &Host, script: &str) -> Option<Vec<u8>> {
+    let program = std::env::current_exe().ok()?;
+    let mut shell = Command::new(program.with_file_name(shim::REMOTE_SHELL));
+    shell.args([&host.name, script]).current_dir("/");
+    let output = shell.env_remove(shim::EACH_NODE_VARIABLE).output().ok()?;
+    output.status.success().then_some(output.stdout)
 }
