@@ -12,29 +12,18 @@ pub use args::DevArgs;
 
 use crate::config::RuntimeChoice;
 
-/// Runs the cluster until SIGINT or SIGTERM, or until a node fails to start.
+/// Runs the cluster until `stop`, or until a node fails to start.
 ///
 /// # Errors
 /// If a node cannot start.
-pub async fn run(args: DevArgs) -> anyhow::Result<()> {
+pub async fn run(args: DevArgs, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
     let is_available = cfg!(feature = "mock") || args.runtime != RuntimeChoice::Mock;
     anyhow::ensure!(is_available, crate::error::MOCK_UNAVAILABLE);
     let mut cluster = cluster::Cluster::new(args).await?;
     let result = tokio::select! {
         served = cluster.serve() => served,
-        signal = stop_signal() => signal,
+        () = stop => Ok(()),
     };
     cluster.stop().await;
     result
-}
-
-async fn stop_signal() -> anyhow::Result<()> {
-    use tokio::signal::unix::{SignalKind, signal};
-    let mut term = signal(SignalKind::terminate())?;
-    let mut int = signal(SignalKind::interrupt())?;
-    tokio::select! {
-        _ = term.recv() => {}
-        _ = int.recv() => {}
-    }
-    Ok(())
 }

@@ -124,7 +124,9 @@ fn serve(cli: Cli, notifier: Option<&Notifier>) -> anyhow::Result<ExitCode> {
             Command::Init(args) => create::init(&config, args, has_service()).await,
             Command::Join(args) => create::join(&config, args, has_service()).await,
             Command::Run { ready_file } => return run(config, ready_file, notifier).await,
-            Command::Dev(args) => dev::run(args).await.map(|()| ExitCode::SUCCESS),
+            Command::Dev(args) => dev::run(args, stop_signal()?)
+                .await
+                .map(|()| ExitCode::SUCCESS),
             Command::Package(command) => package::run(command, &config, Cli::command()).await,
             Command::Check => check_host(&config).await,
             Command::InitStorage => init_storage(&config),

@@ -18,10 +18,11 @@ use api_types::cluster::health::NodeDiagnostics;
 use bytes::Bytes;
 use futures_util::Stream;
 use model::cluster::certificate::CaRotation;
+pub use model::cluster::raft_status::{Member as RaftMember, RaftStatus, Role as RaftRole};
 use model::histogram::Histogram;
 use model::jobs::attempt::{Outcome, Usage};
 use model::nodes::NodeRole;
-use model::store::{BoxFuture, ReplicatedStore, StoreError};
+use model::store::{ReplicatedStore, StoreError};
 use model::users::{TokenId, UserName};
 use model::{AttemptId, LogIndex, NodeId, Timestamp};
 
@@ -31,6 +32,7 @@ pub use crate::request_id::request_id;
 pub use primitives::LogStream;
 
 /// A head, as used by its REST API.
+#[async_trait::async_trait]
 pub trait Backend: Send + Sync {
     /// The replicated store.
     fn store(&self) -> Arc<dyn ReplicatedStore>;
@@ -42,16 +44,13 @@ pub trait Backend: Send + Sync {
     ///
     /// # Errors
     /// See [`BackendError`].
-    fn open_log(&self, request: LogRequest) -> BoxFuture<'_, Result<LogResponse, BackendError>>;
+    async fn open_log(&self, request: LogRequest) -> Result<LogResponse, BackendError>;
 
     /// Opens a session in a running attempt, with a timeout.
     ///
     /// # Errors
     /// See [`SessionError`].
-    fn open_session(
-        &self,
-        request: OpenSession,
-    ) -> BoxFuture<'_, Result<NodeSession, SessionError>>;
+    async fn open_session(&self, request: OpenSession) -> Result<NodeSession, SessionError>;
 
     /// Access to job files.
     fn files(&self) -> &dyn files::FileBackend;
@@ -67,25 +66,25 @@ pub trait Backend: Send + Sync {
     ///
     /// # Errors
     /// See [`BackendError`].
-    fn usage(
+    async fn usage(
         &self,
         attempt: AttemptId,
         node: NodeId,
         owner: UserName,
-    ) -> BoxFuture<'_, Result<Option<Usage>, BackendError>>;
+    ) -> Result<Option<Usage>, BackendError>;
 
     /// The configuration and the latest log of a node.
     ///
     /// # Errors
     /// See [`BackendError`].
-    fn diagnostics(&self, node: NodeId) -> BoxFuture<'_, Result<NodeDiagnostics, BackendError>>;
+    async fn diagnostics(&self, node: NodeId) -> Result<NodeDiagnostics, BackendError>;
 
     /// The normalized reference and the bytes of each public image on a node; `None` if the node
     /// does not list them.
-    fn images(&self, node: NodeId) -> BoxFuture<'_, Option<Vec<(String, u64)>>>;
+    async fn images(&self, node: NodeId) -> Option<Vec<(String, u64)>>;
 
     /// Compares the clocks of the heads. True if a majority agrees with [`Backend::now`].
-    fn check_clock(&self) -> BoxFuture<'_, bool>;
+    async fn check_clock(&self) -> bool;
 
     /// Status of the Raft group, as this head sees it. Does not block.
     fn raft_status(&self) -> RaftStatus;
@@ -97,27 +96,27 @@ pub trait Backend: Send + Sync {
     ///
     /// # Errors
     /// See [`BackendError`].
-    fn state_hash(&self) -> BoxFuture<'_, Result<(LogIndex, [u8; 32]), BackendError>>;
+    async fn state_hash(&self) -> Result<(LogIndex, [u8; 32]), BackendError>;
 
     /// Transfers leadership to the given head, or to the most up-to-date one.
     ///
     /// # Errors
     /// See [`BackendError`]; [`BackendError::NotLeading`] if this head is not the leader.
-    fn transfer_leadership(&self, to: Option<NodeId>) -> BoxFuture<'_, Result<(), BackendError>>;
+    async fn transfer_leadership(&self, to: Option<NodeId>) -> Result<(), BackendError>;
 
     /// Takes a backup, and returns its encrypted file.
     ///
     /// # Errors
     /// [`StoreError::Overloaded`] while this head sends another one. [`BackendError::Rejected`]
     /// with the uploads that it would lack, unless that is allowed.
-    fn save_snapshot(
+    async fn save_snapshot(
         &self,
         passphrase: String,
         allow_incomplete: bool,
-    ) -> BoxFuture<'_, Result<SnapshotStream, BackendError>>;
+    ) -> Result<SnapshotStream, BackendError>;
 
     /// True if a head has history or uploads that most other voters have yet to fetch.
-    fn is_history_source(&self, node: NodeId) -> BoxFuture<'_, bool>;
+    async fn is_history_source(&self, node: NodeId) -> bool;
 
     /// Encrypts a secret with the cluster's key, which all heads have. `None` if encryption fails.
     fn encrypt(&self, secret: &[u8]) -> Option<Vec<u8>>;
@@ -218,66 +217,6 @@ pub struct ClusterCa {
     pub expires_at: Timestamp,
 }
 
-/// Raft role of a head.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum RaftRole {
-    /// The leader.
-    Leader,
-    /// A voter that follows a leader, or waits for one.
-    #[default]
-    Follower,
-    /// A voter that requests votes.
-    Candidate,
-    /// A member without a vote.
-    Learner,
-    /// Shutting down.
-    Shutdown,
-}
-
-/// Status of the Raft group, as one head sees it.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct RaftStatus {
-    /// The reporting head.
-    pub node: NodeId,
-    /// Current term.
-    pub term: u64,
-    /// The leader, if this head knows one.
-    pub leader: Option<NodeId>,
-    /// Raft role of the reporting head.
-    pub role: RaftRole,
-    /// Index of the last entry in the log.
-    pub last_log: LogIndex,
-    /// Index of the last committed entry that this head knows.
-    pub committed: LogIndex,
-    /// Index of the last applied entry.
-    pub applied: LogIndex,
-    /// Index of the last entry in the newest snapshot.
-    pub snapshot: Option<LogIndex>,
-    /// Milliseconds since a quorum last acknowledged this leader. Only set on the leader.
-    pub millis_since_quorum_ack: Option<u64>,
-    /// Bytes of the retained history, as the retention policy counts them.
-    pub history_bytes: u64,
-    /// Segments of the history that this head has yet to fetch from other heads.
-    pub missing_segments: u64,
-    /// Members, ordered by ID.
-    pub members: Vec<RaftMember>,
-}
-
-/// A member of the Raft group.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct RaftMember {
-    /// Node ID.
-    pub node: NodeId,
-    /// Address for connections from other nodes, `host:port`.
-    pub addr: String,
-    /// True if the member votes.
-    pub voter: bool,
-    /// Index of the last entry known to be replicated to the member. Only set on the leader.
-    pub matched: Option<LogIndex>,
-    /// Number of entries that the member lags behind. Only set on the leader.
-    pub lag: Option<u64>,
-}
-
 /// Counters of a head since its start. They cannot be derived from the replicated state.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Counters {
@@ -325,41 +264,32 @@ pub struct ProcessUsage {
 }
 
 /// Errors of [`Backend`].
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BackendError {
     /// The node no longer has the data.
+    #[error("the node no longer has the data")]
     Missing,
     /// The file operation failed, for the given reason.
+    #[error("{1}")]
     File(files::FileError, String),
     /// The node cannot be reached, for the given reason.
+    #[error("the node cannot be reached: {0}")]
     Unreachable(String),
     /// This head is not the leader. Contains the leader, if known.
+    #[error("{}", .0.map_or("there is no leader".into(), |leader| {
+        format!("this head is not the leader: node {leader} is")
+    }))]
     NotLeading(Option<NodeId>),
     /// The request was rejected, for the given reason.
+    #[error("{0}")]
     Rejected(String),
     /// An internal error of this head. The text is only for its log.
+    #[error("{0}")]
     Failed(String),
     /// The replicated log returned an error.
+    #[error("{0}")]
     Store(StoreError),
 }
-
-impl fmt::Display for BackendError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            BackendError::Missing => write!(f, "the node no longer has the data"),
-            BackendError::File(_, reason) => write!(f, "{reason}"),
-            BackendError::Unreachable(reason) => write!(f, "the node cannot be reached: {reason}"),
-            BackendError::NotLeading(Some(leader)) => {
-                write!(f, "this head is not the leader: node {leader} is")
-            }
-            BackendError::NotLeading(None) => write!(f, "there is no leader"),
-            BackendError::Rejected(reason) | BackendError::Failed(reason) => write!(f, "{reason}"),
-            BackendError::Store(error) => write!(f, "{error}"),
-        }
-    }
-}
-
-impl std::error::Error for BackendError {}
 
 impl From<StoreError> for BackendError {
     fn from(error: StoreError) -> Self {

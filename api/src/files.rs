@@ -214,7 +214,7 @@ fn entry_to_api(entry: backend::files::FileEntry) -> File {
         name: entry.name,
         kind: entry.kind,
         size_bytes: entry.size,
-        modified_at: time(entry.modified),
+        modified_at: time(model::Timestamp(entry.modified_ms)),
         mode: format!("{:04o}", entry.mode),
         target: entry.target,
     }

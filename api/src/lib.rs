@@ -51,7 +51,6 @@ pub use backend::{Backend, BackendError};
 pub use error::ServeError;
 pub use job_server::{JobConnection, JobPeer};
 pub use jobs::schedules::runner::run_due_schedules;
-pub use nodes::status_name;
 pub use router::router;
 pub use server::serve;
 pub use v1::{authz, openapi_text};

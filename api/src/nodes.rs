@@ -11,7 +11,7 @@ use model::command::{Command, DrainNode, LabelNode, RemoveNode};
 use model::files::upload::describe;
 use model::limits::{LABELS_MAX, NAME_BYTES_MAX};
 use model::nodes::label::is_valid_label;
-use model::nodes::{DesiredRaftRole, Node, NodeRole, NodeStatus, RuntimeKind};
+use model::nodes::{DesiredRaftRole, Node, NodeRole};
 use model::users::{Role, Scope};
 use model::{NodeId, State};
 
@@ -291,12 +291,7 @@ fn node_to_api(state: &State, node: &Node, leader: Option<NodeId>) -> api::Node 
         labels: node.labels.clone(),
         raft_role: node.raft_role,
         leader: leader == Some(node.id),
-        runtime: match node.info.runtime {
-            RuntimeKind::Docker => "docker".into(),
-            RuntimeKind::Process => "process".into(),
-            RuntimeKind::Plugin => "plugin".into(),
-            RuntimeKind::Mock => "mock".into(),
-        },
+        runtime: <&str>::from(node.info.runtime).into(),
         capacity: node.info.capacity.map(|_| amount(&node.capacity())),
         offered: node
             .info
@@ -332,15 +327,4 @@ fn gpus(state: &State, node: &Node) -> Vec<api::Gpu> {
         allocated: !state.free_gpus(node).any(|free| free.id == gpu.id),
     });
     gpus.collect()
-}
-
-/// The name of a node status, as events and metrics use it.
-pub fn status_name(status: NodeStatus) -> &'static str {
-    match status {
-        NodeStatus::Initializing => "initializing",
-        NodeStatus::Ready => "ready",
-        NodeStatus::Suspect => "suspect",
-        NodeStatus::Down => "down",
-        NodeStatus::NotReady => "not_ready",
-    }
 }

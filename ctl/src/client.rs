@@ -35,7 +35,7 @@ use crate::limits::{
 };
 use crate::parse::check_url;
 use preconditions::Preconditions;
-use send_error::{SendError, all_unreachable, api_error, root_cause, wrong_scheme};
+use send_error::{SendError, all_unreachable, api_error, root_cause, tls_error, wrong_scheme};
 
 /// Client for one cluster.
 pub struct Client {
@@ -352,10 +352,11 @@ impl Client {
             let reason = root_cause(&error);
             if let Some(cli_error) = wrong_scheme(head, &reason) {
                 SendError::Permanent(cli_error)
-            } else if reason.contains("invalid peer certificate")
-                || reason.contains("UnknownIssuer")
-            {
-                SendError::Untrusted(self.certificate_error(head, &reason))
+            } else if let Some(rustls::Error::InvalidCertificate(cause)) = tls_error(&error) {
+                SendError::Untrusted(CliError {
+                    is_unknown_issuer: *cause == rustls::CertificateError::UnknownIssuer,
+                    ..self.certificate_error(head, &reason)
+                })
             } else if error.is_connect() {
                 SendError::ConnectFailed(reason)
             } else {
@@ -368,9 +369,7 @@ impl Client {
         self.versions.record_etag(request, &response);
         self.note_retired_ca(head, &response);
         let status = response.status();
-        if status.is_success()
-            || (request.is_upgrade && status == StatusCode::SWITCHING_PROTOCOLS)
-            || (request.accepts_unavailable && status == StatusCode::SERVICE_UNAVAILABLE)
+        if status.is_success() || (request.is_upgrade && status == StatusCode::SWITCHING_PROTOCOLS)
         {
             return Ok(response);
         }

@@ -95,6 +95,8 @@ pub struct CliError {
     pub field: Option<String>,
     /// Problem details of the response, if the error comes from the server.
     pub problem: Option<Box<Problem>>,
+    /// True if the certificate of the server is from a CA that is not trusted.
+    pub is_unknown_issuer: bool,
 }
 
 impl CliError {
@@ -106,6 +108,7 @@ impl CliError {
             hint: None,
             field: None,
             problem: None,
+            is_unknown_issuer: false,
         }
     }
 
@@ -154,6 +157,7 @@ impl CliError {
             hint,
             field: None,
             problem: Some(Box::new(problem)),
+            is_unknown_issuer: false,
         }
     }
 

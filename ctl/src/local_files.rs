@@ -111,6 +111,25 @@ fn options(mode: u32) -> fs::OpenOptions {
     options
 }
 
+#[cfg(unix)]
+pub(crate) fn mode_of(metadata: &std::fs::Metadata) -> u32 {
+    std::os::unix::fs::MetadataExt::mode(metadata)
+}
+
+/// Windows does not say which files are programs.
+#[cfg(windows)]
+pub(crate) fn mode_of(_: &std::fs::Metadata) -> u32 {
+    0o755
+}
+
+/// Where and why a walk through a folder has failed.
+pub(crate) fn walk_error(error: walkdir::Error) -> (PathBuf, io::Error) {
+    let path = error.path().map(PathBuf::from).unwrap_or_default();
+    // Only a walk that follows links has other errors.
+    let cause = error.into_io_error();
+    (path, cause.unwrap_or(io::ErrorKind::Other.into()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -92,6 +92,14 @@ impl Database {
         &self.path
     }
 
+    pub(crate) fn unreadable(&self, key: String, reason: String) -> RaftError {
+        RaftError::Unreadable {
+            path: self.path().to_owned(),
+            key,
+            reason,
+        }
+    }
+
     pub(crate) fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
         self.with(|db| db.get(key).map_err(io_error))
     }

@@ -22,7 +22,6 @@ mod node;
 mod recovery;
 mod snapshot;
 mod state_machine;
-mod status;
 mod thread;
 mod types;
 
@@ -34,7 +33,7 @@ pub use config::Config;
 pub use env::Env;
 pub use error::RaftError;
 pub use failpoints::{Failpoint, Failpoints};
+pub use model::cluster::raft_status::{Member, RaftStatus, Role};
 pub use node::{Metrics, RaftNode, is_head_running};
 pub use recovery::{DATA_FILES, Recovery};
 pub use state_machine::history::UsageCursor;
-pub use status::{Member, RaftStatus, Role};

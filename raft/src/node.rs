@@ -32,6 +32,7 @@ pub use fence::is_head_running;
 use limiter::AdaptiveLimiter;
 pub use metrics::Metrics;
 
+use crate::RaftStatus;
 use crate::config::Config;
 use crate::env::Env;
 use crate::error::RaftError;
@@ -40,7 +41,6 @@ use crate::log_store::{LogStore, Options};
 use crate::network::client::Factory;
 use crate::network::peers::Peers;
 use crate::state_machine::StateMachine;
-use crate::status::RaftStatus;
 use crate::types::{LogId, TypeConfig};
 
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;

@@ -18,14 +18,13 @@ use api::backend::files::FileBackend;
 use api::backend::samples::SampleBackend;
 use api::backend::sessions::{NodeSession, OpenSession, SessionError};
 use api::backend::{
-    Backend, BackendError, ClusterCa, Counters, LogRequest, LogResponse, RaftMember, RaftRole,
-    RaftStatus,
+    Backend, BackendError, ClusterCa, Counters, LogRequest, LogResponse, RaftStatus,
 };
 use api_types::cluster::health::NodeDiagnostics;
 use model::cluster::certificate::{CA_KEY_AAD, CaRotation};
 use model::jobs::attempt::Usage;
 use model::nodes::NodeRole;
-use model::store::{BoxFuture, ReplicatedStore, StoreError};
+use model::store::{ReplicatedStore, StoreError};
 use model::users::{TokenId, UserName};
 use model::{AttemptId, LogIndex, NodeId, Timestamp};
 use raft::RaftError;
@@ -97,20 +96,9 @@ impl ApiBackend {
             ..self
         }
     }
-
-    async fn request_usage(
-        &self,
-        attempt: AttemptId,
-        node: NodeId,
-        owner: UserName,
-    ) -> Result<Option<Usage>, BackendError> {
-        let request = StreamRequest::Usage { owner, attempt };
-        let call = worker_client::call::<UsageResponse>(&self.sessions, node, request);
-        let (response, _) = call.await?;
-        Ok(response.0)
-    }
 }
 
+#[async_trait::async_trait]
 impl Backend for ApiBackend {
     fn store(&self) -> Arc<dyn ReplicatedStore> {
         Arc::new(self.raft.clone())
@@ -120,18 +108,15 @@ impl Backend for ApiBackend {
         self.raft.now()
     }
 
-    fn open_log(&self, request: LogRequest) -> BoxFuture<'_, Result<LogResponse, BackendError>> {
+    async fn open_log(&self, request: LogRequest) -> Result<LogResponse, BackendError> {
         if self.files.stand_in(request.node).is_some() {
-            return Box::pin(self.files.open_shared_log(request));
+            return self.files.open_shared_log(request).await;
         }
-        Box::pin(worker_client::open_log(&self.sessions, request))
+        worker_client::open_log(&self.sessions, request).await
     }
 
-    fn open_session(
-        &self,
-        request: OpenSession,
-    ) -> BoxFuture<'_, Result<NodeSession, SessionError>> {
-        Box::pin(job_session::open(&self.sessions, request))
+    async fn open_session(&self, request: OpenSession) -> Result<NodeSession, SessionError> {
+        job_session::open(&self.sessions, request).await
     }
 
     fn files(&self) -> &dyn FileBackend {
@@ -146,37 +131,36 @@ impl Backend for ApiBackend {
         &self.samples
     }
 
-    fn usage(
+    async fn usage(
         &self,
         attempt: AttemptId,
         node: NodeId,
         owner: UserName,
-    ) -> BoxFuture<'_, Result<Option<Usage>, BackendError>> {
-        Box::pin(self.request_usage(attempt, node, owner))
+    ) -> Result<Option<Usage>, BackendError> {
+        let request = StreamRequest::Usage { owner, attempt };
+        let call = worker_client::call::<UsageResponse>(&self.sessions, node, request);
+        let (response, _) = call.await?;
+        Ok(response.0)
     }
 
-    fn diagnostics(&self, node: NodeId) -> BoxFuture<'_, Result<NodeDiagnostics, BackendError>> {
-        Box::pin(async move {
-            let call = worker_client::call(&self.sessions, node, StreamRequest::Diagnostics);
-            let (Diagnostics { config, log }, _) = call.await?;
-            Ok(NodeDiagnostics { config, log })
-        })
+    async fn diagnostics(&self, node: NodeId) -> Result<NodeDiagnostics, BackendError> {
+        let call = worker_client::call(&self.sessions, node, StreamRequest::Diagnostics);
+        let (Diagnostics { config, log }, _) = call.await?;
+        Ok(NodeDiagnostics { config, log })
     }
 
-    fn images(&self, node: NodeId) -> BoxFuture<'_, Option<Vec<(String, u64)>>> {
-        Box::pin(async move {
-            let call = worker_client::call(&self.sessions, node, StreamRequest::Images);
-            let (images, _): (Option<transport::message::NodeImages>, _) = call.await.ok()?;
-            Some(images?.0)
-        })
+    async fn images(&self, node: NodeId) -> Option<Vec<(String, u64)>> {
+        let call = worker_client::call(&self.sessions, node, StreamRequest::Images);
+        let (images, _): (Option<transport::message::NodeImages>, _) = call.await.ok()?;
+        Some(images?.0)
     }
 
-    fn check_clock(&self) -> BoxFuture<'_, bool> {
-        Box::pin(self.raft.check_clock())
+    async fn check_clock(&self) -> bool {
+        self.raft.check_clock().await
     }
 
     fn raft_status(&self) -> RaftStatus {
-        to_api_status(self.raft.status())
+        self.raft.status()
     }
 
     fn counters(&self) -> Counters {
@@ -202,39 +186,36 @@ impl Backend for ApiBackend {
         }
     }
 
-    fn state_hash(&self) -> BoxFuture<'_, Result<(LogIndex, [u8; 32]), BackendError>> {
+    async fn state_hash(&self) -> Result<(LogIndex, [u8; 32]), BackendError> {
         let raft = self.raft.clone();
-        Box::pin(async move {
-            let hash = tokio::task::spawn_blocking(move || raft.state_hash()).await;
-            hash.map_err(|error| BackendError::Failed(error.to_string()))
-        })
+        let hash = tokio::task::spawn_blocking(move || raft.state_hash()).await;
+        hash.map_err(|error| BackendError::Failed(error.to_string()))
     }
 
-    fn save_snapshot(
+    async fn save_snapshot(
         &self,
         passphrase: String,
         allow_incomplete: bool,
-    ) -> BoxFuture<'_, Result<api::backend::SnapshotStream, BackendError>> {
-        Box::pin(self.backups.clone().download(passphrase, allow_incomplete))
+    ) -> Result<api::backend::SnapshotStream, BackendError> {
+        self.backups
+            .clone()
+            .download(passphrase, allow_incomplete)
+            .await
     }
 
-    fn is_history_source(&self, node: NodeId) -> BoxFuture<'_, bool> {
-        Box::pin(async move {
-            self.raft.is_history_source(node).await || self.uploads.is_source(node).await
-        })
+    async fn is_history_source(&self, node: NodeId) -> bool {
+        self.raft.is_history_source(node).await || self.uploads.is_source(node).await
     }
 
-    fn transfer_leadership(&self, to: Option<NodeId>) -> BoxFuture<'_, Result<(), BackendError>> {
-        Box::pin(async move {
-            let leader = self.raft.status().leader;
-            if leader != Some(self.raft.status().node) {
-                return Err(BackendError::NotLeading(leader));
-            }
-            self.raft
-                .transfer_leadership(to)
-                .await
-                .map_err(|error| transfer_error(&self.raft.read(), error))
-        })
+    async fn transfer_leadership(&self, to: Option<NodeId>) -> Result<(), BackendError> {
+        let leader = self.raft.status().leader;
+        if leader != Some(self.raft.status().node) {
+            return Err(BackendError::NotLeading(leader));
+        }
+        self.raft
+            .transfer_leadership(to)
+            .await
+            .map_err(|error| transfer_error(&self.raft.read(), error))
     }
 
     fn encrypt(&self, secret: &[u8]) -> Option<Vec<u8>> {
@@ -317,35 +298,5 @@ fn transfer_error(state: &model::State, error: RaftError) -> BackendError {
         }
         RaftError::TimedOut(_) => BackendError::Store(StoreError::OutcomeUnknown),
         other => BackendError::Rejected(other.to_string()),
-    }
-}
-
-fn to_api_status(status: raft::RaftStatus) -> RaftStatus {
-    let member = |member: raft::Member| RaftMember {
-        node: member.node,
-        addr: member.addr,
-        voter: member.voter,
-        matched: member.matched.map(model::LogIndex),
-        lag: member.lag,
-    };
-    RaftStatus {
-        node: status.node,
-        term: status.term,
-        leader: status.leader,
-        role: match status.role {
-            raft::Role::Leader => RaftRole::Leader,
-            raft::Role::Follower => RaftRole::Follower,
-            raft::Role::Candidate => RaftRole::Candidate,
-            raft::Role::Learner => RaftRole::Learner,
-            raft::Role::Stopped => RaftRole::Shutdown,
-        },
-        last_log: status.last_log,
-        committed: status.committed,
-        applied: status.applied,
-        snapshot: status.snapshot,
-        millis_since_quorum_ack: status.millis_since_quorum_ack,
-        history_bytes: status.history_bytes,
-        missing_segments: status.missing_segments,
-        members: status.members.into_iter().map(member).collect(),
     }
 }

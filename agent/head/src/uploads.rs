@@ -20,7 +20,7 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 pub(crate) use model::files::census::needed_blobs;
 use model::files::upload::{Blob, Digest};
-use model::store::{BoxFuture, ReplicatedStore};
+use model::store::ReplicatedStore;
 use model::users::UserName;
 use model::{LogIndex, NodeId};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock, Semaphore, watch};
@@ -288,42 +288,30 @@ impl Uploads {
     }
 }
 
+#[async_trait::async_trait]
 impl UploadBackend for Uploads {
-    fn missing(
-        &self,
-        user: UserName,
-        id: Digest,
-    ) -> BoxFuture<'_, Result<Vec<Blob>, BackendError>> {
-        Box::pin(async move { self.missing_on_majority(&user, id).await.map_err(to_api) })
+    async fn missing(&self, user: UserName, id: Digest) -> Result<Vec<Blob>, BackendError> {
+        self.missing_on_majority(&user, id).await.map_err(to_api)
     }
 
-    fn write(
-        &self,
-        user: UserName,
-        blob: Blob,
-        content: Bytes,
-    ) -> BoxFuture<'_, Result<(), BackendError>> {
-        Box::pin(async move {
-            self.write_majority(&user, blob, content)
-                .await
-                .map_err(to_api)
-        })
+    async fn write(&self, user: UserName, blob: Blob, content: Bytes) -> Result<(), BackendError> {
+        self.write_majority(&user, blob, content)
+            .await
+            .map_err(to_api)
     }
 
-    fn read(&self, user: UserName, blob: Blob) -> BoxFuture<'_, Result<Bytes, BackendError>> {
-        Box::pin(async move { self.read_any(&user, blob).await.map_err(to_api) })
+    async fn read(&self, user: UserName, blob: Blob) -> Result<Bytes, BackendError> {
+        self.read_any(&user, blob).await.map_err(to_api)
     }
 
-    fn backlog_of(&self, head: NodeId) -> BoxFuture<'_, Option<Backlog>> {
-        Box::pin(self.request_backlog(head))
+    async fn backlog_of(&self, head: NodeId) -> Option<Backlog> {
+        self.request_backlog(head).await
     }
 
-    fn only_on(&self, head: NodeId, others: BTreeSet<NodeId>) -> BoxFuture<'_, Blobs> {
-        Box::pin(async move {
-            let needed = needed_blobs(&self.raft.read());
-            let census = self.census(needed, &others).await;
-            census.only_on_other(self.find_on(head, &census.unheld).await)
-        })
+    async fn only_on(&self, head: NodeId, others: BTreeSet<NodeId>) -> Blobs {
+        let needed = needed_blobs(&self.raft.read());
+        let census = self.census(needed, &others).await;
+        census.only_on_other(self.find_on(head, &census.unheld).await)
     }
 }
 

@@ -6,7 +6,6 @@ use agent_core::runtime_error::RuntimeError;
 use model::jobs::assignment::Assignment;
 use model::jobs::attempt::{ExitStatus, StartInfo, Usage};
 use model::nodes::RuntimeKind;
-use model::store::BoxFuture;
 
 use crate::Runtime;
 
@@ -14,6 +13,7 @@ use crate::Runtime;
 #[derive(Debug)]
 pub struct DisabledRuntime;
 
+#[async_trait::async_trait]
 impl Runtime for DisabledRuntime {
     fn kind(&self) -> RuntimeKind {
         RuntimeKind::default()
@@ -23,58 +23,44 @@ impl Runtime for DisabledRuntime {
         false
     }
 
-    fn create<'a>(
-        &'a self,
-        _: &'a Assignment,
-        _: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
+    async fn create(&self, _: &Assignment, _: &AttemptDir) -> Result<(), RuntimeError> {
         let reason = "this node runs no jobs".to_owned();
-        Box::pin(async { Err(RuntimeError::InvalidRequest { reason }) })
+        Err(RuntimeError::InvalidRequest { reason })
     }
 
-    fn start<'a>(&'a self, _: &'a AttemptDir) -> BoxFuture<'a, Result<StartInfo, RuntimeError>> {
-        Box::pin(async { Err(RuntimeError::NotFound) })
+    async fn start(&self, _: &AttemptDir) -> Result<StartInfo, RuntimeError> {
+        Err(RuntimeError::NotFound)
     }
 
-    fn wait<'a>(&'a self, _: &'a AttemptDir) -> BoxFuture<'a, Result<ExitStatus, RuntimeError>> {
-        Box::pin(async { Err(RuntimeError::NotFound) })
+    async fn wait(&self, _: &AttemptDir) -> Result<ExitStatus, RuntimeError> {
+        Err(RuntimeError::NotFound)
     }
 
-    fn missing_output<'a>(
-        &'a self,
-        _: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Option<String>, RuntimeError>> {
-        Box::pin(async { Err(RuntimeError::NotFound) })
+    async fn missing_output(&self, _: &AttemptDir) -> Result<Option<String>, RuntimeError> {
+        Err(RuntimeError::NotFound)
     }
 
-    fn signal<'a>(
-        &'a self,
-        _: &'a AttemptDir,
-        _: Signal,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        Box::pin(async { Ok(()) })
+    async fn signal(&self, _: &AttemptDir, _: Signal) -> Result<(), RuntimeError> {
+        Ok(())
     }
 
-    fn inspect<'a>(
-        &'a self,
-        _: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Option<ContainerStatus>, RuntimeError>> {
-        Box::pin(async { Ok(None) })
+    async fn inspect(&self, _: &AttemptDir) -> Result<Option<ContainerStatus>, RuntimeError> {
+        Ok(None)
     }
 
-    fn list(&self) -> BoxFuture<'_, Result<Vec<ContainerStatus>, RuntimeError>> {
-        Box::pin(async { Ok(Vec::new()) })
+    async fn list(&self) -> Result<Vec<ContainerStatus>, RuntimeError> {
+        Ok(Vec::new())
     }
 
-    fn usage<'a>(&'a self, _: &'a AttemptDir) -> BoxFuture<'a, Result<Usage, RuntimeError>> {
-        Box::pin(async { Err(RuntimeError::NotFound) })
+    async fn usage(&self, _: &AttemptDir) -> Result<Usage, RuntimeError> {
+        Err(RuntimeError::NotFound)
     }
 
-    fn remove<'a>(&'a self, _: &'a AttemptDir) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        Box::pin(async { Ok(()) })
+    async fn remove(&self, _: &AttemptDir) -> Result<(), RuntimeError> {
+        Ok(())
     }
 
-    fn probe(&self) -> BoxFuture<'_, Result<(), RuntimeError>> {
-        Box::pin(async { Ok(()) })
+    async fn probe(&self) -> Result<(), RuntimeError> {
+        Ok(())
     }
 }

@@ -56,7 +56,6 @@ use model::jobs::assignment::{Assignment, AttemptRef};
 use model::jobs::attempt::{ExitStatus, StartInfo, Usage};
 use model::nodes::RuntimeKind;
 use model::sessions::PortBinding;
-use model::store::BoxFuture;
 
 use crate::shim::{ShimStatus, Shims};
 use crate::usage::CgroupPaths;
@@ -187,56 +186,45 @@ impl DockerRuntime {
     }
 }
 
+#[async_trait::async_trait]
 impl Runtime for DockerRuntime {
     fn kind(&self) -> RuntimeKind {
         RuntimeKind::Docker
     }
 
-    fn create<'a>(
-        &'a self,
-        assignment: &'a Assignment,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
+    async fn create(
+        &self,
+        assignment: &Assignment,
+        attempt_dir: &AttemptDir,
+    ) -> Result<(), RuntimeError> {
         match self.warm.sandboxes_with(attempt_dir) {
-            Some(_) => Box::pin(async { Ok(()) }),
-            None => Box::pin(self.create_attempt(assignment, attempt_dir)),
+            Some(_) => Ok(()),
+            None => self.create_attempt(assignment, attempt_dir).await,
         }
     }
 
-    fn start<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<StartInfo, RuntimeError>> {
+    async fn start(&self, attempt_dir: &AttemptDir) -> Result<StartInfo, RuntimeError> {
         match self.warm.sandboxes_with(attempt_dir) {
-            Some(_) => Box::pin(self.start_warm_task(attempt_dir)),
-            None => Box::pin(self.start_attempt(attempt_dir)),
+            Some(_) => self.start_warm_task(attempt_dir).await,
+            None => self.start_attempt(attempt_dir).await,
         }
     }
 
-    fn ports<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Vec<PortBinding>, RuntimeError>> {
-        Box::pin(async move { Ok(self.must_find(attempt_dir).await?.ports) })
+    async fn ports(&self, attempt_dir: &AttemptDir) -> Result<Vec<PortBinding>, RuntimeError> {
+        Ok(self.must_find(attempt_dir).await?.ports)
     }
 
-    fn extra_files<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Vec<PathBuf>, RuntimeError>> {
+    async fn extra_files(&self, attempt_dir: &AttemptDir) -> Result<Vec<PathBuf>, RuntimeError> {
         match self.warm.sandboxes_with(attempt_dir) {
-            Some(_) => Box::pin(self.warm_task_files(attempt_dir)),
-            None => Box::pin(self.extra_files_of(attempt_dir)),
+            Some(_) => self.warm_task_files(attempt_dir).await,
+            None => self.extra_files_of(attempt_dir).await,
         }
     }
 
-    fn unlisted_bytes<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<u64, RuntimeError>> {
+    async fn unlisted_bytes(&self, attempt_dir: &AttemptDir) -> Result<u64, RuntimeError> {
         match self.warm.sandboxes_with(attempt_dir) {
-            Some(_) => Box::pin(async { Ok(0) }),
-            None => Box::pin(self.unlisted_bytes_of(attempt_dir)),
+            Some(_) => Ok(0),
+            None => self.unlisted_bytes_of(attempt_dir).await,
         }
     }
 
@@ -252,114 +240,93 @@ impl Runtime for DockerRuntime {
         Some(&self.shims)
     }
 
-    fn wait<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<ExitStatus, RuntimeError>> {
+    async fn wait(&self, attempt_dir: &AttemptDir) -> Result<ExitStatus, RuntimeError> {
         match self.warm.sandboxes_with(attempt_dir) {
-            Some(sandboxes) => Box::pin(sandboxes.wait(attempt_dir)),
-            None => Box::pin(self.wait_attempt(attempt_dir)),
+            Some(sandboxes) => sandboxes.wait(attempt_dir).await,
+            None => self.wait_attempt(attempt_dir).await,
         }
     }
 
-    fn missing_output<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Option<String>, RuntimeError>> {
-        Box::pin(async move {
-            let status = self.launched(attempt_dir)?;
-            Ok(status.and_then(ShimStatus::missing_output))
-        })
+    async fn missing_output(
+        &self,
+        attempt_dir: &AttemptDir,
+    ) -> Result<Option<String>, RuntimeError> {
+        let status = self.launched(attempt_dir)?;
+        Ok(status.and_then(ShimStatus::missing_output))
     }
 
-    fn set_cpus<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-        cpus: &'a CpuSet,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        Box::pin(async {
-            match self.warm.sandboxes_with(attempt_dir) {
-                Some(sandboxes) => sandboxes.set_cpus(attempt_dir, cpus).await,
-                None => {
-                    self.engine
-                        .set_cpus(&self.container_name(attempt_dir), cpus)
-                        .await
-                }
+    async fn set_cpus(&self, attempt_dir: &AttemptDir, cpus: &CpuSet) -> Result<(), RuntimeError> {
+        match self.warm.sandboxes_with(attempt_dir) {
+            Some(sandboxes) => sandboxes.set_cpus(attempt_dir, cpus).await,
+            None => {
+                self.engine
+                    .set_cpus(&self.container_name(attempt_dir), cpus)
+                    .await
             }
-        })
+        }
     }
 
-    fn signal<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-        signal: Signal,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
+    async fn signal(&self, attempt_dir: &AttemptDir, signal: Signal) -> Result<(), RuntimeError> {
         match self.warm.sandboxes_with(attempt_dir) {
-            Some(sandboxes) => Box::pin(sandboxes.signal(attempt_dir, signal)),
-            None => Box::pin(self.signal_attempt(attempt_dir, signal)),
+            Some(sandboxes) => sandboxes.signal(attempt_dir, signal).await,
+            None => self.signal_attempt(attempt_dir, signal).await,
         }
     }
 
-    fn inspect<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Option<ContainerStatus>, RuntimeError>> {
+    async fn inspect(
+        &self,
+        attempt_dir: &AttemptDir,
+    ) -> Result<Option<ContainerStatus>, RuntimeError> {
         if let Some(sandboxes) = self.warm.sandboxes_with(attempt_dir) {
-            return Box::pin(sandboxes.inspect(attempt_dir));
+            return sandboxes.inspect(attempt_dir).await;
         }
-        Box::pin(async move {
-            Ok(self.state(attempt_dir).await?.map(|state| ContainerStatus {
-                attempt: attempt_dir.attempt,
-                fencing_token: attempt_dir.fencing_token,
-                state,
-            }))
-        })
+        Ok(self.state(attempt_dir).await?.map(|state| ContainerStatus {
+            attempt: attempt_dir.attempt,
+            fencing_token: attempt_dir.fencing_token,
+            state,
+        }))
     }
 
-    fn list(&self) -> BoxFuture<'_, Result<Vec<ContainerStatus>, RuntimeError>> {
-        Box::pin(self.list_statuses())
+    async fn list(&self) -> Result<Vec<ContainerStatus>, RuntimeError> {
+        self.list_statuses().await
     }
 
-    fn remove_stale(&self) -> BoxFuture<'_, Result<Vec<String>, RuntimeError>> {
-        Box::pin(self.remove_stale_containers())
+    async fn remove_stale(&self) -> Result<Vec<String>, RuntimeError> {
+        self.remove_stale_containers().await
     }
 
-    fn prepare_containers(&self) -> BoxFuture<'_, ()> {
-        Box::pin(self.start_spare_containers())
+    async fn prepare_containers(&self) {
+        self.start_spare_containers().await
     }
 
-    fn public_images(&self) -> BoxFuture<'_, Result<Vec<(String, u64)>, RuntimeError>> {
-        Box::pin(self.list_public_images())
+    async fn public_images(&self) -> Result<Vec<(String, u64)>, RuntimeError> {
+        self.list_public_images().await
     }
 
-    fn gc_images(&self) -> BoxFuture<'_, Result<usize, RuntimeError>> {
+    async fn gc_images(&self) -> Result<usize, RuntimeError> {
         let engine_dir = self.info.containerd_dir.as_deref();
         let engine_dir = engine_dir.unwrap_or(Path::new(&self.info.root_dir));
         let thresholds = self.config.image_gc;
-        Box::pin(self.pulled.collect(&self.engine, engine_dir, thresholds))
+        self.pulled
+            .collect(&self.engine, engine_dir, thresholds)
+            .await
     }
 
-    fn usage<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Usage, RuntimeError>> {
+    async fn usage(&self, attempt_dir: &AttemptDir) -> Result<Usage, RuntimeError> {
         match self.warm.sandboxes_with(attempt_dir) {
-            Some(sandboxes) => Box::pin(async { sandboxes.usage(attempt_dir) }),
-            None => Box::pin(self.read_usage(attempt_dir)),
+            Some(sandboxes) => sandboxes.usage(attempt_dir),
+            None => self.read_usage(attempt_dir).await,
         }
     }
 
-    fn remove<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
+    async fn remove(&self, attempt_dir: &AttemptDir) -> Result<(), RuntimeError> {
         match self.warm.sandboxes_with(attempt_dir) {
-            Some(_) => Box::pin(self.remove_warm_task(attempt_dir)),
-            None => Box::pin(self.remove_attempt(attempt_dir)),
+            Some(_) => self.remove_warm_task(attempt_dir).await,
+            None => self.remove_attempt(attempt_dir).await,
         }
     }
 
-    fn probe(&self) -> BoxFuture<'_, Result<(), RuntimeError>> {
-        Box::pin(self.probe_engine())
+    async fn probe(&self) -> Result<(), RuntimeError> {
+        self.probe_engine().await
     }
 }

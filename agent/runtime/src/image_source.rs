@@ -1,8 +1,8 @@
 //! Source of images for a node that does not pull them from their registries.
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use model::store::BoxFuture;
 use transport::message::{Descriptor, ImageError, ImageRequest};
 
 /// The bytes of a manifest or blob.

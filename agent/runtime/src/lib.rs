@@ -42,7 +42,6 @@ use model::jobs::assignment::Assignment;
 use model::jobs::attempt::{ExitStatus, StartInfo, Usage};
 use model::nodes::RuntimeKind;
 use model::sessions::PortBinding;
-use model::store::BoxFuture;
 
 use usage::CgroupPaths;
 
@@ -67,6 +66,7 @@ pub(crate) fn output_bytes(limit: Option<Bytes>) -> u64 {
 }
 
 /// Runs attempts: a container engine, the kernel itself, or a mock.
+#[async_trait::async_trait]
 pub trait Runtime: Send + Sync {
     /// The kind of runtime, as the node reports it.
     fn kind(&self) -> RuntimeKind;
@@ -80,50 +80,34 @@ pub trait Runtime: Send + Sync {
     /// Pulls the image as the pull policy says and creates the container under the attempt's name.
     /// Succeeds if it exists already with the same fencing token; removes one with an older token
     /// first.
-    fn create<'a>(
-        &'a self,
-        assignment: &'a Assignment,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>>;
+    async fn create(
+        &self,
+        assignment: &Assignment,
+        attempt_dir: &AttemptDir,
+    ) -> Result<(), RuntimeError>;
 
     /// Starts the created container. Succeeds if it is running or has run.
-    fn start<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<StartInfo, RuntimeError>>;
+    async fn start(&self, attempt_dir: &AttemptDir) -> Result<StartInfo, RuntimeError>;
 
     /// The published ports of a running attempt.
-    fn ports<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Vec<PortBinding>, RuntimeError>> {
-        let _ = attempt_dir;
-        Box::pin(async { Ok(Vec::new()) })
+    async fn ports(&self, _: &AttemptDir) -> Result<Vec<PortBinding>, RuntimeError> {
+        Ok(Vec::new())
     }
 
     /// Files and directories outside the attempt's directory that exist for a started attempt and
     /// that the job can write to. They count towards its disk limit.
-    fn extra_files<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Vec<PathBuf>, RuntimeError>> {
-        let _ = attempt_dir;
-        Box::pin(async { Ok(Vec::new()) })
+    async fn extra_files(&self, _: &AttemptDir) -> Result<Vec<PathBuf>, RuntimeError> {
+        Ok(Vec::new())
     }
 
     /// The size of the files of an exited attempt that [`Runtime::extra_files`] cannot name.
-    fn unlisted_bytes<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<u64, RuntimeError>> {
-        let _ = attempt_dir;
-        Box::pin(async { Ok(0) })
+    async fn unlisted_bytes(&self, _: &AttemptDir) -> Result<u64, RuntimeError> {
+        Ok(0)
     }
 
     /// The cgroup with the processes of a running attempt. `None` if it is unknown, or if there are
     /// no processes on this host.
-    fn cgroup(&self, attempt_dir: &AttemptDir) -> Option<CgroupPaths> {
-        let _ = attempt_dir;
+    fn cgroup(&self, _: &AttemptDir) -> Option<CgroupPaths> {
         None
     }
 
@@ -134,13 +118,9 @@ pub trait Runtime: Send + Sync {
 
     /// Freezes or thaws all processes of a running attempt, with the freezer of its cgroup. If they
     /// cannot all be frozen, none stays frozen.
-    fn set_frozen<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-        frozen: bool,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
+    async fn set_frozen(&self, attempt_dir: &AttemptDir, frozen: bool) -> Result<(), RuntimeError> {
         let cgroup = self.cgroup(attempt_dir);
-        Box::pin(blocking("freeze", move || {
+        blocking("freeze", move || {
             let result = match cgroup {
                 Some(cgroup) => cgroup.set_frozen(frozen).map_err(|error| error.to_string()),
                 None if frozen => Err("the attempt has no cgroup on this node".into()),
@@ -150,95 +130,74 @@ pub trait Runtime: Send + Sync {
                 call: "freeze",
                 reason,
             })
-        }))
+        })
+        .await
     }
 
     /// Restricts a created or running attempt to these CPUs.
-    fn set_cpus<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-        cpus: &'a CpuSet,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
+    async fn set_cpus(&self, attempt_dir: &AttemptDir, cpus: &CpuSet) -> Result<(), RuntimeError> {
         let _ = (attempt_dir, cpus);
-        Box::pin(async { Ok(()) })
+        Ok(())
     }
 
     /// Waits for the attempt to exit. Cancel safe: may be dropped and called again.
-    fn wait<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<ExitStatus, RuntimeError>>;
+    async fn wait(&self, attempt_dir: &AttemptDir) -> Result<ExitStatus, RuntimeError>;
 
     /// Checks that the output of an exited attempt was copied completely, up to [`output_bytes`],
     /// to the files in its directory. Returns the reason if not.
-    fn missing_output<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Option<String>, RuntimeError>>;
+    async fn missing_output(
+        &self,
+        attempt_dir: &AttemptDir,
+    ) -> Result<Option<String>, RuntimeError>;
 
     /// Sends a signal to the attempt. Succeeds if it is no longer running.
-    fn signal<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-        signal: Signal,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>>;
+    async fn signal(&self, attempt_dir: &AttemptDir, signal: Signal) -> Result<(), RuntimeError>;
 
     /// The current status of one attempt; `None` if it does not exist.
-    fn inspect<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Option<ContainerStatus>, RuntimeError>>;
+    async fn inspect(
+        &self,
+        attempt_dir: &AttemptDir,
+    ) -> Result<Option<ContainerStatus>, RuntimeError>;
 
     /// The status of every attempt of this node and cluster.
-    fn list(&self) -> BoxFuture<'_, Result<Vec<ContainerStatus>, RuntimeError>>;
+    async fn list(&self) -> Result<Vec<ContainerStatus>, RuntimeError>;
 
     /// Removes what is left of another node that used this agent's data directory before, and of
     /// interrupted calls. Returns the names.
-    fn remove_stale(&self) -> BoxFuture<'_, Result<Vec<String>, RuntimeError>> {
-        Box::pin(async { Ok(Vec::new()) })
+    async fn remove_stale(&self) -> Result<Vec<String>, RuntimeError> {
+        Ok(Vec::new())
     }
 
     /// Starts containers that later attempts will need, until dropped.
-    fn prepare_containers(&self) -> BoxFuture<'_, ()> {
-        Box::pin(std::future::pending())
+    async fn prepare_containers(&self) {
+        std::future::pending().await
     }
 
     /// The normalized reference and the bytes of each image that was not pulled with credentials.
-    fn public_images(&self) -> BoxFuture<'_, Result<Vec<(String, u64)>, RuntimeError>> {
-        Box::pin(async { Ok(Vec::new()) })
+    async fn public_images(&self) -> Result<Vec<(String, u64)>, RuntimeError> {
+        Ok(Vec::new())
     }
 
     /// Removes unused images while the engine's disk is nearly full. Returns how many.
-    fn gc_images(&self) -> BoxFuture<'_, Result<usize, RuntimeError>> {
-        Box::pin(async { Ok(0) })
+    async fn gc_images(&self) -> Result<usize, RuntimeError> {
+        Ok(0)
     }
 
     /// Current and peak resource usage of the attempt.
-    fn usage<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Usage, RuntimeError>>;
+    async fn usage(&self, attempt_dir: &AttemptDir) -> Result<Usage, RuntimeError>;
 
     /// Removes an exited attempt. Succeeds if it does not exist.
-    fn remove<'a>(&'a self, attempt_dir: &'a AttemptDir)
-    -> BoxFuture<'a, Result<(), RuntimeError>>;
+    async fn remove(&self, attempt_dir: &AttemptDir) -> Result<(), RuntimeError>;
 
     /// Removes an attempt that was created but never started, so that it cannot start any more.
     /// Returns `false` if it was started or does not exist: one that is gone may have run before.
-    fn remove_unstarted<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<bool, RuntimeError>> {
-        Box::pin(async move {
-            match self.inspect(attempt_dir).await?.map(|status| status.state) {
-                Some(ContainerState::Created) => self.remove(attempt_dir).await.map(|()| true),
-                None | Some(ContainerState::Running(_) | ContainerState::Exited { .. }) => {
-                    Ok(false)
-                }
-            }
-        })
+    async fn remove_unstarted(&self, attempt_dir: &AttemptDir) -> Result<bool, RuntimeError> {
+        match self.inspect(attempt_dir).await?.map(|status| status.state) {
+            Some(ContainerState::Created) => self.remove(attempt_dir).await.map(|()| true),
+            None | Some(ContainerState::Running(_) | ContainerState::Exited { .. }) => Ok(false),
+        }
     }
 
     /// Health check: starts and removes a test container that belongs to no job.
-    fn probe(&self) -> BoxFuture<'_, Result<(), RuntimeError>>;
+    async fn probe(&self) -> Result<(), RuntimeError>;
 }

@@ -33,7 +33,6 @@ use agent_core::runtime_error::RuntimeError;
 use model::jobs::assignment::Assignment;
 use model::jobs::attempt::{ExitStatus, StartInfo, Usage};
 use model::nodes::RuntimeKind;
-use model::store::BoxFuture;
 
 use crate::Runtime;
 use crate::attempt_meta::{AttemptMeta, meta_path};
@@ -81,29 +80,6 @@ impl MockRuntime {
         self.records.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn create_record(
-        &self,
-        assignment: &Assignment,
-        attempt_dir: &AttemptDir,
-    ) -> Result<(), RuntimeError> {
-        let mut records = self.records();
-        match records.get(attempt_dir.attempt) {
-            Some(existing) if existing.fencing_token == attempt_dir.fencing_token => Ok(()),
-            Some(existing) if existing.fencing_token > attempt_dir.fencing_token => {
-                Err(RuntimeError::InvalidRequest {
-                    reason: format!(
-                        "container name in use by newer fencing token {}",
-                        existing.fencing_token
-                    ),
-                })
-            }
-            Some(_) | None => {
-                records.insert(MockRecord::new(assignment));
-                Ok(())
-            }
-        }
-    }
-
     fn start_record(&self, attempt_dir: &AttemptDir) -> Result<StartInfo, RuntimeError> {
         let mut records = self.records();
         let mut record = find_record(&records, attempt_dir)?.clone();
@@ -131,23 +107,6 @@ impl MockRuntime {
             self.write_event("end", attempt_dir)?;
         }
         Ok(Some(exit))
-    }
-
-    async fn wait_exit(&self, attempt_dir: &AttemptDir) -> Result<ExitStatus, RuntimeError> {
-        let changes = self.records().changes(attempt_dir.attempt);
-        let changes = changes.ok_or(RuntimeError::NotFound)?;
-        loop {
-            // Also notified when the record is removed. Created before the check to miss nothing.
-            let changed = changes.notified();
-            if let Some(exit) = self.exit_status(attempt_dir)? {
-                return Ok(exit);
-            }
-            let delay = find_record(&self.records(), attempt_dir)?.remaining(clock::boottime());
-            tokio::select! {
-                () = tokio::time::sleep(delay) => {}
-                () = changed => {}
-            }
-        }
     }
 
     fn write_event(&self, event: &str, attempt_dir: &AttemptDir) -> Result<(), RuntimeError> {
@@ -191,27 +150,6 @@ impl MockRuntime {
             result.map_err(|source| RuntimeError::Io { path, source })?;
         }
         Ok(())
-    }
-
-    fn signal_record(&self, attempt_dir: &AttemptDir, signal: Signal) -> Result<(), RuntimeError> {
-        let mut records = self.records();
-        let mut record = match find_record(&records, attempt_dir) {
-            Ok(record) => record.clone(),
-            Err(RuntimeError::NotFound) => return Ok(()),
-            Err(error) => return Err(error),
-        };
-        if record.signal(signal, clock::boottime()) {
-            records.write(record)?;
-        }
-        Ok(())
-    }
-
-    fn remove_record(&self, attempt_dir: &AttemptDir) {
-        let mut records = self.records();
-        let existing = records.get(attempt_dir.attempt);
-        if existing.is_some_and(|record| record.fencing_token <= attempt_dir.fencing_token) {
-            records.remove(attempt_dir.attempt);
-        }
     }
 
     fn status(&self, attempt_dir: &AttemptDir) -> Result<Option<ContainerStatus>, RuntimeError> {
@@ -263,6 +201,7 @@ impl MockTrace {
     }
 }
 
+#[async_trait::async_trait]
 impl Runtime for MockRuntime {
     fn kind(&self) -> RuntimeKind {
         RuntimeKind::Mock
@@ -273,77 +212,98 @@ impl Runtime for MockRuntime {
         false
     }
 
-    fn create<'a>(
-        &'a self,
-        assignment: &'a Assignment,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        Box::pin(async move { self.create_record(assignment, attempt_dir) })
+    async fn create(
+        &self,
+        assignment: &Assignment,
+        attempt_dir: &AttemptDir,
+    ) -> Result<(), RuntimeError> {
+        let mut records = self.records();
+        match records.get(attempt_dir.attempt) {
+            Some(existing) if existing.fencing_token == attempt_dir.fencing_token => Ok(()),
+            Some(existing) if existing.fencing_token > attempt_dir.fencing_token => {
+                Err(RuntimeError::InvalidRequest {
+                    reason: format!(
+                        "container name in use by newer fencing token {}",
+                        existing.fencing_token
+                    ),
+                })
+            }
+            Some(_) | None => {
+                records.insert(MockRecord::new(assignment));
+                Ok(())
+            }
+        }
     }
 
-    fn start<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<StartInfo, RuntimeError>> {
-        Box::pin(async move {
-            let started = self.start_record(attempt_dir)?;
-            self.write_output(attempt_dir)?;
-            Ok(started)
-        })
+    async fn start(&self, attempt_dir: &AttemptDir) -> Result<StartInfo, RuntimeError> {
+        let started = self.start_record(attempt_dir)?;
+        self.write_output(attempt_dir)?;
+        Ok(started)
     }
 
-    fn wait<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<ExitStatus, RuntimeError>> {
-        Box::pin(self.wait_exit(attempt_dir))
+    async fn wait(&self, attempt_dir: &AttemptDir) -> Result<ExitStatus, RuntimeError> {
+        let changes = self.records().changes(attempt_dir.attempt);
+        let changes = changes.ok_or(RuntimeError::NotFound)?;
+        loop {
+            // Also notified when the record is removed. Created before the check to miss nothing.
+            let changed = changes.notified();
+            if let Some(exit) = self.exit_status(attempt_dir)? {
+                return Ok(exit);
+            }
+            let delay = find_record(&self.records(), attempt_dir)?.remaining(clock::boottime());
+            tokio::select! {
+                () = tokio::time::sleep(delay) => {}
+                () = changed => {}
+            }
+        }
     }
 
-    fn missing_output<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Option<String>, RuntimeError>> {
+    async fn missing_output(
+        &self,
+        attempt_dir: &AttemptDir,
+    ) -> Result<Option<String>, RuntimeError> {
         // Traces the exit even if nobody waited for it.
-        Box::pin(async move { self.exit_status(attempt_dir).map(|_| None) })
+        self.exit_status(attempt_dir).map(|_| None)
     }
 
-    fn signal<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-        signal: Signal,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        Box::pin(async move { self.signal_record(attempt_dir, signal) })
+    async fn signal(&self, attempt_dir: &AttemptDir, signal: Signal) -> Result<(), RuntimeError> {
+        let mut records = self.records();
+        let mut record = match find_record(&records, attempt_dir) {
+            Ok(record) => record.clone(),
+            Err(RuntimeError::NotFound) => return Ok(()),
+            Err(error) => return Err(error),
+        };
+        if record.signal(signal, clock::boottime()) {
+            records.write(record)?;
+        }
+        Ok(())
     }
 
-    fn inspect<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Option<ContainerStatus>, RuntimeError>> {
-        Box::pin(async move { self.status(attempt_dir) })
+    async fn inspect(
+        &self,
+        attempt_dir: &AttemptDir,
+    ) -> Result<Option<ContainerStatus>, RuntimeError> {
+        self.status(attempt_dir)
     }
 
-    fn list(&self) -> BoxFuture<'_, Result<Vec<ContainerStatus>, RuntimeError>> {
-        Box::pin(async move { Ok(self.list_statuses()) })
+    async fn list(&self) -> Result<Vec<ContainerStatus>, RuntimeError> {
+        Ok(self.list_statuses())
     }
 
-    fn usage<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Usage, RuntimeError>> {
-        Box::pin(async move { find_record(&self.records(), attempt_dir).map(|_| Usage::default()) })
+    async fn usage(&self, attempt_dir: &AttemptDir) -> Result<Usage, RuntimeError> {
+        find_record(&self.records(), attempt_dir).map(|_| Usage::default())
     }
 
-    fn remove<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        Box::pin(async move {
-            self.remove_record(attempt_dir);
-            Ok(())
-        })
+    async fn remove(&self, attempt_dir: &AttemptDir) -> Result<(), RuntimeError> {
+        let mut records = self.records();
+        let existing = records.get(attempt_dir.attempt);
+        if existing.is_some_and(|record| record.fencing_token <= attempt_dir.fencing_token) {
+            records.remove(attempt_dir.attempt);
+        }
+        Ok(())
     }
 
-    fn probe(&self) -> BoxFuture<'_, Result<(), RuntimeError>> {
-        Box::pin(async { Ok(()) })
+    async fn probe(&self) -> Result<(), RuntimeError> {
+        Ok(())
     }
 }

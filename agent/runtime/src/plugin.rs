@@ -20,14 +20,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use agent_core::attempt_dir::AttemptDir;
-use agent_core::container::{ContainerStatus, Signal};
-use agent_core::cpu_set::CpuSet;
 use agent_core::runtime_error::{RuntimeError, first_line};
-use model::jobs::assignment::{Assignment, AttemptRef};
-use model::jobs::attempt::{ExitStatus, StartInfo, Usage};
-use model::nodes::RuntimeKind;
+use model::jobs::assignment::AttemptRef;
+use model::jobs::attempt::StartInfo;
 use model::sessions::PortBinding;
-use model::store::BoxFuture;
 use model::{ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
@@ -35,9 +31,7 @@ use tokio::sync::Semaphore;
 use crate::Runtime;
 use crate::docker::groups::Groups;
 use crate::docker::stats::StatsReader;
-use crate::docker::writable_layer;
 use crate::shim::{ShimStatus, Shims};
-use crate::usage::CgroupPaths;
 use program::Program;
 use protocol::{Hello, Request};
 
@@ -181,133 +175,5 @@ impl PluginRuntime {
 
     fn local_state(&self) -> MutexGuard<'_, LocalState> {
         self.local.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Runtime for PluginRuntime {
-    fn kind(&self) -> RuntimeKind {
-        RuntimeKind::Plugin
-    }
-
-    fn create<'a>(
-        &'a self,
-        assignment: &'a Assignment,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        Box::pin(self.create_attempt(assignment, attempt_dir))
-    }
-
-    fn start<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<StartInfo, RuntimeError>> {
-        Box::pin(self.start_attempt(attempt_dir))
-    }
-
-    fn ports<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Vec<PortBinding>, RuntimeError>> {
-        Box::pin(async { Ok(self.info(attempt_dir)?.ports) })
-    }
-
-    fn extra_files<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Vec<PathBuf>, RuntimeError>> {
-        Box::pin(async {
-            let layer = self.pid(attempt_dir).and_then(writable_layer::find);
-            Ok(layer.into_iter().collect())
-        })
-    }
-
-    fn cgroup(&self, attempt_dir: &AttemptDir) -> Option<CgroupPaths> {
-        let cgroup = CgroupPaths::named(&self.groups.path(attempt_dir.attempt)?).ok();
-        cgroup.filter(|cgroup| cgroup.processes.is_dir())
-    }
-
-    fn shims(&self) -> Option<&Shims> {
-        Some(&self.shims)
-    }
-
-    fn wait<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<ExitStatus, RuntimeError>> {
-        Box::pin(self.wait_attempt(attempt_dir))
-    }
-
-    fn missing_output<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Option<String>, RuntimeError>> {
-        Box::pin(async {
-            let status = self.shims.shim(attempt_dir).status()?;
-            Ok(status.and_then(ShimStatus::missing_output))
-        })
-    }
-
-    fn set_cpus<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-        cpus: &'a CpuSet,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        if let Some(created) = self.local_state().created.get(&attempt_dir.attempt_ref()) {
-            created.cpus.send_replace(cpus.clone());
-        }
-        let (cgroup, cpus) = (self.cgroup(attempt_dir), cpus.clone());
-        Box::pin(crate::blocking("update", move || {
-            cgroup
-                .iter()
-                .flat_map(CgroupPaths::pids)
-                .for_each(|pid| affinity::set(pid, &cpus));
-            Ok(())
-        }))
-    }
-
-    fn signal<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-        signal: Signal,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        Box::pin(async move { self.shims.shim(attempt_dir).signal(signal).await })
-    }
-
-    fn inspect<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Option<ContainerStatus>, RuntimeError>> {
-        Box::pin(self.status(attempt_dir.attempt_ref()))
-    }
-
-    fn list(&self) -> BoxFuture<'_, Result<Vec<ContainerStatus>, RuntimeError>> {
-        Box::pin(self.list_statuses())
-    }
-
-    fn remove_stale(&self) -> BoxFuture<'_, Result<Vec<String>, RuntimeError>> {
-        Box::pin(self.remove_stale_containers())
-    }
-
-    fn usage<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Usage, RuntimeError>> {
-        Box::pin(async {
-            let sample = self.stats.read(attempt_dir, None);
-            let status = self.shims.shim(attempt_dir).status()?;
-            self.stats
-                .accumulate(attempt_dir.attempt, sample, status.as_ref())
-        })
-    }
-
-    fn remove<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        Box::pin(self.remove_attempt(attempt_dir))
-    }
-
-    fn probe(&self) -> BoxFuture<'_, Result<(), RuntimeError>> {
-        Box::pin(self.probe_plugin())
     }
 }

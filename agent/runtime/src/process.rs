@@ -17,7 +17,6 @@ use agent_core::runtime_error::RuntimeError;
 use model::jobs::assignment::Assignment;
 use model::jobs::attempt::{ExitStatus, StartInfo, Usage};
 use model::nodes::RuntimeKind;
-use model::store::BoxFuture;
 use shim::sandbox::{Mount, Namespaces, READ_ONLY};
 
 use self::mounts::HostPaths;
@@ -51,35 +50,6 @@ impl ProcessRuntime {
             sandboxes,
             paths: Mutex::default(),
         })
-    }
-
-    async fn create_attempt(
-        &self,
-        assignment: &Assignment,
-        attempt_dir: &AttemptDir,
-    ) -> Result<(), RuntimeError> {
-        spec::check(assignment)?;
-        self.sandboxes.remove_older(attempt_dir).await?;
-        if self.sandboxes.inspect(attempt_dir).await?.is_some() {
-            return Ok(());
-        }
-        let ids = assignment.runs_as(self.config.default_ids);
-        script::write_files(attempt_dir, assignment, (ids.uid, ids.gid)).await?;
-        let paths = self.host_paths(assignment, attempt_dir).await?;
-        let tmp = self.sandboxes.tmp_dir(attempt_dir);
-        let spec = spec::sandbox_spec(&self.config, assignment, attempt_dir, &tmp, &paths);
-        let mut spec = spec.map_err(|error| io_error(&attempt_dir.work(), error))?;
-        if let Some(sandbox) = &mut spec.launch.launch.sandbox
-            && let Some(hosts) = hosts_file(assignment, attempt_dir, &sandbox.namespaces)
-        {
-            let file = self
-                .sandboxes
-                .shims
-                .shim(attempt_dir)
-                .write_etc_file("hosts", &hosts)?;
-            sandbox.mounts.push(Mount::bind(file, HOSTS, READ_ONLY));
-        }
-        self.sandboxes.create(attempt_dir, spec)
     }
 
     async fn host_paths(
@@ -128,32 +98,48 @@ fn hosts_file(
     }
 }
 
+#[async_trait::async_trait]
 impl Runtime for ProcessRuntime {
     fn kind(&self) -> RuntimeKind {
         RuntimeKind::Process
     }
 
-    fn create<'a>(
-        &'a self,
-        assignment: &'a Assignment,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        Box::pin(self.create_attempt(assignment, attempt_dir))
+    async fn create(
+        &self,
+        assignment: &Assignment,
+        attempt_dir: &AttemptDir,
+    ) -> Result<(), RuntimeError> {
+        spec::check(assignment)?;
+        self.sandboxes.remove_older(attempt_dir).await?;
+        if self.sandboxes.inspect(attempt_dir).await?.is_some() {
+            return Ok(());
+        }
+        let ids = assignment.runs_as(self.config.default_ids);
+        script::write_files(attempt_dir, assignment, (ids.uid, ids.gid)).await?;
+        let paths = self.host_paths(assignment, attempt_dir).await?;
+        let tmp = self.sandboxes.tmp_dir(attempt_dir);
+        let spec = spec::sandbox_spec(&self.config, assignment, attempt_dir, &tmp, &paths);
+        let mut spec = spec.map_err(|error| io_error(&attempt_dir.work(), error))?;
+        if let Some(sandbox) = &mut spec.launch.launch.sandbox
+            && let Some(hosts) = hosts_file(assignment, attempt_dir, &sandbox.namespaces)
+        {
+            let file = self
+                .sandboxes
+                .shims
+                .shim(attempt_dir)
+                .write_etc_file("hosts", &hosts)?;
+            sandbox.mounts.push(Mount::bind(file, HOSTS, READ_ONLY));
+        }
+        self.sandboxes.create(attempt_dir, spec)
     }
 
-    fn start<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<StartInfo, RuntimeError>> {
-        Box::pin(self.sandboxes.start(attempt_dir))
+    async fn start(&self, attempt_dir: &AttemptDir) -> Result<StartInfo, RuntimeError> {
+        self.sandboxes.start(attempt_dir).await
     }
 
-    fn extra_files<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Vec<PathBuf>, RuntimeError>> {
+    async fn extra_files(&self, attempt_dir: &AttemptDir) -> Result<Vec<PathBuf>, RuntimeError> {
         // The directory on the host. The attempt's `/tmp` also has mounts, which hide files.
-        Box::pin(async { Ok(vec![self.sandboxes.tmp_dir(attempt_dir)]) })
+        Ok(vec![self.sandboxes.tmp_dir(attempt_dir)])
     }
 
     fn cgroup(&self, attempt_dir: &AttemptDir) -> Option<CgroupPaths> {
@@ -164,70 +150,52 @@ impl Runtime for ProcessRuntime {
         Some(self.sandboxes.shims())
     }
 
-    fn wait<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<ExitStatus, RuntimeError>> {
-        Box::pin(self.sandboxes.wait(attempt_dir))
+    async fn wait(&self, attempt_dir: &AttemptDir) -> Result<ExitStatus, RuntimeError> {
+        self.sandboxes.wait(attempt_dir).await
     }
 
-    fn missing_output<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Option<String>, RuntimeError>> {
-        Box::pin(async { self.sandboxes.missing_output(attempt_dir) })
+    async fn missing_output(
+        &self,
+        attempt_dir: &AttemptDir,
+    ) -> Result<Option<String>, RuntimeError> {
+        self.sandboxes.missing_output(attempt_dir)
     }
 
-    fn set_cpus<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-        cpus: &'a CpuSet,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        Box::pin(self.sandboxes.set_cpus(attempt_dir, cpus))
+    async fn set_cpus(&self, attempt_dir: &AttemptDir, cpus: &CpuSet) -> Result<(), RuntimeError> {
+        self.sandboxes.set_cpus(attempt_dir, cpus).await
     }
 
-    fn signal<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-        signal: Signal,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        Box::pin(self.sandboxes.signal(attempt_dir, signal))
+    async fn signal(&self, attempt_dir: &AttemptDir, signal: Signal) -> Result<(), RuntimeError> {
+        self.sandboxes.signal(attempt_dir, signal).await
     }
 
-    fn inspect<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Option<ContainerStatus>, RuntimeError>> {
-        Box::pin(self.sandboxes.inspect(attempt_dir))
+    async fn inspect(
+        &self,
+        attempt_dir: &AttemptDir,
+    ) -> Result<Option<ContainerStatus>, RuntimeError> {
+        self.sandboxes.inspect(attempt_dir).await
     }
 
-    fn list(&self) -> BoxFuture<'_, Result<Vec<ContainerStatus>, RuntimeError>> {
-        Box::pin(self.sandboxes.list())
+    async fn list(&self) -> Result<Vec<ContainerStatus>, RuntimeError> {
+        self.sandboxes.list().await
     }
 
-    fn remove_stale(&self) -> BoxFuture<'_, Result<Vec<String>, RuntimeError>> {
-        Box::pin(
-            self.sandboxes
-                .remove_stale(Some(Cgroup(self.config.parent_cgroup()))),
-        )
+    async fn remove_stale(&self) -> Result<Vec<String>, RuntimeError> {
+        self.sandboxes
+            .remove_stale(Some(Cgroup(self.config.parent_cgroup())))
+            .await
     }
 
-    fn usage<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Usage, RuntimeError>> {
-        Box::pin(async { self.sandboxes.usage(attempt_dir) })
+    async fn usage(&self, attempt_dir: &AttemptDir) -> Result<Usage, RuntimeError> {
+        self.sandboxes.usage(attempt_dir)
     }
 
-    fn remove<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        Box::pin(self.sandboxes.remove(attempt_dir))
+    async fn remove(&self, attempt_dir: &AttemptDir) -> Result<(), RuntimeError> {
+        self.sandboxes.remove(attempt_dir).await
     }
 
-    fn probe(&self) -> BoxFuture<'_, Result<(), RuntimeError>> {
+    async fn probe(&self) -> Result<(), RuntimeError> {
         // Only the kernel is involved, and it does not fail on its own.
-        Box::pin(async { Ok(()) })
+        Ok(())
     }
 }

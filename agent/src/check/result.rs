@@ -26,12 +26,9 @@ pub struct CheckResult {
 
 impl CheckResult {
     pub(super) fn ok(name: &'static str, detail: impl Into<String>) -> CheckResult {
-        let (detail, hint) = (detail.into(), String::new());
         CheckResult {
-            name,
             status: CheckStatus::Ok,
-            detail,
-            hint,
+            ..CheckResult::fail(name, detail, "")
         }
     }
 
@@ -40,12 +37,9 @@ impl CheckResult {
         detail: impl Into<String>,
         hint: impl Into<String>,
     ) -> CheckResult {
-        let (detail, hint) = (detail.into(), hint.into());
         CheckResult {
-            name,
             status: CheckStatus::Warn,
-            detail,
-            hint,
+            ..CheckResult::fail(name, detail, hint)
         }
     }
 

@@ -201,8 +201,7 @@ mod tests {
     use model::jobs::task::FinishedTask;
     use model::nodes::NodeInfo;
     use model::store::{
-        AuditPage, AuditQuery, BoxFuture, CommitResult, FinishedJobPage, FinishedJobQuery,
-        StoreError,
+        AuditPage, AuditQuery, CommitResult, FinishedJobPage, FinishedJobQuery, StoreError,
     };
     use model::{ClusterId, EntryMeta, EventBatch, JobId, LogIndex, State, TaskId, Timestamp};
     use transport::tls::NodeKey;
@@ -215,10 +214,11 @@ mod tests {
         proposed: AtomicUsize,
     }
 
+    #[async_trait::async_trait]
     impl ReplicatedStore for CountingStore {
-        fn propose(&self, _: Command) -> BoxFuture<'_, Result<CommitResult, StoreError>> {
+        async fn propose(&self, _: Command) -> Result<CommitResult, StoreError> {
             self.proposed.fetch_add(1, Ordering::Relaxed);
-            Box::pin(async { Err(StoreError::NoLeader) })
+            Err(StoreError::NoLeader)
         }
 
         fn read(&self) -> Arc<State> {
@@ -229,53 +229,44 @@ mod tests {
             LogIndex(2)
         }
 
-        fn barrier(&self) -> BoxFuture<'_, Result<LogIndex, StoreError>> {
-            Box::pin(async { Ok(LogIndex(2)) })
+        async fn barrier(&self) -> Result<LogIndex, StoreError> {
+            Ok(LogIndex(2))
         }
 
-        fn wait_applied(&self, _: LogIndex) -> BoxFuture<'_, LogIndex> {
-            Box::pin(std::future::pending())
+        async fn wait_applied(&self, _: LogIndex) -> LogIndex {
+            std::future::pending().await
         }
 
-        fn finished_job(&self, _: JobId) -> BoxFuture<'_, Result<Option<FinishedJob>, StoreError>> {
-            Box::pin(async { Err(StoreError::Stopped) })
+        async fn finished_job(&self, _: JobId) -> Result<Option<FinishedJob>, StoreError> {
+            Err(StoreError::Stopped)
         }
 
-        fn purged_job(&self, _: JobId) -> BoxFuture<'_, Result<Option<PurgedJob>, StoreError>> {
-            Box::pin(async { Err(StoreError::Stopped) })
+        async fn purged_job(&self, _: JobId) -> Result<Option<PurgedJob>, StoreError> {
+            Err(StoreError::Stopped)
         }
 
-        fn finished_task(
-            &self,
-            _: TaskId,
-        ) -> BoxFuture<'_, Result<Option<FinishedTask>, StoreError>> {
-            Box::pin(async { Err(StoreError::Stopped) })
+        async fn finished_task(&self, _: TaskId) -> Result<Option<FinishedTask>, StoreError> {
+            Err(StoreError::Stopped)
         }
 
-        fn finished_jobs(
-            &self,
-            _: FinishedJobQuery,
-        ) -> BoxFuture<'_, Result<FinishedJobPage, StoreError>> {
-            Box::pin(async { Err(StoreError::Stopped) })
+        async fn finished_jobs(&self, _: FinishedJobQuery) -> Result<FinishedJobPage, StoreError> {
+            Err(StoreError::Stopped)
         }
 
-        fn events(
+        async fn events(
             &self,
             _: LogIndex,
             _: usize,
-        ) -> BoxFuture<'_, Result<Option<Vec<EventBatch>>, StoreError>> {
-            Box::pin(async { Err(StoreError::Stopped) })
+        ) -> Result<Option<Vec<EventBatch>>, StoreError> {
+            Err(StoreError::Stopped)
         }
 
-        fn usage(
-            &self,
-            _: UsageQuery,
-        ) -> BoxFuture<'_, Result<BTreeMap<String, UsageTotals>, StoreError>> {
-            Box::pin(async { Err(StoreError::Stopped) })
+        async fn usage(&self, _: UsageQuery) -> Result<BTreeMap<String, UsageTotals>, StoreError> {
+            Err(StoreError::Stopped)
         }
 
-        fn audit(&self, _: AuditQuery) -> BoxFuture<'_, Result<AuditPage, StoreError>> {
-            Box::pin(async { Err(StoreError::Stopped) })
+        async fn audit(&self, _: AuditQuery) -> Result<AuditPage, StoreError> {
+            Err(StoreError::Stopped)
         }
 
         fn leader(&self) -> Option<NodeId> {

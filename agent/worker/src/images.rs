@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use model::NodeId;
-use model::store::BoxFuture;
 use runtime::{ImageContent, ImageSource};
 use transport::message::{Descriptor, ImageError, ImageRequest};
 use transport::{Connection, Endpoint, FrameReceiver, Protocol, TransportError};

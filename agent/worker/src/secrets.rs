@@ -12,7 +12,6 @@ use std::time::Duration;
 use agent_core::runtime_error::RuntimeError;
 use model::NodeId;
 use model::jobs::assignment::AttemptRef;
-use model::store::BoxFuture;
 use runtime::CredentialProvider;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -151,22 +150,21 @@ impl SecretsClient {
     }
 }
 
+#[async_trait::async_trait]
 impl CredentialProvider for SecretsClient {
-    fn credentials(
+    async fn credentials(
         &self,
         attempt: AttemptRef,
         step: usize,
-    ) -> BoxFuture<'_, Result<Option<RegistryCredentials>, RuntimeError>> {
+    ) -> Result<Option<RegistryCredentials>, RuntimeError> {
         let kind = SecretRequestKind::Registry(step);
-        Box::pin(async move {
-            let response = self
-                .request(SecretRequest { attempt, kind }, "registry credentials")
-                .await?;
-            match response {
-                SecretResponse::Registry(credentials) => Ok(credentials),
-                other => Err(to_error(other)),
-            }
-        })
+        let response = self
+            .request(SecretRequest { attempt, kind }, "registry credentials")
+            .await?;
+        match response {
+            SecretResponse::Registry(credentials) => Ok(credentials),
+            other => Err(to_error(other)),
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::limits::CACHE_CAPACITY;
-use crate::{Account, BoxFuture, IdentityError, IdentityProvider};
+use crate::{Account, IdentityError, IdentityProvider};
 
 /// Caches the accounts of an inner provider.
 pub struct Cached {
@@ -81,36 +81,26 @@ fn evict(accounts: &mut BTreeMap<String, CacheEntry>) {
     }
 }
 
+#[async_trait::async_trait]
 impl IdentityProvider for Cached {
-    fn authenticate<'a>(
-        &'a self,
-        login: &'a str,
-        password: &'a str,
-    ) -> BoxFuture<'a, Result<Account, IdentityError>> {
-        Box::pin(async move {
-            let requested_at = Instant::now();
-            let result = self.inner.authenticate(login, password).await;
-            if let Ok(account) = &result {
-                self.update(login, requested_at, Some(account));
-            }
-            result
-        })
+    async fn authenticate(&self, login: &str, password: &str) -> Result<Account, IdentityError> {
+        let requested_at = Instant::now();
+        let result = self.inner.authenticate(login, password).await;
+        if let Ok(account) = &result {
+            self.update(login, requested_at, Some(account));
+        }
+        result
     }
 
-    fn lookup<'a>(
-        &'a self,
-        login: &'a str,
-    ) -> BoxFuture<'a, Result<Option<Account>, IdentityError>> {
-        Box::pin(async move {
-            if let Some(account) = self.get(login) {
-                return Ok(Some(account));
-            }
-            let requested_at = Instant::now();
-            let result = self.inner.lookup(login).await;
-            let account = result.as_ref().ok().and_then(Option::as_ref);
-            self.update(login, requested_at, account);
-            result
-        })
+    async fn lookup(&self, login: &str) -> Result<Option<Account>, IdentityError> {
+        if let Some(account) = self.get(login) {
+            return Ok(Some(account));
+        }
+        let requested_at = Instant::now();
+        let result = self.inner.lookup(login).await;
+        let account = result.as_ref().ok().and_then(Option::as_ref);
+        self.update(login, requested_at, account);
+        result
     }
 }
 

@@ -19,7 +19,7 @@ pub use settings::ExecSettings;
 
 use crate::limits::{CONCURRENT_REQUESTS_MAX, STDERR_BYTES_MAX};
 use crate::sanitize::sanitize;
-use crate::{Account, BoxFuture, IdentityError, IdentityProvider};
+use crate::{Account, IdentityError, IdentityProvider};
 use program::ProgramOutput;
 use protocol::ResponseStatus;
 
@@ -99,40 +99,28 @@ fn exit_error(status: ExitStatus) -> String {
     }
 }
 
+#[async_trait::async_trait]
 impl IdentityProvider for Exec {
-    fn authenticate<'a>(
-        &'a self,
-        login: &'a str,
-        password: &'a str,
-    ) -> BoxFuture<'a, Result<Account, IdentityError>> {
-        Box::pin(async move {
-            match self.call(login, Some(password)).await? {
-                ResponseStatus::Granted { account } => {
-                    Account::new(login, account, &self.settings.ids)
-                }
-                ResponseStatus::Denied {} | ResponseStatus::Unknown {} => {
-                    Err(IdentityError::InvalidCredentials)
-                }
+    async fn authenticate(&self, login: &str, password: &str) -> Result<Account, IdentityError> {
+        match self.call(login, Some(password)).await? {
+            ResponseStatus::Granted { account } => Account::new(login, account, &self.settings.ids),
+            ResponseStatus::Denied {} | ResponseStatus::Unknown {} => {
+                Err(IdentityError::InvalidCredentials)
             }
-        })
+        }
     }
 
-    fn lookup<'a>(
-        &'a self,
-        login: &'a str,
-    ) -> BoxFuture<'a, Result<Option<Account>, IdentityError>> {
-        Box::pin(async move {
-            match self.call(login, None).await? {
-                ResponseStatus::Granted { account } => {
-                    Account::new(login, account, &self.settings.ids).map(Some)
-                }
-                ResponseStatus::Unknown {} => Ok(None),
-                ResponseStatus::Denied {} => {
-                    let reason = "the program answered `denied` to `lookup`";
-                    Err(IdentityError::unavailable(reason))
-                }
+    async fn lookup(&self, login: &str) -> Result<Option<Account>, IdentityError> {
+        match self.call(login, None).await? {
+            ResponseStatus::Granted { account } => {
+                Account::new(login, account, &self.settings.ids).map(Some)
             }
-        })
+            ResponseStatus::Unknown {} => Ok(None),
+            ResponseStatus::Denied {} => {
+                let reason = "the program answered `denied` to `lookup`";
+                Err(IdentityError::unavailable(reason))
+            }
+        }
     }
 }
 

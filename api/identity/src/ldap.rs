@@ -23,7 +23,7 @@ use tracing::warn;
 pub use settings::{Attributes, GroupSettings, LdapSettings};
 
 use crate::limits::{CONCURRENT_REQUESTS_MAX, GROUPS_MAX};
-use crate::{Account, BoxFuture, IdentityError, IdentityProvider, ProviderEntry, Secret};
+use crate::{Account, IdentityError, IdentityProvider, ProviderEntry, Secret};
 use address::Address;
 use filter::{Filter, FilterArgs};
 use message::{LdapResult, Search, SearchResultEntry};
@@ -291,23 +291,15 @@ fn parse_number(text: &str) -> Option<u32> {
     digits.then(|| text.parse().ok()).flatten()
 }
 
+#[async_trait::async_trait]
 impl IdentityProvider for Ldap {
-    fn authenticate<'a>(
-        &'a self,
-        login: &'a str,
-        password: &'a str,
-    ) -> BoxFuture<'a, Result<Account, IdentityError>> {
-        Box::pin(async move {
-            let account = self.query(login, Some(password)).await?;
-            account.ok_or(IdentityError::InvalidCredentials)
-        })
+    async fn authenticate(&self, login: &str, password: &str) -> Result<Account, IdentityError> {
+        let account = self.query(login, Some(password)).await?;
+        account.ok_or(IdentityError::InvalidCredentials)
     }
 
-    fn lookup<'a>(
-        &'a self,
-        login: &'a str,
-    ) -> BoxFuture<'a, Result<Option<Account>, IdentityError>> {
-        Box::pin(async move { self.query(login, None).await })
+    async fn lookup(&self, login: &str) -> Result<Option<Account>, IdentityError> {
+        self.query(login, None).await
     }
 }
 

@@ -20,8 +20,6 @@ mod blocking;
 mod sanitize;
 mod validated;
 
-use std::pin::Pin;
-
 pub use account::{Account, IdRange, ProviderEntry};
 pub use cached::Cached;
 pub use error::IdentityError;
@@ -29,32 +27,23 @@ pub use secret::Secret;
 pub use settings::ProviderConfig;
 use validated::Validated;
 
-/// A boxed future, as async methods of a `dyn` trait return it.
-pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
-
 /// Authenticates users and looks up accounts.
 ///
 /// Every method has its own time-out and is cancel safe.
+#[async_trait::async_trait]
 pub trait IdentityProvider: Send + Sync {
     /// Checks a password and returns the account.
     ///
     /// # Errors
     /// [`IdentityError::InvalidCredentials`] for a wrong password and for an unknown login. Any
     /// other error says nothing about the password; the login must be rejected all the same.
-    fn authenticate<'a>(
-        &'a self,
-        login: &'a str,
-        password: &'a str,
-    ) -> BoxFuture<'a, Result<Account, IdentityError>>;
+    async fn authenticate(&self, login: &str, password: &str) -> Result<Account, IdentityError>;
 
     /// Returns the current account without a password check; `None` if the login does not exist.
     ///
     /// # Errors
     /// If the provider is unavailable or the account entry is invalid.
-    fn lookup<'a>(
-        &'a self,
-        login: &'a str,
-    ) -> BoxFuture<'a, Result<Option<Account>, IdentityError>>;
+    async fn lookup(&self, login: &str) -> Result<Option<Account>, IdentityError>;
 }
 
 /// Creates the identity provider for this configuration. It contacts no server and caches nothing:

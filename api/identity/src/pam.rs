@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 pub use settings::PamSettings;
 
 use crate::blocking::BlockingPool;
-use crate::{Account, BoxFuture, IdRange, IdentityError, IdentityProvider, ProviderEntry};
+use crate::{Account, IdRange, IdentityError, IdentityProvider, ProviderEntry};
 use libpam::Pam;
 
 /// Authenticates the node's own accounts.
@@ -78,29 +78,19 @@ fn validated(
     entry.map(account).transpose()
 }
 
+#[async_trait::async_trait]
 impl IdentityProvider for PamProvider {
-    fn authenticate<'a>(
-        &'a self,
-        login: &'a str,
-        password: &'a str,
-    ) -> BoxFuture<'a, Result<Account, IdentityError>> {
-        Box::pin(async move {
-            let (pam, settings) = (self.pam.clone(), self.settings.clone());
-            let login = login.to_owned();
-            let password = Zeroizing::new(password.to_owned());
-            let call = move || verify_password(&pam, &settings, &login, &password);
-            self.blocking.run(self.limit(), call).await
-        })
+    async fn authenticate(&self, login: &str, password: &str) -> Result<Account, IdentityError> {
+        let (pam, settings) = (self.pam.clone(), self.settings.clone());
+        let login = login.to_owned();
+        let password = Zeroizing::new(password.to_owned());
+        let call = move || verify_password(&pam, &settings, &login, &password);
+        self.blocking.run(self.limit(), call).await
     }
 
-    fn lookup<'a>(
-        &'a self,
-        login: &'a str,
-    ) -> BoxFuture<'a, Result<Option<Account>, IdentityError>> {
-        Box::pin(async move {
-            let (login, ids) = (login.to_owned(), self.settings.ids);
-            let call = move || validated(accounts::look_up(&login)?, &login, &ids);
-            self.blocking.run(self.limit(), call).await
-        })
+    async fn lookup(&self, login: &str) -> Result<Option<Account>, IdentityError> {
+        let (login, ids) = (login.to_owned(), self.settings.ids);
+        let call = move || validated(accounts::look_up(&login)?, &login, &ids);
+        self.blocking.run(self.limit(), call).await
     }
 }

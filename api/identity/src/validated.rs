@@ -3,7 +3,7 @@
 //! [`crate::open`] wraps every provider in it, so the providers need not check their input.
 
 use crate::account::{is_login, is_password};
-use crate::{Account, BoxFuture, IdentityError, IdentityProvider};
+use crate::{Account, IdentityError, IdentityProvider};
 
 /// Rejects malformed input and forwards everything else to the inner provider.
 pub(crate) struct Validated<D> {
@@ -17,26 +17,20 @@ impl<D: IdentityProvider> Validated<D> {
     }
 }
 
+#[async_trait::async_trait]
 impl<D: IdentityProvider> IdentityProvider for Validated<D> {
-    fn authenticate<'a>(
-        &'a self,
-        login: &'a str,
-        password: &'a str,
-    ) -> BoxFuture<'a, Result<Account, IdentityError>> {
+    async fn authenticate(&self, login: &str, password: &str) -> Result<Account, IdentityError> {
         if is_login(login) && is_password(password) {
-            return self.inner.authenticate(login, password);
+            return self.inner.authenticate(login, password).await;
         }
-        Box::pin(std::future::ready(Err(IdentityError::InvalidCredentials)))
+        Err(IdentityError::InvalidCredentials)
     }
 
-    fn lookup<'a>(
-        &'a self,
-        login: &'a str,
-    ) -> BoxFuture<'a, Result<Option<Account>, IdentityError>> {
+    async fn lookup(&self, login: &str) -> Result<Option<Account>, IdentityError> {
         if is_login(login) {
-            return self.inner.lookup(login);
+            return self.inner.lookup(login).await;
         }
-        Box::pin(std::future::ready(Ok(None)))
+        Ok(None)
     }
 }
 
@@ -49,20 +43,14 @@ mod tests {
     /// A provider that marks each forwarded request with `Ambiguous`.
     struct Forwarded;
 
+    #[async_trait::async_trait]
     impl IdentityProvider for Forwarded {
-        fn authenticate<'a>(
-            &'a self,
-            _: &'a str,
-            _: &'a str,
-        ) -> BoxFuture<'a, Result<Account, IdentityError>> {
-            Box::pin(std::future::ready(Err(IdentityError::Ambiguous)))
+        async fn authenticate(&self, _: &str, _: &str) -> Result<Account, IdentityError> {
+            Err(IdentityError::Ambiguous)
         }
 
-        fn lookup<'a>(
-            &'a self,
-            _: &'a str,
-        ) -> BoxFuture<'a, Result<Option<Account>, IdentityError>> {
-            Box::pin(std::future::ready(Err(IdentityError::Ambiguous)))
+        async fn lookup(&self, _: &str) -> Result<Option<Account>, IdentityError> {
+            Err(IdentityError::Ambiguous)
         }
     }
 

@@ -171,11 +171,7 @@ pub fn licenses(counts: &std::collections::BTreeMap<String, u32>) -> Option<Stri
 
 /// The name of a user's role, as `--role` takes it.
 pub fn role(role: Role) -> &'static str {
-    match role {
-        Role::User => "user",
-        Role::Operator => "operator",
-        Role::Admin => "admin",
-    }
+    role.as_str()
 }
 
 /// The name of a node's role, as `--role` takes it.

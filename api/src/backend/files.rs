@@ -8,13 +8,13 @@ use futures_util::Stream;
 use model::files::disk_usage::RemainingQuota;
 use model::files::record::RecordQuery;
 use model::files::upload::{Blob, Digest};
-use model::store::BoxFuture;
 use model::users::FileRoot;
 use model::users::UserName;
 use model::{AttemptId, NodeId};
 
 use super::BackendError;
 
+pub use model::files::FileEntry;
 pub use model::files::census::Blobs;
 pub use primitives::{ArchiveKind, FileKind};
 
@@ -22,67 +22,60 @@ pub use primitives::{ArchiveKind, FileKind};
 pub type Content = Pin<Box<dyn Stream<Item = Result<Bytes, BackendError>> + Send>>;
 
 /// Access to the files in the directories of attempts.
+#[async_trait::async_trait]
 pub trait FileBackend: Send + Sync {
     /// Lists at most `limit` entries of a directory, starting after the name `after`.
     ///
     /// # Errors
     /// See [`BackendError`]; [`BackendError::File`] for errors of the path.
-    fn list(
+    async fn list(
         &self,
         at: FileRef,
         after: Option<String>,
         limit: u32,
-    ) -> BoxFuture<'_, Result<FileList, BackendError>>;
+    ) -> Result<FileList, BackendError>;
 
     /// Opens a file for reading.
     ///
     /// # Errors
     /// See [`FileBackend::list`].
-    fn open(&self, at: FileRef) -> BoxFuture<'_, Result<OpenFile, BackendError>>;
+    async fn open(&self, at: FileRef) -> Result<OpenFile, BackendError>;
 
     /// Creates an archive of a directory or file.
     ///
     /// # Errors
     /// See [`FileBackend::list`].
-    fn archive(
-        &self,
-        at: FileRef,
-        kind: ArchiveKind,
-    ) -> BoxFuture<'_, Result<Content, BackendError>>;
+    async fn archive(&self, at: FileRef, kind: ArchiveKind) -> Result<Content, BackendError>;
 
     /// Writes a file atomically, creates missing directories, and returns the size of the file.
     ///
     /// # Errors
     /// See [`FileBackend::list`]; also errors of `content`.
-    fn write(
+    async fn write(
         &self,
         at: FileRef,
         limit: u64,
         quotas: Vec<RemainingQuota>,
         content: Content,
-    ) -> BoxFuture<'_, Result<u64, BackendError>>;
+    ) -> Result<u64, BackendError>;
 
     /// Removes a file, or a directory with its content.
     ///
     /// # Errors
     /// See [`FileBackend::list`].
-    fn remove(&self, at: FileRef) -> BoxFuture<'_, Result<(), BackendError>>;
+    async fn remove(&self, at: FileRef) -> Result<(), BackendError>;
 
     /// Reads logs or files as [records](model::files::record). Each chunk is one frame.
     ///
     /// # Errors
     /// If the node does not accept the request. Errors of paths are records.
-    fn records(
-        &self,
-        at: FileRef,
-        query: RecordQuery,
-    ) -> BoxFuture<'_, Result<Content, BackendError>>;
+    async fn records(&self, at: FileRef, query: RecordQuery) -> Result<Content, BackendError>;
 
     /// Unpacks a tar archive into a directory of a volume.
     ///
     /// # Errors
     /// See [`FileBackend::write`].
-    fn unpack(&self, at: FileRef, archive: Content) -> BoxFuture<'_, Result<u64, BackendError>>;
+    async fn unpack(&self, at: FileRef, archive: Content) -> Result<u64, BackendError>;
 }
 
 /// The blobs of complete uploads that a head lacks.
@@ -97,28 +90,23 @@ pub struct Backlog {
 }
 
 /// Access to the blobs of uploads. All methods fail if too few heads respond.
+#[async_trait::async_trait]
 pub trait UploadBackend: Send + Sync {
     /// The blobs of an upload that no majority of the voters has.
-    fn missing(&self, user: UserName, id: Digest)
-    -> BoxFuture<'_, Result<Vec<Blob>, BackendError>>;
+    async fn missing(&self, user: UserName, id: Digest) -> Result<Vec<Blob>, BackendError>;
 
     /// Verifies a blob, and stores it on a majority of the voters.
-    fn write(
-        &self,
-        user: UserName,
-        blob: Blob,
-        content: Bytes,
-    ) -> BoxFuture<'_, Result<(), BackendError>>;
+    async fn write(&self, user: UserName, blob: Blob, content: Bytes) -> Result<(), BackendError>;
 
     /// Reads a blob.
-    fn read(&self, user: UserName, blob: Blob) -> BoxFuture<'_, Result<Bytes, BackendError>>;
+    async fn read(&self, user: UserName, blob: Blob) -> Result<Bytes, BackendError>;
 
     /// Asks a head what it lacks. `None` if it does not respond.
-    fn backlog_of(&self, head: NodeId) -> BoxFuture<'_, Option<Backlog>>;
+    async fn backlog_of(&self, head: NodeId) -> Option<Backlog>;
 
     /// The blobs of complete uploads that none of the `others` reports, and that `head` has. If it
     /// does not respond, it may have all of them.
-    fn only_on(&self, head: NodeId, others: BTreeSet<NodeId>) -> BoxFuture<'_, Blobs>;
+    async fn only_on(&self, head: NodeId, others: BTreeSet<NodeId>) -> Blobs;
 }
 
 /// A path in the directory of an attempt.
@@ -145,23 +133,6 @@ pub struct FileList {
     pub entries: Vec<FileEntry>,
     /// True if there are further entries.
     pub more: bool,
-}
-
-/// A directory entry.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct FileEntry {
-    /// File name, escaped for display.
-    pub name: String,
-    /// File type.
-    pub kind: FileKind,
-    /// Size in bytes.
-    pub size: u64,
-    /// Time of the last modification of the content.
-    pub modified: model::Timestamp,
-    /// Permission bits.
-    pub mode: u32,
-    /// Target of a symbolic link.
-    pub target: Option<String>,
 }
 
 /// A file that is open on its node.

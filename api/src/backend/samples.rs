@@ -3,7 +3,6 @@
 use futures_util::stream::BoxStream;
 use model::jobs::assignment::AttemptRef;
 use model::jobs::usage_series::UsagePoint;
-use model::store::BoxFuture;
 use model::users::UserName;
 use model::{AttemptId, NodeId};
 
@@ -24,21 +23,22 @@ pub struct AttemptLocation {
 }
 
 /// Access to usage samples. For the errors, see [`BackendError`].
+#[async_trait::async_trait]
 pub trait SampleBackend: Send + Sync {
     /// The series of an attempt; empty if the node has none.
-    fn series(&self, at: AttemptLocation) -> BoxFuture<'_, Result<Vec<UsagePoint>, BackendError>>;
+    async fn series(&self, at: AttemptLocation) -> Result<Vec<UsagePoint>, BackendError>;
 
     /// The samples of an attempt until it has ended. Counts against the limits of the requester.
-    fn follow(
+    async fn follow(
         &self,
         at: AttemptLocation,
         requester: UserName,
-    ) -> BoxFuture<'_, Result<PointStream, BackendError>>;
+    ) -> Result<PointStream, BackendError>;
 
     /// For each of these attempts of one node in order, its latest sample if there is one.
-    fn latest(
+    async fn latest(
         &self,
         node: NodeId,
         attempts: Vec<AttemptRef>,
-    ) -> BoxFuture<'_, Result<Vec<Option<UsagePoint>>, BackendError>>;
+    ) -> Result<Vec<Option<UsagePoint>>, BackendError>;
 }

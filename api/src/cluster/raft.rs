@@ -11,7 +11,7 @@ use model::{NodeId, State};
 use tokio::time::timeout;
 
 use crate::backend::files::Backlog;
-use crate::backend::{self, BackendError, RaftRole};
+use crate::backend::{self, BackendError};
 use crate::convert::time;
 use crate::front_end::extract::{Json, OptionalJson, PathName, Query};
 use crate::limits::NODE_TIMEOUT;
@@ -130,7 +130,7 @@ fn raft_to_api(state: &State, status: &backend::RaftStatus) -> RaftStatus {
             .node(member.node)
             .map(|node| node.raft_role)
             .unwrap_or_default(),
-        matched: member.matched.map(|index| index.0),
+        matched: member.matched,
         lag: member.lag,
         ..Member::default()
     });
@@ -140,13 +140,7 @@ fn raft_to_api(state: &State, status: &backend::RaftStatus) -> RaftStatus {
         name: name(status.node),
         term: status.term,
         leader: status.leader.map(|leader| leader.0),
-        role: match status.role {
-            RaftRole::Leader => "leader".into(),
-            RaftRole::Follower => "follower".into(),
-            RaftRole::Candidate => "candidate".into(),
-            RaftRole::Learner => "learner".into(),
-            RaftRole::Shutdown => "shutdown".into(),
-        },
+        role: status.role.as_str().into(),
         last_log: status.last_log.0,
         last_backup_at: state.meta().last_backup.map(time),
         committed: status.committed.0,

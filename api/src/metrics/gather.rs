@@ -15,7 +15,6 @@ use super::{Family, Labels, Values};
 use crate::backend::{Counters, RaftRole, RaftStatus};
 use crate::convert::cpu;
 use crate::limits::QUEUE_METRICS_MAX;
-use crate::nodes::status_name;
 use crate::service::Service;
 
 /// Label of all queues without their own label.
@@ -139,7 +138,7 @@ fn nodes(state: &State) -> [Family; 9] {
     let mut schedulable = 0_u64;
     let [mut total, mut available, mut allocated] = [Resources::default(); 3];
     for node in state.nodes() {
-        *statuses.entry(status_name(node.status)).or_default() += 1;
+        *statuses.entry(node.status.as_str()).or_default() += 1;
         drained += u64::from(node.drain_reason.is_some());
         schedulable += u64::from(node.is_schedulable());
         total = total.plus(&node.capacity());

@@ -29,7 +29,6 @@ use crate::limits::{
     BARRIER_TIMEOUT, EVENT_BATCH, EVENTS_CAPACITY, EVENTS_DEBOUNCE, EVENTS_HISTORY,
     STREAM_KEEP_ALIVE_INTERVAL,
 };
-use crate::nodes::status_name;
 use crate::service::Service;
 use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
@@ -505,7 +504,7 @@ fn with_details(state: &State, base: ApiEvent, event: &Event) -> ApiEvent {
             of_node(Some(name.clone()))
         }
         Event::NodeStatus { node, status } => ApiEvent {
-            status: Some(status_name(*status).into()),
+            status: Some(status.as_str().into()),
             ..of_node(node_name(*node))
         },
         Event::NodeDrain { node, reason } => ApiEvent {

@@ -56,15 +56,14 @@ pub struct AppList {
 }
 
 /// Response of `GET /jobs/{id}/app`.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct AppStatus {
     /// True if the job accepts connections on its web port.
     pub ready: bool,
     /// Why it is not ready.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// The origin of the app. Absent if the cluster has no domain for apps.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
 }
 

@@ -57,21 +57,18 @@ pub struct FileWriteResponse {
 }
 
 /// Query parameters of `GET /jobs/{id}/files`.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct FileListQuery {
     /// Path of the directory to list. Default: the directory of the attempt.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
     /// Attempt number. Default: the current or last attempt.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<u32>,
     /// Position to continue from: `next_cursor` of the previous page.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cursor: Option<String>,
     /// Maximum number of entries, from 1 to 1,000. Default: 1,000.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
 }
 
@@ -88,17 +85,15 @@ pub struct FileQuery {
 }
 
 /// Query parameters of `GET /jobs/{id}/files/archive`.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct ArchiveQuery {
     /// Directory or file to archive. Default: the whole directory of the attempt.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
     /// Attempt number. Default: the current or last attempt.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<u32>,
     /// Archive format: `tar`, `tar.gz` or `zip`. Default: `tar.gz`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub format: Option<String>,
 }

@@ -25,18 +25,16 @@ use crate::notifications::DeliveryFailure;
 pub use self::state::{JobState, ReasonCode};
 
 /// A job, or one task of an array.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Job {
     /// Job ID. IDs are never reused.
     pub id: u64,
     /// Index of the task. Only set for a task of an array.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub task: Option<u32>,
     /// Value of `GO_ENTRY` in the task.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entry: Option<String>,
     /// The tasks by state. Only set for a whole array.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub array: Option<ArrayStatus>,
     /// The jobs in the dependency, at most the first 100.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -60,7 +58,6 @@ pub struct Job {
     #[serde(default)]
     pub image: String,
     /// Directory in which the program starts. Absent if it is the default.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workdir: Option<String>,
     /// Requested CPU cores. While an exclusive task is on a node: all of that node.
     pub cpu: f64,
@@ -68,64 +65,47 @@ pub struct Job {
     /// gets all memory of its node.
     pub memory_bytes: u64,
     /// Requested GPUs. Absent if there are none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gpus: Option<u32>,
     /// Time limit in seconds, including the extension that the last attempt was granted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_limit_seconds: Option<u64>,
     /// Time of submission.
     pub submitted_at: String,
     /// Start time of the current or last attempt.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<String>,
     /// Seconds for which the current or last attempt has been suspended, if it has.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub suspended_seconds: Option<u64>,
     /// Since when the current attempt has not used its GPUs, or its CPUs if it has no GPUs. Only
     /// set after the warning time of the cluster.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub idle_since: Option<String>,
     /// Time at which the job finished.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finished_at: Option<String>,
     /// Node of the current or last attempt.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
     /// Path of the directory of that attempt, once it has started on a node with shared storage.
     /// Absent in lists.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub directory: Option<String>,
     /// ID of the current or last attempt, for example `12_0#1`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<String>,
     /// Exit code of the last attempt. For an array: the highest of its failed tasks.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i32>,
     /// Signal that terminated the last attempt.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signal: Option<u8>,
     /// True if the kernel's OOM killer killed a process of the last attempt.
     #[serde(default)]
     pub oom_killed: bool,
     /// Why the job is pending, suspended or stopping, or why its state is unknown, as text.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// Why the job is pending, as a code for programs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<ReasonCode>,
     /// Details of how the job finished, beyond the exit code. While it runs: why it could not be
     /// suspended or extended.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
     /// Cancellation request. Absent if there was none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cancel: Option<Cancel>,
     /// Resources that the last attempt used. Absent until it has finished.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<Usage>,
     /// The JSON object that the last attempt has written to the file `$GO_RESULT`. Absent until the
     /// job has finished.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     pub result: Option<serde_json::Value>,
     /// True if the job has finished and has written to the file `$GO_SUMMARY`.
@@ -138,31 +118,23 @@ pub struct Job {
     #[serde(default)]
     pub attempts: Vec<Attempt>,
     /// The submitted request with defaults filled in. It can be submitted again. Absent in lists.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spec: Option<JobRequest>,
     /// The complete request, if it has fields that `spec` omits for older clients: those that are
     /// marked as write-only.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<Box<JobRequest>>,
     /// The job that builds or has built its environment. A build job names itself.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub environment_build: Option<u64>,
     /// The schedule that has submitted it. Recorded from cluster version 3.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<String>,
     /// The job that has submitted it. Recorded from cluster version 3.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub submitted_by_job: Option<u64>,
     /// The last line of its error output, or else of its output. Only set on request, in lists of
     /// tasks.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_line: Option<String>,
     /// What the cluster has chosen, for `auto_memory` and `auto_time`. Absent in lists.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sizing: Option<Box<sizing::Sizing>>,
     /// How many of its tasks have failed and are kept for debugging. Their state is `running`.
     /// Absent if there are none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept_tasks: Option<u32>,
     /// What in its request prevents `warm_containers`, `prefetching` or `silent_tasks`, by these
     /// names. Absent in lists.
@@ -269,6 +241,7 @@ pub struct Cancel {
 }
 
 /// One attempt to run a job on one node.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Attempt {
     /// Attempt ID, for example `12_0#1`.
@@ -282,22 +255,17 @@ pub struct Attempt {
     /// Time at which the attempt was assigned to the node.
     pub assigned_at: String,
     /// Start time, by the node's clock.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<String>,
     /// End time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finished_at: Option<String>,
     /// Container ID.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub container: Option<String>,
     /// Digest that the image reference resolved to.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_digest: Option<String>,
     /// True if its container runs several tasks, one after the other.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub warm: bool,
     /// Why it has a container of its own although the job allows sharing one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fresh_reason: Option<String>,
     /// Published ports. Only set while the attempt runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -309,13 +277,10 @@ pub struct Attempt {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<InitStepResult>,
     /// Whether all its outputs were copied, if it has any and its node has recorded that.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outputs_copied: Option<bool>,
     /// Exit code.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i32>,
     /// Signal that terminated the attempt.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signal: Option<u8>,
     /// True if the kernel's OOM killer killed one of its processes.
     #[serde(default)]
@@ -324,10 +289,8 @@ pub struct Attempt {
     #[serde(default)]
     pub memory_bytes: u64,
     /// Resources that the attempt used. Absent until it has finished.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<Usage>,
     /// Details of how the attempt finished, beyond the exit code.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 }
 
@@ -360,35 +323,32 @@ pub struct Usage {
 }
 
 /// Response of `GET /jobs/{id}/usage`.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
 pub struct LiveUsage {
     /// Job ID.
     pub job: u64,
     /// Current or last attempt. Absent if the job was never scheduled.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<String>,
     /// Node of the attempt.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
     /// Time of the response, by the head's clock.
     pub time: String,
     /// True if the values were just read on the node, false if they date from the attempt's end.
     pub live: bool,
     /// Resource usage. Absent if there are no values yet.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<Usage>,
 }
 
 /// A page of jobs.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct JobPage {
     /// Active jobs, newest first; then finished jobs, the last to end first.
     pub items: Vec<Job>,
     /// Pass this value as `cursor` to get the next page. Absent on the last page.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_cursor: Option<String>,
     /// Number of matching jobs. Only set if the request selects active jobs only, and no filter but
     /// the owner.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub active_total: Option<u64>,
 }

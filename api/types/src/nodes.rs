@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// A node of the cluster.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Node {
     /// Node ID. IDs are never reused.
@@ -25,20 +26,15 @@ pub struct Node {
     /// True if jobs can be scheduled on the node.
     pub schedulable: bool,
     /// Why the node is `not_ready`, as it reports.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status_reason: Option<String>,
     /// Why the node is drained. Absent if it is not.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain_reason: Option<String>,
     /// Time at which the attempts of the drained node are preempted. Absent if they run to their
     /// end.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain_deadline: Option<String>,
     /// Time of the drain. Absent if the node was drained before cluster version 3.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drained_at: Option<String>,
     /// User who drained the node. Absent as `drained_at` is, and if the cluster has drained it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drained_by: Option<String>,
     /// Labels that operators have set. A value may be empty.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -51,10 +47,8 @@ pub struct Node {
     /// Container runtime: `docker`, `process`, `plugin` or `mock`.
     pub runtime: String,
     /// Resources available to jobs. Absent if the node runs no jobs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capacity: Option<Amount>,
     /// Resources that the node reports, if they exceed `capacity`. Resuming the node accepts them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offered: Option<Amount>,
     /// Resources allocated to jobs.
     pub allocated: Amount,

@@ -24,17 +24,16 @@ pub struct DeliveryFailure {
 }
 
 /// Policy for notifications. Absent fields are reset to their defaults.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NotificationPolicy {
     /// Mail server. Without one, jobs cannot request mail.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub smtp: Option<Smtp>,
     /// Domains in which users may name any address. That of their account is always allowed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub mail_domains: Vec<String>,
     /// Seconds between two mails of one user to one address, after the first five. Default: 600.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mail_interval_seconds: Option<u64>,
     /// Who may use webhooks.
     #[serde(default)]
@@ -51,13 +50,13 @@ pub struct NotificationPolicy {
 }
 
 /// A mail server.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Smtp {
     /// Host name or IP address.
     pub host: String,
     /// TCP port. Default: 587 for `starttls`, 465 for `tls`, 25 for `none`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port: Option<u16>,
     /// Encryption of the connection.
     #[serde(default)]
@@ -68,7 +67,6 @@ pub struct Smtp {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub login: String,
     /// Password. It is never returned. Unchanged if absent, unless host, port or login change.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
 }
 

@@ -9,6 +9,7 @@ use utoipa::ToSchema;
 pub const MEDIA_TYPE: &str = "application/problem+json";
 
 /// An error response.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Problem {
     /// URI that identifies the problem type.
@@ -27,10 +28,8 @@ pub struct Problem {
     #[serde(default)]
     pub code: String,
     /// Invalid field or parameter, as a path into the request.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub field: Option<String>,
     /// How to fix the request.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
     /// ID under which the server has logged the request.
     #[serde(default)]
@@ -39,7 +38,6 @@ pub struct Problem {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub errors: Vec<FieldError>,
     /// With `PASSWORD_REQUIRED` of `POST /login:finish`: the `flow` to send with the password.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub flow: Option<String>,
 }
 

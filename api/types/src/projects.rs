@@ -19,41 +19,32 @@ pub struct AccessList {
 }
 
 /// Quota of a user or project. Absent fields are unlimited.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Quota {
     /// CPU cores of all running jobs together.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu: Option<f64>,
     /// Memory of all running jobs together, in bytes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
     /// GPUs of all running jobs together, of any model.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gpus: Option<u32>,
     /// Licenses of all running jobs together, of any name.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub licenses: Option<u32>,
     /// Number of running jobs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running_jobs: Option<u32>,
     /// Number of pending jobs; every task of an array counts. Further submissions are rejected.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pending_jobs: Option<u32>,
     /// Core-hours: requested CPU cores times hours, over the usage window.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub core_hours: Option<f64>,
     /// GiB-hours: requested memory in GiB times hours, over the usage window.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_gib_hours: Option<f64>,
     /// GPU-hours: requested GPUs times hours, over the usage window.
     /// Only requests with `GoDocker-Revision: 2` receive it, and remove it by omitting it.
     #[schema(write_only)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gpu_hours: Option<f64>,
 
     /// Size of all job directories together, in bytes. Running jobs count with their disk limit.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_bytes: Option<u64>,
 }
 
@@ -147,6 +138,7 @@ pub struct ProjectList {
 
 /// Request body of `PUT /projects/{name}`. Except for `members` and `managers`, absent fields are
 /// reset to their defaults.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ProjectRequest {
@@ -157,10 +149,8 @@ pub struct ProjectRequest {
     #[serde(default)]
     pub open_to_all: bool,
     /// Users who may charge jobs to the project. Unchanged if absent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub members: Option<Vec<String>>,
     /// Managers of the project. Unchanged if absent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub managers: Option<Vec<String>>,
     /// Let members see each other's jobs.
     #[serde(default)]
@@ -169,10 +159,8 @@ pub struct ProjectRequest {
     #[serde(default)]
     pub closed: bool,
     /// Priority from 0 to 100. A factor of the priority of its jobs. Default: 50.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub priority: Option<u8>,
     /// Weight in fair share, relative to other projects; 1 to 1000000. Default: 1.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shares: Option<u32>,
     /// Quota of the project.
     #[serde(default)]
@@ -213,14 +201,13 @@ pub struct Queue {
 
 /// Memory of the jobs in a queue that request none: the larger of the two values, and at most the
 /// queue's maximum. Without either, it is 1 GiB.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DefaultMemory {
     /// Bytes for each CPU core of a task.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub per_cpu_bytes: Option<u64>,
     /// Bytes for a job, or for each of its tasks.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub per_job_bytes: Option<u64>,
 }
 
@@ -233,6 +220,7 @@ pub struct QueueList {
 
 /// Request body of `PUT /queues/{name}`. Absent fields are reset to their defaults, except
 /// `default_memory`, `auto_memory` and `auto_time`.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct QueueRequest {
@@ -240,7 +228,6 @@ pub struct QueueRequest {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub description: String,
     /// Who may submit jobs to the queue. Default: all users.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<AccessList>,
     /// Reject new jobs.
     #[serde(default)]
@@ -249,40 +236,30 @@ pub struct QueueRequest {
     #[serde(default)]
     pub stopped: bool,
     /// Priority from 0 to 100. A factor of the priority of its jobs. Default: 50.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub priority: Option<u8>,
     /// Stop its attempts when jobs of a queue with a higher priority need their resources.
     #[serde(default)]
     pub preemptible: bool,
     /// Maximum time limit of a job, in seconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_time_limit_seconds: Option<u64>,
     /// Time limit of jobs that set none, in seconds. Default: the maximum time limit.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_time_limit_seconds: Option<u64>,
     /// Maximum number of CPU cores of a job.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_cpu: Option<f64>,
     /// Maximum memory of a job, in bytes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_memory_bytes: Option<u64>,
     /// Memory of jobs that request none. Absent or null: unchanged; `{}` removes it. Responses
     /// have it beside `spec`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(write_only)]
     pub default_memory: Option<DefaultMemory>,
     /// Maximum number of running jobs per user.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_running_per_user: Option<u32>,
     /// Maximum number of pending jobs per user.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_pending_per_user: Option<u32>,
     /// `auto_memory` for jobs that request no memory. Absent or null: unchanged.
     #[schema(write_only)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auto_memory: Option<bool>,
     /// `auto_time` for jobs that request no time limit. Absent or null: unchanged.
     #[schema(write_only)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auto_time: Option<bool>,
 }

@@ -94,14 +94,13 @@ pub enum Program {
 }
 
 /// Where the output of an attached job starts. A negative offset counts from the current end.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AttachRequest {
     /// Offset in the standard output, in bytes. Default: the current end.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stdout_offset: Option<i64>,
     /// Offset in the standard error, in bytes. Default: the current end.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stderr_offset: Option<i64>,
 }
 
@@ -214,6 +213,8 @@ impl SessionEnd {
 /// The reason of a [`SessionEnd`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
+#[derive(strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum EndReason {
     /// The process has exited.
     Exited,
@@ -239,17 +240,7 @@ pub enum EndReason {
 impl EndReason {
     /// Name of the reason in JSON.
     pub fn as_str(self) -> &'static str {
-        match self {
-            EndReason::Exited => "exited",
-            EndReason::Closed => "closed",
-            EndReason::JobEnded => "job_ended",
-            EndReason::NodeLost => "node_lost",
-            EndReason::HeadStopping => "head_stopping",
-            EndReason::CredentialRevoked => "credential_revoked",
-            EndReason::ProtocolError => "protocol_error",
-            EndReason::ClientLeft => "client_left",
-            EndReason::Failed => "failed",
-        }
+        self.into()
     }
 }
 

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// A user account.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct User {
     /// User name.
@@ -20,10 +21,8 @@ pub struct User {
     /// Role of the user.
     pub role: Role,
     /// Unix user ID of the user's jobs. Absent: the nodes' unprivileged default.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uid: Option<u32>,
     /// Unix group ID of the user's jobs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gid: Option<u32>,
     /// Supplementary group IDs of the user's jobs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -35,10 +34,8 @@ pub struct User {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub mail: String,
     /// Identity provider that authenticates the user. Absent for local accounts.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity_provider: Option<String>,
     /// Time at which the account was last synced from the identity provider.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub synced_at: Option<String>,
     /// True if the user can neither log in nor use tokens.
     #[serde(default)]
@@ -64,6 +61,7 @@ pub struct UserList {
 }
 
 /// Request body of `PUT /users/{name}`. Absent fields are reset to their defaults.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UserRequest {
@@ -71,10 +69,8 @@ pub struct UserRequest {
     #[serde(default)]
     pub role: Role,
     /// Unix user ID of the user's jobs. Requires `gid`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uid: Option<u32>,
     /// Unix group ID of the user's jobs. Requires `uid`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gid: Option<u32>,
     /// Supplementary group IDs of the user's jobs. Requires `uid` and `gid`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -87,7 +83,6 @@ pub struct UserRequest {
     pub mail: String,
     /// Create the account from this identity provider, as the user's first login would. The
     /// provider sets the Unix IDs, `home` and `mail`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity_provider: Option<String>,
     /// Forbid the user to log in and to use tokens.
     #[serde(default)]

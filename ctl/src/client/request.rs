@@ -16,7 +16,6 @@ pub struct Request {
     pub(super) body: Option<Vec<u8>>,
     pub(super) headers: Vec<(&'static str, String)>,
     pub(super) is_idempotent: bool,
-    pub(super) accepts_unavailable: bool,
     pub(super) long_poll: bool,
     pub(super) is_slow: bool,
     pub(super) is_upgrade: bool,
@@ -44,7 +43,6 @@ impl Request {
             body: None,
             headers: Vec::new(),
             is_idempotent,
-            accepts_unavailable: false,
             long_poll: false,
             is_slow: false,
             is_upgrade: false,
@@ -135,12 +133,6 @@ impl Request {
         self.is_upgrade = true;
         self.header("Connection", "Upgrade")
             .header("Upgrade", protocol)
-    }
-
-    /// Accepts status 503 as a response instead of trying another head.
-    pub fn accept_unavailable(mut self) -> Request {
-        self.accepts_unavailable = true;
-        self
     }
 }
 

@@ -89,6 +89,17 @@ pub(super) fn root_cause(error: &dyn std::error::Error) -> String {
     texts.pop().unwrap_or_else(|| error.to_string())
 }
 
+/// The cause of an error, if TLS has failed.
+pub(super) fn tls_error<'a>(
+    error: &'a (dyn std::error::Error + 'static),
+) -> Option<&'a rustls::Error> {
+    // `source` of an I/O error skips the error inside it.
+    match error.downcast_ref::<std::io::Error>() {
+        Some(error) => tls_error(error.get_ref()?),
+        None => error.downcast_ref().or_else(|| tls_error(error.source()?)),
+    }
+}
+
 /// Detects a wrong scheme in the URL of a head: `http` for a port with TLS, or the other way round.
 /// Retrying would not help.
 pub(super) fn wrong_scheme(head: &str, cause: &str) -> Option<CliError> {

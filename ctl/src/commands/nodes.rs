@@ -104,7 +104,7 @@ fn columns(gpu: Column<Node>) -> Vec<Column<Node>> {
         }),
         Column::right("id", ColumnPriority::Wide, |node, _| node.id.to_string()),
         Column::left("status", ColumnPriority::Always, status)
-            .csv("status", |node, _| status_name(node.status).into()),
+            .csv("status", |node, _| node.status.as_str().into()),
         Column::left("role", ColumnPriority::Normal, |node: &Node, _| role(node))
             .csv("role", |node, _| format::node_role(node.role).into())
             .csv("leader", |node, _| node.leader.to_string()),
@@ -175,20 +175,10 @@ fn used(node: &Node, part: fn(&Amount) -> String) -> String {
     }
 }
 
-pub(super) fn status_name(status: NodeStatus) -> &'static str {
-    match status {
-        NodeStatus::Initializing => "initializing",
-        NodeStatus::Ready => "ready",
-        NodeStatus::NotReady => "not_ready",
-        NodeStatus::Suspect => "suspect",
-        NodeStatus::Down => "down",
-    }
-}
-
 fn status(node: &Node, view: &View) -> String {
     let text = match (node.status, &node.drain_reason) {
         (NodeStatus::Ready, Some(_)) => "DRAINED".into(),
-        (status, _) => status_name(status).to_uppercase(),
+        (status, _) => status.as_str().to_uppercase(),
     };
     if !view.color {
         return text;

@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     fn parts_of(dir: &Path) -> Vec<Bytes> {
-        let archive = Archive::new(Folder::for_copy(dir, PathBuf::new()).unwrap()).unwrap();
+        let archive = Archive::new(Folder::for_copy(dir, "".as_ref()).unwrap()).unwrap();
         archive
             .parts()
             .into_iter()
@@ -245,7 +245,7 @@ mod tests {
     fn file_that_changes_after_the_listing_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("log"), "1").unwrap();
-        let archive = Archive::new(Folder::for_copy(dir.path(), PathBuf::new()).unwrap()).unwrap();
+        let archive = Archive::new(Folder::for_copy(dir.path(), "".as_ref()).unwrap()).unwrap();
         fs::write(dir.path().join("log"), "12").unwrap();
         assert!(
             archive

@@ -6,8 +6,10 @@ use std::path::{Component, Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
+use walkdir::WalkDir;
 
 use crate::error::CliError;
+use crate::local_files::{mode_of, walk_error};
 use crate::output::{format, warn_once};
 
 /// The files with rules, the stronger one last.
@@ -96,7 +98,7 @@ impl Folder {
                 named,
                 downloads,
             }
-            .run(name_in_job(path))?;
+            .run(&name_in_job(path))?;
         }
         Ok(folder)
     }
@@ -105,7 +107,7 @@ impl Folder {
     ///
     /// # Errors
     /// As [`Folder::for_job`].
-    pub fn for_copy(path: &Path, name: PathBuf) -> Result<Folder, CliError> {
+    pub fn for_copy(path: &Path, name: &Path) -> Result<Folder, CliError> {
         let mut folder = Folder::default();
         let top = path.canonicalize().map_err(unreadable(path))?;
         Walk {
@@ -209,7 +211,7 @@ impl Folder {
 }
 
 impl Walk<'_> {
-    fn run(mut self, name: PathBuf) -> Result<(), CliError> {
+    fn run(mut self, name: &Path) -> Result<(), CliError> {
         let metadata = self.top.metadata().map_err(unreadable(&self.top))?;
         if !metadata.is_file() && !metadata.is_dir() {
             return Err(CliError::usage(format!(
@@ -217,16 +219,38 @@ impl Walk<'_> {
                 display(&self.top)
             )));
         }
-        self.visit(self.top.clone(), name, &metadata)
+        let outer = self.rules.as_ref().map_or(0, Vec::len);
+        let mut entries = WalkDir::new(&self.top).into_iter();
+        while let Some(entry) = entries.next() {
+            let entry = entry.map_err(|error| {
+                let (path, error) = walk_error(error);
+                unreadable(&path)(error)
+            })?;
+            let path = entry.path();
+            let metadata = path.symlink_metadata().map_err(unreadable(path))?;
+            let name =
+                PathBuf::from_iter(name.iter().chain(path.iter().skip(self.top.iter().count())));
+            if let Some(rules) = &mut self.rules {
+                rules.truncate(outer + entry.depth());
+            }
+            if entry.depth() == 0 || !self.omit(path, &name, &metadata)? {
+                self.visit(path.into(), name, &metadata)?;
+            } else if entry.file_type().is_dir() {
+                entries.skip_current_dir();
+            }
+        }
+        Ok(())
     }
 
     fn visit(&mut self, path: PathBuf, name: PathBuf, metadata: &Metadata) -> Result<(), CliError> {
         if metadata.is_dir() {
             if name != Path::new("") {
-                self.folder
-                    .add(name.clone(), Item::Directory(mode(metadata)))?;
+                self.folder.add(name, Item::Directory(mode(metadata)))?;
             }
-            self.directory(&path, &name)
+            if let Some(rules) = &mut self.rules {
+                rules.push(rules_of(&path)?);
+            }
+            Ok(())
         } else if metadata.is_symlink() {
             self.link(&path, name)
         } else if metadata.is_file() {
@@ -248,40 +272,25 @@ impl Walk<'_> {
         }
     }
 
-    fn directory(&mut self, dir: &Path, name: &Path) -> Result<(), CliError> {
-        if let Some(rules) = &mut self.rules {
-            rules.push(rules_of(dir)?);
+    /// True if this walk does not send the path.
+    fn omit(&mut self, path: &Path, name: &Path, metadata: &Metadata) -> Result<bool, CliError> {
+        let is_dir = metadata.is_dir();
+        let reason = self.reason_to_omit(path, name, is_dir);
+        if self.named.contains(name) {
+            return Ok(reason.is_some() || metadata.is_symlink());
         }
-        for entry in fs::read_dir(dir).map_err(unreadable(dir))? {
-            let entry = entry.map_err(unreadable(dir))?;
-            let path = entry.path();
-            let name = name.join(entry.file_name());
-            let metadata = entry.metadata().map_err(unreadable(&path))?;
-            let reason = self.reason_to_omit(&path, &name, metadata.is_dir());
-            if self.named.contains(&name) && (reason.is_some() || metadata.is_symlink()) {
-                continue;
-            }
-            let Some(reason) = reason else {
-                self.visit(path, name, &metadata)?;
-                continue;
-            };
-            // The script may expect the directory for its results to exist, or not to exist.
-            let marker = fs::read_to_string(path.join(DOWNLOAD_MARKER));
-            if metadata.is_dir() && marker.map_or(self.is_download(&name), |text| text == EXISTED) {
-                self.folder
-                    .add(name.clone(), Item::Directory(mode(&metadata)))?;
-            }
-            self.folder.omitted.insert(
-                if metadata.is_dir() {
-                    name.join("")
-                } else {
-                    name
-                },
-                reason,
-            );
+        let Some(reason) = reason else {
+            return Ok(false);
+        };
+        // The script may expect the directory for its results to exist, or not to exist.
+        let marker = fs::read_to_string(path.join(DOWNLOAD_MARKER));
+        if is_dir && marker.map_or(self.is_download(name), |text| text == EXISTED) {
+            self.folder
+                .add(name.into(), Item::Directory(mode(metadata)))?;
         }
-        self.rules.as_mut().and_then(Vec::pop);
-        Ok(())
+        let name = if is_dir { name.join("") } else { name.into() };
+        self.folder.omitted.insert(name, reason);
+        Ok(true)
     }
 
     fn is_download(&self, name: &Path) -> bool {
@@ -434,15 +443,8 @@ fn rules_of(dir: &Path) -> Result<Gitignore, CliError> {
 }
 
 /// The permissions of a copy. Its owner can always read and write it, and nobody else can write.
-#[cfg(unix)]
 fn mode(metadata: &Metadata) -> u32 {
-    std::os::unix::fs::MetadataExt::mode(metadata) & 0o755 | 0o600
-}
-
-/// Windows does not say which files are programs.
-#[cfg(not(unix))]
-fn mode(_: &Metadata) -> u32 {
-    0o755
+    mode_of(metadata) & 0o755 | 0o600
 }
 
 pub(super) fn unreadable(path: &Path) -> impl Fn(std::io::Error) -> CliError {

@@ -3,5 +3,6 @@
 pub mod alarm;
 pub mod certificate;
 pub mod policy;
+pub mod raft_status;
 pub mod recovery;
 pub mod web;

@@ -7,3 +7,25 @@ pub mod record;
 pub mod results;
 pub mod staging;
 pub mod upload;
+
+use alloc::string::String;
+
+use primitives::FileKind;
+use serde::{Deserialize, Serialize};
+
+/// An entry of a directory.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct FileEntry {
+    /// The name.
+    pub name: String,
+    /// The file type.
+    pub kind: FileKind,
+    /// Size in bytes.
+    pub size: u64,
+    /// Modification time, in milliseconds since 1970.
+    pub modified_ms: u64,
+    /// Permission bits.
+    pub mode: u32,
+    /// Target of a symbolic link.
+    pub target: Option<String>,
+}

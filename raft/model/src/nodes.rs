@@ -25,7 +25,10 @@ use crate::unit::Timestamp;
 use crate::users::{TokenId, UserName};
 
 /// The runtime that a node runs attempts with.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, strum::IntoStaticStr,
+)]
+#[strum(serialize_all = "snake_case")]
 pub enum RuntimeKind {
     /// Containers of a Docker engine.
     #[default]

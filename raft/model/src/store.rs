@@ -8,8 +8,6 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
-use core::future::Future;
-use core::pin::Pin;
 
 use crate::change::EventBatch;
 use crate::command::{Command, Reply};
@@ -23,10 +21,8 @@ use crate::state::State;
 use crate::unit::Timestamp;
 use crate::users::UserName;
 
-/// A boxed future, so that the trait is object safe.
-pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
-
 /// The replicated log and the state that results from it.
+#[async_trait::async_trait]
 pub trait ReplicatedStore: Send + Sync {
     /// Proposes a command and waits until it is committed and applied. A follower forwards it to
     /// the leader, without retrying.
@@ -34,7 +30,7 @@ pub trait ReplicatedStore: Send + Sync {
     /// # Errors
     /// See [`StoreError`]. After [`StoreError::OutcomeUnknown`] the command may or may not be
     /// applied.
-    fn propose(&self, command: Command) -> BoxFuture<'_, Result<CommitResult, StoreError>>;
+    async fn propose(&self, command: Command) -> Result<CommitResult, StoreError>;
 
     /// The local state; may be behind the leader's.
     fn read(&self) -> Arc<State>;
@@ -48,80 +44,72 @@ pub trait ReplicatedStore: Send + Sync {
     /// # Errors
     /// [`StoreError::NoLeader`] if no quorum responds in time. The local state can still be read,
     /// but may be stale.
-    fn barrier(&self) -> BoxFuture<'_, Result<LogIndex, StoreError>>;
+    async fn barrier(&self) -> Result<LogIndex, StoreError>;
 
     /// Waits until an entry after `index` is applied here, and returns the last applied index.
-    fn wait_applied(&self, index: LogIndex) -> BoxFuture<'_, LogIndex>;
+    async fn wait_applied(&self, index: LogIndex) -> LogIndex;
 
     /// Reads a finished job from disk; `None` if it has been purged.
     ///
     /// # Errors
     /// [`StoreError::HistoryUnavailable`].
-    fn finished_job(&self, id: JobId) -> BoxFuture<'_, Result<Option<FinishedJob>, StoreError>>;
+    async fn finished_job(&self, id: JobId) -> Result<Option<FinishedJob>, StoreError>;
 
     /// Reads what remains of a purged job; `None` if it has not been purged.
     ///
     /// # Errors
     /// [`StoreError::HistoryUnavailable`].
-    fn purged_job(&self, id: JobId) -> BoxFuture<'_, Result<Option<PurgedJob>, StoreError>>;
+    async fn purged_job(&self, id: JobId) -> Result<Option<PurgedJob>, StoreError>;
 
     /// Reads a finished task of an array from disk; `None` if it had no attempt or has been purged.
     ///
     /// # Errors
     /// [`StoreError::HistoryUnavailable`].
-    fn finished_task(&self, id: TaskId) -> BoxFuture<'_, Result<Option<FinishedTask>, StoreError>>;
+    async fn finished_task(&self, id: TaskId) -> Result<Option<FinishedTask>, StoreError>;
 
     /// Like [`ReplicatedStore::finished_task`], for each of these tasks.
     ///
     /// # Errors
     /// [`StoreError::HistoryUnavailable`].
-    fn finished_tasks(
+    async fn finished_tasks(
         &self,
         ids: Vec<TaskId>,
-    ) -> BoxFuture<'_, Result<Vec<Option<FinishedTask>>, StoreError>> {
-        Box::pin(async move {
-            let mut tasks = Vec::new();
-            for id in ids {
-                tasks.push(self.finished_task(id).await?);
-            }
-            Ok(tasks)
-        })
+    ) -> Result<Vec<Option<FinishedTask>>, StoreError> {
+        let mut tasks = Vec::new();
+        for id in ids {
+            tasks.push(self.finished_task(id).await?);
+        }
+        Ok(tasks)
     }
 
     /// Finds finished jobs, most recently finished first.
     ///
     /// # Errors
     /// [`StoreError::HistoryUnavailable`].
-    fn finished_jobs(
-        &self,
-        search: FinishedJobQuery,
-    ) -> BoxFuture<'_, Result<FinishedJobPage, StoreError>>;
+    async fn finished_jobs(&self, search: FinishedJobQuery) -> Result<FinishedJobPage, StoreError>;
 
     /// Reads the events after `after`, oldest first, of at most `limit` entries; fewer if they have
     /// [`crate::limits::EVENTS_READ_MAX`] events. `None` if some of them are no longer retained.
     ///
     /// # Errors
     /// [`StoreError::Storage`].
-    fn events(
+    async fn events(
         &self,
         after: LogIndex,
         limit: usize,
-    ) -> BoxFuture<'_, Result<Option<Vec<EventBatch>>, StoreError>>;
+    ) -> Result<Option<Vec<EventBatch>>, StoreError>;
 
     /// Sums accounting records, grouped as the query requests.
     ///
     /// # Errors
     /// [`StoreError::HistoryUnavailable`].
-    fn usage(
-        &self,
-        search: UsageQuery,
-    ) -> BoxFuture<'_, Result<BTreeMap<String, UsageTotals>, StoreError>>;
+    async fn usage(&self, search: UsageQuery) -> Result<BTreeMap<String, UsageTotals>, StoreError>;
 
     /// Reads the audit log, newest first.
     ///
     /// # Errors
     /// [`StoreError::HistoryUnavailable`].
-    fn audit(&self, search: AuditQuery) -> BoxFuture<'_, Result<AuditPage, StoreError>>;
+    async fn audit(&self, search: AuditQuery) -> Result<AuditPage, StoreError>;
 
     /// The leader, as far as this node knows.
     fn leader(&self) -> Option<NodeId>;

@@ -126,10 +126,5 @@ impl From<model::Resources> for Resources {
 }
 
 pub(crate) fn runtime_name(runtime: RuntimeKind) -> &'static str {
-    match runtime {
-        RuntimeKind::Docker => "docker",
-        RuntimeKind::Process => "process",
-        RuntimeKind::Plugin => "plugin",
-        RuntimeKind::Mock => "mock",
-    }
+    runtime.into()
 }

@@ -98,6 +98,8 @@ pub enum NodeRole {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(ToSchema))]
 #[serde(rename_all = "snake_case")]
+#[derive(strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum NodeStatus {
     /// Joined, but not connected yet.
     #[default]
@@ -110,6 +112,13 @@ pub enum NodeStatus {
     Down,
     /// Connected, but unable to start jobs. No new jobs are scheduled until it recovers.
     NotReady,
+}
+
+impl NodeStatus {
+    /// The name, as the API, events and metrics use it.
+    pub fn as_str(self) -> &'static str {
+        self.into()
+    }
 }
 
 /// Desired Raft role of a head.
@@ -226,6 +235,8 @@ pub enum JobApi {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(ToSchema))]
 #[serde(rename_all = "snake_case")]
+#[derive(strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Scope {
     /// Read everything that the user may see.
     Read,
@@ -243,12 +254,7 @@ impl Scope {
 
     /// Name of the scope in JSON.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Scope::Read => "read",
-            Scope::Jobs => "jobs",
-            Scope::Account => "account",
-            Scope::Admin => "admin",
-        }
+        self.into()
     }
 }
 
@@ -256,6 +262,8 @@ impl Scope {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(ToSchema))]
 #[serde(rename_all = "snake_case")]
+#[derive(strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Role {
     /// No further permissions.
     #[default]
@@ -269,11 +277,7 @@ pub enum Role {
 impl Role {
     /// The name in the API.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Role::User => "user",
-            Role::Operator => "operator",
-            Role::Admin => "admin",
-        }
+        self.into()
     }
 }
 

@@ -130,7 +130,7 @@ fn load(db: &Database) -> Result<(Cache, Peers), RaftError> {
     });
     scanned.map_err(|error| storage(db.path(), error))?;
     if let Some((index, reason)) = damage {
-        return Err(unreadable(db, format!("log entry {index}"), reason));
+        return Err(db.unreadable(format!("log entry {index}"), reason));
     }
     let mut cache = Cache::loaded(purged, last);
     (cache.vote, cache.committed) = (vote, committed.flatten().map(LogId::from));
@@ -185,15 +185,7 @@ fn meta<T: DeserializeOwned>(db: &Database, key: &[u8]) -> Result<Option<T>, Raf
     let name = String::from_utf8_lossy(&key[1..]).into_owned();
     codec::decode(key, &bytes)
         .map(Some)
-        .map_err(|reason| unreadable(db, name, reason))
-}
-
-fn unreadable(db: &Database, key: String, reason: String) -> RaftError {
-    RaftError::Unreadable {
-        path: db.path().to_owned(),
-        key,
-        reason,
-    }
+        .map_err(|reason| db.unreadable(name, reason))
 }
 
 /// Reads consecutive entries from disk: the first one always, further ones up to `bytes`.

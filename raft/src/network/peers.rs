@@ -13,12 +13,12 @@ use tokio_util::task::TaskTracker;
 use transport::{Connection, Endpoint, Protocol, TransportError};
 
 use super::message::{PeerHello, PeerHelloAck, Request};
+use crate::RaftStatus;
 use crate::env::Env;
 use crate::error::RaftError;
 use crate::limits;
 use crate::log_store::LogStore;
 use crate::state_machine::StateMachine;
-use crate::status::RaftStatus;
 
 /// Priority of a stream; higher values are sent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -17,7 +17,7 @@ use super::RaftNode;
 use crate::limits;
 use crate::network::message::Request;
 use crate::network::peers::{Peers, Priority};
-use crate::status::{Member, RaftStatus};
+use crate::{Member, RaftStatus};
 
 /// Correction of this head's wall clock, in milliseconds.
 #[derive(Clone, Debug, Default)]

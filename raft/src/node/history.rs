@@ -20,8 +20,8 @@ use crate::limits;
 use crate::network::message::Request;
 use crate::network::peers::{Peers, Priority};
 use crate::state_machine::StateMachine;
-use crate::status::{Member, RaftStatus};
 use crate::types::Blob;
+use crate::{Member, RaftStatus};
 
 impl RaftNode {
     /// The points up to which the history exceeds the retention policy; `None` if nothing does. Age

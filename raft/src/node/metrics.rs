@@ -13,8 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::{RaftMetrics, RaftNode};
 use crate::error::RaftError;
-use crate::status::{Member, RaftStatus, Role};
 use crate::types::TypeConfig;
+use crate::{Member, RaftStatus, Role};
 
 pub(super) type MetricsReceiver = openraft::alias::WatchReceiverOf<TypeConfig, RaftMetrics>;
 

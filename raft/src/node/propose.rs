@@ -14,8 +14,8 @@ use model::history::accounting::{UsageQuery, UsageRecord, UsageTotals};
 use model::jobs::FinishedJob;
 use model::jobs::task::FinishedTask;
 use model::store::{
-    AuditPage, AuditQuery, BoxFuture, CommitResult, FinishedJobPage, FinishedJobQuery,
-    ReplicatedStore, StoreError,
+    AuditPage, AuditQuery, CommitResult, FinishedJobPage, FinishedJobQuery, ReplicatedStore,
+    StoreError,
 };
 use model::{Command, EventBatch, JobId, LogIndex, NodeId, Rejection, Reply, State, TaskId};
 use openraft::ReadPolicy;
@@ -42,9 +42,52 @@ enum Route {
     Unknown,
 }
 
+#[async_trait::async_trait]
 impl ReplicatedStore for RaftNode {
-    fn propose(&self, command: Command) -> BoxFuture<'_, Result<CommitResult, StoreError>> {
-        Box::pin(self.propose_or_forward(command))
+    async fn propose(&self, command: Command) -> Result<CommitResult, StoreError> {
+        self.check_running()?;
+        let has_space = self.has_space_for(&command);
+        let mut encoded = self.encode(&command);
+        if matches!(encoded, Err(Rejection::FailedPrecondition { .. })) {
+            // This head may not have applied the latest cluster version yet.
+            self.barrier().await?;
+            encoded = self.encode(&command);
+        }
+        let command = match encoded {
+            Ok(command) => command,
+            Err(rejection) => {
+                let reply = Reply::Rejected(rejection);
+                return Ok(CommitResult {
+                    index: self.applied(),
+                    reply,
+                });
+            }
+        };
+        let permit = self.0.limiter.try_acquire(command.len());
+        let permit = permit.ok_or(StoreError::Overloaded)?;
+        let deadline = Instant::now() + limits::LEADER_TIMEOUT;
+        loop {
+            let started = Instant::now();
+            let outcome = match self.route() {
+                Route::Local if !has_space => ProposeResponse::NoSpace,
+                Route::Local => self.write(command.clone()).await,
+                Route::Remote { node, addr } => self.forward(node, &addr, command.clone()).await,
+                Route::Unknown => ProposeResponse::NotLeader,
+            };
+            match outcome {
+                ProposeResponse::Applied { index, reply } => {
+                    permit.record(started.elapsed());
+                    return Ok(CommitResult {
+                        index: LogIndex(index),
+                        reply,
+                    });
+                }
+                ProposeResponse::Overloaded => return Err(StoreError::Overloaded),
+                ProposeResponse::NoSpace => return Err(StoreError::NoSpace),
+                ProposeResponse::OutcomeUnknown => return Err(StoreError::OutcomeUnknown),
+                ProposeResponse::NotLeader => self.wait_before_retry(deadline).await?,
+            }
+        }
     }
 
     fn read(&self) -> Arc<State> {
@@ -55,65 +98,84 @@ impl ReplicatedStore for RaftNode {
         self.state_machine().view().index
     }
 
-    fn barrier(&self) -> BoxFuture<'_, Result<LogIndex, StoreError>> {
-        Box::pin(self.wait_linearizable())
-    }
-
-    fn wait_applied(&self, index: LogIndex) -> BoxFuture<'_, LogIndex> {
-        Box::pin(async move {
-            let mut applied = self.state_machine().applied_changes();
-            let found = applied.wait_for(|at| *at > index).await.map(|at| *at);
+    async fn barrier(&self) -> Result<LogIndex, StoreError> {
+        self.check_running()?;
+        let deadline = Instant::now() + limits::BARRIER_TIMEOUT;
+        let index = loop {
+            let found = match self.route() {
+                Route::Local => self.read_index().await,
+                Route::Remote { node, addr } => self.read_index_from(node, &addr).await,
+                Route::Unknown => None,
+            };
             match found {
-                Ok(at) => at,
-                // Dropped: no entry will be applied any more.
-                Err(_) => std::future::pending().await,
+                Some(index) => break LogIndex(index),
+                None => self.wait_before_retry(deadline).await?,
             }
-        })
+        };
+        let mut applied = self.state_machine().applied_changes();
+        let reached = applied.wait_for(|at| *at >= index);
+        match tokio::time::timeout_at(deadline, reached).await {
+            Ok(Ok(at)) => Ok(*at),
+            Ok(Err(_)) => Err(StoreError::Stopped),
+            Err(_) => Err(StoreError::NoLeader),
+        }
     }
 
-    fn finished_job(&self, id: JobId) -> BoxFuture<'_, Result<Option<FinishedJob>, StoreError>> {
-        Box::pin(self.query_history(move |view| finished_jobs::job(view, id)))
+    async fn wait_applied(&self, index: LogIndex) -> LogIndex {
+        let mut applied = self.state_machine().applied_changes();
+        let found = applied.wait_for(|at| *at > index).await.map(|at| *at);
+        match found {
+            Ok(at) => at,
+            // Dropped: no entry will be applied any more.
+            Err(_) => std::future::pending().await,
+        }
     }
 
-    fn purged_job(&self, id: JobId) -> BoxFuture<'_, Result<Option<PurgedJob>, StoreError>> {
-        Box::pin(self.query_history(move |view| finished_jobs::purged_job(view, id)))
+    async fn finished_job(&self, id: JobId) -> Result<Option<FinishedJob>, StoreError> {
+        self.query_history(move |view| finished_jobs::job(view, id))
+            .await
     }
 
-    fn finished_tasks(
+    async fn purged_job(&self, id: JobId) -> Result<Option<PurgedJob>, StoreError> {
+        self.query_history(move |view| finished_jobs::purged_job(view, id))
+            .await
+    }
+
+    async fn finished_tasks(
         &self,
         ids: Vec<TaskId>,
-    ) -> BoxFuture<'_, Result<Vec<Option<FinishedTask>>, StoreError>> {
-        Box::pin(self.query_history(move |view| finished_jobs::tasks(view, &ids)))
+    ) -> Result<Vec<Option<FinishedTask>>, StoreError> {
+        self.query_history(move |view| finished_jobs::tasks(view, &ids))
+            .await
     }
 
-    fn finished_task(&self, id: TaskId) -> BoxFuture<'_, Result<Option<FinishedTask>, StoreError>> {
-        Box::pin(self.query_history(move |view| finished_jobs::task(view, id)))
+    async fn finished_task(&self, id: TaskId) -> Result<Option<FinishedTask>, StoreError> {
+        self.query_history(move |view| finished_jobs::task(view, id))
+            .await
     }
 
-    fn finished_jobs(
-        &self,
-        search: FinishedJobQuery,
-    ) -> BoxFuture<'_, Result<FinishedJobPage, StoreError>> {
-        Box::pin(self.query_history(move |view| finished_jobs::page(view, &search)))
+    async fn finished_jobs(&self, search: FinishedJobQuery) -> Result<FinishedJobPage, StoreError> {
+        self.query_history(move |view| finished_jobs::page(view, &search))
+            .await
     }
 
-    fn events(
+    async fn events(
         &self,
         after: LogIndex,
         limit: usize,
-    ) -> BoxFuture<'_, Result<Option<Vec<EventBatch>>, StoreError>> {
-        Box::pin(self.query(move |view| history::events(view, after, limit)))
+    ) -> Result<Option<Vec<EventBatch>>, StoreError> {
+        self.query(move |view| history::events(view, after, limit))
+            .await
     }
 
-    fn usage(
-        &self,
-        search: UsageQuery,
-    ) -> BoxFuture<'_, Result<BTreeMap<String, UsageTotals>, StoreError>> {
-        Box::pin(self.query_history(move |view| history::usage(view, &search)))
+    async fn usage(&self, search: UsageQuery) -> Result<BTreeMap<String, UsageTotals>, StoreError> {
+        self.query_history(move |view| history::usage(view, &search))
+            .await
     }
 
-    fn audit(&self, search: AuditQuery) -> BoxFuture<'_, Result<AuditPage, StoreError>> {
-        Box::pin(self.query_history(move |view| history::audit(view, &search)))
+    async fn audit(&self, search: AuditQuery) -> Result<AuditPage, StoreError> {
+        self.query_history(move |view| history::audit(view, &search))
+            .await
     }
 
     fn leader(&self) -> Option<NodeId> {
@@ -164,52 +226,6 @@ impl RaftNode {
             ProposeResponse::Overloaded => Err(StoreError::Overloaded),
             ProposeResponse::NoSpace => Err(StoreError::NoSpace),
             ProposeResponse::OutcomeUnknown => Err(StoreError::OutcomeUnknown),
-        }
-    }
-
-    async fn propose_or_forward(&self, command: Command) -> Result<CommitResult, StoreError> {
-        self.check_running()?;
-        let has_space = self.has_space_for(&command);
-        let mut encoded = self.encode(&command);
-        if matches!(encoded, Err(Rejection::FailedPrecondition { .. })) {
-            // This head may not have applied the latest cluster version yet.
-            self.barrier().await?;
-            encoded = self.encode(&command);
-        }
-        let command = match encoded {
-            Ok(command) => command,
-            Err(rejection) => {
-                let reply = Reply::Rejected(rejection);
-                return Ok(CommitResult {
-                    index: self.applied(),
-                    reply,
-                });
-            }
-        };
-        let permit = self.0.limiter.try_acquire(command.len());
-        let permit = permit.ok_or(StoreError::Overloaded)?;
-        let deadline = Instant::now() + limits::LEADER_TIMEOUT;
-        loop {
-            let started = Instant::now();
-            let outcome = match self.route() {
-                Route::Local if !has_space => ProposeResponse::NoSpace,
-                Route::Local => self.write(command.clone()).await,
-                Route::Remote { node, addr } => self.forward(node, &addr, command.clone()).await,
-                Route::Unknown => ProposeResponse::NotLeader,
-            };
-            match outcome {
-                ProposeResponse::Applied { index, reply } => {
-                    permit.record(started.elapsed());
-                    return Ok(CommitResult {
-                        index: LogIndex(index),
-                        reply,
-                    });
-                }
-                ProposeResponse::Overloaded => return Err(StoreError::Overloaded),
-                ProposeResponse::NoSpace => return Err(StoreError::NoSpace),
-                ProposeResponse::OutcomeUnknown => return Err(StoreError::OutcomeUnknown),
-                ProposeResponse::NotLeader => self.wait_before_retry(deadline).await?,
-            }
         }
     }
 
@@ -358,29 +374,6 @@ impl RaftNode {
         let other = changes.wait_for(|now| now.leader.is_some_and(|leader| leader.0 != head));
         if other.await.is_err() {
             std::future::pending::<()>().await;
-        }
-    }
-
-    async fn wait_linearizable(&self) -> Result<LogIndex, StoreError> {
-        self.check_running()?;
-        let deadline = Instant::now() + limits::BARRIER_TIMEOUT;
-        let index = loop {
-            let found = match self.route() {
-                Route::Local => self.read_index().await,
-                Route::Remote { node, addr } => self.read_index_from(node, &addr).await,
-                Route::Unknown => None,
-            };
-            match found {
-                Some(index) => break LogIndex(index),
-                None => self.wait_before_retry(deadline).await?,
-            }
-        };
-        let mut applied = self.state_machine().applied_changes();
-        let reached = applied.wait_for(|at| *at >= index);
-        match tokio::time::timeout_at(deadline, reached).await {
-            Ok(Ok(at)) => Ok(*at),
-            Ok(Err(_)) => Err(StoreError::Stopped),
-            Err(_) => Err(StoreError::NoLeader),
         }
     }
 

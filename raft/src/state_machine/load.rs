@@ -100,7 +100,7 @@ fn cluster_version(db: &Database) -> Result<u8, RaftError> {
     match record.map(|bytes| format::decode::<Meta>(&bytes)) {
         None => Ok(0),
         Some(Ok(Meta { version, .. }) | Err(FormatError::UnknownVersion(version))) => Ok(version),
-        Some(Err(error)) => Err(unreadable(db, Table::Meta.name().into(), error.to_string())),
+        Some(Err(error)) => Err(db.unreadable(Table::Meta.name().into(), error.to_string())),
     }
 }
 
@@ -210,7 +210,7 @@ fn load_table(db: &Database, state: &mut State, table: Table) -> Result<(), Raft
     });
     scanned.map_err(|error| storage(db.path(), error))?;
     match damage {
-        Some((key, reason)) => Err(unreadable(db, key, reason)),
+        Some((key, reason)) => Err(db.unreadable(key, reason)),
         None => Ok(()),
     }
 }
@@ -222,7 +222,7 @@ fn applied(db: &Database) -> Result<AppliedState, RaftError> {
     match found {
         Some(bytes) => {
             let applied = codec::decode(keys::APPLIED, &bytes);
-            applied.map_err(|reason| unreadable(db, "applied".into(), reason))
+            applied.map_err(|reason| db.unreadable("applied".into(), reason))
         }
         None => Ok(AppliedState::default()),
     }
@@ -236,16 +236,8 @@ pub(crate) fn first_event_index(db: &Database) -> Result<u64, RaftError> {
     match found {
         Some(bytes) => {
             let floor = codec::decode(keys::FIRST_EVENT_INDEX, &bytes);
-            floor.map_err(|reason| unreadable(db, "first_event_index".into(), reason))
+            floor.map_err(|reason| db.unreadable("first_event_index".into(), reason))
         }
         None => Ok(0),
-    }
-}
-
-fn unreadable(db: &Database, key: String, reason: String) -> RaftError {
-    RaftError::Unreadable {
-        path: db.path().to_owned(),
-        key,
-        reason,
     }
 }

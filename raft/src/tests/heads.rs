@@ -31,11 +31,11 @@ use transport::tls::{Ca, NodeKey};
 use transport::{Endpoint, Identity};
 
 use super::stores;
+use crate::Role;
 use crate::config::Config;
 use crate::error::RaftError;
 use crate::failpoints::{Failpoint, Failpoints};
 use crate::node::RaftNode;
-use crate::status::Role;
 
 pub(crate) use load::Load;
 

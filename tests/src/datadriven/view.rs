@@ -48,7 +48,7 @@ pub(super) fn run(world: &mut World, name: &str, args: &mut Args) -> Result<Opti
 fn jobs(world: &World) -> Result<String> {
     let state = &world.replica.state;
     let filter = JobFilter::default();
-    let mut jobs: Vec<&Job> = state.active_jobs_page(&filter, None).collect();
+    let mut jobs: Vec<&Job> = state.candidates(&filter, None).collect();
     jobs.reverse();
     let mut lines = Vec::new();
     for job in jobs {

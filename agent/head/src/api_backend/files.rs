@@ -5,16 +5,14 @@ use std::time::Duration;
 
 use api::backend::BackendError;
 use api::backend::files::{
-    ArchiveKind, Content, FileBackend, FileEntry, FileError, FileList, FileRef, OpenFile,
+    ArchiveKind, Content, FileBackend, FileError, FileList, FileRef, OpenFile,
 };
 use api::backend::{LogRequest, LogResponse, LogStart};
 use futures_util::StreamExt;
 use model::NodeId;
-use model::Timestamp;
 use model::files::disk_usage::RemainingQuota;
 use model::files::record::{RecordQuery, log_name};
 use model::nodes::NodeStatus;
-use model::store::BoxFuture;
 use model::store::ReplicatedStore;
 use model::users::FileRoot;
 use tokio::time::timeout;
@@ -120,103 +118,79 @@ impl WorkerFiles {
     }
 }
 
+#[async_trait::async_trait]
 impl FileBackend for WorkerFiles {
-    fn list(
+    async fn list(
         &self,
         file: FileRef,
         after: Option<String>,
         limit: u32,
-    ) -> BoxFuture<'_, Result<FileList, BackendError>> {
-        Box::pin(async move {
-            match self
-                .request(file, FileOperation::List { after, limit })
-                .await?
-            {
-                (FilesResponse::Listed { entries, more }, _) => Ok(FileList {
-                    entries: entries.into_iter().map(file_entry).collect(),
-                    more,
+    ) -> Result<FileList, BackendError> {
+        match self
+            .request(file, FileOperation::List { after, limit })
+            .await?
+        {
+            (FilesResponse::Listed { entries, more }, _) => Ok(FileList { entries, more }),
+            (other, _) => Err(unexpected_response(&other)),
+        }
+    }
+
+    async fn open(&self, file: FileRef) -> Result<OpenFile, BackendError> {
+        match self.request(file, FileOperation::Read).await? {
+            (FilesResponse::Content { length, version }, stream) => Ok(OpenFile {
+                length,
+                version,
+                send: Box::new(move |offset, length| {
+                    content(stream, Some(ByteRange { offset, length }))
                 }),
-                (other, _) => Err(unexpected_response(&other)),
-            }
-        })
+            }),
+            (other, _) => Err(unexpected_response(&other)),
+        }
     }
 
-    fn open(&self, file: FileRef) -> BoxFuture<'_, Result<OpenFile, BackendError>> {
-        Box::pin(async move {
-            match self.request(file, FileOperation::Read).await? {
-                (FilesResponse::Content { length, version }, stream) => Ok(OpenFile {
-                    length,
-                    version,
-                    send: Box::new(move |offset, length| {
-                        content(stream, Some(ByteRange { offset, length }))
-                    }),
-                }),
-                (other, _) => Err(unexpected_response(&other)),
-            }
-        })
+    async fn archive(&self, file: FileRef, kind: ArchiveKind) -> Result<Content, BackendError> {
+        match self.request(file, FileOperation::Archive(kind)).await? {
+            (FilesResponse::Archive, stream) => Ok(content(stream, None)),
+            (other, _) => Err(unexpected_response(&other)),
+        }
     }
 
-    fn archive(
-        &self,
-        file: FileRef,
-        kind: ArchiveKind,
-    ) -> BoxFuture<'_, Result<Content, BackendError>> {
-        Box::pin(async move {
-            match self.request(file, FileOperation::Archive(kind)).await? {
-                (FilesResponse::Archive, stream) => Ok(content(stream, None)),
-                (other, _) => Err(unexpected_response(&other)),
-            }
-        })
-    }
-
-    fn write(
+    async fn write(
         &self,
         file: FileRef,
         limit: u64,
         quotas: Vec<RemainingQuota>,
         content: Content,
-    ) -> BoxFuture<'_, Result<u64, BackendError>> {
-        Box::pin(async move {
-            let operation = FileOperation::Write { limit, quotas };
-            match self.request(file, operation).await? {
-                (FilesResponse::Ready, stream) => upload(stream, content).await,
-                (other, _) => Err(unexpected_response(&other)),
-            }
-        })
+    ) -> Result<u64, BackendError> {
+        let operation = FileOperation::Write { limit, quotas };
+        match self.request(file, operation).await? {
+            (FilesResponse::Ready, stream) => upload(stream, content).await,
+            (other, _) => Err(unexpected_response(&other)),
+        }
     }
 
-    fn records(
-        &self,
-        file: FileRef,
-        query: RecordQuery,
-    ) -> BoxFuture<'_, Result<Content, BackendError>> {
-        Box::pin(async move {
-            match self.request(file, FileOperation::Records(query)).await? {
-                (FilesResponse::Archive, mut stream) => {
-                    stream.receiver.set_limit(FILE_FRAME_MAX);
-                    Ok(content(stream, None))
-                }
-                (other, _) => Err(unexpected_response(&other)),
+    async fn records(&self, file: FileRef, query: RecordQuery) -> Result<Content, BackendError> {
+        match self.request(file, FileOperation::Records(query)).await? {
+            (FilesResponse::Archive, mut stream) => {
+                stream.receiver.set_limit(FILE_FRAME_MAX);
+                Ok(content(stream, None))
             }
-        })
+            (other, _) => Err(unexpected_response(&other)),
+        }
     }
 
-    fn unpack(&self, file: FileRef, archive: Content) -> BoxFuture<'_, Result<u64, BackendError>> {
-        Box::pin(async move {
-            match self.request(file, FileOperation::Unpack).await? {
-                (FilesResponse::Ready, stream) => upload(stream, archive).await,
-                (other, _) => Err(unexpected_response(&other)),
-            }
-        })
+    async fn unpack(&self, file: FileRef, archive: Content) -> Result<u64, BackendError> {
+        match self.request(file, FileOperation::Unpack).await? {
+            (FilesResponse::Ready, stream) => upload(stream, archive).await,
+            (other, _) => Err(unexpected_response(&other)),
+        }
     }
 
-    fn remove(&self, file: FileRef) -> BoxFuture<'_, Result<(), BackendError>> {
-        Box::pin(async move {
-            match self.request(file, FileOperation::Remove).await? {
-                (FilesResponse::Done { .. }, _) => Ok(()),
-                (other, _) => Err(unexpected_response(&other)),
-            }
-        })
+    async fn remove(&self, file: FileRef) -> Result<(), BackendError> {
+        match self.request(file, FileOperation::Remove).await? {
+            (FilesResponse::Done { .. }, _) => Ok(()),
+            (other, _) => Err(unexpected_response(&other)),
+        }
     }
 }
 
@@ -293,15 +267,4 @@ fn file_error(code: message::FileError, message: String) -> BackendError {
         message::FileError::Failed => FileError::Failed,
     };
     BackendError::File(code, message)
-}
-
-fn file_entry(entry: message::FileEntry) -> FileEntry {
-    FileEntry {
-        name: entry.name,
-        kind: entry.kind,
-        size: entry.size,
-        modified: Timestamp(entry.modified_ms),
-        mode: entry.mode,
-        target: entry.target,
-    }
 }

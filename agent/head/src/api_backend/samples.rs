@@ -9,7 +9,6 @@ use futures_util::{StreamExt, stream};
 use model::NodeId;
 use model::jobs::assignment::AttemptRef;
 use model::jobs::usage_series::UsagePoint;
-use model::store::BoxFuture;
 use model::text::truncated;
 use model::users::UserName;
 use transport::Stream;
@@ -38,50 +37,47 @@ impl WorkerSamples {
     }
 }
 
+#[async_trait::async_trait]
 impl SampleBackend for WorkerSamples {
-    fn series(&self, at: AttemptLocation) -> BoxFuture<'_, Result<Vec<UsagePoint>, BackendError>> {
+    async fn series(&self, at: AttemptLocation) -> Result<Vec<UsagePoint>, BackendError> {
         let request = SamplesRequest::Series {
             owner: at.owner,
             attempt: at.attempt,
         };
-        Box::pin(async move { Ok(self.request_points(at.node, request).await?.0) })
+        Ok(self.request_points(at.node, request).await?.0)
     }
 
-    fn follow(
+    async fn follow(
         &self,
         at: AttemptLocation,
         requester: UserName,
-    ) -> BoxFuture<'_, Result<PointStream, BackendError>> {
+    ) -> Result<PointStream, BackendError> {
         let request = SamplesRequest::Follow {
             owner: at.owner,
             requester,
             attempt: at.attempt,
         };
-        Box::pin(async move {
-            let (_, mut stream) = self.request_points(at.node, request).await?;
-            stream.receiver.set_limit(USAGE_POINT_FRAME_MAX);
-            let points = stream::try_unfold(stream, |mut stream| async move {
-                match stream.receiver.receive::<UsagePoint>().await {
-                    Ok(point) => Ok(point.map(|point| (point, stream))),
-                    Err(error) => Err(BackendError::Unreachable(error.to_string())),
-                }
-            });
-            Ok(points.boxed())
-        })
+        let (_, mut stream) = self.request_points(at.node, request).await?;
+        stream.receiver.set_limit(USAGE_POINT_FRAME_MAX);
+        let points = stream::try_unfold(stream, |mut stream| async move {
+            match stream.receiver.receive::<UsagePoint>().await {
+                Ok(point) => Ok(point.map(|point| (point, stream))),
+                Err(error) => Err(BackendError::Unreachable(error.to_string())),
+            }
+        });
+        Ok(points.boxed())
     }
 
-    fn latest(
+    async fn latest(
         &self,
         node: NodeId,
         attempts: Vec<AttemptRef>,
-    ) -> BoxFuture<'_, Result<Vec<Option<UsagePoint>>, BackendError>> {
+    ) -> Result<Vec<Option<UsagePoint>>, BackendError> {
         let request = StreamRequest::Samples(SamplesRequest::Latest(attempts));
-        Box::pin(async move {
-            match worker_client::call(&self.0, node, request).await?.0 {
-                SamplesResponse::Latest(points) => Ok(points),
-                SamplesResponse::Points(_) | SamplesResponse::Busy(_) => Err(unexpected_response()),
-            }
-        })
+        match worker_client::call(&self.0, node, request).await?.0 {
+            SamplesResponse::Latest(points) => Ok(points),
+            SamplesResponse::Points(_) | SamplesResponse::Busy(_) => Err(unexpected_response()),
+        }
     }
 }
 

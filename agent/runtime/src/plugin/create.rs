@@ -44,7 +44,7 @@ impl PluginRuntime {
         attempt_dir: &AttemptDir,
     ) -> Result<(), RuntimeError> {
         for older in older_attempts(&self.attempts()?, attempt_dir)? {
-            self.remove_attempt(&older).await?;
+            crate::Runtime::remove(self, &older).await?;
         }
         if self.status(attempt_dir.attempt_ref()).await?.is_some() {
             return Ok(());

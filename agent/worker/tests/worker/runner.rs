@@ -13,7 +13,6 @@ use model::jobs::assignment::{Assignment, AttemptEvent, AttemptRef, StopCause, S
 use model::jobs::attempt::{ExitStatus, StartInfo, Usage};
 use model::nodes::RuntimeKind;
 use model::sessions::PortBinding;
-use model::store::BoxFuture;
 use model::{ClusterId, FencingToken, JobId, Millis};
 use runtime::Runtime;
 use runtime::mock::MockRuntime;
@@ -43,89 +42,69 @@ const PORT: PortBinding = PortBinding {
     host: 20_001,
 };
 
+#[async_trait::async_trait]
 impl Runtime for FaultyRuntime {
     fn kind(&self) -> RuntimeKind {
         self.inner.kind()
     }
-    fn create<'a>(
-        &'a self,
-        assignment: &'a Assignment,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        self.inner.create(assignment, attempt_dir)
+    async fn create(
+        &self,
+        assignment: &Assignment,
+        attempt_dir: &AttemptDir,
+    ) -> Result<(), RuntimeError> {
+        self.inner.create(assignment, attempt_dir).await
     }
-    fn start<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<StartInfo, RuntimeError>> {
-        self.inner.start(attempt_dir)
+    async fn start(&self, attempt_dir: &AttemptDir) -> Result<StartInfo, RuntimeError> {
+        self.inner.start(attempt_dir).await
     }
-    fn ports<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Vec<PortBinding>, RuntimeError>> {
+    async fn ports(&self, attempt_dir: &AttemptDir) -> Result<Vec<PortBinding>, RuntimeError> {
         self.port_calls.send_modify(|count| *count += 1);
         if self.hangs.load(Ordering::Acquire) {
             let call = "inspect";
-            return Box::pin(async move { Err(RuntimeError::TimedOut { call, seconds: 10 }) });
+            return Err(RuntimeError::TimedOut { call, seconds: 10 });
         }
         let _ = attempt_dir;
-        Box::pin(async { Ok(vec![PORT]) })
+        Ok(vec![PORT])
     }
-    fn wait<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<ExitStatus, RuntimeError>> {
-        self.inner.wait(attempt_dir)
+    async fn wait(&self, attempt_dir: &AttemptDir) -> Result<ExitStatus, RuntimeError> {
+        self.inner.wait(attempt_dir).await
     }
-    fn missing_output<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Option<String>, RuntimeError>> {
-        self.inner.missing_output(attempt_dir)
+    async fn missing_output(
+        &self,
+        attempt_dir: &AttemptDir,
+    ) -> Result<Option<String>, RuntimeError> {
+        self.inner.missing_output(attempt_dir).await
     }
-    fn signal<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-        signal: Signal,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
+    async fn signal(&self, attempt_dir: &AttemptDir, signal: Signal) -> Result<(), RuntimeError> {
         self.signals.send_modify(|count| *count += 1);
         if self.hangs.load(Ordering::Acquire) {
             let call = "kill";
-            return Box::pin(async move { Err(RuntimeError::TimedOut { call, seconds: 10 }) });
+            return Err(RuntimeError::TimedOut { call, seconds: 10 });
         }
-        self.inner.signal(attempt_dir, signal)
+        self.inner.signal(attempt_dir, signal).await
     }
-    fn inspect<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Option<ContainerStatus>, RuntimeError>> {
-        self.inner.inspect(attempt_dir)
+    async fn inspect(
+        &self,
+        attempt_dir: &AttemptDir,
+    ) -> Result<Option<ContainerStatus>, RuntimeError> {
+        self.inner.inspect(attempt_dir).await
     }
-    fn list(&self) -> BoxFuture<'_, Result<Vec<ContainerStatus>, RuntimeError>> {
-        self.inner.list()
+    async fn list(&self) -> Result<Vec<ContainerStatus>, RuntimeError> {
+        self.inner.list().await
     }
-    fn usage<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Usage, RuntimeError>> {
+    async fn usage(&self, attempt_dir: &AttemptDir) -> Result<Usage, RuntimeError> {
         let mut usage_hangs = self.usage_hangs.subscribe();
-        Box::pin(async move {
-            usage_hangs
-                .wait_for(|usage_hangs| !usage_hangs)
-                .await
-                .unwrap();
-            self.inner.usage(attempt_dir).await
-        })
+        usage_hangs
+            .wait_for(|usage_hangs| !usage_hangs)
+            .await
+            .unwrap();
+        self.inner.usage(attempt_dir).await
     }
-    fn remove<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        self.inner.remove(attempt_dir)
+    async fn remove(&self, attempt_dir: &AttemptDir) -> Result<(), RuntimeError> {
+        self.inner.remove(attempt_dir).await
     }
-    fn probe(&self) -> BoxFuture<'_, Result<(), RuntimeError>> {
-        self.inner.probe()
+    async fn probe(&self) -> Result<(), RuntimeError> {
+        self.inner.probe().await
     }
 }
 

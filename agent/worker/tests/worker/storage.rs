@@ -19,7 +19,6 @@ use agent_core::session_state::SessionState;
 use model::jobs::assignment::{Assignment, AttemptEvent, AttemptRef, ExitReport};
 use model::jobs::attempt::{ExitStatus, Outcome, StartInfo, Usage};
 use model::nodes::RuntimeKind;
-use model::store::BoxFuture;
 use model::{AttemptId, ClusterId, FencingToken, JobId};
 use runtime::Runtime;
 use runtime::mock::MockRuntime;
@@ -37,66 +36,51 @@ const CLUSTER: ClusterId = ClusterId([1; 16]);
 /// The mock runtime, for attempts that need a directory.
 struct MockWithDirectory(MockRuntime);
 
+#[async_trait::async_trait]
 impl Runtime for MockWithDirectory {
     fn kind(&self) -> RuntimeKind {
         self.0.kind()
     }
-    fn create<'a>(
-        &'a self,
-        assignment: &'a Assignment,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
+    async fn create(
+        &self,
+        assignment: &Assignment,
+        attempt_dir: &AttemptDir,
+    ) -> Result<(), RuntimeError> {
         assert!(attempt_dir.work().is_dir(), "{attempt_dir:?}");
-        self.0.create(assignment, attempt_dir)
+        self.0.create(assignment, attempt_dir).await
     }
-    fn start<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<StartInfo, RuntimeError>> {
-        self.0.start(attempt_dir)
+    async fn start(&self, attempt_dir: &AttemptDir) -> Result<StartInfo, RuntimeError> {
+        self.0.start(attempt_dir).await
     }
-    fn wait<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<ExitStatus, RuntimeError>> {
-        self.0.wait(attempt_dir)
+    async fn wait(&self, attempt_dir: &AttemptDir) -> Result<ExitStatus, RuntimeError> {
+        self.0.wait(attempt_dir).await
     }
-    fn missing_output<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Option<String>, RuntimeError>> {
-        self.0.missing_output(attempt_dir)
+    async fn missing_output(
+        &self,
+        attempt_dir: &AttemptDir,
+    ) -> Result<Option<String>, RuntimeError> {
+        self.0.missing_output(attempt_dir).await
     }
-    fn signal<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-        signal: Signal,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        self.0.signal(attempt_dir, signal)
+    async fn signal(&self, attempt_dir: &AttemptDir, signal: Signal) -> Result<(), RuntimeError> {
+        self.0.signal(attempt_dir, signal).await
     }
-    fn inspect<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Option<ContainerStatus>, RuntimeError>> {
-        self.0.inspect(attempt_dir)
+    async fn inspect(
+        &self,
+        attempt_dir: &AttemptDir,
+    ) -> Result<Option<ContainerStatus>, RuntimeError> {
+        self.0.inspect(attempt_dir).await
     }
-    fn list(&self) -> BoxFuture<'_, Result<Vec<ContainerStatus>, RuntimeError>> {
-        self.0.list()
+    async fn list(&self) -> Result<Vec<ContainerStatus>, RuntimeError> {
+        self.0.list().await
     }
-    fn usage<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<Usage, RuntimeError>> {
-        self.0.usage(attempt_dir)
+    async fn usage(&self, attempt_dir: &AttemptDir) -> Result<Usage, RuntimeError> {
+        self.0.usage(attempt_dir).await
     }
-    fn remove<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        self.0.remove(attempt_dir)
+    async fn remove(&self, attempt_dir: &AttemptDir) -> Result<(), RuntimeError> {
+        self.0.remove(attempt_dir).await
     }
-    fn probe(&self) -> BoxFuture<'_, Result<(), RuntimeError>> {
-        self.0.probe()
+    async fn probe(&self) -> Result<(), RuntimeError> {
+        self.0.probe().await
     }
 }
 

@@ -45,25 +45,17 @@ impl MockProvider {
     }
 }
 
+#[async_trait::async_trait]
 impl IdentityProvider for MockProvider {
-    fn authenticate<'a>(
-        &'a self,
-        login: &'a str,
-        password: &'a str,
-    ) -> BoxFuture<'a, Result<Account, IdentityError>> {
-        Box::pin(async move {
-            let account = self.respond(login)?;
-            account
-                .filter(|_| password == "right")
-                .ok_or(IdentityError::InvalidCredentials)
-        })
+    async fn authenticate(&self, login: &str, password: &str) -> Result<Account, IdentityError> {
+        let account = self.respond(login)?;
+        account
+            .filter(|_| password == "right")
+            .ok_or(IdentityError::InvalidCredentials)
     }
 
-    fn lookup<'a>(
-        &'a self,
-        login: &'a str,
-    ) -> BoxFuture<'a, Result<Option<Account>, IdentityError>> {
-        Box::pin(async move { self.respond(login) })
+    async fn lookup(&self, login: &str) -> Result<Option<Account>, IdentityError> {
+        self.respond(login)
     }
 }
 

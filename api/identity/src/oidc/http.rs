@@ -7,8 +7,8 @@ use openidconnect::{AsyncHttpClient, HttpRequest, HttpResponse};
 use reqwest::Certificate;
 
 use super::OidcSettings;
+use crate::IdentityError;
 use crate::limits::RESPONSE_BYTES_MAX;
-use crate::{BoxFuture, IdentityError};
 
 pub(super) struct Http(reqwest::Client);
 
@@ -40,7 +40,7 @@ impl Http {
 
 impl<'a> AsyncHttpClient<'a> for Http {
     type Error = io::Error;
-    type Future = BoxFuture<'a, io::Result<HttpResponse>>;
+    type Future = std::pin::Pin<Box<dyn Future<Output = io::Result<HttpResponse>> + Send + 'a>>;
 
     fn call(&'a self, request: HttpRequest) -> Self::Future {
         Box::pin(async move {

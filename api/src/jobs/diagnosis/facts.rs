@@ -30,7 +30,8 @@ pub(super) struct Run {
 }
 
 /// Something that can differ between jobs. Without other evidence, the first is suspected first.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub(super) enum Subject {
     Script,
     Files,
@@ -176,32 +177,7 @@ impl Run {
 
 impl Subject {
     pub(super) fn code(&self) -> &'static str {
-        match self {
-            Subject::Variable(_) => "variable",
-            Subject::Script => "script",
-            Subject::Files => "files",
-            Subject::Image => "image",
-            Subject::ImageDigest => "image_digest",
-            Subject::Environment => "environment",
-            Subject::Volumes => "volumes",
-            Subject::Secrets => "secrets",
-            Subject::Network => "network",
-            Subject::Root => "root",
-            Subject::Entrypoint => "entrypoint",
-            Subject::Gpus => "gpus",
-            Subject::Command => "command",
-            Subject::Inputs => "inputs",
-            Subject::Entries => "entries",
-            Subject::Workdir => "workdir",
-            Subject::Outputs => "outputs",
-            Subject::Memory => "memory",
-            Subject::TimeLimit => "time_limit",
-            Subject::DiskLimit => "disk_limit",
-            Subject::OutputLimit => "output_limit",
-            Subject::Cpu => "cpu",
-            Subject::Queue => "queue",
-            Subject::Node => "node",
-        }
+        self.into()
     }
 }
 

@@ -10,7 +10,6 @@ use crate::cluster::health::checks::{CHECKS, Observed};
 use crate::convert::cpu;
 use crate::limits::NODE_METRICS_MAX;
 use crate::metrics::{Family, Labels, Values};
-use crate::nodes::status_name;
 
 const ALLOCATED: &str = "The part that is allocated to jobs on the node.";
 
@@ -45,7 +44,7 @@ pub(super) fn each_node(state: &State) -> [Family; 11] {
     let info = nodes.iter().map(|node| {
         let labels: Labels = vec![
             ("node", node.name.clone()),
-            ("status", status_name(node.status).into()),
+            ("status", node.status.as_str().into()),
             ("version", node.info.version.clone()),
         ];
         (labels, 1.0)

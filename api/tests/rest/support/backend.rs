@@ -22,7 +22,7 @@ use model::jobs::assignment::AttemptRef;
 use model::jobs::attempt::Usage;
 use model::jobs::usage_series::UsagePoint;
 use model::nodes::NodeRole;
-use model::store::{BoxFuture, ReplicatedStore};
+use model::store::ReplicatedStore;
 use model::users::{TokenId, UserName};
 use model::{AttemptId, LogIndex, NodeId, Timestamp};
 use tokio::sync::mpsc;
@@ -112,6 +112,7 @@ impl MockBackend {
     }
 }
 
+#[async_trait::async_trait]
 impl Backend for MockBackend {
     fn store(&self) -> Arc<dyn ReplicatedStore> {
         self.store.clone()
@@ -121,56 +122,49 @@ impl Backend for MockBackend {
         *self.now.lock().unwrap()
     }
 
-    fn open_log(&self, request: LogRequest) -> BoxFuture<'_, Result<LogResponse, BackendError>> {
-        Box::pin(async move {
-            self.requested.lock().unwrap().push(request.clone());
-            self.hang_or_panic().await;
-            if let Some(receiver) = self.follow.lock().unwrap().take() {
-                let next = |mut receiver: mpsc::Receiver<_>| async move {
-                    let chunk = receiver.recv().await?;
-                    Some((chunk, receiver))
-                };
-                let (offset, chunks) = (0, Box::pin(stream::unfold(receiver, next)));
-                return Ok(LogResponse { offset, chunks });
-            }
-            let stdout = self.output.lock().unwrap().clone()?;
-            let bytes = match request.stream {
-                LogStream::Stdout => stdout,
-                LogStream::Stderr => self.stderr.lock().unwrap().clone().unwrap_or(stdout),
+    async fn open_log(&self, request: LogRequest) -> Result<LogResponse, BackendError> {
+        self.requested.lock().unwrap().push(request.clone());
+        self.hang_or_panic().await;
+        if let Some(receiver) = self.follow.lock().unwrap().take() {
+            let next = |mut receiver: mpsc::Receiver<_>| async move {
+                let chunk = receiver.recv().await?;
+                Some((chunk, receiver))
             };
-            let length = bytes.len() as u64;
-            let offset = match request.position {
-                LogStart::Offset(offset) => offset.min(length),
-                LogStart::BeforeEnd(count) => length.saturating_sub(count),
-            };
-            let rest = bytes[usize::try_from(offset).unwrap()..].to_vec();
-            let chunks: Vec<_> = rest
-                .chunks(3)
-                .map(|c| Ok(Bytes::copy_from_slice(c)))
-                .collect();
-            Ok(LogResponse {
-                offset,
-                chunks: Box::pin(stream::iter(chunks)),
-            })
+            let (offset, chunks) = (0, Box::pin(stream::unfold(receiver, next)));
+            return Ok(LogResponse { offset, chunks });
+        }
+        let stdout = self.output.lock().unwrap().clone()?;
+        let bytes = match request.stream {
+            LogStream::Stdout => stdout,
+            LogStream::Stderr => self.stderr.lock().unwrap().clone().unwrap_or(stdout),
+        };
+        let length = bytes.len() as u64;
+        let offset = match request.position {
+            LogStart::Offset(offset) => offset.min(length),
+            LogStart::BeforeEnd(count) => length.saturating_sub(count),
+        };
+        let rest = bytes[usize::try_from(offset).unwrap()..].to_vec();
+        let chunks: Vec<_> = rest
+            .chunks(3)
+            .map(|c| Ok(Bytes::copy_from_slice(c)))
+            .collect();
+        Ok(LogResponse {
+            offset,
+            chunks: Box::pin(stream::iter(chunks)),
         })
     }
 
-    fn open_session(
-        &self,
-        request: OpenSession,
-    ) -> BoxFuture<'_, Result<NodeSession, SessionError>> {
-        Box::pin(async move {
-            let node = self.sessions.lock().unwrap().clone();
-            let (sender, mut output) = mpsc::channel(1);
-            let info = SessionInfo {
-                attempt: request.attempt.to_string(),
-                ..SessionInfo::default()
-            };
-            let node = node.ok_or(SessionError::NotRunning)?;
-            node.send((request, sender)).unwrap();
-            let output = Box::pin(stream::poll_fn(move |context| output.poll_recv(context)));
-            Ok(NodeSession { info, output })
-        })
+    async fn open_session(&self, request: OpenSession) -> Result<NodeSession, SessionError> {
+        let node = self.sessions.lock().unwrap().clone();
+        let (sender, mut output) = mpsc::channel(1);
+        let info = SessionInfo {
+            attempt: request.attempt.to_string(),
+            ..SessionInfo::default()
+        };
+        let node = node.ok_or(SessionError::NotRunning)?;
+        node.send((request, sender)).unwrap();
+        let output = Box::pin(stream::poll_fn(move |context| output.poll_recv(context)));
+        Ok(NodeSession { info, output })
     }
 
     fn uploads(&self) -> &dyn UploadBackend {
@@ -185,50 +179,45 @@ impl Backend for MockBackend {
         self
     }
 
-    fn usage(
+    async fn usage(
         &self,
         _: AttemptId,
         _: NodeId,
         owner: UserName,
-    ) -> BoxFuture<'_, Result<Option<Usage>, BackendError>> {
+    ) -> Result<Option<Usage>, BackendError> {
         self.usage_requests.lock().unwrap().push(owner);
         let usage = self.usage.lock().unwrap().clone();
-        Box::pin(async move {
-            self.hang_or_panic().await;
-            usage
-        })
+        self.hang_or_panic().await;
+        usage
     }
 
-    fn diagnostics(&self, _: NodeId) -> BoxFuture<'_, Result<NodeDiagnostics, BackendError>> {
-        Box::pin(async { Ok(NodeDiagnostics::default()) })
+    async fn diagnostics(&self, _: NodeId) -> Result<NodeDiagnostics, BackendError> {
+        Ok(NodeDiagnostics::default())
     }
 
-    fn images(&self, node: NodeId) -> BoxFuture<'_, Option<ImageSizes>> {
-        Box::pin(async move {
-            self.hang_or_panic().await;
-            self.images.lock().unwrap().get(&node).cloned()
-        })
+    async fn images(&self, node: NodeId) -> Option<ImageSizes> {
+        self.hang_or_panic().await;
+        self.images.lock().unwrap().get(&node).cloned()
     }
 
-    fn check_clock(&self) -> BoxFuture<'_, bool> {
-        Box::pin(async { *self.is_clock_confirmed.lock().unwrap() })
+    async fn check_clock(&self) -> bool {
+        *self.is_clock_confirmed.lock().unwrap()
     }
 
     fn counters(&self) -> Counters {
         self.counters.lock().unwrap().clone()
     }
 
-    fn state_hash(&self) -> BoxFuture<'_, Result<(LogIndex, [u8; 32]), BackendError>> {
-        Box::pin(async { Ok((LogIndex(9), [0xab; 32])) })
+    async fn state_hash(&self) -> Result<(LogIndex, [u8; 32]), BackendError> {
+        Ok((LogIndex(9), [0xab; 32]))
     }
 
-    fn save_snapshot(
+    async fn save_snapshot(
         &self,
         _: String,
         _: bool,
-    ) -> BoxFuture<'_, Result<api::backend::SnapshotStream, BackendError>> {
-        let content: api::backend::SnapshotStream = Box::pin(futures_util::stream::empty());
-        Box::pin(async { Ok(content) })
+    ) -> Result<api::backend::SnapshotStream, BackendError> {
+        Ok(Box::pin(futures_util::stream::empty()))
     }
 
     fn raft_status(&self) -> RaftStatus {
@@ -236,7 +225,7 @@ impl Backend for MockBackend {
             node: FIRST_HEAD_ID,
             addr: "head1.lab:8444".into(),
             voter: true,
-            matched: Some(LogIndex(9)),
+            matched: Some(9),
             lag: Some(0),
         };
         RaftStatus {
@@ -255,16 +244,14 @@ impl Backend for MockBackend {
         }
     }
 
-    fn is_history_source(&self, node: NodeId) -> BoxFuture<'_, bool> {
-        Box::pin(async move { *self.history_source.lock().unwrap() == Some(node) })
+    async fn is_history_source(&self, node: NodeId) -> bool {
+        *self.history_source.lock().unwrap() == Some(node)
     }
 
-    fn transfer_leadership(&self, _: Option<NodeId>) -> BoxFuture<'_, Result<(), BackendError>> {
+    async fn transfer_leadership(&self, _: Option<NodeId>) -> Result<(), BackendError> {
         let result = self.transfer.lock().unwrap().clone();
-        Box::pin(async move {
-            self.hang_or_panic().await;
-            result
-        })
+        self.hang_or_panic().await;
+        result
     }
 
     /// Inverts the bytes. Not secure, but shows that no secret is stored in plain text.
@@ -332,43 +319,31 @@ fn sample(attempt: AttemptId) -> UsagePoint {
     }
 }
 
+#[async_trait::async_trait]
 impl SampleBackend for MockBackend {
-    fn series(&self, at: AttemptLocation) -> BoxFuture<'_, Result<Vec<UsagePoint>, BackendError>> {
-        Box::pin(async move {
-            self.hang_or_panic().await;
-            Ok(vec![sample(at.attempt)])
-        })
+    async fn series(&self, at: AttemptLocation) -> Result<Vec<UsagePoint>, BackendError> {
+        self.hang_or_panic().await;
+        Ok(vec![sample(at.attempt)])
     }
 
-    fn follow(
-        &self,
-        at: AttemptLocation,
-        _: UserName,
-    ) -> BoxFuture<'_, Result<PointStream, BackendError>> {
-        Box::pin(async move {
-            let points = self.series(at).await?.into_iter().map(Ok);
-            Ok(Box::pin(stream::iter(points)) as PointStream)
-        })
+    async fn follow(&self, at: AttemptLocation, _: UserName) -> Result<PointStream, BackendError> {
+        let points = self.series(at).await?.into_iter().map(Ok);
+        Ok(Box::pin(stream::iter(points)) as PointStream)
     }
 
-    fn latest(
+    async fn latest(
         &self,
         _: NodeId,
         attempts: Vec<AttemptRef>,
-    ) -> BoxFuture<'_, Result<Vec<Option<UsagePoint>>, BackendError>> {
-        Box::pin(async move {
-            self.hang_or_panic().await;
-            Ok(attempts.iter().map(|it| Some(sample(it.attempt))).collect())
-        })
+    ) -> Result<Vec<Option<UsagePoint>>, BackendError> {
+        self.hang_or_panic().await;
+        Ok(attempts.iter().map(|it| Some(sample(it.attempt))).collect())
     }
 }
 
+#[async_trait::async_trait]
 impl UploadBackend for MockBackend {
-    fn missing(
-        &self,
-        user: UserName,
-        id: Digest,
-    ) -> BoxFuture<'_, Result<Vec<Blob>, BackendError>> {
+    async fn missing(&self, user: UserName, id: Digest) -> Result<Vec<Blob>, BackendError> {
         let state = self.store().read();
         let stored = self.files.blobs.lock().unwrap();
         let missing = state
@@ -378,40 +353,35 @@ impl UploadBackend for MockBackend {
             .blobs()
             .filter(|blob| !stored.contains_key(&(user.clone(), *blob)))
             .collect();
-        Box::pin(async { Ok(missing) })
+        Ok(missing)
     }
 
-    fn write(
-        &self,
-        user: UserName,
-        blob: Blob,
-        content: Bytes,
-    ) -> BoxFuture<'_, Result<(), BackendError>> {
+    async fn write(&self, user: UserName, blob: Blob, content: Bytes) -> Result<(), BackendError> {
         self.files
             .blobs
             .lock()
             .unwrap()
             .insert((user, blob), content);
-        Box::pin(async { Ok(()) })
+        Ok(())
     }
 
-    fn read(&self, user: UserName, blob: Blob) -> BoxFuture<'_, Result<Bytes, BackendError>> {
+    async fn read(&self, user: UserName, blob: Blob) -> Result<Bytes, BackendError> {
         let content = self.files.blobs.lock().unwrap().get(&(user, blob)).cloned();
-        Box::pin(async { content.ok_or(BackendError::Missing) })
+        content.ok_or(BackendError::Missing)
     }
 
-    fn backlog_of(&self, _: NodeId) -> BoxFuture<'_, Option<Backlog>> {
-        Box::pin(async { Some(self.counters.lock().unwrap().backlog) })
+    async fn backlog_of(&self, _: NodeId) -> Option<Backlog> {
+        Some(self.counters.lock().unwrap().backlog)
     }
 
     /// The first head has all blobs, and the others have none.
-    fn only_on(&self, head: NodeId, _: BTreeSet<NodeId>) -> BoxFuture<'_, Blobs> {
+    async fn only_on(&self, head: NodeId, _: BTreeSet<NodeId>) -> Blobs {
         let stored = self.files.blobs.lock().unwrap();
-        let blobs = stored
+
+        stored
             .keys()
             .filter(|_| head == FIRST_HEAD_ID)
             .cloned()
-            .collect();
-        Box::pin(async { blobs })
+            .collect()
     }
 }

@@ -12,7 +12,6 @@ use futures_util::{StreamExt, stream};
 use model::files::disk_usage::RemainingQuota;
 use model::files::record::{Record, RecordKind, RecordQuery, Section, log_name};
 use model::files::upload::Blob;
-use model::store::BoxFuture;
 use model::users::UserName;
 
 use super::NOW;
@@ -50,156 +49,137 @@ fn missing(path: &str) -> BackendError {
     BackendError::File(FileError::Missing, format!("`{path}`: no such file"))
 }
 
+#[async_trait::async_trait]
 impl FileBackend for MockFiles {
-    fn list(
+    async fn list(
         &self,
         at: FileRef,
         after: Option<String>,
         limit: u32,
-    ) -> BoxFuture<'_, Result<FileList, BackendError>> {
+    ) -> Result<FileList, BackendError> {
         let stored = self.stored(&at);
-        Box::pin(async move {
-            let limit = usize::try_from(limit).unwrap();
-            let files = stored?.into_iter();
-            let mut entries: Vec<FileEntry> = files
-                .filter(|(name, _)| after.as_ref().is_none_or(|after| name > after))
-                .map(|(name, content)| FileEntry {
-                    name,
-                    kind: FileKind::File,
-                    size: content.len() as u64,
-                    modified: NOW,
-                    mode: 0o640,
-                    target: None,
-                })
-                .collect();
-            let more = entries.len() > limit;
-            entries.truncate(limit);
-            Ok(FileList { entries, more })
-        })
+        let limit = usize::try_from(limit).unwrap();
+        let files = stored?.into_iter();
+        let mut entries: Vec<FileEntry> = files
+            .filter(|(name, _)| after.as_ref().is_none_or(|after| name > after))
+            .map(|(name, content)| FileEntry {
+                name,
+                kind: FileKind::File,
+                size: content.len() as u64,
+                modified_ms: NOW.0,
+                mode: 0o640,
+                target: None,
+            })
+            .collect();
+        let more = entries.len() > limit;
+        entries.truncate(limit);
+        Ok(FileList { entries, more })
     }
 
-    fn open(&self, at: FileRef) -> BoxFuture<'_, Result<OpenFile, BackendError>> {
+    async fn open(&self, at: FileRef) -> Result<OpenFile, BackendError> {
         let stored = self.stored(&at);
         let fail_after = *self.fail_after_bytes.lock().unwrap();
-        Box::pin(async move {
-            let content = stored?.remove(&at.path).ok_or_else(|| missing(&at.path))?;
-            let length = content.len() as u64;
-            let version = content.iter().map(|byte| u64::from(*byte)).sum();
-            let send = move |offset, length| -> Content {
-                let begin = usize::try_from(offset).unwrap();
-                let end = begin + usize::try_from(length).unwrap();
-                let range = &content[begin..end];
-                let sent = fail_after.unwrap_or(range.len()).min(range.len());
-                let mut chunks: Vec<_> = range[..sent]
-                    .chunks(3)
-                    .map(Bytes::copy_from_slice)
-                    .map(Ok)
-                    .collect();
-                if sent < range.len() {
-                    chunks.push(Err(BackendError::Unreachable("connection lost".into())));
-                }
-                Box::pin(stream::iter(chunks))
-            };
-            Ok(OpenFile {
-                length,
-                version,
-                send: Box::new(send),
-            })
+        let content = stored?.remove(&at.path).ok_or_else(|| missing(&at.path))?;
+        let length = content.len() as u64;
+        let version = content.iter().map(|byte| u64::from(*byte)).sum();
+        let send = move |offset, length| -> Content {
+            let begin = usize::try_from(offset).unwrap();
+            let end = begin + usize::try_from(length).unwrap();
+            let range = &content[begin..end];
+            let sent = fail_after.unwrap_or(range.len()).min(range.len());
+            let mut chunks: Vec<_> = range[..sent]
+                .chunks(3)
+                .map(Bytes::copy_from_slice)
+                .map(Ok)
+                .collect();
+            if sent < range.len() {
+                chunks.push(Err(BackendError::Unreachable("connection lost".into())));
+            }
+            Box::pin(stream::iter(chunks))
+        };
+        Ok(OpenFile {
+            length,
+            version,
+            send: Box::new(send),
         })
     }
 
-    fn archive(
-        &self,
-        at: FileRef,
-        kind: ArchiveKind,
-    ) -> BoxFuture<'_, Result<Content, BackendError>> {
+    async fn archive(&self, at: FileRef, kind: ArchiveKind) -> Result<Content, BackendError> {
         let stored = self.stored(&at);
-        Box::pin(async move {
-            stored?;
-            let content: Content = Box::pin(stream::iter([Ok(Bytes::from(format!("{kind:?}")))]));
-            Ok(content)
-        })
+        stored?;
+        let content: Content = Box::pin(stream::iter([Ok(Bytes::from(format!("{kind:?}")))]));
+        Ok(content)
     }
 
-    fn write(
+    async fn write(
         &self,
         at: FileRef,
         limit: u64,
         _quotas: Vec<RemainingQuota>,
         mut content: Content,
-    ) -> BoxFuture<'_, Result<u64, BackendError>> {
+    ) -> Result<u64, BackendError> {
         let stored = self.stored(&at);
-        Box::pin(async move {
-            let mut stored = stored?;
-            let mut data = Vec::new();
-            while let Some(chunk) = content.next().await {
-                data.extend_from_slice(&chunk?);
-            }
-            let bytes = data.len() as u64;
-            assert!(bytes <= limit);
-            stored.insert(at.path, data);
-            *self.files.lock().unwrap() = Ok(stored);
-            Ok(bytes)
-        })
+        let mut stored = stored?;
+        let mut data = Vec::new();
+        while let Some(chunk) = content.next().await {
+            data.extend_from_slice(&chunk?);
+        }
+        let bytes = data.len() as u64;
+        assert!(bytes <= limit);
+        stored.insert(at.path, data);
+        *self.files.lock().unwrap() = Ok(stored);
+        Ok(bytes)
     }
 
-    fn remove(&self, at: FileRef) -> BoxFuture<'_, Result<(), BackendError>> {
+    async fn remove(&self, at: FileRef) -> Result<(), BackendError> {
         let stored = self.stored(&at);
-        Box::pin(async move {
-            let mut stored = stored?;
-            stored.remove(&at.path).ok_or_else(|| missing(&at.path))?;
-            *self.files.lock().unwrap() = Ok(stored);
-            Ok(())
-        })
+        let mut stored = stored?;
+        stored.remove(&at.path).ok_or_else(|| missing(&at.path))?;
+        *self.files.lock().unwrap() = Ok(stored);
+        Ok(())
     }
 
     /// Sends whole files, in one frame for each attempt.
-    fn records(
-        &self,
-        at: FileRef,
-        query: RecordQuery,
-    ) -> BoxFuture<'_, Result<Content, BackendError>> {
+    async fn records(&self, at: FileRef, query: RecordQuery) -> Result<Content, BackendError> {
         let stored = self.stored(&at);
-        Box::pin(async move {
-            let stored = stored?;
-            let mut paths = Vec::from_iter(query.logs.iter().map(|log| log_name(*log).to_owned()));
-            if paths.is_empty() {
-                paths.extend(
-                    stored
-                        .keys()
-                        .filter(|path| path.starts_with(&at.path))
-                        .cloned(),
-                );
-            }
-            let mut frame = Vec::new();
-            for path in paths {
-                let Some(content) = stored.get(&path) else {
-                    continue;
-                };
-                let section = Section {
-                    length: content.len(),
-                    size: content.len() as u64,
-                    ..Section::default()
-                };
-                Record {
-                    path,
-                    kind: RecordKind::File(section),
-                }
-                .encode(&mut frame);
-                frame.extend(content);
-            }
+        let stored = stored?;
+        let mut paths = Vec::from_iter(query.logs.iter().map(|log| log_name(*log).to_owned()));
+        if paths.is_empty() {
+            paths.extend(
+                stored
+                    .keys()
+                    .filter(|path| path.starts_with(&at.path))
+                    .cloned(),
+            );
+        }
+        let mut frame = Vec::new();
+        for path in paths {
+            let Some(content) = stored.get(&path) else {
+                continue;
+            };
+            let section = Section {
+                length: content.len(),
+                size: content.len() as u64,
+                ..Section::default()
+            };
             Record {
-                path: String::new(),
-                kind: RecordKind::End,
+                path,
+                kind: RecordKind::File(section),
             }
             .encode(&mut frame);
-            let frames = vec![Ok(Bytes::from(frame)); query.further.len() + 1];
-            Ok(Box::pin(futures_util::stream::iter(frames)) as Content)
-        })
+            frame.extend(content);
+        }
+        Record {
+            path: String::new(),
+            kind: RecordKind::End,
+        }
+        .encode(&mut frame);
+        let frames = vec![Ok(Bytes::from(frame)); query.further.len() + 1];
+        Ok(Box::pin(futures_util::stream::iter(frames)) as Content)
     }
 
     /// Stores the archive as one file.
-    fn unpack(&self, at: FileRef, archive: Content) -> BoxFuture<'_, Result<u64, BackendError>> {
-        self.write(at, u64::MAX, Vec::new(), archive)
+    async fn unpack(&self, at: FileRef, archive: Content) -> Result<u64, BackendError> {
+        self.write(at, u64::MAX, Vec::new(), archive).await
     }
 }

@@ -11,8 +11,8 @@ use model::history::{PurgePoint, PurgePoints, PurgedJob};
 use model::jobs::FinishedJob;
 use model::jobs::task::FinishedTask;
 use model::store::{
-    AuditPage, AuditQuery, BoxFuture, CommitResult, FinishedJobPage, FinishedJobQuery,
-    ReplicatedStore, StoreError,
+    AuditPage, AuditQuery, CommitResult, FinishedJobPage, FinishedJobQuery, ReplicatedStore,
+    StoreError,
 };
 use model::{EntryMeta, JobId, LogIndex, Millis, NodeId, State, TaskId, Timestamp};
 use tokio::sync::watch;
@@ -192,52 +192,51 @@ impl MemoryStore {
     }
 }
 
+#[async_trait::async_trait]
 impl ReplicatedStore for MemoryStore {
-    fn propose(&self, command: Command) -> BoxFuture<'_, Result<CommitResult, StoreError>> {
-        Box::pin(async move {
-            self.inner.lock().unwrap().proposals += 1;
-            self.maybe_hang().await;
-            let mut inner = self.inner.lock().unwrap();
-            if let Some(error) = &inner.propose_fails {
-                return Err(error.clone());
-            }
-            let version = inner.state.meta().version;
-            if let Err(rejection) = model::command::encode_command(version, &command) {
-                return Ok(CommitResult {
-                    index: LogIndex(inner.index),
-                    reply: model::Reply::Rejected(rejection),
-                });
-            }
-            inner.index += 1;
-            if inner.ticks > 0 {
-                inner.ticks += 1;
-            }
-            let index = LogIndex(inner.index);
-            let time = model::Timestamp(NOW.0 + inner.advanced + inner.ticks);
-            let (reply, changes) = inner.state.apply(EntryMeta { index, time }, command);
-            inner.finished.extend(changes.finished_jobs);
-            inner.finished.extend(changes.imported_jobs);
-            inner.finished_tasks.extend(changes.finished_tasks);
+    async fn propose(&self, command: Command) -> Result<CommitResult, StoreError> {
+        self.inner.lock().unwrap().proposals += 1;
+        self.maybe_hang().await;
+        let mut inner = self.inner.lock().unwrap();
+        if let Some(error) = &inner.propose_fails {
+            return Err(error.clone());
+        }
+        let version = inner.state.meta().version;
+        if let Err(rejection) = model::command::encode_command(version, &command) {
+            return Ok(CommitResult {
+                index: LogIndex(inner.index),
+                reply: model::Reply::Rejected(rejection),
+            });
+        }
+        inner.index += 1;
+        if inner.ticks > 0 {
+            inner.ticks += 1;
+        }
+        let index = LogIndex(inner.index);
+        let time = model::Timestamp(NOW.0 + inner.advanced + inner.ticks);
+        let (reply, changes) = inner.state.apply(EntryMeta { index, time }, command);
+        inner.finished.extend(changes.finished_jobs);
+        inner.finished.extend(changes.imported_jobs);
+        inner.finished_tasks.extend(changes.finished_tasks);
+        let at = inner.state.now();
+        let records = changes.usage_records.into_iter();
+        inner
+            .usage_records
+            .extend(records.map(|record| (at, record)));
+        let index = LogIndex(inner.index);
+        let records = changes.audit_events.into_iter();
+        inner.audit.extend(records.map(|record| (index, record)));
+        if !changes.events.is_empty() {
             let at = inner.state.now();
-            let records = changes.usage_records.into_iter();
-            inner
-                .usage_records
-                .extend(records.map(|record| (at, record)));
-            let index = LogIndex(inner.index);
-            let records = changes.audit_events.into_iter();
-            inner.audit.extend(records.map(|record| (index, record)));
-            if !changes.events.is_empty() {
-                let at = inner.state.now();
-                inner.events.push(EventBatch {
-                    index,
-                    time: at,
-                    events: changes.events,
-                });
-            }
-            drop(inner);
-            self.applied_tx.send_replace(index.0);
-            Ok(CommitResult { index, reply })
-        })
+            inner.events.push(EventBatch {
+                index,
+                time: at,
+                events: changes.events,
+            });
+        }
+        drop(inner);
+        self.applied_tx.send_replace(index.0);
+        Ok(CommitResult { index, reply })
     }
 
     fn read(&self) -> Arc<State> {
@@ -258,36 +257,32 @@ impl ReplicatedStore for MemoryStore {
         )
     }
 
-    fn barrier(&self) -> BoxFuture<'_, Result<LogIndex, StoreError>> {
-        Box::pin(async move {
-            self.inner.lock().unwrap().barriers += 1;
-            self.maybe_hang().await;
-            let mut inner = self.inner.lock().unwrap();
-            if let Some(error) = &inner.barrier_fails {
-                return Err(error.clone());
-            }
-            inner.stale = None;
-            let index = inner.index;
-            drop(inner);
-            self.applied_tx.send_replace(index);
-            Ok(LogIndex(index))
-        })
+    async fn barrier(&self) -> Result<LogIndex, StoreError> {
+        self.inner.lock().unwrap().barriers += 1;
+        self.maybe_hang().await;
+        let mut inner = self.inner.lock().unwrap();
+        if let Some(error) = &inner.barrier_fails {
+            return Err(error.clone());
+        }
+        inner.stale = None;
+        let index = inner.index;
+        drop(inner);
+        self.applied_tx.send_replace(index);
+        Ok(LogIndex(index))
     }
 
-    fn wait_applied(&self, index: LogIndex) -> BoxFuture<'_, LogIndex> {
-        Box::pin(async move {
-            let mut applied_rx = self.applied_tx.subscribe();
-            loop {
-                let applied = self.applied();
-                if applied > index {
-                    return applied;
-                }
-                applied_rx.changed().await.unwrap();
+    async fn wait_applied(&self, index: LogIndex) -> LogIndex {
+        let mut applied_rx = self.applied_tx.subscribe();
+        loop {
+            let applied = self.applied();
+            if applied > index {
+                return applied;
             }
-        })
+            applied_rx.changed().await.unwrap();
+        }
     }
 
-    fn finished_job(&self, id: JobId) -> BoxFuture<'_, Result<Option<FinishedJob>, StoreError>> {
+    async fn finished_job(&self, id: JobId) -> Result<Option<FinishedJob>, StoreError> {
         let disk_result = self.check_disk();
         let found = self
             .inner
@@ -297,27 +292,24 @@ impl ReplicatedStore for MemoryStore {
             .iter()
             .find(|job| job.id == id)
             .cloned();
-        Box::pin(async move { disk_result.map(|()| found) })
+        disk_result.map(|()| found)
     }
 
-    fn purged_job(&self, id: JobId) -> BoxFuture<'_, Result<Option<PurgedJob>, StoreError>> {
+    async fn purged_job(&self, id: JobId) -> Result<Option<PurgedJob>, StoreError> {
         let disk_result = self.check_disk();
         let jobs = &self.inner.lock().unwrap().purged;
         let found = jobs.iter().find(|job| job.id == id).cloned();
-        Box::pin(async move { disk_result.map(|()| found) })
+        disk_result.map(|()| found)
     }
 
-    fn finished_task(&self, id: TaskId) -> BoxFuture<'_, Result<Option<FinishedTask>, StoreError>> {
+    async fn finished_task(&self, id: TaskId) -> Result<Option<FinishedTask>, StoreError> {
         let disk_result = self.check_disk();
         let tasks = &self.inner.lock().unwrap().finished_tasks;
         let found = tasks.iter().find(|task| task.id == id).cloned();
-        Box::pin(async move { disk_result.map(|()| found) })
+        disk_result.map(|()| found)
     }
 
-    fn finished_jobs(
-        &self,
-        search: FinishedJobQuery,
-    ) -> BoxFuture<'_, Result<FinishedJobPage, StoreError>> {
+    async fn finished_jobs(&self, search: FinishedJobQuery) -> Result<FinishedJobPage, StoreError> {
         let disk_result = self.check_disk();
         let mut jobs = self.inner.lock().unwrap().finished.clone();
         jobs.sort_by_key(|job| std::cmp::Reverse((job.finished_at, job.id)));
@@ -331,27 +323,24 @@ impl ReplicatedStore for MemoryStore {
             .last()
             .filter(|_| more)
             .map(|job| (job.finished_at, job.id));
-        Box::pin(async move { disk_result.map(|()| FinishedJobPage { jobs, next }) })
+        disk_result.map(|()| FinishedJobPage { jobs, next })
     }
 
-    fn events(
+    async fn events(
         &self,
         after: LogIndex,
         limit: usize,
-    ) -> BoxFuture<'_, Result<Option<Vec<EventBatch>>, StoreError>> {
+    ) -> Result<Option<Vec<EventBatch>>, StoreError> {
         let disk_result = self.check_disk();
         let mut inner = self.inner.lock().unwrap();
         let available = after.0 >= inner.compacted;
         let events = inner.events.iter().filter(|event| event.index > after);
         let events: Vec<EventBatch> = events.take(limit).cloned().collect();
         inner.events_read += events.len();
-        Box::pin(async move { disk_result.map(|()| available.then_some(events)) })
+        disk_result.map(|()| available.then_some(events))
     }
 
-    fn usage(
-        &self,
-        search: UsageQuery,
-    ) -> BoxFuture<'_, Result<BTreeMap<String, UsageTotals>, StoreError>> {
+    async fn usage(&self, search: UsageQuery) -> Result<BTreeMap<String, UsageTotals>, StoreError> {
         let disk_result = self.check_disk();
         let mut sums = BTreeMap::new();
         let mut inner = self.inner.lock().unwrap();
@@ -362,10 +351,10 @@ impl ReplicatedStore for MemoryStore {
                 search.add(&mut sums, record);
             }
         }
-        Box::pin(async move { disk_result.map(|()| sums) })
+        disk_result.map(|()| sums)
     }
 
-    fn audit(&self, search: AuditQuery) -> BoxFuture<'_, Result<AuditPage, StoreError>> {
+    async fn audit(&self, search: AuditQuery) -> Result<AuditPage, StoreError> {
         let disk_result = self.check_disk();
         let inner = self.inner.lock().unwrap();
         let selected = |(index, record): &&(LogIndex, AuditEvent)| {
@@ -376,11 +365,9 @@ impl ReplicatedStore for MemoryStore {
         let more = records.clone().count() > search.limit;
         let records: Vec<_> = records.take(search.limit).cloned().collect();
         let next = records.last().filter(|_| more).map(|(index, _)| *index);
-        Box::pin(async move {
-            disk_result.map(|()| AuditPage {
-                events: records,
-                next,
-            })
+        disk_result.map(|()| AuditPage {
+            events: records,
+            next,
         })
     }
 

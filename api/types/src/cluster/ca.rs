@@ -40,6 +40,7 @@ pub struct CaRotation {
 }
 
 /// The certificate of a node, as the node last reported it.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
 pub struct NodeCertificate {
     /// Node name.
@@ -47,13 +48,10 @@ pub struct NodeCertificate {
     /// Status of the node.
     pub status: NodeStatus,
     /// Number of the CA that has signed it. Absent if the node has never connected.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signed_by: Option<u32>,
     /// Number of the CA that the node trusts. Absent if the node has never connected.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trusts: Option<u32>,
     /// When it expires. Absent if the node has never connected.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<String>,
 }
 

@@ -12,26 +12,21 @@ use crate::projects::{AccessList, Quota};
 use crate::scheduling::policy::SchedulerPolicy;
 
 /// Cluster-wide policy.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Policy {
     /// Heartbeat and lease timeouts. Unchanged if absent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeouts: Option<Timeouts>,
     /// Policy for jobs. Unchanged if absent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jobs: Option<JobPolicy>,
     /// Settings of the scheduler. Unchanged if absent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduler: Option<SchedulerPolicy>,
     /// Policy for mail and webhooks. Unchanged if absent. Only administrators see it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notifications: Option<NotificationPolicy>,
     /// Retention of finished jobs, accounting and the audit log. Unchanged if absent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<Retention>,
     /// Message to all users. Unchanged if absent, removed if its text is empty.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub announcement: Option<Announcement>,
 }
 
@@ -48,15 +43,14 @@ pub struct Announcement {
 
 /// Retention of the history. The oldest segments are purged first. Sizes are those of the records
 /// before compression and without indexes.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Retention {
     /// Age at which history is purged, in seconds; at least 3600. No limit if absent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_age_seconds: Option<u64>,
     /// Size above which finished jobs and tasks are purged, in bytes; at least 8 segments. No limit
     /// if absent. Accounting and the audit log are purged by age only.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_bytes: Option<u64>,
     /// Size of the segments in which history is stored, sent and purged, in bytes; 1 KiB to 8 MiB.
     pub segment_bytes: u64,

@@ -6,6 +6,7 @@ use utoipa::{IntoParams, ToSchema};
 use crate::nodes::{Alarm, DesiredRaftRole};
 
 /// Response of `GET /raft`.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct RaftStatus {
     /// ID of the responding head.
@@ -15,7 +16,6 @@ pub struct RaftStatus {
     /// Current term.
     pub term: u64,
     /// ID of the leader, if this head knows one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<u64>,
     /// `leader`, `follower`, `candidate`, `learner` or `shutdown`.
     pub role: String,
@@ -26,10 +26,8 @@ pub struct RaftStatus {
     /// Index of the last entry applied on this head.
     pub applied: u64,
     /// Index of the last entry in the newest snapshot.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<u64>,
     /// Time since a quorum last acknowledged this leader, in milliseconds. Only set on the leader.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum_ack_age_ms: Option<u64>,
     /// Size of the retained history, as `history.max_bytes` of the policy counts it.
     #[serde(default)]
@@ -44,7 +42,6 @@ pub struct RaftStatus {
     #[serde(default)]
     pub lost_uploads: u64,
     /// When the newest complete backup was taken, if there is one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup_at: Option<String>,
     /// Members of the Raft group, ordered by ID.
     pub members: Vec<Member>,
@@ -54,6 +51,7 @@ pub struct RaftStatus {
 }
 
 /// A member of the Raft group.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Member {
     /// Node ID.
@@ -67,13 +65,10 @@ pub struct Member {
     /// Raft role that an administrator has set for the member.
     pub desired_role: DesiredRaftRole,
     /// Index of the last entry known to be replicated to the member. Only set on the leader.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub matched: Option<u64>,
     /// Number of entries that the member lags behind. Only set on the leader.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<u64>,
     /// Number of blobs of uploads that the member has yet to fetch. Absent if it does not respond.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing_blobs: Option<u64>,
     /// True if the member lacks blobs, and its disk has no room for them.
     #[serde(default)]

@@ -4,14 +4,13 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// The policy for browsers: the address of the cluster, apps, and the ways to log in.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct WebPolicy {
     /// Where browsers reach the heads: `https://HOST[:PORT]`. Needed for apps and single sign-on.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
     /// Domain whose subdomains all lead to the heads. Each app gets one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub app_domain: Option<String>,
     /// Seconds after which an idle app is cancelled. 0: apps are treated like other jobs.
     #[serde(default)]
@@ -23,11 +22,9 @@ pub struct WebPolicy {
     /// 60. Setting it also shortens existing tokens.
     /// Only requests with `GoDocker-Revision: 3` receive it, and remove it by omitting it.
     #[schema(write_only)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_token_lifetime_seconds: Option<u64>,
     /// True if an app receives only the cookies that its own responses have set. Omitted:
     /// unchanged. Only requests with `GoDocker-Revision: 3` receive it.
     #[schema(write_only)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub isolate_app_cookies: Option<bool>,
 }

@@ -8,80 +8,64 @@ use utoipa::{IntoParams, ToSchema};
 use crate::jobs::Job;
 
 /// Query parameters of `GET /jobs/{id}/tasks/files`.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct TaskFilesQuery {
     /// Only these indices, for example `1-5,9`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tasks: Option<String>,
     /// Only these states, as in `GET /jobs/{id}/tasks`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,
     /// Attempt number. Default: the current or last attempt of each task.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<u32>,
     /// File or directory below the directory of each attempt. Default: all of it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
     /// In place of `path`: `stdout`, `stderr` or `stdout,stderr`. Empty logs have no record.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub logs: Option<String>,
     /// Only this many lines at the end of each log, within its last 64 MiB.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tail: Option<u64>,
     /// To resume: the index of the task to begin with.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from_task: Option<u32>,
     /// To resume: the path in that task to begin with. Its parent directories are sent again.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from_path: Option<String>,
     /// To resume: the offset in that file.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from_offset: Option<u64>,
 }
 
 /// Query parameters of the routes below `/volumes/{name}/files`.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct VolumeFilesQuery {
     /// Path in the volume. Default: its top.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
     /// The project whose jobs would see these files. Default: the first with access.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
     /// The node to use, for volumes that differ between nodes. Default: the first that has it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
     /// For lists: `next_cursor` of the previous page.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cursor: Option<String>,
     /// To resume a download: the path to begin with.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from_path: Option<String>,
     /// To resume a download: the offset in that file.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from_offset: Option<u64>,
 }
 
 /// One item of a stream. Absent fields are empty, zero or false.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct FileRecord {
     /// What the record describes.
     pub kind: FileRecordKind,
     /// For `task`: its index, unless the job is no array.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub task: Option<u32>,
     /// For `task`: its `GO_ENTRY`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entry: Option<String>,
     /// For `task`: the number of the attempt that is read, if there is one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<u32>,
     /// For `task`: the task, if it has finished and did not succeed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<Box<Job>>,
     /// The path below the directory of the attempt or volume.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -102,10 +86,8 @@ pub struct FileRecord {
     #[serde(default, skip_serializing_if = "is_default")]
     pub executable: bool,
     /// For `link`: its target.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
     /// For `unavailable`, `removed` and `purged`: the reason.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 }
 

@@ -59,6 +59,7 @@ pub struct UploadResponse {
 }
 
 /// An upload. Only its owner can see and use it.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Upload {
     /// Its ID.
@@ -75,19 +76,14 @@ pub struct Upload {
     pub complete: bool,
     /// Since when no head has a part of it. Upload the same content, or create the environment,
     /// again.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_at: Option<String>,
     /// An unfinished job or a template that needs it, as text.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub needed_by: Option<String>,
     /// When it is removed, unless it is used again. Absent while it is needed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<String>,
     /// For an environment: its last build job.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub build: Option<u64>,
     /// For an environment: the image that it is built for.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
     /// For an environment: the installed packages with their versions. Absent in lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -106,6 +102,7 @@ pub struct UploadList {
 }
 
 /// Request body of `POST /environments`.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EnvironmentRequest {
@@ -115,13 +112,10 @@ pub struct EnvironmentRequest {
     /// The text of the file.
     pub content: String,
     /// The image of the jobs that will use it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
     /// The project of the build job.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
     /// The queue of the build job.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queue: Option<String>,
     /// The constraints of the jobs that will use it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -130,40 +124,32 @@ pub struct EnvironmentRequest {
     #[serde(default)]
     pub gpus: bool,
     /// The memory of those jobs. The build job requests as much, between 4 and 32 GiB.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
     /// An app whose packages are installed too.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub app: Option<String>,
 }
 
 /// The policy for what users bring: uploads, environments and images. Absent fields are reset to
 /// their defaults.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SoftwarePolicy {
     /// The image of jobs that name none, unless a node runs jobs without images.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_image: Option<String>,
     /// The size of the uploads and environments of each user. Default: 20 GiB.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upload_quota_bytes: Option<u64>,
     /// How long uploads are kept after their last use. Default: 7 days.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upload_retention_seconds: Option<u64>,
     /// How long environments are kept after their last use. Default: 180 days.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub environment_retention_seconds: Option<u64>,
     /// The network of the jobs that build environments. Default: `none`.
     #[serde(default)]
     pub build_network: Network,
     /// The volume in which those jobs find `uv` and `micromamba`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub build_volume: Option<String>,
     /// The allowed indexes of Python packages, the default one first. Default: PyPI.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub package_indexes: Option<Vec<String>>,
     /// The allowed conda channels, as names or URLs. Default: conda-forge and bioconda.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conda_channels: Option<Vec<String>>,
 }

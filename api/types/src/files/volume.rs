@@ -6,16 +6,15 @@ use utoipa::ToSchema;
 use crate::projects::AccessList;
 
 /// A volume.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Volume {
     /// Volume name.
     pub name: String,
     /// Absolute path of the directory on the nodes. `$USER`, `$UID` and `$PROJECT` are replaced by
     /// those of the job. Only visible to administrators.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_path: Option<String>,
     /// Who may mount the volume. Only visible to administrators.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<AccessList>,
     /// Absolute mount path in the container.
     pub mount_path: String,

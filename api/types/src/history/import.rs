@@ -33,6 +33,7 @@ pub struct ImportRequest {
 }
 
 /// A finished job of another scheduler.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ImportedJob {
@@ -47,12 +48,10 @@ pub struct ImportedJob {
     /// Time of submission.
     pub submitted_at: String,
     /// Start time. Absent if the job did not run.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<String>,
     /// End time.
     pub finished_at: String,
     /// Exit code.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<u8>,
     /// Name of the node that ran it.
     #[serde(default)]
@@ -70,15 +69,14 @@ pub struct ImportResponse {
 }
 
 /// Result of the import of one job.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
 pub struct ImportItem {
     /// What happened to the job.
     pub result: ImportResult,
     /// Its ID in this cluster: the same, unless the cluster had issued that. Absent if `invalid`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<u64>,
     /// The reason for `invalid`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 }
 

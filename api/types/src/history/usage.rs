@@ -5,29 +5,24 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 /// Query parameters of `GET /usage`.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct UsageQuery {
     /// Grouping. Default: `user`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<UsageBy>,
     /// Only attempts that finished at or after this time (RFC 3339). Default: 30 days before
     /// `until`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<String>,
     /// Only attempts that finished before this time (RFC 3339). Default: now.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
     /// Only attempts of this user. Operators can query all users, managers those in their projects,
     /// other users only themselves.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
     /// Only attempts of jobs in this project.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
     /// Without `project`: also the attempts of other users in the projects that the caller manages.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub include_managed: Option<bool>,
 }
 

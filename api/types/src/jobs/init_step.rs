@@ -8,33 +8,28 @@ use utoipa::ToSchema;
 
 /// A container that runs before the program of a job, in the same attempt. Of the fields here, it
 /// inherits only the image from the job.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = Step)]
 pub struct InitStep {
     /// Container image. Default: that of the job.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
     /// Program and arguments, executed without a shell. Default: the image's default command.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub argv: Vec<String>,
     /// Replaces the entrypoint of the image.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entrypoint: Option<Vec<String>>,
     /// Environment variables.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub env: BTreeMap<String, String>,
     /// Directory in which the step starts, like `workdir` of the job.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workdir: Option<String>,
     /// File to read the standard input from, like `stdin` of the job.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stdin: Option<String>,
     /// File that gets a copy of the standard output, like `stdout` of the job.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stdout: Option<String>,
     /// File that gets a copy of the standard error, like `stderr` of the job.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stderr: Option<String>,
     /// Continue with the next step if this one exits with a code other than 0.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

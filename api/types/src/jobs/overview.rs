@@ -10,6 +10,8 @@ use crate::history::usage::UsageRow;
 /// What jobs are counted by.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
+#[derive(strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum CountBy {
     /// By state.
     State,
@@ -38,14 +40,7 @@ impl CountBy {
 
     /// The name in the API. It is also the name of the filter that selects a group.
     pub fn as_str(self) -> &'static str {
-        match self {
-            CountBy::State => "state",
-            CountBy::User => "user",
-            CountBy::Project => "project",
-            CountBy::Queue => "queue",
-            CountBy::Name => "name",
-            CountBy::Tag => "tag",
-        }
+        self.into()
     }
 }
 

@@ -17,11 +17,11 @@ use crate::sessions::terminal::JobTerminal;
 
 /// A job description: the request body of `POST /jobs`, the job file of `goctl submit -f`, and the
 /// output of `goctl show --spec`. `script` and `argv` exclude each other.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JobRequest {
     /// Job name. Default: derived from the program.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// Tags, for filtering.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -31,16 +31,12 @@ pub struct JobRequest {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
     /// Another scheduler whose environment the job gets in addition.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compat: Option<Compat>,
     /// Container image. Required, except on nodes with the `process` runtime.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
     /// When to pull the image. Default: `missing`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pull: Option<PullPolicy>,
     /// Script text. Run by the interpreter in its `#!` line, or by `/bin/sh` if it has none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub script: Option<String>,
     /// Arguments of the script.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -55,17 +51,13 @@ pub struct JobRequest {
     /// Directory in which the program starts: a path in the container. Default: the working
     /// directory of the job. Here and in the streams, `{job}`, `{task}`, `{node}` and `{number}`
     /// (the task number in an array, else the job ID) are replaced, and `{{` by `{`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workdir: Option<String>,
     /// File to read the standard input from: a path in the container, or relative to `workdir`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stdin: Option<String>,
     /// File that gets the standard output, in addition to the logs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stdout: Option<String>,
     /// File that gets the standard error, in addition to the logs. If it equals `stdout`, both
     /// streams are one, also in the logs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stderr: Option<String>,
     /// Append to the files `stdout` and `stderr`, also those of steps, instead of truncating them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -78,10 +70,8 @@ pub struct JobRequest {
     #[serde(deserialize_with = "deserialize_steps")]
     pub init_steps: Vec<InitStep>,
     /// CPU cores, in steps of 0.001. Default: 1.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu: Option<f64>,
     /// Memory in bytes. Default: that of the queue, else 1 GiB.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
     /// Choose the memory by what similar tasks have used, up to `memory_bytes` if that is set. A
     /// task that needs more gets it in place, or else **runs again** with more.
@@ -97,18 +87,14 @@ pub struct JobRequest {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub debug: bool,
     /// Number of GPUs. Default: 0.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gpus: Option<u32>,
     /// Model of the GPUs: whole words of its name, such as `a100`. Default: any.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gpu_model: Option<String>,
     /// Least memory of each GPU, in bytes. Default: any.
     #[schema(write_only)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gpu_memory_bytes: Option<u64>,
     /// Scratch space on the disk of the node, at `$TMPDIR`, in bytes. Default: none.
     #[schema(write_only)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scratch_bytes: Option<u64>,
     /// How many of each resource a task takes that its node has as a label `resource.NAME=COUNT`.
     #[schema(schema_with = resources_schema)]
@@ -138,7 +124,6 @@ pub struct JobRequest {
     pub full_api: bool,
     /// Port on which the job serves HTTP, at `127.0.0.1`. Its owner can open it in a browser.
     #[schema(write_only)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub web_port: Option<u16>,
 
     /// Number of licenses of each name that a task uses.
@@ -156,64 +141,48 @@ pub struct JobRequest {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub exclusive: bool,
     /// Which of several nodes with room gets a task. Default: set by the cluster policy.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placement: Option<Placement>,
     /// Run a gang: one task on each of this many nodes, all started together. The job becomes an
     /// array with indices from 0, and the requested resources are those of each task.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nodes: Option<u32>,
     /// Time limit in seconds, after which the job is stopped. Default: the queue's, if it has one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_limit_seconds: Option<u64>,
     /// Seconds between SIGTERM and SIGKILL when the job is stopped. Default: 30.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace_period_seconds: Option<u64>,
     /// Signal that announces the time limit, for example `USR1@60`: SIGUSR1, 60 seconds before it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signal: Option<String>,
     /// Requeue the job if it is preempted, or if its node goes down and has certainly stopped it.
     /// Default: `false`, unless the queue is preemptible or `retry` has the cause `node`. An
     /// explicit `false` also keeps `auto_memory` from running a task again.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requeue: Option<bool>,
     /// How often each task is retried, and optionally after which failures: `3` or
     /// `3:node,image,oom,timeout,exit,exit=75`. Default causes: `node,image,oom,exit`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry: Option<String>,
     /// Seconds before the first retry. The time doubles with each further one. Default: 10.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_delay_seconds: Option<u64>,
     /// Multiplies the memory of a task by this factor when it is retried with the cause `oom`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_memory_factor: Option<f64>,
     /// Bytes beyond which the memory does not grow. Default: what queue, quotas and nodes allow.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_memory_max_bytes: Option<u64>,
     /// Volumes to mount.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<VolumeMount>,
     /// Project that the job is charged to. Default: `default`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
     /// Queue to submit to. Default: `default`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queue: Option<String>,
     /// Replaces the entrypoint of the image, which by default precedes only `argv`. `[""]` removes
     /// it. With `["{image}"]`, it also precedes a script, the shell and the commands of sessions.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entrypoint: Option<Vec<String>>,
     /// Container network. Default: set by the cluster policy.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<Network>,
     /// Run as root inside the container. Requires permission from the cluster policy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub run_as_root: bool,
     /// Which tasks may share a container. Default: the tasks of one array.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub container_reuse: Option<ContainerReuse>,
     /// Maximum number of bytes that the job may write to stdout and stderr. It is stopped if it
     /// exceeds the limit. Default: set by the cluster policy.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub output_limit_bytes: Option<u64>,
     /// Secrets to mount as files below `/run/secrets`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -224,7 +193,6 @@ pub struct JobRequest {
     pub ports: Vec<u16>,
     /// Maximum size of the job directory in bytes. The job is stopped if it exceeds the limit.
     /// Default: set by the cluster policy.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_limit_bytes: Option<u64>,
     /// Files to put into the working directory before the start. In their fields, `{task}` stands
     /// for the index of the task and `{job}` for the ID of the job.
@@ -235,20 +203,15 @@ pub struct JobRequest {
     pub outputs: Vec<Output>,
     /// Points to subtract from the priority of the job, from 0 to 10000, so that other jobs start
     /// first. Default: 0.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nice: Option<i64>,
     /// Events to send notifications for. Default: `end` with `mail_user` or `webhook`, else none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notify: Option<Vec<NotifyEvent>>,
     /// Address to send mail to. Default: that of the account, unless `webhook` is set.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mail_user: Option<String>,
     /// Name of a secret with the webhook to send notifications to.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub webhook: Option<String>,
     /// Run one task for each of these indices: `0-99`, `1-10:2` (step 2), `1,4,7`, or
     /// `start:stop:step`. `%10` at the end sets `max_running`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub array: Option<String>,
     /// One text for each task, which finds it in `GO_ENTRY`. The first belongs to task 0. Without
     /// `array`, there is one task for each entry.
@@ -256,30 +219,23 @@ pub struct JobRequest {
     #[serde(deserialize_with = "deserialize_entries")]
     pub entries: Vec<String>,
     /// Run only these tasks of the array. They see the same `GO_TASK_COUNT` as if all ran.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub only_tasks: Option<String>,
     /// Maximum number of tasks of the array that run at once. Default: 0, no limit.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_running: Option<u32>,
     /// Cancel the rest of the array once this many tasks have failed. Default: no limit.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_failures: Option<u32>,
     /// Jobs to wait for, in the syntax of Slurm: `afterok:12:13,singleton`. In a batch, `@0` is its
     /// first job; a job can only refer to jobs before it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dependency: Option<String>,
     /// Do not start before this time (RFC 3339).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub begin_at: Option<String>,
     /// Sets `begin_at` to this many seconds after the submission, at most ten years.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub begin_delay_seconds: Option<u64>,
     /// Submit the job in the state `held`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hold: bool,
     /// Run the program on a terminal, to which clients attach. Without `script`, `argv` and
     /// `entrypoint`, the program is the shell of the image. Not for arrays.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub terminal: Option<JobTerminal>,
     /// IDs from `POST /uploads`, whose files are put into the working directory of each attempt. In
     /// a job file also paths, which `goctl` uploads.
@@ -289,7 +245,6 @@ pub struct JobRequest {
     /// ID from `POST /environments`. The job waits until it is built, and finds its programs in
     /// `PATH`. In a job file also the path of a file that lists packages.
     #[schema(write_only)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub environment: Option<String>,
     /// Names of the variables in which a task finds the values of its row.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -303,7 +258,6 @@ pub struct JobRequest {
     /// In place of `entries` or `rows` that are too long for a request: ID of an upload with them.
     /// Requires `array`.
     #[schema(write_only)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entries_upload: Option<String>,
 }
 
@@ -511,37 +465,32 @@ pub struct BatchSubmitResponse {
 }
 
 /// Request body of `POST /jobs/{id}/cancel`. Optional.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CancelRequest {
     /// Cancel only these tasks of an array, for example `1-5,9`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tasks: Option<String>,
     /// Reason, shown with the job.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// Seconds between SIGTERM and SIGKILL. Default: the job's own `grace_period_seconds`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace_period_seconds: Option<u64>,
     /// Signal to send in place of SIGTERM: `HUP`, `INT`, `QUIT`, `KILL`, `USR1` or `USR2`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signal: Option<String>,
 }
 
 /// Request body of `POST /jobs:cancel`.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BatchCancelRequest {
     /// IDs of the jobs to cancel, from 1 to 10,000.
     pub ids: Vec<u64>,
     /// Reason, shown with the jobs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// Seconds between SIGTERM and SIGKILL. Default: each job's own `grace_period_seconds`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace_period_seconds: Option<u64>,
     /// Signal to send in place of SIGTERM: `HUP`, `INT`, `QUIT`, `KILL`, `USR1` or `USR2`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signal: Option<String>,
 }
 

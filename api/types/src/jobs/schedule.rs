@@ -65,18 +65,16 @@ pub struct Schedule {
 }
 
 /// What a schedule did when it was due.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ScheduleRun {
     /// Time at which it was due.
     pub due_at: String,
     /// The job that it submitted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<u64>,
     /// The state of that job.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<JobState>,
     /// Why it has submitted no job.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
 

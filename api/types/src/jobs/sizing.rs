@@ -4,23 +4,20 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// The last choice of the cluster for a job.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Sizing {
     /// The memory with which a task starts. Absent if it is not automatic.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
     /// The most that a task can get.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_max_bytes: Option<u64>,
     /// True if a task whose memory cannot grow in place ends as `out_of_memory`, because the
     /// request had `requeue: false`. Otherwise it runs again with more.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_rerun: bool,
     /// The estimated runtime. Absent if there is none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub runtime_seconds: Option<u64>,
     /// What the choice follows from. Absent if no similar task had ended.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub basis: Option<SizingBasis>,
 }
 

@@ -6,6 +6,8 @@ use utoipa::ToSchema;
 /// State of a job or task. The first seven states are active, the others are final.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
+#[derive(strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum JobState {
     /// Waiting to be scheduled.
     Pending,
@@ -88,32 +90,7 @@ impl JobState {
 
     /// Name of the state in JSON.
     pub fn as_str(self) -> &'static str {
-        match self {
-            JobState::Pending => "pending",
-            JobState::Held => "held",
-            JobState::Starting => "starting",
-            JobState::Running => "running",
-            JobState::Suspended => "suspended",
-            JobState::Stopping => "stopping",
-            JobState::Unknown => "unknown",
-            JobState::Succeeded => "succeeded",
-            JobState::Failed => "failed",
-            JobState::Cancelled => "cancelled",
-            JobState::TimedOut => "timed_out",
-            JobState::OutOfMemory => "out_of_memory",
-            JobState::ImagePullFailed => "image_pull_failed",
-            JobState::StartFailed => "start_failed",
-            JobState::SystemError => "system_error",
-            JobState::NodeFailed => "node_failed",
-            JobState::QuotaExceeded => "quota_exceeded",
-            JobState::OutputLimitExceeded => "output_limit_exceeded",
-            JobState::DiskLimitExceeded => "disk_limit_exceeded",
-            JobState::DependencyFailed => "dependency_failed",
-            JobState::InputFailed => "input_failed",
-            JobState::OutputFailed => "output_failed",
-            JobState::Preempted => "preempted",
-            JobState::Requeued => "requeued",
-        }
+        self.into()
     }
 
     /// Parses the name of a state in JSON.

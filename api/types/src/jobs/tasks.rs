@@ -9,27 +9,22 @@ pub const TASK_PAGE_MAX: u32 = 5_000;
 pub const ANY_FAILURE: &str = "any_failure";
 
 /// Query parameters of `GET /jobs/{id}/tasks`.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct TaskQuery {
     /// Only these indices, for example `1-5,9`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tasks: Option<String>,
     /// Only these states, separated by commas. `any_failure` stands for all final states but
     /// `succeeded` and `cancelled`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,
     /// The lowest index: `next_cursor` of the previous page.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cursor: Option<String>,
     /// Maximum number of tasks, from 1 to 5,000. A page may have fewer. Default: 1,000.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
     /// Include the fields that lists omit, such as `spec`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub full: Option<bool>,
     /// Read `last_line` from the nodes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_line: Option<bool>,
 }

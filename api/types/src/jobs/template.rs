@@ -6,6 +6,7 @@ use utoipa::ToSchema;
 use super::request::JobRequest;
 
 /// A template. Only its owner can see it.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Template {
     /// Template name.
@@ -13,11 +14,9 @@ pub struct Template {
     /// Time at which it was last saved.
     pub changed_at: String,
     /// The job request, which may be incomplete. Absent in lists.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spec: Option<JobRequest>,
     /// The complete request, if it has fields that `spec` omits for older clients: those that are
     /// marked as write-only.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<Box<JobRequest>>,
 }
 

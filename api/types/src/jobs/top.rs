@@ -25,25 +25,21 @@ pub enum TopSort {
 }
 
 /// Query parameters of `GET /top`.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct TopQuery {
     /// Select all tasks that the caller may see, not only the caller's own.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub all_users: Option<bool>,
     /// Only tasks in this queue.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queue: Option<String>,
     /// Only nodes whose name begins with this text, and their tasks.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
     /// Order of the lists. Default: `cpu`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(inline)]
     pub sort: Option<TopSort>,
     /// Maximum length of each list: 1 to 1000. Default: 100.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
 }
 
@@ -81,12 +77,12 @@ pub struct ClusterTotals {
 }
 
 /// A task on a node.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
 pub struct TopTask {
     /// Job ID.
     pub id: u64,
     /// Index of the task. Only set for a task of an array.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub task: Option<u32>,
     /// Job name.
     pub name: String,
@@ -105,7 +101,6 @@ pub struct TopTask {
     /// Resources allocated to it.
     pub allocated: Amount,
     /// Its latest sample. Absent in its first second, and if its node does not respond.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<UsagePoint>,
 }
 
@@ -120,6 +115,7 @@ impl TopTask {
 }
 
 /// A node that runs jobs.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
 pub struct TopNode {
     /// Node name.
@@ -133,10 +129,8 @@ pub struct TopNode {
     /// Resources allocated to the tasks of all users.
     pub allocated: Amount,
     /// CPU cores that the selected tasks use. Absent if none of them has a sample.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu: Option<f64>,
     /// Memory that the selected tasks use. Absent if none of them has a sample.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
 }
 

@@ -4,28 +4,23 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// Request body of `POST /jobs:update`. Absent fields stay unchanged.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UpdateRequest {
     /// IDs of the jobs to change, from 1 to 10,000.
     pub ids: Vec<u64>,
     /// `true`: start no more tasks of the jobs. `false`: release them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold: Option<bool>,
     /// Maximum number of tasks of each array that run at once. 0: no limit. Running tasks continue.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_running: Option<u32>,
     /// Time limit in seconds. Applies to running tasks too.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_limit_seconds: Option<u64>,
     /// Nice value, from 0 to 10000.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nice: Option<i64>,
     /// Queue. Only for jobs without a task on a node.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queue: Option<String>,
     /// Tags, which replace the current ones.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tags: Option<Vec<String>>,
 }
 

@@ -24,6 +24,7 @@ pub struct UsageSeries {
 }
 
 /// What an attempt used in one interval.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct UsagePoint {
     /// End of the interval, in seconds since the start of the attempt. Includes suspensions.
@@ -45,18 +46,13 @@ pub struct UsagePoint {
     /// Bytes written to block devices in the interval.
     pub io_written_bytes: u64,
     /// Bytes received in the interval. Only set for the network `bridge`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network_received_bytes: Option<u64>,
     /// Bytes sent in the interval. Only set for the network `bridge`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network_sent_bytes: Option<u64>,
     /// Utilisation of the attempt's GPUs in percent, on average. Absent if it is unknown.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gpu_percent: Option<f64>,
     /// Utilisation of the attempt's GPUs in the busiest second, in percent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gpu_peak_percent: Option<u8>,
     /// Peak memory of the attempt's GPUs together.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gpu_memory_bytes: Option<u64>,
 }

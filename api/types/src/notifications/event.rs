@@ -10,6 +10,7 @@ use utoipa::{IntoParams, ToSchema};
 use crate::jobs::JobState;
 
 /// A cluster event. Which fields are set depends on `type`.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Event {
     /// Index of the log entry that caused the event.
@@ -23,41 +24,29 @@ pub struct Event {
     #[serde(rename = "type")]
     pub kind: String,
     /// Job ID. For `job.submitted`: the first of `count` jobs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<u64>,
     /// Number of submitted jobs. Their IDs are consecutive.
     /// For `job.cancel_requested`: number of tasks, unless the whole job is cancelled.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count: Option<u32>,
     /// Attempt ID, for example `12_0#1`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<String>,
     /// Owner of the job.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
     /// What was changed, in words: `held`, `nice 5, queue gpu`, `request to suspend`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub change: Option<String>,
     /// User who requested the cancellation or the change.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
     /// Node name.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
     /// Final state of the attempt or job.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<JobState>,
     /// Exit code of the attempt.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i32>,
     /// True if the attempt has finished and the job was requeued.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requeued: Option<bool>,
     /// New status of the node.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<String>,
     /// Why the node is drained. Absent if it was resumed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
 
@@ -114,27 +103,23 @@ pub mod kind {
 }
 
 /// Query parameters of `GET /events`.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct EventQuery {
     /// Only events after this log index. `Last-Event-ID` takes precedence. Default: the
     /// current index, with `follow=false` the one 100,000 entries earlier.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<u64>,
     /// Only events at or after this time (RFC 3339), as far as they have not been deleted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<String>,
     /// Close the stream before the first event at or after this time (RFC 3339).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
     /// Only events of this job.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<u64>,
     /// Only these event types, separated by commas. `job` selects every `job.…` type.
     #[serde(default, rename = "type", skip_serializing_if = "Option::is_none")]
     pub kind: Option<String>,
     /// `false`: close the stream after the events that exist already. Default: `true`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follow: Option<bool>,
 }

@@ -8,38 +8,31 @@ use utoipa::ToSchema;
 use crate::jobs::request::Placement;
 
 /// Settings of the scheduler. Absent fields are reset to their defaults.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SchedulerPolicy {
     /// How pending jobs are ordered: `multifactor` (default), `fifo`, `fairshare-original`, or
     /// `exec:PATH` for a program on the heads. Only operators see the path.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<String>,
     /// Weights of the policy `multifactor`.
     #[serde(default)]
     pub weights: Weights,
     /// Seconds after which past usage counts half for fair share. Default: 7 days.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub half_life_seconds: Option<u64>,
     /// Seconds of waiting at which the age factor reaches its maximum. Default: 7 days.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_age_seconds: Option<u64>,
     /// Number of blocked jobs for which backfill plans a start. With 0, large jobs can starve.
     /// Default: 8.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backfill_depth: Option<u32>,
     /// Seconds after which a user's oldest job moves to the head of the queue, once in that time.
     /// Default: 1 day.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_wait_seconds: Option<u64>,
     /// Seconds that backfill expects an attempt without a time limit to run. Default: 1 day.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub assumed_time_limit_seconds: Option<u64>,
     /// Placement strategy of jobs that name none. Default: `pack`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placement: Option<Placement>,
     /// Milliseconds that the leader waits for an answer of the program. Default: 1000.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plugin_timeout_ms: Option<u64>,
     /// Priorities of users in the policy `fairshare-original`, 0 to 100. Other users have 50. Users
     /// only see their own.
@@ -48,22 +41,18 @@ pub struct SchedulerPolicy {
 }
 
 /// The most points that each factor adds to the priority of a job.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Weights {
     /// For a user without usage. Default: 10000.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fair_share: Option<u32>,
     /// For a job that has waited for `max_age_seconds`. Default: 1000.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub age: Option<u32>,
     /// For a job as large as the cluster. Default: 100.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<u32>,
     /// For a queue with priority 100. Default: 10000.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queue: Option<u32>,
     /// For a project with priority 100. Default: 10000.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<u32>,
 }

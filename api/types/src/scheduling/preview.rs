@@ -51,6 +51,7 @@ pub struct Preview {
 }
 
 /// A job that a change affects. The start of an array is that of its last task.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
 pub struct AffectedJob {
     /// Job ID.
@@ -62,12 +63,9 @@ pub struct AffectedJob {
     /// `never`, `preempted`, `later` or `sooner`.
     pub effect: String,
     /// By how much its start moves, if both starts are known.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shift_seconds: Option<u64>,
     /// Its start with the change, if that is known.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub starts_at: Option<String>,
     /// Why it would never start.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 /// Response of `GET /jobs/{id}/priority`.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Priority {
     /// `multifactor`, `fifo` or `fairshare-original`.
@@ -16,10 +17,8 @@ pub struct Priority {
     /// Nice value. `multifactor` subtracts it; the other policies order by it first.
     pub nice: u16,
     /// The priority under `multifactor`: the points of the factors minus `nice`. Higher goes first.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub points: Option<f64>,
     /// The ticket share under `fairshare-original`. Lower goes first.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ticket_share: Option<f64>,
 }
 
@@ -58,25 +57,22 @@ pub struct FairShareReport {
 }
 
 /// The totals of a project, or one user in it.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct FairShareRow {
     /// Project.
     pub project: String,
     /// User. Absent for the totals of the project.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
     /// Weight of the project, relative to other projects. Absent for a user.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shares: Option<u32>,
     /// True if it has tasks on nodes or in the queue. Otherwise the values are as if it had.
     pub active: bool,
     /// Part of the cluster that it is entitled to, from 0 to 1.
     pub entitled: f64,
     /// The user's part of the decayed usage of all active users, in all projects, from 0 to 1.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<f64>,
     /// The user's fair share factor: `entitled / (entitled + usage)`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub factor: Option<f64>,
     /// Decayed average of the resources in this project, including those of running tasks.
     pub average: FairShareResources,

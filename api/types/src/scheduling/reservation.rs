@@ -46,6 +46,7 @@ pub struct ReservationList {
 
 /// Request body of `PUT /reservations/{name}`. Requires one of `ends_at` and `duration_seconds`,
 /// and one of `nodes`, `selector` and `all_nodes`.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReservationRequest {
@@ -53,13 +54,10 @@ pub struct ReservationRequest {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub description: String,
     /// Time at which it begins. Default: now.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub starts_at: Option<String>,
     /// Time at which it ends.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ends_at: Option<String>,
     /// Seconds from its start to its end.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub duration_seconds: Option<u64>,
     /// Names or IDs of its nodes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -6,6 +6,7 @@ use utoipa::ToSchema;
 use crate::jobs::{JobState, ReasonCode};
 
 /// Response of `GET /jobs/{id}/why` and `POST /jobs:check`.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Explanation {
     /// Time of the explanation, by the head's clock.
@@ -16,7 +17,6 @@ pub struct Explanation {
     /// fields are empty.
     pub pending: bool,
     /// Index of the task that is explained, for an array: the requested one, or the next to start.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub task: Option<u32>,
     /// Everything that blocks the start. Empty if the task is about to start.
     pub blockers: Vec<Blocker>,
@@ -24,16 +24,12 @@ pub struct Explanation {
     pub nodes: Vec<NodeCount>,
     /// Place among the jobs of all users that wait only for nodes or quotas, from 1. Absent if the
     /// job waits for something else.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<u64>,
     /// Expected start. Absent if it is unknown.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start: Option<StartEstimate>,
     /// Why the start is unknown, as text.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_unknown: Option<String>,
     /// The smallest change of the job that would start it sooner. Absent if there is none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub suggestion: Option<Suggestion>,
     /// True if a program orders the jobs of this cluster. Position and start are then those under
     /// its fallback, the policy `multifactor`.
@@ -74,6 +70,7 @@ pub struct StartEstimate {
 }
 
 /// New values for fields of the job request. Absent fields stay unchanged.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Suggestion {
     /// True if the changed job would start at once.
@@ -81,30 +78,21 @@ pub struct Suggestion {
     /// True if `POST /jobs:update` can make the change, and it would affect no task on a node.
     pub can_update: bool,
     /// A shorter time limit, in seconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_limit_seconds: Option<u64>,
     /// Fewer CPU cores.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu: Option<f64>,
     /// Less memory, in bytes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
     /// Number of GPUs. They are of any model unless `gpu_model` is set.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gpus: Option<u32>,
     /// Model of these GPUs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gpu_model: Option<String>,
     /// Fewer nodes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nodes: Option<u32>,
     /// An element to remove from `constraints`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub without_constraint: Option<String>,
     /// `false`: share the node.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exclusive: Option<bool>,
     /// A lower nice value.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nice: Option<i64>,
 }

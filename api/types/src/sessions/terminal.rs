@@ -11,17 +11,15 @@ pub const DEFAULT_COLUMNS: u16 = 80;
 pub const DEFAULT_DETACH_TIMEOUT_SECONDS: u64 = 600;
 
 /// The terminal on which the program of an interactive job runs. Clients attach to it.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JobTerminal {
     /// Height in characters, until a client changes it. Default: 24.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rows: Option<u16>,
     /// Width in characters, until a client changes it. Default: 80.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub columns: Option<u16>,
     /// Seconds without an attached client after which the program receives SIGHUP and the job
     /// ends, at most 86400. Default: 600.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detach_timeout_seconds: Option<u64>,
 }

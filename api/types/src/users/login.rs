@@ -7,6 +7,7 @@ use super::User;
 use super::token::Scope;
 
 /// Request body of `POST /login`.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LoginRequest {
@@ -16,10 +17,8 @@ pub struct LoginRequest {
     pub password: String,
     /// Value of `device` in the response of an earlier login. A known device is not slowed down by
     /// failed logins of other clients at the same address.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub device: Option<String>,
     /// New password. Required if the current password must be changed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new_password: Option<String>,
 }
 

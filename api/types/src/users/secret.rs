@@ -6,21 +6,18 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// A secret, without its value.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Secret {
     /// Secret name, unique per owner.
     pub name: String,
     /// Project that owns the secret. Absent if the caller owns it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
     /// Registry that the secret is the password for. Absent if the secret is a file for jobs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registry: Option<String>,
     /// User name at the registry.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub login: Option<String>,
     /// URL of the webhook that the secret is the signing key for.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub webhook: Option<String>,
     /// Time at which the secret was created.
     pub created_at: String,
@@ -38,25 +35,21 @@ pub struct SecretList {
 }
 
 /// Request body of `PUT /secrets/{name}`. Requires either `value` or `value_base64`.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SecretRequest {
     /// Value as text, at most 64 KiB. It cannot be read back.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
     /// Value in Base64, for binary data.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value_base64: Option<String>,
     /// Use the value as the password for this registry, for example `docker.io` or
     /// `registry.lab:5000`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registry: Option<String>,
     /// User name at the registry.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub login: Option<String>,
     /// Use the value as the signing key for the webhook at this URL. The value is `whsec_` and 24
     /// to 64 bytes in Base64.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub webhook: Option<String>,
 }
 

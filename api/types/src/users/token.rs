@@ -34,6 +34,7 @@ pub struct TokenList {
 }
 
 /// Request body of `POST /tokens`. Optional.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TokenRequest {
@@ -42,13 +43,10 @@ pub struct TokenRequest {
     pub label: String,
     /// Lifetime in seconds. Default: 30 days. Without `password`, the new token cannot outlive the
     /// token of this request.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_seconds: Option<u64>,
     /// Password of the user. Required if the new token shall outlive the token of this request.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
     /// Scopes of the new token: a subset of those of this request's token. Default: all of them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scopes: Option<Vec<Scope>>,
 }
 
@@ -64,14 +62,13 @@ pub struct TokenResponse {
 }
 
 /// Request body of `POST /tokens/{id}/rotate`. Optional.
+#[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RotateRequest {
     /// Lifetime of the new token in seconds. Default: until the old token would have expired, but
     /// without `password` it cannot outlive the token of this request.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_seconds: Option<u64>,
     /// Password of the user. Required if the new token shall outlive the token of this request.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
 }

@@ -9,7 +9,6 @@ use reqwest::Method;
 
 use crate::args::admin::Ca;
 use crate::client::Request;
-use crate::commands::nodes::status_name;
 use crate::error::CliError;
 use crate::output::table::{Column, ColumnPriority};
 use crate::output::{View, format};
@@ -114,7 +113,7 @@ fn columns() -> [Column<NodeCertificate>; 5] {
             format::sanitize(&node.name)
         }),
         Column::left("status", ColumnPriority::Normal, |node, _| {
-            status_name(node.status).into()
+            node.status.as_str().into()
         }),
         Column::right("issuer", ColumnPriority::Always, |node, _| {
             ca(node.signed_by)

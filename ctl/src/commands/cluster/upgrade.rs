@@ -5,7 +5,6 @@ use api_types::nodes::NodeRole;
 
 use super::raft::leader_url;
 use crate::client::Request;
-use crate::commands::nodes::status_name;
 use crate::error::CliError;
 use crate::output::format;
 use crate::output::table::{Column, ColumnPriority};
@@ -50,7 +49,7 @@ fn columns() -> [Column<NodeVersion>; 6] {
             }
         }),
         Column::left("status", ColumnPriority::Normal, |node, _| {
-            status_name(node.status).into()
+            node.status.as_str().into()
         }),
         Column::left("version", ColumnPriority::Always, |node, _| {
             format::sanitize(&node.version)

@@ -107,7 +107,7 @@ pub async fn upload(
     } else {
         own_name(from)
     };
-    let folder = Folder::for_copy(from, name)?;
+    let folder = Folder::for_copy(from, &name)?;
     for line in folder.left_out() {
         session.output.status(&line);
     }

@@ -141,7 +141,7 @@ async fn ca_behind_site_certificate(
     let pinned = client(ServerTrust::Ca(&claimed.ca_pem))?
         .request_json_at::<ClusterInfo>(&args.url, &request)
         .await;
-    if !pinned.is_err_and(|error| error.message.contains("UnknownIssuer")) {
+    if !pinned.is_err_and(|error| error.is_unknown_issuer) {
         return Ok(None);
     }
     if args.ca_sha256.is_some() {

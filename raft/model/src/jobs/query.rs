@@ -7,14 +7,15 @@ use alloc::vec::Vec;
 use super::Job;
 use super::attempt::Attempt;
 use super::task::Task;
-use crate::id::{JobId, NodeId};
+use crate::id::NodeId;
 use crate::nodes::NodeStatus;
 use crate::state::State;
 use crate::unit::Timestamp;
 use crate::users::UserName;
 
 /// The state of an unfinished job, as users see it. Derived from the job and its node.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum ActiveState {
     /// Waits to be placed on a node.
     Pending,
@@ -46,15 +47,7 @@ impl ActiveState {
 
     /// The name in the API.
     pub fn as_str(self) -> &'static str {
-        match self {
-            ActiveState::Pending => "pending",
-            ActiveState::Held => "held",
-            ActiveState::Starting => "starting",
-            ActiveState::Running => "running",
-            ActiveState::Suspended => "suspended",
-            ActiveState::Stopping => "stopping",
-            ActiveState::Unknown => "unknown",
-        }
+        self.into()
     }
 }
 
@@ -182,16 +175,6 @@ impl State {
     pub fn is_down(&self, node: NodeId) -> bool {
         self.node(node)
             .is_some_and(|node| node.status == NodeStatus::Down)
-    }
-
-    /// Unfinished jobs that match, newest first, with ids below `before` if given.
-    pub fn active_jobs_page<'a>(
-        &'a self,
-        filter: &'a JobFilter,
-        before: Option<JobId>,
-    ) -> impl Iterator<Item = &'a Job> {
-        let jobs = self.candidates(filter, before);
-        jobs.filter(move |job| self.matches(filter, job))
     }
 
     /// True if an unfinished job matches the filter.

@@ -59,7 +59,10 @@ impl StartInfo {
 }
 
 /// The outcome of an attempt. A task has the outcome of its last attempt.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, strum::IntoStaticStr,
+)]
+#[strum(serialize_all = "snake_case")]
 pub enum Outcome {
     /// Exited with code 0.
     Succeeded,
@@ -195,26 +198,7 @@ pub struct AttemptResult {
 impl Outcome {
     /// The name in the API.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Outcome::Succeeded => "succeeded",
-            Outcome::Failed => "failed",
-            Outcome::Cancelled => "cancelled",
-            Outcome::TimedOut => "timed_out",
-            Outcome::OutOfMemory => "out_of_memory",
-            Outcome::ImagePullFailed => "image_pull_failed",
-            Outcome::StartFailed => "start_failed",
-            Outcome::SystemError => "system_error",
-            Outcome::NodeFailed => "node_failed",
-            Outcome::NotStarted => "not_started",
-            Outcome::QuotaExceeded => "quota_exceeded",
-            Outcome::OutputLimitExceeded => "output_limit_exceeded",
-            Outcome::DiskLimitExceeded => "disk_limit_exceeded",
-            Outcome::DependencyFailed => "dependency_failed",
-            Outcome::InputFailed => "input_failed",
-            Outcome::OutputFailed => "output_failed",
-            Outcome::Requeued => "requeued",
-            Outcome::Preempted => "preempted",
-        }
+        self.into()
     }
 }
 

@@ -12,10 +12,10 @@ use tokio::time::Instant;
 use transport::{Endpoint, Protocol};
 
 use super::{Heads, with_timeout};
+use crate::Role;
 use crate::failpoints::{Failpoint, Failpoints};
 use crate::network::message::{PeerHello, PeerHelloAck, ProposeResponse, Request};
 use crate::network::rpc::AppendResponse;
-use crate::status::Role;
 use crate::tests::stores::{self, entries, log_id, user, users};
 use crate::types::{TypeConfig, Vote};
 

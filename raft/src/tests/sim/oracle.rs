@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use model::{Command, EntryMeta, LogIndex, Reply, State, Timestamp};
 use openraft::EntryPayload;
 
+use crate::Role;
 use crate::codec;
 use crate::node::state_digest;
-use crate::status::Role;
 use crate::types::Entry;
 
 type Digest = [u8; 32];

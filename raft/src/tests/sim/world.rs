@@ -22,11 +22,11 @@ use super::network::Loss;
 use super::oracle::Oracle;
 use super::rng::Rng;
 use super::trace::Trace;
+use crate::RaftStatus;
 use crate::config::Config;
 use crate::env::Env;
 use crate::error::RaftError;
 use crate::failpoints::Failpoints;
-use crate::status::RaftStatus;
 use crate::types::{Entry, LogId};
 
 /// The voters.
@@ -226,9 +226,9 @@ impl World {
     /// The head that considers itself leader; if there are several, the one with the latest term.
     pub(super) fn leader(&self) -> Option<u64> {
         let heads = self.heads.lock().unwrap();
-        let leading = heads.iter().filter(|(_, head)| {
-            head.requests.is_some() && head.status.role == crate::status::Role::Leader
-        });
+        let leading = heads
+            .iter()
+            .filter(|(_, head)| head.requests.is_some() && head.status.role == crate::Role::Leader);
         let latest = leading.max_by_key(|(_, head)| head.status.term);
         latest.map(|(node, _)| *node)
     }

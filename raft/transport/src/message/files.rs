@@ -7,6 +7,7 @@
 //! reader would stop the others. File names are text as the crate `safepath` formats them.
 
 use model::AttemptId;
+pub use model::files::FileEntry;
 use model::files::disk_usage::RemainingQuota;
 use model::files::record::RecordQuery;
 use model::users::FileRoot;
@@ -121,23 +122,6 @@ pub struct ByteRange {
 /// Acknowledgement by the receiver: this many more frames were consumed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct WindowUpdate(pub u32);
-
-/// An entry of a directory.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct FileEntry {
-    /// The name.
-    pub name: String,
-    /// The file type.
-    pub kind: FileKind,
-    /// Size in bytes.
-    pub size: u64,
-    /// Modification time, in milliseconds since 1970.
-    pub modified_ms: u64,
-    /// Permission bits.
-    pub mode: u32,
-    /// Target of a symbolic link.
-    pub target: Option<String>,
-}
 
 /// Error codes of file operations, one per decision the caller can take.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -92,7 +92,7 @@ pub(super) fn snapshot(
 fn nodes(state: &State) -> BTreeMap<&'static str, u64> {
     let mut counts = BTreeMap::new();
     for node in state.nodes() {
-        *counts.entry(api::status_name(node.status)).or_default() += 1;
+        *counts.entry(node.status.as_str()).or_default() += 1;
     }
     counts
 }

@@ -5,7 +5,6 @@
 //! read the body of a response.
 
 use std::error::Error;
-use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +39,8 @@ pub(super) struct WebhookClient {
 struct CheckingResolver(Arc<NotificationPolicy>);
 
 /// The policy does not allow an address. Users see this error, so it does not name the address.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the host has an internal address")]
 struct InternalAddress;
 
 impl WebhookClient {
@@ -105,14 +105,6 @@ impl Resolve for CheckingResolver {
         })
     }
 }
-
-impl fmt::Display for InternalAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the host has an internal address")
-    }
-}
-
-impl Error for InternalAddress {}
 
 fn check(policy: &NotificationPolicy, address: IpAddr) -> Result<(), InternalAddress> {
     match policy.allows_webhook_to(address, transport::is_local_address(address)) {

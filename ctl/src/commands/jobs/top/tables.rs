@@ -6,7 +6,6 @@ use api_types::nodes::Amount;
 use notation::usage::{byte_rate, cores, percent};
 
 use crate::args::usage::TopTable;
-use crate::commands::nodes::status_name;
 use crate::error::CliError;
 use crate::output::format::{self, cpus, number, or_empty, sanitize, size};
 use crate::output::table::ColumnPriority::{Always, Low, Normal, Wide};
@@ -143,7 +142,7 @@ pub(super) fn nodes(top: &Top) -> Vec<Column<TopNode>> {
         left("node", Always, |it, _| sanitize(&it.name)),
         left("status", Always, |it, _| {
             let drained = if it.drained { ",drained" } else { "" };
-            format!("{}{drained}", status_name(it.status))
+            format!("{}{drained}", it.status.as_str())
         }),
         right("cpu used", Always, |it, _| or_dash(it.cpu.map(cores)))
             .csv("cpu", |it, _| or_empty(it.cpu.map(number))),

@@ -8,12 +8,14 @@ use std::time::UNIX_EPOCH;
 use russh_sftp::client::SftpSession;
 use russh_sftp::protocol::{FileAttributes, OpenFlags};
 use tokio::io::AsyncWriteExt;
+use walkdir::WalkDir;
 
 use super::{
     BUFFER_BYTES, OWNER_BITS, PERMISSION_BITS, Transfer, base_name, file_error, join, local_error,
     remote_error,
 };
 use crate::error::CliError;
+use crate::local_files::{mode_of, walk_error};
 
 impl Transfer<SftpSession> {
     /// Copies a file or directory. If `from` itself is a link, it copies the target.
@@ -29,12 +31,33 @@ impl Transfer<SftpSession> {
             }
             Some(_) | None => to.to_owned(),
         };
-        self.send_entry(from, &metadata, &to).await
+        self.send_entry(from, &metadata, &to).await?;
+        let mut entries = WalkDir::new(from).min_depth(1).into_iter();
+        while let Some(entry) = entries.next() {
+            let is_dir = entry.as_ref().is_ok_and(|entry| entry.file_type().is_dir());
+            let send = async {
+                let entry = entry.map_err(walk_error);
+                let path = entry
+                    .map_err(|(path, error)| local_error(&path)(error))?
+                    .into_path();
+                let name = path.strip_prefix(from).ok().and_then(Path::to_str);
+                let name = name.ok_or_else(|| not_utf8(&path))?;
+                let to = join(&to, &name.replace(MAIN_SEPARATOR, "/"));
+                let metadata = path.symlink_metadata().map_err(local_error(&path))?;
+                self.send_entry(&path, &metadata, &to).await
+            };
+            let sent = send.await;
+            if is_dir && sent.is_err() {
+                entries.skip_current_dir();
+            }
+            self.report(sent);
+        }
+        Ok(())
     }
 
     async fn send_entry(&self, from: &Path, metadata: &Metadata, to: &str) -> Result<(), CliError> {
         if metadata.is_dir() {
-            return Box::pin(self.send_directory(from, metadata, to)).await;
+            return self.create_directory(metadata, to).await;
         }
         if metadata.is_file() {
             return self.send_file(from, metadata, to).await;
@@ -52,28 +75,12 @@ impl Transfer<SftpSession> {
         created.map_err(|error| remote_error(to, error))
     }
 
-    async fn send_directory(
-        &self,
-        from: &Path,
-        metadata: &Metadata,
-        to: &str,
-    ) -> Result<(), CliError> {
-        let entries = fs::read_dir(from).map_err(local_error(from))?;
+    async fn create_directory(&self, metadata: &Metadata, to: &str) -> Result<(), CliError> {
         if !self.is_directory(to).await {
             let failed = |error| remote_error(to, error);
             self.sftp.create_dir(to).await.map_err(failed)?;
-            let attrs = with_mode(mode(metadata) | OWNER_BITS);
+            let attrs = with_mode(mode_of(metadata) | OWNER_BITS);
             self.sftp.set_metadata(to, attrs).await.map_err(failed)?;
-        }
-        for entry in entries {
-            let entry = entry.map_err(local_error(from))?;
-            let (path, name) = (entry.path(), entry.file_name());
-            let send = async {
-                let to = join(to, name.to_str().ok_or_else(|| not_utf8(&path))?);
-                let metadata = entry.metadata().map_err(local_error(&path))?;
-                self.send_entry(&path, &metadata, &to).await
-            };
-            self.report(send.await);
         }
         Ok(())
     }
@@ -81,7 +88,7 @@ impl Transfer<SftpSession> {
     async fn send_file(&self, from: &Path, metadata: &Metadata, to: &str) -> Result<(), CliError> {
         let mut source = File::open(from).map_err(local_error(from))?;
         let flags = OpenFlags::WRITE | OpenFlags::CREATE | OpenFlags::TRUNCATE;
-        let attrs = with_mode(mode(metadata));
+        let attrs = with_mode(mode_of(metadata));
         let file = self.sftp.open_with_flags_and_attributes(to, flags, attrs);
         let mut file = file.await.map_err(|error| remote_error(to, error))?;
         let failed = |error: std::io::Error| remote_error(to, error.into());
@@ -108,17 +115,6 @@ impl Transfer<SftpSession> {
         let attrs = self.sftp.metadata(path).await;
         attrs.is_ok_and(|attrs| attrs.file_type().is_dir())
     }
-}
-
-#[cfg(unix)]
-fn mode(metadata: &Metadata) -> u32 {
-    std::os::unix::fs::MetadataExt::mode(metadata)
-}
-
-/// Windows does not say which files are programs.
-#[cfg(windows)]
-fn mode(_: &Metadata) -> u32 {
-    0o755
 }
 
 fn with_mode(mode: u32) -> FileAttributes {

@@ -1,6 +1,9 @@
 //! Raft status of a head: its role, log positions and members.
 
-use model::{LogIndex, NodeId};
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::id::{LogIndex, NodeId};
 
 /// Raft role of a head.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
