@@ -22,6 +22,9 @@ TORCHRUN = {
     "variables": ("PET_NNODES=1 PET_NODE_RANK=0 torchrun --master-addr localhost train.py", ALONE),
     "fold": ("torchrun train.py --fold $GO_RANK", ALONE),
     "fold-variable": ("FOLD=$GO_RANK torchrun train.py", ALONE),
+    "fold-file": ("echo $GO_RANK >$GO_JOBDIR/fold; torchrun train.py", ALONE),
+    "fold-output": ("torchrun train.py >log$GO_RANK; cat log$GO_RANK", ALONE),
+    "env": ("env LD_PRELOAD=libm.so.6 torchrun --standalone train.py", ALONE),
     "only-first": ("[ $GO_RANK = 1 ] || torchrun train.py", ["2.00"]),
     "only-second": ("[ $GO_RANK = 0 ] || torchrun train.py", ["2.00"]),
     "own-options": (
@@ -38,6 +41,8 @@ THREADS = "printenv OMP_NUM_THREADS"
 MPIRUN = {
     "ranks": (f"mpirun {THREADS}", ["1"] * 8),
     "own-value": (f"OMP_NUM_THREADS=2 mpirun {THREADS}", ["2"] * 8),
+    "own-value-once": (f"OMP_NUM_THREADS=4 mpirun -n 1 {THREADS}", ["4"]),
+    "no-preload": (f"unset LD_PRELOAD; mpirun {THREADS}", ["1"] * 8),
     "own-value-per-node": (f"OMP_NUM_THREADS=4 mpirun PER_NODE 1 {THREADS}", ["4"] * 2),
     "corrected-per-node": (f"mpirun PER_NODE 1 {THREADS}", ["4"] * 2),
     "corrected-comment": (f"{THREADS} # mpirun ./solver", ["4"]),
@@ -65,7 +70,7 @@ def site(cluster):
 
 def on_each_node(site, script):
     (site.cwd / "job.sh").write_text(f"#!/bin/bash\nset -e\ncd {site.cwd}\n{script}\n")
-    job = site.shell(f"goctl submit -q {site.options} --time 90s --nodes 2 --cpu 2 job.sh")
+    job = site.shell(f"goctl submit -q {site.options} --time 3m --nodes 2 --cpu 2 job.sh")
     site.shell(f"goctl wait {job} || {{ goctl logs {job}; false; }}")
     return site.shell(f"goctl logs {job}_0; goctl logs {job}_1")
 
@@ -135,3 +140,10 @@ def test_only_the_first_node_starts_steps(site):
     script = "if [ $GO_RANK = 1 ]; then srun true 2>&1 || true; touch end; fi"
     output = on_each_node(site, f"{script}; until [ -e end ]; do sleep 0.1; done")
     assert "submit the job with --first-node-only" in output
+
+
+@long
+def test_mpirun_that_only_the_first_node_starts_has_all_nodes(site):
+    script = "if [ $(hostname) = ${GO_NODE_LIST%,*} ]; then mpirun.openmpi hostname; touch end; fi"
+    output = on_each_node(site, f"{script}; until [ -e end ]; do sleep 0.1; done")
+    assert sorted(output.split()) == sorted(2 * list(site.addresses))

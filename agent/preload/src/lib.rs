@@ -4,15 +4,12 @@
 #![no_std]
 #![allow(unsafe_code, reason = "it runs inside programs of other languages")]
 
-extern crate alloc;
-
 #[path = "../../shim/src/launcher.rs"]
 pub mod launcher;
 
-use alloc::vec::Vec;
-use core::alloc::{GlobalAlloc, Layout};
 use core::ffi::{CStr, c_char, c_int, c_long, c_ulong};
 use core::ptr::null;
+use core::slice::from_raw_parts_mut;
 
 /// An array of C strings that ends with a null pointer.
 type Strings = *const *const c_char;
@@ -21,6 +18,8 @@ type Strings = *const *const c_char;
 const COMMAND_LINE_BYTES_MAX: usize = 6 << 20;
 /// The name of a launcher is within this many bytes of its command line.
 const NAME_BYTES_MAX: usize = 4096;
+/// A program with more variables gets them unchanged.
+const VARIABLES_MAX: usize = 2048;
 const AT_EXECFN: c_ulong = 31;
 #[cfg(target_arch = "x86_64")]
 const SYS_EXECVE: c_long = 59;
@@ -34,10 +33,10 @@ unsafe extern "C" {
     fn open(path: *const c_char, flags: c_int, ...) -> c_int;
     fn read(file: c_int, buffer: *mut u8, length: usize) -> isize;
     fn close(file: c_int) -> c_int;
-    fn getauxval(kind: c_ulong) -> *const c_char;
+    fn getauxval(kind: c_ulong) -> *const u8;
     fn syscall(number: c_long, ...) -> c_long;
-    fn malloc(size: usize) -> *mut u8;
-    fn free(pointer: *mut u8);
+    fn execvpe(file: *const c_char, argv: Strings, env: Strings) -> c_int;
+    fn calloc(count: usize, size: usize) -> *mut u8;
 }
 
 #[used]
@@ -54,38 +53,56 @@ unsafe extern "C" fn pass_on_launcher() {
         let Some(dir) = directory(environ) else {
             return;
         };
-        let shim = [dir, b"/goshim\0"].concat();
-        let mut buffer = alloc::vec![0; COMMAND_LINE_BYTES_MAX];
-        let mut argv = Vec::from([
-            shim.as_ptr().cast(),
-            c"launcher".as_ptr(),
+        let (mut shim, size) = ([0; NAME_BYTES_MAX], COMMAND_LINE_BYTES_MAX);
+        let (buffer, argv) = (calloc(size, 1), calloc(size / 8, 8));
+        if buffer.is_null() || argv.is_null() {
+            return;
+        }
+        fill(&mut shim, dir.iter().chain(b"/goshim").copied());
+        let own = [
+            shim.as_ptr(),
+            c"launcher".as_ptr().cast(),
             getauxval(AT_EXECFN),
-        ]);
-        argv.extend(command_line(&mut buffer).map(|word| word.as_ptr().cast()));
-        argv.push(null());
+        ];
+        let words = command_line(from_raw_parts_mut(buffer, size)).map(<[u8]>::as_ptr);
+        let argv = from_raw_parts_mut(argv.cast(), size / 8);
+        fill(argv, own.into_iter().chain(words));
         syscall(SYS_EXECVE, shim.as_ptr(), argv.as_ptr(), environ);
     }
 }
 
-/// Keeps this library for the commands of a shell whose script has replaced `LD_PRELOAD`.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn execve(path: *const c_char, argv: Strings, env: Strings) -> c_int {
+    unsafe { keep_library(env, |env| syscall(SYS_EXECVE, path, argv, env)) };
+    -1
+}
+
+/// That of the C library, which `env` uses, does not call the function above.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn execvp(file: *const c_char, argv: Strings) -> c_int {
+    unsafe { keep_library(environ, |env| execvpe(file, argv, env)) }
+}
+
+/// Adds this library again if a script has replaced `LD_PRELOAD`. It may run after `vfork` or in a
+/// signal handler, so it does not allocate.
+unsafe fn keep_library<T>(env: Strings, execute: impl Fn(Strings) -> T) -> T {
     const NAME: &[u8] = b"LD_PRELOAD=";
     // SAFETY: the caller passes what `execve` requires.
-    unsafe {
-        // A script may unset it, unless `torchrun --standalone` would then wait for other nodes.
-        let list = value(env, NAME).or(value(env, b"PET_NNODES=").and(Some(b"")));
-        let list = list.filter(|list| !launcher::libraries(list).any(launcher::is_library));
-        if let Some((list, dir)) = list.zip(directory(env)) {
-            let own = [NAME, &launcher::with_library(list, dir), b"\0"].concat();
-            let others = entries(env).filter(|entry| !entry.starts_with(NAME));
-            let env = Vec::from_iter(others.map(<[u8]>::as_ptr).chain([own.as_ptr(), null()]));
-            syscall(SYS_EXECVE, path, argv, env.as_ptr());
-        } else {
-            syscall(SYS_EXECVE, path, argv, env);
-        }
-    }
-    -1
+    let (list, dir, all) = unsafe { (value(env, NAME), directory(env), entries(env)) };
+    let Some(dir) = dir else { return execute(env) };
+    let (mut own, mut pointers) = ([0; NAME_BYTES_MAX], [null(); VARIABLES_MAX]);
+    let list = launcher::with_library(list.unwrap_or_default(), dir);
+    let has_room = fill(&mut own, NAME.iter().copied().chain(list));
+    let others = all.filter(|entry| !entry.starts_with(NAME));
+    let all = others.chain([&own[..]]).map(|entry| entry.as_ptr().cast());
+    let has_room = has_room && fill(&mut pointers, all);
+    execute(if has_room { pointers.as_ptr() } else { env })
+}
+
+/// True if the last element, which ends a string or an array, is left.
+fn fill<T>(buffer: &mut [T], items: impl Iterator<Item = T>) -> bool {
+    let slots = buffer.iter_mut().zip(items);
+    slots.map(|(slot, item)| *slot = item).count() < buffer.len()
 }
 
 /// Without this, a program that GCC has built with `-fsanitize=address` refuses to start.
@@ -121,22 +138,6 @@ unsafe fn entries<'a>(env: Strings) -> impl Iterator<Item = &'a [u8]> {
         let entry = *env.add(index).as_ref()?;
         (!entry.is_null()).then(|| CStr::from_ptr(entry).to_bytes())
     })
-}
-
-struct Malloc;
-
-#[global_allocator]
-static ALLOCATOR: Malloc = Malloc;
-
-// SAFETY: only bytes and pointers are allocated, for which `malloc` aligns enough.
-unsafe impl GlobalAlloc for Malloc {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        unsafe { malloc(layout.size()) }
-    }
-
-    unsafe fn dealloc(&self, pointer: *mut u8, _: Layout) {
-        unsafe { free(pointer) }
-    }
 }
 
 #[cfg(panic = "abort")]

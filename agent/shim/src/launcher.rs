@@ -1,7 +1,5 @@
 //! Recognizes a launcher by its command line. The package `preload` compiles this file too.
 
-extern crate alloc;
-
 /// File name of the package `preload`, beside the executable.
 pub const LIBRARY: &str = "libgopreload.so";
 
@@ -36,6 +34,7 @@ pub fn named(path: &[u8]) -> Option<Launcher> {
     let name = str::from_utf8(file_name(path)).ok()?;
     match name.split_once('.').unwrap_or((name, "")) {
         ("mpirun" | "mpiexec", "" | "openmpi" | "mpich" | "hydra") => Some(Launcher::Mpirun),
+        ("orterun" | "prterun" | "oshrun", "") => Some(Launcher::Mpirun),
         ("torchrun", "") | ("torch", "distributed.run" | "distributed.launch") => {
             Some(Launcher::Torchrun)
         }
@@ -44,27 +43,17 @@ pub fn named(path: &[u8]) -> Option<Launcher> {
     }
 }
 
-/// The items of a value of `LD_PRELOAD`.
-pub fn libraries(list: &[u8]) -> impl Iterator<Item = &[u8]> {
+/// The items of a value of `LD_PRELOAD`, without [`LIBRARY`].
+pub fn other_libraries(list: &[u8]) -> impl Iterator<Item = &[u8]> {
     list.split(|byte| b" :".contains(byte))
-        .filter(|item| !item.is_empty())
-}
-
-/// True if the path is that of [`LIBRARY`].
-pub fn is_library(path: &[u8]) -> bool {
-    file_name(path) == LIBRARY.as_bytes()
+        .filter(|path| !path.is_empty() && file_name(path) != LIBRARY.as_bytes())
 }
 
 /// A value of `LD_PRELOAD` that ends with the [`LIBRARY`] in `dir`.
-pub fn with_library(list: &[u8], dir: &[u8]) -> alloc::vec::Vec<u8> {
-    let others = libraries(list)
-        .filter(|path| !is_library(path))
-        .flat_map(|path| [path, b":"]);
-    others
-        .chain([dir, b"/", LIBRARY.as_bytes()])
-        .flatten()
-        .copied()
-        .collect()
+pub fn with_library<'a>(list: &'a [u8], dir: &'a [u8]) -> impl Iterator<Item = u8> {
+    let others = other_libraries(list).flat_map(|path| [path, b":"]);
+    let parts = others.chain([dir, b"/", LIBRARY.as_bytes()]);
+    parts.flatten().copied()
 }
 
 fn file_name(path: &[u8]) -> &[u8] {

@@ -28,8 +28,7 @@ pub(crate) fn start(file: &OsStr, argv: &[OsString]) -> io::Result<u8> {
     command.arg0(&argv[first]).args(&argv[first + 1..]);
 
     let list = std::env::var_os("LD_PRELOAD").unwrap_or_default();
-    let others = launcher::libraries(list.as_bytes()).filter(|path| !launcher::is_library(path));
-    match &Vec::from_iter(others).join(&b':')[..] {
+    match &Vec::from_iter(launcher::other_libraries(list.as_bytes())).join(&b':')[..] {
         [] => command.env_remove("LD_PRELOAD"),
         others => command.env("LD_PRELOAD", OsStr::from_bytes(others)),
     };
@@ -46,7 +45,9 @@ fn adapt(command: &mut Command, kind: Launcher, args: &[&str]) -> io::Result<()>
         Launcher::Torchrun => torchrun(command, args)?,
         Launcher::Container => {
             let mut words = args.iter().flat_map(|arg| arg.split_whitespace());
-            if let Some(kind) = words.find_map(|word| launcher::named(word.as_bytes())) {
+            if options::asks_for_one_node(&Vec::from_iter(words.clone())) {
+                torchrun(command, &["--standalone"])?;
+            } else if let Some(kind) = words.find_map(|word| launcher::named(word.as_bytes())) {
                 adapt(
                     command,
                     kind,
@@ -75,10 +76,13 @@ fn mpirun(command: &mut Command, args: &[&str]) {
             );
         }
     } else if !options.names_hosts() {
-        remove_defaults(command, |name| name.ends_with("_if_exclude"));
-        notice(
-            "each node runs its own mpirun. For one mpirun on all nodes, submit with --first-node-only",
-        );
+        if is_default("HYDRA_HOST_FILE") && comparison::is_only_mpirun().unwrap_or(false) {
+            return;
+        }
+        for end in ["_if_exclude", "_hostfile", "_HOST_FILE"] {
+            remove_defaults(command, |name| name.ends_with(end));
+        }
+        notice("each node runs its own mpirun. For a single one, submit with --first-node-only");
     }
 }
 
@@ -107,11 +111,14 @@ fn torchrun(command: &mut Command, args: &[&str]) -> io::Result<()> {
         }
         if !comparison::is_same_on_all_nodes(args)? {
             notice(
-                "each torchrun trains alone, because the nodes do not start it with the same arguments, directory and variables. To train together, pass --nnodes $GO_NODE_COUNT",
+                "each torchrun trains alone, because the nodes do not start it in the same way. \
+                 To train together, pass --nnodes $GO_NODE_COUNT",
             );
             return Ok(());
         }
-        notice("torchrun trains on all nodes together. To train alone, pass --standalone");
+        // A program that selects its data by these was meant to train alone.
+        command.env_remove("GO_RANK").env_remove("GO_TASK_ID");
+        notice("torchrun trains on all nodes, without GO_RANK. To train alone, pass --standalone");
     }
     if let Ok(hosts) = Hosts::of_job() {
         let job = number("GO_JOB_ID").unwrap_or(0);

@@ -40,11 +40,16 @@ pub(super) fn add_defaults(
             let own = vars.get("LD_PRELOAD").map(String::as_str);
             let own = own.or(of_image("LD_PRELOAD")).unwrap_or_default();
             let list = shim::launcher::with_library(own.as_bytes(), mount_point(spec).as_bytes());
-            vars.insert("LD_PRELOAD".into(), String::from_utf8_lossy(&list).into());
+            vars.insert(
+                "LD_PRELOAD".into(),
+                String::from_utf8_lossy(&Vec::from_iter(list)).into(),
+            );
             let nodes = if ranks.first_node_only {
                 host_files(work)
+            } else if has_released_variables(spec) {
+                [host_files(work), torchrun(assignment)].concat()
             } else {
-                torchrun(assignment)
+                Vec::new()
             };
             [nodes, remote_shell(spec), network(assignment)].concat()
         } else if spec.compat == Some(Compat::Slurm) {
@@ -126,16 +131,13 @@ fn remote_shell(spec: &JobSpec) -> Defaults {
 
 fn torchrun(assignment: &Assignment) -> Defaults {
     let (hosts, task) = (assignment.hosts(), assignment.attempt.task);
-    if !has_released_torchrun_variables(&assignment.spec) {
-        return Vec::new();
-    }
     let (rank, first) = (task.index as usize, &hosts[0].address);
     shim::step::torchrun_variables(hosts.len(), rank, first, (task.job.0, 0)).into()
 }
 
 /// The rule of release 0.2.0, by which `torchrun t.py --fold $GO_RANK` trains alone on each node.
-/// It decides only if `torchrun` has no `--nnodes` and the nodes start it differently.
-fn has_released_torchrun_variables(spec: &JobSpec) -> bool {
+/// It decides only if a launcher has no option for its nodes, and they start it differently.
+fn has_released_variables(spec: &JobSpec) -> bool {
     let (script, args) = match &spec.program {
         Program::Script { text, args } => (Some(text), args),
         Program::Exec(argv) => (None, argv),
@@ -179,7 +181,9 @@ fn network(assignment: &Assignment) -> Defaults {
             ));
         }
     }
-    if !excluded.is_empty() && !own.is_some_and(|own| own.is_loopback()) {
+    let mut names = assignment.spec.env.iter().map(|(name, _)| name);
+    let has_own_list = names.any(|name| name.ends_with("_if_include"));
+    if !has_own_list && !excluded.is_empty() && !own.is_some_and(|own| own.is_loopback()) {
         // The daemons of Open MPI 5.0 crash on a list of subnets.
         defaults.push(("PRTE_MCA_prte_if_exclude", bridges.join(",")));
         let list = format!("127.0.0.0/8,{}", excluded.join(","));

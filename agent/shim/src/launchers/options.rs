@@ -7,6 +7,12 @@ const FLAGS: &str = "standalone m module no-python run-path use-env virtual-loca
 /// The names, without their dashes, and the values.
 pub(crate) struct Options<'a>(Vec<(String, &'a str)>);
 
+/// For a command whose start of `torchrun` cannot be seen: one in a container, or a program such
+/// as `tune run`, which calls it as a function.
+pub(crate) fn asks_for_one_node(words: &[&str]) -> bool {
+    (0..words.len()).any(|first| Options::before_program(&words[first..]).is_torchrun_alone(None))
+}
+
 impl<'a> Options<'a> {
     /// The words after the program are its own.
     pub(crate) fn before_program(args: &[&'a str]) -> Options<'a> {
@@ -44,13 +50,12 @@ impl<'a> Options<'a> {
 
     pub(super) fn is_one_process_per_node(&self, nodes: usize) -> bool {
         let count = self.get("n np c").and_then(|count| count.parse().ok());
-        let is_spread = |rule: &str| {
-            rule.starts_with("ppr:1:node")
-                || (count == Some(nodes) && (rule.starts_with("node") || rule.contains('=')))
-        };
-        self.get("pernode").is_some()
+        let rule = self.get("map-by").unwrap_or_default();
+        let is_spread = self.names_hosts() || rule.starts_with("node") || rule.contains('=');
+        count.is_some_and(|count: usize| count == 1 || count <= nodes && is_spread)
+            || rule.starts_with("ppr:1:node")
+            || self.get("pernode").is_some()
             || self.get("N npernode ppn perhost") == Some("1")
-            || self.get("map-by").is_some_and(is_spread)
     }
 
     fn get(&self, names: &str) -> Option<&str> {

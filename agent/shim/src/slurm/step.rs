@@ -18,7 +18,7 @@ use super::options::Options;
 use super::pattern::Symbols;
 use super::slots::Slots;
 use crate::context::Context;
-use crate::launchers::options::Options as LauncherOptions;
+use crate::launchers::options::asks_for_one_node;
 use crate::steps::hosts::Hosts;
 use crate::steps::output::Output;
 use crate::variables::{is_default, number, variable};
@@ -139,7 +139,7 @@ impl Step<'_> {
             let list = if is_exported("LD_PRELOAD") { &list } else { "" };
             let list =
                 launcher::with_library(list.as_bytes(), socket.rsplit_once('/')?.0.as_bytes());
-            Some(("LD_PRELOAD".into(), OsString::from_vec(list)))
+            Some(("LD_PRELOAD".into(), OsString::from_vec(list.collect())))
         });
         inherited
             .chain(preload)
@@ -245,15 +245,12 @@ impl Step<'_> {
     /// The defaults of `torchrun`, for a step with one task on each of several nodes.
     fn torchrun(&self, index: usize) -> impl Iterator<Item = (&'static str, String)> {
         let shares = &self.slots.shares;
-        // A program such as `tune run` passes its options to `torchrun` in the same process.
         let args = self.options.argv.iter().filter_map(|arg| arg.to_str());
-        let is_launcher = args
-            .clone()
-            .any(|arg| launcher::named(arg.as_bytes()).is_some());
-        let options = Vec::from_iter(args.skip_while(|arg| !arg.starts_with('-')));
+        let words = Vec::from_iter(args.flat_map(str::split_whitespace));
+        let is_launcher = |word: &&str| launcher::named(word.as_bytes()).is_some();
         let applies = shares.len() > 1
             && shares.len() == self.request.tasks
-            && (is_launcher || !LauncherOptions::before_program(&options).is_torchrun_alone(None));
+            && (words.iter().any(is_launcher) || !asks_for_one_node(&words));
         let first = &self.hosts.all[shares[0].position].address;
         torchrun_variables(
             shares.len(),
