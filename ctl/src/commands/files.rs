@@ -127,12 +127,7 @@ fn columns() -> [Column<File>; 4] {
         })
         .csv("name", |file, _| format::sanitize(&file.name))
         .csv("kind", |file, _| {
-            let word = match file.kind {
-                FileKind::File => "file",
-                FileKind::Directory => "directory",
-                FileKind::Link => "link",
-                FileKind::Other => "other",
-            };
+            let word = <&str>::from(file.kind);
             word.into()
         })
         .csv("target", |file, _| {

@@ -201,7 +201,7 @@ fn node_record(state: &State, node: &Node) -> protocol::Node {
     protocol::Node {
         name: node.name.clone(),
         schedulable: node.is_schedulable(),
-        runtime: protocol::runtime_name(node.info.runtime),
+        runtime: node.info.runtime.into(),
         labels: node.labels.clone(),
         gpu_models: state.free_gpus(node).map(|it| it.model.clone()).collect(),
         capacity: node.capacity().into(),

@@ -124,7 +124,3 @@ impl From<model::Resources> for Resources {
         }
     }
 }
-
-pub(crate) fn runtime_name(runtime: RuntimeKind) -> &'static str {
-    runtime.into()
-}

@@ -229,11 +229,7 @@ impl Row {
                 (false, true) => "voter",
                 (false, false) => "learner",
             },
-            desired: match member.desired_role {
-                DesiredRaftRole::Voter => "voter",
-                DesiredRaftRole::Learner => "learner",
-                DesiredRaftRole::None => "none",
-            },
+            desired: member.desired_role.into(),
             matched: member.matched,
             lag: member.lag,
             addr: format::sanitize(&member.addr),

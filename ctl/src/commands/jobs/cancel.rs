@@ -181,7 +181,7 @@ fn print(session: &Session, items: &[CancelledJob]) -> Result<(), CliError> {
             name(item)
         }),
         Column::left("result", ColumnPriority::Always, |item, _| {
-            result_name(item.result).into()
+            <&str>::from(item.result).into()
         }),
     ];
     if session.output.format != Format::Table {
@@ -205,15 +205,6 @@ fn print(session: &Session, items: &[CancelledJob]) -> Result<(), CliError> {
     session
         .output
         .stdout(&items.iter().map(line).collect::<String>())
-}
-
-fn result_name(result: CancelResult) -> &'static str {
-    match result {
-        CancelResult::Cancelled => "cancelled",
-        CancelResult::Stopping => "stopping",
-        CancelResult::AlreadyFinished => "already_finished",
-        CancelResult::NotFound => "not_found",
-    }
 }
 
 fn sentence(result: CancelResult) -> &'static str {

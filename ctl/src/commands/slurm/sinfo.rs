@@ -141,11 +141,8 @@ fn reason_user(node: &Node) -> String {
 }
 
 fn features(node: &Node) -> String {
-    let labels = node.labels.iter().map(|(key, value)| match value.as_str() {
-        "" => key.clone(),
-        _ => format!("{key}={value}"),
-    });
-    or_null(&labels.collect::<Vec<_>>())
+    let labels = crate::commands::nodes::labels(node);
+    or_null(Some(labels).filter(|text| !text.is_empty()).as_slice())
 }
 
 fn gres(node: &Node) -> String {
