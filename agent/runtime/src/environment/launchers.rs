@@ -112,6 +112,8 @@ fn host_files(work: &str) -> Defaults {
 fn remote_shell(spec: &JobSpec) -> Defaults {
     let shell = format!("{}/{}", mount_point(spec), shim::REMOTE_SHELL);
     vec![
+        // For a program whose own default options replace those of the preloaded library.
+        ("ASAN_OPTIONS", "verify_asan_link_order=0".into()),
         // Open MPI warns if neither the account nor this names a shell.
         ("SHELL", "/bin/sh".into()),
         ("OMPI_MCA_plm_rsh_agent", shell.clone()),

@@ -57,6 +57,7 @@ impl Transfer<SftpSession> {
 
     async fn send_entry(&self, from: &Path, metadata: &Metadata, to: &str) -> Result<(), CliError> {
         if metadata.is_dir() {
+            fs::read_dir(from).map_err(local_error(from))?;
             return self.create_directory(metadata, to).await;
         }
         if metadata.is_file() {
