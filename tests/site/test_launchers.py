@@ -32,6 +32,7 @@ TORCHRUN = {
         TOGETHER,
     ),
     "corrected-comment": ("torchrun train.py # on a laptop, add --standalone", TOGETHER),
+    "corrected-rank": ("# no GO_RANK\ntorchrun train.py --log $(hostname)", TOGETHER),
     "corrected-echo": ("torchrun train.py; echo done on $GO_RANK", TOGETHER),
     "corrected-argument": ("torchrun train.py --standalone", TOGETHER),
     "corrected-twice": ("torchrun --standalone train.py; torchrun train.py", ALONE + TOGETHER),

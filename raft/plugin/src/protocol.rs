@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use model::nodes::RuntimeKind;
 use model::nodes::label::Labels;
 use serde::{Deserialize, Serialize};
 

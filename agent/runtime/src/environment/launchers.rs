@@ -16,6 +16,7 @@ use crate::shim::commands::mount_point;
 
 /// The beginnings of the names of the engine's bridges, which have the same address on each node.
 const BRIDGES: [&str; 4] = ["docker", "gd-", "podman", "virbr"];
+const RANK_VARIABLES: [&str; 3] = ["GO_RANK", "GO_TASK_ID", "GO_HOSTFILE"];
 
 type Defaults = Vec<(&'static str, String)>;
 
@@ -147,10 +148,10 @@ fn has_released_variables(spec: &JobSpec) -> bool {
     let names = spec.env.iter().map(|(name, _)| name);
     let texts = args.iter().chain(script).chain(names);
     let mentions = |word: &&str| texts.clone().any(|text| text.contains(word));
+    let lines = texts.clone().flat_map(|text| text.lines());
+    let mut code = lines.filter(|line| !line.trim_start().starts_with('#'));
     ["torchrun", "mpirun", "mpiexec"].iter().any(mentions)
-        && !["GO_RANK", "GO_TASK_ID", "GO_HOSTFILE"]
-            .iter()
-            .any(mentions)
+        && !code.any(|line| RANK_VARIABLES.iter().any(|name| line.contains(name)))
 }
 
 /// Selects the network on which the nodes reach each other.
