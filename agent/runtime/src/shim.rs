@@ -274,7 +274,11 @@ impl Shim {
     /// # Errors
     /// [`RuntimeError::Io`].
     pub fn remove(&self) -> Result<(), RuntimeError> {
-        for extension in ETC_FILES.into_iter().chain([SOCKET, STATUS]) {
+        self.remove_with(&ETC_FILES)
+    }
+
+    fn remove_with(&self, extensions: &[&str]) -> Result<(), RuntimeError> {
+        for extension in extensions.iter().chain(&[SOCKET, STATUS]) {
             let path = self.path(extension);
             ignore_missing(fs::remove_file(&path)).map_err(|error| io_error(&path, error))?;
         }

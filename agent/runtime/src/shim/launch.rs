@@ -273,7 +273,8 @@ impl Shim {
         metadata: Vec<u8>,
     ) -> Result<Option<LaunchFiles>, RuntimeError> {
         match self.status()?.map(|status| status.state) {
-            Some(ShimState::NotStarted(_)) => self.remove()?,
+            // The files for `/etc` stay, because only the creation of an attempt writes them.
+            Some(ShimState::NotStarted(_)) => self.remove_with(&[])?,
             Some(_) => return Ok(None),
             None => {}
         }
@@ -333,4 +334,31 @@ fn create_output(path: &Path) -> io::Result<OwnedFd> {
     // Whatever the umask is.
     file.set_permissions(Permissions::from_mode(OUTPUT_MODE))?;
     Ok(file.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shim::{Shims, parse_status_name};
+
+    #[test]
+    fn second_try_of_a_launch_still_has_its_hosts_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let id = parse_status_name("1-0-1-5.status").unwrap();
+        let attempt_dir = AttemptDir {
+            attempt: id.attempt,
+            fencing_token: id.fencing_token,
+            dir: dir.path().into(),
+        };
+        let shim = Shims::open(dir.path()).unwrap().shim_of(id);
+        let hosts = shim.write_etc_file("hosts", "").unwrap();
+        for _ in 0..2 {
+            let deadlines = Deadlines {
+                terminate_at: 0,
+                kill_at: 0,
+            };
+            let files = shim.create_files(&attempt_dir, deadlines, Vec::new());
+            assert!(files.unwrap().is_some() && hosts.exists());
+        }
+    }
 }

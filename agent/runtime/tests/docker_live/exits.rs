@@ -107,8 +107,8 @@ async fn job_sees_no_private_file_of_its_shim() {
     let mut spec = script("cd /.godocker; touch x || chmod 0 goshim || ls");
     spec.run_as_root = true;
     fixture.run(&attempt_dir, spec).await;
-    let files = "bin\ngorsh\ngoshim\nhosts\nlib\nsacct\nsacctmgr\nsalloc\nsbatch\nscancel\n\
-        scontrol\nsinfo\nslurm.bash\nslurm.sh\nsqueue\nsrun\nsshare\n";
+    let files = "bin\ngorsh\ngoshim\nhosts\nlib\nlibgopreload.so\nsacct\nsacctmgr\nsalloc\n\
+        sbatch\nscancel\nscontrol\nsinfo\nslurm.bash\nslurm.sh\nsqueue\nsrun\nsshare\n";
     assert_eq!(read_text(&attempt_dir.stdout()), files);
 }
 
