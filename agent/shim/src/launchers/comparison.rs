@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// False also if a node ends without starting one.
 pub(super) fn is_same_on_all_nodes(args: &[&str]) -> io::Result<bool> {
     let hosts = Hosts::of_job()?;
-    let digest = digest(args, &hosts.all[hosts.own])?;
+    let digest = digest(args, &hosts.all)?;
     let (path, mut file) = next_file()?;
     super::notice("torchrun has no --nnodes, so it waits to see what the other nodes start");
     let deadline = Instant::now() + WAIT_MAX;
@@ -54,10 +54,13 @@ pub(super) fn is_only_mpirun() -> io::Result<bool> {
 }
 
 /// Leaves out what differs between nodes without the script's doing.
-fn digest(args: &[&str], host: &Host) -> io::Result<Vec<u8>> {
+fn digest(args: &[&str], hosts: &[Host]) -> io::Result<Vec<u8>> {
     let hash = |bytes: Vec<u8>| BuildHasherDefault::<DefaultHasher>::new().hash_one(bytes);
+    let is_address = |value| hosts.iter().any(|host| host.address == value);
     let is_of_node = |name: &String| {
-        is_default(name) || NODE_VARIABLES.iter().any(|prefix| name.starts_with(prefix))
+        is_default(name)
+            || !name.contains("MASTER") && variable(name).is_some_and(is_address)
+            || NODE_VARIABLES.iter().any(|prefix| name.starts_with(prefix))
     };
     let variables = super::names().filter(|name| !is_of_node(name) && name != "TMPDIR");
     let variables = BTreeSet::from_iter(variables.map(|name| (name.clone(), variable(&name))));
@@ -80,7 +83,7 @@ fn digest(args: &[&str], host: &Host) -> io::Result<Vec<u8>> {
         (size, small.and_then(|_| std::fs::read(path).ok().map(hash)))
     }));
     let text = format!("{args:?} {dir:?} {variables:?} {output:?} {files:?}");
-    let digest = hash(text.replace(&work, "").replace(&host.address, "").into());
+    let digest = hash(text.replace(&work, "").into());
     Ok(digest.to_string().into())
 }
 
