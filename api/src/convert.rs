@@ -1,6 +1,7 @@
 //! Converts values that several subjects share between the model and the REST API.
 
 use api_types::{nodes as api, projects as api_project};
+use jiff::tz::TimeZone;
 use model::limits::TEXT_BYTES_MAX;
 use model::projects::AccessList;
 use model::users::UserName;
@@ -13,6 +14,22 @@ pub(crate) fn time(at: Timestamp) -> String {
     let millis = i64::try_from(at.0).unwrap_or(i64::MAX);
     let timestamp = jiff::Timestamp::from_millisecond(millis).unwrap_or(jiff::Timestamp::MAX);
     format!("{timestamp:.3}")
+}
+
+/// Finds a time zone by its name.
+pub(crate) fn time_zone(name: &str) -> Result<TimeZone, Error> {
+    // `localtime` would differ between the heads.
+    let is_name =
+        name.len() <= model::limits::NAME_BYTES_MAX && !name.eq_ignore_ascii_case("localtime");
+    let zone = is_name.then(|| TimeZone::get(name).ok()).flatten();
+    zone.filter(|zone| zone.iana_name().is_some())
+        .ok_or_else(|| {
+            Error::invalid(
+                "time_zone",
+                format!("the head does not know the time zone `{name:.40}`"),
+                "use a name such as Europe/Paris or UTC; heads need the package tzdata",
+            )
+        })
 }
 
 /// Parses an RFC 3339 time in a request.

@@ -48,7 +48,10 @@ pub fn check(path: &Path, update: bool) -> Result<()> {
 
 /// Runs the text of a script. Returns the text with the actual traces, and the first difference
 /// from the expected ones.
-fn run(text: &str) -> Result<(String, Option<String>)> {
+///
+/// # Errors
+/// The first command that cannot run, or that violates an invariant.
+pub fn run(text: &str) -> Result<(String, Option<String>)> {
     let mut world = World::default();
     let (mut out, mut difference) = (String::new(), None);
     let mut lines = text.lines().enumerate().peekable();

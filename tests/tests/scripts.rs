@@ -2,6 +2,9 @@
 //! `SCRIPTS=gang` runs only those whose names begin with `gang`.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+#[path = "scripts/requests.rs"]
+mod requests;
+
 use std::path::Path;
 
 /// With fewer scripts, the directory is wrong.

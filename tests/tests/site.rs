@@ -2,6 +2,12 @@
 
 use std::process::Command;
 
+const PARALLEL: [&str; 3] = [
+    "test_job_control.py",
+    "test_launchers.py",
+    "test_several_nodes.py",
+];
+
 fn pytest(args: &[&str]) -> anyhow::Result<()> {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/site/run.sh");
     let status = Command::new(script)
@@ -19,10 +25,15 @@ fn accidents() -> anyhow::Result<()> {
 
 #[test]
 fn files_engines_and_servers() -> anyhow::Result<()> {
-    pytest(&[
-        "--ignore=test_accidents.py",
-        "--ignore=test_environments.py",
-    ])
+    let others = ["test_accidents.py", "test_environments.py"]
+        .iter()
+        .chain(&PARALLEL);
+    pytest(&Vec::from_iter(others.flat_map(|file| ["--ignore", file])))
+}
+
+#[test]
+fn launchers_and_requests() -> anyhow::Result<()> {
+    pytest(&PARALLEL)
 }
 
 #[test]

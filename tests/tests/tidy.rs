@@ -86,13 +86,16 @@ const FOR_TESTS: [(&str, &[&str]); 2] = [
 /// Packages without I/O, clocks and randomness.
 const PURE: [&str; 2] = ["model", "scheduler"];
 /// Their only normal dependencies, besides each other.
-const PURE_DEPENDENCIES: [&str; 7] = [
+const PURE_DEPENDENCIES: [&str; 9] = [
     "model",
     "primitives",
     "versioned",
     "hex",
     "ipnet",
     "rpds",
+    // Only their macros are used.
+    "async-trait",
+    "strum",
     "serde",
 ];
 

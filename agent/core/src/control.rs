@@ -4,11 +4,12 @@
 //! No I/O and no clock: `now` is the time since boot. The caller persists [`Running`] whenever it
 //! has changed, before it makes an adjustment or reports an event.
 
-use model::jobs::control::{ControlEvent, DesiredState};
+use model::jobs::assignment::StopCause;
+use model::jobs::control::{ControlEvent, DesiredState, SignalCounts};
 use model::jobs::idle::IdlePolicy;
 use model::jobs::signal::Signal;
 use model::jobs::spec::JobSpec;
-use model::limits::SUSPENDED_GRACE_PERIOD_MAX;
+use model::limits::{EARLY_WARNING_DELAY, SUSPENDED_GRACE_PERIOD_MAX};
 use model::unit::Millis;
 
 use crate::progress::{Running, StopCondition};
@@ -25,6 +26,8 @@ pub enum Adjustment {
     Thaw,
     /// Send this signal, then call [`Running::on_warned`].
     Warn(Signal),
+    /// Send the signal of a further cancellation, then call [`AttemptReconciler::on_signalled`].
+    Signal(Signal),
     /// Stop the attempt: it has reached its time limit.
     TimeOut,
     /// Wait for a new desired state or stop request, at most this long.
@@ -37,6 +40,8 @@ pub struct AttemptReconciler {
     freezer: Freezer,
     /// The id of a suspension that was given up, and why.
     failure: Option<(u64, String)>,
+    /// The [`DesiredState::signals`] that were sent.
+    signalled: SignalCounts,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -82,9 +87,17 @@ impl AttemptReconciler {
             }
             Freezer::Frozen(_) | Freezer::Unknown | Freezer::Thawed => {}
         }
-        let warning = spec
+        if let Some(index) = self.due_signal(running).filter(|_| is_stopping) {
+            return Adjustment::Signal(Signal::ALL[index]);
+        }
+        let mut warning = spec
             .warning_signal
             .filter(|_| running.control.warned_of != limit);
+        if let Some((warning, limit)) = warning.as_mut().zip(limit)
+            && warning.before >= limit
+        {
+            warning.before = limit.minus(EARLY_WARNING_DELAY.min(Millis(limit.0 / 2)));
+        }
         match left.zip(warning) {
             Some((left, warning)) if left <= warning.before => Adjustment::Warn(warning.signal),
             Some((left, warning)) => Adjustment::Wait(Some(left.minus(warning.before))),
@@ -106,6 +119,23 @@ impl AttemptReconciler {
     /// Records that [`Adjustment::Thaw`] has succeeded.
     pub fn on_thawed(&mut self) {
         self.freezer = Freezer::Thawed;
+    }
+
+    /// Records that [`Adjustment::Signal`] was executed.
+    pub fn on_signalled(&mut self, running: &Running) {
+        if let Some((index, desired)) = self.due_signal(running).zip(running.control.desired) {
+            self.signalled[index] = desired.signals[index];
+        }
+    }
+
+    fn due_signal(&self, running: &Running) -> Option<usize> {
+        let mut counts = running
+            .control
+            .desired?
+            .signals
+            .into_iter()
+            .zip(self.signalled);
+        counts.position(|(wanted, sent)| wanted != sent)
     }
 
     /// Returns the event that is not committed yet. `extension`: the time that the job requests.
@@ -145,8 +175,20 @@ impl AttemptReconciler {
 }
 
 impl Running {
-    /// Adopts a desired state, unless it has a newer one.
-    pub fn set_desired(&mut self, desired: Option<DesiredState>, spec: &JobSpec, now: Millis) {
+    /// Adopts a desired state, unless it has a newer one. After `stop`, it keeps the time limit at
+    /// which it was stopped.
+    pub fn set_desired(
+        &mut self,
+        mut desired: Option<DesiredState>,
+        spec: &JobSpec,
+        stop: Option<StopCondition>,
+        now: Millis,
+    ) {
+        if let Some((desired, stop)) = desired.as_mut().zip(stop)
+            && stop.cause == StopCause::TimeLimit
+        {
+            desired.time_limit = self.time_limit(spec);
+        }
         let revision = |state: Option<DesiredState>| state.map(|state| state.revision);
         if revision(desired) > revision(self.control.desired) {
             let elapsed = self.elapsed(now);
@@ -208,6 +250,23 @@ impl Running {
             .map(ControlEvent::Kept)
     }
 
+    /// The report that the grace period of the time limit has begun, until it is committed.
+    pub fn timed_out_event(
+        &self,
+        spec: &JobSpec,
+        stop: Option<StopCondition>,
+        cluster_version: u8,
+    ) -> Option<ControlEvent> {
+        let is_committed = self
+            .control
+            .desired
+            .is_some_and(|desired| desired.is_timed_out);
+        let is_due = stop?.cause == StopCause::TimeLimit && cluster_version >= 3 && !is_committed;
+        self.time_limit(spec)
+            .filter(|_| is_due)
+            .map(ControlEvent::TimedOut)
+    }
+
     /// Records that [`Adjustment::Warn`] was executed.
     pub fn on_warned(&mut self, spec: &JobSpec) {
         self.control.warned_of = self.time_limit(spec);
@@ -256,7 +315,7 @@ mod tests {
                 ..DesiredState::default()
             };
             self.1
-                .set_desired(Some(desired), &self.2, Millis::seconds(at));
+                .set_desired(Some(desired), &self.2, None, Millis::seconds(at));
         }
 
         /// Makes adjustments up to a wait or the time limit, and returns them.
@@ -267,6 +326,7 @@ mod tests {
                 let adjustment = reconciler.next_adjustment(running, spec, false, now);
                 steps.push(adjustment);
                 match adjustment {
+                    Adjustment::Signal(_) => reconciler.on_signalled(running),
                     Adjustment::Freeze => reconciler.on_freeze(running, Ok(()), now),
                     Adjustment::Thaw => reconciler.on_thawed(),
                     Adjustment::Warn(_) => running.on_warned(spec),
@@ -301,6 +361,17 @@ mod tests {
         );
         attempt.desire(1_070, Some(2), 100);
         assert_eq!(attempt.steps(1_070), [Adjustment::TimeOut]);
+    }
+
+    #[test]
+    fn warning_that_is_due_at_the_start_leaves_time_for_a_handler() {
+        let mut attempt = Fixture::new();
+        attempt.2.warning_signal = "USR1@100".parse().ok();
+        assert_eq!(attempt.steps(0), [wait(10)]);
+        assert_eq!(
+            attempt.steps(10),
+            [Adjustment::Warn(Signal::Usr1), wait(90)]
+        );
     }
 
     #[test]

@@ -143,6 +143,8 @@ impl Sessions {
             Some(job) => slurm::signal_job(job, self.program, signal),
             None => kernel::kill(self.program.as_raw_pid(), signal),
         }
+        // A stopped program would not handle it.
+        kernel::kill(self.program.as_raw_pid(), libc::SIGCONT);
     }
 
     /// Handles one request. An error closes the connection.

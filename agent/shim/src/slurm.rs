@@ -59,6 +59,7 @@ pub(crate) fn signal_job(job: &SlurmJob, script: Pid, signal: i32) {
         // Not to a running `srun`, whose tasks would get it twice.
         for pid in process_ids().filter(|pid| *pid != 1 && !is_running_step(*pid)) {
             kernel::kill(pid, signal);
+            kernel::kill(pid, libc::SIGCONT);
         }
         if job.step_signal == Some(signal) {
             signal_steps(steps::TERMINATE_OTHER_NODES);

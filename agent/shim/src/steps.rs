@@ -31,12 +31,15 @@ pub(crate) const TERMINATE_OTHER_NODES: i32 = libc::SIGPWR;
 /// Interval at which a stopped rank looks for remaining steps.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The program of a rank that runs only steps. They get their grace period.
+/// The program of a rank that runs only steps. They get their grace period. After SIGQUIT, which
+/// `goagent` sends at the time limit, it stays, so that the first rank can still requeue the gang.
 pub(crate) fn wait() -> io::Result<u8> {
     let signals = kernel::Signals::block_all()?;
+    let mut stays = false;
     let signal = loop {
-        if let signal @ (libc::SIGTERM | libc::SIGINT) = signals.next()?.number {
-            break signal;
+        match signals.next()?.number {
+            signal @ (libc::SIGTERM | libc::SIGINT) if !stays => break signal,
+            signal => stays |= signal == libc::SIGQUIT,
         }
     };
     while process_ids().any(|pid| is_named(pid, node::NAME)) {

@@ -134,15 +134,9 @@ impl ArrayUsage {
 /// Calculates the resource usage of a job; `None` if it never ran or is still running.
 pub fn efficiency_of(job: &Job) -> Option<Efficiency> {
     let usage = job.usage.as_ref().filter(|_| job.state.is_finished())?;
-    let attempt = job.attempts.last()?;
-    let timestamp = |text: &Option<String>| text.as_ref()?.parse::<Timestamp>().ok();
-    let (from, to) = (
-        timestamp(&attempt.started_at)?,
-        timestamp(&attempt.finished_at)?,
-    );
-    let suspended = std::time::Duration::from_secs(job.suspended_seconds.unwrap_or(0));
-    let elapsed_seconds =
-        (to.duration_since(from).as_secs_f64() - suspended.as_secs_f64()).max(0.0);
+    let elapsed_seconds = crate::life::Life::of_job(job, Timestamp::MIN)?
+        .ran()
+        .as_secs_f64();
     let requested = job.cpu * elapsed_seconds;
     // The start of a container takes CPU time before the run time begins.
     let cpu_seconds = if elapsed_seconds < SECONDS_MIN {

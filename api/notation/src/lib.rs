@@ -8,6 +8,7 @@ pub mod efficiency;
 pub mod failures;
 pub mod format;
 pub mod job;
+pub mod life;
 pub mod outcome;
 pub mod parse;
 pub mod rerun;

@@ -135,16 +135,7 @@ pub fn started_at(job: &Job) -> Option<&str> {
 /// Returns for how long an array, or the current or last attempt, has run without being suspended.
 /// `None` if it has not started, or waits for its next attempt.
 pub fn run_seconds(job: &Job, now: Timestamp) -> Option<u64> {
-    let of_attempt = job
-        .attempts
-        .last()
-        .and_then(|last| last.finished_at.as_deref());
-    if of_attempt.is_some() && !job.state.is_finished() {
-        return None;
-    }
-    let end = of_attempt.or(job.finished_at.as_deref());
-    let seconds = format::seconds_between(started_at(job)?, end, now)?;
-    Some(seconds.saturating_sub(job.suspended_seconds.unwrap_or(0)))
+    Some(crate::life::Life::of_job(job, now)?.ran().as_secs())
 }
 
 /// The state as a verb phrase.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use api_types::history::usage::{self as api, UsageReport, UsageRow};
+use jiff::tz::TimeZone;
 use model::history::accounting::{UsageBy, UsageQuery, UsageTotals};
 use model::jobs::image;
 use model::name::is_valid_name;
@@ -19,6 +20,8 @@ use crate::service::error::Error;
 
 /// Number of days that a report covers by default.
 const DEFAULT_DAYS: u64 = 30;
+/// Days of a report in a time zone. Each is a scan of its own.
+const LOCAL_DAYS_MAX: u64 = 3_660;
 /// Milliseconds per day.
 const DAY: u64 = 86_400_000;
 /// 1 January 2025. Only imports and wrong clocks give older records, so one scan covers all earlier
@@ -67,6 +70,11 @@ impl Caller {
         // The report shows that it begins later if earlier records are purged.
         let purged = self.service.state().meta().purged.accounting;
         let since = since.max(purged.time.min(until));
+        let zone = query
+            .time_zone
+            .as_deref()
+            .map(convert::time_zone)
+            .transpose()?;
         let by = query.by.unwrap_or_default();
         let usage_query = UsageQuery {
             by,
@@ -77,7 +85,11 @@ impl Caller {
         };
         let mut sums = BTreeMap::new();
         for part in self.visible_parts(usage_query, &managed_projects).await? {
-            UsageTotals::merge(&mut sums, self.usage_sums(part).await?);
+            let rows = match &zone {
+                Some(zone) if by == UsageBy::Day => self.sums_by_local_day(part, zone).await?,
+                Some(_) | None => self.usage_sums(part).await?,
+            };
+            UsageTotals::merge(&mut sums, rows);
         }
         let total = sums
             .values()
@@ -147,6 +159,42 @@ impl Caller {
             parts.push(part);
         }
         Ok(parts)
+    }
+
+    /// Each row is the report of one day in a time zone.
+    async fn sums_by_local_day(
+        &self,
+        query: UsageQuery,
+        zone: &TimeZone,
+    ) -> Result<BTreeMap<String, UsageTotals>, Error> {
+        let midnight = |day: u64| {
+            let utc = jiff::Timestamp::from_millisecond((day * DAY).try_into().ok()?).ok()?;
+            let local = zone.to_timestamp(TimeZone::UTC.to_datetime(utc)).ok()?;
+            local.as_millisecond().try_into().ok().map(Timestamp)
+        };
+        let (first, last) = (
+            query.since.0 / DAY,
+            query.until.min(self.service.now()).0 / DAY,
+        );
+        if last.saturating_sub(first) > LOCAL_DAYS_MAX {
+            let message = format!("a report in a time zone has at most {LOCAL_DAYS_MAX} days");
+            return Err(Error::invalid("since", message, "use a later time"));
+        }
+        let mut rows = BTreeMap::new();
+        for day in first.saturating_sub(1)..=last + 1 {
+            let since = query.since.max(midnight(day).unwrap_or_default());
+            let until = query.until.min(midnight(day + 1).unwrap_or_default());
+            let sums = self
+                .usage_sums(UsageQuery {
+                    since,
+                    until,
+                    ..query.clone()
+                })
+                .await?;
+            let sum = sums.into_values().reduce(|sum, other| sum.plus(&other));
+            rows.extend(sum.map(|sum| (day.to_string(), sum)));
+        }
+        Ok(rows)
     }
 
     /// Reads the accounting records in pieces, so that concurrent reports take turns.

@@ -376,6 +376,7 @@ pub(crate) fn status_of(job: Job) -> Job {
         request: None,
         last_line: None,
         sizing: None,
+        omitted_attempts: job.omitted_attempts,
         reuse_prevented: Default::default(),
     }
 }

@@ -9,6 +9,7 @@ use api_types::jobs::request::{
 use api_types::jobs::update::{
     ControlRequest, UpdateRequest, UpdateResponse, UpdateResult, UpdatedJob,
 };
+use model::Credential;
 use model::command::{
     self, CancelJobs, Command, ControlAction, ControlJobs, MarkJobLost, Reply, UpdateJobs,
 };
@@ -185,11 +186,18 @@ impl Caller {
         request: ControlRequest,
     ) -> Result<UpdateResponse, Error> {
         let tasks = request.tasks.as_deref().map(str::parse).transpose();
+        let caller = match self.credential {
+            Credential::Attempt(own) if self.service.state().meta().version >= 3 => {
+                Some(own.attempt.task)
+            }
+            _ => None,
+        };
         let command = Command::ControlJobs(ControlJobs {
             jobs: job_ids(request.ids)?,
             tasks: tasks.map_err(|text: String| Error::invalid("tasks", text, INDICES_HINT))?,
             by: self.name().clone(),
             action,
+            caller,
         });
         self.propose_update(command).await
     }

@@ -1,5 +1,7 @@
 //! Converts active and finished jobs.
 
+mod life;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -78,7 +80,7 @@ pub(crate) fn from_active(
             .reduce(|first, second| format!("{first}; other tasks: {second}"));
     }
     if let (None, Some(spec), Some(array)) = (index, &job.spec.array, &job.array) {
-        return with_array(
+        let converted = with_array(
             converted,
             spec,
             job.spec.placement().nodes.is_some(),
@@ -86,6 +88,7 @@ pub(crate) fn from_active(
             Some((state, job)),
             view,
         );
+        return life::with_gang_run(converted, job, now);
     }
     let Some(task) = job.tasks.get(&index.unwrap_or(0)) else {
         return converted;
@@ -93,14 +96,14 @@ pub(crate) fn from_active(
     let finished = task
         .finished_attempts
         .iter()
-        .map(|result| finished_attempt(task.id, result));
+        .map(|result| finished_attempt(&job.spec, task.id, result));
     let resources = job.resources_of(Some(task));
     converted.cpu = cpu(resources.cpu);
     converted.memory_bytes = resources.memory.0;
     converted.gpus = Some(resources.gpus).filter(|gpus| *gpus > 0);
     let current = task
         .attempt()
-        .map(|attempt| current_attempt(state, task.id, attempt, &converted));
+        .map(|attempt| current_attempt(state, &job.spec, task.id, attempt, &converted, now));
     converted.started_at = current
         .as_ref()
         .and_then(|attempt| attempt.started_at.clone());
@@ -110,6 +113,7 @@ pub(crate) fn from_active(
         .and_then(|attempt| state.node_condition(attempt.node));
     converted.message = condition.map(|reason| format!("its node has a problem: {reason}"));
     converted.cancel = job.cancel_of(task).map(cancel);
+    converted.omitted_attempts = task.finished_attempts.last().and_then(life::omitted);
     converted.attempts = finished.chain(current).collect();
     converted.attempt = converted.attempts.last().map(|attempt| attempt.id.clone());
     match task.attempt() {
@@ -219,9 +223,9 @@ fn with_attempts(
     let result = results.and_then(|results| serde_json::from_str(&results.json).ok());
     let attempts: Vec<_> = attempts
         .iter()
-        .map(|result| finished_attempt(id, result))
+        .map(|result| finished_attempt(spec, id, result))
         .collect();
-    let last = finished_attempt(id, last_result);
+    let last = finished_attempt(spec, id, last_result);
     let job = api::Job {
         started_at: last.started_at,
         suspended_seconds: suspended_seconds(last_result.suspended_for),
@@ -235,6 +239,8 @@ fn with_attempts(
         memory_bytes: last.memory_bytes,
         usage: last.usage,
         result: result.filter(serde_json::Value::is_object),
+        omitted_attempts: life::omitted(last_result),
+        time_limit_seconds: last.time_limit_seconds,
         has_summary: results.is_some_and(|results| results.has_summary),
         attempts,
         ..job
@@ -263,6 +269,16 @@ fn with_array(
             .map(|(outcome, tasks)| (job_state(*outcome), tasks.len()));
         task_counts(spec, unsuccessful.chain(unfinished).collect())
     };
+    let listed = active.filter(|_| matches!(view, View::Tasks | View::Full));
+    let requeued = listed
+        .into_iter()
+        .flat_map(|(state, job)| state.requeued_tasks_of(job.id));
+    let requeued = Vec::from_iter(requeued.map(|task| task.index));
+    let never_started = listed.filter(|_| !requeued.is_empty()).map(|(_, job)| {
+        job.unfinished()
+            .difference(&spec.indices.subset(job.tasks.keys().copied()))
+            .to_string()
+    });
     let exit_code = match job.state {
         JobState::Succeeded => Some(0),
         state => array.exit_code_max.filter(|_| state.is_finished()),
@@ -279,8 +295,15 @@ fn with_array(
                 View::Minimal | View::Basic => Vec::new(),
             },
             is_gang,
+            requeued,
+            never_started,
         }),
-        started_at: array.started_at.map(time),
+        started_at: array
+            .gang_run
+            .map(|(at, _)| at)
+            .or(array.started_at)
+            .map(time),
+        suspended_seconds: array.gang_run.and_then(|(_, time)| suspended_seconds(time)),
         exit_code,
         ..job
     }
@@ -408,6 +431,7 @@ fn from_spec(
         submitted_by_job: spec.lineage(id.job).nth(1).map(|job| job.0),
         last_line: None,
         kept_tasks: None,
+        omitted_attempts: None,
         reuse_prevented: reuse_prevented(spec, view),
         sizing: super::sizing::to_api(spec).filter(|_| view == View::Full),
     }
@@ -431,7 +455,14 @@ fn reuse_prevented(spec: &JobSpec, view: View) -> BTreeMap<String, String> {
     }))
 }
 
-fn current_attempt(state: &State, task: TaskId, attempt: &Attempt, job: &api::Job) -> api::Attempt {
+fn current_attempt(
+    state: &State,
+    spec: &JobSpec,
+    task: TaskId,
+    attempt: &Attempt,
+    job: &api::Job,
+    now: Timestamp,
+) -> api::Attempt {
     let started = attempt.started();
     let node = state.node(attempt.node);
     api::Attempt {
@@ -450,6 +481,10 @@ fn current_attempt(state: &State, task: TaskId, attempt: &Attempt, job: &api::Jo
         gpus: attempt.gpus.clone(),
         steps: step_results(attempt.steps()),
         outputs_copied: None,
+        eligible_at: Some(time(attempt.eligible_at)),
+        suspensions: life::current_suspensions(attempt, now),
+        cpu: Some(job.cpu),
+        time_limit_seconds: attempt.enforced_time_limit(spec).map(life::limit_seconds),
         exit_code: None,
         signal: None,
         oom_killed: false,
@@ -471,7 +506,7 @@ pub(crate) fn is_imported(result: &AttemptResult) -> bool {
     result.node == model::NodeId::default()
 }
 
-fn finished_attempt(task: TaskId, result: &AttemptResult) -> api::Attempt {
+fn finished_attempt(spec: &JobSpec, task: TaskId, result: &AttemptResult) -> api::Attempt {
     let started = result.started.as_ref();
     api::Attempt {
         id: task.attempt(result.number).to_string(),
@@ -492,6 +527,13 @@ fn finished_attempt(task: TaskId, result: &AttemptResult) -> api::Attempt {
             .results
             .as_ref()
             .and_then(|results| results.outputs_copied),
+        eligible_at: result
+            .record
+            .as_ref()
+            .map(|record| time(record.eligible_at)),
+        suspensions: life::suspensions(result.life()),
+        cpu: Some(cpu(result.cpu_limit)),
+        time_limit_seconds: result.time_limit(spec.time_limit).map(life::limit_seconds),
         exit_code: result.exit.code,
         signal: result.exit.signal,
         oom_killed: result.exit.oom_killed,
@@ -599,6 +641,7 @@ fn with_control(job: api::Job, spec: &JobSpec, attempt: &Attempt, now: Timestamp
     };
     let reason = match (attempt.stop(), attempt.suspension()) {
         (Some(stop), _) if job.cancel.is_none() => Some(stop.reason.to_string()),
+        _ if attempt.is_timed_out() => Some("it has reached its time limit".into()),
         _ if job.state == JobState::Stopping => None,
         (_, None) => control.kept.map(|(code, at)| {
             let allowed = attempt
@@ -629,22 +672,23 @@ fn with_control(job: api::Job, spec: &JobSpec, attempt: &Attempt, now: Timestamp
         }),
     };
     api::Job {
-        time_limit_seconds: attempt.time_limit(spec).map(|limit| limit.0.div_ceil(1000)),
+        time_limit_seconds: attempt.enforced_time_limit(spec).map(life::limit_seconds),
         suspended_seconds: suspended_seconds(attempt.suspended_for(now)),
         idle_since: control.idle.since.map(time),
         reason: job.reason.or(reason),
-        message: (!control.message.is_empty()).then(|| control.message.clone()),
+        message: match &control.own_requeue {
+            Some(Err(reason)) => Some(format!("not requeued: {reason}")),
+            Some(Ok(())) | None => non_empty(&control.message),
+        },
         ..job
     }
 }
 
-/// Adds the extension of the last attempt of a finished task, and explains an end by the warning
-/// signal.
+/// Explains an end by the warning signal.
 fn with_last_attempt(mut job: api::Job, spec: &JobSpec, last: &AttemptResult) -> api::Job {
-    let Some(limit) = spec.time_limit.map(|limit| limit.plus(last.extension)) else {
+    let Some(limit) = last.time_limit(spec.time_limit) else {
         return job;
     };
-    job.time_limit_seconds = Some(limit.0.div_ceil(1000));
     let warning = spec.warning_signal.filter(|warning| {
         let number = warning.signal.number();
         last.outcome == Outcome::Failed

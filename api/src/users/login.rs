@@ -78,6 +78,7 @@ pub(crate) async fn log_out(caller: Caller) -> Result<StatusCode, Error> {
 pub(crate) async fn who_am_i(caller: Caller) -> Result<Json<WhoAmI>, Error> {
     let state = caller.read()?;
     Ok(Json(WhoAmI {
+        cluster_version: Some(caller.service.state().meta().version),
         user: user_to_api(&caller.user),
         scopes: caller.scopes.iter().copied().collect(),
         token: caller.token_id().into(),

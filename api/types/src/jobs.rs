@@ -140,6 +140,8 @@ pub struct Job {
     /// names. Absent in lists.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub reuse_prevented: std::collections::BTreeMap<String, String>,
+    /// The sums of early requeued attempts, which `attempts` lacks.
+    pub omitted_attempts: Option<Box<OmittedAttempts>>,
 }
 
 /// A task number is the job ID followed by the index in ten digits. Job IDs are smaller.
@@ -213,6 +215,12 @@ pub struct ArrayStatus {
     /// True if the tasks are those of a gang, one on each node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_gang: bool,
+    /// The pending tasks that have had an attempt. Only with the indices of `states`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub requeued: Vec<u32>,
+    /// The indices of the other pending tasks, if any is in `requeued`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub never_started: Option<String>,
 }
 
 /// The tasks of an array that are in one state.
@@ -292,6 +300,42 @@ pub struct Attempt {
     pub usage: Option<Usage>,
     /// Details of how the attempt finished, beyond the exit code.
     pub message: Option<String>,
+    /// Since when it had waited only for resources and quotas, if that is recorded.
+    pub eligible_at: Option<String>,
+    /// When it was suspended. It has run for the rest of the time since its start.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub suspensions: Vec<Period>,
+    /// Its CPUs.
+    pub cpu: Option<f64>,
+    /// Its time limit, with extensions.
+    pub time_limit_seconds: Option<u64>,
+}
+
+/// A span of time.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Period {
+    /// Its beginning.
+    pub from: String,
+    /// Its end. Absent while it lasts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to: Option<String>,
+}
+
+/// The sums of several requeued attempts.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
+pub struct OmittedAttempts {
+    /// Their number.
+    pub count: u32,
+    /// The start of the first.
+    pub started_at: String,
+    /// The end of the last.
+    pub finished_at: String,
+    /// How long they ran.
+    pub run_seconds: u64,
+    /// How long they were suspended.
+    pub suspended_seconds: u64,
+    /// What they used.
+    pub usage: Usage,
 }
 
 /// A published port of a container.

@@ -177,6 +177,16 @@ pub(crate) fn elapsed(from: &str, to: Option<&str>) -> Markup {
     html! { span data-since=[to.is_none().then_some(from)] { (duration(seconds)) } }
 }
 
+/// For how long a job has run, without suspensions. The clock goes on while it runs.
+pub(crate) fn run_time(job: &api_types::jobs::Job) -> Option<Markup> {
+    let life = notation::life::Life::of_job(job, Timestamp::now())?;
+    if job.state != api_types::jobs::JobState::Running {
+        return Some(html! { (duration(life.ran().as_secs())) });
+    }
+    let from = life.span.start.checked_add(life.suspended()).ok()?;
+    Some(elapsed(&from.to_string(), None))
+}
+
 /// A `goctl` command with its arguments quoted for a shell.
 pub(crate) fn command_line<S: AsRef<str>>(args: impl IntoIterator<Item = S>) -> String {
     let mut line = String::from("goctl");

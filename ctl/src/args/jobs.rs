@@ -132,6 +132,9 @@ pub struct Report {
     /// Filter by project
     #[arg(long)]
     pub project: Option<String>,
+    /// Time zone of dates and of --by day: local, Asia/Tokyo [default: days of UTC]
+    #[arg(long, value_name = "ZONE")]
+    pub time_zone: Option<String>,
 }
 
 /// `goctl eff`.

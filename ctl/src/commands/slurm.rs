@@ -30,6 +30,7 @@ mod sbatch;
 mod scancel;
 mod scontrol;
 mod sinfo;
+mod sort;
 mod squeue;
 mod srun;
 

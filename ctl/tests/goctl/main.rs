@@ -20,6 +20,7 @@ mod interrupts;
 mod invalid_input;
 mod jobs;
 mod lifecycle;
+mod lives;
 mod login;
 mod output;
 mod pending;

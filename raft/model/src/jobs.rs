@@ -15,6 +15,7 @@ pub mod gang;
 pub mod idle;
 pub mod image;
 pub mod index_set;
+pub mod life;
 pub mod plan;
 pub mod prefetch;
 pub mod query;
@@ -91,6 +92,9 @@ pub struct Job {
     /// See [`Job::extra_resources`]; `None` if there are none. Derived.
     #[serde(skip)]
     pub extra_resources: Option<Box<Resources>>,
+    /// See [`Job::aging_since`]; 0 if that is `eligible_at`.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub aged_since: Timestamp,
 }
 
 /// See [`Job::wait`].
@@ -283,6 +287,43 @@ impl Job {
     pub fn is_stopping(&self, task: &Task) -> bool {
         task.attempt()
             .is_some_and(|attempt| attempt.stop().is_some() || self.cancel_of(task).is_some())
+    }
+
+    /// Like [`Job::is_stopping`], but also if its node stops it at its time limit.
+    pub fn is_ending(&self, task: &Task) -> bool {
+        self.is_stopping(task) || task.attempt().is_some_and(attempt::Attempt::is_timed_out)
+    }
+
+    /// True if a task is being stopped in order to start again.
+    pub(crate) fn is_restarting(&self, task: &Task) -> bool {
+        let stop = task.attempt().and_then(attempt::Attempt::stop);
+        self.cancel_of(task).is_none()
+            && stop
+                .is_some_and(|stop| self.spec.requeue || stop.reason.outcome() == Outcome::Requeued)
+    }
+
+    /// When it took its place in the queue, which a hold or a suspension does not change.
+    pub fn aging_since(&self) -> Timestamp {
+        if self.aged_since.0 == 0 {
+            self.eligible_at
+        } else {
+            self.aged_since
+        }
+    }
+
+    /// Puts it at the end of the queue.
+    pub(crate) fn restart_wait(&mut self, now: Timestamp) {
+        (self.eligible_at, self.aged_since) = (now, Timestamp(0));
+    }
+
+    /// What fair share charges for a task on a node.
+    pub(crate) fn share_of(&self, task: &Task) -> Resources {
+        let mut resources = self.resources_of(Some(task));
+        let suspension = task.attempt().and_then(attempt::Attempt::suspension);
+        if suspension.is_some_and(|suspension| suspension.is_cpu_uncharged) {
+            resources.cpu.0 = 0;
+        }
+        resources
     }
 
     /// Sums over the changes of its attempts.

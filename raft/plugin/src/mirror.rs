@@ -159,7 +159,7 @@ fn class_record(input: Input<'_>, jobs: &JobIdBitmap) -> Option<protocol::Class>
         jobs: jobs.len(),
         first_job: job.id.0,
         first_job_tasks: startable_tasks(input, job),
-        waiting_since_ms: job.eligible_at.0,
+        waiting_since_ms: job.aging_since().0,
     })
 }
 
@@ -201,7 +201,7 @@ fn node_record(state: &State, node: &Node) -> protocol::Node {
     protocol::Node {
         name: node.name.clone(),
         schedulable: node.is_schedulable(),
-        runtime: node.info.runtime.into(),
+        runtime: protocol::runtime_name(node.info.runtime),
         labels: node.labels.clone(),
         gpu_models: state.free_gpus(node).map(|it| it.model.clone()).collect(),
         capacity: node.capacity().into(),

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use model::nodes::RuntimeKind;
 use model::nodes::label::Labels;
 use serde::{Deserialize, Serialize};
 
@@ -121,5 +122,14 @@ impl From<model::Resources> for Resources {
             memory_bytes,
             gpus,
         }
+    }
+}
+
+pub(crate) fn runtime_name(runtime: RuntimeKind) -> &'static str {
+    match runtime {
+        RuntimeKind::Docker => "docker",
+        RuntimeKind::Process => "process",
+        RuntimeKind::Plugin => "plugin",
+        RuntimeKind::Mock => "mock",
     }
 }

@@ -239,9 +239,23 @@ pub const LATEST_USAGE_MAX: usize = 5_000;
 pub const SUSPEND_RESERVATION: Millis = Millis::seconds(600);
 /// Maximum grace period of a suspended attempt, whose CPUs others may be using.
 pub const SUSPENDED_GRACE_PERIOD_MAX: Millis = Millis::seconds(30);
-/// How often users may requeue one task.
+/// Attempts of a task after which its owner cannot requeue it.
+pub const TASK_ATTEMPTS_MAX: u32 = 1_000_000;
+/// Requeued attempts that the record of a task keeps. It has only the sums of earlier ones.
+pub const REQUEUED_ATTEMPTS_KEPT: usize = 20;
+/// A requeue is quick if the attempt has run for less than this.
+pub const QUICK_REQUEUE_TIME: Millis = Millis::seconds(10);
+/// Quick requeues in a row after which a task gets a backoff, which doubles with each further one.
+pub const QUICK_REQUEUES_MAX: usize = 10;
+/// Longest backoff after quick requeues.
+pub const QUICK_REQUEUE_BACKOFF_MAX: Millis = Millis::seconds(60);
+/// Suspensions of an attempt whose times are kept. Earlier ones are joined, and keep their length.
+pub const SUSPENSIONS_KEPT: usize = 32;
+/// A warning signal that is due at the start is sent after this, or after half of the time limit.
+pub const EARLY_WARNING_DELAY: Millis = Millis::seconds(10);
+/// How often users may requeue one task before cluster version 3.
 pub const REQUEUES_MAX: usize = 10;
-/// Requeues of one task after which only operators and managers may requeue it.
+/// Of those, the requeues after which only operators and managers may requeue it.
 pub const OWNER_REQUEUES_MAX: usize = 5;
 /// Requests of one attempt for more time.
 pub const EXTENSION_REQUESTS_MAX: u32 = 100;
@@ -264,7 +278,7 @@ pub const SELECTOR_VALUES_MAX: usize = 16;
 pub const NODE_IMAGES_MAX: usize = 16;
 /// Reservations, including maintenance windows.
 pub const RESERVATIONS_MAX: usize = 256;
-/// Attempts of a task after which a preemption ends it.
+/// Preemptions that end a task.
 pub const PREEMPTED_ATTEMPTS_MAX: u32 = 50;
 /// Maximum grace period of an attempt that is preempted or requeued.
 pub const STOP_GRACE_PERIOD_MAX: Millis = Millis::seconds(120);

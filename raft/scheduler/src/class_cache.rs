@@ -38,6 +38,8 @@ pub struct JobSummary {
     pub submitted_at: Timestamp,
     /// See [`Job::eligible_at`].
     pub eligible_at: Timestamp,
+    /// See [`Job::aging_since`].
+    pub aging_since: Timestamp,
     /// See [`JobSpec::nice`].
     pub nice: u16,
     /// See [`JobSpec::resources`].
@@ -186,6 +188,7 @@ impl JobSummary {
         JobSummary {
             submitted_at: job.submitted_at,
             eligible_at: job.eligible_at,
+            aging_since: job.aging_since(),
             nice: job.spec.nice,
             resources: job.spec.resources,
             width: job.spec.width(),

@@ -102,7 +102,12 @@ pub fn reconcile(state: &State, node: NodeId, running: &BTreeSet<AttemptRef>) ->
             }
             None => stop_grace.map(|grace| (StopCause::Requeue, grace, Signal::Term)),
         };
-        if let Some((cause, grace, signal)) = stop {
+        if let Some((cause, mut grace, signal)) = stop {
+            // At its time limit, such a rank stays until the program has ended (ADR 56).
+            let first = job.tasks.get(&0).and_then(|first| first.attempt());
+            if job.spec.only_waits(task.id.index) && attempt.is_timed_out() && first.is_none() {
+                grace = Millis(0);
+            }
             actions.stop.push(StopRequest {
                 attempt: expected.attempt,
                 fencing_token: expected.fencing_token,

@@ -47,6 +47,7 @@ fn usage_record(number: u64) -> UsageRecord {
         charged: ResourceTime::of(&requested, Millis::seconds(60)),
         gpu_time: Millis(0),
         result: AttemptResult {
+            record: None,
             cpu_limit: Default::default(),
             memory_limit: Bytes(0),
             number: 1,

@@ -20,6 +20,7 @@ use crate::gpu_and_license_oracle;
 use crate::oracle::Oracle;
 use crate::placement_oracle::PlacementOracle;
 use crate::quota_oracle::QuotaOracle;
+use crate::request_oracle::{RequestOracle, is_request};
 use crate::retry_oracle::RetryOracle;
 use crate::task_oracle::TaskOracle;
 
@@ -40,6 +41,7 @@ pub struct Replica {
     oracle: Oracle,
     placements: PlacementOracle,
     quotas: QuotaOracle,
+    requests: RequestOracle,
     retries: RetryOracle,
     tasks: TaskOracle,
 }
@@ -57,7 +59,13 @@ impl Replica {
         );
         let (clock, next) = (self.state.now(), self.state.meta().next_job);
         let before = crate::account_oracle::is_checked(command).then(|| self.state.clone());
+        let requested = is_request(command).then(|| self.state.clone());
         let (reply, changes) = self.state.apply(at, decoded);
+        if let Some(before) = requested {
+            self.requests
+                .accept(&before, command, &reply, &self.state)?;
+        }
+        self.requests.observe(&self.state, command, &changes)?;
         if let Some(before) = before.filter(|_| reply == Reply::Done) {
             crate::account_oracle::check(&before, command, &self.state)?;
         }

@@ -11,6 +11,7 @@ pub mod oracle;
 mod placement_oracle;
 mod quota_oracle;
 mod random_tasks;
+mod request_oracle;
 mod retry_oracle;
 pub mod rng;
 mod samples;

@@ -377,8 +377,9 @@ impl Oracle {
         );
         let plain = tracked.tasks.get(&0).filter(|_| record.array.is_none());
         let attempts = plain.map_or(0, |task| task.finished_attempts);
+        let omitted = record.attempts.last().and_then(|last| last.omitted());
         ensure!(
-            record.attempts.len() == attempts as usize,
+            record.attempts.len() == (attempts - omitted.unwrap_or_default().count) as usize,
             "the job record has {} of {attempts} attempts",
             record.attempts.len()
         );

@@ -35,6 +35,7 @@ pub(crate) struct RetryOracle {
 struct TaskModel {
     retries: u32,
     requeues: u32,
+    preemptions: u32,
     memory_reruns: usize,
     /// Memory and outcome of the last attempt.
     last: Option<(Bytes, Outcome)>,
@@ -145,7 +146,8 @@ impl RetryOracle {
             task.requeues += 1;
             task.requeues < limits::NODE_FAILURES_MAX
         } else if result.outcome == Outcome::Preempted {
-            spec.requeue && result.number < limits::PREEMPTED_ATTEMPTS_MAX
+            task.preemptions += 1;
+            spec.requeue && task.preemptions < limits::PREEMPTED_ATTEMPTS_MAX
         } else {
             false
         };

@@ -23,6 +23,7 @@ mod leader_tasks;
 mod membership;
 mod nemesis;
 mod network;
+mod requests;
 mod schedules;
 mod setup;
 mod workload;

@@ -327,17 +327,14 @@ impl Backlog {
     }
 }
 
-/// A signal that ends a task also goes to its children.
+/// A signal that ends a task also goes to its children, and continues those that are stopped.
 fn signal_task(pid: Pid, signal: i32) {
     let to_group = ends_task(signal) && getpgid(Some(pid)) == Ok(pid);
-    kernel::kill(
-        if to_group {
-            -pid.as_raw_pid()
-        } else {
-            pid.as_raw_pid()
-        },
-        signal,
-    );
+    let target = pid.as_raw_pid() * if to_group { -1 } else { 1 };
+    kernel::kill(target, signal);
+    if ends_task(signal) {
+        kernel::kill(target, libc::SIGCONT);
+    }
 }
 
 /// The children of a killed child become children of this process.

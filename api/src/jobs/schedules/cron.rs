@@ -2,11 +2,11 @@
 
 use croner::Cron;
 use croner::parser::{CronParser, FixedTimeRule, Seconds};
-use jiff::tz::TimeZone;
 use model::Timestamp;
 use model::jobs::schedule::{NextRun, ScheduleSpec};
-use model::limits::{CRON_BYTES_MAX, NAME_BYTES_MAX};
+use model::limits::CRON_BYTES_MAX;
 
+use crate::convert::time_zone;
 use crate::service::error::Error;
 
 /// The fields of an expression, with their ranges.
@@ -74,20 +74,6 @@ fn parse(text: &str) -> Result<Cron, Error> {
             None => error.to_string(),
         })
     })
-}
-
-fn time_zone(name: &str) -> Result<TimeZone, Error> {
-    // `localtime` would differ between the heads.
-    let is_name = name.len() <= NAME_BYTES_MAX && !name.eq_ignore_ascii_case("localtime");
-    let zone = is_name.then(|| TimeZone::get(name).ok()).flatten();
-    zone.filter(|zone| zone.iana_name().is_some())
-        .ok_or_else(|| {
-            Error::invalid(
-                "time_zone",
-                format!("the head does not know the time zone `{name:.40}`"),
-                "use a name such as Europe/Paris or UTC; heads need the package tzdata",
-            )
-        })
 }
 
 fn invalid(message: String) -> Error {

@@ -24,6 +24,8 @@ pub struct UsageQuery {
     pub project: Option<String>,
     /// Without `project`: also the attempts of other users in the projects that the caller manages.
     pub include_managed: Option<bool>,
+    /// The time zone of the days of `by=day`, such as `Asia/Tokyo`. Default: UTC.
+    pub time_zone: Option<String>,
 }
 
 /// Response of `GET /usage`.

@@ -53,6 +53,9 @@ pub struct WhoAmI {
     /// Current message of the administrators to all users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub announcement: Option<String>,
+    /// The cluster version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_version: Option<u8>,
 }
 
 /// Response of `POST /login-codes`, and request body of `POST /login:code`.

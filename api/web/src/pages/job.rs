@@ -23,7 +23,6 @@ use api_types::files::results::Progress;
 use api_types::jobs::{Job, JobRef, JobState};
 use axum::Router;
 use axum::routing::get;
-use jiff::{SignedDuration, Timestamp};
 use maud::{Markup, html};
 use notation::{format, outcome};
 
@@ -139,7 +138,7 @@ async fn progress(session: &Session, job: &Job) -> Option<Progress> {
 fn status(job: &Job, progress: Option<&Progress>) -> Markup {
     html! {
         (ui::job_state(job.state))
-        @if let Some(time) = run_time(job) {
+        @if let Some(time) = ui::run_time(job) {
             span .muted.run-time {
                 (time)
                 @if let Some(limit) = job.time_limit_seconds.filter(|_| job.array.is_none()) {
@@ -161,18 +160,6 @@ fn status(job: &Job, progress: Option<&Progress>) -> Markup {
             a href={ "/jobs/" (job.id) "/tasks" } { "All tasks" }
         }
     }
-}
-
-/// For how long the job has run, without suspensions. The clock goes on while it runs.
-fn run_time(job: &Job) -> Option<Markup> {
-    let seconds = outcome::run_seconds(job, Timestamp::now())?;
-    if job.state != JobState::Running {
-        return Some(html! { (ui::duration(seconds)) });
-    }
-    let start: Timestamp = outcome::started_at(job)?.parse().ok()?;
-    let suspended = SignedDuration::from_secs(job.suspended_seconds.unwrap_or(0).cast_signed());
-    let from = start.checked_add(suspended).ok()?;
-    Some(ui::elapsed(&from.to_string(), None))
 }
 
 fn job_link(id: impl Into<JobRef>) -> Markup {

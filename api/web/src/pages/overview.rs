@@ -108,7 +108,7 @@ fn job_list(heading: &str, filter: &Filter, page: &JobPage) -> Markup {
                         a .clip href={ "/jobs/" (job.id) } { (job.id) " " (ui::line(&job.name)) }
                         span .muted {
                             @if let Some(at) = &job.finished_at { (ui::ago(at)) }
-                            @else if let Some(at) = &job.started_at { (ui::elapsed(at, None)) }
+                            @else if let Some(time) = ui::run_time(job) { (time) }
                         }
                         p .sentence.muted { (with_code(&ui::line(&cause(job)))) }
                     }

@@ -60,6 +60,7 @@ impl Filter {
 
     fn query(&self, period: Period, by: UsageBy) -> UsageQuery {
         UsageQuery {
+            time_zone: None,
             by: Some(by),
             since: Some(period.since()),
             until: Some(period.until()),

@@ -6,6 +6,8 @@
 mod tail;
 mod tasks;
 
+use std::io::IsTerminal;
+
 use api_types::header::{LOG_ATTEMPT, LOG_OFFSET};
 use api_types::jobs::{Job, JobRef, JobState};
 use api_types::problem::code;
@@ -23,6 +25,9 @@ use crate::output::{print_stderr, write_stderr, write_stdout};
 use crate::parse::selector::{ALL_INDICES, Selector};
 use crate::resolve;
 use crate::session::Session;
+
+/// After these, the next attempt may continue from a checkpoint, so their output counts.
+const CONTINUED: [JobState; 2] = [JobState::Requeued, JobState::Preempted];
 
 /// An output stream of a job and where it is printed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -172,11 +177,38 @@ async fn explain_no_output(session: &Session, client: &Client, id: JobRef) -> Re
 /// # Errors
 /// Returns an error if the job does not exist, or its node is unreachable for a long time.
 pub async fn follow_both(client: &Client, job: JobRef) -> Result<(), CliError> {
-    let out = Reader::new(client, job, Stream::Out, 0, None);
+    let mut out = Reader::new(client, job, Stream::Out, 0, None);
+    out.is_result = !std::io::stdout().is_terminal();
     let err = Reader::new(client, job, Stream::Err, 0, None);
     Box::pin(futures_util::future::try_join(out.follow(), err.follow()))
         .await
         .map(drop)
+}
+
+/// Like [`follow_both`], but a file or a pipe gets no output of the attempts that are retried.
+pub(in crate::commands) async fn follow_retries(
+    client: &Client,
+    id: JobRef,
+) -> Result<(), CliError> {
+    if std::io::stdout().is_terminal() {
+        return follow_both(client, id).await;
+    }
+    Box::pin(Reader::new(client, id, Stream::Err, 0, None).follow()).await?;
+    let job = wait::until_finished(client, id).await?;
+    for attempt in &job.attempts {
+        if CONTINUED.contains(&attempt.state) || job.attempt.as_ref() == Some(&attempt.id) {
+            Box::pin(Reader::new(client, id, Stream::Out, 0, Some(attempt.number)).follow())
+                .await?;
+        }
+    }
+    let Some(omitted) = job.omitted_attempts else {
+        return Ok(());
+    };
+    let message = format!(
+        "the output of {} requeued attempts is missing",
+        omitted.count
+    );
+    Err(CliError::failed(message).hint("write the results of such a job to a volume"))
 }
 
 /// Prints the rest of the output of an attempt that has ended.
@@ -217,6 +249,10 @@ struct Reader<'a> {
     attempt: Option<u32>,
     /// Read only this attempt, chosen by the user.
     only: bool,
+    /// True if a program takes the output for the result of the job.
+    is_result: bool,
+    /// True if it has printed output of an attempt that has failed and was repeated.
+    has_repeated: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -234,6 +270,8 @@ impl<'a> Reader<'a> {
             offset,
             attempt,
             only: attempt.is_some(),
+            is_result: false,
+            has_repeated: false,
         }
     }
 
@@ -366,9 +404,10 @@ impl<'a> Reader<'a> {
     fn is_finished(&self, job: &Job) -> bool {
         let mut attempts = job.attempts.iter();
         let read = attempts.find(|attempt| Some(attempt.number) == self.attempt);
-        read.map_or(job.state.is_finished(), |attempt| {
-            attempt.state.is_finished()
-        })
+        read.map_or(
+            job.state.is_finished() || job.omitted_attempts.is_some(),
+            |attempt| attempt.state.is_finished(),
+        )
     }
 
     /// Waits for another attempt and switches to it; false if there will be none.
@@ -381,8 +420,19 @@ impl<'a> Reader<'a> {
                 if self.stream != Stream::Err {
                     print_stderr(&format!("job {} was requeued to {}", self.job, next.node));
                 }
+                let read = job
+                    .attempts
+                    .iter()
+                    .find(|read| Some(read.number) == self.attempt);
+                let has_failed = read.is_some_and(|read| !CONTINUED.contains(&read.state));
+                self.has_repeated |= has_failed && self.offset > 0;
                 (self.attempt, self.offset) = (Some(next.number), 0);
                 return Ok(true);
+            }
+            if self.is_result && self.has_repeated && job.state == JobState::Succeeded {
+                let message = "the job has succeeded, but a failed attempt has written output too";
+                return Err(CliError::failed(message)
+                    .hint(format!("get only the result with goctl logs {}", self.job)));
             }
             if self.only || job.state.is_finished() {
                 return Ok(false);

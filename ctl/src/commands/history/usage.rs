@@ -52,8 +52,17 @@ pub(in crate::commands) fn idle(job: &Job, view: &View) -> Option<String> {
 
 async fn report(session: &Session, args: Report) -> Result<(), CliError> {
     let view = session.output.view;
-    let (since, until) = period(session, args.month.as_deref(), args.since, args.until)?;
+    let zone = args.time_zone.as_deref().map(time_zone).transpose()?;
+    let (since, until) = period(
+        session,
+        zone.as_ref(),
+        args.month.as_deref(),
+        args.since,
+        args.until,
+    )?;
+    let time_zone = zone.and_then(|zone| zone.iana_name().map(String::from));
     let mut query = UsageQuery {
+        time_zone,
         by: args.by,
         since,
         until,
@@ -96,6 +105,13 @@ async fn report(session: &Session, args: Report) -> Result<(), CliError> {
         } else {
             format!("attempts that finished from {from} to {to}")
         };
+        if report.by == api_types::history::usage::UsageBy::Day {
+            let zone = query
+                .time_zone
+                .as_deref()
+                .unwrap_or("UTC; for your own, add --time-zone local");
+            text += &format!("\nthe days are those of {zone}");
+        }
         if !report.managed_projects.is_empty() {
             let projects = format::sanitize(&report.managed_projects.join(", "));
             text +=
@@ -106,16 +122,34 @@ async fn report(session: &Session, args: Report) -> Result<(), CliError> {
     Ok(())
 }
 
+fn time_zone(name: &str) -> Result<TimeZone, CliError> {
+    let zone = if name == "local" {
+        TimeZone::try_system()
+    } else {
+        TimeZone::get(name)
+    };
+    zone.ok()
+        .filter(|zone| zone.iana_name().is_some())
+        .ok_or_else(|| {
+            CliError::usage(format!("`{}` names no time zone", format::sanitize(name)))
+                .field("--time-zone")
+                .hint("use a name such as Europe/Paris")
+        })
+}
+
 /// The start and the end of a report in RFC 3339, from `--month`, or from `--since` and `--until`.
 pub(in crate::commands) fn period(
     session: &Session,
+    zone: Option<&TimeZone>,
     month: Option<&str>,
     mut since: Option<String>,
     mut until: Option<String>,
 ) -> Result<(Option<String>, Option<String>), CliError> {
     if let Some(month) = month {
         let view = session.output.view;
-        let zone = if view.utc {
+        let zone = if let Some(zone) = zone {
+            zone.clone()
+        } else if view.utc {
             TimeZone::UTC
         } else {
             TimeZone::system()
@@ -134,10 +168,22 @@ pub(in crate::commands) fn period(
         since = Some(first.to_string());
         until = Some(first.saturating_add(1.month()).to_string());
     }
-    Ok((
-        session.timestamp("--since", since.as_deref())?,
-        session.timestamp("--until", until.as_deref())?,
-    ))
+    let parse = |option, text: Option<String>| {
+        // A time with an offset has its own zone.
+        let civil = text
+            .as_ref()
+            .filter(|text| text.parse::<jiff::Timestamp>().is_err());
+        let civil = civil.and_then(|text| {
+            text.parse::<jiff::civil::DateTime>()
+                .ok()
+                .or(text.parse::<Date>().ok().map(Into::into))
+        });
+        match civil.and_then(|civil| zone?.to_timestamp(civil).ok()) {
+            Some(at) => Ok(Some(at.to_string())),
+            None => session.timestamp(option, text.as_deref()),
+        }
+    };
+    Ok((parse("--since", since)?, parse("--until", until)?))
 }
 
 fn columns(gpu: ColumnPriority) -> [Column<UsageRow>; 13] {

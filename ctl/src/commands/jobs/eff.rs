@@ -108,7 +108,13 @@ async fn listed(session: &Session, args: &Eff) -> Result<Vec<Efficiency>, CliErr
         .since
         .clone()
         .or(args.until.is_none().then(|| "-30d".into()));
-    let (since, until) = period(session, args.month.as_deref(), since, args.until.clone())?;
+    let (since, until) = period(
+        session,
+        None,
+        args.month.as_deref(),
+        since,
+        args.until.clone(),
+    )?;
     let mut known = HashSet::new();
     let mut rows = Vec::new();
     for project in projects(client, args).await? {

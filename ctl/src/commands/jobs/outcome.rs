@@ -35,6 +35,12 @@ fn code_of_state(job: &Job, state: JobState, cli_error: u8) -> Option<u8> {
         // Like timeout(1), whichever signal stopped the job.
         JobState::TimedOut => 124,
         JobState::StartFailed => own.unwrap_or(126),
+        // Its handler has exited with 0, or it is an array, which has no code of cancelled tasks.
+        JobState::Cancelled
+            if job.exit_code == Some(0) || job.array.is_some() && job.started_at.is_some() =>
+        {
+            own.unwrap_or(143)
+        }
         JobState::Cancelled => own.unwrap_or(cli_error),
         JobState::OutputLimitExceeded | JobState::DiskLimitExceeded => own.unwrap_or(153),
         _ => return None,

@@ -535,7 +535,14 @@ fn attempts(job: &Job) -> Option<String> {
             format::sanitize(&attempt.node)
         )
     };
-    let lines: Vec<String> = attempts.iter().map(line).collect();
+    let omitted = job.omitted_attempts.iter().map(|sums| {
+        format!(
+            "{} earlier ones were requeued after {} in total",
+            sums.count,
+            format::duration(sums.run_seconds)
+        )
+    });
+    let lines: Vec<String> = omitted.chain(attempts.iter().map(line)).collect();
     // The job waits for its second attempt, or has finished while it waited.
     let is_requeued = first.state.is_finished() && first.state != job.state;
     (lines.len() > 1 || is_requeued).then(|| lines.join("\n"))

@@ -148,7 +148,10 @@ pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
         if request.is_array() && task.is_none() {
             return Box::pin(follow_array(session, id)).await;
         }
-        logs::follow_both(client, JobRef { task, ..id }).await?;
+        match request.retry {
+            Some(_) => logs::follow_retries(client, JobRef { task, ..id }).await?,
+            None => logs::follow_both(client, JobRef { task, ..id }).await?,
+        }
         wait::until_finished(client, id).await
     });
     let finished = tokio::select! {

@@ -183,12 +183,12 @@ fn check(item: &Item, resumes: bool) -> Result<(), CliError> {
         UpdateResult::NotRunning if resumes => (
             ErrorKind::Conflict,
             "is not running",
-            &*format!("to let a held job start: goctl release {job}"),
+            &*format!("if it is held: goctl release {job}; for a whole array: goctl resume {job}"),
         ),
         UpdateResult::NotRunning => (
             ErrorKind::Conflict,
             "is not running",
-            &*format!("to keep all that is pending in job {job} from starting: goctl hold {job}"),
+            &*format!("if it is pending, see goctl hold {job}; if it has finished, goctl rerun"),
         ),
         UpdateResult::NotFound => (
             ErrorKind::NotFound,

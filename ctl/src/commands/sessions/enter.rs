@@ -14,12 +14,24 @@ use crate::session::Session;
 /// The interval between polls is this part of the time that the job has waited.
 const POLL_INTERVAL_DIVISOR: u32 = 20;
 
-/// Checks that `id` is one task that has started and not finished.
+/// Checks that `id` is one task that runs.
 ///
 /// # Errors
 /// Returns the reason if it is not, with what to do instead.
 pub(in crate::commands) async fn check(client: &Client, id: JobRef) -> Result<(), CliError> {
-    require_started(&resolve::job(client, id).await?, id, &list_command(id))
+    let mut job = resolve::job(client, id).await?;
+    let task = id.task.or_else(|| job.full_request()?.program_task());
+    if task != id.task {
+        job = resolve::job(client, JobRef { task, ..id }).await?;
+    }
+    require_started(&job, id, &list_command(id))?;
+    let hint = match job.state {
+        JobState::Running | JobState::Stopping => return Ok(()),
+        JobState::Suspended => format!("resume it first: goctl resume {id}"),
+        _ => format!("goctl show {id} says what it waits for"),
+    };
+    let message = format!("job {id} {}", outcome::describe_state(job.state));
+    Err(CliError::new(ErrorKind::Conflict, message).hint(hint))
 }
 
 /// Like [`check`], but waits for the start. `files_command` is suggested if the job has finished.

@@ -4,6 +4,7 @@ use api_types::users::login::WhoAmI;
 use jiff::{Timestamp, ZonedDateTime};
 use serde::de::DeserializeOwned;
 
+use super::values::Units;
 use crate::client::{Client, Request};
 use crate::error::CliError;
 use crate::session::Session;
@@ -18,6 +19,8 @@ pub(super) struct Context<'a> {
     pub(super) now: ZonedDateTime,
     /// What `squeue` has read of single jobs for its columns.
     pub(super) details: std::cell::RefCell<std::collections::BTreeMap<u64, Details>>,
+    /// The unit of `--units` or `--noconvert`.
+    pub(super) units: std::cell::Cell<Units>,
 }
 
 /// What lists do not have of a job.
@@ -26,6 +29,8 @@ pub(super) struct Details {
     pub(super) expected_start: Option<Timestamp>,
     pub(super) stdout: Option<String>,
     pub(super) stderr: Option<String>,
+    /// Higher goes first.
+    pub(super) priority: f64,
 }
 
 impl Context<'_> {
@@ -41,6 +46,7 @@ impl Context<'_> {
             me: client.request_json(&Request::get("/whoami")).await?,
             now: ZonedDateTime::now(),
             details: Default::default(),
+            units: Default::default(),
         })
     }
 
@@ -57,6 +63,11 @@ impl Context<'_> {
             true => &me.name,
             false => user,
         }
+    }
+
+    /// Formats requested memory.
+    pub(super) fn size(&self, bytes: u64) -> String {
+        self.units.get().requested(bytes)
     }
 
     /// The user ID of an account. Only that of the caller is known.

@@ -128,11 +128,16 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Slurm accepts `--signal` without a time limit, and tools always pass it.
+    /// Slurm accepts `--signal` without a time limit, and tools always pass it. A cluster before
+    /// version 3 does not.
     async fn set_signal(&mut self) -> Result<(), CliError> {
         let Some(signal) = self.options.get("signal") else {
             return Ok(());
         };
+        if self.context.me.cluster_version >= Some(3) {
+            self.request.signal = Some(signal.into());
+            return Ok(());
+        }
         let mut limit = self.request.time_limit_seconds;
         if limit.is_none() {
             let name = percent_encode(self.request.queue.as_deref().unwrap_or(DEFAULT_QUEUE));

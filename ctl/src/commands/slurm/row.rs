@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use api_types::jobs::{Job, JobState, task_number};
 use jiff::{SignedDuration, Timestamp};
+use notation::life::Life;
 use notation::outcome;
 
 use super::context::Context;
@@ -38,6 +39,10 @@ pub(super) struct Row {
     pub(super) state: JobState,
     /// True for the step `batch`, which `sacct` shows below its job.
     pub(super) is_step: bool,
+    /// The tasks of a gang, if they were read.
+    pub(super) ranks: Vec<Rc<Job>>,
+    /// The seconds of running and of suspension, if it shows only a part or a sum of attempts.
+    pub(super) seconds: Option<(u64, u64)>,
 }
 
 impl Row {
@@ -116,9 +121,12 @@ impl Row {
         state::reason(self.state, self.job.reason_code).into()
     }
 
-    /// Requested CPUs on all nodes, rounded up.
-    pub(super) fn cpus(&self) -> String {
-        (self.job.cpu.ceil() * f64::from(u32::try_from(self.node_count()).unwrap_or(1))).to_string()
+    /// Requested CPUs on all nodes, rounded up. Whole nodes can differ.
+    pub(super) fn cpus(&self) -> f64 {
+        if self.ranks.is_empty() {
+            return self.job.cpu.ceil() * self.node_count() as f64;
+        }
+        self.ranks.iter().map(|rank| rank.cpu.ceil()).sum()
     }
 
     /// The rest of the tag with this prefix.
@@ -145,16 +153,50 @@ impl Row {
     /// The end, or the time at which the job reaches its limit.
     pub(super) fn expected_end(&self) -> Option<Timestamp> {
         self.finished().or_else(|| {
-            let limit = i64::try_from(self.job.time_limit_seconds?).ok()?;
+            let limit = i64::try_from(
+                self.job.time_limit_seconds? + self.job.suspended_seconds.unwrap_or(0),
+            )
+            .ok()?;
             let limit = SignedDuration::from_secs(limit);
             self.started()?.checked_add(limit).ok()
         })
     }
 
+    pub(super) fn life(&self, context: &Context<'_>) -> Option<Life> {
+        Life::of_job(self.run()?, context.now.timestamp())
+    }
+
     /// Seconds for which the job has run.
     pub(super) fn elapsed(&self, context: &Context<'_>) -> u64 {
-        let seconds = |job| outcome::run_seconds(job, context.now.timestamp());
-        self.run().and_then(seconds).unwrap_or(0)
+        let whole = || self.life(context).map_or(0, |life| life.ran().as_secs());
+        self.seconds.map_or_else(whole, |(ran, _)| ran)
+    }
+
+    pub(super) fn suspended(&self, context: &Context<'_>) -> u64 {
+        let whole = || {
+            self.life(context)
+                .map_or(0, |life| life.suspended().as_secs())
+        };
+        self.seconds.map_or_else(whole, |(_, suspended)| suspended)
+    }
+
+    /// Since when its attempt had waited only for resources.
+    pub(super) fn eligible(&self) -> Option<Timestamp> {
+        self.run()?
+            .attempts
+            .last()?
+            .eligible_at
+            .as_ref()?
+            .parse()
+            .ok()
+    }
+
+    /// The requested memory on all nodes.
+    pub(super) fn memory(&self) -> u64 {
+        if self.ranks.is_empty() {
+            return self.job.memory_bytes.saturating_mul(self.node_count());
+        }
+        self.ranks.iter().map(|rank| rank.memory_bytes).sum()
     }
 
     /// The time limit in a format for durations.
@@ -175,9 +217,9 @@ impl Row {
     }
 
     /// The requested resources: `cpu=2,mem=1G,node=1`.
-    pub(super) fn resources(&self) -> String {
+    pub(super) fn resources(&self, context: &Context<'_>) -> String {
         let nodes = self.node_count();
-        let memory = super::values::format_size(self.job.memory_bytes.saturating_mul(nodes));
+        let memory = context.size(self.memory());
         let gpus = self
             .job
             .gpus

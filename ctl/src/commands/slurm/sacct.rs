@@ -1,14 +1,20 @@
 //! `sacct`: active and finished jobs.
 
-use api_types::jobs::{JobState, Usage};
+mod records;
 
+use std::collections::BTreeSet;
+
+use api_types::jobs::{Job, JobState, Usage};
+use jiff::Timestamp;
+
+use self::records::Filter;
 use super::columns::{Field, Layout, sized};
 use super::context::Context;
 use super::options::{Options, Support, Syntax, items, refused};
 use super::row::{COMMENT_TAG, QOS_TAG, Row, Tasks, WCKEY_TAG};
 use super::select::{self, Selection};
 use super::state;
-use super::values::{self, Target, format_size, long_duration};
+use super::values::{self, Target, Units, long_duration};
 use crate::error::CliError;
 use crate::output::write_stdout;
 use crate::parse::indices;
@@ -27,31 +33,34 @@ pub(super) const SYNTAX: Syntax = Syntax {
                 "b brief",
                 "M cluster clusters=",
                 "delimiter=",
+                "D duplicates",
                 "E endtime=",
+                "federation",
                 "o fields format=",
                 "e helpformat",
                 "j jobs=",
                 "local",
                 "name=",
+                "noconvert",
                 "N nodelist=",
                 "n noheader",
                 "p parsable",
                 "P parsable2",
                 "r partition=",
+                "q qos=",
                 "S starttime=",
                 "s state=",
+                "T truncate",
+                "units=",
                 "u uid user=",
+                "W wckeys=",
             ],
-        ),
-        (
-            Support::Ignored,
-            &["D duplicates", "federation", "noconvert", "units="],
         ),
         (Support::Refused("use goctl ps -o json"), &["json", "yaml"]),
         (Support::Refused("name fields with --format"), &["l long"]),
         (
             Support::Refused("select jobs by ID, name, user, partition, state or time"),
-            &["g gid group=", "q qos=", "T truncate", "W wckeys="],
+            &["g gid group="],
         ),
     ]],
     runs_program: false,
@@ -65,10 +74,10 @@ const BRIEF_FORMAT: &str = "JobID,State,ExitCode";
 const OF_ARRAY: &str = "JobID JobIDRaw JobName User Account Partition State";
 /// Fields of Slurm that are always empty.
 const EMPTY: &str = "AdminComment AssocID AveCPU AveCPUFreq AveDiskRead AveDiskWrite AvePages \
-    AveRSS AveVMSize Constraints ConsumedEnergy Eligible Flags GID Group MaxDiskReadNode \
+    AveRSS AveVMSize Constraints ConsumedEnergy Flags GID Group MaxDiskReadNode \
     MaxDiskReadTask MaxDiskWriteNode MaxDiskWriteTask MaxPages MaxPagesNode MaxPagesTask \
     MaxRSSNode MaxRSSTask MaxVMSize MaxVMSizeNode MaxVMSizeTask MinCPU MinCPUNode MinCPUTask \
-    NTasks Planned Priority QOSRAW ReqCPUFreq Reservation Reserved ResvCPU ResvCPURAW \
+    NTasks Priority QOSRAW ReqCPUFreq Reservation ResvCPU ResvCPURAW \
     SystemCPU UserCPU";
 
 const FIELDS: &[Field<Row>] = &[
@@ -103,19 +112,28 @@ const FIELDS: &[Field<Row>] = &[
     sized("", "QOS", 10, |row, _| {
         of_job(row, &row.tag(QOS_TAG).unwrap_or_default())
     }),
-    sized("", "AllocCPUS", 10, |row, _| row.cpus()),
-    sized("", "NCPUS", 10, |row, _| row.cpus()),
-    sized("", "ReqCPUS", 8, |row, _| row.cpus()),
-    sized("", "ReqMem", 10, |row, _| {
-        of_job(row, &format_size(row.job.memory_bytes))
+    sized("", "AllocCPUS", 10, |row, _| row.cpus().to_string()),
+    sized("", "NCPUS", 10, |row, _| row.cpus().to_string()),
+    sized("", "ReqCPUS", 8, |row, _| row.cpus().to_string()),
+    sized("", "ReqMem", 10, |row, context| {
+        of_job(row, &context.size(row.memory()))
     }),
-    sized("", "ReqTRES", 10, |row, _| of_job(row, &row.resources())),
-    sized("", "AllocTRES", 10, |row, _| {
-        row.node().map(|_| row.resources()).unwrap_or_default()
+    sized("", "ReqTRES", 10, |row, context| {
+        of_job(row, &row.resources(context))
+    }),
+    sized("", "AllocTRES", 10, |row, context| {
+        row.node()
+            .map(|_| row.resources(context))
+            .unwrap_or_default()
     }),
     sized("", "Submit", 19, |row, context| {
         context.time(row.submitted(), "Unknown")
     }),
+    sized("", "Eligible", 19, |row, context| {
+        context.time(row.eligible(), "Unknown")
+    }),
+    sized("", "Planned", 10, |row, _| waited(row)),
+    sized("", "Reserved", 10, |row, _| waited(row)),
     sized("", "Start", 19, |row, context| {
         context.time(row.started(), "Unknown")
     }),
@@ -128,8 +146,8 @@ const FIELDS: &[Field<Row>] = &[
     sized("", "ElapsedRaw", 10, |row, context| {
         row.elapsed(context).to_string()
     }),
-    sized("", "Suspended", 10, |row, _| {
-        long_duration(row.job.suspended_seconds.unwrap_or(0))
+    sized("", "Suspended", 10, |row, context| {
+        long_duration(row.suspended(context))
     }),
     sized("", "Timelimit", 10, |row, _| {
         of_job(row, &row.limit(long_duration))
@@ -147,14 +165,14 @@ const FIELDS: &[Field<Row>] = &[
         let usage = row.run().and_then(|job| job.usage.as_ref());
         long_duration(whole(usage.map_or(0.0, |usage| usage.cpu_seconds)))
     }),
-    sized("", "MaxRSS", 10, |row, _| {
-        used(row, |usage| usage.memory_peak_bytes)
+    sized("", "MaxRSS", 10, |row, context| {
+        used(row, context, |usage| usage.memory_peak_bytes)
     }),
-    sized("", "MaxDiskRead", 12, |row, _| {
-        used(row, |usage| usage.io_read_bytes)
+    sized("", "MaxDiskRead", 12, |row, context| {
+        used(row, context, |usage| usage.io_read_bytes)
     }),
-    sized("", "MaxDiskWrite", 12, |row, _| {
-        used(row, |usage| usage.io_written_bytes)
+    sized("", "MaxDiskWrite", 12, |row, context| {
+        used(row, context, |usage| usage.io_written_bytes)
     }),
     sized("", "WorkDir", 20, |row, _| {
         of_job(row, row.job.workdir.as_deref().unwrap_or_default())
@@ -176,11 +194,19 @@ fn of_job(row: &Row, value: &str) -> String {
     if row.is_step { "" } else { value }.into()
 }
 
-/// A measured size in KiB. As in Slurm, only the step has it.
-fn used(row: &Row, bytes: fn(&Usage) -> u64) -> String {
+/// A measured size. As in Slurm, only the step has it.
+fn used(row: &Row, context: &Context<'_>, bytes: fn(&Usage) -> u64) -> String {
     let usage = row.run().and_then(|job| job.usage.as_ref());
     let usage = usage.filter(|_| row.is_step);
-    usage.map_or_else(String::new, |it| format!("{}K", bytes(it).div_ceil(1024)))
+    usage.map_or_else(String::new, |usage| {
+        context.units.get().measured(bytes(usage))
+    })
+}
+
+fn waited(row: &Row) -> String {
+    let times = row.eligible().zip(row.started()).filter(|_| !row.is_step);
+    let seconds = times.map(|(from, to)| to.duration_since(from).as_secs().try_into().unwrap_or(0));
+    seconds.map(long_duration).unwrap_or_default()
 }
 
 fn whole(number: f64) -> u64 {
@@ -189,9 +215,7 @@ fn whole(number: f64) -> u64 {
 
 /// Allocated CPUs multiplied by the elapsed time.
 fn cpu_seconds(row: &Row, context: &Context<'_>) -> u64 {
-    whole(row.job.cpu)
-        .saturating_mul(row.node_count())
-        .saturating_mul(row.elapsed(context))
+    whole(row.cpus()).saturating_mul(row.elapsed(context))
 }
 
 fn state_name(row: &Row, context: &Context<'_>) -> String {
@@ -220,18 +244,25 @@ pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, 
     let ids = options.list("jobs");
     ids.iter().copied().try_for_each(check_step)?;
     let whole = select::targets(ids.iter().copied().filter(|id| !id.ends_with(BATCH)))?;
-    let mut selection = Selection::new(context, options, &[])?;
-    let time = |name| options.parsed(name, |text| values::time(text, &context.now));
-    let midnight = context.now.start_of_day().ok().map(|at| at.timestamp());
-    selection.since = time("starttime")?.or(midnight.filter(|_| selection.targets.is_empty()));
-    // The clock of the heads may be ahead, so "now" sets no limit.
-    selection.until = time("endtime")?.filter(|until| *until != context.now.timestamp());
-    selection.all_users = options.has("allusers");
-    selection.states = state::selected(options, "state")?.unwrap_or(JobState::ALL.into());
-    selection.expands_pending = options.has("array");
-    let is_of_array = |header| OF_ARRAY.split(' ').any(|it| it == header);
-    selection.reads_tasks = !options.has("allocations") || !layout.headers().all(is_of_array);
+    let stored = options.has("noconvert").then_some(Units::Stored);
+    context.units.set(
+        options
+            .parsed("units", Units::parse)?
+            .or(stored)
+            .unwrap_or_default(),
+    );
+    let (mut selection, filter) = selection(context, options)?;
     let jobs = selection.jobs(context).await?;
+    let is_of_array = |header| OF_ARRAY.split(' ').any(|it| it == header);
+    let is_older = |job: &Job| job.submitted_at.parse().ok() < selection.since;
+    selection.reads_tasks = selection.reads_requeued
+        || !options.has("allocations")
+        || !layout.headers().all(is_of_array)
+        || jobs.iter().any(is_older);
+    let throttled = BTreeSet::from_iter(
+        jobs.iter()
+            .filter_map(|job| job.array.as_ref()?.max_running.map(|_| job.id)),
+    );
     let has_steps = !options.has("allocations");
     let shows_all_jobs = !has_steps || whole.len() == ids.len();
     let with_step = |row: Row| {
@@ -243,8 +274,58 @@ pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, 
         let shows_job = shows_all_jobs || whole.iter().any(|target| is_named(&row, target));
         [shows_job.then_some(row), step]
     };
-    selection.print(context, jobs, layout, with_step).await?;
+    let lines = |row: Row| {
+        let records = filter.select(&row, throttled.contains(&row.job.id), context)?;
+        Ok(records.into_iter().flat_map(with_step).flatten().collect())
+    };
+    selection.print(context, jobs, layout, lines).await?;
     Ok(0)
+}
+
+/// The jobs that may have selected records, and the filter for those.
+fn selection<'a>(
+    context: &'a Context<'_>,
+    options: &'a Options,
+) -> Result<(Selection<'a>, Filter), CliError> {
+    let mut selection = Selection::new(context, options, &[])?;
+    let time = |name| options.parsed(name, |text| values::time(text, &context.now));
+    let midnight = context.now.start_of_day().ok().map(|at| at.timestamp());
+    selection.since = time("starttime")?.or(midnight.filter(|_| selection.targets.is_empty()));
+    // The clock of the heads may be ahead, so "now" sets no limit.
+    selection.until = time("endtime")?.filter(|until| *until != context.now.timestamp());
+    if options.has("starttime") && selection.until.is_some() && selection.until < selection.since {
+        return Err(CliError::usage("--endtime is before --starttime"));
+    }
+    selection.all_users = options.has("allusers");
+    selection.expands_pending = options.has("array");
+    let filter = Filter {
+        period: selection.since.unwrap_or(Timestamp::MIN)
+            ..selection.until.unwrap_or(Timestamp::MAX),
+        states: state::selected(options, "state")?,
+        is_historical: options.has("endtime"),
+        nodes: std::mem::take(&mut selection.nodes),
+        keeps_all: options.has("duplicates"),
+        truncates: options.has("truncate"),
+    };
+    let of_earlier = [
+        JobState::Requeued,
+        JobState::NodeFailed,
+        JobState::Preempted,
+    ];
+    let has_other_states =
+        filter.states.iter().flatten().any(|state| {
+            filter.is_historical && !state.is_finished() || of_earlier.contains(state)
+        });
+    selection.states = filter
+        .states
+        .clone()
+        .filter(|_| !has_other_states)
+        .unwrap_or(JobState::ALL.into());
+    selection.reads_requeued = has_other_states
+        || filter.keeps_all
+        || selection.until.is_some()
+        || !filter.nodes.is_empty();
+    Ok((selection, filter))
 }
 
 /// Refuses a step of `srun`. It may have run, so an empty list would be as wrong as its job.

@@ -101,13 +101,31 @@ async fn run_for_jobs(
     selection.states.retain(|state| !state.is_finished());
     // Only KILL ends a job. Other signals leave that to its processes.
     if let Some(name) = signal.filter(|name| !["KILL", "9"].contains(name)) {
-        selection.states.retain(|state| *state == JobState::Running);
         let jobs = selection.jobs(context).await?;
-        let rows = selection.rows(context, jobs).await?;
-        if rows.is_empty() && !has_filters && !options.has("quiet") {
+        let rows = selection.rows(context, jobs).await?.into_iter();
+        let (rows, others): (Vec<_>, Vec<_>) =
+            rows.partition(|row| matches!(row.state, JobState::Running | JobState::Stopping));
+        if rows.is_empty()
+            && others.iter().all(|row| state::is_pending(row.state))
+            && !has_filters
+            && !options.has("quiet")
+        {
             return Err(CliError::failed("none of these jobs is running"));
         }
-        return send_signal(context, options, &rows, name, None).await;
+        let mut exit_code = send_signal(context, options, &rows, name, None).await?;
+        // The tasks of an array that have not started need no signal.
+        let is_missed = |row: &&Row| {
+            !has_filters && !options.has("quiet") && !matches!(row.tasks, Tasks::Many(_))
+        };
+        for row in others.iter().filter(is_missed) {
+            let state = notation::outcome::describe_state(row.state);
+            print_stderr(&format!(
+                "scancel: error: job {} {state}, and gets no signal",
+                row.id()
+            ));
+            exit_code = 1;
+        }
+        return Ok(exit_code);
     }
     let targets = if !has_filters {
         selection.targets

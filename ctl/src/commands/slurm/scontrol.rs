@@ -146,7 +146,9 @@ fn job(context: &Context<'_>, row: &Row, spec: Option<&JobRequest>) -> Vec<Strin
     );
     let (start, end) = (time(row.started()), time(row.expected_end()));
     let node = row.node().unwrap_or_else(|| "(null)".into());
-    let restarts = row.job.attempts.len().saturating_sub(1);
+    let restarts = row.job.attempts.last().map_or(0, |last| {
+        last.number - u32::from(!super::state::is_pending(row.state))
+    });
     let mut lines = vec![
         line(match row.tasks {
             Tasks::None => "JobId=A JobName=j",

@@ -16,7 +16,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::columns::Layout;
 use super::context::Context;
 use super::options::{Options, invalid};
-use super::row::{Row, Tasks};
+use super::row::{QOS_TAG, Row, Tasks, WCKEY_TAG};
 use super::state::is_pending;
 use super::values::{self, Target};
 use super::{hostlist, job};
@@ -40,7 +40,9 @@ pub(super) struct Selection<'a> {
     names: Vec<&'a str>,
     queues: Vec<&'a str>,
     projects: Vec<&'a str>,
-    nodes: Vec<String>,
+    pub(super) nodes: Vec<String>,
+    /// For `--qos` and `--wckeys`: the prefix of a tag, and its values.
+    tags: [(&'static str, Vec<&'a str>); 2],
     /// Without users and targets: the jobs of all users if the caller may see them, not the own.
     pub(super) all_users: bool,
     /// Required: an empty list selects nothing.
@@ -53,6 +55,8 @@ pub(super) struct Selection<'a> {
     pub(super) expands_pending: bool,
     /// Read the tasks, for their nodes, times and exit codes.
     pub(super) reads_tasks: bool,
+    /// Give a row to each pending task that has had an attempt.
+    pub(super) reads_requeued: bool,
 }
 
 /// Parses job IDs.
@@ -92,12 +96,22 @@ impl<'a> Selection<'a> {
             queues: options.list("partition"),
             projects: options.list("account"),
             nodes: (options.parsed("nodelist", hostlist::expand)?).unwrap_or_default(),
+            tags: [
+                (QOS_TAG, options.list("qos")),
+                (WCKEY_TAG, options.list("wckeys")),
+            ],
             ..Selection::default()
         })
     }
 
     pub(super) fn has_filters(&self) -> bool {
-        let lists = [&self.users, &self.names, &self.queues, &self.projects];
+        let lists = [
+            &self.users,
+            &self.names,
+            &self.queues,
+            &self.projects,
+            &self.tags[0].1,
+        ];
         lists.iter().any(|list| !list.is_empty()) || !self.nodes.is_empty()
     }
 
@@ -187,6 +201,15 @@ impl<'a> Selection<'a> {
             && allows(&self.names, &job.name)
             && allows(&self.queues, &job.queue)
             && allows(&self.projects, &job.project)
+            && self.tags.iter().all(|(prefix, list)| {
+                allows(
+                    list,
+                    job.tags
+                        .iter()
+                        .find_map(|tag| tag.strip_prefix(prefix))
+                        .unwrap_or_default(),
+                )
+            })
             && end.is_none_or(|(end, since)| end >= since.as_second())
             && submission.is_none_or(|(at, until)| at <= until.as_second())
     }
@@ -201,12 +224,12 @@ impl<'a> Selection<'a> {
     }
 
     /// Prints the selected rows of jobs, each as its `lines`. Holds one page of tasks.
-    pub(super) async fn print<const N: usize>(
+    pub(super) async fn print(
         &self,
         context: &Context<'_>,
         jobs: Vec<Job>,
         mut layout: Layout<Row>,
-        lines: impl Fn(Row) -> [Option<Row>; N],
+        lines: impl Fn(Row) -> Result<Vec<Row>, CliError>,
     ) -> Result<(), CliError> {
         let mut rows = self.expand_all(jobs)?.into_iter();
         let size = if layout.needs_all_rows() {
@@ -217,7 +240,11 @@ impl<'a> Selection<'a> {
         loop {
             let page = rows.by_ref().take(size).collect();
             let page = self.complete(context, page).await?;
-            let page = Vec::from_iter(page.into_iter().flat_map(&lines).flatten());
+            let page = page
+                .into_iter()
+                .map(&lines)
+                .collect::<Result<Vec<_>, _>>()?;
+            let page = Vec::from_iter(page.into_iter().flatten());
             layout.print_part(&page, context)?;
             if rows.len() == 0 {
                 return Ok(());
@@ -257,6 +284,8 @@ impl<'a> Selection<'a> {
             tasks,
             state,
             is_step: false,
+            ranks: Vec::new(),
+            seconds: None,
         };
         let Some(array) = job.array.as_ref().filter(|array| !array.is_gang) else {
             return vec![row(Tasks::None, job.state)];
@@ -282,7 +311,21 @@ impl<'a> Selection<'a> {
             return tasks.take(ROWS_MAX + 1).map(Tasks::One).collect();
         }
         if group.count > EXPANDED_TASKS_MAX || is_pending(group.state) && !self.expands_pending {
-            return vec![Tasks::Many(all)];
+            let array = job
+                .array
+                .as_ref()
+                .filter(|_| self.reads_requeued && is_pending(group.state));
+            let rest = array
+                .and_then(|array| array.never_started.clone())
+                .unwrap_or(all);
+            let requeued = array
+                .into_iter()
+                .flat_map(|array| &array.requeued)
+                .copied()
+                .map(Tasks::One);
+            return requeued
+                .chain((!rest.is_empty()).then_some(Tasks::Many(rest)))
+                .collect();
         }
         let ranges = indices::parse(&all).unwrap_or_default().into_iter();
         let tasks = ranges.flat_map(|range| range.intersection(range));
@@ -290,20 +333,26 @@ impl<'a> Selection<'a> {
     }
 }
 
-/// Replaces the array by the task in each row of a task that is not pending.
+/// Replaces the array by the task in each row of a task that has had an attempt.
 async fn read_tasks(context: &Context<'_>, rows: &mut [Row]) -> Result<(), CliError> {
-    let id = |row: &Row| match row.tasks {
-        Tasks::One(index) if !is_pending(row.state) => Some(JobRef {
+    let ids_of = |row: &Row| {
+        let requeued = row
+            .job
+            .array
+            .as_ref()
+            .map_or(&[][..], |array| &array.requeued);
+        let has_run = |index: &u32| !is_pending(row.state) || requeued.contains(index);
+        let indices = match (&row.tasks, row.gang()) {
+            (Tasks::One(index), _) => vec![*index],
+            (_, Some(gang)) => Vec::from_iter(0..u32::try_from(gang.count).unwrap_or(0)),
+            (_, None) => Vec::new(),
+        };
+        Vec::from_iter(indices.into_iter().filter(has_run).map(|index| JobRef {
             job: row.job.id,
             task: Some(index),
-        }),
-        Tasks::None if row.gang().is_some() && !is_pending(row.state) => Some(JobRef {
-            job: row.job.id,
-            task: Some(0),
-        }),
-        Tasks::None | Tasks::One(_) | Tasks::Many(_) => None,
+        }))
     };
-    let ids: Vec<JobRef> = rows.iter().filter_map(id).collect();
+    let ids: Vec<JobRef> = rows.iter().flat_map(ids_of).collect();
     let mut tasks = BTreeMap::new();
     let mut add = |task: Job| {
         tasks.insert(task.reference(), Rc::new(task));
@@ -321,13 +370,22 @@ async fn read_tasks(context: &Context<'_>, rows: &mut [Row]) -> Result<(), CliEr
     }
     read(context, &few).await?.into_iter().try_for_each(add)?;
     for row in rows {
-        if let Some(task) = id(row).and_then(|id| tasks.remove(&id)) {
+        let found = Vec::from_iter(ids_of(row).iter().filter_map(|id| tasks.remove(id)));
+        if let Some(task) = found.first().cloned() {
             if row.gang().is_none() {
+                let array_end = row.job.finished_at.clone();
                 (row.state, row.job) = (task.state, task);
+                // The end of a task without an attempt is not recorded.
+                if row.job.finished_at.is_none() {
+                    Rc::make_mut(&mut row.job).finished_at = array_end;
+                }
             } else {
                 // Only the first task knows the restarts, and a signal that has ended the script.
                 let job = Rc::make_mut(&mut row.job);
                 job.attempts.clone_from(&task.attempts);
+                job.omitted_attempts.clone_from(&task.omitted_attempts);
+                job.time_limit_seconds = task.time_limit_seconds;
+                row.ranks = found;
                 if task.state == row.state {
                     (job.exit_code, job.signal) = (task.exit_code, task.signal);
                 }

@@ -23,8 +23,10 @@ pub(super) const SYNTAX: Syntax = Syntax {
                 "a all",
                 "M cluster clusters=",
                 "e exact",
+                "federation",
                 "o format=",
                 "O Format=",
+                "hide",
                 "R list-reasons",
                 "local",
                 "l long",
@@ -33,11 +35,11 @@ pub(super) const SYNTAX: Syntax = Syntax {
                 "h noheader",
                 "noconvert",
                 "p partition=",
+                "S sort=",
                 "t states=",
                 "s summarize",
             ],
         ),
-        (Support::Ignored, &["federation", "hide", "S sort="]),
         (
             Support::Refused("use goctl reservations"),
             &["T reservation"],
@@ -304,5 +306,14 @@ pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, 
             }
         }
     }
+    let seconds = |group: &Group, letter: &str, _: &Context<'_>| {
+        let limit = match letter {
+            "l" => group.queue.spec.max_time_limit_seconds,
+            "L" => group.queue.spec.default_time_limit_seconds,
+            _ => return None,
+        };
+        Some(limit.map_or(f64::MAX, |limit| limit as f64))
+    };
+    let groups = super::sort::sort(groups, FIELDS, seconds, options, context)?;
     layout.print(&groups, context).map(|()| 0)
 }

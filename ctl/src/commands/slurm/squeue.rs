@@ -5,11 +5,12 @@ use super::context::{Context, Details};
 use super::options::{Options, Support, Syntax};
 use super::row::{COMMENT_TAG, QOS_TAG, Row, WCKEY_TAG};
 use super::select::{FINISHED_AGE_MAX, Selection, active_states};
-use super::state;
-use super::values::{format_size, short_duration};
+use super::values::{Units, short_duration};
+use super::{sort, state};
 use crate::error::CliError;
 use crate::output::print_stderr;
 use api_types::jobs::Job;
+use api_types::scheduling::priority::Priority;
 use api_types::scheduling::why::Explanation;
 
 pub(super) const SYNTAX: Syntax = Syntax {
@@ -22,31 +23,33 @@ pub(super) const SYNTAX: Syntax = Syntax {
                 "a all",
                 "r array",
                 "M cluster clusters=",
+                "federation",
                 "o format=",
                 "O Format=",
+                "hide",
                 "j jobs=?",
                 "local",
                 "l long",
                 "me",
                 "n name=",
+                "noconvert",
                 "w nodes nodelist=",
                 "h noheader",
                 "only-job-state",
                 "p partition=",
+                "P priority",
+                "q qos=",
+                "S sort=",
                 "start",
                 "t states=",
                 "u users user=",
             ],
         ),
-        (
-            Support::Ignored,
-            &["federation", "hide", "noconvert", "P priority", "S sort="],
-        ),
         (Support::Refused("use goctl watch"), &["i iterate="]),
         (Support::Refused("use goctl ps -o json"), &["json", "yaml"]),
         (
             Support::Refused("select jobs by ID, name, user, partition or state"),
-            &["L licenses=", "q qos=", "R reservation=", "s steps=?"],
+            &["L licenses=", "R reservation=", "s steps=?"],
         ),
     ]],
     runs_program: false,
@@ -98,17 +101,19 @@ pub(super) const FIELDS: &[Field<Row>] = &[
         or(row.nodes().first().cloned(), "n/a")
     }),
     field("D NumNodes", "NODES", |row, _| row.node_count().to_string()),
-    field("C NumCPUs", "CPUS", |row, _| row.cpus()),
+    field("C NumCPUs", "CPUS", |row, _| row.cpus().to_string()),
     field("c MinCPUs", "MIN_CPUS", |row, _| {
         row.job.cpu.ceil().to_string()
     }),
-    field("m MinMemory", "MIN_MEMORY", |row, _| {
-        format_size(row.job.memory_bytes)
+    field("m MinMemory", "MIN_MEMORY", |row, context| {
+        context.size(row.job.memory_bytes)
     }),
     field("b tres-per-node gres", "TRES_PER_NODE", |row, _| {
         or(row.job.gpus.map(|it| format!("gres:gpu:{it}")), "N/A")
     }),
-    field("tres-alloc tres", "TRES_ALLOC", |row, _| row.resources()),
+    field("tres-alloc tres", "TRES_ALLOC", |row, context| {
+        row.resources(context)
+    }),
     field("M TimeUsed", "TIME", |row, context| {
         short_duration(row.elapsed(context))
     }),
@@ -172,7 +177,7 @@ pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, 
     selection.since = context.now.timestamp().checked_sub(FINISHED_AGE_MAX).ok();
     selection.expands_pending = options.has("array");
     let is_of_array = |header| OF_ARRAY.split(' ').any(|it| it == header);
-    selection.reads_tasks = !layout.headers().all(is_of_array);
+    selection.reads_tasks = options.has("sort") || !layout.headers().all(is_of_array);
     let jobs = selection.jobs(context).await?;
     if jobs.is_empty() && selection.targets.len() == 1 && !selection.has_filters() {
         return Ok(invalid_job_id());
@@ -189,10 +194,73 @@ pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, 
         },
     )
     .await?;
-    selection
-        .print(context, jobs, layout, |row| [Some(row)])
-        .await?;
-    Ok(0)
+    if options.has("noconvert") {
+        context.units.set(Units::Stored);
+    }
+    if !options.has("sort") {
+        selection
+            .print(context, jobs, layout, |row| Ok(vec![row]))
+            .await?;
+        return Ok(0);
+    }
+    let rows = selection.rows(context, jobs).await?;
+    let mut keys = sort::keys(options)
+        .into_iter()
+        .filter_map(|(name, _)| super::columns::find(FIELDS, name));
+    if keys.any(|field| field.header == "PRIORITY") {
+        read_priorities(context, &rows).await?;
+    }
+    layout
+        .print(
+            &sort::sort(rows, FIELDS, number, options, context)?,
+            context,
+        )
+        .map(|()| 0)
+}
+
+/// See [`sort::sort`].
+fn number(row: &Row, letter: &str, context: &Context<'_>) -> Option<f64> {
+    let time = |at: Option<jiff::Timestamp>| at.map_or(f64::MAX, |at| at.as_second() as f64);
+    let limit = row
+        .job
+        .time_limit_seconds
+        .map_or(f64::MAX, |limit| limit as f64);
+    Some(match letter {
+        "M" => row.elapsed(context) as f64,
+        "l" => limit,
+        "L" => limit - row.elapsed(context) as f64,
+        "m" => row.job.memory_bytes as f64,
+        "V" => time(row.submitted()),
+        "S" => time(
+            row.started()
+                .or(context.details_of(row.job.id).expected_start),
+        ),
+        "e" => time(row.expected_end()),
+        "p" | "Q" if state::is_pending(row.state) => context.details_of(row.job.id).priority,
+        "p" | "Q" => f64::MAX,
+        _ => return None,
+    })
+}
+
+async fn read_priorities(context: &Context<'_>, rows: &[Row]) -> Result<(), CliError> {
+    let pending = rows
+        .iter()
+        .filter(|row| row.state == api_types::jobs::JobState::Pending);
+    let ids = std::collections::BTreeSet::from_iter(pending.map(|row| row.job.id));
+    if ids.len() > ESTIMATES_MAX {
+        let what = format!("sorting more than {ESTIMATES_MAX} pending jobs by priority");
+        return Err(super::options::refused(
+            &what,
+            "select fewer, or sort by another field",
+        ));
+    }
+    for id in ids {
+        let priority: Priority = context.get(&format!("/jobs/{id}/priority")).await?;
+        let of_others = -f64::from(priority.nice) - priority.ticket_share.unwrap_or(0.0);
+        context.details.borrow_mut().entry(id).or_default().priority =
+            priority.points.unwrap_or(of_others);
+    }
+    Ok(())
 }
 
 async fn read_details(

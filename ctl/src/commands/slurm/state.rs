@@ -7,7 +7,7 @@ use crate::error::CliError;
 
 /// States of Slurm that no job has here. They are valid in filters.
 const UNUSED: &str = "BF BOOT_FAIL CF CONFIGURING DL DEADLINE RD RESV_DEL_HOLD RF REQUEUE_FED \
-    RH REQUEUE_HOLD RQ REQUEUED RS RESIZING RV REVOKED SE SPECIAL_EXIT SI SIGNALING SO STAGE_OUT \
+    RH REQUEUE_HOLD RS RESIZING RV REVOKED SE SPECIAL_EXIT SI SIGNALING SO STAGE_OUT \
     ST STOPPED";
 
 /// The name and the code of a state.
@@ -50,7 +50,12 @@ pub(super) fn selected(options: &Options, name: &str) -> Result<Option<Vec<JobSt
             ["ALL", name, code].contains(&upper.as_str())
         };
         let before = states.len();
-        states.extend(JobState::ALL.into_iter().filter(is_named));
+        states.extend(
+            JobState::ALL
+                .into_iter()
+                .chain([JobState::Requeued])
+                .filter(is_named),
+        );
         if states.len() == before && !UNUSED.split(' ').any(|unused| unused == upper) {
             return Err(invalid(name, word, "states such as PD, RUNNING or all"));
         }

@@ -43,6 +43,49 @@ pub(super) fn format_size(bytes: u64) -> String {
     format!("{number}{}", SIZE_UNITS[unit])
 }
 
+/// How sizes are printed.
+#[derive(Clone, Copy, Default)]
+pub(super) enum Units {
+    #[default]
+    Largest,
+    /// As Slurm stores them: requests in MiB, measurements in bytes.
+    Stored,
+    /// This power of 1024, with its letter.
+    Fixed(i32, char),
+}
+
+impl Units {
+    pub(super) fn parse(text: &str) -> Parsed<Units> {
+        let mut units = (1..).zip("KMGTP".chars());
+        let found = units.find(|(_, letter)| text.to_ascii_uppercase().starts_with(*letter));
+        found
+            .map(|(power, letter)| Units::Fixed(power, letter))
+            .ok_or("K, M, G, T or P")
+    }
+
+    pub(super) fn requested(self, bytes: u64) -> String {
+        match self {
+            Units::Largest => format_size(bytes),
+            Units::Stored => Units::Fixed(2, 'M').measured(bytes),
+            Units::Fixed(..) => self.measured(bytes),
+        }
+    }
+
+    pub(super) fn measured(self, bytes: u64) -> String {
+        match self {
+            Units::Largest => format!("{}K", bytes.div_ceil(1024)),
+            Units::Fixed(power, letter) if bytes > 0 => {
+                let number = bytes as f64 / 1024_f64.powi(power);
+                format!(
+                    "{number:.*}{letter}",
+                    if number.fract() == 0.0 { 0 } else { 2 }
+                )
+            }
+            Units::Stored | Units::Fixed(..) => bytes.to_string(),
+        }
+    }
+}
+
 /// Parses a time limit into seconds, rounded up to minutes; `None` for no limit.
 pub(super) fn time_limit(text: &str) -> Parsed<Option<u64>> {
     const EXAMPLE: &str = "MINUTES, M:S, H:M:S, D-H, D-H:M or D-H:M:S";

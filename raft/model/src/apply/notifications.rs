@@ -113,9 +113,10 @@ impl ApplyContext<'_> {
         let Some((job, task)) = self.state.task(id) else {
             return;
         };
-        let (Some((percent, elapsed)), Some(attempt)) =
-            (job.time_due(task, self.now()), task.attempt())
-        else {
+        let (Some((percent, elapsed)), Some(attempt)) = (
+            job.time_due(task, self.now(), self.state.meta.version),
+            task.attempt(),
+        ) else {
             return;
         };
         if percent > job.time_notified {
@@ -231,7 +232,11 @@ impl Notification {
             let succeeded = job.spec.task_count().saturating_sub(unsuccessful);
             let counts = [(Outcome::Succeeded, succeeded)].into_iter().chain(counts);
             notification.tasks = counts.filter(|(_, count)| *count > 0).collect();
-            notification.elapsed = array.started_at.map(|at| job.finished_at.since(at));
+            let run = array
+                .gang_run
+                .or(array.started_at.map(|at| (at, crate::Millis(0))));
+            notification.elapsed =
+                run.map(|(at, suspended)| job.finished_at.since(at).minus(suspended));
             notification.exit.code = array.exit_code_max;
         }
         notification

@@ -200,6 +200,9 @@ pub struct ControlJobs {
     pub by: UserName,
     /// What to do.
     pub action: ControlAction,
+    /// The task that requests it, if one does.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub caller: Option<crate::TaskId>,
 }
 
 /// See [`ControlJobs::action`].

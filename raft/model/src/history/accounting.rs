@@ -292,10 +292,6 @@ impl UsageTotals {
 
     fn add(&mut self, record: &UsageRecord) {
         let (result, usage) = (&record.result, &record.result.usage);
-        let started_at = result.started.as_ref().map(|started| started.at);
-        let wait_time = started_at
-            .unwrap_or(result.finished_at)
-            .since(record.eligible_at);
         self.attempts += 1;
         let is_failure = !matches!(
             result.outcome,
@@ -308,7 +304,9 @@ impl UsageTotals {
         self.memory_peak = self.memory_peak.max(usage.memory_peak);
         self.io_read = Bytes(self.io_read.0.saturating_add(usage.io_read.0));
         self.io_written = Bytes(self.io_written.0.saturating_add(usage.io_written.0));
-        self.wait_time = self.wait_time.plus(wait_time);
+        self.wait_time = self
+            .wait_time
+            .plus(result.life().waited(record.eligible_at));
         self.elapsed = self.elapsed.plus(result.elapsed());
         let unused = unused_memory(&record.charged, usage.memory_peak, result.elapsed());
         self.memory_unused = self.memory_unused.saturating_add(unused);
@@ -377,6 +375,7 @@ mod tests {
                 usage: Usage::default(),
                 message: String::new(),
                 results: None,
+                record: None,
             },
         }
     }

@@ -68,6 +68,9 @@ pub struct Array {
     /// Set once a task has ended, if the job has a [`super::sizing::Sizing`].
     #[serde(default, with = "versioned::Since::<2>")]
     pub usage: Option<alloc::boxed::Box<super::sizing::ArrayUsage>>,
+    /// The start of the last finished attempt of a gang's first task, and its suspended time.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub gang_run: Option<(Timestamp, crate::Millis)>,
 }
 
 /// What a task knows about its array.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::control::{Control, ControlEvent, DesiredState, Stop, Suspension};
 use super::execution::InitStepResult;
 use super::idle::{IdlePolicy, IdleStatus};
+use super::life::Life;
 use super::prefetch::Chain;
 pub use super::result::{AttemptResult, ContainerUse, ExitStatus, Outcome, StartInfo, Usage};
 use super::spec::JobSpec;
@@ -69,12 +70,43 @@ impl Attempt {
         }
     }
 
+    /// Its periods up to a time.
+    pub fn life(&self, until: Timestamp) -> Life<'_> {
+        Life {
+            started_at: self.started().map(|started| started.at),
+            until,
+            suspended_for: self.suspended_for(until),
+            recorded: self
+                .control
+                .as_ref()
+                .map_or(&[], |control| &control.suspensions),
+        }
+    }
+
     /// How long it has run, without suspensions.
     pub fn elapsed(&self, now: Timestamp) -> Millis {
-        let since_start = self.started().map(|started| now.since(started.at));
-        since_start
-            .unwrap_or_default()
-            .minus(self.suspended_for(now))
+        self.life(now).ran()
+    }
+
+    /// True if its node has begun to stop it at its time limit.
+    pub fn is_timed_out(&self) -> bool {
+        self.control
+            .as_ref()
+            .is_some_and(|control| control.timed_out_at.is_some())
+    }
+
+    /// Its time limit, or an earlier one that it had reached before its node learned of a change.
+    pub fn enforced_time_limit(&self, spec: &JobSpec) -> Option<Millis> {
+        let reached = self
+            .control
+            .as_ref()
+            .and_then(|control| control.timed_out_at);
+        reached.into_iter().chain(self.time_limit(spec)).min()
+    }
+
+    /// See [`Control::own_requeue`].
+    pub fn own_requeue(&self) -> Option<&Result<(), String>> {
+        self.control.as_ref()?.own_requeue.as_ref()
     }
 
     /// Its time limit: that of its job, plus the extension that it was granted.
@@ -145,6 +177,8 @@ impl Attempt {
             extension_requested: control.extension_requested,
             idle: control.idle,
             growth: control.growth,
+            is_timed_out: self.is_timed_out(),
+            signals: control.signals,
             is_kept: control.kept.is_some(),
             steps_ended: u8::try_from(control.steps.len()).unwrap_or(u8::MAX),
         })
@@ -177,6 +211,7 @@ impl Attempt {
                             .as_ref()
                             .is_none_or(|control| control.kept.is_none())
                 }
+                ControlEvent::TimedOut(_) => !self.is_timed_out(),
                 ControlEvent::Idle(time) => idle.is_new_report(self.idle(), *time),
                 ControlEvent::StepsEnded(steps) => {
                     (self.steps().len() + 1..=spec.main_step()).contains(&steps.len())

@@ -22,3 +22,13 @@ pub struct Cancel {
     /// Sent at the beginning of the grace period.
     pub signal: Signal,
 }
+
+impl Cancel {
+    /// Why it is too late for another request.
+    pub(crate) fn as_obstacle(&self) -> String {
+        match self.by {
+            Some(_) => "it is being cancelled".into(),
+            None => alloc::format!("it is being stopped: {}", self.reason),
+        }
+    }
+}

@@ -11,7 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use super::execution::InitStepResult;
 use super::idle::IdleStatus;
+use super::life::Period;
 use super::result::Outcome;
+use super::signal::Signal;
 use super::sizing::Growth;
 use super::spec::JobSpec;
 use crate::resource::ResourceTime;
@@ -53,7 +55,22 @@ pub struct Control {
     /// The exit code of its program and the time, if its container is kept for debugging.
     #[serde(default, with = "versioned::Since::<2>")]
     pub kept: Option<(u8, Timestamp)>,
+    /// The time limit at which its node has begun to stop it.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub timed_out_at: Option<Millis>,
+    /// Its own request to be requeued, or why that was refused.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub own_requeue: Option<Result<(), String>>,
+    /// Its previous suspensions.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub suspensions: Vec<Period>,
+    /// The signals of cancellations that came while it was being stopped.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub signals: SignalCounts,
 }
+
+/// How often each of [`Signal::ALL`] was requested. The counts wrap around.
+pub type SignalCounts = [u8; Signal::ALL.len()];
 
 /// See [`Control::stop`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -100,6 +117,9 @@ pub struct Suspension {
     pub cpu_released: bool,
     /// True if it only waits for free CPUs.
     pub resuming: bool,
+    /// True if fair share does not count its CPUs.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub is_cpu_uncharged: bool,
 }
 
 /// The role that has last set each field of a job.
@@ -151,6 +171,12 @@ pub struct DesiredState {
     /// True if [`Control::kept`] is set.
     #[serde(default, with = "versioned::Since::<2>")]
     pub is_kept: bool,
+    /// True if [`Control::timed_out_at`] is set.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub is_timed_out: bool,
+    /// [`Control::signals`].
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub signals: SignalCounts,
 }
 
 /// What a node reports about a running attempt.
@@ -170,6 +196,8 @@ pub enum ControlEvent {
     MemoryNeeded(#[serde(with = "versioned::VariantSince::<2>")] Bytes),
     /// Its program has failed with this code, and its container is kept for debugging.
     Kept(#[serde(with = "versioned::VariantSince::<2>")] u8),
+    /// It has reached this time limit, and is in its grace period.
+    TimedOut(#[serde(with = "versioned::VariantSince::<3>")] Millis),
 }
 
 impl StopReason {

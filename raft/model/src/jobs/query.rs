@@ -89,6 +89,15 @@ impl Job {
         match (&self.array, self.placed_count, &self.cancel) {
             (None, ..) => self.task_state(0),
             (Some(_), 0, _) => pending_state(self),
+            _ if self.is_gang()
+                && self
+                    .tasks
+                    .values()
+                    .take(1)
+                    .any(|first| first.attempt().is_none() || self.is_ending(first)) =>
+            {
+                ActiveState::Stopping
+            }
             (Some(_), placed, None) if placed == self.control_totals().frozen => {
                 ActiveState::Suspended
             }
@@ -102,7 +111,7 @@ impl Job {
         let Some((task, attempt)) = task.zip(task.and_then(Task::attempt)) else {
             return pending_state(self);
         };
-        if self.is_stopping(task) {
+        if self.is_ending(task) {
             ActiveState::Stopping
         } else if attempt.frozen_at().is_some() {
             ActiveState::Suspended

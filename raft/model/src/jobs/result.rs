@@ -4,7 +4,9 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use core::mem;
 use serde::{Deserialize, Serialize};
+use strum::IntoStaticStr;
 
+use super::life::{Life, LifeRecord, OmittedAttempts};
 use crate::files::results::Results;
 use crate::id::{FencingToken, NodeId};
 use crate::limits;
@@ -60,7 +62,7 @@ impl StartInfo {
 
 /// The outcome of an attempt. A task has the outcome of its last attempt.
 #[derive(
-    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, strum::IntoStaticStr,
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, IntoStaticStr,
 )]
 #[strum(serialize_all = "snake_case")]
 pub enum Outcome {
@@ -193,6 +195,9 @@ pub struct AttemptResult {
     pub message: String,
     /// What the job has left in its result files.
     pub results: Option<Box<Results>>,
+    /// `None` before version 3, and in accounting records.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub record: Option<Box<LifeRecord>>,
 }
 
 impl Outcome {
@@ -203,10 +208,48 @@ impl Outcome {
 }
 
 impl AttemptResult {
+    /// Its periods.
+    pub fn life(&self) -> Life<'_> {
+        Life {
+            started_at: self.started.as_ref().map(|started| started.at),
+            until: self.finished_at,
+            suspended_for: self.suspended_for,
+            recorded: self
+                .record
+                .as_ref()
+                .map_or(&[], |record| &record.suspensions),
+        }
+    }
+
     /// How long it ran, without suspensions.
     pub fn elapsed(&self) -> Millis {
-        let started = self.started.as_ref();
-        let since_start = started.map(|started| self.finished_at.since(started.at));
-        since_start.unwrap_or_default().minus(self.suspended_for)
+        self.life().ran()
+    }
+
+    /// Its time limit, given the one that its job has now.
+    pub fn time_limit(&self, of_job: Option<Millis>) -> Option<Millis> {
+        let extended = of_job.map(|limit| limit.plus(self.extension));
+        self.record
+            .as_ref()
+            .map_or(extended, |record| record.time_limit)
+    }
+
+    /// See [`LifeRecord::omitted`].
+    pub fn omitted(&self) -> Option<OmittedAttempts> {
+        self.record.as_ref()?.omitted
+    }
+
+    pub(super) fn add_to(&self, sums: &mut OmittedAttempts) {
+        if sums.count == 0 {
+            sums.from = self.life().started_at.unwrap_or(self.placed_at);
+        }
+        sums.count += 1;
+        sums.to = self.finished_at;
+        sums.ran = sums.ran.plus(self.life().ran());
+        sums.suspended = sums.suspended.plus(self.life().suspended());
+        sums.cpu_micros = sums.cpu_micros.saturating_add(self.usage.cpu_micros);
+        sums.memory_peak = sums.memory_peak.max(self.usage.memory_peak);
+        sums.io_read.0 = sums.io_read.0.saturating_add(self.usage.io_read.0);
+        sums.io_written.0 = sums.io_written.0.saturating_add(self.usage.io_written.0);
     }
 }

@@ -502,7 +502,16 @@ impl JobSpec {
     /// How long a task waits after the attempt `last`; `None` if it is not retried.
     pub fn backoff(&self, earlier: &[AttemptResult], last: &AttemptResult) -> Option<Millis> {
         if last.outcome == Outcome::Preempted {
-            let is_requeued = self.requeue && last.number < limits::PREEMPTED_ATTEMPTS_MAX;
+            let preempted = earlier
+                .iter()
+                .filter(|result| result.outcome == last.outcome);
+            // Before version 3, all attempts count.
+            let count = if last.record.is_some() {
+                preempted.count() + 1
+            } else {
+                last.number as usize
+            };
+            let is_requeued = self.requeue && count < limits::PREEMPTED_ATTEMPTS_MAX as usize;
             return is_requeued.then_some(Millis(0));
         }
         if !self.reruns_for_memory() {

@@ -6,10 +6,11 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-use super::attempt::{Attempt, AttemptResult};
+use super::attempt::{Attempt, AttemptResult, Outcome};
 pub use super::cancel::Cancel;
 use super::prefetch::Prefetched;
 use crate::id::{AttemptId, AttemptRef, TaskId};
+use crate::limits::REQUEUED_ATTEMPTS_KEPT;
 use crate::unit::{Bytes, Timestamp};
 
 /// An unfinished task that has been placed at least once.
@@ -19,7 +20,8 @@ pub struct Task {
     pub id: TaskId,
     /// Whether it is on a node.
     pub state: TaskState,
-    /// Attempts that finished before the current one, oldest first.
+    /// Attempts that finished before the current one, oldest first. Of the requeued ones, these
+    /// are only the last [`REQUEUED_ATTEMPTS_KEPT`].
     pub finished_attempts: Vec<AttemptResult>,
     /// When its first start was committed. Unlike the times of attempts, no node's clock sets it.
     pub started_at: Option<Timestamp>,
@@ -88,6 +90,27 @@ impl Task {
             .map_or(0, |result| result.number);
         last.max(self.attempt().map_or(0, |attempt| attempt.number))
             .saturating_add(1)
+    }
+
+    /// Adds a finished attempt. Other outcomes than a requeue are all kept: retries count them.
+    pub(crate) fn add_result(&mut self, mut result: AttemptResult) {
+        let earlier = &mut self.finished_attempts;
+        if let Some(record) = &mut result.record {
+            record.omitted = earlier
+                .last_mut()
+                .and_then(|last| last.record.as_mut()?.omitted.take());
+            let mut requeued =
+                (0..earlier.len()).filter(|index| earlier[*index].outcome == Outcome::Requeued);
+            if result.outcome == Outcome::Requeued
+                && requeued.clone().count() >= REQUEUED_ATTEMPTS_KEPT
+                && let Some(oldest) = requeued.next()
+            {
+                earlier
+                    .remove(oldest)
+                    .add_to(record.omitted.get_or_insert_default());
+            }
+        }
+        earlier.push(result);
     }
 
     /// The first attempt of the chain that its attempt is in, or would begin.

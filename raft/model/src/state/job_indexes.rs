@@ -18,8 +18,8 @@ use crate::unit::Timestamp;
 #[derive(Default, PartialEq)]
 struct Indexed {
     usage: QuotaUsage,
-    /// [`Job::eligible_at`], if the job is in its class.
-    schedulable_since: Option<Timestamp>,
+    /// [`Job::eligible_at`] and [`Job::aging_since`], if the job is in its class.
+    schedulable_since: Option<[Timestamp; 2]>,
     wait: Option<Wait>,
     status: Option<GroupStatus>,
 }
@@ -28,7 +28,9 @@ impl Indexed {
     fn of(job: &Job) -> Indexed {
         Indexed {
             usage: QuotaUsage::of(job),
-            schedulable_since: job.is_schedulable().then_some(job.eligible_at),
+            schedulable_since: job
+                .is_schedulable()
+                .then_some([job.eligible_at, job.aging_since()]),
             wait: job.wait.as_deref().copied(),
             status: Some(GroupStatus::of(job)),
         }

@@ -263,23 +263,27 @@ fn add(total: &mut QuotaUsage, usage: &QuotaUsage) {
     *total = total.plus(usage);
 }
 
-/// Finished attempts are numbered from 1 without gaps, and each of them allowed a requeue.
+/// Finished attempts lack only the omitted numbers, and each of them allowed a requeue.
 fn check_attempts(job: &Job, task: &Task) -> Result<(), String> {
-    for (number, result) in (1..).zip(&task.finished_attempts) {
-        let earlier = &task.finished_attempts[..number as usize - 1];
+    for (index, result) in task.finished_attempts.iter().enumerate() {
+        let earlier = &task.finished_attempts[..index];
         let may_requeue = job.is_gang()
             || result.outcome == Outcome::Requeued
             || job.spec.backoff(earlier, result).is_some();
-        if result.number != number || !may_requeue {
+        if result.number <= earlier.last().map_or(0, |last| last.number) || !may_requeue {
             return Err(format!(
                 "attempt {} of task {} is out of order",
                 result.number, task.id
             ));
         }
     }
+    let omitted = task
+        .finished_attempts
+        .last()
+        .and_then(|last| last.omitted());
     let next = u32::try_from(task.finished_attempts.len())
         .unwrap_or(u32::MAX)
-        .saturating_add(1);
+        .saturating_add(omitted.unwrap_or_default().count + 1);
     match task.attempt() {
         Some(attempt) if attempt.number != next => Err(format!(
             "task {} skipped an attempt before {}",

@@ -35,7 +35,7 @@ impl State {
     /// every task that is on a node.
     pub fn due_time_checks(&self, now: Timestamp) -> Vec<TaskId> {
         let placed = self.nodes_with_tasks().flat_map(|node| self.tasks_on(node));
-        let due = placed.filter(|(job, task)| job.time_due(task, now).is_some());
+        let due = placed.filter(|(job, task)| job.time_due(task, now, self.meta.version).is_some());
         let by_job: BTreeMap<_, _> = due.map(|(job, task)| (job.id, task.id)).collect();
         let tasks = by_job.into_values();
         tasks.take(NOTIFICATION_UPDATES_MAX).collect()
@@ -106,9 +106,14 @@ impl Job {
     /// The new value of [`Job::time_notified`], if it must change for this running task, and the
     /// run time of the task.
     ///
-    /// The value of a plain job falls again after a requeue or with a longer time limit, so that
-    /// its owner is warned again. An array warns only once for each share.
-    pub(crate) fn time_due(&self, task: &Task, now: Timestamp) -> Option<(u8, Millis)> {
+    /// The value of a plain job or a gang falls after a requeue or with a longer time limit, so
+    /// that its owner is warned again. An array warns only once for each share.
+    pub(crate) fn time_due(
+        &self,
+        task: &Task,
+        now: Timestamp,
+        version: u8,
+    ) -> Option<(u8, Millis)> {
         let events = &self.spec.notify.as_ref()?.events;
         let attempt = task.attempt().filter(|it| it.started().is_some())?;
         let (limit, elapsed) = (attempt.time_limit(&self.spec)?, attempt.elapsed(now));
@@ -116,7 +121,13 @@ impl Job {
         let shares = events.iter().filter_map(|event| event.percent());
         let due = shares.filter(|share| u64::from(*share) <= used).max();
         let due = due.unwrap_or(0);
-        let changes = due > self.time_notified || due < self.time_notified && self.array.is_none();
+        let is_one = self.array.is_none() || self.is_gang() && version >= 3;
+        let is_first = self.tasks.keys().next() == Some(&task.id.index);
+        let changes = if is_one {
+            is_first && due != self.time_notified
+        } else {
+            due > self.time_notified
+        };
         changes.then_some((due, elapsed))
     }
 }

@@ -122,7 +122,7 @@ impl State {
         let mut expected: BTreeMap<_, Resources> = BTreeMap::new();
         for (job, task) in self.tasks().filter(|(_, task)| task.attempt().is_some()) {
             let sum = expected.entry(job.association()).or_default();
-            *sum = sum.plus(&job.resources_of(Some(task)));
+            *sum = sum.plus(&job.share_of(task));
         }
         let stored = self.users_with_usage().flat_map(|user| {
             let associations = self.associations_of(user);

@@ -241,6 +241,7 @@ fn jobs() -> Vec<Command> {
             tags: Some(vec!["late".into()]),
         }),
         Command::ControlJobs(ControlJobs {
+            caller: None,
             jobs: vec![JobId(300)],
             tasks: Some(7.into()),
             by: "alice".into(),

@@ -125,7 +125,7 @@ fn control_enums(samples: &mut Samples) {
         &form(),
     );
     let all = variants!(ControlEvent: Frozen, NotFrozen, ExtensionRequested, Idle, StepsEnded,
-        MemoryNeeded, Kept);
+        MemoryNeeded, Kept, TimedOut);
     let events = [
         ControlEvent::Frozen(7),
         ControlEvent::NotFrozen(7, "no freezer".into()),
@@ -134,6 +134,7 @@ fn control_enums(samples: &mut Samples) {
         ControlEvent::StepsEnded(vec![crate::fixtures::step_result()]),
         ControlEvent::MemoryNeeded(model::Bytes(900)),
         ControlEvent::Kept(3),
+        ControlEvent::TimedOut(model::Millis(4_000)),
     ];
     samples.put_all(all, &events, &form());
     let levels = [IdleLevel::Active, IdleLevel::Warned, IdleLevel::TimedOut];

@@ -47,6 +47,7 @@ fn array_spec() -> ArraySpec {
 
 pub(crate) fn array() -> Array {
     Array {
+        gang_run: None,
         usage: None,
         prefetched: Default::default(),
         short_tasks: 0,
@@ -411,12 +412,17 @@ pub(crate) fn desired_state() -> DesiredState {
 
 fn control() -> Control {
     Control {
+        timed_out_at: None,
+        own_requeue: None,
+        suspensions: Vec::new(),
+        signals: Default::default(),
         growth: None,
         kept: None,
         steps: vec![step_result()],
         postponements: 2,
         revision: 9,
         suspension: Some(Suspension {
+            is_cpu_uncharged: false,
             id: 7,
             by: "bob".into(),
             role: JobRole::Manager,
@@ -446,6 +452,7 @@ fn control() -> Control {
 
 pub(crate) fn attempt_result() -> AttemptResult {
     AttemptResult {
+        record: None,
         number: 1,
         node: NodeId(16),
         node_name: "node16".into(),

@@ -119,4 +119,57 @@ pub(crate) fn enums(samples: &mut Samples) {
         report.results.get_or_insert_default().outputs_copied = Some(false);
         samples.put(&format!("ExitReport/{cause:?}"), &report, &form());
     }
+    put_lives(samples);
+}
+
+fn put_lives(samples: &mut Samples) {
+    use model::jobs::life::{LifeRecord, OmittedAttempts, Period};
+    use model::{Bytes, Millis, Timestamp};
+
+    let suspensions = vec![Period {
+        from: Timestamp(1),
+        length: Millis(2),
+    }];
+    let omitted = OmittedAttempts {
+        count: 3,
+        from: Timestamp(4),
+        to: Timestamp(5),
+        ran: Millis(6),
+        suspended: Millis(7),
+        cpu_micros: 8,
+        memory_peak: Bytes(9),
+        io_read: Bytes(10),
+        io_written: Bytes(11),
+    };
+    let mut result = crate::fixtures::attempt_result();
+    result.record = Some(Box::new(LifeRecord {
+        eligible_at: Timestamp(12),
+        time_limit: Some(Millis(13)),
+        suspensions: suspensions.clone(),
+        omitted: Some(omitted),
+    }));
+    samples.put("AttemptResult/life", &result, &form());
+    let mut attempt = crate::fixtures::attempt();
+    let control = attempt.control.get_or_insert_default();
+    control.timed_out_at = Some(Millis(14));
+    control.own_requeue = Some(Err("no".into()));
+    control.suspensions = suspensions;
+    control.signals[1] = 15;
+    control.suspension.get_or_insert_default().is_cpu_uncharged = true;
+    samples.put("Attempt/life", &attempt, &form());
+    samples.put(
+        "DesiredState/life",
+        &attempt.desired_state(&crate::fixtures::spec()),
+        &form(),
+    );
+    let array = model::jobs::array::Array {
+        gang_run: Some((Timestamp(16), Millis(17))),
+        ..crate::fixtures::array()
+    };
+    let job = model::jobs::Job {
+        aged_since: Timestamp(18),
+        array: Some(array.into()),
+        ..Default::default()
+    };
+    samples.put("Job/life", &job, &form());
 }

@@ -70,7 +70,7 @@ impl<'a> Multifactor<'a> {
     fn job_factors(&self, job: PendingJob<'_>) -> [Factor; 4] {
         let (state, summary, weights) = (self.state, &job.summary, &self.weights);
         let max_age = state.policy().scheduler.max_age;
-        let age = self.now.since(summary.eligible_at).0 as f64 / max_age.0 as f64;
+        let age = self.now.since(summary.aging_since).0 as f64 / max_age.0 as f64;
         let size = (self.shares).dominant_share(&summary.resources.times(summary.width));
         let queue = state.queue(job.queue).map_or(0, |it| it.priority);
         let project = state.project(job.project).map_or(0, |it| it.priority);

@@ -53,6 +53,9 @@ impl CommandGenerator {
             (14..18, _) if job.spec.auto_memory().is_some() => AttemptEvent::Control(
                 ControlEvent::MemoryNeeded(Bytes::mebi(self.rng.choose([100, 1_500, 9_000]))),
             ),
+            (18, _) if state.meta().version >= 3 => {
+                AttemptEvent::Control(ControlEvent::TimedOut(attempt.time_limit(&job.spec)?))
+            }
             (9, _) => {
                 return Some(Command::UpdateJobs(UpdateJobs {
                     jobs: vec![job.id],
@@ -77,6 +80,7 @@ impl CommandGenerator {
                     tasks,
                     by,
                     action,
+                    caller: (state.meta().version >= 3 && self.rng.chance(40)).then_some(task),
                 }));
             }
             _ => return None,

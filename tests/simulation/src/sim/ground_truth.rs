@@ -10,6 +10,7 @@
 //! * exit: an exit is recorded only once the program has exited, with its exit code.
 //! * end: a job that has ended runs nowhere, unless it has a lease that an agent could not enforce.
 //! * suspension: an attempt that is suspended in the log is frozen, unless it is being stopped.
+//! * request: no accepted request is lost: see `crate::request_oracle`.
 //! * stages, blobs, schedule: see the modules of these names.
 //! * determinism: all heads have the same state.
 //! * liveness: once faults have stopped, every job finishes.

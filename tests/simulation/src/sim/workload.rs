@@ -97,6 +97,7 @@ impl World {
         if self.users.has_workflows && self.rng.chance(25) {
             self.change_job();
             self.resume_idle_array();
+            self.request_anything();
         }
         let open = self.users.first_open..self.users.requests.len();
         for number in open.clone() {
@@ -115,7 +116,7 @@ impl World {
         Ok(())
     }
 
-    fn is_upgraded(&self) -> bool {
+    pub(super) fn is_upgraded(&self) -> bool {
         self.log.state().meta().version == CLUSTER_VERSION
     }
 
@@ -174,6 +175,7 @@ impl World {
             tasks,
             by,
             action,
+            caller: (self.is_upgraded() && self.rng.chance(40)).then_some(task),
         };
         self.call(&Command::ControlJobs(control), Waiter::None);
     }
@@ -187,6 +189,7 @@ impl World {
             tasks: None,
             by: job.owner.clone(),
             action: ControlAction::Resume,
+            caller: None,
         });
         drop(jobs);
         if let Some(command) = command {

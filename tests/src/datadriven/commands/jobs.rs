@@ -31,6 +31,7 @@ pub(super) fn parse(world: &World, name: &str, args: &mut Args) -> Result<Option
             jobs: jobs(args)?,
             tasks: parsed(args, "tasks")?,
             by: user(args, "by", "ada"),
+            caller: args.option("from").map(|id| id.parse()).transpose()?,
             action: match name {
                 "suspend" => ControlAction::Suspend,
                 "resume" => ControlAction::Resume,
@@ -72,7 +73,7 @@ fn status_updates(world: &World, name: &str, args: &mut Args) -> Result<Option<C
                 updates: reports.collect(),
             })
         }
-        "running" | "finished" | "frozen" | "not-frozen" | "extend" | "idle" => {
+        "running" | "finished" | "frozen" | "not-frozen" | "extend" | "idle" | "timed-out" => {
             let status_update = status_update_of(world, name, args)?;
             Command::UpdateAttempts(UpdateAttempts {
                 updates: vec![status_update],
@@ -310,6 +311,7 @@ fn status_update_of(world: &World, name: &str, args: &mut Args) -> Result<(NodeI
         "extend" => AttemptEvent::Control(ControlEvent::ExtensionRequested(length(
             &args.next("time")?,
         )?)),
+        "timed-out" => AttemptEvent::Control(ControlEvent::TimedOut(length(&args.next("limit")?)?)),
         "idle" => AttemptEvent::Control(ControlEvent::Idle(length(&args.next("time")?)?)),
         other => bail!("`{other}` is neither running nor finished"),
     };

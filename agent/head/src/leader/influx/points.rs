@@ -22,10 +22,6 @@ const GIB: f64 = 1_073_741_824.0;
 /// same each time the point is written.
 pub(super) fn usage_point(cluster: &str, record: &UsageRecord) -> String {
     let end = &record.result;
-    let started_at = end
-        .started
-        .as_ref()
-        .map_or(end.finished_at, |started| started.at);
     let task = record.attempt.task;
     let nanos = task.job.0.wrapping_add(u64::from(task.index) * 7_919);
     let nanos = nanos.wrapping_add(u64::from(end.number) * 104_729) % NANOS;
@@ -40,7 +36,10 @@ pub(super) fn usage_point(cluster: &str, record: &UsageRecord) -> String {
         .number("cpu", cores(record.requested.cpu))
         .number("ram", record.requested.memory.0 as f64 / GIB)
         .number("durationtime", seconds(end.elapsed()))
-        .number("waitingtime", seconds(started_at.since(record.eligible_at)))
+        .number(
+            "waitingtime",
+            seconds(end.life().waited(record.eligible_at)),
+        )
         .number("cpu_used_seconds", end.usage.cpu_micros as f64 / 1e6)
         .count("memory_peak_bytes", end.usage.memory_peak.0)
         .at(end
@@ -152,6 +151,7 @@ mod tests {
             charged: ResourceTime::default(),
             gpu_time: Default::default(),
             result: AttemptResult {
+                record: None,
                 cpu_limit: Default::default(),
                 memory_limit: Bytes(0),
                 number: 1,

@@ -87,11 +87,18 @@ impl AttemptRunner {
             let AttemptProgress::Running(running) = &mut self.persisted.progress else {
                 return std::future::pending().await;
             };
+            let stop = self.persisted.stop;
+            let version = self
+                .shared
+                .cluster_version
+                .load(std::sync::atomic::Ordering::Relaxed);
             let (reconciler, now) = (&mut self.control.reconciler, clock::boottime());
-            running.set_desired(*self.control.desired.borrow_and_update(), &spec, now);
+            running.set_desired(*self.control.desired.borrow_and_update(), &spec, stop, now);
             let adjustment = reconciler.next_adjustment(running, &spec, is_stopping, now);
             let event = reconciler.event(running, *extension.borrow_and_update());
-            let event = event
+            let event = running
+                .timed_out_event(&spec, stop, version)
+                .or(event)
                 .or(running.memory_event(*memory_needed.borrow_and_update()))
                 .or(running.kept_event(*kept_with.borrow_and_update()));
             let idle = (*idle_for.borrow_and_update()).filter(|_| !is_stopping);
@@ -117,7 +124,7 @@ impl AttemptRunner {
             }
             match adjustment {
                 Adjustment::TimeOut => return adjustment,
-                Adjustment::Wait(_) | Adjustment::Warn(_)
+                Adjustment::Wait(_) | Adjustment::Warn(_) | Adjustment::Signal(_)
                     if self.is_between_steps() && progress.suspended_since.is_none() =>
                 {
                     return adjustment;
@@ -130,16 +137,19 @@ impl AttemptRunner {
                     _ = memory_needed.changed() => {}
                     _ = kept_with.changed() => {}
                 },
-                Adjustment::Freeze | Adjustment::Thaw | Adjustment::Warn(_) => {
-                    self.execute(adjustment).await
-                }
+                Adjustment::Freeze
+                | Adjustment::Thaw
+                | Adjustment::Warn(_)
+                | Adjustment::Signal(_) => self.execute(adjustment).await,
             }
         }
     }
 
     async fn execute(&mut self, adjustment: Adjustment) {
         let result = match adjustment {
-            Adjustment::Warn(signal) => self.shared.runtime.signal(&self.attempt_dir, signal).await,
+            Adjustment::Warn(signal) | Adjustment::Signal(signal) => {
+                self.shared.runtime.signal(&self.attempt_dir, signal).await
+            }
             _ => self.set_frozen(adjustment == Adjustment::Freeze).await,
         };
         // The attempt is suspended before its next step instead.
@@ -163,6 +173,7 @@ impl AttemptRunner {
             }
             (_, Err(_)) => sleep(RETRY_INTERVAL).await,
             (Adjustment::Warn(_), Ok(())) => running.on_warned(&self.assignment.spec),
+            (Adjustment::Signal(_), Ok(())) => reconciler.on_signalled(running),
             (_, Ok(())) => reconciler.on_thawed(),
         }
     }

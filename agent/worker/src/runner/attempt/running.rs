@@ -147,11 +147,19 @@ impl AttemptRunner {
         if let Some((_, at)) = stop.filter(|(stop, _)| stop.cause != StopCause::LeaseExpired) {
             self.publish_kill_time(at);
         }
+        let only_waits = self
+            .assignment
+            .spec
+            .only_waits(attempt_dir.attempt.task.index);
         async move {
             let Some((stop, kill_at)) = stop else {
                 return std::future::pending().await;
             };
             if stop.grace > Millis(0) {
+                if only_waits && stop.cause == StopCause::TimeLimit {
+                    // Keeps it until the program of the gang has ended (ADR 56).
+                    let _ = shared.runtime.signal(&attempt_dir, Signal::Quit).await;
+                }
                 let sent = shared.runtime.signal(&attempt_dir, stop.signal).await;
                 if let Err(error) = sent {
                     let (attempt, signal) = (attempt_dir.attempt, stop.signal.as_str());

@@ -10,6 +10,7 @@ use api_types::jobs::{Attempt, Job, JobState};
 use axum::extract::Path;
 use maud::{Markup, html};
 use notation::efficiency::efficiency_of;
+use notation::life::Life;
 use notation::{format, outcome};
 use serde_json::Value;
 
@@ -244,8 +245,8 @@ fn attempts(session: &Session, job: &Job) -> Markup {
                 td { (node_link(&it.node)) }
                 td { (ui::time(&it.assigned_at, &session.zone)) }
                 td .number {
-                    @if let Some(start) = &it.started_at {
-                        (ui::elapsed(start, it.finished_at.as_deref()))
+                    @if let Some(life) = Life::of_attempt(it, jiff::Timestamp::now()) {
+                        (ui::duration(life.ran().as_secs()))
                     }
                 }
                 td .number { (format::size(it.memory_bytes)) }
@@ -259,8 +260,9 @@ fn attempts(session: &Session, job: &Job) -> Markup {
     ];
     let content = html! {
         (ui::table("Attempts", &columns, &rows, ""))
-        @if job.attempts.len() > ATTEMPTS_MAX {
-            p .muted { "The latest " (ATTEMPTS_MAX) " of " (job.attempts.len()) " attempts." }
+        @let shown = job.attempts.len().min(ATTEMPTS_MAX);
+        @if let Some(last) = job.attempts.last().filter(|last| last.number as usize > shown) {
+            p .muted { "The latest " (shown) " of " (last.number) " attempts." }
         }
     };
     ui::card("Attempts", content)

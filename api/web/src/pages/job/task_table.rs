@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use notation::format::{self, grouped};
 use notation::outcome::{count_tasks, has_failed};
 
-use super::{NODE_TIMEOUT, run_time};
+use super::NODE_TIMEOUT;
 use crate::error::Result;
 use crate::session::Session;
 use crate::ui;
@@ -50,7 +50,7 @@ pub(super) fn table(tasks: &[Job]) -> Markup {
                 @if has_samples { td .clip { (ui::line(task.entry.as_deref().unwrap_or(""))) } }
                 td { (ui::job_state(task.state)) }
                 (exit_code(task))
-                td .number data-label="ran" { (run_time(task).unwrap_or_default()) }
+                td .number data-label="ran" { (ui::run_time(task).unwrap_or_default()) }
                 (last_line(task))
             }
         }

@@ -264,6 +264,8 @@ mod tests {
     fn grid(indices: &str, from: Option<u64>, to: Option<u64>) -> (u64, Vec<(u64, u64)>) {
         let (state, indices) = (JobState::Failed, Some(indices.into()));
         let array = ArrayStatus {
+            requeued: Vec::new(),
+            never_started: None,
             count: 0,
             max_running: None,
             states: vec![TaskGroup {

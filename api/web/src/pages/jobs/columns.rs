@@ -1,7 +1,6 @@
 //! The columns of the job list.
 
 use api_types::jobs::{Job, JobState, ReasonCode};
-use jiff::Timestamp;
 use maud::{Markup, html};
 use notation::{format, outcome};
 
@@ -116,12 +115,7 @@ fn reason(job: &Job) -> Option<String> {
 }
 
 fn run_time(job: &Job) -> Markup {
-    let is_counting = job.state == JobState::Running && job.suspended_seconds.is_none();
-    let seconds = outcome::run_seconds(job, Timestamp::now());
-    match outcome::started_at(job).filter(|_| is_counting) {
-        Some(start) => html! { td .number { (ui::elapsed(start, None)) } },
-        None => number(&seconds.map(ui::duration).unwrap_or_default()),
-    }
+    html! { td .number { (ui::run_time(job).unwrap_or_default()) } }
 }
 
 /// Why a job waits, where it runs, or why it has failed.

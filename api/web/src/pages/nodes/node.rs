@@ -110,7 +110,7 @@ async fn jobs(session: &Session, node: &Node) -> Result<Markup> {
                 td { (ui::job_state(job.state)) }
                 td .number { (format::cpus(job.cpu)) }
                 td .number { (format::size(job.memory_bytes)) }
-                td .number { @if let Some(at) = &job.started_at { (ui::elapsed(at, None)) } }
+                td .number { @if let Some(time) = ui::run_time(job) { (time) } }
             }
         }
     };

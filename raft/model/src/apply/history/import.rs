@@ -104,6 +104,7 @@ fn finished_job(id: JobId, job: ImportedJob) -> FinishedJob {
         usage: Default::default(),
         message: String::new(),
         results: None,
+        record: None,
     });
     FinishedJob {
         id,

@@ -61,7 +61,7 @@ impl ApplyContext<'_> {
         }
         self.check_project(by, spec)?;
         self.check_queue(by, spec)?;
-        check_warning_signal(spec)?;
+        check_warning_signal(spec, self.has_version_3())?;
         self.resolve_container(by, spec)?;
         self.resolve_attachments(by, spec)?;
         self.check_recipients(by, spec)?;
@@ -214,8 +214,13 @@ impl ApplyContext<'_> {
 }
 
 /// A warning signal that is due at the start would kill the program before it can handle it.
-pub(in crate::apply) fn check_warning_signal(spec: &JobSpec) -> Result<(), Rejection> {
+/// Slurm accepts it, so nodes of version 3 send it after [`crate::limits::EARLY_WARNING_DELAY`].
+pub(in crate::apply) fn check_warning_signal(
+    spec: &JobSpec,
+    has_version_3: bool,
+) -> Result<(), Rejection> {
     match spec.warning_signal {
+        _ if has_version_3 && spec.compat == Some(crate::jobs::spec::Compat::Slurm) => Ok(()),
         Some(warning) if spec.time_limit.is_none_or(|limit| limit <= warning.before) => {
             let seconds = warning.before.0 / 1000;
             let message = format!("requires a time limit (--time) of more than {seconds} s");

@@ -18,6 +18,7 @@ use crate::jobs::assignment::{AttemptEvent, ExitReport, NotStarted, StatusUpdate
 use crate::jobs::attempt::{Attempt, AttemptResult, Outcome, Phase, StartInfo};
 use crate::jobs::control::StopReason;
 use crate::jobs::dependency::Trigger;
+use crate::jobs::life::LifeRecord;
 use crate::jobs::task::{Cancel, Task, TaskState};
 use crate::limits;
 use crate::nodes::NodeStatus;
@@ -160,7 +161,7 @@ impl ApplyContext<'_> {
         let Some((job, task)) = self.state.task(id) else {
             return;
         };
-        let requested = job.resources_of(Some(task));
+        let (spec, requested) = (job.spec.clone(), job.resources_of(Some(task)));
         let limits = Resources {
             memory: job
                 .spec
@@ -177,13 +178,7 @@ impl ApplyContext<'_> {
         let Some(attempt) = task.attempt() else {
             return;
         };
-        if let Some(growth) = attempt.growth()
-            && growth.granted > growth.first
-            && report.outcome == Outcome::Succeeded
-            && report.message.is_empty()
-        {
-            report.message = format!("its memory has grown in place from {}", growth.first);
-        }
+        super::outcome::explain(&spec, attempt, &mut report);
         // The report of a failed node has none.
         if report.results.is_none() && !attempt.steps().is_empty() {
             report.results.get_or_insert_default().steps = attempt.steps().into();
@@ -221,6 +216,9 @@ impl ApplyContext<'_> {
             usage: report.usage.clamped(limits, elapsed),
             message: report.message,
             results: report.results,
+            record: self
+                .has_version_3()
+                .then(|| life_record(&spec, attempt).into()),
         };
         let previous = attempt.chain.is_some().then(|| attempt.clone());
         self.count_short_task(id.job, &result);
@@ -276,6 +274,7 @@ impl ApplyContext<'_> {
             return;
         };
         let (outcome, requested) = (result.outcome, job.resources_of(Some(&task)));
+        let share = job.share_of(&task);
         let backoff = self.state.prepare_retry(job, &mut task, &mut result, cause);
         let record = usage_record(job, &task, requested, &result);
         let (time_limit, is_gang) = (job.spec.time_limit, job.is_gang());
@@ -298,9 +297,12 @@ impl ApplyContext<'_> {
             .as_ref()
             .filter(|_| is_prefetched)
             .map_or(result.placed_at, |started| started.at);
-        self.release_share(&record, since, time_limit);
+        self.release_share(&record, share, since, time_limit);
         self.record_usage(record);
-        task.finished_attempts.push(result);
+        if is_gang && task.id.index == 0 && self.has_version_3() {
+            self.record_gang_run(task.id.job, &result);
+        }
+        task.add_result(result);
         if let Some(backoff) = backoff {
             let now = self.now();
             task.state = TaskState::Requeued {
@@ -311,7 +313,7 @@ impl ApplyContext<'_> {
             self.put_task(task);
             // The time that it has run must not count as waiting.
             if is_whole_job {
-                self.update_job(id, |job| job.eligible_at = now);
+                self.update_job(id, |job| job.restart_wait(now));
                 self.forfeit_blocked_promotion(id);
             }
             if is_gang {
@@ -331,6 +333,16 @@ impl ApplyContext<'_> {
         }
     }
 
+    /// A gang has the times and the notifications of a plain job, not those of an array.
+    fn record_gang_run(&mut self, id: JobId, result: &AttemptResult) {
+        let run = result
+            .started
+            .as_ref()
+            .map(|started| (started.at, result.suspended_for));
+        self.update_array(id, |array| array.gang_run = run);
+        self.update_job(id, |job| job.idle_notified = false);
+    }
+
     /// Stops the other tasks of a gang when the first one is requeued.
     fn restart_gang(&mut self, id: JobId) {
         let job = self.state.job(id).filter(|job| job.pending_count() == 1);
@@ -344,6 +356,7 @@ impl ApplyContext<'_> {
     fn release_share(
         &mut self,
         record: &UsageRecord,
+        share: Resources,
         since: Timestamp,
         time_limit: Option<Millis>,
     ) {
@@ -351,7 +364,7 @@ impl ApplyContext<'_> {
             (record.owner.clone(), record.project.clone()),
             &record.result,
         );
-        let association = self.update_allocated(key, |sum| sum.minus(&record.requested));
+        let association = self.update_allocated(key, |sum| sum.minus(&share));
         if matches!(
             result.outcome,
             Outcome::Succeeded | Outcome::Failed | Outcome::TimedOut
@@ -536,6 +549,19 @@ impl ApplyContext<'_> {
     }
 }
 
+fn life_record(spec: &crate::jobs::spec::JobSpec, attempt: &Attempt) -> LifeRecord {
+    let suspensions = attempt
+        .control
+        .as_ref()
+        .map(|control| control.suspensions.clone());
+    LifeRecord {
+        eligible_at: attempt.eligible_at,
+        time_limit: attempt.enforced_time_limit(spec),
+        suspensions: suspensions.unwrap_or_default(),
+        omitted: None,
+    }
+}
+
 fn usage_record(
     job: &Job,
     task: &Task,
@@ -563,6 +589,7 @@ fn usage_record(
         gpu_time: Millis(ran.plus(suspended).0.saturating_mul(requested.gpus.into())),
         result: AttemptResult {
             results: None,
+            record: None,
             ..result.clone()
         },
     }

@@ -53,10 +53,37 @@ impl ApplyContext<'_> {
                 (Some(job), None) => self.cancel_job(job, &cancel),
                 (None, _) => self.uncancellable(*id),
             };
-            job.inspect(|job| self.forfeit_promotion(job));
+            if let Some(job) = &job {
+                self.forfeit_promotion(job);
+                self.signal_again(job, command);
+            }
             results.push((*id, result));
         }
         Ok(Reply::Cancelled(results))
+    }
+
+    /// Sends the signal to the tasks that were being stopped already. A cancellation without a
+    /// signal of its own can be repeated without an effect.
+    fn signal_again(&mut self, before: &Job, command: &CancelJobs) {
+        let is_wanted = command.signal != Signal::Kill && self.has_version_3();
+        for task in before.tasks.values().filter(|_| is_wanted) {
+            let first = before
+                .cancel_of(task)
+                .map_or(Signal::Term, |cancel| cancel.signal);
+            let is_named = command
+                .tasks
+                .as_ref()
+                .is_none_or(|tasks| tasks.contains(task.id.index));
+            if is_named && before.is_ending(task) && [first, command.signal] != [Signal::Term; 2] {
+                self.update_control(task.id, |control| {
+                    for (count, signal) in control.signals.iter_mut().zip(Signal::ALL) {
+                        let is_due =
+                            signal == command.signal && (signal != Signal::Term || *count == 0);
+                        *count = count.wrapping_add(is_due.into());
+                    }
+                });
+            }
+        }
     }
 
     /// The owner of a finished job is known on disk only; the API checks access there.

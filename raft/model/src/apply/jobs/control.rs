@@ -1,7 +1,9 @@
-//! Suspends, resumes and requeues attempts.
+//! Suspends and resumes attempts.
 //!
 //! The CPUs of an attempt are released only after its node has reported it frozen, and are
 //! allocated again before the node is requested to thaw it.
+
+mod requeue;
 
 use alloc::format;
 use alloc::string::String;
@@ -12,8 +14,9 @@ use crate::change::Event;
 use crate::command::{ControlAction, ControlJobs, Rejection, Reply, UpdateResult};
 use crate::id::{JobId, TaskId};
 use crate::jobs::Job;
-use crate::jobs::attempt::{Attempt, Outcome};
-use crate::jobs::control::{Control, ControlEvent, StopReason, Suspension};
+use crate::jobs::attempt::Attempt;
+use crate::jobs::control::{Control, ControlEvent, Suspension};
+use crate::jobs::life::Period;
 use crate::jobs::task::{Task, TaskState};
 use crate::limits;
 use crate::resource::ResourceTime;
@@ -53,11 +56,21 @@ impl ApplyContext<'_> {
         let Some(job) = self.controlled_job(id, &command.by, is_operator).cloned() else {
             return UpdateResult::NotFound;
         };
-        let is_selected = |task: &&Task| {
-            let tasks = command.tasks.as_ref();
-            tasks.is_none_or(|tasks| tasks.contains(task.id.index)) && !job.is_stopping(task)
-        };
-        let tasks = job.tasks.values().filter(is_selected);
+        let is_requeue = command.action == ControlAction::Requeue && self.has_version_3();
+        // A rank that went on could finish, and its gang could then not start again.
+        let named = command.tasks.as_ref().filter(|tasks| {
+            !(is_requeue && job.is_gang() && job.tasks.keys().any(|index| tasks.contains(*index)))
+        });
+        let is_named = |task: &&Task| named.is_none_or(|tasks| tasks.contains(task.id.index));
+        let mut cause = None;
+        let tasks = job.tasks.values().filter(is_named).filter(|task| {
+            let obstacle = if is_requeue {
+                requeue::obstacle(&job, task, command)
+            } else {
+                self.why_ending(&job, task)
+            };
+            obstacle.map(|text| cause = Some(text)).is_none()
+        });
         let selection = Selection {
             attempts: tasks
                 .filter_map(|task| Some((task.id, task.attempt()?)))
@@ -66,6 +79,19 @@ impl ApplyContext<'_> {
             job: &job,
             command,
         };
+        let is_idle = selection.attempts.is_empty();
+        // Of a whole array, a request changes the tasks that it can reach.
+        let needs_all = command.tasks.is_some() || job.is_gang();
+        let is_refused = match command.action {
+            ControlAction::Resume => {
+                is_idle && !(selection.is_whole_array() && job.suspended_by().is_some())
+            }
+            ControlAction::Suspend => needs_all || is_idle && job.pending_count() == 0,
+            ControlAction::Requeue => needs_all || is_idle,
+        };
+        if let Some(cause) = cause.filter(|_| is_refused && self.has_version_3()) {
+            return UpdateResult::Denied(cause);
+        }
         let result = match command.action {
             ControlAction::Suspend if selection.is_whole_array() => self.suspend_array(&selection),
             ControlAction::Resume if selection.is_whole_array() => self.resume_array(&selection),
@@ -90,6 +116,23 @@ impl ApplyContext<'_> {
         UpdateResult::Updated
     }
 
+    /// Why it is too late to change the attempt of a task. Its node may not have said so yet.
+    pub(super) fn why_ending(&self, job: &Job, task: &Task) -> Option<String> {
+        let attempt = task.attempt()?;
+        let limit = attempt
+            .time_limit(&job.spec)
+            .filter(|_| self.has_version_3() && attempt.frozen_at().is_none());
+        if let Some(cancel) = job.cancel_of(task) {
+            Some(cancel.as_obstacle())
+        } else if let Some(stop) = attempt.stop() {
+            Some(format!("it is being {}", stop.reason))
+        } else {
+            let is_due = limit.is_some_and(|limit| attempt.elapsed(self.now()) >= limit);
+            (is_due || attempt.is_timed_out())
+                .then(|| "it has reached its time limit, and is being stopped".into())
+        }
+    }
+
     /// The highest role of a user who may change the job.
     pub(in crate::apply) fn job_role(
         &self,
@@ -112,6 +155,7 @@ impl ApplyContext<'_> {
         let role = selection.role.to_undo(job, &selection.command.by);
         let role = job.suspended_by().max(Some(role));
         self.forfeit_promotion(job);
+        self.keep_place(job);
         self.update_array(job.id, |array| array.suspended_by = role);
         Ok(())
     }
@@ -137,6 +181,14 @@ impl ApplyContext<'_> {
         let mut suspensions = Vec::new();
         for (id, attempt) in &selection.attempts {
             let mut suspension = match attempt.suspension() {
+                Some(current)
+                    if current.role > role && current.resuming && self.has_version_3() =>
+                {
+                    return Err(format!(
+                        "{} has suspended it, and it is being resumed",
+                        current.by
+                    ));
+                }
                 Some(current) if current.role > role => continue,
                 Some(current) => current.clone(),
                 None if selection.role == JobRole::Operator => Suspension::default(),
@@ -148,6 +200,8 @@ impl ApplyContext<'_> {
             let count = selection.attempts.len();
             if let Some(reserved) = self.renewed_reservation(job, *id, &suspension, count) {
                 (suspension.reserved, suspension.resuming) = (reserved, false);
+            } else if self.has_version_3() {
+                return Err("it has been suspended for as long as policy and quotas allow".into());
             }
             (suspension.by, suspension.role) = (command.by.clone(), role);
             suspensions.push((*id, suspension));
@@ -285,6 +339,13 @@ impl ApplyContext<'_> {
             return;
         };
         let suspended_for = attempt.suspended_for(self.now());
+        let period = attempt
+            .frozen_at()
+            .filter(|_| self.has_version_3())
+            .map(|from| Period {
+                from,
+                length: self.now().since(from),
+            });
         if attempt.frozen_at().is_some() {
             self.emit(Event::AttemptResumed {
                 attempt: id.attempt(attempt.number),
@@ -294,44 +355,12 @@ impl ApplyContext<'_> {
         }
         self.update_control(id, |control| {
             control.suspension = None;
+            if let Some(period) = period {
+                period.append_to(&mut control.suspensions);
+            }
             control.suspended_for = suspended_for;
             control.message = message;
         });
-    }
-
-    fn requeue(&mut self, selection: &Selection<'_>) -> Result<(), String> {
-        let (job, by) = (selection.job, &selection.command.by);
-        selection.check_suspensions()?;
-        if job.is_incomplete_gang() {
-            return Err("a task of the gang has finished; use goctl rerun".into());
-        }
-        if !job.spec.requeue && *by != job.owner {
-            return Err(
-                "only its owner may requeue a job that was submitted without --requeue".into(),
-            );
-        }
-        for task in selection
-            .attempts
-            .iter()
-            .filter_map(|(id, _)| job.tasks.get(&id.index))
-        {
-            let (id, earlier) = (task.id, task.finished_attempts.iter());
-            let count = earlier.filter(|it| it.outcome == Outcome::Requeued).count();
-            // The owner cannot use up the requeues of others.
-            let max = match *by == job.owner {
-                true => limits::OWNER_REQUEUES_MAX,
-                false => limits::REQUEUES_MAX,
-            };
-            if count >= max {
-                return Err(format!(
-                    "task {id} was requeued {count} times; use goctl rerun"
-                ));
-            }
-        }
-        for (id, _) in &selection.attempts {
-            self.stop_attempt(*id, StopReason::Requeue(by.clone()));
-        }
-        Ok(())
     }
 
     /// Applies an event for which [`Attempt::is_new_event`] is true.
@@ -347,6 +376,9 @@ impl ApplyContext<'_> {
             ControlEvent::Kept(code) => {
                 let kept = Some((code, self.now()));
                 self.update_control(id, |control| control.kept = kept);
+            }
+            ControlEvent::TimedOut(limit) => {
+                self.update_control(id, |control| control.timed_out_at = Some(limit))
             }
             ControlEvent::Idle(time) => self.record_idle(id, time),
             ControlEvent::StepsEnded(steps) => self.update_control(id, |it| it.steps = steps),
@@ -369,6 +401,7 @@ impl ApplyContext<'_> {
             self.now(),
             must_end || self.state.policy.jobs.suspend_keeps_cpu,
         );
+        let is_cpu_uncharged = self.has_version_3();
         self.emit(Event::AttemptSuspended {
             attempt: id.attempt(attempt.number),
             owner: job.owner.clone(),
@@ -379,6 +412,7 @@ impl ApplyContext<'_> {
             if let Some(suspension) = &mut control.suspension {
                 suspension.frozen_at = Some(now);
                 suspension.cpu_released = !keeps_cpu;
+                suspension.is_cpu_uncharged = is_cpu_uncharged;
             }
         });
     }
@@ -392,13 +426,18 @@ impl ApplyContext<'_> {
         let Some((job, task)) = self.state.task(id) else {
             return;
         };
-        let mut task = task.clone();
+        let (before, mut task) = (job.share_of(task), task.clone());
         if let TaskState::Placed(attempt) = &mut task.state {
             let control = attempt
                 .control
                 .get_or_insert_with(|| Control::new(&job.spec));
             control.revision += 1;
             change(control);
+            let after = job.share_of(&task);
+            if after != before {
+                let key = (job.owner.clone(), job.spec.project.clone());
+                self.update_allocated(key, |sum| sum.minus(&before).plus(&after));
+            }
             self.put_task(task);
         }
     }

@@ -265,7 +265,7 @@ impl ApplyContext<'_> {
             self.update_job(id, |job| {
                 // An array has one time for all tasks: that of those that have waited longest.
                 if job.eligible().next().is_none() {
-                    job.eligible_at = now;
+                    job.restart_wait(now);
                 }
             });
         }

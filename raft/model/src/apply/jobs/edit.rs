@@ -61,12 +61,13 @@ impl ApplyContext<'_> {
                 other => rejection_message(&other),
             })?;
             if let Some(limit) = update.time_limit {
+                self.check_not_ending(job)?;
                 self.set_time_limit_of_attempts(job, limit, update.by == job.owner, is_operator)?;
             }
             // Otherwise a job could collect age where it is in nobody's way.
             if spec.nice < job.spec.nice || spec.queue != job.spec.queue {
                 let now = self.now();
-                self.update_job(job.id, |job| job.eligible_at = now);
+                self.update_job(job.id, |job| job.restart_wait(now));
             }
             if spec != *job.spec {
                 self.mark_dirty(RecordKey::Spec(job.id));
@@ -106,13 +107,25 @@ impl ApplyContext<'_> {
             self.check_satisfiable(owner, &largest)?;
         }
         if spec.time_limit != old.time_limit && job.pending_count() > 0 {
-            check_warning_signal(spec)?;
+            check_warning_signal(spec, self.has_version_3())?;
         }
         self.check_class_limit(owner, core::slice::from_ref(spec))?;
         match spec.heap_bytes().saturating_sub(old.heap_bytes()) {
             0 => Ok(()),
             added => self.check_spec_bytes_limit(owner, added),
         }
+    }
+
+    /// Fails if a new time limit would reach no attempt, or only some ranks of a gang.
+    fn check_not_ending(&self, job: &Job) -> Result<(), String> {
+        let last = job.tasks.values().filter(|task| !job.is_restarting(task));
+        let causes = Vec::from_iter(last.filter_map(|task| self.why_ending(job, task)));
+        let is_all = job.is_gang() || job.pending_count() == 0 && causes.len() == job.tasks.size();
+        let cause = causes
+            .into_iter()
+            .next()
+            .filter(|_| is_all && self.has_version_3());
+        cause.map_or(Ok(()), Err)
     }
 
     /// Otherwise a job could start with a short time limit, and then delay those it has passed.

@@ -8,13 +8,14 @@ use crate::jobs::assignment::ExitReport;
 use crate::jobs::attempt::{Attempt, Outcome};
 use crate::jobs::control::{Stop, StopReason};
 use crate::jobs::idle::IdleLevel;
+use crate::jobs::spec::JobSpec;
 use crate::jobs::task::Task;
 use crate::nodes::NodeStatus;
 use crate::state::State;
 
 impl State {
     /// A node knows only that it was requested to stop an attempt, not why. If the program has
-    /// ended by itself before, that result counts, except in a gang.
+    /// ended by itself before, that result counts, except in a gang and after its own requeue.
     pub(in crate::apply) fn correct_outcome(
         &self,
         job: &Job,
@@ -62,6 +63,10 @@ impl State {
             report.message.clear();
         }
         let is_cancelled = job.cancel_of(task).is_some();
+        if !is_cancelled && self.meta().version >= 3 && requeue_wins(task, report.outcome) {
+            report.outcome = Outcome::Requeued;
+            return;
+        }
         let is_stopped = matches!(
             report.outcome,
             Outcome::Cancelled | Outcome::Requeued | Outcome::Preempted
@@ -101,6 +106,33 @@ impl State {
             report.outcome = Outcome::NodeFailed;
             report.message = format!("failed while node {} did not respond", node.name);
         }
+    }
+}
+
+/// Only the program's own end precedes a requeue, and only one that it has not asked for itself.
+fn requeue_wins(task: &Task, outcome: Outcome) -> bool {
+    let is_own = task.attempt().and_then(Attempt::own_requeue) == Some(&Ok(()));
+    let stop = task.attempt().and_then(Attempt::stop);
+    let is_requested = stop.is_some_and(|stop| matches!(stop.reason, StopReason::Requeue(_)));
+    let has_ended_by_itself = matches!(
+        outcome,
+        Outcome::Succeeded | Outcome::Failed | Outcome::OutputFailed
+    );
+    is_own || is_requested && !has_ended_by_itself
+}
+
+/// Adds what has happened to the attempt to the message of its node.
+pub(super) fn explain(spec: &JobSpec, attempt: &Attempt, report: &mut ExitReport) {
+    if let Some(Err(reason)) = attempt.own_requeue() {
+        report.message = format!("not requeued: {reason}");
+    } else if attempt.enforced_time_limit(spec) != attempt.time_limit(spec) {
+        report.message = "stopped: time limit reached before its node had the new one".into();
+    } else if let Some(growth) = attempt.growth()
+        && growth.granted > growth.first
+        && report.outcome == Outcome::Succeeded
+        && report.message.is_empty()
+    {
+        report.message = format!("its memory has grown in place from {}", growth.first);
     }
 }
 

@@ -41,7 +41,7 @@ impl State {
                 .take_if(|memory| *memory <= job.spec.resources.memory);
         }
         if result.outcome == Outcome::Requeued {
-            return Some(Millis(0));
+            return Some(requeue_backoff(task, result));
         }
         if job.is_gang() {
             return gang_backoff(job, result, self.is_before_barrier(job, cause));
@@ -226,6 +226,21 @@ impl State {
         }
         Some(largest)
     }
+}
+
+/// Slows down a task that is requeued in a tight loop. Results before version 3 do not count.
+fn requeue_backoff(task: &Task, last: &AttemptResult) -> Millis {
+    let newest_first = task.finished_attempts.iter().chain([last]).rev();
+    let quick = newest_first.take_while(|result| {
+        result.record.is_some()
+            && result.outcome == Outcome::Requeued
+            && result.elapsed() < limits::QUICK_REQUEUE_TIME
+    });
+    let excess = quick.skip(limits::QUICK_REQUEUES_MAX);
+    excess.fold(Millis(0), |time, _| {
+        time.plus(time)
+            .clamp(limits::REQUEUE_BACKOFF, limits::QUICK_REQUEUE_BACKOFF_MAX)
+    })
 }
 
 /// Says why a task ends as out of memory below the maximum of its job.

@@ -250,6 +250,7 @@ fn new_job(id: JobId, owner: &UserName, spec: &Arc<JobSpec>, now: Timestamp) -> 
         placed_count: 0,
         control_totals: None,
         extra_resources: None,
+        aged_since: Default::default(),
     }
 }
 

@@ -59,7 +59,9 @@ impl ApplyContext<'_> {
         if update.max_running.is_some() && job.is_gang() {
             return UpdateResult::Denied("all tasks of a gang run at once".into());
         }
-        if update.hold == Some(true) && job.pending_count() == 0 {
+        let restarts =
+            || self.has_version_3() && job.tasks.values().any(|task| job.is_restarting(task));
+        if update.hold == Some(true) && job.pending_count() == 0 && !restarts() {
             return UpdateResult::NotPending;
         }
         if update.hold.is_some() && !is_operator && !self.may_change_hold(job, &update.by) {
@@ -70,6 +72,9 @@ impl ApplyContext<'_> {
             return UpdateResult::Denied(reason);
         }
         if let Some(hold) = update.hold {
+            if hold {
+                self.keep_place(&job);
+            }
             let now = self.now();
             self.update_job(id, |job| {
                 if job.held_by.is_some() {
@@ -88,6 +93,13 @@ impl ApplyContext<'_> {
         self.forfeit_blocked_promotion(id);
         self.emit_update(&job, &update.by, describe(update));
         UpdateResult::Updated
+    }
+
+    /// Lets a job keep its age during a hold or a suspension. One that was never released has none.
+    pub(super) fn keep_place(&mut self, job: &Job) {
+        if self.has_version_3() && job.held_by.is_none() {
+            self.update_job(job.id, |job| job.aged_since = job.aging_since());
+        }
     }
 
     /// Publishes that a user has changed a job.

@@ -19,6 +19,7 @@ impl World {
         kept_with: Option<u8>,
     ) -> Result<bool> {
         let now = self.agents[agent].clock.monotonic(self.now);
+        let version = self.log.state().meta().version;
         let Some(run) = self.run(agent, attempt) else {
             return Ok(false);
         };
@@ -27,7 +28,7 @@ impl World {
             return Ok(false);
         };
         let (spec, before) = (&assignment.spec, running.control);
-        running.set_desired(*run.handle.desired.borrow(), spec, now);
+        running.set_desired(*run.handle.desired.borrow(), spec, state.stop, now);
         let adjustment = run
             .reconciler
             .next_adjustment(running, spec, state.stop.is_some(), now);
@@ -35,9 +36,16 @@ impl World {
             .auto_memory()
             .map(|_| memory_use(attempt))
             .filter(|used| *used > spec.resources.memory);
-        let event = run
-            .reconciler
-            .event(running, Millis(0))
+        if let Adjustment::Signal(_) = adjustment {
+            run.reconciler.on_signalled(running);
+        }
+        let timed_out = running.timed_out_event(spec, state.stop, version);
+        let is_known = running
+            .control
+            .desired
+            .is_some_and(|desired| desired.is_timed_out);
+        let event = timed_out
+            .or(run.reconciler.event(running, Millis(0)))
             .or(running.memory_event(needed))
             .or(running.kept_event(kept_with));
         let growth = running.control.desired.and_then(|desired| desired.growth);
@@ -78,6 +86,8 @@ impl World {
             Adjustment::Freeze | Adjustment::Thaw => {
                 self.set_frozen(agent, attempt, adjustment == Adjustment::Freeze)
             }
+            Adjustment::Signal(_) => self.cover("a further signal reached an attempt"),
+            Adjustment::Wait(_) if is_known => self.cover("the leader knew of a grace period"),
             Adjustment::Warn(_) | Adjustment::Wait(_) => {}
         }
         if is_refused {
