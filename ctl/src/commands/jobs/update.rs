@@ -188,7 +188,7 @@ fn check(item: &Item, resumes: bool) -> Result<(), CliError> {
         UpdateResult::NotRunning => (
             ErrorKind::Conflict,
             "is not running",
-            &*format!("if it is pending, see goctl hold {job}; if it has finished, goctl rerun"),
+            &*format!("if it has finished, use goctl rerun; if it is pending: goctl hold {job}"),
         ),
         UpdateResult::NotFound => (
             ErrorKind::NotFound,

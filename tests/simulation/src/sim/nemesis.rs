@@ -119,6 +119,20 @@ impl World {
     /// Partitions a node from all heads, in one or both directions.
     fn partition_node(&mut self, agent: usize) {
         self.cover("a node was partitioned");
+        // Gangs and exclusive jobs are too rare to be hit by chance.
+        let jobs = self
+            .log
+            .state()
+            .jobs()
+            .filter(|job| job.is_gang() || job.spec.placement().exclusive);
+        let node = jobs
+            .flat_map(|job| job.tasks.values())
+            .find_map(|task| Some(task.attempt()?.node));
+        let agent = self
+            .agents
+            .iter()
+            .position(|agent| Some(agent.node) == node)
+            .unwrap_or(agent);
         let until = self.now + 500 + self.rng.below(16_000);
         let (up, down) =
             self.rng
