@@ -7,6 +7,7 @@ pub(crate) mod environments;
 pub(crate) mod logs;
 pub(crate) mod records;
 pub(crate) mod results;
+pub(crate) mod sheets;
 pub(crate) mod stream;
 pub(crate) mod tasks;
 pub(crate) mod uploads;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use notation::job::EntriesFormat;
-use notation::sheet::{self, Sheet};
+use notation::sheet::{self, Sheet, SheetOptions};
 use serde_json::value::RawValue;
 
 use crate::error::CliError;
@@ -46,7 +46,7 @@ pub fn read(path: &Path, format: EntriesFormat) -> Result<Vec<String>, CliError>
 ///
 /// # Errors
 /// Returns a usage error if the file cannot be read, or is no valid sheet.
-pub fn read_sheet(path: &Path, quiet: bool) -> Result<Sheet, CliError> {
+pub fn read_sheet(path: &Path, options: &SheetOptions, quiet: bool) -> Result<Sheet, CliError> {
     let bytes = text::read_bytes(path, ENTRIES_BYTES_MAX, SIZE_HINT, &mut std::io::stdin());
     let bytes = bytes.map_err(|error| error.field("--each-row"))?;
     let name = format::sanitize(&text::display_name(path));
@@ -54,6 +54,7 @@ pub fn read_sheet(path: &Path, quiet: bool) -> Result<Sheet, CliError> {
         &name,
         &bytes,
         ENTRIES_BYTES_MAX.try_into().unwrap_or(usize::MAX),
+        options,
     )?;
     if !quiet {
         let count = notation::format::grouped(sheet.rows.len() as u64);
@@ -65,6 +66,9 @@ pub fn read_sheet(path: &Path, quiet: bool) -> Result<Sheet, CliError> {
         for note in &sheet.notes {
             print_stderr(&format!("  {note}"));
         }
+    }
+    for warning in &sheet.warnings {
+        crate::output::warn_once(&format!("{name}: {warning}"));
     }
     Ok(sheet)
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use jiff::tz::TimeZone;
 use notation::job::{Client, EntriesFormat};
-use notation::sheet::Sheet;
+use notation::sheet::{Sheet, SheetOptions};
 use notation::usage_error::UsageError;
 
 use crate::limits::{CONFIG_BYTES_MAX, EXIT_CLI_ERROR};
@@ -87,8 +87,8 @@ impl Client for Environment {
         entries::read(path, format).map_err(UsageError::from)
     }
 
-    fn sheet(&self, path: &Path) -> Result<Sheet, UsageError> {
-        Ok(entries::read_sheet(path, self.quiet)?)
+    fn sheet(&self, path: &Path, options: &SheetOptions) -> Result<Sheet, UsageError> {
+        Ok(entries::read_sheet(path, options, self.quiet)?)
     }
 
     fn read(&self, path: &Path, hint: &str) -> Result<String, UsageError> {

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use jiff::tz::TimeZone;
 
-use crate::sheet::Sheet;
+use crate::sheet::{Sheet, SheetOptions};
 use crate::usage_error::UsageError;
 
 /// The computer of the user, which some options refer to. They can reach nothing else.
@@ -25,7 +25,7 @@ pub trait Client {
     ///
     /// # Errors
     /// Returns an error if the file is not available or not a valid sheet.
-    fn sheet(&self, _path: &Path) -> Result<Sheet, UsageError> {
+    fn sheet(&self, _path: &Path, _options: &SheetOptions) -> Result<Sheet, UsageError> {
         let message = "--each-row: only goctl can read a file of your computer";
         let hint = "remove the option, and attach the sheet to the form";
         Err(UsageError::new(message).field("--each-row").hint(hint))

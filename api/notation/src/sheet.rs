@@ -6,11 +6,16 @@ mod cell_format;
 mod delimited;
 mod header;
 mod hidden_rows;
+mod rows;
 mod table;
 mod variable;
 mod workbook;
+mod worksheets;
 
 use std::collections::BTreeSet;
+
+pub use api_types::files::sheet::{Sheet, SheetOptions};
+use api_types::limits::COLUMNS_MAX;
 
 use crate::format;
 use crate::usage_error::UsageError;
@@ -21,24 +26,20 @@ const EXPANSION_MAX: usize = 12;
 const CELL_BYTES: usize = 32;
 /// The number of rows from which the separator and the header are found.
 const PROBE_ROWS_MAX: usize = 200;
+/// The number of ranges of rows that a note names.
+const NOTED_RANGES_MAX: usize = 20;
+/// The values of `--sheet-keep`.
+const RULES: [&str; 4] = ["comments", "row-numbers", "total", "stored-values"];
 const SAVE_AS: &str = "save it as CSV UTF-8, or as xlsx without a password";
-
-/// A table with at least one row. Each row has a value for each column.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Sheet {
-    /// The names of the variables.
-    pub columns: Vec<String>,
-    /// The values.
-    pub rows: Vec<Vec<String>>,
-    /// What was skipped, renamed or assumed, for the user.
-    pub notes: Vec<String>,
-}
 
 /// The rows of a file that are not empty, with titles and header.
 #[derive(Default)]
 struct Grid {
     rows: Vec<Row>,
     notes: Vec<String>,
+    warnings: Vec<String>,
+    /// Of a text with several columns.
+    separator: Option<u8>,
     /// A workbook omits the empty cells at the end of a row.
     is_workbook: bool,
     /// The number of the last row with a cell that is merged with the one above it.
@@ -47,10 +48,15 @@ struct Grid {
     hidden: BTreeSet<usize>,
 }
 
+#[derive(Default)]
 struct Row {
     /// The line of the text or the row of the worksheet, from 1.
     number: usize,
     cells: Vec<String>,
+    /// It begins with a quote.
+    is_quoted: bool,
+    /// It begins with `#`, and the user has not switched comments off.
+    is_comment: bool,
 }
 
 /// Counts the cells of a file against its limit.
@@ -64,7 +70,20 @@ struct Budget {
 ///
 /// # Errors
 /// Returns place, cause and remedy if the file is too large, is no table, or is ambiguous.
-pub fn read(name: &str, bytes: &[u8], bytes_max: usize) -> Result<Sheet, UsageError> {
+pub fn read(
+    name: &str,
+    bytes: &[u8],
+    bytes_max: usize,
+    options: &SheetOptions,
+) -> Result<Sheet, UsageError> {
+    if let Some(rule) = options.kept().find(|rule| !RULES.contains(rule)) {
+        let error = UsageError::new(format::sanitize(&format!(
+            "`{rule:.40}` is not a rule for sheets"
+        )));
+        return Err(error
+            .field("--sheet-keep")
+            .hint(format!("use {}", RULES.join(", "))));
+    }
     let mut budget = Budget {
         bytes_max,
         text_bytes: 0,
@@ -73,13 +92,13 @@ pub fn read(name: &str, bytes: &[u8], bytes_max: usize) -> Result<Sheet, UsageEr
     let grid = if bytes.len() > bytes_max {
         Err(budget.exceeded())
     } else if bytes.starts_with(b"PK\x03\x04") {
-        workbook::read(bytes, &mut budget)
+        workbook::read(bytes, options, &mut budget)
     } else if bytes.starts_with(b"\xd0\xcf\x11\xe0") {
         Err(UsageError::new("it has the old format xls, or a password").hint(SAVE_AS))
     } else {
-        delimited::read(bytes, &mut budget)
+        delimited::read(bytes, options, &mut budget)
     };
-    grid.and_then(|grid| table::from_grid(grid, &mut budget))
+    grid.and_then(|grid| table::from_grid(grid, options, &mut budget))
         .map_err(|mut error| {
             error.message = format::sanitize(&format!("{name}: {}", error.message));
             error.field("--each-row")
@@ -99,6 +118,53 @@ impl Grid {
     fn note(&mut self, number: usize, what: &str) {
         self.notes.push(format!("{} {number} {what}", self.unit()));
     }
+
+    fn warn(&mut self, number: usize, what: &str) {
+        self.warnings
+            .push(format!("{} {number} {what}", self.unit()));
+    }
+
+    /// Such as `lines 3, 5-7`.
+    fn list(&self, numbers: &[usize]) -> String {
+        let mut ranges = numbers.chunk_by(|above, below| above + 1 == *below);
+        let named = ranges
+            .by_ref()
+            .take(NOTED_RANGES_MAX)
+            .map(|range| match range {
+                [first, .., last] => format!("{first}-{last}"),
+                _ => range[0].to_string(),
+            });
+        let list = format!(
+            "{}{} {}",
+            self.unit(),
+            plural(numbers.len()),
+            Vec::from_iter(named).join(", ")
+        );
+        match ranges.map(<[usize]>::len).sum::<usize>() {
+            0 => list,
+            more => format!("{list} and {more} more"),
+        }
+    }
+
+    /// The empty rows between two others.
+    fn gap(&self, above: &Row, below: &Row) -> usize {
+        let breaks = above
+            .values()
+            .filter(|_| !self.is_workbook)
+            .flat_map(|cell| cell.matches('\n'));
+        below
+            .number
+            .saturating_sub(above.number + 1 + breaks.count())
+    }
+
+    /// `values` may include the number of the row.
+    fn check_width(&self, number: usize, values: usize) -> Result<(), UsageError> {
+        if values <= COLUMNS_MAX + 1 {
+            return Ok(());
+        }
+        let cause = format!("has more than {COLUMNS_MAX} columns");
+        Err(self.invalid(number, &cause, "remove those that the job does not need"))
+    }
 }
 
 impl Row {
@@ -107,6 +173,14 @@ impl Row {
             .iter()
             .map(String::as_str)
             .filter(|cell| !cell.is_empty())
+    }
+
+    /// The number of cells up to the last value.
+    fn width(&self) -> usize {
+        self.cells
+            .iter()
+            .rposition(|cell| !cell.is_empty())
+            .map_or(0, |last| last + 1)
     }
 
     fn first_value(&self) -> &str {
@@ -152,4 +226,8 @@ fn letters(column: usize) -> String {
         .unwrap_or_default();
     name.extend(('A'..='Z').nth(column % 26));
     name
+}
+
+fn plural(count: usize) -> &'static str {
+    if count == 1 { "" } else { "s" }
 }

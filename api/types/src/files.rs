@@ -5,6 +5,7 @@
 
 pub mod record;
 pub mod results;
+pub mod sheet;
 pub mod staging;
 pub mod upload;
 pub mod volume;

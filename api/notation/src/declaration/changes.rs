@@ -117,6 +117,12 @@ impl<'a> Merge<'a> {
         self.line.iter().any(|given| given.option.name == name)
     }
 
+    /// The value of another option of the same line, as it was typed.
+    pub(crate) fn typed_for(&self, name: &str) -> Option<String> {
+        let given = self.line.iter().find(|given| given.option.name == name)?;
+        Some(given.typed.to_string_lossy().into())
+    }
+
     /// Removes the value at any path.
     pub(crate) fn remove(&mut self, path: &str) {
         json::set(self.object, path, Value::Null);

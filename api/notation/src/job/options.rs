@@ -492,6 +492,18 @@ const OPTIONS: &[Declaration] = &[
         .conflicts(&["each-line", "from-json"])
         .file()
         .merged(merge_rows),
+    sheet_option("worksheet", Text)
+        .help("Read this worksheet of --each-row, by name or number [default: the first]")
+        .value_name("NAME"),
+    sheet_option("header-row", NUMBER)
+        .help("The line or row of --each-row with the names of the columns; 0 if it has none")
+        .value_name("N"),
+    sheet_option("separator", Text)
+        .help("What separates the columns of --each-row: one character, tab, space or none")
+        .value_name("CHAR"),
+    sheet_option("sheet-keep", Text)
+        .help("Switch rules of --each-row off: comments, row-numbers, total, stored-values")
+        .value_name("LIST"),
     option("each-line", "entries", Lines)
         .help("Run one task per line of this file; the task finds its line in $GO_ENTRY")
         .value_name("FILE")
@@ -788,9 +800,31 @@ fn merge_array(merge: &mut Merge<'_>) -> Merged {
     merge.set(indices)
 }
 
+/// An option that only [`merge_rows`] reads.
+const fn sheet_option(name: &'static str, kind: crate::declaration::Kind) -> Declaration {
+    option(name, "rows", kind)
+        .written(|_| Vec::new())
+        .merged(|merge| {
+            let error = UsageError::new(format!("--{} needs --each-row", merge.option.name));
+            merge
+                .has("each-row")
+                .then_some(())
+                .ok_or(error.hint("give both on the same line"))
+        })
+}
+
 fn merge_rows(merge: &mut Merge<'_>) -> Merged {
     remove_entries(merge);
-    let sheet = merge.client.sheet(&merge.file())?;
+    let options = crate::sheet::SheetOptions {
+        name: None,
+        worksheet: merge.typed_for("worksheet"),
+        header_row: merge
+            .typed_for("header-row")
+            .and_then(|row| row.parse().ok()),
+        separator: merge.typed_for("separator"),
+        keep: merge.typed_for("sheet-keep"),
+    };
+    let sheet = merge.client.sheet(&merge.file(), &options)?;
     merge.object["columns"] = sheet.columns.into();
     merge.set(sheet.rows)
 }

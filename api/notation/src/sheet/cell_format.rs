@@ -1,4 +1,5 @@
 //! Writes numbers and dates as their format in a workbook shows them, in an English locale.
+//! A number keeps the digits that its format would round away.
 
 use calamine::{ExcelDateTime, NumberFormat};
 use jiff::SignedDuration;
@@ -7,7 +8,11 @@ use jiff::civil::date;
 /// Excel's limit for the code of a format.
 const CODE_CHARS_MAX: usize = 255;
 const DAY_SECONDS: f64 = 86_400.0;
-const ROUNDED: &str = "numbers are rounded as their format shows them";
+/// Spreadsheets keep 15 digits of a number.
+const EXACT_MAX: f64 = 1e15;
+const LONG: &str = "spreadsheets keep 15 digits, so format a longer ID as text";
+const UNROUNDED: &str = "numbers keep the digits that their format hides";
+pub(super) const FORMATTED: &str = "--sheet-keep stored-values leaves out such formats";
 const UNSUPPORTED: &str = "its number format is not applied";
 
 /// A part of the code of a format.
@@ -19,13 +24,17 @@ enum Token {
 }
 use Token::{Code, Literal};
 
-/// Sets `note` if digits are hidden, or the format is not supported.
+/// Sets `note` if the text differs from what the format shows, or is no plain number.
 pub(super) fn number(
     value: f64,
     format: Option<&NumberFormat>,
     note: &mut Option<&'static str>,
 ) -> String {
     let code = format.map_or("@", |format| &format.format_code);
+    if value.abs() >= EXACT_MAX || value.is_nan() {
+        *note = Some(LONG);
+        return general(value);
+    }
     if code == "@" || code.eq_ignore_ascii_case("general") {
         return general(value);
     }
@@ -47,27 +56,25 @@ pub(super) fn number(
         return general(value);
     };
     let zeros = |part: &[Token]| part.iter().filter(|token| **token == Code('0')).count();
-    let size = significant(
-        value.abs()
-            * if tokens.contains(&Code('%')) {
-                100.0
-            } else {
-                1.0
-            },
-    );
-    let places = right.iter().filter(|token| is_digit(token)).count();
-    let mut digits = size.to_string();
-    if digits
-        .split_once('.')
-        .is_some_and(|(_, fraction)| fraction.len() > places)
-    {
-        // Spreadsheets round a half up, and Rust to the even digit.
-        digits = format!("{:.places$}", size.next_up());
-    }
-    if digits.parse().map(significant) != Ok(size) {
-        *note = Some(ROUNDED);
-    }
+    let scale = if tokens.contains(&Code('%')) {
+        100.0
+    } else {
+        1.0
+    };
+    let digits = significant(value.abs() * scale).to_string();
     let (whole, fraction) = digits.split_once('.').unwrap_or((&digits, ""));
+    let hidden = fraction
+        .get(right.iter().filter(|token| is_digit(token)).count()..)
+        .unwrap_or_default();
+    if !hidden.is_empty() {
+        *note = Some(UNROUNDED);
+        // A column must not change its unit from row to row.
+        return if scale > 1.0 {
+            general(value * scale) + "%"
+        } else {
+            general(value)
+        };
+    }
     let mut whole = format!("{:0>1$}", whole.trim_start_matches('0'), zeros(left));
     if whole.is_empty() && zeros(right) == 0 && fraction.trim_matches('0').is_empty() {
         whole.push('0');
@@ -93,6 +100,7 @@ pub(super) fn number(
         Code('0' | '#') => fraction.next(),
         Code(other) | Literal(other) => Some(*other),
     }));
+    *note = text.trim().parse::<f64>().is_err().then_some(FORMATTED);
     if value < 0.0 {
         format!("-{text}")
     } else {
@@ -100,7 +108,7 @@ pub(super) fn number(
     }
 }
 
-/// The formats that follow the computer's locale give ISO 8601. `None` if it is out of range.
+/// No format, and those of the computer's locale, give ISO 8601. `None` if it is out of range.
 pub(super) fn time(
     time: &ExcelDateTime,
     is_1904: bool,
@@ -116,11 +124,12 @@ pub(super) fn time(
         _ => date(1899, 12, 30),
     };
     let at = epoch.at(0, 0, 0, 0).checked_add(span).ok()?;
-    let format = format?;
-    let code = match (format.format_id, format.format_code.as_str()) {
-        (Some(14), _) | (_, "General") => "yyyy-mm-dd",
-        (Some(22), _) => "yyyy-mm-dd hh:mm",
-        (_, code) => code,
+    let code = match format.map(|format| (format.format_id, format.format_code.as_str())) {
+        None if time.is_duration() || days < 1.0 => "hh:mm:ss",
+        None if days.fract() > 0.0 => "yyyy-mm-dd hh:mm:ss",
+        None | Some((Some(14), _) | (_, "General")) => "yyyy-mm-dd",
+        Some((Some(22), _)) => "yyyy-mm-dd hh:mm",
+        Some((_, code)) => code,
     };
     let code = format!("{code:.CODE_CHARS_MAX$}")
         .replace("AM/PM", "p")
@@ -167,16 +176,18 @@ pub(super) fn time(
 
 fn general(value: f64) -> String {
     let value = significant(value);
-    if value != 0.0 && value.abs() < 1e-9 {
+    if value != 0.0 && !(1e-9..1e21).contains(&value.abs()) {
         format!("{value:E}")
     } else {
         value.to_string()
     }
 }
 
-/// Rounds to the 15 digits that spreadsheets show.
+/// Removes the error of binary arithmetic, as in 0.1 + 0.2, but no digit of a long number.
 fn significant(value: f64) -> f64 {
-    format!("{value:.14e}").parse().unwrap_or(value)
+    let rounded = format!("{value:.14e}");
+    let is_short = rounded.contains("00000e") && value.abs() < EXACT_MAX;
+    rounded.parse().ok().filter(|_| is_short).unwrap_or(value)
 }
 
 /// The first section of a format, without colours and padding. A condition becomes `<`.
@@ -215,7 +226,7 @@ mod tests {
     fn format_neither_invents_nor_hides_digits() {
         for (value, code, text) in [
             (1_234_567.1, "0.0000000000", "1234567.1000000000"),
-            (0.125, "0.00", "0.13"),
+            (0.125, "0.00", "0.125"),
             (0.0, "#,###;-#,###;0", "0"),
         ] {
             let mut format = NumberFormat::default();

@@ -6,12 +6,28 @@ use std::collections::BTreeMap;
 
 use encoding_rs::{Encoding, UTF_16BE, UTF_16LE, WINDOWS_1252};
 
-use super::{Budget, Grid, PROBE_ROWS_MAX, Row, SAVE_AS, trim};
+use super::{Budget, Grid, PROBE_ROWS_MAX, Row, SAVE_AS, SheetOptions, trim};
 use crate::usage_error::UsageError;
 
 const SEPARATORS: [u8; 4] = *b"\t,;|";
+/// The separator of a single column. UTF-8 never has this byte.
+const NONE: u8 = 0xff;
 
-pub(super) fn read(bytes: &[u8], budget: &mut Budget) -> Result<Grid, UsageError> {
+pub(super) fn read(
+    bytes: &[u8],
+    options: &SheetOptions,
+    budget: &mut Budget,
+) -> Result<Grid, UsageError> {
+    if options.worksheet.is_some() {
+        return Err(
+            UsageError::new("it is a text, which has no worksheets").hint("remove --worksheet")
+        );
+    }
+    let chosen = options
+        .separator
+        .as_deref()
+        .map(parse_separator)
+        .transpose()?;
     let mut grid = Grid::default();
     let mut text = decode(bytes, &mut grid)?;
     // Python on Windows writes the first of these, unless a file is opened with `newline=""`.
@@ -32,12 +48,35 @@ pub(super) fn read(bytes: &[u8], budget: &mut Budget) -> Result<Grid, UsageError
             b'=',
             separator @ ..128,
             ..,
-        ] => (*separator, rest, 1),
-        [b'{', ..] | [b'['] | [b'[', b'{' | b'"', ..] => {
-            return Err(grid.invalid(1, "looks like JSON", "use --from-json, or save it as CSV"));
+        ] => (chosen.unwrap_or(*separator), rest, 1),
+        [b'{', ..] | [b'['] | [b'[', b'{' | b'"', ..] if chosen.is_none() => {
+            return Err(grid.invalid(
+                1,
+                "looks like JSON",
+                "use --from-json, or name its --separator",
+            ));
         }
-        _ => (find_separator(text)?, text, 0),
+        _ => {
+            let table = text.splitn(options.header_row.unwrap_or(1), '\n').last();
+            (
+                chosen.map_or_else(|| find_separator(table.unwrap_or(text)), Ok)?,
+                text,
+                0,
+            )
+        }
     };
+    grid.separator = Some(separator);
+    read_rows(grid, (text, lines_before), options, budget)
+}
+
+fn read_rows(
+    mut grid: Grid,
+    (text, lines_before): (&str, usize),
+    options: &SheetOptions,
+    budget: &mut Budget,
+) -> Result<Grid, UsageError> {
+    let separator = grid.separator.unwrap_or(NONE);
+    let has_comments = !options.keeps("comments");
     let mut reader = reader(text, separator);
     let mut record = csv::StringRecord::new();
     let offset = |position: u64| usize::try_from(position).unwrap_or_default();
@@ -51,19 +90,51 @@ pub(super) fn read(bytes: &[u8], budget: &mut Budget) -> Result<Grid, UsageError
         let source = text.get(range).unwrap_or_default();
         let empty_lines = source.len() - source.trim_start_matches('\n').len();
         let number = lines_before + offset(start.line()) + empty_lines;
-        if !has_closed_quotes(&record, source) {
+        let source = &source[empty_lines..];
+        budget.charge(0, record.as_slice().len())?;
+        let Some(quoted) = quoted_fields(&record, source) else {
             let remedy = "close it; write a quote inside a quoted value as \"\"";
             return Err(grid.invalid(
                 number,
                 "has a quote that is not closed at the end of its value",
                 remedy,
             ));
+        };
+        let values = record
+            .iter()
+            .filter(|field| !trim(field).is_empty())
+            .count();
+        if values > 0 {
+            let is_comment = has_comments && source.trim_start_matches(' ').starts_with('#');
+            grid.check_width(number, if is_comment { 0 } else { values })?;
+            budget.charge(record.len() + 1, 0)?;
+            // Several spaces are one separator.
+            let fields = record
+                .iter()
+                .zip(&quoted)
+                .filter(|(field, is_quoted)| separator != b' ' || **is_quoted || !field.is_empty());
+            let cells = fields.map(|(field, _)| value(field)).collect();
+            // Excel puts a comment into quotes if it has a separator.
+            let is_comment =
+                is_comment || has_comments && values == 1 && source.starts_with("\"# ");
+            grid.rows.push(Row {
+                number,
+                cells,
+                is_quoted: quoted[0],
+                is_comment,
+            });
         }
-        if record.iter().any(|field| !trim(field).is_empty()) {
-            budget.charge(record.len() + 1, record.as_slice().len())?;
-            let cells = record.iter().map(value).collect();
-            grid.rows.push(Row { number, cells });
-        }
+    }
+}
+
+fn parse_separator(text: &str) -> Result<u8, UsageError> {
+    match text.as_bytes() {
+        b"tab" | b"\\t" => Ok(b'\t'),
+        b"space" => Ok(b' '),
+        b"none" => Ok(NONE),
+        [separator] if !b"\"\r\n".contains(separator) => Ok(*separator),
+        _ => Err(UsageError::new(format!("`{text:.20}` is no separator"))
+            .hint("give --separator one ASCII character, tab, space or none")),
     }
 }
 
@@ -101,24 +172,16 @@ fn decode<'a>(bytes: &'a [u8], grid: &mut Grid) -> Result<Cow<'a, str>, UsageErr
     Ok(text)
 }
 
-/// The separator that splits the most rows, and then the most into equally many values.
+/// The separator that splits all rows equally, or else the most rows.
 fn find_separator(text: &str) -> Result<u8, UsageError> {
-    let mut candidates = SEPARATORS.map(|separator| {
-        let mut rows_by_width = BTreeMap::<usize, usize>::new();
-        for record in reader(text, separator)
-            .byte_records()
-            .take(PROBE_ROWS_MAX)
-            .flatten()
-        {
-            if record.len() > 1 && !record.as_slice().starts_with(b"# ") {
-                *rows_by_width.entry(record.len()).or_default() += 1;
-            }
-        }
-        let split: usize = rows_by_width.values().sum();
-        ((split, rows_by_width.into_values().max()), separator)
-    });
+    let mut candidates = SEPARATORS.map(|separator| (score(text, separator), separator));
     candidates.sort_by_key(|(score, _)| Reverse(*score));
     let [(score, best), (next_score, next), ..] = candidates;
+    // This is what `write.table` of R writes.
+    let first = text.lines().next().unwrap_or_default();
+    if first.starts_with('"') && !first.contains("\"\"") && first.split('"').nth(2) == Some(" ") {
+        return Ok(b' ');
+    }
     // Values hardly ever have tabs. A single column also ends here.
     if score > next_score || best == b'\t' {
         return Ok(best);
@@ -127,7 +190,23 @@ fn find_separator(text: &str) -> Result<u8, UsageError> {
     Err(UsageError::new(format!(
         "both `{best}` and `{next}` could separate its columns"
     ))
-    .hint(format!("add the first line `sep={best}` or `sep={next}`")))
+    .hint(format!("use --separator '{best}' or --separator '{next}'")))
+}
+
+/// Whether it splits all rows equally, how many it splits, and how many into the same number.
+fn score(text: &str, separator: u8) -> (bool, usize, Option<usize>) {
+    let mut rows_by_width = BTreeMap::<usize, usize>::new();
+    let records = reader(text, separator).into_byte_records().flatten();
+    let rows = records.filter(|record| !matches!(record.as_slice(), [b'#', b' ' | b'#', ..]));
+    for row in rows.take(PROBE_ROWS_MAX) {
+        *rows_by_width.entry(row.len()).or_default() += 1;
+    }
+    let is_equal = rows_by_width.remove(&1).is_none() && rows_by_width.len() == 1;
+    (
+        is_equal,
+        rows_by_width.values().sum(),
+        rows_by_width.into_values().max(),
+    )
 }
 
 fn reader(text: &str, separator: u8) -> csv::Reader<&[u8]> {
@@ -138,22 +217,23 @@ fn reader(text: &str, separator: u8) -> csv::Reader<&[u8]> {
         .from_reader(text.as_bytes())
 }
 
-/// The parser accepts a stray quote, and joins the following rows into one value.
-fn has_closed_quotes(record: &csv::StringRecord, source: &str) -> bool {
-    let rest = record
-        .iter()
-        .try_fold(source.trim_start_matches('\n'), |rest, field| {
-            let length = if let Some(quoted) = rest.strip_prefix('"') {
-                // Spaces may stand on either side of the closing quote.
-                let text = field.trim_end().replace('"', "\"\"");
-                quoted.strip_prefix(&text)?.trim_start().strip_prefix('"')?;
-                field.len() + field.matches('"').count() + 2
-            } else {
-                field.len()
-            };
-            Some(rest.get(length + 1..).unwrap_or_default())
-        });
-    rest.is_some()
+/// Which fields have quotes. `None` for a stray quote, at which the parser joins the following rows
+/// into one value.
+fn quoted_fields(record: &csv::StringRecord, source: &str) -> Option<Vec<bool>> {
+    let mut fields = Vec::new();
+    let rest = record.iter().try_fold(source, |rest, field| {
+        fields.push(rest.starts_with('"'));
+        let length = if let Some(quoted) = rest.strip_prefix('"') {
+            // Spaces may stand on either side of the closing quote.
+            let text = field.trim_end().replace('"', "\"\"");
+            quoted.strip_prefix(&text)?.trim_start().strip_prefix('"')?;
+            field.len() + field.matches('"').count() + 2
+        } else {
+            field.len()
+        };
+        Some(rest.get(length + 1..).unwrap_or_default())
+    });
+    rest.map(|_| fields)
 }
 
 /// Removes the quotes that the parser leaves: after a space, and in Excel's `="007"`.

@@ -1,43 +1,87 @@
 //! Finds the row with the names of the columns, below titles or in a section of an Illumina sheet.
+//!
+//! The header is the first row that is neither a comment nor a title. Words decide only where the
+//! structure has two readings, and otherwise cause at most a warning.
 
 use api_types::limits::COLUMNS_MAX;
 use api_types::row::sample_column;
 
-use super::{Grid, PROBE_ROWS_MAX, Row};
+use super::{Grid, PROBE_ROWS_MAX, Row, SheetOptions, variable};
 use crate::usage_error::UsageError;
 
 /// The sections with the samples, in versions 1 and 2 of Illumina's format.
 const DATA_SECTIONS: [&str; 2] = ["[Data]", "[BCLConvert_Data]"];
 /// A text with more words is a title.
 const NAME_WORDS_MAX: usize = 3;
-const NAME_HINT: &str =
-    "begin with a row of names; if that is the row of names, call one column `sample` or `id`";
 
 /// Removes the header and all above it, and returns the header.
-pub(super) fn take(grid: &mut Grid) -> Result<Row, UsageError> {
-    keep_data_section(grid)?;
+pub(super) fn take(grid: &mut Grid, options: &SheetOptions) -> Result<Row, UsageError> {
+    if options.header_row.is_none() {
+        keep_data_section(grid)?;
+    }
     if grid.rows.is_empty() {
         return Err(
             UsageError::new("it has no rows").hint("write a row of names, and one for each task")
         );
     }
-    let titles = position(&grid.rows[..grid.rows.len().min(PROBE_ROWS_MAX)]);
-    if titles == 1 && may_be_single_column(grid) {
-        let remedy = "remove it if it is a title; otherwise put the values into \"quotes\"";
+    let position = match options.header_row {
+        Some(0) => {
+            let width = grid
+                .rows
+                .iter()
+                .filter(|row| !row.is_comment)
+                .map(Row::width)
+                .max();
+            let cells = (0..width.unwrap_or(1)).map(|column| variable::name("", column));
+            return Ok(Row {
+                cells: cells.collect(),
+                ..Row::default()
+            });
+        }
+        Some(number) => grid
+            .rows
+            .iter()
+            .position(|row| row.number == number)
+            .ok_or_else(|| {
+                grid.invalid(
+                    number,
+                    "is empty",
+                    "count --header-row from 1, with the empty rows",
+                )
+            })?,
+        None => find(grid)?,
+    };
+    let mut header = grid.rows.remove(position);
+    let above = Vec::from_iter(grid.rows.drain(..position));
+    if let Some(title) = above.first() {
+        let what = format!(
+            "is the header: skipped what is above it, from `{:.40}`",
+            title.first_value()
+        );
+        if options.header_row.is_none() && above.iter().any(|row| !row.is_comment && count(row) > 1)
+        {
+            grid.warn(
+                header.number,
+                &format!("{what}; --header-row chooses another"),
+            );
+        } else {
+            grid.note(header.number, &what);
+        }
+    }
+    if has_row_names(grid, &header, &probe(&grid.rows)) {
+        header.cells.insert(0, String::new());
+    }
+    if options.separator.is_none() && may_be_spaced(grid, &header) {
+        let remedy = "use --separator space or --separator none";
         return Err(grid.invalid(
-            grid.rows[0].number,
-            "could be a title, or the header of one column",
+            header.number,
+            "could name one column, or several between spaces",
             remedy,
         ));
     }
-    let header = grid.rows.remove(titles);
-    if titles > 0 {
-        let title = grid.rows[0].first_value();
-        let what = format!("is the header: skipped what is above it, from `{title:.40}`");
-        grid.note(header.number, &what);
-        grid.rows.drain(..titles);
+    if options.header_row.is_none() {
+        warn_of_doubts(grid, &header);
     }
-    check(grid, &header)?;
     Ok(header)
 }
 
@@ -68,40 +112,105 @@ fn keep_data_section(grid: &mut Grid) -> Result<(), UsageError> {
     Ok(())
 }
 
-/// A title has one value. Rows with more are skipped only above a wider row that is plainly a
-/// header; otherwise a stray value would turn a row of data into the header.
-fn position(rows: &[Row]) -> usize {
-    let has_two_columns = rows.last().is_some_and(|row| row.values().count() == 2)
-        && !rows.iter().any(|row| is_sample_name(row.cell(0)));
-    let width = |row: &Row| {
-        let is_comment = row.cell(0).starts_with("# ") || row.cell(0).starts_with("##");
-        // R and pandas leave the name of the first column empty.
-        let has_row_names = matches!(&row.cells[..], [first, _] if first.is_empty());
-        if is_comment && !names_sample(row) {
-            0
-        } else {
-            row.values().count() + usize::from(has_row_names && has_two_columns)
-        }
+/// The position of the header among the rows.
+fn find(grid: &Grid) -> Result<usize, UsageError> {
+    let rows = probe(&grid.rows);
+    let Some(first) = rows.first() else {
+        return Ok(0);
     };
-    let widest = rows.iter().map(width).max().unwrap_or_default();
-    let follows_gap = |index: usize| index > 0 && rows[index].number > rows[index - 1].number + 1;
-    let first = rows
+    let position = |row: &Row| grid.rows.partition_point(|other| other.number < row.number);
+    let width = rows.iter().map(|row| row.width()).max().unwrap_or_default();
+    let comments = &grid.rows[..position(first)];
+    let fits = |row: &&Row| {
+        row.width() >= width && (grid.is_workbook || row.cells.len() == first.cells.len())
+    };
+    // QIIME, VCF and BED begin their header with `#`.
+    let is_marked = |row: &&Row| !row.cell(0).starts_with("# ") && !row.cell(0).starts_with("##");
+    let marked = comments.iter().filter(fits).find(|row| names_sample(row));
+    let marked = marked.or(comments
         .iter()
-        .position(|row| width(row) >= widest.min(2) || names_sample(row));
-    let first = first.unwrap_or_default();
+        .filter(fits)
+        .find(is_marked)
+        .filter(|_| !is_sample_name(first.first_value())));
+    if let Some(marked) = marked {
+        return Ok(position(marked));
+    }
+    if let Some(comment) = comments.last().filter(fits)
+        && value_in(first, &rows[1..]).is_some()
+    {
+        return Err(ambiguity(grid, comment, first));
+    }
+    let titles = if has_row_names(grid, first, &rows[1..]) {
+        0
+    } else {
+        count_titles(grid, &rows)
+    };
+    let header = rows[titles];
+    if titles > 0 && may_be_single_column(grid, &rows[..=titles]) {
+        let remedy = format!(
+            "use --header-row {} if it is a title, or else --separator none",
+            header.number
+        );
+        return Err(grid.invalid(
+            first.number,
+            "could be a title, or the header of one column",
+            &remedy,
+        ));
+    }
+    if let [_, next, below @ ..] = &rows[titles..]
+        && !below.is_empty()
+    {
+        let is_named = is_sample_name(next.first_value());
+        // A key with its value, an empty row, and then a table.
+        let is_set_off = count(header) == 2
+            && grid.gap(header, &grid.rows[position(header) + 1]) > 0
+            && grid.gap(next, below[0]) == 0
+            && (is_named || !names_sample(header) && value_in(next, below).is_none());
+        let may_be_title = count(header) == 1 && header.first_value().contains(' ');
+        if is_set_off || may_be_title && is_named {
+            return Err(ambiguity(grid, header, next));
+        }
+    }
+    Ok(position(header))
+}
+
+/// A title has one value. Rows with more are skipped only if they lack names for the values below.
+fn count_titles(grid: &Grid, rows: &[&Row]) -> usize {
+    let follows_gap = |index: usize| {
+        (1..rows.len()).contains(&index) && grid.gap(rows[index - 1], rows[index]) > 0
+    };
+    let widest = rows.iter().map(|row| count(row)).max().unwrap_or_default();
+    let is_complete = |index: usize| {
+        let has_name = |column| column == 0 || !rows[index].cell(column).is_empty();
+        rows[index..].iter().all(|row| {
+            (0..row.width()).all(|column| has_name(column) || row.cell(column).is_empty())
+        })
+    };
     if widest == 1 {
-        let named = rows.iter().position(names_sample);
+        let named = rows.iter().position(|row| names_sample(row));
+        let is_sentence = rows[0].first_value().split(' ').count() > NAME_WORDS_MAX;
         return named
-            .filter(|index| *index <= 1 || follows_gap(*index))
-            .unwrap_or(first);
+            .filter(|index| follows_gap(*index) || *index == 1 && is_sentence)
+            .unwrap_or(0);
+    }
+    // R and pandas leave the name of the first column empty.
+    let names_second = |index: usize| {
+        widest == 2 && rows[index].width() == 2 && !follows_gap(index + 1) && is_complete(index)
+    };
+    let first = (0..rows.len()).find(|index| {
+        count(rows[*index]) > 1 || names_second(*index) || names_sample(rows[*index])
+    });
+    let first = first.unwrap_or_default();
+    if is_complete(first) {
+        return first;
     }
     let full = rows
         .iter()
-        .position(|row| width(row) == widest)
+        .position(|row| count(row) == widest)
         .unwrap_or_default();
-    let is_set_off = follows_gap(full) && !names_sample(&rows[first]) && width(&rows[first]) <= 2;
-    let is_filled = rows.iter().skip(full + 1).any(|row| width(row) == widest);
-    let is_named = names_sample(&rows[full]) && !names_sample(&rows[first]);
+    let is_set_off = follows_gap(full) && !names_sample(rows[first]) && count(rows[first]) <= 2;
+    let is_filled = rows.iter().skip(full + 1).any(|row| count(row) == widest);
+    let is_named = names_sample(rows[full]) && !names_sample(rows[first]);
     let begins_with_name = is_sample_name(rows[full].first_value());
     // Rows of data between both show that the first is a header with an unnamed column.
     let is_apart = full <= first + 1 || follows_gap(full);
@@ -112,62 +221,92 @@ fn position(rows: &[Row]) -> usize {
     }
 }
 
+/// `write.table` of R gives its header one cell less than the rows. Decimal commas do so too.
+fn has_row_names(grid: &Grid, header: &Row, below: &[&Row]) -> bool {
+    let (Some(first), Some(separator)) = (below.first(), grid.separator) else {
+        return false;
+    };
+    let is_quoted = header.is_quoted && below.iter().all(|row| row.is_quoted);
+    below
+        .iter()
+        .all(|row| row.cells.len() == header.cells.len() + 1)
+        && below.iter().any(|row| row.width() == row.cells.len())
+        && grid.gap(header, first) == 0
+        && (is_quoted || separator.is_ascii_whitespace())
+        && (first.cell(0) == "1" || count(header) > 1 && !is_sample_name(first.cell(0)))
+}
+
 /// A few words directly above the other lines may name one column whose values have a separator.
-fn may_be_single_column(grid: &Grid) -> bool {
-    let [first, second, ..] = &grid.rows[..] else {
+fn may_be_single_column(grid: &Grid, rows: &[&Row]) -> bool {
+    let [first, .., header] = rows else {
         return false;
     };
     !grid.is_workbook
         && first.cells.len() == 1
-        && second.cells.len() > 1
-        && second.number == first.number + 1
-        && !names_sample(second)
-        && !first.cell(0).starts_with('#')
+        && header.cells.len() > 1
+        && header.number < first.number + rows.len()
+        && !names_sample(header)
         && first.cell(0).split(' ').count() <= NAME_WORDS_MAX
 }
 
-/// Refuses a header that looks like the rows below it, or is followed by another.
-fn check(grid: &Grid, header: &Row) -> Result<(), UsageError> {
-    let below = &grid.rows[..grid.rows.len().min(PROBE_ROWS_MAX)];
+/// True for a single column whose lines all have the same number of words.
+fn may_be_spaced(grid: &Grid, header: &Row) -> bool {
+    let words = |row: &Row| {
+        (row.cells.len() == 1 && !row.is_quoted).then(|| row.cell(0).split_whitespace().count())
+    };
+    !grid.is_workbook
+        && words(header) > Some(1)
+        && !names_sample(header)
+        && grid
+            .rows
+            .iter()
+            .all(|row| row.is_comment || words(row) == words(header))
+}
+
+fn warn_of_doubts(grid: &mut Grid, header: &Row) {
+    let below = probe(&grid.rows);
     let named = below
         .iter()
         .find(|row| is_sample_name(row.first_value()) && row.cells != header.cells);
-    // A key with its value, an empty row, and then a table.
-    let set_off = match below {
-        [next, data, ..]
-            if !names_sample(header)
-                && header.values().count() == 2
-                && next.number > header.number + 1
-                && data.number == next.number + 1
-                && value_in(next, &below[1..]).is_none() =>
-        {
-            Some(next)
+    let doubt = match (named, value_in(header, &below)) {
+        (Some(Row { number, .. }), _) => {
+            format!("if {} {number} is, use --header-row {number}", grid.unit())
         }
-        _ => None,
+        (None, Some(name)) => format!("if `{name:.40}` is a value, use --header-row 0"),
+        (None, None) if header.is_comment && !names_sample(header) => {
+            "if it is a comment, use --header-row".into()
+        }
+        (None, None) => return,
     };
-    if let Some(row) = named.or(set_off) {
-        let cause = format!(
-            "and {} {} could both be the header",
-            grid.unit(),
-            row.number
-        );
-        return Err(grid.invalid(
-            header.number,
-            &cause,
-            "remove all above the row of names, and empty rows below it",
-        ));
-    }
-    if !names_sample(header)
-        && let Some(name) = value_in(header, below)
-    {
-        let cause = format!("seems to be no header: `{name:.40}` looks like a value");
-        return Err(grid.invalid(header.number, &cause, NAME_HINT));
-    }
-    Ok(())
+    grid.warn(header.number, &format!("is taken as the header; {doubt}"));
+}
+
+fn ambiguity(grid: &Grid, one: &Row, other: &Row) -> UsageError {
+    let cause = format!(
+        "and {} {} could both be the header",
+        grid.unit(),
+        other.number
+    );
+    grid.invalid(one.number, &cause, "choose one with --header-row")
+}
+
+/// The first rows that are no comments.
+fn probe(rows: &[Row]) -> Vec<&Row> {
+    rows.iter()
+        .filter(|row| !row.is_comment)
+        .take(PROBE_ROWS_MAX)
+        .collect()
+}
+
+fn count(row: &Row) -> usize {
+    row.values().count()
 }
 
 /// The first cell of a row that looks like a value, and not like the name of a column.
-fn value_in<'a>(row: &'a Row, below: &[Row]) -> Option<&'a str> {
+fn value_in<'a>(row: &'a Row, below: &[&Row]) -> Option<&'a str> {
+    if names_sample(row) {
+        return None;
+    }
     let cells = row
         .cells
         .iter()

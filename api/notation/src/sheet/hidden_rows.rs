@@ -1,4 +1,4 @@
-//! Finds the rows of a worksheet that are hidden or filtered out, which calamine does not report.
+//! Finds the hidden or filtered rows and columns of a worksheet, which calamine does not report.
 
 use std::collections::BTreeSet;
 use std::io::{BufReader, Cursor};
@@ -6,13 +6,17 @@ use std::io::{BufReader, Cursor};
 use quick_xml::XmlVersion;
 use quick_xml::events::{BytesStart, Event};
 
-use super::Row;
+use super::{NOTED_RANGES_MAX, Row, letters};
 
 type Archive<'a> = zip::ZipArchive<Cursor<&'a [u8]>>;
 
-/// The numbers of those `rows` that the worksheet `name` hides; `None` if it cannot be read. The
-/// caller has limited the unpacked size of the workbook.
-pub(super) fn find(bytes: &[u8], name: &str, rows: &[Row]) -> Option<BTreeSet<usize>> {
+/// The numbers of those `rows` that the worksheet `name` hides, and the letters of such columns.
+/// `None` if it cannot be read. The caller has limited the unpacked size of the workbook.
+pub(super) fn find(
+    bytes: &[u8],
+    name: &str,
+    rows: &[Row],
+) -> Option<(BTreeSet<usize>, Vec<String>)> {
     let mut archive = Archive::new(Cursor::new(bytes)).ok()?;
     let path = worksheet_path(&mut archive, name)?;
     let (mut hidden, mut number) = (BTreeSet::new(), 0_usize);
@@ -25,7 +29,20 @@ pub(super) fn find(bytes: &[u8], name: &str, rows: &[Row]) -> Option<BTreeSet<us
             hidden.insert(number);
         }
     })?;
-    Some(hidden)
+    let width = rows.iter().map(Row::width).max()?;
+    let mut columns = Vec::new();
+    each_tag(&mut archive, &path, "col", |range| {
+        let bound = |name| {
+            attribute(range, name)
+                .and_then(|text| text.parse::<usize>().ok())
+                .unwrap_or(1)
+        };
+        if matches!(attribute(range, "hidden").as_deref(), Some("1" | "true")) {
+            let range = bound("min").saturating_sub(1)..bound("max").min(width);
+            columns.extend(range.take(NOTED_RANGES_MAX - columns.len()).map(letters));
+        }
+    })?;
+    Some((hidden, columns))
 }
 
 fn worksheet_path(archive: &mut Archive<'_>, name: &str) -> Option<String> {

@@ -1,19 +1,29 @@
 //! Turns the cells of a file into a sheet: selects the rows and columns, and checks them.
 
-use api_types::limits::{COLUMNS_MAX, ENTRY_BYTES_MAX};
-use api_types::row::{SEPARATOR, sample_column};
+use api_types::limits::{ENTRY_BYTES_MAX, NAME_BYTES_MAX};
+use api_types::row::SEPARATOR;
 
-use super::{Budget, Grid, Row, Sheet, header, letters, variable};
+use super::{Budget, Grid, Row, Sheet, SheetOptions, header, letters, rows, variable};
 use crate::format::sanitize;
 use crate::usage_error::UsageError;
 
-/// The number of ranges of rows that a note names.
-const NOTED_RANGES_MAX: usize = 20;
-const TOTALS: [&str; 6] = ["total", "totals", "grand total", "sum", "summe", "gesamt"];
-
-pub(super) fn from_grid(mut grid: Grid, budget: &mut Budget) -> Result<Sheet, UsageError> {
-    let mut header = header::take(&mut grid)?;
-    skip_rows(&mut grid, &header);
+pub(super) fn from_grid(
+    mut grid: Grid,
+    options: &SheetOptions,
+    budget: &mut Budget,
+) -> Result<Sheet, UsageError> {
+    let mut header = header::take(&mut grid, options)?;
+    // Samples such as `#1` and `#2`. As comments, they would leave nothing to run.
+    if grid
+        .rows
+        .iter()
+        .all(|row| row.is_comment && !row.cell(0).starts_with("# "))
+        && let Some(first) = grid.rows.first()
+    {
+        grid.warn(first.number, "and all below it begin with #, but are tasks");
+        grid.rows.iter_mut().for_each(|row| row.is_comment = false);
+    }
+    rows::skip(&mut grid, &header);
     let Some(last) = grid.rows.last() else {
         return Err(grid.invalid(
             header.number,
@@ -21,13 +31,6 @@ pub(super) fn from_grid(mut grid: Grid, budget: &mut Budget) -> Result<Sheet, Us
             "add a row for each task",
         ));
     };
-    if TOTALS.contains(&last.first_value().to_lowercase().trim_end_matches(':')) {
-        return Err(grid.invalid(
-            last.number,
-            "looks like a total",
-            "remove it; if it is a sample, move it up",
-        ));
-    }
     if (grid.rows[0].number..=last.number).contains(&grid.last_merged) {
         let remedy = "unmerge the cells, and give each row its value";
         return Err(grid.invalid(
@@ -36,13 +39,9 @@ pub(super) fn from_grid(mut grid: Grid, budget: &mut Budget) -> Result<Sheet, Us
             remedy,
         ));
     }
-    resolve_row_names(&mut grid, &mut header);
+    resolve_row_names(&mut grid, &mut header, options.keeps("row-numbers"));
     let columns = variables(&mut grid, &header)?;
-    let width = header
-        .cells
-        .iter()
-        .rposition(|name| !name.is_empty())
-        .map_or(0, |last| last + 1);
+    let width = header.width();
     for row in &grid.rows {
         check_row(&grid, &header, width, row)?;
         budget.charge(width.saturating_sub(row.cells.len()), 0)?;
@@ -53,55 +52,20 @@ pub(super) fn from_grid(mut grid: Grid, budget: &mut Budget) -> Result<Sheet, Us
         row.cells
             .retain(|_| names.next().is_some_and(|name| !name.is_empty()));
     }
-    note_doubtful_rows(&mut grid, &columns);
-    note_hidden_rows(&mut grid);
+    if !options.keeps("total") {
+        rows::check_total(&mut grid)?;
+    }
+    rows::note_doubts(&mut grid, &header, &columns);
     Ok(Sheet {
         columns,
+        warnings: grid.warnings.iter().map(|text| sanitize(text)).collect(),
         rows: grid.rows.into_iter().map(|row| row.cells).collect(),
         notes: grid.notes.iter().map(|note| sanitize(note)).collect(),
     })
 }
 
-/// Removes comments and ruled lines, and notes them and the empty rows.
-fn skip_rows(grid: &mut Grid, header: &Row) {
-    let mut empty = 0;
-    let mut previous = header;
-    for row in &grid.rows {
-        let mut gap = row.number.saturating_sub(previous.number + 1);
-        if gap > 0 && !grid.is_workbook {
-            gap = gap.saturating_sub(
-                previous
-                    .values()
-                    .flat_map(|cell| cell.matches('\n'))
-                    .count(),
-            );
-        }
-        empty += gap;
-        previous = row;
-    }
-    let has_columns = header.values().count() > 1;
-    let count = grid.rows.len();
-    grid.rows.retain(|row| {
-        let first = row.cell(0);
-        let is_comment = first.strip_prefix('#').is_some_and(|rest| {
-            rest.starts_with(' ') || has_columns && !rest.starts_with(char::is_numeric)
-        });
-        let is_rule = row.values().all(|cell| {
-            (cell.len() > 2 || row.values().nth(1).is_some())
-                && cell.trim_matches(['-', '=']).is_empty()
-        });
-        // QIIME 2 declares the types of its columns in a row.
-        !(is_comment && row.values().count() == 1 || is_rule || first.starts_with("#q2:"))
-    });
-    for (count, what) in [(empty, "empty row"), (count - grid.rows.len(), "comment")] {
-        let plural = if count == 1 { "" } else { "s" };
-        grid.notes
-            .extend((count > 0).then(|| format!("skipped {count} {what}{plural}")));
-    }
-}
-
 /// pandas and R write the numbers or names of the rows into a first column without a name.
-fn resolve_row_names(grid: &mut Grid, header: &mut Row) {
+fn resolve_row_names(grid: &mut Grid, header: &mut Row, keeps_numbers: bool) {
     if !header.cell(0).is_empty() || grid.rows.iter().any(|row| row.cell(0).is_empty()) {
         return;
     }
@@ -110,7 +74,7 @@ fn resolve_row_names(grid: &mut Grid, header: &mut Row) {
             .zip(&grid.rows)
             .all(|(index, row)| row.cell(0) == index.to_string())
     };
-    if counts_from(0) || counts_from(1) {
+    if !keeps_numbers && (counts_from(0) || counts_from(1)) {
         for row in &mut grid.rows {
             row.cells[0].clear();
         }
@@ -124,37 +88,46 @@ fn resolve_row_names(grid: &mut Grid, header: &mut Row) {
 }
 
 fn variables(grid: &mut Grid, header: &Row) -> Result<Vec<String>, UsageError> {
-    if header.values().count() > COLUMNS_MAX {
-        let cause = format!("has more than {COLUMNS_MAX} columns");
-        return Err(grid.invalid(
-            header.number,
-            &cause,
-            "remove those that the job does not need",
-        ));
-    }
-    let mut named: Vec<(usize, String)> = Vec::new();
-    for (column, heading) in header
+    grid.check_width(header.number, header.values().count() + 1)?;
+    let headings = header
         .cells
         .iter()
         .enumerate()
-        .filter(|(_, name)| !name.is_empty())
-    {
-        let name = variable::name(heading, column);
-        if let Some((other, _)) = named.iter().find(|(_, known)| *known == name) {
+        .filter(|(_, heading)| !heading.is_empty());
+    let plain =
+        Vec::from_iter(headings.map(|(column, heading)| (column, variable::name(heading, column))));
+    let mut names = Vec::new();
+    for (column, own) in &plain {
+        let heading = header.cell(*column);
+        let mut name = own.clone();
+        // `CD4+` and `CD4-`.
+        let collides = plain
+            .iter()
+            .any(|(other, name)| name == own && header.cell(*other) != heading);
+        if collides && name != heading {
+            let suffix = format!("_{}", letters(*column));
+            name.truncate(NAME_BYTES_MAX - suffix.len());
+            name += &suffix;
+        }
+        if let Some(other) = names.iter().position(|known| *known == name) {
             let cause = format!(
                 "gives columns {} and {} the same variable ${name}",
-                letters(*other),
-                letters(column)
+                letters(plain[other].0),
+                letters(*column)
             );
-            return Err(grid.invalid(header.number, &cause, "rename one of them"));
+            return Err(grid.invalid(
+                header.number,
+                &cause,
+                "rename one of them, or choose another --header-row",
+            ));
         }
-        if name.starts_with(variable::PREFIX) && name != *heading {
+        if (collides || name.starts_with(variable::PREFIX)) && name != heading {
             grid.notes
                 .push(format!("the column `{heading:.40}` is ${name}"));
         }
-        named.push((column, name));
+        names.push(name);
     }
-    Ok(named.into_iter().map(|(_, name)| name).collect())
+    Ok(names)
 }
 
 /// `width` is the number of cells up to the last name.
@@ -173,7 +146,8 @@ fn check_row(grid: &Grid, header: &Row, width: usize, row: &Row) -> Result<(), U
                 "has {count} value{plural}, but the header in line {} has {width}",
                 header.number
             ),
-            "give each row all columns, and put values that contain a separator into \"quotes\"",
+            "give each row all columns, and put values that contain a separator into \"quotes\"; \
+             or use --header-row or --separator",
         );
     }
     if let Some(column) = unnamed {
@@ -184,10 +158,10 @@ fn check_row(grid: &Grid, header: &Row, width: usize, row: &Row) -> Result<(), U
             grid.unit(),
             header.number
         );
-        return invalid(&cause, "name the column, or empty it");
-    }
-    if row.cells == header.cells {
-        return invalid("repeats the header", "remove it");
+        return invalid(
+            &cause,
+            "name the column, empty it, or choose another --header-row",
+        );
     }
     if row
         .values()
@@ -203,51 +177,4 @@ fn check_row(grid: &Grid, header: &Row, width: usize, row: &Row) -> Result<(), U
         );
     }
     Ok(())
-}
-
-fn note_doubtful_rows(grid: &mut Grid, columns: &[String]) {
-    let sample = sample_column(columns);
-    if let Some(row) = grid
-        .rows
-        .iter()
-        .find(|row| row.values().any(|cell| cell.contains('\n')))
-    {
-        grid.note(row.number, "has a value of several lines");
-    }
-    if let Some(row) = grid.rows.iter().find(|row| row.cell(sample).is_empty()) {
-        grid.note(
-            row.number,
-            &format!("has no ${}, but is a task too", columns[sample]),
-        );
-    }
-    if let Some(row) = grid.rows.iter().find(|row| row.cell(0).starts_with('#')) {
-        grid.note(row.number, "begins with #, but is a task too");
-    }
-}
-
-fn note_hidden_rows(grid: &mut Grid) {
-    let numbers = grid.rows.iter().map(|row| row.number);
-    let hidden = Vec::from_iter(numbers.filter(|number| grid.hidden.contains(number)));
-    let mut ranges = hidden.chunk_by(|above, below| above + 1 == *below);
-    let named = ranges
-        .by_ref()
-        .take(NOTED_RANGES_MAX)
-        .map(|range| match range {
-            [first, .., last] => format!("{first}-{last}"),
-            _ => range[0].to_string(),
-        });
-    let mut list = Vec::from_iter(named).join(", ");
-    if let more @ 1.. = ranges.map(<[usize]>::len).sum::<usize>() {
-        list = format!("{list} and {more} more");
-    }
-    grid.notes.extend(match hidden.len() {
-        0 => None,
-        1 => Some(format!(
-            "row {list} is hidden or filtered out, but is a task too: delete it to leave it out"
-        )),
-        _ => Some(format!(
-            "rows {list} are hidden or filtered out, but are tasks too: delete them to leave \
-             them out"
-        )),
-    });
 }

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::io::{Cursor, Read};
 
-use calamine::{DataRef, Reader, SheetType, SheetVisible, Xlsx};
+use calamine::{DataRef, Reader, Xlsx};
 
-use super::{Budget, Grid, Row, SAVE_AS, cell_format, hidden_rows, letters, trim};
+use super::{
+    Budget, Grid, Row, SAVE_AS, SheetOptions, cell_format, hidden_rows, letters, trim, worksheets,
+};
 use crate::usage_error::UsageError;
 
 const WORKSHEETS_MAX: usize = 32;
@@ -17,14 +19,16 @@ const PARTS_MAX: usize = 2_000;
 const STYLE_BYTES: usize = 256;
 /// What the styles, theme and other fixed parts may take under any limit.
 const FIXED_BYTES: usize = 4 << 20;
-/// Spreadsheets keep 15 digits of a number.
-const EXACT_MAX: f64 = 1e15;
 
-type Workbook<'a> = Xlsx<Cursor<&'a [u8]>>;
+pub(super) type Workbook<'a> = Xlsx<Cursor<&'a [u8]>>;
 
-pub(super) fn read(bytes: &[u8], budget: &mut Budget) -> Result<Grid, UsageError> {
+pub(super) fn read(
+    bytes: &[u8],
+    options: &SheetOptions,
+    budget: &mut Budget,
+) -> Result<Grid, UsageError> {
     let unpacked = check_unpacked_size(bytes, budget)?;
-    let read = std::panic::AssertUnwindSafe(|| only_worksheet(bytes, unpacked, budget));
+    let read = std::panic::AssertUnwindSafe(|| chosen_worksheet(bytes, unpacked, options, budget));
     std::panic::catch_unwind(read).unwrap_or_else(|_| Err(damaged("invalid content")))
 }
 
@@ -107,37 +111,35 @@ impl Tags {
     }
 }
 
-/// Reads the one visible worksheet that has values.
-fn only_worksheet(bytes: &[u8], unpacked: usize, budget: &mut Budget) -> Result<Grid, UsageError> {
-    let remedy = "hide or delete the others, or save the one with the samples as CSV";
+fn chosen_worksheet(
+    bytes: &[u8],
+    unpacked: usize,
+    options: &SheetOptions,
+    budget: &mut Budget,
+) -> Result<Grid, UsageError> {
     let mut workbook = Workbook::new(Cursor::new(bytes)).map_err(damaged)?;
-    let sheets = workbook
-        .sheets_metadata()
-        .iter()
-        .filter(|sheet| sheet.typ == SheetType::WorkSheet);
-    let (visible, hidden): (Vec<_>, Vec<_>) = sheets
-        .cloned()
-        .partition(|sheet| sheet.visible == SheetVisible::Visible);
-    // All worksheets may name the same part.
-    let read_bytes = unpacked.saturating_mul(visible.len());
-    if visible.len() > WORKSHEETS_MAX
-        || read_bytes / PASSES_MAX > budget.expanded_max().max(FIXED_BYTES)
-    {
-        return Err(UsageError::new(format!("it has {} worksheets", visible.len())).hint(remedy));
-    }
-    let mut found: Option<(&str, Grid)> = None;
-    for name in visible.iter().map(|sheet| sheet.name.as_str()) {
-        let grid = worksheet(&mut workbook, name, budget)?;
-        if !grid.rows.is_empty()
-            && let Some((other, _)) = found.replace((name, grid))
-        {
-            let message = format!("the worksheets `{other:.40}` and `{name:.40}` both have data");
-            return Err(UsageError::new(message).hint(remedy));
-        }
-    }
-    let Some((name, mut grid)) = found else {
-        return Ok(Grid::default());
+    let mut grid = Grid {
+        is_workbook: true,
+        ..Grid::default()
     };
+    // All worksheets may name the same part.
+    let passes = budget
+        .expanded_max()
+        .max(FIXED_BYTES)
+        .saturating_mul(PASSES_MAX)
+        / unpacked.max(1);
+    let wanted = options.worksheet.as_deref();
+    let Some(name) = &worksheets::choose(
+        &mut workbook,
+        wanted,
+        passes.min(WORKSHEETS_MAX),
+        &mut grid,
+        budget,
+    )?
+    else {
+        return Ok(grid);
+    };
+    read_cells(&mut workbook, name, options, &mut grid, budget)?;
     check_formulas(&mut workbook, name)?;
     let last_row = grid.rows.last().map_or(0, |row| row.number);
     let merged = workbook.merge_cells_by_sheet_name(name).map_err(damaged)?;
@@ -148,38 +150,37 @@ fn only_worksheet(bytes: &[u8], unpacked: usize, budget: &mut Budget) -> Result<
         .max()
         .unwrap_or_default();
     match hidden_rows::find(bytes, name, &grid.rows) {
-        Some(rows) => grid.hidden = rows,
+        Some((rows, columns)) => {
+            grid.hidden = rows;
+            grid.notes.extend(
+                (!columns.is_empty())
+                    .then(|| format!("hidden columns are variables too: {}", columns.join(", "))),
+            );
+        }
         None => grid
             .notes
             .push("hidden rows could not be found; they are tasks too".into()),
     }
-    if !hidden.is_empty() {
-        grid.notes.push(format!(
-            "read the worksheet `{name:.40}`, and skipped the hidden ones"
-        ));
-    }
     Ok(grid)
 }
 
-fn worksheet(
+fn read_cells(
     workbook: &mut Workbook<'_>,
     name: &str,
+    options: &SheetOptions,
+    grid: &mut Grid,
     budget: &mut Budget,
-) -> Result<Grid, UsageError> {
-    let mut grid = Grid {
-        is_workbook: true,
-        ..Grid::default()
-    };
+) -> Result<(), UsageError> {
     let is_1904 = workbook.has_1904_epoch();
+    let (is_stored, has_comments) = (options.keeps("stored-values"), !options.keeps("comments"));
     let mut cells = workbook.worksheet_cells_reader(name).map_err(damaged)?;
     let mut noted = BTreeSet::new();
+    let mut values = 0;
     while let Some((cell, style)) = cells.next_cell_with_style_id().map_err(damaged)? {
         let position = cell.get_position();
         let invalid = |cause: &str, remedy| invalid_cell(name, position, cause, remedy);
-        let format = cells
-            .styles()
-            .get(style)
-            .and_then(|style| style.number_format.as_ref());
+        let style = cells.styles().get(style).filter(|_| !is_stored);
+        let format = style.and_then(|style| style.number_format.as_ref());
         let mut note = None;
         let text = match cell.get_value() {
             DataRef::Empty => continue,
@@ -189,20 +190,19 @@ fn worksheet(
             }
             DataRef::Bool(value) => value.to_string().to_uppercase(),
             DataRef::Int(value) => value.to_string(),
-            DataRef::Float(value) if value.abs() >= EXACT_MAX || value.is_nan() => {
-                let cause = "has a number of more than 15 digits, which spreadsheets round";
-                return Err(invalid(
-                    cause,
-                    "format the column as text, and enter it again",
-                ));
-            }
             DataRef::Float(value) => cell_format::number(*value, format, &mut note),
-            DataRef::DateTime(time) => cell_format::time(time, is_1904, format)
-                .ok_or_else(|| invalid("has no valid date", "format the column as text"))?,
+            DataRef::DateTime(time) => {
+                let text = cell_format::time(time, is_1904, format);
+                note = (text != cell_format::time(time, is_1904, None))
+                    .then_some(cell_format::FORMATTED);
+                text.ok_or_else(|| invalid("has no valid date", "format the column as text"))?
+            }
+            DataRef::Error(error) if is_stored => error.to_string(),
             DataRef::Error(error) => {
+                let cause = format!("has the error {:.40}", error.to_string());
                 return Err(invalid(
-                    &format!("has the error {:.40}", error.to_string()),
-                    "correct or empty it",
+                    &cause,
+                    "correct or empty it, or use --sheet-keep stored-values",
                 ));
             }
         };
@@ -214,28 +214,30 @@ fn worksheet(
         }
         let (number, column) = (position.0 as usize + 1, position.1 as usize);
         if let Some(note) = note.filter(|note| noted.insert(*note)) {
-            grid.notes.push(format!(
-                "cell {}{number} is `{text:.40}`: {note}",
-                letters(column)
-            ));
+            let cell = letters(column);
+            grid.notes
+                .push(format!("cell {cell}{number} is `{text:.40}`: {note}"));
         }
         if grid.rows.last().is_none_or(|row| row.number < number) {
             budget.charge(1, 0)?;
+            let is_comment = has_comments && column == 0 && text.starts_with('#');
             grid.rows.push(Row {
                 number,
-                cells: Vec::new(),
+                is_comment,
+                ..Row::default()
             });
+            values = 0;
         }
-        let row = grid
-            .rows
-            .last_mut()
-            .filter(|row| row.number == number && row.cells.len() <= column);
+        values += 1;
+        grid.check_width(number, values)?;
+        let row = grid.rows.last_mut();
+        let row = row.filter(|row| row.number == number && row.cells.len() <= column);
         let row = row.ok_or_else(|| invalid("is out of order", SAVE_AS))?;
         budget.charge(column + 1 - row.cells.len(), 0)?;
         row.cells.resize(column, String::new());
         row.cells.push(text.replace("\r\n", "\n"));
     }
-    Ok(grid)
+    Ok(())
 }
 
 /// Libraries such as openpyxl write formulas without their results.
@@ -260,7 +262,7 @@ fn invalid_cell(sheet: &str, (row, column): (u32, u32), cause: &str, remedy: &st
     UsageError::new(format!("cell {cell} of `{sheet:.40}` {cause}")).hint(remedy)
 }
 
-fn damaged(error: impl Display) -> UsageError {
+pub(super) fn damaged(error: impl Display) -> UsageError {
     UsageError::new(format!(
         "it is damaged, or not xlsx ({:.100})",
         error.to_string()

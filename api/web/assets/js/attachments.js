@@ -63,7 +63,11 @@ async function attachFile(kind, [file], bytesMax, signal) {
   if (file.size > bytesMax) {
     throw new Refusal(`${file.name} is larger than ${size(bytesMax)}. Submit it with goctl.`);
   }
-  const path = `attach/${kind}?name=${encodeURIComponent(file.name)}`;
+  const query = new URLSearchParams({ name: file.name });
+  for (const { dataset, value } of document.querySelectorAll("#sheet-options input")) {
+    if (kind === "sheet" && value) query.set(dataset.key, value);
+  }
+  const path = `attach/${kind}?${query}`;
   const item = await parse(await send("POST", path, file, signal));
   for (const old of items(kind)) old.remove();
   return item;

@@ -34,10 +34,10 @@ const OTHERS: [(&[u8], &str); 35] = [
         "tissue/liver/brain",
     ),
     (b"tissue,fq,\na,b,\nc,d,name\ne,f,g", "f: line 3 has `name`"),
-    (b"alpha,seed\n-,-\n1,2", "alpha|seed/1|2"),
+    (b"alpha,seed\n-,-\n1,2", "alpha|seed/-|-/1|2"),
     (
         b"tissue,fq\na,b\ntissue,fq\nc,d",
-        "f: line 3 repeats the header",
+        "tissue|fq/a|b/tissue|fq/c|d",
     ),
     (b"id;x\nM\xfcller;1,5\n", "id|x/Müller|1,5"),
     (b"id,x\r\na,\"b,\r\n\"\"c\"\"\"\r\n", "id|x/a|b,\n\"c\""),
@@ -50,16 +50,10 @@ const OTHERS: [(&[u8], &str); 35] = [
     (b"", "f: it has no rows"),
     (b"id,x\n", "f: line 1 is the header, and no row"),
     (b"a,b;c\nd,e;f\n", "f: both `,` and `;`"),
-    (b"S1,liver\nS2,lung\n", "f: line 1 seems to be no header"),
-    (
-        b"liver,a.fq\nlung,b.fq\n",
-        "f: line 1 seems to be no header",
-    ),
-    (
-        b"By,Ada\nsample,x\na,1\n",
-        "f: line 1 and line 2 could both",
-    ),
-    (b"id,a b,a-b\n1,2,3\n", "f: line 1 gives columns B and C"),
+    (b"S1,liver\nS2,lung\n", "S1|liver/S2|lung"),
+    (b"liver,a.fq\nlung,b.fq\n", "liver|a_fq/lung|b.fq"),
+    (b"By,Ada\nsample,x\na,1\n", "By|Ada/sample|x/a|1"),
+    (b"id,a b,a b\n1,2,3\n", "f: line 1 gives columns B and C"),
     (b"id,x\n\na,\"1\n2\"\n\nb\n", "f: line 6 has 1 value,"),
     (b"tissue,x\na,1\nb,c,d\ne,f,g\n", "f: line 3 has 3 values"),
     (b"person\nSmith, J\nDoe, K\n", "f: line 1 could be a title"),
@@ -93,25 +87,23 @@ const OTHERS: [(&[u8], &str); 35] = [
     ),
     (b"id,,x\na,b,c\n", "f: line 2 has `b` in column B"),
     (b"id,x\na,\"1\nb,2\n", "f: line 2 has a quote"),
-    (b"id,x\na,1\nid,x\nb,2\n", "f: line 3 repeats the header"),
-    (b"id,x\na,1\nTotal,1\n", "f: line 3 looks like a total"),
+    (b"id,x\na,1\nid,x\nb,2\n", "id|x/a|1/id|x/b|2"),
+    (b"id,x\na,1\nb,2\nTotal,3\n", "f: line 4 is the total"),
     (b"id\n\xef\xf0\xee\xe1\xe0\n", "f: line 2 is not UTF-8"),
 ];
 
 const WORKBOOKS: [(&str, &str); 11] = [
     (
         "formats",
-        "sample|value/a|1/b|/c|007/c|007/c|123456789012345/c|0.3/c|1.10/c|13%/c|-1,234,567.5 ng\
+        "sample|value/a|1/b|/c|007/c|007/c|123456789012345/c|0.3/c|1.10/c|12.5%\
+         /c|-1,234,567.5 ng\
          /c|S012-345/c|TRUE/c|2026-03-01/c|01.03.2026 14:05/c|1-Mar 2:05 PM/c|30:00:00",
     ),
     ("pandas", "Sample_ID|day/007|2026-03-01/b|"),
     ("two", "f: the worksheets `Sheet` and `Sheet Copy`"),
     ("formula", "f: cell B5 of `Sheet` has a formula"),
     ("error", "f: cell B5 of `Sheet` has the error #N/A"),
-    (
-        "digits",
-        "f: cell B5 of `Sheet` has a number of more than 15",
-    ),
+    ("digits", "sample|value/a|1/b|12345678901234570"),
     ("merged", "f: row 5 has a cell that is merged"),
     ("corner", "f: row 1048576 has `x` in column XFD"),
     ("wide", "f: its content is too large"),
@@ -121,7 +113,7 @@ const WORKBOOKS: [(&str, &str); 11] = [
 
 fn check(file: &[u8], expected: &str) {
     let start = file[..file.len().min(100)].escape_ascii();
-    match notation::sheet::read("f", file, BYTES_MAX) {
+    match notation::sheet::read("f", file, BYTES_MAX, &Default::default()) {
         Ok(sheet) => {
             let rows = [sheet.columns].into_iter().chain(sheet.rows);
             assert_eq!(
@@ -204,7 +196,7 @@ fn damaged_text_gives_an_error_or_complete_rows() {
             let mut file = file.to_vec();
             file[index] = *byte;
             for part in [&file[..], &file[index..]] {
-                match notation::sheet::read("f", part, BYTES_MAX) {
+                match notation::sheet::read("f", part, BYTES_MAX, &Default::default()) {
                     Ok(sheet) => {
                         rows += sheet.rows.len();
                         assert!(

@@ -19,6 +19,13 @@ use crate::ui::{self, resources};
 
 /// The name of the checkboxes.
 pub(super) const FIELD: &str = "attachment";
+/// The parameters of the API, and the options that messages name.
+const SHEET_OPTIONS: [(&str, &str); 4] = [
+    ("worksheet", "--worksheet"),
+    ("header_row", "--header-row"),
+    ("separator", "--separator"),
+    ("keep", "--sheet-keep"),
+];
 /// Size of a sample sheet, in bytes.
 pub(super) const SHEET_BYTES_MAX: usize = 4 << 20;
 /// Size of a file that lists packages, in bytes.
@@ -163,6 +170,14 @@ pub(super) async fn fieldset(session: &Session, attachments: &[Attachment]) -> M
                 "Files and the content of a folder go into the working directory. A sheet runs "
                 "one task for each row. An environment file, such as requirements.txt, installs "
                 "packages."
+            }
+            details #sheet-options .needs-script {
+                summary { "How to read the next sheet" }
+                div .row {
+                    @for (key, option) in SHEET_OPTIONS {
+                        label { code { (option) } " " input type="text" data-key=(key); }
+                    }
+                }
             }
             small .without-script { "Attaching needs JavaScript." }
             ul { @for attachment in attachments { (attachment.item(session, &[]).await) } }

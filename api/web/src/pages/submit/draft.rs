@@ -322,6 +322,10 @@ mod tests {
             "each-line",
             "from-json",
             "each-row",
+            "worksheet",
+            "header-row",
+            "separator",
+            "sheet-keep",
             "upload",
             "environment",
         ];

@@ -3,11 +3,10 @@
 //! The browser packs files itself and sends them part by part, so their size does not matter to the
 //! head.
 
-use std::collections::BTreeSet;
 use std::mem;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use api_types::files::sheet::{self, SheetOptions};
 use api_types::files::upload::{
     DIGEST_PREFIX, UploadKind, UploadPart, UploadRequest, UploadResponse,
 };
@@ -23,7 +22,6 @@ use axum::routing::{post, put};
 use bytes::Bytes;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::attachment::{Attachment, PACKAGE_FILE_BYTES_MAX, SHEET_BYTES_MAX, Sheet};
 use super::blocking;
@@ -38,47 +36,6 @@ const FILE_TIMEOUT: Duration = Duration::from_secs(60);
 const INLINE_ROWS_BYTES_MAX: usize = 256 << 10;
 /// How often the missing parts are requested.
 const ROUNDS_MAX: usize = 3;
-
-/// One sheet is read at a time.
-static READER: Semaphore = Semaphore::const_new(1);
-/// The users whose sheet is read, or waits for that.
-static READING: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-
-/// The turn of a user to have a sheet read. It outlasts a browser that leaves.
-struct Turn {
-    user: String,
-    permit: Option<SemaphorePermit<'static>>,
-}
-
-impl Turn {
-    async fn wait(user: &str) -> Result<Turn> {
-        if !READING
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(user.into())
-        {
-            return Err(
-                Error::invalid("Sample sheet", "your last one is still being read")
-                    .hint("try again in a moment"),
-            );
-        }
-        let mut turn = Turn {
-            user: user.into(),
-            permit: None,
-        };
-        turn.permit = READER.acquire().await.ok();
-        Ok(turn)
-    }
-}
-
-impl Drop for Turn {
-    fn drop(&mut self) {
-        READING
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(&self.user);
-    }
-}
 
 pub(super) fn routes() -> Router {
     Router::new()
@@ -132,22 +89,14 @@ async fn attach_package_file(
 
 async fn attach_sheet(
     session: Session,
-    Query(FileName { name }): Query<FileName>,
+    Query(options): Query<SheetOptions>,
     request: Request,
 ) -> Result<Fragment> {
     let bytes = read_limited(request, SHEET_BYTES_MAX, FILE_TIMEOUT).await?;
-    let turn = Turn::wait(session.name()).await?;
-    let file_name = name.clone();
-    let read = move || {
-        (
-            notation::sheet::read(&file_name, &bytes, SHEET_BYTES_MAX),
-            turn,
-        )
-    };
-    let (read, _turn) = blocking(read).await?;
-    let read = read?;
+    let call = session.api.post(&["sheets:read"]).query(&options);
+    let read: sheet::Sheet = call.raw_body(bytes.into()).json().await?;
     let mut sheet = Sheet {
-        name,
+        name: options.name.unwrap_or_default(),
         count: read.rows.len(),
         columns: read.columns,
         rows: read.rows,
@@ -155,7 +104,9 @@ async fn attach_sheet(
     };
     upload_long_rows(&session, &mut sheet, INLINE_ROWS_BYTES_MAX).await?;
     Ok(Fragment(
-        Attachment::Sheet(sheet).item(&session, &read.notes).await,
+        Attachment::Sheet(sheet)
+            .item(&session, &[read.warnings, read.notes].concat())
+            .await,
     ))
 }
 

@@ -1,5 +1,6 @@
 """The rows and entries of an array, as a request or an upload has them."""
 
+import logging
 import math
 import os
 import re
@@ -22,7 +23,7 @@ Row = Mapping[str, object] | Sequence[object]
 def add_rows(request: dict[str, Any], rows: Iterable[Row]) -> None:
     """Sets `columns` and `rows`. Given columns select from dictionaries."""
     if isinstance(rows, str | os.PathLike):
-        raise InputError("rows: this is not a list: read a file with csv.DictReader")
+        raise InputError("rows: this is not a list: read a file with sheet= or csv.DictReader")
     if request.get("entries"):
         raise InputError("rows and entries exclude each other: make the entries a column")
     given = columns = request.get("columns") or []
@@ -43,6 +44,10 @@ def add_rows(request: dict[str, Any], rows: Iterable[Row]) -> None:
     if not table:
         raise InputError("rows is empty: an array needs at least one task")
     request.update(columns=list(map(_variable, columns)), rows=table)
+    if "PATH" in request["columns"]:
+        logging.getLogger("godocker").warning(
+            "rows: the column PATH replaces the search path for programs: rename it, or use sheet="
+        )
 
 
 def take_long_entries(request: dict[str, Any]) -> list[bytes]:

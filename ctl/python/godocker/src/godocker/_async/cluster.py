@@ -15,7 +15,7 @@ from ..rest.api.jobs import cancel_jobs, list_jobs
 from ..rest.types import UNSET, Unset
 from .job import AsyncJob
 from .transport import Failover
-from .upload import PathName, attach
+from .upload import PathName, add_sheet, attach
 
 RETRY_SECONDS = 120.0
 TIMEOUT = httpx.Timeout(30, connect=5)
@@ -69,6 +69,8 @@ class AsyncCluster:
         uploads: PathName | Iterable[PathName] = (),
         environment: PathName | None = None,
         rows: Iterable[Row] | None = None,
+        sheet: PathName | None = None,
+        sheet_options: dict[str, str | int] | None = None,
         idempotency_key: str | None = None,
         **request: Unpack[fields.JobRequest],
     ) -> AsyncJob:
@@ -78,12 +80,16 @@ class AsyncCluster:
             uploads: files and folders for the working directory, as with `goctl --upload`
             environment: a file that lists packages, such as `requirements.txt`
             rows: the variables of each task: dictionaries, or lists in the order of `columns`
+            sheet: a file with the rows, as with `goctl --each-row`
+            sheet_options: its `worksheet`, `header_row`, `separator` and `keep`
             idempotency_key: with the same key and request, returns the same job for 24 hours
             request: the fields of `JobRequest` in the REST API, such as `image`, `argv` and `cpu`
         """
         body = dict(request)
         if rows is not None:
             add_rows(body, rows)
+        if sheet is not None:
+            await add_sheet(self._http, body, sheet, sheet_options or {})
         await attach(self._http, body, uploads, environment)
         headers = {"Idempotency-Key": idempotency_key or str(uuid.uuid4())}
         response = await self._http.post("/api/v1/jobs", json=body, headers=headers)

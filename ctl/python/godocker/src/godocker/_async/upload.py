@@ -19,6 +19,7 @@ from .transport import REPEATABLE
 
 DIGEST_PREFIX = "sha256:"
 PARTS_MAX = 32_768
+SHEET_BYTES_MAX = 4 << 20
 # How often the missing parts are sent. Each further round follows the loss of a head.
 ROUNDS_MAX = 5
 # A head responds once a majority has the content on disk.
@@ -64,6 +65,34 @@ async def attach(
     if entries:
         count = sum(part.count(0) for part in entries)
         request["entries_upload"] = await _send(http, f"{count} entries", "entries", entries)
+
+
+async def add_sheet(
+    http: httpx.AsyncClient, request: dict[str, Any], file: PathName, options: dict[str, str | int]
+) -> None:
+    """Sets `columns` and `rows`. The cluster reads the file."""
+    if any(map(request.get, ("rows", "entries", "columns"))):
+        raise InputError("sheet excludes rows, entries and columns: use one of them")
+    path = Path(file)
+    try:
+        if path.stat().st_size > SHEET_BYTES_MAX:
+            raise InputError(f"sheet: {path} is larger than 4 MiB: read it yourself, and use rows=")
+        content = await call_in_thread(path.read_bytes)
+    except OSError as error:
+        raise InputError(f"cannot read {path}: {error.strerror}") from error
+    response = await http.post(
+        "/api/v1/sheets:read",
+        params={"name": path.name, **options},
+        content=content,
+        headers={"Content-Type": "application/octet-stream"},
+        timeout=TIMEOUT,
+        extensions={REPEATABLE: True},
+    )
+    sheet = response.json()
+    for level, key in [(logging.INFO, "notes"), (logging.WARNING, "warnings")]:
+        for text in sheet[key]:
+            log.log(level, "%s: %s", path.name, text)
+    request.update(columns=sheet["columns"], rows=sheet["rows"])
 
 
 def _is_id(name: PathName) -> bool:

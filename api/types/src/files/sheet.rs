@@ -1,0 +1,50 @@
+//! Sample sheets: tables whose rows become tasks, and whose columns become variables.
+
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+/// How to read a sample sheet.
+#[serde_with_macros::skip_serializing_none]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub struct SheetOptions {
+    /// The name of the file, for messages.
+    pub name: Option<String>,
+    /// The name of a worksheet, or its number from 1.
+    pub worksheet: Option<String>,
+    /// The line or row with the names of the columns, from 1; 0 if there is none.
+    pub header_row: Option<usize>,
+    /// One character, `tab`, `space`, or `none` for a single column.
+    pub separator: Option<String>,
+    /// Any of `comments`, `row-numbers`, `total` and `stored-values`, separated by commas.
+    pub keep: Option<String>,
+}
+
+/// A table with at least one row. Each row has a value for each column.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct Sheet {
+    /// The names of the variables.
+    pub columns: Vec<String>,
+    /// The values.
+    pub rows: Vec<Vec<String>>,
+    /// What was skipped, renamed or assumed.
+    pub notes: Vec<String>,
+    /// What suggests that the rows are not those that the user means.
+    pub warnings: Vec<String>,
+}
+
+impl SheetOptions {
+    /// The items of `keep`.
+    pub fn kept(&self) -> impl Iterator<Item = &str> {
+        self.keep
+            .iter()
+            .flat_map(|list| list.split(','))
+            .map(str::trim)
+    }
+
+    /// True if `keep` has this item.
+    pub fn keeps(&self, item: &str) -> bool {
+        self.kept().any(|kept| kept == item)
+    }
+}
