@@ -74,6 +74,40 @@ pub fn read_bytes(
     Ok(bytes)
 }
 
+/// Reads UTF-16, which PowerShell writes, or any superset of ASCII: only comments need more.
+///
+/// # Errors
+/// Returns an error if it cannot be read, is too large, or is no text.
+pub fn read_any(path: &Path, max: u64) -> std::io::Result<String> {
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)?
+        .take(max + 1)
+        .read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > max {
+        return Err(std::io::Error::other(format!(
+            "larger than {} KiB",
+            max >> 10
+        )));
+    }
+    let utf16 = |unit: fn([u8; 2]) -> u16| {
+        String::from_utf16_lossy(&Vec::from_iter(
+            bytes.as_chunks().0.iter().copied().map(unit),
+        ))
+    };
+    let text = match bytes[..] {
+        [0xff, 0xfe, ..] | [_, 0, ..] => utf16(u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, ..] => utf16(u16::from_be_bytes),
+        _ => String::from_utf8_lossy(&bytes).into_owned(),
+    };
+    if text.contains('\0') {
+        return Err(std::io::Error::other("not a text file in UTF-8 or UTF-16"));
+    }
+    Ok(text
+        .replace('\u{feff}', "")
+        .replace("\r\n", "\n")
+        .replace('\r', "\n"))
+}
+
 /// Reads a password from the first line of standard input.
 ///
 /// # Errors

@@ -3,6 +3,9 @@
 pub mod archive;
 pub mod environment;
 pub mod folder;
+mod git;
+pub mod results;
+mod rules;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -180,9 +183,25 @@ pub fn local_paths(request: &JobRequest) -> Vec<&Path> {
         .collect()
 }
 
+/// Begins again if a log has grown meanwhile.
 async fn send_folder(
     session: &Session,
-    folder: Folder,
+    mut folder: Folder,
+    paths: &[String],
+) -> Result<String, CliError> {
+    folder.copy_changed()?;
+    for _ in 0..ROUNDS_MAX {
+        match send_listed(session, &folder, paths).await {
+            Err(_) if folder.copy_changed()? => {}
+            result => return result,
+        }
+    }
+    send_listed(session, &folder, paths).await
+}
+
+async fn send_listed(
+    session: &Session,
+    folder: &Folder,
     paths: &[String],
 ) -> Result<String, CliError> {
     let size = folder.size();

@@ -201,3 +201,12 @@ pub trait Runtime: Send + Sync {
     /// Health check: starts and removes a test container that belongs to no job.
     async fn probe(&self) -> Result<(), RuntimeError>;
 }
+
+/// The paths by which a job may know this working directory of the host.
+pub fn names_of_work_dir(work: &std::path::Path) -> [PathBuf; 3] {
+    [
+        container::JOB_DIR.into(),
+        process::GANG_DIR.into(),
+        work.canonicalize().unwrap_or(work.into()),
+    ]
+}

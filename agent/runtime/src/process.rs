@@ -27,6 +27,7 @@ use crate::usage::CgroupPaths;
 use crate::{Runtime, blocking, script};
 
 pub use config::ProcessConfig;
+pub(crate) use mounts::GANG_DIR;
 
 const HOSTS: &str = "/etc/hosts";
 

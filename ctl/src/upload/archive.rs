@@ -41,10 +41,10 @@ impl Archive {
     ///
     /// # Errors
     /// Returns an error if an archive cannot have one of the names.
-    pub fn new(folder: Folder) -> Result<Archive, CliError> {
+    pub fn new(folder: &Folder) -> Result<Archive, CliError> {
         let mut members = Vec::new();
         let mut end = 0;
-        for (name, item) in folder.items {
+        for (name, item) in folder.items.clone() {
             let start = end;
             let content_start = start + header(&name, &item)?.len() as u64;
             end = content_start;
@@ -142,7 +142,7 @@ fn read_file(listed: &File, offset: u64, section: &mut [u8]) -> Result<(), CliEr
     }
     let read = file.read_exact(section);
     let now = file.metadata().map_err(&failed)?;
-    if now.len() != listed.size || now.modified().unwrap_or(UNIX_EPOCH) != listed.modified {
+    if !listed.is_unchanged(&now) {
         let message = format!("{} has changed while it was read", display(&listed.path));
         return Err(CliError::failed(message)
             .hint("run the command again once it is complete, or leave it out"));
@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     fn parts_of(dir: &Path) -> Vec<Bytes> {
-        let archive = Archive::new(Folder::for_copy(dir, "".as_ref()).unwrap()).unwrap();
+        let archive = Archive::new(&Folder::for_copy(dir, "".as_ref()).unwrap()).unwrap();
         archive
             .parts()
             .into_iter()
@@ -245,7 +245,7 @@ mod tests {
     fn file_that_changes_after_the_listing_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("log"), "1").unwrap();
-        let archive = Archive::new(Folder::for_copy(dir.path(), "".as_ref()).unwrap()).unwrap();
+        let archive = Archive::new(&Folder::for_copy(dir.path(), "".as_ref()).unwrap()).unwrap();
         fs::write(dir.path().join("log"), "12").unwrap();
         assert!(
             archive

@@ -1,7 +1,5 @@
 //! Sends the file of `--environment`, together with the files that it includes.
 
-use std::fs::File;
-use std::io::{self, Read};
 use std::path::Path;
 
 use api_types::apps::PackageFile;
@@ -122,11 +120,11 @@ fn append(path: &Path, item: &str, depth: usize, content: &mut String) -> Result
     if depth > INCLUDE_DEPTH_MAX {
         return Err(invalid("it includes itself").hint("remove that line with -r"));
     }
-    let text = read(path).map_err(|error| {
+    let text = crate::text::read_any(path, 4 * TEXT_BYTES_MAX as u64).map_err(|error| {
         invalid(&error.to_string())
             .hint("name a requirements.txt, environment.yml, uv.lock or pixi.lock")
     })?;
-    for (index, line) in text.lines().enumerate() {
+    for (index, line) in text.replace('\u{a0}', " ").lines().enumerate() {
         if let Some((own_item, file)) = include(line) {
             let included = path.with_file_name(file);
             let item = if item.is_empty() { own_item } else { item };
@@ -163,33 +161,6 @@ fn include(line: &str) -> Option<(&str, &str)> {
     let file = file.split(" #").next()?.split("\t#").next()?;
     let file = file.trim().trim_matches(['=', '"', '\'']);
     (!file.is_empty() && !file.contains("://")).then(|| (item, file.trim_start_matches("file:")))
-}
-
-/// Reads UTF-16, which PowerShell writes, or any superset of ASCII: only comments need more.
-fn read(path: &Path) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    // More than this exceeds the limit in every encoding.
-    File::open(path)?
-        .take(4 * TEXT_BYTES_MAX as u64)
-        .read_to_end(&mut bytes)?;
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&Vec::from_iter(
-            bytes.as_chunks().0.iter().copied().map(unit),
-        ))
-    };
-    let text = match bytes[..] {
-        [0xff, 0xfe, ..] | [_, 0, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, ..] => utf16(u16::from_be_bytes),
-        _ => String::from_utf8_lossy(&bytes).into_owned(),
-    };
-    if text.contains('\0') {
-        return Err(io::Error::other("not a text file in UTF-8 or UTF-16"));
-    }
-    Ok(text
-        .replace('\u{feff}', "")
-        .replace('\u{a0}', " ")
-        .replace("\r\n", "\n")
-        .replace('\r', "\n"))
 }
 
 fn file_name(path: &Path) -> String {

@@ -5,15 +5,14 @@ use std::fs::{self, Metadata};
 use std::path::{Component, Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use ignore::gitignore::{Gitignore, GitignoreBuilder};
 use walkdir::WalkDir;
 
+use super::results;
+use super::rules::{Rules, Verdict};
 use crate::error::CliError;
 use crate::local_files::{mode_of, walk_error};
 use crate::output::{format, warn_once};
 
-/// The files with rules, the stronger one last.
-const RULE_FILES: [&str; 2] = [".gitignore", ".goignore"];
 /// What version control, editors and interpreters keep for themselves.
 const TOOL_FILES: [&str; 8] = [
     ".git",
@@ -27,18 +26,14 @@ const TOOL_FILES: [&str; 8] = [
 ];
 /// A directory with one of these is an environment of Python or conda, which works only in place.
 const ENVIRONMENT_MARKERS: [&str; 2] = ["pyvenv.cfg", "conda-meta"];
-/// The file in a folder that `--download` has filled. Later jobs must not begin with old results.
-pub const DOWNLOAD_MARKER: &str = ".goctl-download";
-/// The content of the marker if the user had created the folder.
-pub const EXISTED: &str = "This folder existed before the download.\n";
 /// Files, directories and links of one transfer.
 const ITEMS_MAX: usize = 2_000_000;
 /// Components of a path, as nodes limit them.
 const DEPTH_MAX: usize = 120;
 /// Paths that one message names.
 const NAMED_MAX: usize = 8;
-/// Bytes of a file with rules.
-const RULES_BYTES_MAX: u64 = 4 << 20;
+/// A file up to this size may change while it is sent, whatever its name.
+const GROWING_BYTES_MAX: u64 = 1 << 20;
 
 /// The files, directories and links to send.
 #[derive(Default)]
@@ -47,10 +42,14 @@ pub struct Folder {
     pub(super) items: BTreeMap<PathBuf, Item>,
     /// The reason for each path that is not sent.
     omitted: BTreeMap<PathBuf, &'static str>,
+    /// See [`Verdict::KeptByGit`].
+    kept_by_git: Vec<PathBuf>,
+    /// Copies of the files that kept changing.
+    copies: Vec<tempfile::TempPath>,
 }
 
 /// What is sent under one name.
-#[derive(PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(super) enum Item {
     File(File),
     /// With these permissions.
@@ -60,7 +59,7 @@ pub(super) enum Item {
 }
 
 /// A file as it was when it was listed.
-#[derive(PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(super) struct File {
     pub(super) path: PathBuf,
     pub(super) size: u64,
@@ -73,8 +72,8 @@ struct Walk<'a> {
     folder: &'a mut Folder,
     /// That path, without links.
     top: PathBuf,
-    /// The rules from the outermost directory to the current one; `None` if nothing is left out.
-    rules: Option<Vec<Gitignore>>,
+    /// `None` if nothing is left out.
+    rules: Option<Rules>,
     /// The names that other walks send.
     named: &'a BTreeSet<PathBuf>,
     downloads: &'a [String],
@@ -86,11 +85,26 @@ impl Folder {
     /// # Errors
     /// Returns an error if a file cannot be read, a link leads out, or two files get one name.
     pub fn for_job(paths: &[&Path], downloads: &[String]) -> Result<Folder, CliError> {
+        Self::with_names(
+            &Vec::from_iter(
+                paths
+                    .iter()
+                    .map(|path| (path.to_path_buf(), name_in_job(path))),
+            ),
+            downloads,
+        )
+    }
+
+    /// Like [`Folder::for_job`], for paths with their names at the destination.
+    pub(super) fn with_names(
+        paths: &[(PathBuf, PathBuf)],
+        downloads: &[String],
+    ) -> Result<Folder, CliError> {
         let mut folder = Folder::default();
-        let named = &paths.iter().map(|path| name_in_job(path)).collect();
-        for path in paths {
+        let named = &paths.iter().map(|(_, name)| name.clone()).collect();
+        for (path, name) in paths {
             let top = path.canonicalize().map_err(unreadable(path))?;
-            let rules = Some(outer_rules(&top)?);
+            let rules = Some(Rules::above(&top)?);
             Walk {
                 folder: &mut folder,
                 top,
@@ -98,9 +112,39 @@ impl Folder {
                 named,
                 downloads,
             }
-            .run(&name_in_job(path))?;
+            .run(name)?;
+        }
+        if !folder.kept_by_git.is_empty() {
+            let names = list(folder.kept_by_git.iter().map(PathBuf::as_path).collect());
+            warn_once(&format!(
+                "Git does not ignore {names}, despite a similar rule; .goignore can leave them out"
+            ));
         }
         Ok(folder)
+    }
+
+    /// Replaces logs and small files that have changed by copies. False if there are none. Other
+    /// files are probably data that has not yet arrived.
+    pub(super) fn copy_changed(&mut self) -> Result<bool, CliError> {
+        let count = self.copies.len();
+        for (name, item) in &mut self.items {
+            let Item::File(file) = item else { continue };
+            let now = file.path.metadata().map_err(unreadable(&file.path))?;
+            if file.is_unchanged(&now) || now.len() > GROWING_BYTES_MAX && !is_log(name) {
+                continue;
+            }
+            let mut copy = tempfile::NamedTempFile::new()?;
+            let mut source = fs::File::open(&file.path).map_err(unreadable(&file.path))?;
+            file.size = std::io::copy(&mut source, &mut copy)?;
+            file.modified = copy.as_file().metadata()?.modified()?;
+            file.path = copy.path().into();
+            self.copies.push(copy.into_temp_path());
+            warn_once(&format!(
+                "{} is being written: the job gets it as it is now",
+                display(name)
+            ));
+        }
+        Ok(self.copies.len() > count)
     }
 
     /// Lists all of a path, under another name.
@@ -150,14 +194,9 @@ impl Folder {
         for (name, reason) in &self.omitted {
             by_reason.entry(reason).or_default().push(name);
         }
-        let lines = by_reason.into_iter().map(|(reason, mut names)| {
-            names.sort_by_key(|name| name.components().count());
-            let mut shown = Vec::from_iter(names.iter().take(NAMED_MAX).map(|name| display(name)));
-            shown.extend(
-                (names.len() > NAMED_MAX).then(|| format!("and {} more", names.len() - NAMED_MAX)),
-            );
-            format!("left out {reason}: {}", shown.join(", "))
-        });
+        let lines = by_reason
+            .into_iter()
+            .map(|(reason, names)| format!("left out {reason}: {}", list(names)));
         lines.collect()
     }
 
@@ -210,6 +249,12 @@ impl Folder {
     }
 }
 
+impl File {
+    pub(super) fn is_unchanged(&self, now: &Metadata) -> bool {
+        now.len() == self.size && now.modified().unwrap_or(UNIX_EPOCH) == self.modified
+    }
+}
+
 impl Walk<'_> {
     fn run(mut self, name: &Path) -> Result<(), CliError> {
         let metadata = self.top.metadata().map_err(unreadable(&self.top))?;
@@ -219,7 +264,6 @@ impl Walk<'_> {
                 display(&self.top)
             )));
         }
-        let outer = self.rules.as_ref().map_or(0, Vec::len);
         let mut entries = WalkDir::new(&self.top).into_iter();
         while let Some(entry) = entries.next() {
             let entry = entry.map_err(|error| {
@@ -231,7 +275,7 @@ impl Walk<'_> {
             let name =
                 PathBuf::from_iter(name.iter().chain(path.iter().skip(self.top.iter().count())));
             if let Some(rules) = &mut self.rules {
-                rules.truncate(outer + entry.depth());
+                rules.leave_to(entry.depth());
             }
             if entry.depth() == 0 || !self.omit(path, &name, &metadata)? {
                 self.visit(path.into(), name, &metadata)?;
@@ -248,7 +292,7 @@ impl Walk<'_> {
                 self.folder.add(name, Item::Directory(mode(metadata)))?;
             }
             if let Some(rules) = &mut self.rules {
-                rules.push(rules_of(&path)?);
+                rules.enter(&path)?;
             }
             Ok(())
         } else if metadata.is_symlink() {
@@ -275,18 +319,21 @@ impl Walk<'_> {
     /// True if this walk does not send the path.
     fn omit(&mut self, path: &Path, name: &Path, metadata: &Metadata) -> Result<bool, CliError> {
         let is_dir = metadata.is_dir();
-        let reason = self.reason_to_omit(path, name, is_dir);
+        let reason = self.reason_to_omit(path, name, is_dir)?;
         if self.named.contains(name) {
             return Ok(reason.is_some() || metadata.is_symlink());
         }
         let Some(reason) = reason else {
             return Ok(false);
         };
-        // The script may expect the directory for its results to exist, or not to exist.
-        let marker = fs::read_to_string(path.join(DOWNLOAD_MARKER));
-        if is_dir && marker.map_or(self.is_download(name), |text| text == EXISTED) {
-            self.folder
-                .add(name.into(), Item::Directory(mode(metadata)))?;
+        if is_dir && (self.is_download(name) || path.join(results::MARKER).exists()) {
+            for dir in results::own_directories(path) {
+                let metadata = path.join(&dir).metadata().map_err(unreadable(path))?;
+                self.folder.add(
+                    name.iter().chain(&dir).collect(),
+                    Item::Directory(mode(&metadata)),
+                )?;
+            }
         }
         let name = if is_dir { name.join("") } else { name.into() };
         self.folder.omitted.insert(name, reason);
@@ -299,32 +346,33 @@ impl Walk<'_> {
             .any(|download| Path::new(download) == name)
     }
 
-    fn reason_to_omit(&self, path: &Path, name: &Path, is_dir: bool) -> Option<&'static str> {
-        let rules = self.rules.as_ref()?.iter().rev();
-        let rule = rules
-            .map(|rules| rules.matched(path, is_dir))
-            .find_map(|found| found.inner().copied());
-        let is_own = rule
-            .and_then(|rule| rule.from())
-            .is_some_and(|file| file.ends_with(".goignore"));
-        let is_ignored = rule.is_some_and(|rule| !rule.is_whitelist());
-        if is_own {
-            is_ignored.then_some("by .goignore")
-        } else if is_dir && self.is_download(name) {
-            Some("as a target of --download")
-        } else if is_dir && path.join(DOWNLOAD_MARKER).exists() {
-            Some("as earlier downloads")
-        } else if is_ignored {
-            Some("by .gitignore")
-        } else if TOOL_FILES.iter().any(|tool_file| name.ends_with(tool_file)) {
-            Some("as files of local tools")
-        } else {
-            let is_environment = is_dir
-                && ENVIRONMENT_MARKERS
-                    .iter()
-                    .any(|marker| path.join(marker).exists());
-            is_environment.then_some("as local environments (see --environment)")
-        }
+    fn reason_to_omit(
+        &mut self,
+        path: &Path,
+        name: &Path,
+        is_dir: bool,
+    ) -> Result<Option<&'static str>, CliError> {
+        let Some(rules) = &self.rules else {
+            return Ok(None);
+        };
+        let has = |file: &&str| is_dir && path.join(file).exists();
+        Ok(match rules.verdict(path, is_dir)? {
+            Verdict::Own { is_ignored } => is_ignored.then_some("by .goignore"),
+            _ if is_dir && self.is_download(name) => Some("as a target of --download"),
+            _ if has(&results::MARKER) => Some("as earlier downloads"),
+            Verdict::Ignored(reason) => Some(reason),
+            _ if TOOL_FILES.iter().any(|file| name.ends_with(file)) => {
+                Some("as files of local tools")
+            }
+            _ if ENVIRONMENT_MARKERS.iter().any(has) => {
+                Some("as local environments (see --environment)")
+            }
+            Verdict::KeptByGit => {
+                self.folder.kept_by_git.push(name.into());
+                None
+            }
+            Verdict::Kept => None,
+        })
     }
 
     fn link(&mut self, path: &Path, name: PathBuf) -> Result<(), CliError> {
@@ -393,53 +441,19 @@ pub fn own_name(path: &Path) -> PathBuf {
         .into()
 }
 
-/// The rules of the directories above a folder, up to the top of its repository or else to the
-/// current directory. There are none if they ignore the folder itself, which the user has named.
-fn outer_rules(top: &Path) -> Result<Vec<Gitignore>, CliError> {
-    let current = Path::new(".").canonicalize().unwrap_or_default();
-    let levels = top.ancestors().position(|dir| dir.join(".git").exists());
-    let levels = levels.or_else(|| top.ancestors().position(|dir| dir == current));
-    let mut rules = top
-        .ancestors()
-        .skip(1)
-        .take(levels.unwrap_or(0))
-        .map(rules_of)
-        .collect::<Result<Vec<_>, _>>()?;
-    rules.reverse();
-    // A rule such as `data/*` ignores the folder too, whatever is in it.
-    let any_file = top.join("\u{1}");
-    if rules.iter().any(|rules| {
-        rules
-            .matched_path_or_any_parents(&any_file, false)
-            .is_ignore()
-    }) {
-        rules.clear();
-    }
-    Ok(rules)
+fn is_log(name: &Path) -> bool {
+    let name = name.to_string_lossy().to_lowercase();
+    let mut words = name.split(|letter: char| !letter.is_alphabetic());
+    name.ends_with(".out") || words.any(|word| ["log", "logs", "err", "typescript"].contains(&word))
 }
 
-fn rules_of(dir: &Path) -> Result<Gitignore, CliError> {
-    let mut builder = GitignoreBuilder::new(dir);
-    for file in RULE_FILES
-        .map(|name| dir.join(name))
-        .into_iter()
-        .filter(|file| file.is_file())
-    {
-        let text = crate::text::read_limited(
-            &file,
-            RULES_BYTES_MAX,
-            "save it as UTF-8",
-            &mut std::io::empty(),
-        )?;
-        for line in text.trim_start_matches('\u{feff}').split(['\n', '\r']) {
-            if let Err(error) = builder.add_line(Some(file.clone()), line) {
-                warn_once(&format::sanitize(&format!("{}: {error}", file.display())));
-            }
-        }
-    }
-    builder
-        .build()
-        .map_err(|error| CliError::usage(format!("the rules in {}: {error}", display(dir))))
+/// Names the outermost paths.
+fn list(mut names: Vec<&Path>) -> String {
+    names.sort_by_key(|name| name.components().count());
+    let mut shown = Vec::from_iter(names.iter().take(NAMED_MAX).map(|name| display(name)));
+    shown
+        .extend((names.len() > NAMED_MAX).then(|| format!("and {} more", names.len() - NAMED_MAX)));
+    shown.join(", ")
 }
 
 /// The permissions of a copy. Its owner can always read and write it, and nobody else can write.

@@ -23,7 +23,7 @@ const SHARED_MEMORY: &str = "/dev/shm";
 /// Sockets of the users' systemd instances, which could start programs outside the job's cgroup.
 const USER_RUNTIME_DIRS: &str = "/run/user";
 /// Where each rank of a gang sees its job directory. `mpirun` expects the same path on all nodes.
-pub(super) const GANG_DIR: &str = "/run/godocker-work";
+pub(crate) const GANG_DIR: &str = "/run/godocker-work";
 /// Options of the tmpfs that masks a directory. Large enough for the parents of the job directory.
 const MASK_OPTIONS: [(&str, &str); 3] = [("size", "256k"), ("nr_inodes", "64"), ("mode", "0711")];
 

@@ -85,6 +85,9 @@ async function attachArchive(kind, files, bytesMax, signal) {
     `${entries.length} ${entries.length === 1 ? "file" : "files"}.`,
     sent > 0 ? `Sent ${size(sent)}.` : "The cluster had all of it.",
     leftOut.length > 0 ? `Left out: ${list(leftOut)}` : "",
+    leftOut.some((path) => /(^|\/)\.git\/?$/.test(path))
+      ? "(A browser cannot ask Git, so only .gitignore and .goignore apply, also to tracked files.)"
+      : "",
   ];
   item.append(element("small", { textContent: notes.join(" ") }));
   for (const old of items("files")) {

@@ -1,4 +1,4 @@
-// Selects the files of a folder that are uploaded, by the rules of `goctl submit --upload`.
+// Selects the files of a folder that are uploaded, as `goctl submit --upload` does without Git.
 
 const RULE_FILES = [".gitignore", ".goignore"];
 /** What version control, editors and interpreters keep for themselves. */
@@ -7,6 +7,18 @@ const TOOL_FILES = [
 ];
 /** Captures the directory of downloaded results, or of an environment, which works only in place. */
 const ENVIRONMENT = /^(.+\/)(?:pyvenv\.cfg$|\.goctl-download$|conda-meta\/)/;
+const TOKENS = /(?<=^|\/)\*\*(?:\/|$)|\*+|\[(?:\[:\w+:\]|[^\]])+\]|\{[^{}]*\}|\\?./gs;
+const CLASSES = {
+  alnum: "a-zA-Z0-9",
+  alpha: "a-zA-Z",
+  digit: "0-9",
+  lower: "a-z",
+  upper: "A-Z",
+  xdigit: "0-9a-fA-F",
+  blank: " \t",
+  space: " \t-\r",
+  punct: "!-/:-@[-`{-~",
+};
 
 /** Returns the `{ path, file }` to upload, and the paths that are left out. */
 export async function select(files) {
@@ -61,15 +73,7 @@ async function decode(file) {
 function parse(directory, line) {
   const [, negation, glob, slash] = line.match(/^(!?)(.*?)(\/?)(?:(?<!\\) +)?$/s);
   if (glob === "" || line.startsWith("#")) return [];
-  const tokens = /(?<=^|\/)\*\*(?:\/|$)|\*+|\[[^\]]+\]|\\?./gs;
-  const source = glob.replace(/^\//, "").replace(tokens, (token, offset, whole) => {
-    if (token === "**/") return "(?:.*/)?";
-    if (token === "**" && whole.slice(offset - 1) === "/**") return ".+";
-    if (token.startsWith("*")) return "[^/]*";
-    if (token === "?") return "[^/]";
-    if (token.length > 2) return token.replace(/^\[!/, "[^");
-    return token.at(-1).replace(/\W/, "\\$&");
-  });
+  const source = glob.replace(/^\//, "").replace(TOKENS, translate);
   const start = glob.includes("/") ? "^" : "(?:^|/)";
   try {
     const pattern = new RegExp(`${start}${source}(?<!/)${slash || "/?"}$`);
@@ -78,4 +82,17 @@ function parse(directory, line) {
     // Git skips a malformed pattern too.
     return [];
   }
+}
+
+function translate(token, offset, whole) {
+  if (token === "**/") return "(?:.*/)?";
+  if (token === "**" && whole.slice(offset - 1) === "/**") return ".+";
+  if (token.startsWith("*")) return "[^/]*";
+  if (token === "?") return "[^/]";
+  if (token.length <= 2) return token.at(-1).replace(/\W/, "\\$&");
+  if (token.startsWith("[")) {
+    return token.replace(/\[:(\w+):\]/g, (_, name) => CLASSES[name] ?? "").replace(/^\[!/, "[^");
+  }
+  const choices = token.slice(1, -1).split(",");
+  return `(?:${choices.map((choice) => choice.replace(TOKENS, translate)).join("|")})`;
 }

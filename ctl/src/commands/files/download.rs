@@ -16,7 +16,7 @@ use crate::local_files::{self, NewFile, is_file_name, stays_inside};
 use crate::output::format;
 use crate::output::progress::Progress;
 use crate::session::Session;
-use crate::upload::folder::{DOWNLOAD_MARKER, EXISTED};
+use crate::upload::results::Target;
 
 /// Characters of a sample in the name of a task's directory.
 const SAMPLE_CHARS_MAX: usize = 50;
@@ -88,16 +88,12 @@ pub async fn results(session: &Session, job: JobRef, paths: &[String]) -> Result
                     ),
             ),
         };
-        let entries = fs::read_dir(path).map(Iterator::count).ok();
+        let target = (path != ".").then(|| Target::before_download(&download.to));
         let downloaded = download
             .of_tasks(session, job, TaskFilesQuery::default())
             .await;
-        let is_filled = fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some());
-        if is_filled && path != "." && entries.is_none_or(|count| count == 0) {
-            // Without the marker, later uploads only list and send more.
-            let _ = File::create_new(download.to.join(DOWNLOAD_MARKER)).and_then(|mut marker| {
-                marker.write_all(entries.map_or("", |_| EXISTED).as_bytes())
-            });
+        if let Some(target) = target {
+            target.mark();
         }
         match downloaded {
             Err(error) if error.kind == ErrorKind::NotFound => {

@@ -117,7 +117,7 @@ pub async fn upload(
             .as_ref()
             .map(|node| format!(", through {node}"))
             .unwrap_or_default();
-    let archive = Arc::new(Archive::new(folder)?);
+    let archive = Arc::new(Archive::new(&folder)?);
     let (failed, mut failures) = tokio::sync::mpsc::channel(1);
     let shows_progress = !session.output.quiet;
     let body = move || {

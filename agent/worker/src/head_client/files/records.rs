@@ -119,9 +119,15 @@ impl Writer {
         }
         let path = requested_path(&request.path)?;
         let root = open_root(&request.root, &dir, ids)?;
+        let work = match request.root {
+            FileRoot::Volume { .. } => Vec::new(),
+            FileRoot::Attempt | FileRoot::Shared(_) => {
+                runtime::names_of_work_dir(&dir.join("work")).into()
+            }
+        };
         Ok(as_user(root.ids(), || match root.open_file(&path) {
             Ok(opened) => self.file(&path, &opened.file),
-            Err(PathError::Directory(_)) => self.directory(&root, &path),
+            Err(PathError::Directory(_)) => self.directory(&root, &path, &work),
             Err(PathError::Missing(_)) => self.push(&path, RecordKind::Absent),
             Err(error) => self.unreadable(&path, &error),
         })?)
@@ -164,7 +170,7 @@ impl Writer {
     }
 
     /// The depth is limited, because `root` rejects paths with too many components.
-    fn directory(&mut self, root: &Root, dir: &Path) -> Result<(), Closed> {
+    fn directory(&mut self, root: &Root, dir: &Path, work: &[PathBuf]) -> Result<(), Closed> {
         self.push(dir, RecordKind::Directory)?;
         let limit = (LISTED_MAX / dir.components().count().max(1).pow(2)).max(PAGE_MAX);
         let mut after = None;
@@ -183,9 +189,14 @@ impl Writer {
                     continue;
                 }
                 match (entry.kind, &entry.target) {
-                    (Kind::Directory, _) => self.directory(root, &path)?,
+                    (Kind::Directory, _) => self.directory(root, &path, work)?,
                     (_, Some(target)) => {
-                        self.push(&path, RecordKind::Link(escape(target.as_bytes())))?
+                        let target = relative_target(&path, Path::new(target), work)
+                            .unwrap_or(target.into());
+                        self.push(
+                            &path,
+                            RecordKind::Link(escape(target.as_os_str().as_bytes())),
+                        )?
                     }
                     (_, None) => match root.open_file(&path) {
                         Ok(opened) => self.file(&path, &opened.file)?,
@@ -278,6 +289,26 @@ impl Writer {
         self.flushed_at = Instant::now();
         sent.map_err(|_| Closed)
     }
+}
+
+/// A job's absolute links into its working directory, which it knows by a name in `work`, would
+/// lead nowhere on another computer.
+fn relative_target(link: &Path, target: &Path, work: &[PathBuf]) -> Option<PathBuf> {
+    let target = work.iter().find_map(|dir| target.strip_prefix(dir).ok())?;
+    let mut parents = link
+        .strip_prefix("work")
+        .ok()?
+        .ancestors()
+        .skip(1)
+        .enumerate();
+    let (levels, rest) =
+        parents.find_map(|(levels, dir)| Some((levels, target.strip_prefix(dir).ok()?)))?;
+    let relative = PathBuf::from_iter(std::iter::repeat_n("..".as_ref(), levels).chain(rest));
+    Some(if relative == Path::new("") {
+        ".".into()
+    } else {
+        relative
+    })
 }
 
 /// The section that begins a file, without its length.

@@ -2,11 +2,16 @@
 
 import logging
 import os
+import re
+import shutil
 import stat
+import tempfile
 from collections import Counter, defaultdict
-from dataclasses import dataclass
+from contextlib import ExitStack
+from dataclasses import dataclass, replace
 from pathlib import Path
 
+from ._git import Repository, open_repository
 from ._ignore import Rule, last_match, outer_rules, rules_of
 from .errors import InputError
 
@@ -14,6 +19,13 @@ from .errors import InputError
 TOOL_FILES = ".git .hg .svn .pixi __pycache__ .ipynb_checkpoints .Rproj.user .DS_Store".split()
 # A directory with one of these is an environment of Python or conda, which works only in place.
 ENVIRONMENT_MARKERS = ("pyvenv.cfg", "conda-meta")
+# The file in a folder that goctl has downloaded, and its first line if the user had made that.
+MARKER = ".goctl-download"
+EXISTED = "This folder existed before the download."
+PLACEHOLDERS = {".gitkeep", ".keep", ".gitignore", ".DS_Store"}
+# Logs and files up to this size may change while they are sent.
+GROWING_BYTES_MAX = 1 << 20
+LOG = re.compile(r"(?<![a-z])(logs?|err|typescript)(?![a-z])|\.out$", re.IGNORECASE)
 ITEMS_MAX = 2_000_000
 DEPTH_MAX = 120
 # Paths that one message names.
@@ -46,6 +58,16 @@ class Directory:
     """A directory, without its entries."""
 
 
+@dataclass(frozen=True)
+class Level:
+    """What decides about the entries of a directory."""
+
+    rules: list[Rule]
+    git: Repository | None = None
+    # The user wants the directory although Git ignores it, and so all that is in it.
+    overrides_git: bool = False
+
+
 Item = File | Link | Directory
 # The components of a path in the job.
 Name = tuple[str, ...]
@@ -54,22 +76,41 @@ Name = tuple[str, ...]
 class Folder:
     """What is sent of some paths. A path that is named is never left out, and may be a link."""
 
-    def __init__(self, paths: list[Path]) -> None:
+    def __init__(self, paths: list[Path], places: list[Name] | None = None) -> None:
+        places = places or list(map(_name_in_job, paths))
         self.items: dict[Name, Item] = {}
         self.label = ", ".join(map(_own_name, paths)).encode(errors="replace").decode()
-        self._named = set(map(_name_in_job, paths))
+        self._named = set(places)
         self._omitted: dict[str, list[Name]] = defaultdict(list)
-        for path in paths:
+        for path, place in zip(paths, places, strict=True):
             status = path.stat()
             if not (path.is_file() or path.is_dir()):
                 raise InputError(f"uploads: {path} is neither a file nor a folder")
             self._top = path.resolve()
-            self._visit(self._top, _name_in_job(path), status, outer_rules(self._top))
+            self._visit(self._top, place, status, Level(outer_rules(self._top)))
         self.size = sum(item.size for item in self.items.values() if isinstance(item, File))
         for reason, names in self._omitted.items():
             shown = ", ".join(map("/".join, sorted(names, key=len)[:NAMED_MAX]))
             more = f", and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
             log.info("left out %s: %s%s", reason, shown, more)
+
+    def copy_changed(self, directory: str) -> bool:
+        """Replaces logs and small files that have changed by copies. Returns whether any has."""
+        has_copied = False
+        for name, item in self.items.items():
+            if not isinstance(item, File):
+                continue
+            now, text = os.stat(item.path), "/".join(name)
+            has_changed = (now.st_size, now.st_mtime_ns) != (item.size, item.modified_ns)
+            if has_changed and (now.st_size <= GROWING_BYTES_MAX or LOG.search(text)):
+                copy = shutil.copy(item.path, tempfile.mkdtemp(dir=directory))
+                now = os.stat(copy)
+                self.items[name] = replace(
+                    item, path=copy, size=now.st_size, modified_ns=now.st_mtime_ns
+                )
+                log.warning("%s is being written: the job gets it as it is now", text)
+                has_copied = True
+        return has_copied
 
     def remedy(self) -> str:
         """Says how to send less, with the largest entries of the first level that has several."""
@@ -83,11 +124,12 @@ class Folder:
         largest = ", ".join(f"{name} ({size:,} bytes)" for name, size in sizes.most_common(3))
         return f"the largest parts are {largest}: name them in .goignore, or put them into a volume"
 
-    def _visit(self, path: Path, name: Name, status: os.stat_result, rules: list[Rule]) -> None:
+    def _visit(self, path: Path, name: Name, status: os.stat_result, level: Level) -> None:
         if is_link(status):
             self._link(path, name)
         elif stat.S_ISDIR(status.st_mode):
-            self._directory(path, name, rules + rules_of(path))
+            with ExitStack() as stack:
+                self._directory(path, name, _enter(path, level, path == self._top, stack))
         elif stat.S_ISREG(status.st_mode):
             # Windows does not say which files are programs.
             mode = 0o755 if os.name == "nt" else status.st_mode & 0o755 | 0o600
@@ -95,19 +137,22 @@ class Folder:
         else:
             self._omitted["as pipes, sockets or devices"].append(name)
 
-    def _directory(self, directory: Path, parent: Name, rules: list[Rule]) -> None:
+    def _directory(self, directory: Path, parent: Name, level: Level) -> None:
         if parent:
             self._add(parent, Directory())
         for path in directory.iterdir():
             name = (*parent, path.name)
             status = path.lstat()
-            reason = _reason_to_omit(path, stat.S_ISDIR(status.st_mode), rules)
+            reason = _reason_to_omit(path, stat.S_ISDIR(status.st_mode), level)
             if name in self._named and (reason or is_link(status)):
                 continue
             if reason:
                 self._omitted[reason].append(name)
+                if stat.S_ISDIR(status.st_mode) and os.path.isfile(path / MARKER):
+                    for own in _own_directories(path):
+                        self._add(name + own.parts, Directory())
             else:
-                self._visit(path, name, status, rules)
+                self._visit(path, name, status, level)
 
     def _link(self, path: Path, name: Name) -> None:
         if not os.path.exists(path):
@@ -139,15 +184,52 @@ def is_link(status: os.stat_result) -> bool:
     return stat.S_ISLNK(status.st_mode) or getattr(status, "st_reparse_tag", 0) == JUNCTION
 
 
-def _reason_to_omit(path: Path, is_directory: bool, rules: list[Rule]) -> str | None:
-    rule = last_match(rules, path, is_directory)
-    if rule and rule.ignores:
-        return f"by {rule.source}"
+def _enter(directory: Path, parent: Level, is_top: bool, stack: ExitStack) -> Level:
+    roots = [directory, *directory.parents] if is_top else [directory]
+    root = next((root for root in roots if (root / ".git").exists()), None)
+    git = open_repository(root, stack) if root else parent.git
+    if not git or root == directory:
+        overrides = False
+    elif is_top:
+        overrides = bool(git.rule(directory / "\x01"))
+    else:
+        rule = last_match(parent.rules, directory, True)
+        is_own = rule is not None and rule.source == ".goignore"
+        overrides = parent.overrides_git or (is_own and bool(git.rule(directory)))
+    return Level(parent.rules + rules_of(directory), git, overrides)
+
+
+def _own_directories(folder: Path) -> set[Path]:
+    """Returns the directories among downloaded results that the user has made."""
+    lines = (folder / MARKER).read_text("utf-8", "replace").splitlines()
+    if lines[:1] != [EXISTED]:
+        return set()
+    found, filled = set[Path](), set[Path]()
+    for directory, _, files in os.walk(folder):
+        found.add(path := Path(directory).relative_to(folder))
+        if set(files) - PLACEHOLDERS:
+            filled.update([path], path.parents)
+    signs = {Path(line[1:]): line[:1] for line in lines[1:]}
+    own = [path for path in found if signs.get(path, "-" if path in filled else "+") == "+"]
+    return {Path(), *own, *(parent for path in own for parent in path.parents)}
+
+
+def _reason_to_omit(path: Path, is_directory: bool, level: Level) -> str | None:
+    rule = last_match(level.rules, path, is_directory)
+    reason = f"by {rule.source}" if rule and rule.ignores else None
     if rule and rule.source == ".goignore":
-        return None
+        return reason
+    if level.git and level.git.tracks(path):
+        reason = None
+    elif level.git and not level.overrides_git:
+        similar, reason = reason, level.git.rule(path)
+        if similar and not reason and path.name not in TOOL_FILES:
+            log.warning("Git does not ignore %s, despite a similar rule: use .goignore", path)
+    if reason:
+        return reason
     if path.name in TOOL_FILES:
         return "as files of local tools"
-    if is_directory and (path / ".goctl-download").exists():
+    if is_directory and (path / MARKER).exists():
         return "as earlier downloads"
     if is_directory and any((path / marker).exists() for marker in ENVIRONMENT_MARKERS):
         return "as local environments"

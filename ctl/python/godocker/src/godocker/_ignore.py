@@ -14,7 +14,18 @@ from .errors import InputError
 # The stronger one is last.
 RULE_FILES = (".gitignore", ".goignore")
 TEXT_BYTES_MAX = 4 << 20
-TOKEN = re.compile(r"(?<![^/])\*\*(?:/|$)|\*+|\\.|\[[!^]?\]?[^\]]*\]|\{[^{}]*\}|.")
+TOKEN = re.compile(r"(?<![^/])\*\*(?:/|$)|\*+|\\.|\[[!^]?\]?(?:\[:\w+:\]|[^\]])*\]|\{[^{}]*\}|.")
+CLASSES = {
+    "alnum": "a-zA-Z0-9",
+    "alpha": "a-zA-Z",
+    "digit": "0-9",
+    "lower": "a-z",
+    "upper": "A-Z",
+    "xdigit": "0-9a-fA-F",
+    "blank": " \t",
+    "space": " \t-\r",
+    "punct": "!-/:-@[-`{-~",
+}
 
 log = logging.getLogger("godocker")
 
@@ -59,7 +70,7 @@ def rules_of(directory: Path) -> list[Rule]:
     """Reads the rules of one directory."""
     rules = []
     for file in filter(Path.is_file, map(directory.joinpath, RULE_FILES)):
-        for line in read_text(file).splitlines():
+        for line in read_text(file, "replace").splitlines():
             if line.strip() and not line.startswith("#"):
                 try:
                     rules.append(_parse(file, line if line.endswith("\\ ") else line.rstrip()))
@@ -110,4 +121,5 @@ def _translate(token: re.Match[str]) -> str:
 
 
 def _class_members(members: list[str]) -> str:
-    return "".join(member if member == "-" else re.escape(member) for member in members)
+    text = re.sub(r"\[:(\w+):\]", lambda name: CLASSES.get(name[1], ""), "".join(members))
+    return "".join(member if member == "-" else re.escape(member) for member in text)

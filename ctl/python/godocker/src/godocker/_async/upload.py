@@ -3,6 +3,7 @@
 import hashlib
 import logging
 import os
+import tempfile
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
@@ -121,6 +122,18 @@ async def _environment(http: httpx.AsyncClient, request: dict[str, Any], file: P
 
 
 async def _send_folder(http: httpx.AsyncClient, folder: Folder) -> str:
+    """Begins again if a log has grown meanwhile."""
+    with tempfile.TemporaryDirectory() as copies:
+        for _ in range(ROUNDS_MAX):
+            try:
+                return await _send_listed(http, folder)
+            except InputError:
+                if not await call_in_thread(lambda: folder.copy_changed(copies)):
+                    raise
+        return await _send_listed(http, folder)
+
+
+async def _send_listed(http: httpx.AsyncClient, folder: Folder) -> str:
     archive = await call_in_thread(lambda: Archive(folder))
     if len(archive) > PARTS_MAX:
         raise InputError(f"uploads: this is too much for one upload; {folder.remedy()}")

@@ -1,0 +1,102 @@
+//! The folders of `--download`. A later job begins without their results, but with the empty
+//! directories that the user has made: a script may need a directory to exist, or not to exist.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use walkdir::WalkDir;
+
+/// The file in a folder that `--download` has filled.
+pub(super) const MARKER: &str = ".goctl-download";
+/// The first line of the marker if the user had created the folder. Lines `+PATH` name their empty
+/// directories, and `-PATH` those of jobs.
+const EXISTED: &str = "This folder existed before the download.\n";
+/// Files that do not make a directory a result.
+const PLACEHOLDERS: [&str; 4] = [".gitkeep", ".keep", ".gitignore", ".DS_Store"];
+
+/// A folder before a download.
+pub struct Target<'a> {
+    path: &'a Path,
+    own: BTreeSet<PathBuf>,
+    has_only_results: bool,
+}
+
+impl<'a> Target<'a> {
+    /// Notes what the user has made.
+    pub fn before_download(path: &'a Path) -> Target<'a> {
+        Target {
+            path,
+            own: own_directories(path),
+            has_only_results: !path.exists()
+                || path.join(MARKER).exists()
+                || empty_directories(path).contains(Path::new("")),
+        }
+    }
+
+    /// Writes the marker, unless the folder had files of the user.
+    pub fn mark(self) {
+        if !self.has_only_results || fs::read_dir(self.path).map_or(0, Iterator::count) == 0 {
+            return;
+        }
+        let mut text = String::new();
+        if !self.own.is_empty() {
+            text += EXISTED;
+            for dir in self.own.union(&empty_directories(self.path)).skip(1) {
+                text += &format!(
+                    "{}{}\n",
+                    if self.own.contains(dir) { '+' } else { '-' },
+                    dir.display()
+                );
+            }
+        }
+        // The job may have delivered a link with this name. Without the marker, uploads send more.
+        let marker = self.path.join(MARKER);
+        let _ = fs::remove_file(&marker);
+        let _ = fs::File::create_new(marker)
+            .and_then(|mut file| std::io::Write::write_all(&mut file, text.as_bytes()));
+    }
+}
+
+/// The directories that a job gets, relative to the folder. That has the empty path.
+pub(super) fn own_directories(folder: &Path) -> BTreeSet<PathBuf> {
+    let marker = fs::read_to_string(folder.join(MARKER)).unwrap_or(EXISTED.into());
+    let Some(lines) = marker.strip_prefix(EXISTED).filter(|_| folder.is_dir()) else {
+        return BTreeSet::new();
+    };
+    let listed = |sign| {
+        BTreeSet::from_iter(
+            lines
+                .lines()
+                .filter_map(|line| line.strip_prefix(sign).map(PathBuf::from)),
+        )
+    };
+    let own = &(&empty_directories(folder) - &listed('-'))
+        | &(&listed('+') & &entries(folder, true).collect());
+    own.iter()
+        .flat_map(|dir| dir.ancestors())
+        .chain([Path::new("")])
+        .map(Into::into)
+        .collect()
+}
+
+/// Those without a file at any depth.
+fn empty_directories(folder: &Path) -> BTreeSet<PathBuf> {
+    let mut dirs = BTreeSet::from_iter(entries(folder, true));
+    for file in
+        entries(folder, false).filter(|file| !PLACEHOLDERS.iter().any(|name| file.ends_with(name)))
+    {
+        for parent in file.ancestors() {
+            dirs.remove(parent);
+        }
+    }
+    dirs
+}
+
+fn entries(folder: &Path, is_dir: bool) -> impl Iterator<Item = PathBuf> {
+    let entries = WalkDir::new(folder)
+        .into_iter()
+        .flatten()
+        .filter(move |entry| entry.file_type().is_dir() == is_dir);
+    entries.filter_map(move |entry| Some(entry.path().strip_prefix(folder).ok()?.into()))
+}
