@@ -164,6 +164,7 @@ fn job_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(uploads::show_upload, uploads::remove_upload))
         .routes(routes!(uploads::put_upload_part))
         .routes(routes!(files::environments::create_environment))
+        .routes(routes!(files::environments::check_environment))
         .routes(routes!(files::sheets::read_sheet))
         .routes(routes!(volumes::list_volumes))
         .routes(routes!(

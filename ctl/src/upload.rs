@@ -83,7 +83,7 @@ async fn attach_with_limit(
 ) -> Result<(), CliError> {
     let folder = scan(session, request, downloads)?;
     let entries = long_entries(request, inline_bytes_max)?;
-    Box::pin(environment::attach(session, request)).await?;
+    Box::pin(environment::attach(session, request, downloads)).await?;
     if let Some(folder) = folder {
         let paths = Vec::from_iter(request.uploads.extract_if(.., |path| is_local(path)));
         request

@@ -9,6 +9,7 @@ mod attempt_timer;
 mod clock;
 mod commands;
 mod context;
+mod environment;
 mod exec_error;
 mod fork_server;
 mod isolation;

@@ -37,8 +37,6 @@ const OPEN_TIMEOUT: Timespec = Timespec {
 };
 /// The search path if the environment has none.
 const DEFAULT_PATH: &str = "/usr/bin:/bin";
-/// The program of a conda environment that sets its variables, and executes its arguments.
-const ACTIVATION_FILE: &str = ".go-activate";
 /// Shells to try after `$SHELL`.
 const SHELLS: [&str; 4] = ["/bin/bash", "/usr/bin/bash", "/bin/sh", "/usr/bin/sh"];
 
@@ -326,10 +324,11 @@ fn execute(entrypoint: &[String], program: &Program, env: &Environment) -> (u8, 
         Program::CommandLine(line) => shell_with(&["-c", line]),
         Program::Shell | Program::Sftp | Program::Step => shell_with(&[]),
     };
+    let activation = match crate::environment::activation(env, entrypoint) {
+        Ok(activation) => activation,
+        Err(reason) => return (FAILED, reason),
+    };
     let entrypoint = entrypoint.iter().map(OsString::from);
-    let environment = env.get(OsStr::new("GO_ENVIRONMENT"));
-    let activation = environment.map(|dir| Path::new(dir).join(ACTIVATION_FILE));
-    let activation = activation.filter(|file| file.is_file()).map(OsString::from);
     let argv =
         argv.map(|argv| Vec::from_iter(activation.into_iter().chain(entrypoint).chain(argv)));
     let Some((program, args)) = argv.as_ref().and_then(|argv| argv.split_first()) else {

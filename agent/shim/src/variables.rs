@@ -8,7 +8,8 @@ use std::str::FromStr;
 const EXPORTED_PREFIX: &str = "SLURM_EXPORTED_";
 
 /// A task has the variables with these beginnings from its own node, not from `srun`.
-pub(crate) const NODE_VARIABLES: [&str; 15] = [
+pub(crate) const NODE_VARIABLES: [&str; 16] = [
+    "GO_IMAGE_ID",
     "GO_RANK",
     "GO_TASK_ID",
     "GO_CPU",

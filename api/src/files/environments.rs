@@ -1,10 +1,11 @@
 //! Environments: turns a file that lists packages into the job that installs them.
 //!
-//! The tools never read the user's file. They read lists that are written here, from the parts of
-//! it that were understood and allowed.
+//! A file is read here to check its sources, and to give equal lists one ID (ADR 57). What its
+//! packages mean is left to uv and micromamba.
 
 mod conda;
 mod cost;
+mod manifests;
 mod pixi_lock;
 mod recipe;
 mod requirements;
@@ -16,7 +17,7 @@ use std::sync::Arc;
 
 use api_types::apps::PackageFile;
 use api_types::files::staging::Input;
-use api_types::files::upload::{EnvironmentRequest, Upload};
+use api_types::files::upload::{EnvironmentCheck, EnvironmentRequest, Upload};
 use api_types::jobs::request::{JobRequest, Network, VolumeMount};
 use model::command::UploadChange;
 use model::files::upload::{BUILD_DIRECTORY, Digest, ENVIRONMENT_PATH, SoftwarePolicy};
@@ -28,6 +29,7 @@ use model::{Millis, State};
 use sha2::{Digest as _, Sha256};
 
 use self::recipe::{FileError, Recipe};
+use self::sources::Sources;
 use crate::apps::catalog;
 use crate::front_end::extract::Json;
 use crate::jobs::submit::default_image;
@@ -35,6 +37,15 @@ use crate::service::caller::Caller;
 use crate::service::error::Error;
 
 const SCRIPT: &str = include_str!("environments/build.sh");
+/// The files that the script reads.
+const PROGRAMS: [(&str, &str); 3] = [
+    ("conda.sh", include_str!("environments/conda.sh")),
+    ("python.sh", include_str!("environments/python.sh")),
+    (
+        "image_packages.py",
+        include_str!("environments/image_packages.py"),
+    ),
+];
 /// What a build job requests, unless its queue, quotas or nodes allow less.
 const BUILD_MEMORY_BYTES_MIN: u64 = 4 << 30;
 const BUILD_MEMORY_BYTES_MAX: u64 = 32 << 30;
@@ -65,7 +76,8 @@ pub(crate) async fn create_environment(
         return Err(Error::invalid("name", message, "use the name of the file"));
     }
     let state = caller.service.linearizable_snapshot().await?.data;
-    let policy = state.policy().software.clone();
+    let snapshot = state.clone();
+    let user = caller.name().clone();
     request.image = request.image.or_else(|| default_image(&state));
     let app = request
         .app
@@ -73,11 +85,30 @@ pub(crate) async fn create_environment(
         .map(|name| catalog::find(&state, name))
         .transpose()?;
     let work = move || {
-        let mut recipe = read_file(&request.name, &request.content, &policy)?;
-        if let Some(file) = app.and_then(|app| app.packages) {
-            recipe.add_app(read_file(&file.name, &file.content, &policy)?);
+        let policy = &snapshot.policy().software;
+        let mut recipe = read_file(&request.name, &request.content, &request.beside, policy)?;
+        if let Some(path) = recipe
+            .local
+            .values()
+            .next()
+            .filter(|_| request.local_files.is_none())
+        {
+            let message = format!("{}: `{path:.200}` is a path on your computer", request.name);
+            return Err(Error::invalid(
+                "content",
+                message,
+                "submit with a current goctl, or from Python",
+            ));
         }
-        Ok::<_, Error>((id_of(&request, &recipe, &policy), request, recipe))
+        if let Some(file) = app.and_then(|app| app.packages) {
+            recipe.add_app(read_file(
+                &file.name,
+                &file.content,
+                &BTreeMap::new(),
+                policy,
+            )?);
+        }
+        Ok((id_of(&request, &recipe, &snapshot, &user), request, recipe))
     };
     // A turn limits the threads and the time that the files of one user take.
     let (id, request, recipe) = caller.simulation_turn().await?.run(work).await??;
@@ -87,6 +118,9 @@ pub(crate) async fn create_environment(
         path: BUILD_DIRECTORY.into(),
         target: ENVIRONMENT_PATH.into(),
     }];
+    for upload in &spec.attachments().files {
+        caller.check_upload(&state, *upload)?;
+    }
     let existing = state.uploads().get(caller.name(), id);
     if !existing.is_some_and(|upload| upload.is_complete) {
         check_site(&state, &caller, &spec.project)?;
@@ -98,9 +132,37 @@ pub(crate) async fn create_environment(
     Ok(Json(caller.show_upload(&state, &id.hex())?))
 }
 
+/// Check a file that lists packages, and name the local paths that it needs.
+#[utoipa::path(
+    post, path = "/environments:check", tag = "files",
+    request_body = EnvironmentRequest,
+    responses((status = 200, body = EnvironmentCheck)),
+)]
+pub(crate) async fn check_environment(
+    caller: Caller,
+    Json(request): Json<EnvironmentRequest>,
+) -> Result<Json<EnvironmentCheck>, Error> {
+    let state = caller.service.linearizable_snapshot().await?.data;
+    let name = format!("{:.FILE_NAME_BYTES_MAX$}", request.name);
+    let work = move || {
+        read_file(
+            &name,
+            &request.content,
+            &request.beside,
+            &state.policy().software,
+        )
+    };
+    let mut recipe = caller.simulation_turn().await?.run(work).await??;
+    let notes = recipe.files.remove("note.txt").unwrap_or_default();
+    Ok(Json(EnvironmentCheck {
+        local_paths: recipe.local,
+        notes: notes.lines().map(String::from).collect(),
+    }))
+}
+
 /// Checks that the packages of an app can be installed beside those of any user.
 pub(crate) fn check_app_packages(file: &PackageFile, policy: &SoftwarePolicy) -> Result<(), Error> {
-    if read_file(&file.name, &file.content, policy)?.is_list() {
+    if read_file(&file.name, &file.content, &BTreeMap::new(), policy)?.is_list() {
         return Ok(());
     }
     Err(Error::invalid(
@@ -110,20 +172,37 @@ pub(crate) fn check_app_packages(file: &PackageFile, policy: &SoftwarePolicy) ->
     ))
 }
 
-fn read_file(name: &str, content: &str, policy: &SoftwarePolicy) -> Result<Recipe, Error> {
+fn read_file(
+    name: &str,
+    content: &str,
+    beside: &BTreeMap<String, String>,
+    policy: &SoftwarePolicy,
+) -> Result<Recipe, Error> {
     let text = content
         .trim_start_matches('\u{feff}')
         .replace("\r\n", "\n")
         .replace('\r', "\n");
-    read(name, &text, policy).map_err(|error| error.in_file(name, &text))
+    let sources = Sources::new(policy.clone());
+    let recipe = read(&name.to_ascii_lowercase(), &text, beside, &sources);
+    let (mut errors, local) = sources.finish();
+    match recipe {
+        Ok(recipe) if errors.is_empty() => return Ok(Recipe { local, ..recipe }),
+        recipe => errors.extend(recipe.err()),
+    }
+    Err(FileError::in_file(&errors, name, &text))
 }
 
 /// Reads a file of the kind that its name says, or else its content.
-fn read(name: &str, text: &str, policy: &SoftwarePolicy) -> Result<Recipe, FileError> {
-    let name = name.to_ascii_lowercase();
+fn read(
+    name: &str,
+    text: &str,
+    beside: &BTreeMap<String, String>,
+    sources: &Sources,
+) -> Result<Recipe, FileError> {
     let has_line = |start: &str| text.lines().any(|line| line.starts_with(start));
     let others = [
-        ".toml",
+        "pixi.toml",
+        "pylock.toml",
         "poetry.lock",
         "pdm.lock",
         "pipfile",
@@ -131,32 +210,60 @@ fn read(name: &str, text: &str, policy: &SoftwarePolicy) -> Result<Recipe, FileE
         "renv.lock",
         "conda-lock.yml",
     ];
-    if others.iter().any(|end| name.ends_with(end)) || has_line("@EXPLICIT") {
-        let hint = "use requirements.txt, environment.yml, uv.lock or pixi.lock";
+    if others.iter().any(|end| name.ends_with(end)) {
+        let hint = "use requirements.txt, pyproject.toml, environment.yml, uv.lock or pixi.lock";
         return Err(FileError::new("this kind of file is not supported", hint));
     }
     let too_large = || FileError::new("it lists too much", "remove packages that jobs do not need");
-    let recipe = if name.ends_with("uv.lock") {
-        uv_lock::read(text, policy)
+    let mut recipe = if name.ends_with("uv.lock") {
+        uv_lock::read(text, sources)
     } else if name.ends_with("pixi.lock") || has_line("environments:") {
-        pixi_lock::read(text, policy)
+        let mut recipe = pixi_lock::read(text, sources)?;
+        manifests::add_pixi_activation(beside, sources, &mut recipe).map(|()| recipe)
     } else if has_line("[[package]]") {
-        uv_lock::read(text, policy)
+        uv_lock::read(text, sources)
     } else if text.len() > LIST_BYTES_MAX {
         Err(too_large())
+    } else if name.ends_with(".toml") {
+        manifests::read_pyproject(text, beside, sources)
+    } else if has_line("@EXPLICIT") {
+        conda::read_explicit(text, sources)
     } else if name.ends_with(".yml") || name.ends_with(".yaml") || has_line("dependencies:") {
-        conda::read(text, policy)
+        conda::read(text, sources)
     } else {
-        requirements::read(text, policy)
+        let has_build =
+            |(_, line): &(_, String)| !line.contains("==") && line.matches('=').count() == 2;
+        match requirements::read(text, sources) {
+            Err(_)
+                if has_line("# platform:")
+                    || requirements::logical_lines(text).iter().all(has_build) =>
+            {
+                conda::read_list(text, sources)
+            }
+            recipe => recipe,
+        }
     }?;
+    let has_conda = recipe.files.keys().any(|name| name.contains("conda."));
+    let python = manifests::python_version(beside).filter(|_| !has_conda);
+    recipe
+        .additions
+        .extend(python.map(|version| ("python-version".into(), version.into())));
     if recipe.files.values().map(String::len).sum::<usize>() > INPUT_CONTENT_BYTES_MAX {
         return Err(too_large());
     }
     Ok(recipe)
 }
 
-/// The script is not part of the ID, so that an upgrade of the cluster changes no versions.
-fn id_of(request: &EnvironmentRequest, recipe: &Recipe, policy: &SoftwarePolicy) -> Digest {
+/// The script is not part of the ID, so that an upgrade of the cluster changes no versions. For the
+/// same reason, an environment of release 0.2.0 keeps its ID, unless it has the wrong Python.
+fn id_of(
+    request: &EnvironmentRequest,
+    recipe: &Recipe,
+    state: &State,
+    user: &model::users::UserName,
+) -> Digest {
+    let policy = &state.policy().software;
+    let digest = |key: &serde_json::Value| Digest(Sha256::digest(key.to_string()).into());
     let key = serde_json::json!([
         recipe.files,
         request.image.as_deref().map(image::normalize),
@@ -165,7 +272,28 @@ fn id_of(request: &EnvironmentRequest, recipe: &Recipe, policy: &SoftwarePolicy)
         policy.package_indexes,
         policy.conda_channels,
     ]);
-    Digest(Sha256::digest(key.to_string()).into())
+    let python = recipe
+        .additions
+        .get("python-version")
+        .and_then(|version| version.split('.').nth(1));
+    let old = state
+        .uploads()
+        .get(user, digest(&key))
+        .filter(|old| old.is_complete || old.lost_at.is_some());
+    let packages = old.and_then(|old| Some(&old.environment()?.installed.packages));
+    if packages.is_some_and(|list| {
+        python.is_none_or(|minor| {
+            list.lines()
+                .any(|line| line.starts_with(&format!("python=3.{minor}.")))
+        })
+    }) {
+        return digest(&key);
+    }
+    digest(&serde_json::json!([
+        key,
+        recipe.additions,
+        request.local_files
+    ]))
 }
 
 fn build_request(state: &State, request: EnvironmentRequest, recipe: Recipe) -> JobRequest {
@@ -177,11 +305,17 @@ fn build_request(state: &State, request: EnvironmentRequest, recipe: Recipe) -> 
     let cuda = if request.gpus { CUDA_VERSION } else { "" };
     let mut env = BTreeMap::from([("CONDA_OVERRIDE_CUDA".into(), cuda.into())]);
     env.extend(tools.map(|volume| ("BUILD_TOOLS".into(), volume.mount_path.clone())));
-    let inputs = recipe.files.into_iter().map(|(path, content)| Input {
-        path,
-        content: Some(content),
-        ..Input::default()
-    });
+    let programs = PROGRAMS.map(|(name, text)| (name.into(), text.into()));
+    let inputs = recipe
+        .files
+        .into_iter()
+        .chain(recipe.additions)
+        .chain(programs)
+        .map(|(path, content)| Input {
+            path,
+            content: Some(content),
+            ..Input::default()
+        });
     JobRequest {
         name: Some("build-environment".into()),
         script: Some(SCRIPT.into()),
@@ -200,6 +334,7 @@ fn build_request(state: &State, request: EnvironmentRequest, recipe: Recipe) -> 
                 .clamp(BUILD_MEMORY_BYTES_MIN, BUILD_MEMORY_BYTES_MAX),
         ),
         requeue: Some(true),
+        uploads: Vec::from_iter(request.local_files),
         image: request.image,
         project: request.project,
         queue: request.queue,

@@ -81,6 +81,7 @@ const OPERATIONS: &[(&str, &str, Reach)] = &[
     ("GET", "/uploads/{id}", Any),
     ("PUT", "/upload-parts/{digest}", Any),
     ("POST", "/environments", Any),
+    ("POST", "/environments:check", Any),
     ("POST", "/sheets:read", Any),
     ("GET", "/volumes", Any),
     ("GET", "/volumes/{name}", Any),

@@ -104,6 +104,7 @@ pub const PERMISSIONS: &[Permission] = &[
     row("GET", "/jobs/{id}/tasks", Read, User, VisibleJobs),
     row("GET", "/jobs/{id}/tasks/files", Read, User, VisibleJobs),
     row("POST", "/environments", Jobs, User, Own),
+    row("POST", "/environments:check", Jobs, User, Own),
     row("POST", "/sheets:read", Jobs, User, Own),
     row("GET", "/uploads", Read, User, Own),
     row("POST", "/uploads", Jobs, User, Own),

@@ -420,6 +420,13 @@ const ROWS: &[Row] = &[
         Admins,
     ),
     ("POST", "/environments", "/environments", ENVIRONMENT, Users),
+    (
+        "POST",
+        "/environments:check",
+        "/environments:check",
+        ENVIRONMENT,
+        Users,
+    ),
     ("POST", "/sheets:read", "/sheets:read", "id\na", Users),
     ("GET", "/jobs/{id}/tasks", "/jobs/2/tasks", "", Users),
     ("GET", "/jobs/{id}/tasks", "/jobs/3/tasks", "", Operators),

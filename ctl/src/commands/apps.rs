@@ -122,12 +122,15 @@ async fn start(session: &Session, name: &str, args: &app::App) -> Result<JobRef,
     words.extend_from_slice(&args.args);
     let own = environment::package_file(&job)?;
     let is_provided = job.environment.is_some() || args.options.has("image") && !args.install;
+    // Without the environment, which gets the packages of the app too.
+    let named = job.environment.take_if(|_| own.is_some());
+    upload::attach(session, &mut job, &[]).await?;
+    job.environment = job.environment.or(named);
     if (own.is_some() || !is_provided)
         && let Some(request) = app.environment(&job, own)
     {
-        environment::create(session, request, &mut job).await?;
+        environment::create(session, request, &mut job, &[]).await?;
     }
-    upload::attach(session, &mut job, &[]).await?;
     let id = submit::send(client, &JobArgs::default(), &job, true)
         .await?
         .id;

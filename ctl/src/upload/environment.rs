@@ -3,11 +3,12 @@
 use std::path::Path;
 
 use api_types::apps::PackageFile;
-use api_types::files::upload::{DIGEST_PREFIX, EnvironmentRequest, Upload};
+use api_types::files::upload::{DIGEST_PREFIX, EnvironmentCheck, EnvironmentRequest, Upload};
 use api_types::jobs::request::JobRequest;
 use api_types::problem::code;
 use reqwest::Method;
 
+use super::folder::{Folder, Item, unreadable};
 use crate::client::Request;
 use crate::error::CliError;
 use crate::output::format;
@@ -16,6 +17,8 @@ use crate::session::Session;
 const OPTION: &str = "--environment";
 /// Bytes of all files together. As JSON, they must fit into a request.
 const TEXT_BYTES_MAX: usize = 3_500 << 10;
+/// The line that a build adds to the list of its packages.
+const HAS_LOCAL_FILES: &str = "# includes local files";
 /// Levels of `-r`.
 const INCLUDE_DEPTH_MAX: usize = 16;
 
@@ -23,16 +26,47 @@ const INCLUDE_DEPTH_MAX: usize = 16;
 ///
 /// # Errors
 /// Returns an error if the file cannot be read, or the cluster refuses it.
-pub async fn attach(session: &Session, request: &mut JobRequest) -> Result<(), CliError> {
+pub async fn attach(
+    session: &Session,
+    request: &mut JobRequest,
+    downloads: &[String],
+) -> Result<(), CliError> {
     let Some(file) = package_file(request)? else {
-        return Ok(());
+        return check_code_is_current(session, request).await;
     };
     create(
         session,
         request.environment_from(file.name, file.content),
         request,
+        downloads,
     )
     .await
+}
+
+/// A rerun or a template with new files must not run the copy of them in its environment.
+async fn check_code_is_current(session: &Session, request: &JobRequest) -> Result<(), CliError> {
+    let Some(id) = request
+        .environment
+        .as_ref()
+        .filter(|_| !super::local_paths(request).is_empty())
+    else {
+        return Ok(());
+    };
+    // The submission reports an unknown ID.
+    let found = session
+        .client()?
+        .request_json::<Upload>(&Request::get(format!("/uploads/{id}")))
+        .await;
+    match found {
+        Ok(upload) if upload.packages.iter().any(|line| line == HAS_LOCAL_FILES) => {
+            let hint = format!("add --environment {}", format::sanitize(&upload.name));
+            Err(
+                CliError::usage("the environment has a copy of local code, which may have changed")
+                    .hint(hint),
+            )
+        }
+        Ok(_) | Err(_) => Ok(()),
+    }
 }
 
 /// Reads the file that a request names as its environment.
@@ -62,9 +96,23 @@ pub fn package_file(request: &JobRequest) -> Result<Option<PackageFile>, CliErro
 /// Returns an error if the cluster refuses it.
 pub async fn create(
     session: &Session,
-    body: EnvironmentRequest,
+    mut body: EnvironmentRequest,
     request: &mut JobRequest,
+    downloads: &[String],
 ) -> Result<(), CliError> {
+    if let Some(path) = request
+        .environment
+        .as_deref()
+        .filter(|path| super::is_local(path))
+    {
+        Box::pin(add_local_files(
+            session,
+            Path::new(path),
+            &mut body,
+            downloads,
+        ))
+        .await?;
+    }
     let create = Request::new(Method::POST, "/environments")
         .body(&body)?
         .idempotent()
@@ -85,6 +133,82 @@ pub async fn create(
     request.environment = Some(upload.id);
     // A template must keep the image of its environment when the default changes.
     request.image = request.image.take().or(upload.image);
+    Ok(())
+}
+
+/// Adds the files beside a package file, and uploads the paths that it names.
+async fn add_local_files(
+    session: &Session,
+    path: &Path,
+    body: &mut EnvironmentRequest,
+    downloads: &[String],
+) -> Result<(), CliError> {
+    let names: &[&str] = match body.name.as_str() {
+        "pixi.lock" => &["pixi.toml", "pyproject.toml"],
+        "pyproject.toml" => &[".python-version", "uv.lock"],
+        _ => &[".python-version"],
+    };
+    for file in names
+        .iter()
+        .map(|name| path.with_file_name(name))
+        .filter(|file| file.is_file())
+    {
+        let text =
+            crate::text::read_any(&file, TEXT_BYTES_MAX as u64).map_err(unreadable(&file))?;
+        body.beside.insert(file_name(&file), text);
+    }
+    let check = Request::new(Method::POST, "/environments:check")
+        .body(body)?
+        .idempotent()
+        .slow();
+    let checked: EnvironmentCheck = match session.client()?.request_json(&check).await {
+        // A head of release 0.2.0.
+        Err(error) if error.has_code(code::NOT_FOUND) => {
+            body.beside.clear();
+            return Ok(());
+        }
+        checked => checked.map_err(explain)?,
+    };
+    for note in &checked.notes {
+        session.output.status(&format::sanitize(note));
+    }
+    // pip begins paths in the current directory, and the other tools in that of the file.
+    let is_of_pip = body.name.ends_with(".txt") || body.name.ends_with(".in");
+    let base = path.with_file_name(".");
+    let base = if is_of_pip { Path::new(".") } else { &base };
+    // The cluster must not choose other files of this computer.
+    let is_named = |path: &String| {
+        path == "."
+            || body.beside.contains_key(path)
+            || body
+                .beside
+                .values()
+                .chain([&body.content])
+                .any(|text| text.contains(path))
+    };
+    let paths = checked
+        .local_paths
+        .iter()
+        .filter(|(_, path)| is_named(path) && !Path::new(path).has_root());
+    let paths = Vec::from_iter(paths.map(|(name, path)| (base.join(path), name.into())));
+    if paths.is_empty() {
+        return Ok(());
+    }
+    let mut folder = Folder::with_names(&paths, downloads).map_err(|error| error.field(OPTION))?;
+    // Each change would cause another build.
+    let is_output = |name: &Path| {
+        name.ends_with("nohup.out") || name.extension().is_some_and(|end| end == "log")
+    };
+    folder
+        .items
+        .retain(|name, item| !matches!(item, Item::File(_)) || !is_output(name));
+    let paths = Vec::from_iter(checked.local_paths.into_values());
+    session.output.status(&format!(
+        "environment: includes {} ({})",
+        paths.join(", "),
+        folder.summary()
+    ));
+    body.local_files = Some(super::send_folder(session, folder, &paths).await?);
     Ok(())
 }
 
@@ -125,9 +249,12 @@ fn append(path: &Path, item: &str, depth: usize, content: &mut String) -> Result
             .hint("name a requirements.txt, environment.yml, uv.lock or pixi.lock")
     })?;
     for (index, line) in text.replace('\u{a0}', " ").lines().enumerate() {
-        if let Some((own_item, file)) = include(line) {
+        if let Some((own_item, file, is_constraints)) =
+            include(line).filter(|_| path.extension().is_none_or(|end| end != "toml"))
+        {
             let included = path.with_file_name(file);
             let item = if item.is_empty() { own_item } else { item };
+            content.extend(is_constraints.then(|| format!("{item}--begin-constraints\n")));
             content.push_str(&format!("#line 1 {}\n", file_name(&included)));
             append(&included, item, depth + 1, content).map_err(|mut error| {
                 if depth == 0 {
@@ -136,6 +263,7 @@ fn append(path: &Path, item: &str, depth: usize, content: &mut String) -> Result
                 }
                 error
             })?;
+            content.extend(is_constraints.then(|| format!("{item}--end-constraints\n")));
             content.push_str(&format!("#line {} {}\n", index + 2, file_name(path)));
         } else if item.is_empty() {
             content.extend([line, "\n"]);
@@ -150,17 +278,20 @@ fn append(path: &Path, item: &str, depth: usize, content: &mut String) -> Result
     Ok(())
 }
 
-/// For a line that includes a local file: what makes it an item in YAML, and the file.
-fn include(line: &str) -> Option<(&str, &str)> {
+/// For a line that includes a local file: what makes it an item in YAML, the file, and whether that
+/// has constraints.
+fn include(line: &str) -> Option<(&str, &str, bool)> {
     let option = line.trim_start().strip_prefix("- ").unwrap_or(line);
     let item = line.strip_suffix(option)?;
     let option = option.trim_start().trim_start_matches(['"', '\'']);
-    let file = option
-        .strip_prefix("--requirement")
-        .or_else(|| option.strip_prefix("-r"))?;
+    let names = ["--requirement", "-r", "--constraint", "-c"];
+    let (name, file) = names
+        .iter()
+        .find_map(|name| Some((name, option.strip_prefix(name)?)))?;
     let file = file.split(" #").next()?.split("\t#").next()?;
     let file = file.trim().trim_matches(['=', '"', '\'']);
-    (!file.is_empty() && !file.contains("://")).then(|| (item, file.trim_start_matches("file:")))
+    (!file.is_empty() && !file.contains("://"))
+        .then(|| (item, file.trim_start_matches("file:"), name.contains("-c")))
 }
 
 fn file_name(path: &Path) -> String {

@@ -109,7 +109,7 @@ pub(super) fn create_body(
 ) -> ContainerCreateBody {
     let UnixIds { uid, gid, .. } = runs_as(assignment, config.default_ids);
     let HostContext { image, .. } = context;
-    let vars = environment::variables(assignment, JOB_DIR, &image.env);
+    let vars = image.variables(assignment);
     let env = vars.iter().map(|(name, value)| format!("{name}={value}"));
     let network = network(config, assignment);
     let mut command = image.config().command(&assignment.spec);

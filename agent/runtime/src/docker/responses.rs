@@ -1,10 +1,13 @@
 //! What the engine reports about itself and its images.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use agent_core::runtime_error::RuntimeError;
 use bollard::models::ImageInspect;
+use model::jobs::assignment::Assignment;
 use model::{Bytes, MilliCpus};
+use sha2::{Digest, Sha256};
 
 use crate::image_config::ImageConfig;
 use crate::shim::MOUNT_POINT;
@@ -47,6 +50,8 @@ pub struct EngineInfo {
 pub(super) struct Image {
     /// The engine's id.
     pub(super) id: String,
+    /// See [`identity`].
+    pub(super) identity: Option<String>,
     /// Its references on this node, with tag or digest.
     pub(super) names: Vec<String>,
     /// Prepended to the job's arguments.
@@ -67,11 +72,13 @@ pub(super) struct Image {
 
 impl From<ImageInspect> for Image {
     fn from(response: ImageInspect) -> Image {
+        let identity = identity(&response);
         let config = response.config.unwrap_or_default();
         let config_bytes = serde_json::to_vec(&config).map_or(usize::MAX, |json| json.len());
         let tags = response.repo_tags.unwrap_or_default().into_iter();
         Image {
             id: response.id.unwrap_or_default(),
+            identity,
             names: tags
                 .chain(response.repo_digests.unwrap_or_default())
                 .collect(),
@@ -86,7 +93,43 @@ impl From<ImageInspect> for Image {
     }
 }
 
+/// A digest of the architecture, the unpacked layers, and the settings that affect a program.
+/// Unlike the engine's id, it is equal in both image stores. Stored environments have it, so its
+/// input must not change. `None` if the engine omits the layers.
+fn identity(image: &ImageInspect) -> Option<String> {
+    let (layers, config) = (
+        image.root_fs.as_ref()?.layers.as_ref()?,
+        image.config.as_ref()?,
+    );
+    let lists = [&config.env, &config.entrypoint, &config.cmd]
+        .map(|list| list.as_deref().unwrap_or_default());
+    let key = serde_json::json!([
+        image.architecture,
+        layers,
+        lists,
+        config.working_dir.as_deref().unwrap_or_default()
+    ]);
+    Some(format!(
+        "sha256:{}",
+        hex::encode(Sha256::digest(key.to_string()))
+    ))
+}
+
 impl Image {
+    /// The variables of a job in this image.
+    pub(super) fn variables(&self, assignment: &Assignment) -> BTreeMap<String, String> {
+        let mut variables =
+            crate::environment::variables(assignment, crate::container::JOB_DIR, &self.env);
+        if let Some(identity) = &self.identity {
+            variables.insert(
+                "GO_IMAGE".into(),
+                model::jobs::image::normalize(&assignment.spec.image),
+            );
+            variables.insert("GO_IMAGE_ID".into(), identity.clone());
+        }
+        variables
+    }
+
     /// What it says about its program.
     pub(super) fn config(&self) -> ImageConfig<'_> {
         ImageConfig {

@@ -224,7 +224,7 @@ impl DockerRuntime {
         let inherited = defaults.into_iter().chain(of_image);
         let env = &mut launch.launch.env;
         env.extend(inherited.map(|(name, value)| (name.into(), value.into())));
-        env.extend(environment::variables(assignment, JOB_DIR, &image.env));
+        env.extend(image.variables(assignment));
         let name = self.shims.shim(attempt_dir);
         let cgroup = container.profile.cgroup.child(name.name());
         let (work, tmp) = (attempt_dir.work(), self.warm.sandboxes.tmp_dir(attempt_dir));

@@ -3,15 +3,23 @@
 #
 #   conda.yml          conda packages to solve
 #   requirements.txt   Python packages to solve; with the file `prereleases`, also those
+#   constraints.txt    limits for their versions
 #   locked.txt         Python packages to install as they are, and their indexes
-#   project/           a project of uv, whose lock file is appended to locked.txt
+#   project/           a project of uv, whose lock file gives the packages for locked.txt
+#   indexes/           for each index of that project, its option and its packages
+#   sync/              a project for `uv sync`, the site's settings, and its requirements
 #   pixi/MACHINE/      locked.txt, and the URLs of conda packages in conda.txt
 #   pyproject.toml     the versions of Python that may be used
+#   python-version     the one that the user wants
 #   python.yml         what to install if the image has none of them
+#   local/             files of the user; relative paths begin in local/1/2
+#   activation.sh      what the user's file sets for jobs
 #   app-conda.yml, app-requirements.txt   what an app needs in addition
 #   note.txt           a message for the user
 set -eu
 prefix=/mnt/environment
+base=$prefix/local/1/2
+inputs=$PWD
 cache=$PWD/cache
 tools=${BUILD_TOOLS:-/nonexistent}
 
@@ -23,7 +31,7 @@ fail() {
 clean_up() {
     status=$?
     [ "$status" != 143 ] || cat "$cache/messages" >&2 || :
-    rm -rf "$cache" || :
+    rm -rf "$cache" local || :
     [ "$status" = 0 ] || rm -rf "${prefix:?}"/*
     exit "$status"
 }
@@ -55,64 +63,10 @@ download() {
     exit 1
 }
 
-install_conda() {
-    micromamba=$(find_tool micromamba)
-    # `create` would remove the directory, which is a mount point.
-    mkdir -p "$prefix/conda-meta"
-    : >>"$prefix/conda-meta/history"
-    download "$micromamba" install --no-rc --yes --always-copy --channel-priority flexible \
-        --root-prefix "$cache/conda" --prefix "$prefix" --file "$1"
-    for record in "$prefix"/conda-meta/*.json; do
-        echo "${record##*/}"
-    done | sed 's/-\([^-]*\)-\([^-]*\)\.json$/=\1=\2/' >packages.txt
-    write_activation
-}
-
-# The shim starts the programs of jobs through this file, which does what `conda activate` would.
-write_activation() {
-    echo "#!$(command -v bash || echo /bin/sh)" >"$prefix/.go-activate"
-    cat >>"$prefix/.go-activate" <<'END'
-export CONDA_PREFIX="$GO_ENVIRONMENT"
-go_activate() {
-    for go_script in "$CONDA_PREFIX"/etc/conda/activate.d/*.sh; do
-        [ ! -e "$go_script" ] || . "$go_script"
-    done
-}
-go_activate </dev/null >&2
-exec "$@"
-END
-    chmod 755 "$prefix/.go-activate"
-}
-
-install_python() {
-    if python=$("$uv" python find --system 2>/dev/null); then
-        "$uv" venv --quiet --allow-existing --python "$python" "$prefix"
-        "$python" -c 'import platform; print("python=" + platform.python_version())' >>packages.txt
-    elif [ -e python.yml ]; then
-        echo "note: the image has no suitable Python, so micromamba installs one" >&2
-        install_conda python.yml
-    else
-        fail "the image has no suitable Python" "use an image such as python:3.13"
-    fi
-}
-
-install_pip() {
-    uv=$(find_tool uv)
-    python=$prefix/bin/python
-    [ -e "$python" ] || (install_python)
-    if [ -d project ]; then
-        "$uv" export --quiet --directory project --python "$python" --frozen --all-packages \
-            --no-emit-workspace --output-file "$cache/requirements.txt" >/dev/null
-        cat "$cache/requirements.txt" >>locked.txt
-    fi
-    [ ! -e prereleases ] || set -- --prerelease allow "$@"
-    "$uv" pip list --quiet --python "$python" --format freeze >"$cache/before"
-    # Jobs cannot write bytecode. The strategy is that of pip, for which the files are written.
-    download "$uv" pip install --python "$python" --compile-bytecode --link-mode copy \
-        --index-strategy unsafe-best-match "$@"
-    "$uv" pip list --quiet --python "$python" --format freeze >"$cache/after"
-    sort "$cache/before" "$cache/before" "$cache/after" | uniq -u >>packages.txt
-}
+# shellcheck source=conda.sh
+. ./conda.sh
+# shellcheck source=python.sh
+. ./python.sh
 
 trap clean_up EXIT
 trap 'exit 143' TERM
@@ -136,13 +90,23 @@ fi
 [ ! -e note.txt ] || cat note.txt >&2
 if [ -d pixi ]; then
     machine=$(uname -m)
-    [ -d "pixi/$machine" ] || fail "the lock file has no packages for Linux on $machine" \
-        "add that platform with pixi, or select other nodes with --constraint"
+    [ -d "pixi/$machine" ] || fail "the file has no packages for Linux on $machine" \
+        "add that platform, or select other nodes with --constraint"
     cp "pixi/$machine"/* .
     install_conda conda.txt
 fi
+if [ -d local ]; then
+    cp -Rp local "$prefix"
+    [ "$(ls -A local/1/2)" = uv.lock ] || echo "# includes local files" >>packages.txt
+fi
+mkdir -p "$base"
 [ ! -e conda.yml ] || install_conda conda.yml
 [ ! -e app-conda.yml ] || install_conda app-conda.yml
-[ ! -e requirements.txt ] || install_pip --requirement requirements.txt
-[ ! -e locked.txt ] || install_pip --no-deps --requirement locked.txt
-[ ! -e app-requirements.txt ] || install_pip --requirement app-requirements.txt
+[ ! -e requirements.txt ] || (install_requirements requirements.txt)
+[ ! -e locked.txt ] || (install_locked)
+[ ! -d sync ] || (install_project)
+[ ! -e app-requirements.txt ] || (install_requirements app-requirements.txt)
+[ ! -e "$cache/image.json" ] || "$prefix/bin/python" -I image_packages.py show "$cache/image.json"
+[ ! -d "$prefix/conda-meta" ] || finish_conda
+# The shim refuses another image under this name.
+[ -z "${GO_IMAGE_ID-}" ] || printf '%s %s' "$GO_IMAGE" "$GO_IMAGE_ID" >"$prefix/.go-image"

@@ -50,10 +50,12 @@ pub(super) fn parse_yaml<T: DeserializeOwned>(text: &str) -> Result<T, FileError
 
 pub(super) fn parse_toml(text: &str) -> Result<toml::Table, FileError> {
     let has_long_strings = text.contains("\"\"\"") || text.contains("'''");
-    if has_long_strings
-        || text.matches([',', '=', '\n']).count() > VALUES_MAX
-        || text.lines().map(tables_in).sum::<usize>() > TABLES_MAX
-    {
+    let tables = if has_long_strings {
+        text.matches(['[', '{', '.']).count()
+    } else {
+        text.lines().map(tables_in).sum()
+    };
+    if tables > TABLES_MAX || text.matches([',', '=', '\n']).count() > VALUES_MAX {
         return Err(too_complex());
     }
     toml::from_str(text).map_err(|error| {

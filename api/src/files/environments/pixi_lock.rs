@@ -2,15 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::files::upload::SoftwarePolicy;
 use serde::Deserialize;
 
+use super::cost;
 use super::recipe::{FileError, Recipe, consists_of};
 use super::requirements::Requirements;
-use super::{cost, sources};
+use super::sources::Sources;
 
 /// The platforms of conda, and what `uname -m` prints on them.
-const PLATFORMS: [(&str, &str); 2] = [("linux-64", "x86_64"), ("linux-aarch64", "aarch64")];
+pub(super) const PLATFORMS: [(&str, &str); 2] =
+    [("linux-64", "x86_64"), ("linux-aarch64", "aarch64")];
 const LOCK_AGAIN: &str = "write the file again with `pixi lock`";
 
 #[derive(Deserialize)]
@@ -55,7 +56,7 @@ struct CondaPackage<'a> {
     depends: &'a [String],
 }
 
-pub(super) fn read(text: &str, policy: &SoftwarePolicy) -> Result<Recipe, FileError> {
+pub(super) fn read(text: &str, sources: &Sources) -> Result<Recipe, FileError> {
     let lock: Lock = cost::parse_yaml(text)?;
     let environment = lock.environments.get("default");
     let environment =
@@ -78,13 +79,17 @@ pub(super) fn read(text: &str, policy: &SoftwarePolicy) -> Result<Recipe, FileEr
             continue;
         };
         let mut conda = BTreeMap::new();
-        let mut pip = Requirements::new(policy);
+        let mut pip = Requirements::new(sources);
         // The project itself is left out.
         let mut seen = BTreeSet::from([".", "./"]);
         for item in listed.iter().filter(|item| seen.insert(item.location())) {
             let location = item.location();
             if !location.starts_with("https://") && !location.starts_with("http://") {
-                return Err(FileError::location(location));
+                if item.pypi.is_none() {
+                    return Err(FileError::location(location));
+                }
+                pip.add_package(location.trim_start_matches("direct+"))?;
+                continue;
             }
             let package = details.get(location);
             let package = package
@@ -93,7 +98,7 @@ pub(super) fn read(text: &str, policy: &SoftwarePolicy) -> Result<Recipe, FileEr
                 let hash = package.hash_after(" --hash=sha256:");
                 pip.add_package(&format!("{}=={}{hash}", package.name, package.version))?;
             } else {
-                conda.extend([package.in_allowed_channel(policy)?]);
+                conda.extend([package.in_allowed_channel(sources)?]);
             }
         }
         let urls = dependencies_first(conda).join("\n");
@@ -102,10 +107,9 @@ pub(super) fn read(text: &str, policy: &SoftwarePolicy) -> Result<Recipe, FileEr
             format!("@EXPLICIT\n{urls}\n"),
         );
         if !pip.is_empty() {
-            environment
-                .indexes
-                .iter()
-                .try_for_each(|url| pip.add_index(url))?;
+            for url in &environment.indexes {
+                pip.add_index(url);
+            }
             pip.write(&format!("pixi/{machine}/locked.txt"), &mut recipe)?;
         }
     }
@@ -131,26 +135,17 @@ impl Package {
     }
 
     /// The name of a conda package, and its URL in the channel of the policy.
-    fn in_allowed_channel(
-        &self,
-        policy: &SoftwarePolicy,
-    ) -> Result<(&str, CondaPackage<'_>), FileError> {
+    fn in_allowed_channel(&self, sources: &Sources) -> Result<(&str, CondaPackage<'_>), FileError> {
         let malformed = || FileError::of(&self.conda, "is not a valid conda package", LOCK_AGAIN);
-        let (directory, file) = self.conda.rsplit_once('/').ok_or_else(malformed)?;
-        let (channel, subdir) = directory.rsplit_once('/').ok_or_else(malformed)?;
-        let channel = sources::channel_url(sources::channel(policy, channel)?);
-        let name = file.rsplitn(3, '-').nth(2).ok_or_else(malformed)?;
-        let file = file.replace("%21", "!").replace("%2B", "+");
-        let is_valid = consists_of(subdir, "-")
-            && consists_of(&file, "._-+!")
-            && self
-                .sha256
-                .as_ref()
-                .is_none_or(|hash| consists_of(hash, ""));
-        if !is_valid {
+        let (name, url) = sources.conda_package(&self.conda).ok_or_else(malformed)?;
+        if self
+            .sha256
+            .as_ref()
+            .is_some_and(|hash| !consists_of(hash, ""))
+        {
             return Err(malformed());
         }
-        let url = format!("{channel}/{subdir}/{file}{}", self.hash_after("#"));
+        let url = url + &self.hash_after("#");
         Ok((
             name,
             CondaPackage {

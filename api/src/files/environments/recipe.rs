@@ -1,6 +1,6 @@
 //! The result of reading a user's file: the inputs of the build job, or an error with its place.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::service::error::Error;
 
@@ -13,10 +13,16 @@ const LISTS: [&str; 2] = ["conda.yml", "requirements.txt"];
 /// The inputs of a build job, by the names that `build.sh` describes.
 #[derive(Default)]
 pub(super) struct Recipe {
+    /// For a file that release 0.2.0 accepted, these must stay as they were: they give its old ID.
     pub(super) files: BTreeMap<String, String>,
+    /// Inputs that are not part of that ID.
+    pub(super) additions: BTreeMap<String, String>,
+    /// The paths on the user's computer, by their names in the build job.
+    pub(super) local: BTreeMap<String, String>,
 }
 
 /// Why a file is refused.
+#[derive(PartialEq)]
 pub(super) struct FileError {
     line: Option<usize>,
     /// The refused text. Without `line`, it is searched in the file.
@@ -30,9 +36,30 @@ impl Recipe {
         self.files.insert(name.into(), content.into());
     }
 
-    /// False for a lock file.
+    /// Adds a line to an input.
+    pub(super) fn append(&mut self, name: &str, line: &str) {
+        self.files
+            .entry(name.into())
+            .or_default()
+            .extend([line, "\n"]);
+    }
+
+    /// Gives jobs a variable. `word` is its value as a shell reads it.
+    pub(super) fn export(&mut self, name: &str, word: &str) -> Result<(), FileError> {
+        if !consists_of(name, "_") || name.starts_with(char::is_numeric) {
+            return Err(FileError::of(
+                name,
+                "is not the name of a variable",
+                "use letters, digits and _",
+            ));
+        }
+        self.append("activation.sh", &format!("export {name}={word}"));
+        Ok(())
+    }
+
+    /// False for a lock file, and for a file that names others.
     pub(super) fn is_list(&self) -> bool {
-        LISTS.iter().any(|name| self.files.contains_key(*name))
+        self.local.is_empty() && LISTS.iter().any(|name| self.files.contains_key(*name))
     }
 
     /// Adds the packages of an app. They are installed last, so they adapt to those of the user.
@@ -49,6 +76,16 @@ impl Recipe {
     pub(super) fn add_conda(&mut self, name: &str, channels: &[String], specs: &[String]) {
         let list = serde_json::json!({ "channels": channels, "dependencies": specs });
         self.add(name, list.to_string());
+    }
+
+    /// Accepts only these versions of Python, also from the image.
+    pub(super) fn require_python(&mut self, channels: &[String], versions: &str) {
+        let project = "[project]\nname = \"job\"\nversion = \"0\"";
+        self.add(
+            "pyproject.toml",
+            format!("{project}\nrequires-python = \"{versions}\"\n"),
+        );
+        self.add_python(channels, versions);
     }
 
     /// Adds what to install if the image has no Python of these versions.
@@ -81,14 +118,14 @@ impl FileError {
     /// The error for a package that is named by a URL or a path.
     pub(super) fn location(value: &str) -> FileError {
         if value.contains("://") && !value.contains("file:") {
-            let hint = "name a released version, or send the code with --upload";
+            let hint = "name a released version, or the relative path of a copy";
             FileError::of(
                 value,
                 "is not from an index or channel that this cluster allows",
                 hint,
             )
         } else {
-            let hint = "name a released version, or remove it and send the code with --upload";
+            let hint = "name a released version, or a relative path without spaces";
             FileError::of(value, "is a path on your computer", hint)
         }
     }
@@ -104,16 +141,20 @@ impl FileError {
         FileError { line, ..self }
     }
 
-    /// Adds the name of the file and the line.
-    pub(super) fn in_file(self, name: &str, text: &str) -> Error {
-        let line = self
-            .line
-            .or_else(|| find_line(text, self.value.as_deref()?));
-        let place = line.map_or_else(|| name.into(), |line| origin(name, text, line));
+    /// Joins errors, each with the name of the file and the line.
+    pub(super) fn in_file(errors: &[FileError], name: &str, text: &str) -> Error {
+        let messages = errors.iter().map(|error| {
+            let line = error
+                .line
+                .or_else(|| find_line(text, error.value.as_deref()?));
+            let place = line.map_or_else(|| name.into(), |line| origin(name, text, line));
+            format!("{place}: {:.500}", error.message)
+        });
+        let hints = BTreeSet::from_iter(errors.iter().map(|error| error.hint.as_str()));
         Error::invalid(
             "content",
-            format!("{place}: {:.500}", self.message),
-            self.hint,
+            Vec::from_iter(messages).join("; "),
+            Vec::from_iter(hints).join("; "),
         )
     }
 }

@@ -2,26 +2,27 @@
 
 use std::collections::BTreeSet;
 
-use model::files::upload::SoftwarePolicy;
-
 use super::recipe::{FileError, Recipe, consists_of};
-use super::sources;
+use super::sources::Sources;
 
 /// uv reads a name with such an end as a path.
 const ARCHIVES: [&str; 6] = [".whl", ".zip", ".tar", ".tgz", ".tar.gz", ".tar.bz2"];
 
 /// Checked requirements, without comments and order.
 pub(super) struct Requirements<'a> {
-    policy: &'a SoftwarePolicy,
+    sources: &'a Sources,
     index: Option<&'a str>,
     extra_indexes: BTreeSet<&'a str>,
     options: Vec<String>,
     allows_prereleases: bool,
     packages: BTreeSet<String>,
+    constraints: BTreeSet<String>,
+    /// The files of `-c` that have begun and not ended. Clients insert them, between two options.
+    open_constraints: usize,
 }
 
-pub(super) fn read(text: &str, policy: &SoftwarePolicy) -> Result<Recipe, FileError> {
-    let mut requirements = Requirements::new(policy);
+pub(super) fn read(text: &str, sources: &Sources) -> Result<Recipe, FileError> {
+    let mut requirements = Requirements::new(sources);
     for (number, line) in logical_lines(text) {
         requirements
             .add_line(&line)
@@ -32,7 +33,7 @@ pub(super) fn read(text: &str, policy: &SoftwarePolicy) -> Result<Recipe, FileEr
     }
     let mut recipe = Recipe::default();
     requirements.write("requirements.txt", &mut recipe)?;
-    recipe.add_python(&policy.conda_channels, ">=3");
+    recipe.add_python(&sources.policy.conda_channels, ">=3");
     Ok(recipe)
 }
 
@@ -57,14 +58,16 @@ pub(super) fn logical_lines(text: &str) -> Vec<(usize, String)> {
 }
 
 impl<'a> Requirements<'a> {
-    pub(super) fn new(policy: &'a SoftwarePolicy) -> Self {
+    pub(super) fn new(sources: &'a Sources) -> Self {
         Requirements {
-            policy,
+            sources,
             index: None,
             extra_indexes: BTreeSet::new(),
             options: Vec::new(),
             allows_prereleases: false,
             packages: BTreeSet::new(),
+            constraints: BTreeSet::new(),
+            open_constraints: 0,
         }
     }
 
@@ -80,12 +83,12 @@ impl<'a> Requirements<'a> {
         }
     }
 
-    /// Adds an index of a lock file.
-    pub(super) fn add_index(&mut self, url: &str) -> Result<(), FileError> {
-        let index = sources::index(self.policy, url)?;
+    /// Adds an index of a lock file, and returns the allowed one.
+    pub(super) fn add_index(&mut self, url: &str) -> &'a str {
+        let index = self.sources.index(url);
         self.index.get_or_insert(index);
         self.extra_indexes.insert(index);
-        Ok(())
+        index
     }
 
     pub(super) fn add_package(&mut self, line: &str) -> Result<(), FileError> {
@@ -94,11 +97,12 @@ impl<'a> Requirements<'a> {
         let (package, marker) =
             requirement.split_at(requirement.find(';').unwrap_or(requirement.len()));
         let is_archive = ARCHIVES.iter().any(|end| package.trim_end().ends_with(end));
-        if package.contains(['/', '\\', '@']) || package.starts_with('.') || is_archive {
-            return Err(FileError::location(requirement));
-        }
         if let Some(option) = requirement.split(' ').find(|word| word.starts_with('-')) {
             return Err(unknown_option(option));
+        }
+        if package.contains(['/', '\\', '@']) || package.starts_with('.') || is_archive {
+            self.add_location("", line);
+            return Ok(());
         }
         let after_name = package
             .trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "._-".contains(c))
@@ -127,8 +131,29 @@ impl<'a> Requirements<'a> {
             }
             checked.extend([" --hash=", hash]);
         }
-        self.packages.insert(checked);
+        self.insert(checked);
         Ok(())
+    }
+
+    /// Adds `PATH[EXTRA]`, `URL` or `NAME @ URL`.
+    fn add_location(&mut self, option: &str, line: &str) {
+        let named = line
+            .split_once('@')
+            .filter(|(name, _)| consists_of(name, " ._-[],"));
+        let location = named
+            .map_or(line, |(_, location)| location)
+            .split([';', '['])
+            .next();
+        self.sources.location(location.unwrap_or_default().trim());
+        self.insert(format!("{option}{line}"));
+    }
+
+    fn insert(&mut self, line: String) {
+        if self.open_constraints > 0 {
+            self.constraints.insert(line);
+        } else {
+            self.packages.insert(line);
+        }
     }
 
     fn add_option(&mut self, line: &str) -> Result<(), FileError> {
@@ -140,10 +165,9 @@ impl<'a> Requirements<'a> {
         let (option, value) = split.unwrap_or((line, ""));
         let value = value.trim_matches([' ', '"', '\'']);
         match option {
-            "-i" | "--index-url" => self.index = Some(sources::index(self.policy, value)?),
+            "-i" | "--index-url" => self.index = Some(self.sources.index(value)),
             "--extra-index-url" => {
-                self.extra_indexes
-                    .insert(sources::index(self.policy, value)?);
+                self.extra_indexes.insert(self.sources.index(value));
             }
             "--no-binary" | "--only-binary" if consists_of(value, ":,._-") => {
                 self.options
@@ -152,9 +176,17 @@ impl<'a> Requirements<'a> {
             "--pre" if value.is_empty() => self.allows_prereleases = true,
             // uv prefers the wheels of a version, and verifies the hashes that are given.
             "--prefer-binary" | "--require-hashes" if value.is_empty() => {}
-            "-e" | "--editable" => return Err(FileError::location(line)),
+            // The site decides which certificates are trusted.
+            "--trusted-host" => {}
+            "-e" | "--editable" => self.add_location("-e ", value),
+            "-f" | "--find-links" => {
+                self.sources.location(value);
+                self.options.push(format!("--find-links {value}"));
+            }
+            "--begin-constraints" => self.open_constraints += 1,
+            "--end-constraints" if self.open_constraints > 0 => self.open_constraints -= 1,
             "-r" | "--requirement" | "-c" | "--constraint" => {
-                let hint = "put all packages into one file, for example with `uv pip compile`";
+                let hint = "submit with a current goctl, or write one file with `uv pip compile`";
                 return Err(FileError::of(
                     line,
                     "names a file that the cluster does not have",
@@ -169,7 +201,7 @@ impl<'a> Requirements<'a> {
     pub(super) fn write(mut self, name: &str, recipe: &mut Recipe) -> Result<(), FileError> {
         let index = self
             .index
-            .map_or_else(|| sources::default_index(self.policy), Ok)?;
+            .map_or_else(|| self.sources.default_index(), Ok)?;
         self.extra_indexes.remove(index);
         let mut lines = vec![format!("--index-url {index}")];
         lines.extend(
@@ -180,6 +212,9 @@ impl<'a> Requirements<'a> {
         lines.extend(self.options);
         lines.extend(self.packages);
         recipe.add(name, lines.join("\n") + "\n");
+        for line in &self.constraints {
+            recipe.append("constraints.txt", line);
+        }
         if self.allows_prereleases {
             recipe.add("prereleases", "allow\n");
         }
@@ -188,7 +223,7 @@ impl<'a> Requirements<'a> {
 }
 
 fn unknown_option(option: &str) -> FileError {
-    let hint = "remove it; --index-url, --extra-index-url, --pre, --no-binary and --only-binary \
-                can each have a line of their own";
+    let hint = "remove it; -r, -c, -e, -f, --index-url, --extra-index-url, --pre, --no-binary and \
+                --only-binary can each have a line of their own";
     FileError::of(option, "is not an option that this cluster allows", hint)
 }

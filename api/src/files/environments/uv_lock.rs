@@ -1,16 +1,16 @@
 //! `uv.lock`. In the build job, `uv export` turns it into versions and hashes, which are installed
 //! from the allowed indexes. The URLs of its files are not used.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use model::files::upload::SoftwarePolicy;
 use toml::{Table, Value};
 
 use super::cost;
 use super::recipe::{FileError, Recipe, consists_of};
 use super::requirements::Requirements;
+use super::sources::Sources;
 
-pub(super) fn read(text: &str, policy: &SoftwarePolicy) -> Result<Recipe, FileError> {
+pub(super) fn read(text: &str, sources: &Sources) -> Result<Recipe, FileError> {
     let mut lock = cost::parse_toml(text)?;
     let python = string(&lock, "requires-python")?.replace(' ', "");
     if !consists_of(&python, ".,<>=!~*") || lock.contains_key("distribution") {
@@ -21,7 +21,8 @@ pub(super) fn read(text: &str, policy: &SoftwarePolicy) -> Result<Recipe, FileEr
         .and_then(|manifest| manifest.get("members")?.as_array());
     let members = members.into_iter().flatten().filter_map(Value::as_str);
     let members = BTreeSet::from_iter(members.map(String::from));
-    let mut indexes = Requirements::new(policy);
+    let mut indexes = Requirements::new(sources);
+    let mut origins = BTreeMap::<String, Vec<&str>>::new();
     let mut project = "[tool.uv.workspace]\n".to_owned();
     let packages = lock.get_mut("package").and_then(Value::as_array_mut);
     for package in packages.ok_or_else(FileError::empty)? {
@@ -31,28 +32,44 @@ pub(super) fn read(text: &str, policy: &SoftwarePolicy) -> Result<Recipe, FileEr
             return Err(malformed("name"));
         }
         match source(package)? {
-            ("registry", url) => indexes.add_index(url)?,
+            ("registry", url) => {
+                let pin = format!("{name}=={}", string(package, "version")?);
+                origins.entry(pin).or_default().push(indexes.add_index(url));
+            }
             ("virtual" | "editable", ".") => {
                 project = format!("[project]\nname = \"{name}\"\nversion = \"0\"\n");
             }
             ("virtual" | "editable", _) if members.contains(name) => {}
-            (_, location) => return Err(FileError::location(location)),
+            (_, location) => {
+                sources.location(location.split('?').next().unwrap_or_default());
+                continue;
+            }
         }
         shorten(package)?;
     }
     let mut recipe = Recipe::default();
     indexes.write("locked.txt", &mut recipe)?;
+    // Two indexes may have different files with one name.
+    for (number, index) in BTreeSet::from_iter(origins.values().flatten())
+        .into_iter()
+        .enumerate()
+    {
+        let pins = origins
+            .iter()
+            .filter(|(_, own)| **own == [*index])
+            .map(|(pin, _)| format!("{pin}\n"));
+        recipe.additions.insert(
+            format!("indexes/{number}"),
+            format!("--index-url {index}\n{}", String::from_iter(pins)),
+        );
+    }
     // Inline values, because the headers of tables would repeat keys of any length.
     let entries = lock
         .into_iter()
         .map(|(key, value)| format!("{} = {value}\n", Value::from(key)));
     recipe.add("project/uv.lock", String::from_iter(entries));
     recipe.add("project/pyproject.toml", project);
-    recipe.add(
-        "pyproject.toml",
-        format!("[project]\nname = \"job\"\nversion = \"0\"\nrequires-python = \"{python}\"\n"),
-    );
-    recipe.add_python(&policy.conda_channels, &python);
+    recipe.require_python(&sources.policy.conda_channels, &python);
     Ok(recipe)
 }
 

@@ -1,5 +1,7 @@
 //! Uploads: files, long lists of entries and environments that the heads store for jobs.
 
+use std::collections::BTreeMap;
+
 use primitives::Network;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -127,6 +129,21 @@ pub struct EnvironmentRequest {
     pub memory_bytes: Option<u64>,
     /// An app whose packages are installed too.
     pub app: Option<String>,
+    /// The texts of those files in its folder that count too: `.python-version`, the `uv.lock` of
+    /// a `pyproject.toml`, and the `pixi.toml` or `pyproject.toml` of a `pixi.lock`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub beside: BTreeMap<String, String>,
+    /// The ID of an upload with the paths that `POST /environments:check` names.
+    pub local_files: Option<String>,
+}
+
+/// Response of `POST /environments:check`.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct EnvironmentCheck {
+    /// The relative paths in the file, by the names that they must have in `local_files`.
+    pub local_paths: BTreeMap<String, String>,
+    /// What is replaced or ignored.
+    pub notes: Vec<String>,
 }
 
 /// The policy for what users bring: uploads, environments and images. Absent fields are reset to

@@ -316,7 +316,7 @@ impl JobRequest {
             constraints: self.constraints.clone(),
             memory_bytes: self.memory_bytes,
             gpus: self.gpus.is_some_and(|count| count > 0),
-            app: None,
+            ..EnvironmentRequest::default()
         }
     }
 

@@ -12,7 +12,7 @@ import httpx
 
 from .._archive import Archive
 from .._concurrency import call_in_thread, for_each_in_tasks
-from .._environment import read_environment
+from .._environment import files_beside, local_files, read_environment
 from .._folder import Folder
 from .._rows import take_long_entries
 from ..errors import ApiError, InputError, UnavailableError
@@ -118,7 +118,26 @@ async def _environment(http: httpx.AsyncClient, request: dict[str, Any], file: P
     body = {field: request[field] for field in BUILD_FIELDS if request.get(field)}
     content = await call_in_thread(lambda: read_environment(Path(file)))
     body.update(name=Path(file).name, content=content, gpus=bool(request.get("gpus")))
+    await _add_local_files(http, Path(file), body)
     return str((await _post(http, "/api/v1/environments", body))["id"])
+
+
+async def _add_local_files(http: httpx.AsyncClient, file: Path, body: dict[str, Any]) -> None:
+    beside = await call_in_thread(lambda: files_beside(file))
+    try:
+        checked = await _post(http, "/api/v1/environments:check", body | {"beside": beside})
+    except ApiError as error:
+        # A head of release 0.2.0.
+        if error.code == "NOT_FOUND":
+            return
+        raise
+    body["beside"] = beside
+    # The cluster must not choose other files of this computer.
+    text = "\n".join([".", body["content"], *beside, *beside.values()])
+    found = checked["local_paths"].items()
+    if paths := {name: path for name, path in found if path in text and not Path(path).anchor}:
+        folder = await call_in_thread(lambda: local_files(file, paths))
+        body["local_files"] = await _send_folder(http, folder)
 
 
 async def _send_folder(http: httpx.AsyncClient, folder: Folder) -> str:
