@@ -125,6 +125,7 @@ pub(crate) fn variables(
     }
     vars.extend(gang::variables(assignment, work));
     vars.extend(compat::variables(assignment));
+    compat::apply_markers(&mut vars, &assignment.spec, image_env);
     vars
 }
 

@@ -84,6 +84,19 @@ pub(crate) fn own_usage() -> ProcessUsage {
     process_usage(&usage)
 }
 
+/// Of all descendants that were awaited: their CPU time in microseconds, and the largest peak.
+pub(crate) fn usage_of_children() -> (u64, u64) {
+    // SAFETY: all bytes zero is a valid structure.
+    let mut usage = unsafe { std::mem::zeroed::<libc::rusage>() };
+    // SAFETY: the result outlives the call.
+    unsafe { libc::getrusage(libc::RUSAGE_CHILDREN, &raw mut usage) };
+    let micros = |time: libc::timeval| (time.tv_sec * 1_000_000 + time.tv_usec).unsigned_abs();
+    (
+        micros(usage.ru_utime) + micros(usage.ru_stime),
+        process_usage(&usage).resident_peak_bytes,
+    )
+}
+
 fn process_usage(usage: &libc::rusage) -> ProcessUsage {
     const BLOCK_BYTES: u64 = 512;
     ProcessUsage {

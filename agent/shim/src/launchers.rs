@@ -18,6 +18,11 @@ use self::options::Options;
 use crate::steps::hosts::Hosts;
 use crate::variables::{is_default, number, variable};
 
+/// Open MPI 5 cannot use the PMI of `srun`, and each task would be a world of its own. With this
+/// variable, which Open MPI 4 ignores, it fails and prints the value.
+pub(crate) const OPEN_MPI_GUARD: (&str, &str) =
+    ("OMPI_MCA_part", "START_OPEN_MPI_WITH_mpirun_NOT_WITH_srun");
+
 /// Executes `file` again. `argv` is the command line of the process that has loaded the library.
 pub(crate) fn start(file: &OsStr, argv: &[OsString]) -> io::Result<u8> {
     let (kind, position) = launcher::find(argv.iter().map(|word| word.as_bytes()))
@@ -61,6 +66,9 @@ fn adapt(command: &mut Command, kind: Launcher, args: &[&str]) -> io::Result<()>
 
 fn mpirun(command: &mut Command, args: &[&str]) {
     let options = Options::before_program(args);
+    if variable(OPEN_MPI_GUARD.0).as_deref() == Some(OPEN_MPI_GUARD.1) {
+        command.env_remove(OPEN_MPI_GUARD.0);
+    }
     // Open MPI refuses to start with lists of both kinds.
     if args.iter().any(|arg| arg.ends_with("_if_include"))
         || names().any(|name| name.ends_with("_if_include"))

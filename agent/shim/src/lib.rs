@@ -53,6 +53,8 @@ pub const SLURM_BASH_ENV: &str = "slurm.bash";
 /// and ends with the job's own `BASH_ENV`.
 pub const SLURM_BASH_ENV_TEXT: &str = r#"
 [[ :$PATH: == *:"${BASH_SOURCE%/*}":* ]] || PATH=${BASH_SOURCE%/*}:$PATH
+[ -z "${GO_SLURM_NTASKS-}" ] || : "${SLURM_NTASKS=$GO_SLURM_NTASKS}"
+[ -z "${GO_SLURM_CPUS_PER_TASK-}" ] || : "${SLURM_CPUS_PER_TASK=$GO_SLURM_CPUS_PER_TASK}"
 if ! declare -F module >/dev/null; then
     for _go_file in /etc/profile.d/{lmod,z00_lmod,modules}.sh "${MODULESHOME-}"/init/bash; do
         [[ ! -r $_go_file ]] || { _go_modules=$_go_file; break; }

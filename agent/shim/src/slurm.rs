@@ -4,6 +4,7 @@ mod layout;
 mod memory;
 mod options;
 mod pattern;
+mod record;
 mod slots;
 pub(crate) mod srun;
 mod step;

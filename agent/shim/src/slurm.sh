@@ -1,6 +1,10 @@
 # shellcheck shell=sh
 # `sh` reads this before the script of a Slurm job. It defines `module` if that is installed.
 
+# Slurm would not set these, so programs must not see them.
+[ -z "${GO_SLURM_NTASKS-}" ] || : "${SLURM_NTASKS=$GO_SLURM_NTASKS}"
+[ -z "${GO_SLURM_CPUS_PER_TASK-}" ] || : "${SLURM_CPUS_PER_TASK=$GO_SLURM_CPUS_PER_TASK}"
+
 if ! command -v module >/dev/null; then
     for _go_modules in "${MODULESHOME-}/init/sh" /etc/profile.d/lmod.sh \
         /etc/profile.d/z00_lmod.sh /etc/profile.d/modules.sh ''; do

@@ -1,7 +1,9 @@
 //! The variables of other schedulers, for jobs that were written for them.
 
+use std::collections::BTreeMap;
+
 use model::jobs::assignment::Assignment;
-use model::jobs::spec::Compat;
+use model::jobs::spec::{Compat, JobSpec};
 
 use crate::gang;
 
@@ -19,6 +21,33 @@ pub(super) fn variables(assignment: &Assignment) -> impl Iterator<Item = (String
         None => Vec::new(),
     };
     vars.into_iter().map(|(name, value)| (name.into(), value))
+}
+
+/// Follows the lists of names that `sbatch` passes as variables.
+pub(super) fn apply_markers(
+    vars: &mut BTreeMap<String, String>,
+    spec: &JobSpec,
+    image_env: &[String],
+) {
+    if let Some(named) = vars.remove("SLURM_OVERRIDES_IMAGE") {
+        for (name, value) in image_env.iter().filter_map(|line| line.split_once('=')) {
+            let is_copied = spec
+                .env
+                .iter()
+                .any(|(own, value)| own == name && vars.get(name) == Some(value));
+            if is_copied && !name.starts_with("SLURM") && named.split(' ').all(|own| own != name) {
+                vars.insert(name.into(), value.into());
+            }
+        }
+    }
+    // The profiles of the shells read these, so scripts keep the values and programs lack them.
+    for name in vars.remove("SLURM_IMPLIED").unwrap_or_default().split(' ') {
+        if name.starts_with("SLURM_")
+            && let Some(value) = vars.remove(name)
+        {
+            vars.insert(format!("GO_{name}"), value);
+        }
+    }
 }
 
 /// In both schedulers, each task of an array has a job id. A gang has only one.

@@ -53,13 +53,20 @@ pub(super) fn add_defaults(
                 Vec::new()
             };
             [nodes, remote_shell(spec), network(assignment)].concat()
-        } else if spec.compat == Some(Compat::Slurm) {
+        } else if spec.compat == Some(Compat::Slurm) || cpus > 1 {
+            // Open MPI would count cores, and a CPU may be a hyperthread.
             let slots = ranks.tasks_on(0, cpus).to_string();
-            vec![
+            [
                 ("OMPI_MCA_orte_set_default_slots", slots.clone()),
                 ("PRTE_MCA_prte_set_default_slots", slots),
-                ("HYDRA_LAUNCHER", "fork".into()),
             ]
+            .into_iter()
+            .chain(
+                spec.compat
+                    .filter(|compat| *compat == Compat::Slurm)
+                    .map(|_| ("HYDRA_LAUNCHER", "fork".into())),
+            )
+            .collect()
         } else {
             return;
         };
@@ -85,7 +92,9 @@ pub(super) fn add_defaults(
     }
     defaults.push(("OMP_NUM_THREADS", cpus.to_string()));
     defaults.retain(|(name, _)| {
-        of_image(name).is_none() && spec.env.iter().all(|(own, _)| own != name)
+        of_image(name).is_none()
+            && spec.attachments().columns.iter().all(|own| own != name)
+            && spec.env.iter().all(|(own, _)| own != name)
     });
     let listed = Vec::from_iter(
         defaults

@@ -61,7 +61,9 @@ pub(crate) fn run(args: &[OsString]) -> io::Result<u8> {
     run_script(&options, "prolog")?;
     let signals = kernel::Signals::block_all()?;
     set_name(NAME_RUNNING)?;
+    let record = super::record::Record::start(&step);
     let exits = client::run(&hosts, parts, output, limits, &signals)?;
+    record.end(&exits, client::exit_code(&exits));
     report_failures(&step, &exits);
     run_script(&options, "epilog")?;
     Ok(client::exit_code(&exits))

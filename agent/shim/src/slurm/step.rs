@@ -18,6 +18,7 @@ use super::options::Options;
 use super::pattern::Symbols;
 use super::slots::Slots;
 use crate::context::Context;
+use crate::launchers::OPEN_MPI_GUARD;
 use crate::launchers::options::asks_for_one_node;
 use crate::steps::hosts::Hosts;
 use crate::steps::output::Output;
@@ -134,8 +135,11 @@ impl Step<'_> {
         };
         let inherited =
             std::env::vars_os().filter(|(name, _)| is_exported(&name.to_string_lossy()));
-        let preload = variable(shim::STEPS_VARIABLE).and_then(|socket| {
-            let list = variable("LD_PRELOAD")?;
+        // A task that starts `mpirun` must lose the guard.
+        let socket =
+            variable(shim::STEPS_VARIABLE).or(variable("GO_API_SOCKET").filter(|_| self.has_pmi()));
+        let preload = socket.and_then(|socket| {
+            let list = variable("LD_PRELOAD").or(self.has_pmi().then(String::new))?;
             let list = if is_exported("LD_PRELOAD") { &list } else { "" };
             let list =
                 launcher::with_library(list.as_bytes(), socket.rsplit_once('/')?.0.as_bytes());
@@ -191,7 +195,10 @@ impl Step<'_> {
                 .get("cpus-per-task")
                 .map(|cpus| ("SLURM_CPUS_PER_TASK", cpus.into())),
         );
-        if is_default("OMP_NUM_THREADS") && request.tasks > shares.len() {
+        if self.has_pmi() {
+            variables.push((OPEN_MPI_GUARD.0, OPEN_MPI_GUARD.1.into()));
+        }
+        if is_default("OMP_NUM_THREADS") && (self.is_exact() || request.tasks > shares.len()) {
             variables.push(("OMP_NUM_THREADS", request.cpus_per_task.to_string()));
         }
         variables.extend(
@@ -286,6 +293,13 @@ impl Step<'_> {
             node_index,
             node: &self.hosts.all[self.slots.shares[node_index].position].name,
         }
+    }
+
+    /// Otherwise, as in Slurm, it may use all CPUs of the job on its nodes.
+    pub(super) fn is_exact(&self) -> bool {
+        ["cpus-per-task", "exact", "exclusive"]
+            .iter()
+            .any(|name| self.options.has(name))
     }
 
     fn is_one_local_task(&self) -> bool {

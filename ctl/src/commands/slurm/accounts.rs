@@ -8,7 +8,7 @@ use super::options::{Options, Support, Syntax, items, refused};
 use crate::error::CliError;
 
 pub(super) const SACCTMGR: Syntax = Syntax {
-    usage: "sacctmgr [OPTIONS] list user|account|association [USER] [format=FIELDS]",
+    usage: "sacctmgr [OPTIONS] list user|account|association|cluster [USER] [format=FIELDS]",
     tables: &[&[(
         Support::Works,
         &["s associations", "n noheader", "p parsable", "P parsable2"],
@@ -59,7 +59,9 @@ pub(super) async fn sacctmgr(context: &Context<'_>, options: &Options) -> Result
         return Err(unsupported());
     };
     let is_known = |prefix: &&str| entity.to_lowercase().starts_with(*prefix);
-    if !["list", "show"].contains(&verb.as_str()) || !["user", "acc", "ass"].iter().any(is_known) {
+    if !["list", "show"].contains(&verb.as_str())
+        || !["user", "acc", "ass", "cluster"].iter().any(is_known)
+    {
         return Err(unsupported());
     }
     let (mut format, mut users) = (DEFAULT_FORMAT, Vec::new());
@@ -71,6 +73,15 @@ pub(super) async fn sacctmgr(context: &Context<'_>, options: &Options) -> Result
             ("" | "name" | "user" | "users", _) => users.push(value),
             _ => return Err(unsupported()),
         }
+    }
+    if is_known(&"cluster") {
+        let format = items(if format == DEFAULT_FORMAT {
+            "Cluster"
+        } else {
+            format
+        });
+        let layout = Layout::of_accounting_command(FIELDS, "", options, &format)?;
+        return layout.print(&[String::new()], context).map(|()| 0);
     }
     print(context, options, &users, format).await
 }

@@ -88,6 +88,17 @@ pub(super) fn variables(
     Ok(variables)
 }
 
+/// The names in the value of `--export`, and those of the user's directories.
+pub(super) fn names(export: &str) -> Vec<String> {
+    let items = split(export);
+    items
+        .iter()
+        .filter_map(|item| item.split('=').next())
+        .chain(DIRECTORIES)
+        .map(String::from)
+        .collect()
+}
+
 /// The variables without what the cluster has set for the job in which this program may run.
 fn outside_of_job(own: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let mut variables = own.clone();

@@ -30,6 +30,8 @@ const NO_HOST_NETWORK: &str = "warning: without the network `host`, srun works, 
 const SIGNAL_SECONDS_DEFAULT: u64 = 60;
 /// The annotation with the notices about a submission, one on each line.
 const NOTICES_ANNOTATION: &str = "slurm.notices";
+/// The annotation with the path of the script, by which scripts find their folder.
+pub(super) const COMMAND_ANNOTATION: &str = "slurm.command";
 /// Values of `--mail-type` for which the cluster sends no mail.
 const OTHER_MAIL_TYPES: [&str; 3] = ["ARRAY_TASKS", "REQUEUE", "STAGE_OUT"];
 
@@ -181,6 +183,18 @@ impl<'a> Draft<'a> {
         let list = self.options.get("export").unwrap_or("ALL");
         let own = &self.context.session.environment.variables;
         let mut variables = export::variables(list, own, &container)?;
+        let named = export::names(list);
+        if let Some(implied) = self.request.env.get_mut(super::resources::IMPLIED) {
+            let is_set = |name: &str| {
+                named.iter().any(|own| own == name)
+                    || self.command == "srun" && name == "SLURM_NTASKS"
+            };
+            *implied = Vec::from_iter(implied.split(' ').filter(|name| !is_set(name))).join(" ");
+        }
+        if container.has_own_image {
+            // Only the node knows the variables of the image.
+            variables.insert("SLURM_OVERRIDES_IMAGE".into(), named.join(" "));
+        }
         variables.append(&mut self.request.env);
         self.request.env = variables;
         let items: Vec<&str> = list.split(',').collect();

@@ -7,6 +7,9 @@ use super::options::Options;
 use super::values::{count, size};
 use crate::error::CliError;
 
+/// Lists the variables that only the shell of the script gets.
+pub(super) const IMPLIED: &str = "SLURM_IMPLIED";
+
 /// What a job requests.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct Resources {
@@ -76,6 +79,7 @@ impl Resources {
         let all_gpus = gpu_count("gpus")?.unwrap_or(gpus.max(1).saturating_mul(nodes));
         let per_gpu = number("ntasks-per-gpu")?.map(|each| each.saturating_mul(all_gpus));
         let fills_nodes = options.has("exclusive") && tasks.or(per_node).or(per_gpu).is_none();
+        let has_tasks = tasks.or(per_node).or(per_gpu).is_some();
         let tasks = tasks.or(per_node.map(|each| each.saturating_mul(nodes)));
         let tasks = tasks.or(per_gpu).unwrap_or(nodes);
         let gpus = match gpu_option {
@@ -109,11 +113,7 @@ impl Resources {
             }
             None => None,
         };
-        variables.extend(
-            options
-                .has("overcommit")
-                .then(|| ("SLURM_OVERCOMMIT", "1".into())),
-        );
+        variables.extend(markers(options, has_tasks, nodes.max(cpus).max(gpus)));
         variables.extend(per_node.map(|each| ("SLURM_NTASKS_PER_NODE", each.to_string())));
         match gpu_option {
             Some(("gpus-per-task", _)) => variables.push((
@@ -174,6 +174,27 @@ impl Resources {
         let variables = variables.chain(gpus.map(|gpus| ("SLURM_GPUS", gpus)));
         (request.env).extend(variables.map(|(name, value)| (name.into(), value)));
     }
+}
+
+/// Variables for the node. `size` is the largest of the numbers of nodes, CPUs and GPUs.
+fn markers(
+    options: &Options,
+    has_tasks: bool,
+    size: u32,
+) -> impl Iterator<Item = (&'static str, String)> {
+    // Slurm would not set these. R and Lightning would use one CPU or GPU because of them.
+    let implied = [
+        (!has_tasks).then_some("SLURM_NTASKS"),
+        (!options.has("cpus-per-task")).then_some("SLURM_CPUS_PER_TASK"),
+    ];
+    let implied = Vec::from_iter(implied.into_iter().flatten()).join(" ");
+    let is_harmful = !implied.is_empty() && (size > 1 || options.has("exclusive"));
+    let overcommit = options
+        .has("overcommit")
+        .then(|| ("SLURM_OVERCOMMIT", "1".into()));
+    overcommit
+        .into_iter()
+        .chain(is_harmful.then_some((IMPLIED, implied)))
 }
 
 /// The size of `8G` or `auto:8G`; `None` for `auto`.

@@ -37,12 +37,20 @@ pub(super) struct Row {
     pub(super) job: Rc<Job>,
     pub(super) tasks: Tasks,
     pub(super) state: JobState,
-    /// True for the step `batch`, which `sacct` shows below its job.
-    pub(super) is_step: bool,
+    pub(super) step: Option<Step>,
     /// The tasks of a gang, if they were read.
     pub(super) ranks: Vec<Rc<Job>>,
     /// The seconds of running and of suspension, if it shows only a part or a sum of attempts.
     pub(super) seconds: Option<(u64, u64)>,
+}
+
+/// The script of a job or an `srun`, which `sacct` shows below the job.
+#[derive(Clone, Debug)]
+pub(super) struct Step {
+    pub(super) id: String,
+    pub(super) name: String,
+    pub(super) nodes: Vec<String>,
+    pub(super) cpus: f64,
 }
 
 impl Row {
@@ -85,10 +93,14 @@ impl Row {
     }
 
     pub(super) fn node_count(&self) -> u64 {
-        self.gang().map_or(1, |gang| gang.count)
+        let of_step = self.step.as_ref().map_or(1, |step| step.nodes.len() as u64);
+        self.gang().map_or(of_step, |gang| gang.count)
     }
 
     pub(super) fn nodes(&self) -> &[String] {
+        if let Some(step) = &self.step {
+            return &step.nodes;
+        }
         match (self.run(), self.gang()) {
             (None, _) => &[],
             (Some(_), Some(gang)) => &gang.hosts,
@@ -123,6 +135,9 @@ impl Row {
 
     /// Requested CPUs on all nodes, rounded up. Whole nodes can differ.
     pub(super) fn cpus(&self) -> f64 {
+        if let Some(step) = &self.step {
+            return step.cpus;
+        }
         if self.ranks.is_empty() {
             return self.job.cpu.ceil() * self.node_count() as f64;
         }

@@ -1,6 +1,7 @@
 //! `sacct`: active and finished jobs.
 
 mod records;
+mod steps;
 
 use std::collections::BTreeSet;
 
@@ -8,6 +9,7 @@ use api_types::jobs::{Job, JobState, Usage};
 use jiff::Timestamp;
 
 use self::records::Filter;
+use self::steps::Steps;
 use super::columns::{Field, Layout, sized};
 use super::context::Context;
 use super::options::{Options, Support, Syntax, items, refused};
@@ -66,9 +68,8 @@ pub(super) const SYNTAX: Syntax = Syntax {
     runs_program: false,
 };
 
-/// Follows the ID of a job in that of the step of its script.
-const BATCH: &str = ".batch";
 const DEFAULT_FORMAT: &str = "JobID,JobName,Partition,Account,AllocCPUS,State,ExitCode";
+const NO_STEPS: &str = "some steps of srun are unknown: the files of their job cannot be read";
 const BRIEF_FORMAT: &str = "JobID,State,ExitCode";
 /// Fields for which the tasks of an array need not be read.
 const OF_ARRAY: &str = "JobID JobIDRaw JobName User Account Partition State";
@@ -81,13 +82,15 @@ const EMPTY: &str = "AdminComment AssocID AveCPU AveCPUFreq AveDiskRead AveDiskW
     SystemCPU UserCPU";
 
 const FIELDS: &[Field<Row>] = &[
-    sized("", "JobID", -12, |row, _| row.id() + step_suffix(row)),
+    sized("", "JobID", -12, |row, _| row.id() + &step_suffix(row)),
     sized("", "JobIDRaw", -12, |row, _| {
-        row.number().to_string() + step_suffix(row)
+        row.number().to_string() + &step_suffix(row)
     }),
-    sized("", "JobName", 10, |row, _| match row.is_step {
-        true => "batch".into(),
-        false => row.job.name.clone(),
+    sized("", "JobName", 10, |row, _| {
+        row.step
+            .as_ref()
+            .map_or(&row.job.name, |step| &step.name)
+            .clone()
     }),
     sized("", "User", 9, |row, _| of_job(row, &row.job.owner)),
     sized("", "UID", 6, |row, context| {
@@ -169,10 +172,10 @@ const FIELDS: &[Field<Row>] = &[
         used(row, context, |usage| usage.memory_peak_bytes)
     }),
     sized("", "MaxDiskRead", 12, |row, context| {
-        used(row, context, |usage| usage.io_read_bytes)
+        of_script(row, context, |usage| usage.io_read_bytes)
     }),
     sized("", "MaxDiskWrite", 12, |row, context| {
-        used(row, context, |usage| usage.io_written_bytes)
+        of_script(row, context, |usage| usage.io_written_bytes)
     }),
     sized("", "WorkDir", 20, |row, _| {
         of_job(row, row.job.workdir.as_deref().unwrap_or_default())
@@ -185,26 +188,40 @@ const FIELDS: &[Field<Row>] = &[
     }),
 ];
 
-fn step_suffix(row: &Row) -> &'static str {
-    if row.is_step { BATCH } else { "" }
+fn step_suffix(row: &Row) -> String {
+    row.step
+        .as_ref()
+        .map_or_else(String::new, |step| format!(".{}", step.id))
 }
 
 /// A value that a job has and its step has not.
 fn of_job(row: &Row, value: &str) -> String {
-    if row.is_step { "" } else { value }.into()
+    if row.step.is_some() { "" } else { value }.into()
 }
 
 /// A measured size. As in Slurm, only the step has it.
 fn used(row: &Row, context: &Context<'_>, bytes: fn(&Usage) -> u64) -> String {
     let usage = row.run().and_then(|job| job.usage.as_ref());
-    let usage = usage.filter(|_| row.is_step);
+    let usage = usage.filter(|_| row.step.is_some());
     usage.map_or_else(String::new, |usage| {
         context.units.get().measured(bytes(usage))
     })
 }
 
+/// A size that is measured only for the whole job.
+fn of_script(row: &Row, context: &Context<'_>, bytes: fn(&Usage) -> u64) -> String {
+    if step_suffix(row) == ".batch" {
+        used(row, context, bytes)
+    } else {
+        String::new()
+    }
+}
+
 fn waited(row: &Row) -> String {
-    let times = row.eligible().zip(row.started()).filter(|_| !row.is_step);
+    let times = row
+        .eligible()
+        .zip(row.started())
+        .filter(|_| row.step.is_none());
     let seconds = times.map(|(from, to)| to.duration_since(from).as_secs().try_into().unwrap_or(0));
     seconds.map(long_duration).unwrap_or_default()
 }
@@ -221,7 +238,7 @@ fn cpu_seconds(row: &Row, context: &Context<'_>) -> u64 {
 fn state_name(row: &Row, context: &Context<'_>) -> String {
     let by = row.job.cancel.as_ref().and_then(|it| it.by.as_deref());
     match (row.state, by.and_then(|by| context.uid(by))) {
-        (JobState::Cancelled, Some(uid)) if !row.is_step => format!("CANCELLED by {uid}"),
+        (JobState::Cancelled, Some(uid)) if row.step.is_none() => format!("CANCELLED by {uid}"),
         // The accounting of Slurm does not know COMPLETING.
         (JobState::Stopping, _) => "RUNNING".into(),
         _ => state::names(row.state).0.into(),
@@ -235,15 +252,29 @@ pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, 
         return write_stdout(text.as_bytes()).map(|()| 0);
     }
     let default = context.session.environment.get("SACCT_FORMAT");
-    let format = match options.list("format") {
+    let mut format = match options.list("format") {
         format if !format.is_empty() => format,
         _ if options.has("brief") => items(BRIEF_FORMAT),
         _ => items(default.unwrap_or(DEFAULT_FORMAT)),
     };
+    // Snakemake asks in this way, and looks for `12_3` among the raw IDs.
+    if format == ["JobIdRaw", "State"]
+        && ["name", "cluster", "allocations"]
+            .iter()
+            .all(|name| options.has(name))
+    {
+        format[0] = "JobID";
+    }
     let layout = Layout::of_accounting_command(FIELDS, EMPTY, options, &format)?;
-    let ids = options.list("jobs");
-    ids.iter().copied().try_for_each(check_step)?;
-    let whole = select::targets(ids.iter().copied().filter(|id| !id.ends_with(BATCH)))?;
+    let mut named = Vec::new();
+    for id in options.list("jobs") {
+        let (job, step) = id.split_at(id.find('.').unwrap_or(id.len()));
+        named.extend(
+            select::targets([job].into_iter())?
+                .into_iter()
+                .map(|target| (target, step)),
+        );
+    }
     let stored = options.has("noconvert").then_some(Units::Stored);
     context.units.set(
         options
@@ -264,19 +295,35 @@ pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, 
             .filter_map(|job| job.array.as_ref()?.max_running.map(|_| job.id)),
     );
     let has_steps = !options.has("allocations");
-    let shows_all_jobs = !has_steps || whole.len() == ids.len();
-    let with_step = |row: Row| {
+    let mut steps = Steps::default();
+    if has_steps && (options.has("jobs") || options.has("name")) {
+        steps = Box::pin(Steps::read(context, &jobs, &selection)).await;
+    }
+    if steps.is_incomplete {
+        if named.iter().any(|(_, step)| !["", ".batch"].contains(step)) {
+            return Err(CliError::failed(NO_STEPS).hint("name the job without a step"));
+        }
+        super::print_notice("sacct", NO_STEPS);
+    }
+    let shows_all = !has_steps || named.iter().all(|(_, step)| step.is_empty());
+    let is_shown = |row: &Row| {
+        shows_all
+            || named.iter().any(|(target, step)| {
+                is_named(row, target) && (step.is_empty() || *step == step_suffix(row))
+            })
+    };
+    let with_steps = |row: Row| {
         let has_run = row.node().is_some() && !matches!(row.tasks, Tasks::Many(_));
-        let step = (has_run && has_steps).then(|| Row {
-            is_step: true,
-            ..row.clone()
-        });
-        let shows_job = shows_all_jobs || whole.iter().any(|target| is_named(&row, target));
-        [shows_job.then_some(row), step]
+        let steps = (has_run && has_steps).then(|| steps.rows(&row, context.now.timestamp()));
+        [row].into_iter().chain(steps.into_iter().flatten())
     };
     let lines = |row: Row| {
         let records = filter.select(&row, throttled.contains(&row.job.id), context)?;
-        Ok(records.into_iter().flat_map(with_step).flatten().collect())
+        Ok(records
+            .into_iter()
+            .flat_map(with_steps)
+            .filter(is_shown)
+            .collect())
     };
     selection.print(context, jobs, layout, lines).await?;
     Ok(0)
@@ -326,17 +373,6 @@ fn selection<'a>(
         || selection.until.is_some()
         || !filter.nodes.is_empty();
     Ok((selection, filter))
-}
-
-/// Refuses a step of `srun`. It may have run, so an empty list would be as wrong as its job.
-fn check_step(id: &str) -> Result<(), CliError> {
-    match id.split_once('.') {
-        Some((job, step)) if step == "extern" || step.parse::<u32>().is_ok() => Err(refused(
-            &format!("the step {id}"),
-            &format!("only jobs and their scripts have records: use -j {job} or -j {job}{BATCH}"),
-        )),
-        Some(_) | None => Ok(()),
-    }
 }
 
 /// Whether a target names the job or the task of a row.

@@ -47,6 +47,16 @@ and the script goes on",
         );
     }
     set_streams(&mut draft, &options, &context.me.user.name)?;
+    if let Some(path) = options
+        .args
+        .first()
+        .and_then(|path| std::path::absolute(path).ok())
+    {
+        draft
+            .request
+            .annotations
+            .insert(job::COMMAND_ANNOTATION.into(), path.display().to_string());
+    }
     draft.request.script = Some(script);
     draft.request.args = options.args.iter().skip(1).cloned().collect();
     let request = draft.finish().await?;

@@ -170,6 +170,8 @@ fn job(context: &Context<'_>, row: &Row, spec: Option<&JobRequest>) -> Vec<Strin
         line("Comment=k"),
     ];
     if let Some(spec) = spec {
+        let command = spec.annotations.get(super::job::COMMAND_ANNOTATION);
+        lines.extend(command.map(|path| format!("Command={path}")));
         lines.extend(files(row, spec));
     }
     lines

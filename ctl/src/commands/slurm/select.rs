@@ -283,16 +283,14 @@ impl<'a> Selection<'a> {
             job: job.clone(),
             tasks,
             state,
-            is_step: false,
+            step: None,
             ranks: Vec::new(),
             seconds: None,
         };
         let Some(array) = job.array.as_ref().filter(|array| !array.is_gang) else {
             return vec![row(Tasks::None, job.state)];
         };
-        let targets = self.targets.iter().filter(|target| target.job == job.id);
-        let lists: Option<Vec<&str>> = targets.map(|target| target.tasks.as_deref()).collect();
-        let only = lists.filter(|it| !it.is_empty()).map(|it| it.join(","));
+        let only = self.named_tasks(job);
         let mut rows = Vec::new();
         for group in (array.states.iter()).filter(|group| self.states.contains(&group.state)) {
             let tasks = self.tasks(job, group, only.as_deref()).into_iter();
@@ -301,6 +299,15 @@ impl<'a> Selection<'a> {
         rows.sort_by(|a, b| a.tasks.cmp(&b.tasks));
         rows.dedup_by(|a, b| a.tasks == b.tasks);
         rows
+    }
+
+    /// `None` if all tasks of the job are selected.
+    pub(super) fn named_tasks(&self, job: &Job) -> Option<String> {
+        let targets = self.targets.iter().filter(|target| target.job == job.id);
+        let lists: Option<Vec<&str>> = targets.map(|target| target.tasks.as_deref()).collect();
+        lists
+            .filter(|lists| !lists.is_empty())
+            .map(|lists| lists.join(","))
     }
 
     /// The tasks of one group, or those of them that are in `only`.
