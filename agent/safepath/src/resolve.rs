@@ -59,7 +59,7 @@ impl AsFd for ResolvedDir {
 /// component of `sub` that failed; [`PathError::System`] if `root` cannot be opened.
 pub fn resolve(root: &Path, sub: &str, ids: &Credentials) -> Result<ResolvedDir, PathError> {
     let path = RelativePath::parse(sub.as_bytes())?;
-    let root = open_root(root)?;
+    let root = open_root_for(root, ids)?;
     let fd = as_user(ids, || find(root.as_fd(), path))??;
     let path = path.truncated();
     Ok(ResolvedDir { fd, path })
@@ -73,6 +73,19 @@ fn find(root: BorrowedFd<'_>, path: RelativePath<'_>) -> Result<OwnedFd, PathErr
     open_beneath(found.as_fd(), b".", O_PATH_DIRECTORY_FLAGS, mount_crossing)
         .map_err(|errno| map_errno("search", path.bytes(), errno, mount_crossing))?;
     Ok(found)
+}
+
+/// Like [`open_root`]. A file server that squashes root may admit only the user.
+pub(crate) fn open_root_for(root: &Path, ids: &Credentials) -> Result<OwnedFd, PathError> {
+    match open_root(root) {
+        Err(PathError::System { source, .. })
+            if source.kind() == std::io::ErrorKind::PermissionDenied =>
+        {
+            // Only the ids for files change, so the user's links are still refused.
+            as_user(ids, || open_root(root))?
+        }
+        opened => opened,
+    }
 }
 
 /// Opens a directory that the daemon or the administrator chose.

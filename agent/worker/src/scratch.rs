@@ -19,14 +19,14 @@ use nix::sys::stat::{major, minor};
 use nix::sys::statvfs::statvfs;
 
 /// Inode tables and the reserve of ext4 take at most this part of the size, and this much more.
-const OVERHEAD_DIVISOR: u64 = 25;
+const OVERHEAD_DIVISOR: u64 = 11;
 const OVERHEAD_BYTES: u64 = 2 << 20;
 /// Space with less free than this counts as full.
 const FULL_BYTES: u64 = 1 << 20;
 /// The job's directory in the file system, which keeps `lost+found` out of its sight.
 const DIRECTORY: &str = "tmp";
-/// Nothing in it has to survive a crash.
-const MKFS: &str = "mkfs.ext4 -q -F -m 0 -T default -O ^has_journal,^resize_inode \
+/// Nothing in it has to survive a crash. Each block has an inode, so that small files fit.
+const MKFS: &str = "mkfs.ext4 -q -F -m 0 -T default -i 4096 -O ^has_journal,^resize_inode \
     -E nodiscard,lazy_itable_init=1";
 const MOUNT: &str = "mount -t ext4 -o loop,nosuid,nodev,noatime,nobarrier,noinit_itable";
 
@@ -75,11 +75,13 @@ impl Scratch {
         }
     }
 
-    pub(crate) fn is_full(&self, attempt: AttemptId) -> bool {
-        statvfs(&self.directory(attempt)).is_ok_and(|space| {
-            space.files_available() == 0
-                || space.blocks_available() * space.fragment_size() < FULL_BYTES
-        })
+    /// What the space has run out of, as the end of a sentence.
+    pub(crate) fn shortage(&self, attempt: AttemptId) -> Option<&'static str> {
+        let space = statvfs(&self.directory(attempt)).ok()?;
+        let is_full = space.blocks_available() * space.fragment_size() < FULL_BYTES;
+        let of_files =
+            (space.files_available() == 0).then_some("had too many files: one for each 4K");
+        is_full.then_some("was full").or(of_files)
     }
 
     /// Returns when the disk has the space again. Succeeds if it does not exist.

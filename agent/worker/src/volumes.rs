@@ -226,7 +226,12 @@ fn mount_one(
         reason: format!("volume at {}: {error}", mount.mount_path),
     };
     let root = Path::new(&mount.host_path);
-    if !root.is_dir() {
+    let is_closed = |error: std::io::Error| error.kind() == std::io::ErrorKind::PermissionDenied;
+    if !root.metadata().map_or_else(is_closed, |root| root.is_dir()) {
+        tracing::warn!(
+            path = mount.host_path,
+            "the directory of a volume does not exist"
+        );
         let reason = format!(
             "volume at {}: the directory does not exist on this node",
             mount.mount_path

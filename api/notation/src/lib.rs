@@ -3,6 +3,7 @@
 
 mod client;
 pub mod counts;
+pub mod cron;
 pub mod declaration;
 pub mod efficiency;
 pub mod failures;

@@ -138,7 +138,7 @@ pub(crate) fn for_browser(headers: &mut HeaderMap, origin: &str, is_upgrade: boo
     for cookie in cookies {
         headers.append(header::SET_COOKIE, cookie);
     }
-    if let Some(location) = text(headers, "location").and_then(|url| with_scheme_of(origin, url)) {
+    if let Some(location) = text(headers, "location").and_then(|url| with_origin(origin, url)) {
         headers.insert(header::LOCATION, location);
     }
     for (name, value) in [
@@ -159,13 +159,18 @@ pub(crate) fn for_browser(headers: &mut HeaderMap, origin: &str, is_upgrade: boo
     );
 }
 
-/// Corrects the redirect of an app that ignores `X-Forwarded-Proto`.
-fn with_scheme_of(origin: &str, url: &str) -> Option<HeaderValue> {
-    let path = url
-        .strip_prefix("http://")?
-        .strip_prefix(origin.strip_prefix("https://")?)?
-        .strip_prefix('/')?;
-    format!("{origin}/{path}").try_into().ok()
+/// Corrects the redirect of an app that ignores `X-Forwarded-Proto`, or names its own address.
+fn with_origin(origin: &str, url: &str) -> Option<HeaderValue> {
+    let (authority, path) = url.strip_prefix("http://")?.split_once('/')?;
+    let host = authority
+        .rsplit_once(':')
+        .map_or(authority, |(host, _)| host);
+    let is_own = authority == origin.strip_prefix("https://")?
+        || ["127.0.0.1", "0.0.0.0", "localhost", "[::1]"].contains(&host);
+    format!("{origin}/{path}")
+        .try_into()
+        .ok()
+        .filter(|_| is_own)
 }
 
 /// A `Set-Cookie` header without its domain; `None` if it would replace a cookie of the proxy.
@@ -177,7 +182,22 @@ fn host_only(cookie: &HeaderValue) -> Option<HeaderValue> {
 }
 
 fn remove_hop_by_hop(headers: &mut HeaderMap, is_upgrade: bool) {
-    for name in HOP_BY_HOP {
+    let lists = headers
+        .get_all(header::CONNECTION)
+        .iter()
+        .filter_map(|list| list.to_str().ok());
+    let named = Vec::from_iter(
+        lists
+            .flat_map(|list| list.split(','))
+            .map(|name| name.trim().to_ascii_lowercase()),
+    );
+    // The length says where the body ends.
+    for name in named
+        .iter()
+        .map(String::as_str)
+        .filter(|name| *name != "content-length")
+        .chain(HOP_BY_HOP)
+    {
         headers.remove(name);
     }
     if is_upgrade {
@@ -210,4 +230,25 @@ fn name_of(pair: &[u8]) -> &[u8] {
 
 fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn response_names_neither_its_connection_nor_its_local_address() {
+        let pairs = [
+            ("connection", "close, X-Own"),
+            ("x-own", "1"),
+            ("location", "http://127.0.0.1:8888/lab?a"),
+        ];
+        let mut headers = HeaderMap::new();
+        for (name, value) in pairs {
+            headers.insert(name, HeaderValue::from_static(value));
+        }
+        for_browser(&mut headers, "https://7.apps.lab", false);
+        assert!(!headers.contains_key("x-own"));
+        assert_eq!(headers["location"], "https://7.apps.lab/lab?a");
+    }
 }

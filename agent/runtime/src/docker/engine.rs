@@ -49,6 +49,7 @@ const DOCKER_HUB: &str = "https://index.docker.io/v1/";
 #[derive(Clone)]
 pub(super) struct Engine {
     docker: Docker,
+    omits_version: Arc<std::sync::atomic::AtomicBool>,
     timeouts: Timeouts,
     /// See [`super::pull_progress::Layers`].
     pub(super) pull_changes: Arc<AtomicUsize>,
@@ -98,14 +99,22 @@ impl Engine {
         let docker =
             Docker::connect_with_unix(socket, CLIENT_TIMEOUT_SECONDS, bollard::API_DEFAULT_VERSION)
                 .map_err(|error| api_error(call, &error).into_runtime_error(call))?;
-        let docker = with_timeout(call, timeouts.call, compatibility::negotiate(docker))
-            .await
-            .map_err(|error| error.into_runtime_error(call))?;
+        let (docker, omits_version) =
+            with_timeout(call, timeouts.call, compatibility::negotiate(docker))
+                .await
+                .map_err(|error| error.into_runtime_error(call))?;
         Ok(Engine {
             docker,
+            omits_version,
             timeouts,
             pull_changes: Arc::default(),
         })
+    }
+
+    /// Adapts to an engine that was upgraded. The next call reports any failure.
+    pub(super) async fn check_version(&self) {
+        let checked = compatibility::check_version(&self.docker, &self.omits_version);
+        let _ = tokio::time::timeout(std::time::Duration::from_secs(1), checked).await;
     }
 
     /// Version and configuration of the engine, and the size of its host.

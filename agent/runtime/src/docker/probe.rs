@@ -32,6 +32,7 @@ impl DockerRuntime {
     /// Checks that the engine can run attempts.
     pub(super) async fn probe_engine(&self) -> Result<(), RuntimeError> {
         let _only_probe = self.probe_lock.lock().await;
+        self.engine.check_version().await;
         let started_at = Instant::now();
         let outcome = self.probe_within(self.probe_deadline.current()).await;
         self.probe_deadline.record(started_at.elapsed(), &outcome);

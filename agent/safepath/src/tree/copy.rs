@@ -31,7 +31,7 @@ use crate::openat::{
     MountCrossing, O_PATH_DIRECTORY_FLAGS, O_PATH_FLAGS, READ_DIR_FLAGS, link_error, locate_error,
     map_errno, open_beneath, open_with_error, reopen,
 };
-use crate::resolve::open_root;
+use crate::resolve::open_root_for;
 use crate::walk::{WalkEntry, WalkEvent, walk};
 
 const MOUNT_CROSSING: MountCrossing = MountCrossing::AnyMount;
@@ -59,7 +59,7 @@ impl Root {
     /// # Errors
     /// [`PathError::UnsuitableDirectory`] if the path is not absolute; [`PathError::System`].
     pub fn open_configured(dir: &Path, ids: Credentials) -> Result<Root, PathError> {
-        let dir = open_root(dir)?;
+        let dir = open_root_for(dir, &ids)?;
         Ok(Root {
             dir,
             ids,

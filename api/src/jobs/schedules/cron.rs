@@ -70,6 +70,9 @@ fn parse(text: &str) -> Result<Cron, Error> {
             parser.parse(&alone.join(" ")).is_err()
         });
         invalid(match wrong {
+            Some(index) if fields[index].starts_with("0/") => {
+                format!("write `*{}` for `{}`", &fields[index][1..], fields[index])
+            }
             Some(index) => format!("`{}` is not a valid {}", fields[index], FIELDS[index]),
             None => error.to_string(),
         })

@@ -92,7 +92,10 @@ fn row(session: &Session, schedule: &Schedule) -> Markup {
                 @if let Some(at) = &schedule.next_run_at { (ui::time(at, &session.zone)) }
                 @else { (ui::badge(Tone::Warn, "paused")) }
             }
-            td { code { (schedule.cron) } " " (schedule.time_zone) }
+            td {
+                code { (schedule.cron) } " " (schedule.time_zone)
+                @if let Some(text) = notation::cron::warning(&schedule.cron) { p .muted { (text) } }
+            }
             td { (schedule.template) }
             td { div .row {
                 (ui::post(&action(verb), html! { button { (label) } }))

@@ -1,6 +1,8 @@
 //! What differs between the versions and the image stores of the engine.
 
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bollard::Docker;
 use bollard::errors::Error;
@@ -19,19 +21,38 @@ const CONTAINERD_DATABASE: &str = "io.containerd.metadata.v1.bolt/meta.db";
 
 /// Negotiates the API version, which each request then names. An engine that no longer has that
 /// version gets requests without one, and responds in its newest format.
-pub(super) async fn negotiate(docker: Docker) -> Result<Docker, Error> {
-    let docker = docker.negotiate_version().await?;
+pub(super) async fn negotiate(docker: Docker) -> Result<(Docker, Arc<AtomicBool>), Error> {
+    let omits_version = Arc::default();
+    let docker = with_optional_version(
+        docker.negotiate_version().await?,
+        Arc::clone(&omits_version),
+    );
+    check_version(&docker, &omits_version).await?;
+    Ok((docker, omits_version))
+}
+
+/// An upgrade of the engine can drop the version at any time.
+pub(super) async fn check_version(
+    docker: &Docker,
+    omits_version: &AtomicBool,
+) -> Result<(), Error> {
     match docker.ping().await {
         Err(Error::DockerResponseServerError {
             status_code: 400, ..
-        }) => Ok(without_version(docker)),
-        result => result.map(|_| docker),
+        }) => {
+            omits_version.store(true, Ordering::Relaxed);
+            Ok(())
+        }
+        result => result.map(drop),
     }
 }
 
-fn without_version(docker: Docker) -> Docker {
+fn with_optional_version(docker: Docker, omits_version: Arc<AtomicBool>) -> Docker {
     let prefix = format!("/v{}", docker.client_version());
     docker.with_request_modifier(move |mut request| {
+        if !omits_version.load(Ordering::Relaxed) {
+            return request;
+        }
         let mut parts = request.uri().clone().into_parts();
         let path = parts.path_and_query.take();
         parts.path_and_query =
@@ -128,14 +149,18 @@ mod tests {
 
     use super::*;
 
-    /// The path of a request after the negotiation with an engine that has only this version.
-    async fn path_for(version: &'static str) -> String {
+    /// The path of a request after the negotiation with an engine that has only the first
+    /// version, and later only the second.
+    async fn path_for(first: &'static str, later: &'static str) -> String {
         let dir = tempfile::tempdir().unwrap();
         let socket = dir.path().join("engine.sock");
         let listener = UnixListener::bind(&socket).unwrap();
-        // Serves the version and two pings, whose response is their path.
+        // Serves the version and three pings, whose response is their path.
         let engine = std::thread::spawn(move || {
-            for mut connection in listener.incoming().flatten().take(3) {
+            for (version, mut connection) in [first, first, later, later]
+                .into_iter()
+                .zip(listener.incoming().flatten())
+            {
                 let lines = BufReader::new(&connection).lines().map_while(Result::ok);
                 let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
                 let path = head[0].split(' ').nth(1).unwrap();
@@ -155,14 +180,17 @@ mod tests {
         });
         let socket = socket.to_str().unwrap();
         let docker = Docker::connect_with_unix(socket, 60, bollard::API_DEFAULT_VERSION).unwrap();
-        let path = negotiate(docker).await.unwrap().ping().await.unwrap();
+        let (docker, omits_version) = negotiate(docker).await.unwrap();
+        check_version(&docker, &omits_version).await.unwrap();
+        let path = docker.ping().await.unwrap();
         engine.join().unwrap();
         path
     }
 
     #[tokio::test]
     async fn requests_name_only_a_version_that_the_engine_has() {
-        assert_eq!(path_for("1.41").await, "/v1.41/_ping");
-        assert_eq!(path_for("1.999").await, "/_ping");
+        assert_eq!(path_for("1.41", "1.41").await, "/v1.41/_ping");
+        assert_eq!(path_for("1.999", "1.999").await, "/_ping");
+        assert_eq!(path_for("1.41", "1.44").await, "/_ping");
     }
 }

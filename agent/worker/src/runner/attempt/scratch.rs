@@ -20,14 +20,16 @@ impl AttemptRunner {
     /// Says in the message of a failed attempt if the space was full.
     pub(super) async fn remove_scratch(&self, result: &mut AttemptOutcome) {
         let attempt = self.attempt_ref.attempt;
-        let was_full = self.with_scratch(move |scratch| {
-            let is_full = scratch.is_full(attempt);
-            scratch.remove(attempt).map(|()| is_full)
+        let shortage = self.with_scratch(move |scratch| {
+            let shortage = scratch.shortage(attempt);
+            scratch.remove(attempt).map(|()| shortage)
         });
-        match was_full.await {
-            Ok(true) if result.outcome != Outcome::Succeeded => {
+        match shortage.await {
+            Ok(Some(shortage)) if result.outcome != Outcome::Succeeded => {
                 let size = self.assignment.spec.resources.scratch;
-                result.add_note(&format!("its scratch space of {size} was full (--scratch)"));
+                result.add_note(&format!(
+                    "its scratch space of {size} {shortage} (--scratch)"
+                ));
             }
             Ok(_) => {}
             Err(error) => tracing::error!(%attempt, %error, "cannot remove scratch space"),
