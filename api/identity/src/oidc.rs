@@ -6,17 +6,17 @@
 mod claims;
 mod http;
 mod settings;
+mod token;
 
 use openidconnect::core::{
     CoreAuthenticationFlow, CoreClient, CoreClientAuthMethod, CoreErrorResponseType,
-    CoreGenderClaim, CoreJweContentEncryptionAlgorithm, CoreJwsSigningAlgorithm,
-    CoreProviderMetadata, CoreTokenResponse,
+    CoreJwsSigningAlgorithm, CoreProviderMetadata,
 };
 use openidconnect::{
-    AdditionalClaims, AuthType, AuthenticationContextClass, AuthorizationCode, ClientId,
+    AsyncHttpClient, AuthType, AuthenticationContextClass, AuthorizationCode, ClientId,
     ClientSecret, CsrfToken, EndpointMaybeSet, EndpointNotSet, EndpointSet, Nonce,
     OAuth2TokenResponse, PkceCodeChallenge, PkceCodeVerifier, RedirectUrl, RequestTokenError,
-    Scope, TokenResponse, UserInfoClaims,
+    Scope,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -24,6 +24,7 @@ use serde_json::{Map, Value};
 pub use self::claims::Person;
 use self::http::Http;
 pub use self::settings::{ClaimNames, OidcSettings};
+use self::token::Signed;
 use crate::{IdentityError, Secret};
 
 /// The limit of the standard.
@@ -38,12 +39,6 @@ type Client = CoreClient<
     EndpointNotSet,
     EndpointMaybeSet,
     EndpointMaybeSet,
->;
-type IdToken = openidconnect::IdToken<
-    OtherClaims,
-    CoreGenderClaim,
-    CoreJweContentEncryptionAlgorithm,
-    CoreJwsSigningAlgorithm,
 >;
 
 /// The client of an OpenID provider.
@@ -63,15 +58,6 @@ pub struct Flow {
     verifier: PkceCodeVerifier,
     redirect: RedirectUrl,
 }
-
-/// The claims that the standard does not define.
-#[derive(Debug, Serialize, Deserialize)]
-struct OtherClaims {
-    #[serde(flatten)]
-    claims: Map<String, Value>,
-}
-
-impl AdditionalClaims for OtherClaims {}
 
 impl Oidc {
     /// Creates the client, and contacts no server. Without a secret, it is a public client.
@@ -93,7 +79,7 @@ impl Oidc {
     pub async fn begin(&self, redirect: String) -> Result<(String, Flow), IdentityError> {
         let redirect =
             RedirectUrl::new(redirect).map_err(|error| failed("redirect URL", &error))?;
-        let client = self.discover(redirect.clone()).await?;
+        let (client, _) = self.discover(redirect.clone()).await?;
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
         let scopes = self
             .settings
@@ -149,26 +135,40 @@ impl Oidc {
     /// [`IdentityError::InvalidEntry`] if the person is not admitted, and
     /// [`IdentityError::Unavailable`] for every response that cannot be verified.
     pub async fn finish(&self, flow: Flow, code: String) -> Result<Person<'_>, IdentityError> {
-        let client = self.discover(flow.redirect).await?;
+        let (client, provider) = self.discover(flow.redirect).await?;
+        let http = http::WithoutIdToken::new(&self.http);
         let exchange = client
             .exchange_code(AuthorizationCode::new(code))
             .map_err(|error| failed("discovery", &error))?;
         let tokens = exchange
             .set_pkce_verifier(flow.verifier)
-            .request_async(&self.http)
+            .request_async(&http)
             .await
             .map_err(|error| match &error {
                 RequestTokenError::ServerResponse(response)
                     if *response.error() == CoreErrorResponseType::InvalidGrant =>
                 {
+                    let reason = failed("token request", &error);
+                    tracing::info!(%reason, "the OpenID provider has rejected a code");
                     IdentityError::InvalidCredentials
                 }
                 _ => failed("token request", &error),
             })?;
-        let verified = id_token(&tokens)?
+        let token = http
+            .id_token
+            .get()
+            .ok_or_else(|| IdentityError::unavailable("it has sent no ID token"))?;
+        let allowed = provider.id_token_signing_alg_values_supported();
+        let signed = Signed::verify(token, allowed, &provider, self.secret.as_ref());
+        let signed = signed
+            .ok_or_else(|| IdentityError::unavailable("ID token: its signature is invalid"))?;
+        let verified = signed
+            .as_id_token()
+            .map_err(|error| failed("ID token", &error))?
             .into_claims(
                 &client
                     .id_token_verifier()
+                    .insecure_disable_signature_check()
                     .set_other_audience_verifier_fn(|_| true),
                 &flow.nonce,
             )
@@ -189,31 +189,81 @@ impl Oidc {
                 "ID token: it was issued to another client",
             ));
         }
-        if self.settings.directory.is_some()
-            && let Ok(person) = Person::new(subject.to_string(), to_map(&verified), &self.settings)
-            && person.login().is_ok()
-        {
-            return Ok(person);
-        }
-        // Providers differ in which claims they put where. The ID token takes precedence.
-        let mut claims = Map::new();
-        if let Ok(request) = client.user_info(tokens.access_token().clone(), Some(subject.clone()))
-        {
-            let info: UserInfoClaims<OtherClaims, CoreGenderClaim> = request
-                .request_async(&self.http)
-                .await
-                .map_err(|error| failed("user info", &error))?;
-            claims = to_map(&info);
-        }
-        claims.extend(to_map(&verified));
-        Person::new(subject.to_string(), claims, &self.settings)
+        self.person(
+            subject,
+            signed.claims,
+            tokens.access_token().secret(),
+            &provider,
+        )
+        .await
     }
 
-    async fn discover(&self, redirect: RedirectUrl) -> Result<Client, IdentityError> {
+    /// Providers differ in which claims they put where. Those of the ID token take precedence.
+    async fn person(
+        &self,
+        subject: &str,
+        mut claims: Map<String, Value>,
+        token: &str,
+        provider: &CoreProviderMetadata,
+    ) -> Result<Person<'_>, IdentityError> {
+        claims.retain(|_, value| !value.is_null());
+        let person = Person::new(subject.into(), claims.clone(), &self.settings);
+        let is_named = person.as_ref().is_ok_and(|person| person.login().is_ok());
+        let Some(url) = provider
+            .userinfo_endpoint()
+            .filter(|_| !is_named || self.settings.directory.is_none())
+        else {
+            return person;
+        };
+        let request = openidconnect::http::Request::get(url.as_str())
+            .header("accept", "application/json")
+            .header("authorization", format!("Bearer {token}"));
+        let request = request
+            .body(Vec::new())
+            .map_err(|error| failed("user info", &error))?;
+        let response = self
+            .http
+            .call(request)
+            .await
+            .map_err(|error| failed("user info", &error))?;
+        match response.status().as_u16() {
+            200 => {}
+            // After a passing failure, the account would lose the groups that only this has.
+            401 | 403 if is_named => return person,
+            status => {
+                return Err(IdentityError::unavailable(format!(
+                    "user info: status {status}"
+                )));
+            }
+        }
+        let default = vec![CoreJwsSigningAlgorithm::RsaSsaPkcs1V15Sha256];
+        let allowed = provider
+            .userinfo_signing_alg_values_supported()
+            .unwrap_or(&default);
+        let text = String::from_utf8_lossy(response.body());
+        let info = serde_json::from_str(&text).ok().or_else(|| {
+            Some(Signed::verify(&text, allowed, provider, self.secret.as_ref())?.claims)
+        });
+        let info = info.filter(|info| info.get("sub") == claims.get("sub"));
+        let mut info = info.ok_or_else(|| {
+            IdentityError::unavailable("user info: it is invalid, or of another subject")
+        })?;
+        info.extend(claims);
+        Person::new(subject.into(), info, &self.settings)
+    }
+
+    async fn discover(
+        &self,
+        redirect: RedirectUrl,
+    ) -> Result<(Client, CoreProviderMetadata), IdentityError> {
         let metadata =
-            CoreProviderMetadata::discover_async(self.settings.issuer.clone(), &self.http)
-                .await
-                .map_err(|error| failed("discovery", &error))?;
+            CoreProviderMetadata::discover_async(self.settings.issuer.clone(), &self.http).await;
+        let metadata = metadata.map_err(|error| match error {
+            openidconnect::DiscoveryError::Parse(_) => {
+                failed("discovery (has the provider a signing key?)", &error)
+            }
+            _ => failed("discovery", &error),
+        })?;
         let has_basic = metadata
             .token_endpoint_auth_methods_supported()
             .is_none_or(|methods| methods.contains(&CoreClientAuthMethod::ClientSecretBasic));
@@ -222,31 +272,15 @@ impl Oidc {
             .secret
             .as_ref()
             .map(|secret| ClientSecret::new(secret.expose().into()));
-        Ok(CoreClient::from_provider_metadata(metadata, id, secret)
+        let client = CoreClient::from_provider_metadata(metadata.clone(), id, secret)
             .set_redirect_uri(redirect)
             .set_auth_type(if has_basic {
                 AuthType::BasicAuth
             } else {
                 AuthType::RequestBody
-            }))
+            });
+        Ok((client, metadata))
     }
-}
-
-/// Parses the ID token again, with all its claims.
-fn id_token(tokens: &CoreTokenResponse) -> Result<IdToken, IdentityError> {
-    let token = tokens
-        .id_token()
-        .ok_or_else(|| IdentityError::unavailable("it has sent no ID token"))?;
-    token
-        .to_string()
-        .parse()
-        .map_err(|error| failed("ID token", &error))
-}
-
-fn to_map(claims: &impl Serialize) -> Map<String, Value> {
-    serde_json::to_value(claims)
-        .and_then(serde_json::from_value)
-        .unwrap_or_default()
 }
 
 fn failed(step: &str, error: &dyn std::error::Error) -> IdentityError {

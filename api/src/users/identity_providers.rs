@@ -76,11 +76,16 @@ pub(crate) async fn put_identity_provider(
     // Reports an inconsistent configuration now, not at the next login.
     let opened = match settings {
         ProviderConfig::Oidc(settings) => {
-            // Heads of earlier releases reject settings with this key, whatever its value.
-            if state.meta().version < 3 && request.settings.get("verify_accounts").is_some() {
+            // Heads of earlier releases reject settings with these keys, whatever their values.
+            let keys = ["verify_accounts", "trust_email", "other_login_suffixes"];
+            if state.meta().version < 3
+                && let Some(key) = keys
+                    .into_iter()
+                    .find(|key| request.settings.get(*key).is_some())
+            {
                 return Err(Error::invalid(
                     "settings",
-                    "`verify_accounts` needs cluster version 3",
+                    format!("`{key}` needs cluster version 3"),
                     "finish the upgrade of all nodes",
                 ));
             }

@@ -18,9 +18,12 @@ pub struct Person<'a> {
 impl<'a> Person<'a> {
     pub(super) fn new(
         subject: String,
-        claims: Map<String, Value>,
+        mut claims: Map<String, Value>,
         settings: &'a OidcSettings,
     ) -> Result<Self, IdentityError> {
+        if settings.trust_email {
+            claims.insert("email_verified".into(), true.into());
+        }
         let person = Person {
             subject,
             claims,
@@ -32,6 +35,12 @@ impl<'a> Person<'a> {
                 .iter()
                 .any(|value| allowed.contains(value))
             {
+                if !person.values(&format!("_claim_names.{name}")).is_empty() {
+                    return Err(invalid(
+                        name,
+                        "has too many values for a token: use `roles`",
+                    ));
+                }
                 return Err(invalid(
                     name,
                     "has none of the values that this cluster requires",
@@ -48,7 +57,7 @@ impl<'a> Person<'a> {
     pub fn login(&self) -> Result<String, IdentityError> {
         let name = &self.settings.claims.login;
         if name == "email" && self.values("email_verified") != ["true"] {
-            return Err(invalid(name, "is not verified"));
+            return Err(invalid(name, "is not verified: see `trust_email`"));
         }
         let suffix = &self.settings.login_suffix;
         let mut claim = self.single(name)?;
@@ -56,7 +65,10 @@ impl<'a> Person<'a> {
             // Providers ignore the case of names that look like mail addresses.
             claim.make_ascii_lowercase();
         }
-        match claim.strip_suffix(&suffix.to_ascii_lowercase()) {
+        let mut suffixes = [suffix]
+            .into_iter()
+            .chain(&self.settings.other_login_suffixes);
+        match suffixes.find_map(|suffix| claim.strip_suffix(&suffix.to_ascii_lowercase())) {
             Some(login) if is_login(login) => Ok(login.into()),
             Some(_) => Err(invalid(
                 name,
@@ -112,7 +124,12 @@ impl<'a> Person<'a> {
 
     /// Providers send numbers as text or as numbers, and single values alone or in a list.
     fn values(&self, name: &str) -> Vec<String> {
-        let items = match self.claims.get(name) {
+        let nested = || {
+            let (first, path) = name.split_once('.')?;
+            path.split('.')
+                .try_fold(self.claims.get(first)?, |value, key| value.get(key))
+        };
+        let items = match self.claims.get(name).or_else(nested) {
             None | Some(Value::Null) => &[],
             Some(Value::Array(items)) => &items[..],
             Some(value) => std::slice::from_ref(value),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use openidconnect::{AsyncHttpClient, HttpRequest, HttpResponse};
 use reqwest::Certificate;
+use serde_json::Value;
 
 use super::OidcSettings;
 use crate::IdentityError;
@@ -56,6 +57,39 @@ impl<'a> AsyncHttpClient<'a> for Http {
                     )));
                 }
                 response.body_mut().extend(chunk);
+            }
+            Ok(response)
+        })
+    }
+}
+
+/// Takes the ID token out of a response, so that the library does not parse it.
+pub(super) struct WithoutIdToken<'a> {
+    http: &'a Http,
+    pub(super) id_token: std::sync::OnceLock<String>,
+}
+
+impl WithoutIdToken<'_> {
+    pub(super) fn new(http: &Http) -> WithoutIdToken<'_> {
+        WithoutIdToken {
+            http,
+            id_token: Default::default(),
+        }
+    }
+}
+
+impl<'a> AsyncHttpClient<'a> for WithoutIdToken<'_> {
+    type Error = io::Error;
+    type Future = <Http as AsyncHttpClient<'a>>::Future;
+
+    fn call(&'a self, request: HttpRequest) -> Self::Future {
+        Box::pin(async move {
+            let mut response = self.http.call(request).await?;
+            if let Ok(Value::Object(mut body)) = serde_json::from_slice(response.body())
+                && let Some(Value::String(token)) = body.remove("id_token")
+            {
+                self.id_token.get_or_init(|| token);
+                *response.body_mut() = serde_json::to_vec(&body)?;
             }
             Ok(response)
         })

@@ -36,6 +36,12 @@ pub struct OidcSettings {
     /// What the claim with the login must end in. It is not part of the login.
     #[serde(default)]
     pub login_suffix: String,
+    /// Further suffixes. A name must mean the same person with each of them.
+    #[serde(default)]
+    pub other_login_suffixes: Vec<String>,
+    /// Mail addresses count as verified, whatever `email_verified` says.
+    #[serde(default)]
+    pub trust_email: bool,
     /// For each of these claims, the values of which it must have one.
     #[serde(default)]
     pub require: BTreeMap<String, Vec<String>>,
@@ -102,6 +108,13 @@ impl OidcSettings {
             return Err(IdentityError::misconfigured(
                 "verify_accounts",
                 "compares claims with a `directory`: name one, or remove this key",
+            ));
+        }
+        let mut suffixes = self.other_login_suffixes.iter();
+        if suffixes.any(|suffix| suffix.is_empty() || self.login_suffix.is_empty()) {
+            return Err(IdentityError::misconfigured(
+                "other_login_suffixes",
+                "needs `login_suffix`, and no empty item",
             ));
         }
         if self.require.values().any(Vec::is_empty) {

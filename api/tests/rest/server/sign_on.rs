@@ -181,6 +181,7 @@ fn provider_routes(issuer: &str) -> Router {
         "issuer": issuer,
         "authorization_endpoint": format!("{issuer}/auth"),
         "token_endpoint": format!("{issuer}/token"),
+        "userinfo_endpoint": format!("{issuer}/info"),
         "jwks_uri": format!("{issuer}/keys"),
         "response_types_supported": ["code"],
         "subject_types_supported": ["public"],
@@ -189,6 +190,7 @@ fn provider_routes(issuer: &str) -> Router {
     Router::new()
         .route("/.well-known/openid-configuration", get(metadata))
         .route("/keys", get(Json(json!({"keys": []}))))
+        .route("/info", get(StatusCode::UNAUTHORIZED))
         .route("/token", post(exchange_code))
 }
 
@@ -429,4 +431,37 @@ async fn sign_on_obeys_the_limit_on_the_life_of_tokens() {
     site.put("/policy/web", policy).await.expect(200);
     let login = site.sign_on("one", "cy", 5001).await.expect(200);
     assert_eq!(login["expires_at"], crate::login_limits::IN_AN_HOUR);
+}
+
+#[tokio::test]
+async fn claims_may_have_the_forms_that_providers_send() {
+    let site = Site::new(3, None).await;
+    let mut settings = site.settings(None);
+    settings["claims"] = json!({"login": "email"});
+    settings["login_suffix"] = "@hpc.lab".into();
+    settings["other_login_suffixes"] = json!(["@old.lab"]);
+    settings["trust_email"] = true.into();
+    settings["require"] = json!({"realm_access.roles": ["hpc"]});
+    site.put("/identity-providers/campus", json!({"settings": settings}))
+        .await
+        .expect(200);
+    let claims = json!({
+        "amr": "pwd", "email": ["cy@old.lab"], "uidNumber": 5001, "realm_access": {"roles": ["hpc"]}
+    });
+    assert_eq!(
+        site.sign_on_with("one", "", claims.clone())
+            .await
+            .expect(200)["user"],
+        "cy"
+    );
+    for (name, value) in [
+        ("email", "cy@else.lab"),
+        ("realm_access", "hpc"),
+        ("nonce", "x"),
+        ("aud", "x"),
+    ] {
+        let mut claims = claims.clone();
+        claims[name] = value.into();
+        site.sign_on_with("one", "", claims).await.expect(503);
+    }
 }
