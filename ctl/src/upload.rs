@@ -4,6 +4,7 @@ pub mod archive;
 pub mod environment;
 pub mod folder;
 mod git;
+mod messages;
 pub mod results;
 mod rules;
 

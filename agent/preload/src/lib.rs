@@ -126,7 +126,10 @@ fn command_line(buffer: &mut [u8]) -> impl Iterator<Item = &[u8]> {
 
 /// The directory of `goshim` and this library.
 unsafe fn directory<'a>(env: Strings) -> Option<&'a [u8]> {
-    unsafe { value(env, b"GO_STEPS_SOCKET=")?.strip_suffix(b"/steps.sock") }
+    // A step on a single node has only the second socket.
+    let steps = unsafe { value(env, b"GO_STEPS_SOCKET=") };
+    let steps = steps.and_then(|path| path.strip_suffix(b"/steps.sock"));
+    steps.or_else(|| unsafe { value(env, b"GO_API_SOCKET=")?.strip_suffix(b"/api.sock") })
 }
 
 unsafe fn value<'a>(env: Strings, prefix: &[u8]) -> Option<&'a [u8]> {

@@ -229,7 +229,10 @@ impl Oidc {
         match response.status().as_u16() {
             200 => {}
             // After a passing failure, the account would lose the groups that only this has.
-            401 | 403 if is_named => return person,
+            401 if is_named => {
+                tracing::warn!("the OpenID provider refuses user info: only the ID token counts");
+                return person;
+            }
             status => {
                 return Err(IdentityError::unavailable(format!(
                     "user info: status {status}"

@@ -138,7 +138,7 @@ pub(crate) fn for_browser(headers: &mut HeaderMap, origin: &str, is_upgrade: boo
     for cookie in cookies {
         headers.append(header::SET_COOKIE, cookie);
     }
-    if let Some(location) = text(headers, "location").and_then(|url| with_origin(origin, url)) {
+    if let Some(location) = text(headers, "location").and_then(|url| with_scheme_of(origin, url)) {
         headers.insert(header::LOCATION, location);
     }
     for (name, value) in [
@@ -159,18 +159,13 @@ pub(crate) fn for_browser(headers: &mut HeaderMap, origin: &str, is_upgrade: boo
     );
 }
 
-/// Corrects the redirect of an app that ignores `X-Forwarded-Proto`, or names its own address.
-fn with_origin(origin: &str, url: &str) -> Option<HeaderValue> {
-    let (authority, path) = url.strip_prefix("http://")?.split_once('/')?;
-    let host = authority
-        .rsplit_once(':')
-        .map_or(authority, |(host, _)| host);
-    let is_own = authority == origin.strip_prefix("https://")?
-        || ["127.0.0.1", "0.0.0.0", "localhost", "[::1]"].contains(&host);
-    format!("{origin}/{path}")
-        .try_into()
-        .ok()
-        .filter(|_| is_own)
+/// Corrects the redirect of an app that ignores `X-Forwarded-Proto`.
+fn with_scheme_of(origin: &str, url: &str) -> Option<HeaderValue> {
+    let path = url
+        .strip_prefix("http://")?
+        .strip_prefix(origin.strip_prefix("https://")?)?
+        .strip_prefix('/')?;
+    format!("{origin}/{path}").try_into().ok()
 }
 
 /// A `Set-Cookie` header without its domain; `None` if it would replace a cookie of the proxy.
@@ -237,11 +232,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn response_names_neither_its_connection_nor_its_local_address() {
+    fn response_loses_the_headers_of_its_connection() {
         let pairs = [
             ("connection", "close, X-Own"),
             ("x-own", "1"),
-            ("location", "http://127.0.0.1:8888/lab?a"),
+            ("location", "http://7.apps.lab/lab?a"),
         ];
         let mut headers = HeaderMap::new();
         for (name, value) in pairs {

@@ -143,6 +143,8 @@ pub(crate) async fn check_environment(
     Json(request): Json<EnvironmentRequest>,
 ) -> Result<Json<EnvironmentCheck>, Error> {
     let state = caller.service.linearizable_snapshot().await?.data;
+    let is_ignored = request.beside.contains_key(".python-version")
+        && manifests::python_version(&request.beside).is_none();
     let name = format!("{:.FILE_NAME_BYTES_MAX$}", request.name);
     let work = move || {
         read_file(
@@ -153,6 +155,12 @@ pub(crate) async fn check_environment(
         )
     };
     let mut recipe = caller.simulation_turn().await?.run(work).await??;
+    if is_ignored {
+        recipe.append(
+            "note.txt",
+            "note: .python-version is ignored: it names no plain CPython from 3.8",
+        );
+    }
     let notes = recipe.files.remove("note.txt").unwrap_or_default();
     Ok(Json(EnvironmentCheck {
         local_paths: recipe.local,

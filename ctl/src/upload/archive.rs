@@ -14,7 +14,8 @@ use bytes::Bytes;
 use sha2::{Digest, Sha256};
 use tar::{Builder, EntryType, Header};
 
-use super::folder::{File, Folder, Item, display, unreadable};
+use super::folder::{File, Folder, Item};
+use super::messages::{display, unreadable};
 use crate::error::CliError;
 
 const BLOCK_BYTES: u64 = 512;

@@ -8,7 +8,8 @@ use api_types::jobs::request::JobRequest;
 use api_types::problem::code;
 use reqwest::Method;
 
-use super::folder::{Folder, Item, unreadable};
+use super::folder::{Folder, Item};
+use super::messages::{display, unreadable};
 use crate::client::Request;
 use crate::error::CliError;
 use crate::output::format;
@@ -176,24 +177,20 @@ async fn add_local_files(
     let is_of_pip = body.name.ends_with(".txt") || body.name.ends_with(".in");
     let base = path.with_file_name(".");
     let base = if is_of_pip { Path::new(".") } else { &base };
-    // The cluster must not choose other files of this computer.
-    let is_named = |path: &String| {
-        path == "."
-            || body.beside.contains_key(path)
-            || body
-                .beside
-                .values()
-                .chain([&body.content])
-                .any(|text| text.contains(path))
-    };
-    let paths = checked
-        .local_paths
-        .iter()
-        .filter(|(_, path)| is_named(path) && !Path::new(path).has_root());
-    let paths = Vec::from_iter(paths.map(|(name, path)| (base.join(path), name.into())));
-    if paths.is_empty() {
+    if checked.local_paths.is_empty() {
         return Ok(());
     }
+    let mut paths = Vec::from_iter(
+        checked
+            .local_paths
+            .iter()
+            .map(|(name, path)| (base.join(path), name.into())),
+    );
+    // pixi skips an activation script that does not exist.
+    paths.retain(|(path, _)| body.name != "pixi.lock" || path.exists());
+    paths
+        .iter()
+        .try_for_each(|(path, _)| check_place(path, base))?;
     let mut folder = Folder::with_names(&paths, downloads).map_err(|error| error.field(OPTION))?;
     // Each change would cause another build.
     let is_output = |name: &Path| {
@@ -202,14 +199,46 @@ async fn add_local_files(
     folder
         .items
         .retain(|name, item| !matches!(item, Item::File(_)) || !is_output(name));
+    let has_files = |top| {
+        folder
+            .items
+            .iter()
+            .any(|(name, item)| name.starts_with(top) && matches!(item, Item::File(_)))
+    };
+    if let Some((path, _)) = paths.iter().find(|(_, name)| !has_files(name)) {
+        let message = format!("{} has no file that is not ignored", display(path));
+        return Err(CliError::usage(message).hint("name its files as !NAME in .goignore"));
+    }
     let paths = Vec::from_iter(checked.local_paths.into_values());
     session.output.status(&format!(
         "environment: includes {} ({})",
         paths.join(", "),
         folder.summary()
     ));
+    for line in folder.left_out() {
+        session.output.status(&format!("  {line}"));
+    }
     body.local_files = Some(super::send_folder(session, folder, &paths).await?);
     Ok(())
+}
+
+/// Neither the cluster nor somebody else's file may choose private files of this computer.
+fn check_place(path: &Path, base: &Path) -> Result<(), CliError> {
+    let path = path.canonicalize().map_err(unreadable(path))?;
+    let is_package = path.extension().is_some_and(|end| end == "whl")
+        || ["pyproject.toml", "setup.py"]
+            .iter()
+            .any(|file| path.join(file).exists());
+    if is_package || path.starts_with(base.canonicalize()?) {
+        return Ok(());
+    }
+    let message = format!(
+        "{} is outside of the project, and no package",
+        display(&path)
+    );
+    Err(CliError::usage(message)
+        .field(OPTION)
+        .hint("copy it into the project"))
 }
 
 /// Reads the file of an environment, without sending it.

@@ -7,6 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use walkdir::WalkDir;
 
+use super::messages::{display, unreadable};
 use super::results;
 use super::rules::{Rules, Verdict};
 use crate::error::CliError;
@@ -459,12 +460,4 @@ fn list(mut names: Vec<&Path>) -> String {
 /// The permissions of a copy. Its owner can always read and write it, and nobody else can write.
 fn mode(metadata: &Metadata) -> u32 {
     mode_of(metadata) & 0o755 | 0o600
-}
-
-pub(super) fn unreadable(path: &Path) -> impl Fn(std::io::Error) -> CliError {
-    move |error| CliError::usage(format!("cannot read {}: {error}", display(path)))
-}
-
-pub(super) fn display(path: &Path) -> String {
-    format::sanitize(&path.to_string_lossy())
 }

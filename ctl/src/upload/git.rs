@@ -6,7 +6,7 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-use super::folder::display;
+use super::messages::display;
 use crate::error::CliError;
 use crate::output::{format, warn_once};
 

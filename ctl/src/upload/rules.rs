@@ -5,8 +5,8 @@ use std::rc::Rc;
 
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
 
-use super::folder::{display, unreadable};
 use super::git::Repository;
+use super::messages::{display, unreadable};
 use crate::error::CliError;
 use crate::output::{format, warn_once};
 

@@ -51,7 +51,7 @@ fn sacct_prints_no_job_in_place_of_a_step() {
     }
     for ids in ["1.0", "1.extern", "1,2_1.3"] {
         let output = sacct(ids);
-        output.assert_exit(1, &["the step ", "is not supported", ".batch"]);
+        output.assert_exit(1, &["steps of srun are unknown"]);
         assert_eq!(output.stdout, "");
     }
 }

@@ -254,13 +254,14 @@ fn may_be_spaced(grid: &Grid, header: &Row) -> bool {
     let words = |row: &Row| {
         (row.cells.len() == 1 && !row.is_quoted).then(|| row.cell(0).split_whitespace().count())
     };
+    let names = words(header);
     !grid.is_workbook
-        && words(header) > Some(1)
+        && names > Some(1)
         && !names_sample(header)
         && grid
             .rows
             .iter()
-            .all(|row| row.is_comment || words(row) == words(header))
+            .all(|row| row.is_comment || words(row) == names)
 }
 
 fn warn_of_doubts(grid: &mut Grid, header: &Row) {

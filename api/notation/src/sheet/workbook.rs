@@ -1,11 +1,11 @@
 //! Reads xlsx cell by cell, so that the dimensions that a worksheet declares cost nothing.
 
 use std::collections::BTreeSet;
-use std::fmt::Display;
 use std::io::{Cursor, Read};
 
-use calamine::{DataRef, Reader, Xlsx};
+use calamine::{DataRef, Reader};
 
+use super::worksheets::{Workbook, damaged};
 use super::{
     Budget, Grid, Row, SAVE_AS, SheetOptions, cell_format, hidden_rows, letters, trim, worksheets,
 };
@@ -19,8 +19,6 @@ const PARTS_MAX: usize = 2_000;
 const STYLE_BYTES: usize = 256;
 /// What the styles, theme and other fixed parts may take under any limit.
 const FIXED_BYTES: usize = 4 << 20;
-
-pub(super) type Workbook<'a> = Xlsx<Cursor<&'a [u8]>>;
 
 pub(super) fn read(
     bytes: &[u8],
@@ -260,12 +258,4 @@ fn check_formulas(workbook: &mut Workbook<'_>, name: &str) -> Result<(), UsageEr
 fn invalid_cell(sheet: &str, (row, column): (u32, u32), cause: &str, remedy: &str) -> UsageError {
     let cell = format!("{}{}", letters(column as usize), u64::from(row) + 1);
     UsageError::new(format!("cell {cell} of `{sheet:.40}` {cause}")).hint(remedy)
-}
-
-pub(super) fn damaged(error: impl Display) -> UsageError {
-    UsageError::new(format!(
-        "it is damaged, or not xlsx ({:.100})",
-        error.to_string()
-    ))
-    .hint(SAVE_AS)
 }

@@ -1,13 +1,17 @@
 //! Chooses the worksheet of a workbook.
 
-use calamine::{Data, DataRef, Reader, SheetType, SheetVisible};
+use std::fmt::Display;
+use std::io::Cursor;
 
-use super::workbook::{Workbook, damaged};
-use super::{Budget, Grid, NOTED_RANGES_MAX};
+use calamine::{Data, DataRef, Reader, SheetType, SheetVisible, Xlsx};
+
+use super::{Budget, Grid, NOTED_RANGES_MAX, SAVE_AS};
 use crate::usage_error::UsageError;
 
 /// The cells of each worksheet that are compared.
 const PROBE_CELLS_MAX: usize = 200;
+
+pub(super) type Workbook<'a> = Xlsx<Cursor<&'a [u8]>>;
 
 /// Returns the `wanted` one, or else the first visible one with values. Notes the others.
 pub(super) fn choose(
@@ -97,4 +101,12 @@ fn list<'a>(names: impl Iterator<Item = &'a String>) -> String {
             .map(|name| format!("`{name:.40}`")),
     )
     .join(", ")
+}
+
+pub(super) fn damaged(error: impl Display) -> UsageError {
+    UsageError::new(format!(
+        "it is damaged, or not xlsx ({:.100})",
+        error.to_string()
+    ))
+    .hint(SAVE_AS)
 }

@@ -38,6 +38,7 @@ clean_up() {
 
 # Prints the path of the tool $1.
 find_tool() {
+    # shellcheck disable=SC2030 # only for this search
     path=$(PATH=$tools:$tools/bin:$PATH && command -v "$1") ||
         fail "$1 is neither in the build volume nor in the image" \
             "use an image that has it, or ask an administrator to set --build-volume"
@@ -97,7 +98,8 @@ if [ -d pixi ]; then
 fi
 if [ -d local ]; then
     cp -Rp local "$prefix"
-    [ "$(ls -A local/1/2)" = uv.lock ] || echo "# includes local files" >>packages.txt
+    [ "$(echo local/* local/1/* local/1/2/*)" = "local/1 local/1/2 local/1/2/uv.lock" ] ||
+        echo "# includes local files" >>packages.txt
 fi
 mkdir -p "$base"
 [ ! -e conda.yml ] || install_conda conda.yml

@@ -53,8 +53,8 @@ activation() {
     echo 'go_activate() {'
     echo 'export CONDA_PREFIX="$GO_ENVIRONMENT"'
     if [ -d "$prefix/etc/conda/env_vars.d" ]; then
-        env -i HOME="$HOME" "$(find_tool micromamba)" shell activate --shell posix \
-            --root-prefix "$cache/conda" "$prefix" >"$cache/activation"
+        env -i HOME="$HOME" MAMBA_ROOT_PREFIX="$cache/conda" "$(find_tool micromamba)" \
+            shell activate --shell posix "$prefix" >"$cache/activation"
         sed -E '/^(\. |PS1=|export (PATH|CONDA_(PREFIX|SHLVL|PROMPT_MODIFIER))=)/d' \
             "$cache/activation"
         echo

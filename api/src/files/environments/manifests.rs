@@ -58,6 +58,9 @@ pub(super) fn read_pyproject(
         check_sources(settings, sources);
     }
     if is_of_uv {
+        if let Some(groups) = file.get_mut("dependency-groups") {
+            check_sources(groups, sources);
+        }
         let entries = file.as_table().into_iter().flatten();
         recipe.add(
             "sync/pyproject.toml",
@@ -110,6 +113,10 @@ fn check_sources(settings: &mut Value, sources: &Sources) {
                 ("find-links" | "git" | "url" | "path", Value::String(location)) => {
                     sources.location(location)
                 }
+                (_, Value::String(requirement)) if requirement.contains('@') => {
+                    // Only its source counts here. uv reports any other fault.
+                    let _ = Requirements::new(sources).add_package(requirement);
+                }
                 (_, item) => check_sources(item, sources),
             }
         }
@@ -125,8 +132,14 @@ pub(super) fn python_version(beside: &Files) -> Option<&str> {
         .trim_start_matches("python")
         .trim_start_matches(['-', '@']);
     let version = version.split(['-', '/']).next()?;
-    (version.starts_with("3.") && version.split('.').all(|part| part.parse::<u8>().is_ok()))
-        .then_some(version)
+    let minor: u8 = version
+        .strip_prefix("3.")?
+        .split('.')
+        .next()?
+        .parse()
+        .ok()?;
+    // uv supports no older one.
+    (minor >= 8 && version.split('.').all(|part| part.parse::<u8>().is_ok())).then_some(version)
 }
 
 /// Adds what `pixi run` would set for the default environment.
@@ -164,10 +177,8 @@ pub(super) fn add_pixi_activation(
         .flat_map(|feature| strings(of(feature, "scripts").next_back()))
     {
         sources.location(script);
-        recipe.append(
-            "activation.sh",
-            &format!(". \"$GO_ENVIRONMENT\"/local/1/2/{script}"),
-        );
+        let file = format!("\"$GO_ENVIRONMENT\"/local/1/2/{script}");
+        recipe.append("activation.sh", &format!("[ ! -e {file} ] || . {file}"));
     }
     for (name, value) in features
         .iter()

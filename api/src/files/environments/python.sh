@@ -7,7 +7,8 @@ MINOR_MIN=8
 
 install_requirements() {
     provide_python "$1"
-    if [ -e "$cache/image.json" ]; then
+    # Without an image, other nodes may have other packages.
+    if [ -e "$cache/image.json" ] && [ -n "${GO_IMAGE_ID-}" ]; then
         "$python" -I image_packages.py declare "$cache/image.json"
     fi
     set -- --requirement "$inputs/$1"

@@ -145,7 +145,7 @@ impl<'a> Requirements<'a> {
             .split([';', '['])
             .next();
         self.sources.location(location.unwrap_or_default().trim());
-        self.insert(format!("{option}{line}"));
+        self.insert(format!("{option}{line}").replace(char::is_control, " "));
     }
 
     fn insert(&mut self, line: String) {

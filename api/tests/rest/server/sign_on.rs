@@ -462,6 +462,7 @@ async fn claims_may_have_the_forms_that_providers_send() {
     ] {
         let mut claims = claims.clone();
         claims[name] = value.into();
+        // A missing name or role could be in the user info, which this provider refuses.
         site.sign_on_with("one", "", claims).await.expect(503);
     }
 }

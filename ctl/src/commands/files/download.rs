@@ -1,6 +1,6 @@
 //! Downloads folders, and the files of many tasks, from one stream.
 
-use std::fs::{self, File};
+use std::fs::{self};
 use std::io::{self, Write};
 use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -183,7 +183,7 @@ fn check(item: &Item, resumes: bool) -> Result<(), CliError> {
         UpdateResult::NotRunning if resumes => (
             ErrorKind::Conflict,
             "is not running",
-            &*format!("if it is held: goctl release {job}; for a whole array: goctl resume {job}"),
+            &*format!("for a whole array: goctl resume {job}; if it is held: goctl release {job}"),
         ),
         UpdateResult::NotRunning => (
             ErrorKind::Conflict,

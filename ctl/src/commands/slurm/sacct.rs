@@ -12,7 +12,7 @@ use self::records::Filter;
 use self::steps::Steps;
 use super::columns::{Field, Layout, sized};
 use super::context::Context;
-use super::options::{Options, Support, Syntax, items, refused};
+use super::options::{Options, Support, Syntax, items};
 use super::row::{COMMENT_TAG, QOS_TAG, Row, Tasks, WCKEY_TAG};
 use super::select::{self, Selection};
 use super::state;
@@ -270,7 +270,7 @@ pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, 
     for id in options.list("jobs") {
         let (job, step) = id.split_at(id.find('.').unwrap_or(id.len()));
         named.extend(
-            select::targets([job].into_iter())?
+            select::targets([job])?
                 .into_iter()
                 .map(|target| (target, step)),
         );
@@ -334,7 +334,11 @@ fn selection<'a>(
     context: &'a Context<'_>,
     options: &'a Options,
 ) -> Result<(Selection<'a>, Filter), CliError> {
-    let mut selection = Selection::new(context, options, &[])?;
+    let ids = options
+        .list("jobs")
+        .into_iter()
+        .filter_map(|id| id.split('.').next());
+    let mut selection = Selection::of_ids(context, options, ids)?;
     let time = |name| options.parsed(name, |text| values::time(text, &context.now));
     let midnight = context.now.start_of_day().ok().map(|at| at.timestamp());
     selection.since = time("starttime")?.or(midnight.filter(|_| selection.targets.is_empty()));

@@ -40,12 +40,24 @@ def local_files(path: Path, paths: dict[str, str]) -> Folder:
     """Lists the paths that a package file names, by their names in the build job."""
     # pip begins paths in the current directory, and the other tools in that of the file.
     base = Path() if path.suffix in (".txt", ".in") else path.parent
+    if path.name == "pixi.lock":
+        # pixi skips an activation script that does not exist.
+        paths = {name: own for name, own in paths.items() if (base / own).exists()}
+    for own in [(base / relative).resolve() for relative in paths.values()]:
+        # Neither the cluster nor somebody else's file may choose private files of this computer.
+        is_package = any((own / file).exists() for file in ("pyproject.toml", "setup.py"))
+        if not (is_package or own.suffix == ".whl" or own.is_relative_to(base.resolve())):
+            raise InputError(f"environment: {own} is outside of the project: copy it there")
     places = [tuple(name.split("/")) for name in paths]
     folder = Folder([base / relative for relative in paths.values()], places)
     # Each change would cause another build.
     for name, item in list(folder.items.items()):
         if isinstance(item, File) and name[-1].endswith((".log", "nohup.out")):
             del folder.items[name]
+    files = [name for name, item in folder.items.items() if isinstance(item, File)]
+    for place, relative in zip(places, paths.values(), strict=True):
+        if not any(name[: len(place)] == place for name in files):
+            raise InputError(f"environment: all of {relative} is ignored: use !NAME in .goignore")
     return folder
 
 

@@ -132,10 +132,7 @@ async def _add_local_files(http: httpx.AsyncClient, file: Path, body: dict[str, 
             return
         raise
     body["beside"] = beside
-    # The cluster must not choose other files of this computer.
-    text = "\n".join([".", body["content"], *beside, *beside.values()])
-    found = checked["local_paths"].items()
-    if paths := {name: path for name, path in found if path in text and not Path(path).anchor}:
+    if paths := checked["local_paths"]:
         folder = await call_in_thread(lambda: local_files(file, paths))
         body["local_files"] = await _send_folder(http, folder)
 
