@@ -91,7 +91,7 @@ part_long() {
 }
 part_site() {
     local package
-    for package in openmpi mpich pytorch-cpu apptainer conda; do
+    for package in openmpi mpich pytorch-cpu apptainer conda r-parallelly; do
         packaging/conda.sh "$package"
     done
     packaging/unpack-hpc.sh
@@ -99,6 +99,7 @@ part_site() {
     # Builds it where there is a network.
     packaging/images.sh tar godocker/hpc:1
     tests/site/run.sh
+    FILE_SEEDS=150 tests/clients/run.sh test_files_of_tools.py
     CONTAINERD_STORE=false tests/site/run.sh test_registry.py test_jobs.py
 }
 part_current_engine() {

@@ -74,3 +74,10 @@ def test_jupyterhub_starts_polls_and_stops_a_notebook_server(cluster, venv):
     assert call("GET", user)["server"] and active_jobs(cluster) == [job]
     call("DELETE", f"{user}/server")
     hub.wait_until(lambda: not active_jobs(cluster), "the hub has cancelled the job")
+
+
+def test_arrays_of_snakemake_end(cluster, venv):
+    argv = [*SNAKEMAKE.split(), "--slurm-array-jobs=all"]
+    client, directory = start(cluster, venv("snakemake"), "arrays", argv)
+    (directory / "continue").touch()
+    assert "result 14" in client.wait().stdout

@@ -177,6 +177,9 @@ def observe(site, provider):
 
 def check(site, provider, expected):
     assert_none(differences(expected, observe(site, provider)))
+    template = site.api("carol", "GET", "/templates/study")["request"]
+    file = {"name": "environment.yml", "content": "dependencies: [base]\n"}
+    assert site.api("carol", "POST", "/environments", file)["id"] == template["environment"]
 
 
 def start_chains(site):

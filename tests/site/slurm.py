@@ -30,7 +30,10 @@ StateSaveLocation={state}
 SlurmctldPidFile={state}/pid
 SlurmdSpoolDir={state}/%n
 SlurmdPidFile={state}/%n.pid
-NodeName=process[1-3] NodeAddr={address}[1-3] CPUs=4 RealMemory=16384 TmpDisk=2048 Features=ssd
+NodeName=DEFAULT CPUs=4 RealMemory=16384 TmpDisk=2048
+NodeName=process1 NodeAddr={address}1 Features=ssd
+NodeName=process2 NodeAddr={address}2 Features=ssd,big
+NodeName=process3 NodeAddr={address}3 Features=ssd,new
 PartitionName=main Nodes=ALL Default=YES
 PartitionName=short Nodes=ALL MaxTime=5
 """

@@ -15,6 +15,12 @@ greet() {{ echo "hello $1"; }}; export -f greet; export SAMPLE='a b'
 """
 _, *parts = re.split(r"^=== (.*)\n", (HERE / "slurm_scripts.txt").read_text(), flags=re.M)
 SCRIPTS = dict(zip(parts[::2], parts[1::2], strict=True))
+# The lines that only we print, and those that only Slurm prints.
+DIFFERENCES = {
+    "memory for each CPU": ({"SLURM_MEM_PER_NODE=400"}, set()),
+    "no tasks": ({"SLURM_NPROCS=1"}, set()),
+    "missing program": ({"127"}, {"2"}),
+}
 
 
 @pytest.fixture(scope="module")
@@ -25,6 +31,8 @@ def site():
         site.admin("queue", "set", "short", "--max-time", "5m")
         for name in site.addresses:
             site.admin("node", "label", name, "ssd=true")
+        site.admin("node", "label", "process2", "big=true")
+        site.admin("node", "label", "process3", "new=true")
         (site.shared / "modules").mkdir()
         (site.shared / "modules/tool.lua").write_text('setenv("TOOL", "1.2")')
         yield site
@@ -56,4 +64,8 @@ def test_the_results_are_equal(site, name):
     expected = result(site, real, SCRIPTS[name])
     assert expected["states"]
     assert any(text for file, text in expected.items() if file != "states")
-    assert result(site, Cluster.shell, SCRIPTS[name]) == expected
+    found = result(site, Cluster.shell, SCRIPTS[name])
+    if name in DIFFERENCES:
+        own, other = (set(files.pop("slurm-ID.out").splitlines()) for files in (found, expected))
+        assert (own - other, other - own) == DIFFERENCES[name]
+    assert found == expected

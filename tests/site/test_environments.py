@@ -323,18 +323,99 @@ def test_missing_tools_and_network_are_named(lab):
     assert "no node runs jobs" in run_refused(lab, file, "--constraint", "quantum")
 
 
+def test_constraints_manifests_and_lists_of_conda(lab, packages):
+    for version in "1.0", "2.0":
+        packages.add_wheel("limited", version)
+    write(lab, "kinds/limits.txt", "limited<2\nabsent==1\n")
+    project = '[project]\nname = "study"\nversion = "1"\ndescription = """x"""\n'
+    of_uv = 'dependencies = ["limited"]\n[tool.uv]\nconstraint-dependencies = ["limited<2"]'
+    for name, text, program in [
+        ("requirements.txt", "-c limits.txt\nlimited", "limited"),
+        ("pyproject.toml", project + 'dependencies = ["limited<2"]', "limited"),
+        ("pyproject.toml", project + of_uv, "limited"),
+        ("export.txt", "# platform: linux-64\naligner=1.0=0", "aligner"),
+        ("explicit.txt", f"@EXPLICIT\n{CHANNEL}/noarch/aligner-1.0-0.tar.bz2", "aligner"),
+    ]:
+        assert run(lab, write(lab, f"kinds/{name}", text), program).stdout == f"{program} 1.0\n"
+
+
+def test_variables_are_those_of_micromamba(lab, packages):
+    packages.add_conda("ocr", "1.0", files={"etc/conda/env_vars.d/ocr.json": b'{"DATA": "a b"}'})
+    text = f"channels: [{CHANNEL}]\ndependencies: [ocr]\nvariables: {{MODE: fast}}"
+    file, script = write(lab, "ocr/ocr.yml", text), "printenv DATA MODE"
+    own = f"$0 create -qy -p ./env -f {file} >&2; $0 run -p ./env {script}"
+    env = {"HOME": str(file.parent), "PATH": "/usr/bin:/bin"}
+    argv = ["sh", "-ec", own, TOOLS["micromamba"]]
+    expected = subprocess.check_output(argv, cwd=file.parent, env=env, text=True)
+    assert run(lab, file, script).stdout == expected == "a b\nfast\n"
+
+
+def test_failed_script_of_a_package_fails_the_build(lab, packages):
+    packages.add_conda("annot", "1.0", files={"bin/.annot-post-link.sh": b"echo no data; exit 1"})
+    assert "no data" in run_failing(lab, write(lab, "annot.yml", "dependencies: [annot]"))
+
+
+BACKEND = """import os, zipfile
+def build_editable(directory, *_, **__):
+    name = "own-1-py3-none-any.whl"
+    with zipfile.ZipFile(f"{directory}/{name}", "w") as wheel:
+        wheel.writestr("own.pth", os.path.abspath("src"))
+        wheel.writestr("own-1.dist-info/METADATA", "Metadata-Version: 2.1\\nName: own\\nVersion: 1")
+        wheel.writestr("own-1.dist-info/WHEEL", "Wheel-Version: 1.0\\nTag: py3-none-any")
+        wheel.writestr("own-1.dist-info/RECORD", "")
+    return name
+"""
+
+
+def test_edited_code_never_runs_in_its_old_form(lab):
+    folder = write(lab, "own/backend.py", BACKEND).parent
+    system = '[build-system]\nrequires = []\nbuild-backend = "backend"\nbackend-path = ["."]'
+    write(lab, "own/pyproject.toml", system)
+    write(lab, "own/requirements.txt", "base\n-e .")
+    args = [*SMALL, "--upload=.", "--environment=requirements.txt", "--", "python", "-m", "own"]
+    for value, state in [(1, "builds it"), (1, "ready"), (2, "builds it")]:
+        if state != "ready":
+            write(lab, "own/src/own.py", f"print({value})")
+        done = lab.run_goctl("alice", "run", *args, cwd=folder)
+        assert done.stdout == f"{value}\n" and state in done.stderr
+    refused = lab.run_goctl("alice", "rerun", "--upload=.", "last", cwd=folder, code=2)
+    assert "add --environment" in refused.stderr
+
+
+def test_environment_has_the_packages_of_one_version_of_its_image(lab, packages):
+    def build_image(version):
+        packages.add_wheel("frame", version)
+        wheel = (packages.root / f"simple/frame/frame-{version}-py3-none-any.whl").read_bytes()
+        script = "cat >w; python3 -m zipfile -e w /usr/lib/python3/dist-packages"
+        name = f"frame{version}"
+        docker(
+            "run", "-i", "--name", name, "--network=none", IMAGE, "sh", "-c", script, input=wheel
+        )
+        docker("commit", name, "frame:1")
+
+    build_image("1.0")
+    packages.add_wheel("frame", "3.0")
+    packages.add_wheel("addon", "1.0", "frame")
+    file = write(lab, "addon.txt", "addon")
+    args = ["addon; python -c 'import frame; frame.main()'", "--image", "frame:1"]
+    assert run(lab, file, *args).stdout == "addon 1.0\nframe 1.0\n"
+    build_image("2.0")
+    assert "built for another version" in run(lab, file, *args, code=125).stderr
+
+
 REFUSED = {
     "index.txt": (f"base\n-i {INDEX}2", f"index.txt, line 2: `{INDEX}2` is not an index"),
-    "links.txt": (f"-f {INDEX}", "is not an option"),
+    "links.txt": (f"-f {INDEX}2", "is not from an index"),
     "inline.txt": ("base --no-index", "line 1: `--no-index` is not an option"),
-    "url.txt": (f"base @ git+{INDEX}", "is not from an index"),
-    "path.txt": ("-r good.txt\n-e .", "path.txt, line 2: `-e .` is a path"),
+    "url.txt": (f"base @ git+{INDEX}2", "is not from an index"),
+    "path.txt": ("-r good.txt\n-e /opt/own", "path.txt, line 2: `/opt/own` is a path"),
     "outer.txt": ("-r bad.txt", "bad.txt, line 3: `base=1.0` is not a requirement"),
     "shell.txt": ("base; $(true)", "is not a requirement"),
     "loop.txt": ("-r loop.txt", "includes itself"),
     "lost.txt": ("\n-r nowhere.txt", "lost.txt, line 2: "),
     "empty.txt": ("# nothing", "lists no packages"),
-    "pyproject.toml": ("[project]", "not supported"),
+    "pyproject.toml": ("[project]", "lists no packages"),
+    "both.yml": ("channels: [one, two]\ndependencies: [a]", "allows; both.yml, line 1: `two`"),
     "channel.yml": ("name: other\nchannels:\n- other", "line 3: `other` is not a channel"),
     "spec.yml": ("dependencies:\n- other::aligner", "line 2: `other` is not a channel"),
     "bracket.yml": ("dependencies:\n- aligner[channel=other]", "bracket.yml, line 2"),

@@ -154,3 +154,8 @@ def test_an_epilog_that_hangs_drains_the_node_and_keeps_the_result(site):
 def test_the_health_program_drains_the_node(site, mode, reason):
     add_hook(site, "health", "echo GPU is lost; exit 1", mode)
     wait_until_drained(site, reason)
+
+
+def test_scratch_has_room_for_small_files(site):
+    script = "cd $TMPDIR; for name in $(seq 4500); do echo x >$name || exit; done"
+    site.goctl("alice", "wait", submit(site, script, "--scratch", "20M", cpu=1))

@@ -268,3 +268,34 @@ def test_qos_selects_a_queue_and_squeue_estimates_the_start(site):
 def test_submitit_continues_from_its_checkpoint_on_two_nodes(site):
     python = f"{site.add_venv('slurm-tools')}/bin/python"
     assert site.shell(f"umask 0; {python} checkpoint.py") == "[(2, 0, 2), (2, 1, 2)]"
+
+
+def test_only_the_script_has_counts_that_slurm_would_not_set(site):
+    body = "echo $SLURM_NTASKS $SLURM_CPUS_PER_TASK; env | grep -E '^SLURM_(NTASKS|CPUS_PER_TASK)='"
+    assert site.output_of("-n 4", body) == "4 1\nSLURM_NTASKS=4"
+    assert site.output_of("-c 4", body) == "1 4\nSLURM_CPUS_PER_TASK=4"
+    assert site.output_of("-n 2", "srun -n1 -c1 --exact printenv OMP_NUM_THREADS") == "1"
+
+
+def test_sacct_has_the_steps(site):
+    job = site.sbatch("-W -N 2", "srun true; srun -N1 -n1 -J second sh -c 'exit 3'; true")
+    sacct = f"sacct -nP -o JobName,State,ExitCode,NNodes -j {job}"
+    steps = ["true|COMPLETED|0:0|2", "second|FAILED|3:0|1"]
+    assert site.shell(sacct).split()[2:] == steps
+    assert site.shell(f"{sacct}.1; {sacct}.7") == steps[1]
+
+
+@long
+def test_open_mpi_under_srun_fails_and_names_mpirun(site):
+    program = allreduce("openmpi5").split(" ", 1)[1]
+    assert "WITH_mpirun" in site.output_of("-n 2", f"! srun {program}")
+    nested = f"srun sh -c '[ $SLURM_PROCID = 1 ] || {allreduce('openmpi5')}'"
+    assert re.findall(r" (\d+)$", site.output_of("-n 2", nested), re.M) == ["1"] * 2
+
+
+@long
+def test_r_uses_all_tasks(site):
+    script = "cat(parallelly::availableCores(methods='Slurm'))"
+    assert (
+        site.output_of("-n 4", f'{conda_prefix("r-parallelly")}/bin/Rscript -e "{script}"') == "4"
+    )

@@ -338,3 +338,15 @@ def test_stopped_readers_hold_little_and_go_on_at_another_head(tmp_path):
         kill(site, "head1")
         assert first + reader.stdout.read() == expected
         assert reader.wait() == 0
+
+
+def test_log_empty_folders_and_links_work_on_each_run(site, tmp_path):
+    (tmp_path / "results/figures").mkdir(parents=True)
+    script = "set -e; cd results; mkdir own; echo $GO_JOB_ID >figures/a; ln -s $PWD/figures/a last"
+    argv = [PROGRAMS / "goctl", "run", *SMALL, "--upload=.", "--download=results", "--wrap", script]
+    for _ in range(2):
+        with open(tmp_path / "run.log", "w") as log:
+            done = subprocess.run(argv, cwd=tmp_path, env=site.goctl_env("alice"), stderr=log)
+        text = (tmp_path / "run.log").read_text()
+        assert done.returncode == 0, text
+        assert f"job {int((tmp_path / 'results/last').read_text())} " in text

@@ -26,6 +26,7 @@ macro_rules! modules {
 
 modules! {
     test_cromwell,
+    test_files_of_tools,
     test_harness,
     test_original_api,
     test_original_cli,

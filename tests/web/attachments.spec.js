@@ -2,7 +2,7 @@
 
 import { execFileSync } from "node:child_process";
 import { createHash, randomBytes } from "node:crypto";
-import { chmodSync, mkdirSync, truncateSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdirSync, readFileSync, truncateSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { IMAGE } from "./support/cluster.js";
 import { ATTACK, checkPage, expect, test } from "./support/test.js";
@@ -188,4 +188,27 @@ test("a job shows why its environment was not built, or its packages", async ({
   await checkPage(page);
   await cluster.admin.api("PUT", "/policy/software", {});
   await cluster.admin.api("DELETE", "/volumes/installers");
+});
+
+test("the form passes the cases of goctl and Python @short", async ({ page, user }) => {
+  const cases = JSON.parse(readFileSync(new URL("../clients/cases.json", import.meta.url)));
+  const { rules, kept, omitted } = cases.folder;
+  const files = Object.fromEntries([...kept, ...omitted].map((name) => [name, ""]));
+  await openForm(page, "find . -type f ! -name cmd.sh | cut -c3-");
+  await attach(page, "Folder", createFolder({ ...files, ...rules }));
+  const listed = (await user.goctl("logs", "-f", await submit(page))).split("\n");
+  expect(listed.sort()).toEqual([...kept, ...Object.keys(rules)].sort());
+
+  await page.goto("/submit");
+  await page.getByText("How to read the next sheet").click();
+  for (const [index, [text, options, table]] of cases.sheets.entries()) {
+    for (const key of ["header_row", "separator", "keep"]) {
+      await page.locator(`#sheet-options [data-key=${key}]`).fill(`${options[key] ?? ""}`);
+    }
+    await attach(page, "Sample sheet", file(`${index}.csv`, text));
+    await expect(attached(page)).toContainText(`${index}.csv`);
+    const [columns, ...rows] = table.split("/").map((row) => row.split("|"));
+    const value = await attached(page).locator("input").getAttribute("value");
+    for (const part of [columns, rows]) expect(value).toContain(JSON.stringify(part));
+  }
 });
