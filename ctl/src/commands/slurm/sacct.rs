@@ -69,6 +69,7 @@ pub(super) const SYNTAX: Syntax = Syntax {
 };
 
 const DEFAULT_FORMAT: &str = "JobID,JobName,Partition,Account,AllocCPUS,State,ExitCode";
+const JOBS_WITH_STEPS_MAX: usize = 10;
 const NO_STEPS: &str = "some steps of srun are unknown: the files of their job cannot be read";
 const BRIEF_FORMAT: &str = "JobID,State,ExitCode";
 /// Fields for which the tasks of an array need not be read.
@@ -296,7 +297,13 @@ pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, 
     );
     let has_steps = !options.has("allocations");
     let mut steps = Steps::default();
-    if has_steps && (options.has("jobs") || options.has("name")) {
+    // Each job costs a request, which an engine that polls for states must not cause.
+    let wants_steps = jobs.len() <= JOBS_WITH_STEPS_MAX
+        || named.iter().any(|(_, step)| !step.is_empty())
+        || layout
+            .headers()
+            .any(|header| ["MaxRSS", "TotalCPU"].contains(&header));
+    if has_steps && wants_steps && (options.has("jobs") || options.has("name")) {
         steps = Box::pin(Steps::read(context, &jobs, &selection)).await;
     }
     if steps.is_incomplete {
