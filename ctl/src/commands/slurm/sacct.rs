@@ -260,7 +260,7 @@ pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, 
     };
     // Snakemake asks in this way, and looks for `12_3` among the raw IDs.
     if format == ["JobIdRaw", "State"]
-        && ["name", "cluster", "allocations"]
+        && ["name", "clusters", "allocations"]
             .iter()
             .all(|name| options.has(name))
     {
