@@ -118,19 +118,8 @@ impl Caller {
     pub(crate) async fn store_login_token(&self, token: Token) -> Result<(), Error> {
         let command = Command::CreateToken(token);
         let result = self.propose(command.clone()).await?;
-        let rejection = match result.reply {
-            Reply::Rejected(rejection @ Rejection::LimitExceeded { .. }) => rejection,
-            Reply::Rejected(rejection) => return Err(rejection.into()),
-            Reply::Done
-            | Reply::Submitted { .. }
-            | Reply::Cancelled(_)
-            | Reply::Planned { .. }
-            | Reply::Joined(_)
-            | Reply::Expired(_)
-            | Reply::Updated(_) => {
-                self.service.wait_applied(result.index).await;
-                return Ok(());
-            }
+        let Reply::Rejected(rejection @ Rejection::LimitExceeded { .. }) = result.reply else {
+            return self.service.applied(result).await.map(drop);
         };
         let Some(id) = oldest_login(&self.service.state(), self.name()) else {
             return Err(rejection.into());

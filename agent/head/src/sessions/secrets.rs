@@ -34,26 +34,8 @@ async fn serve_secret(
     mut stream: Stream,
     status: Arc<dyn LeaderStatus>,
 ) -> Result<(), TransportError> {
-    match stream
-        .receiver
-        .receive_authorized::<StreamRequest>()
-        .await?
-    {
-        Some(StreamRequest::Secrets(request)) => {
-            stream.sender.send(&status.secrets(node, request)).await?;
-        }
-        Some(
-            StreamRequest::Session(_)
-            | StreamRequest::Files(_)
-            | StreamRequest::JobSession(_)
-            | StreamRequest::Diagnostics
-            | StreamRequest::Images
-            | StreamRequest::RequestId(_)
-            | StreamRequest::Log { .. }
-            | StreamRequest::Usage { .. }
-            | StreamRequest::Samples(_),
-        )
-        | None => {}
+    if let Some(StreamRequest::Secrets(request)) = stream.receiver.receive_authorized().await? {
+        stream.sender.send(&status.secrets(node, request)).await?;
     }
     stream.sender.finish()
 }

@@ -10,25 +10,10 @@ pub(super) async fn open(
 ) -> Result<(Hello, FrameSender, FrameReceiver), TransportError> {
     let mut stream = connection.accept().await?;
     stream.sender.set_priority(SESSION_PRIORITY)?;
-    match stream
-        .receiver
-        .receive_authorized::<StreamRequest>()
-        .await?
-    {
-        Some(StreamRequest::Session(hello)) => Ok((hello, stream.sender, stream.receiver)),
-        Some(
-            StreamRequest::Secrets(_)
-            | StreamRequest::Files(_)
-            | StreamRequest::JobSession(_)
-            | StreamRequest::Diagnostics
-            | StreamRequest::Images
-            | StreamRequest::RequestId(_)
-            | StreamRequest::Log { .. }
-            | StreamRequest::Usage { .. }
-            | StreamRequest::Samples(_),
-        )
-        | None => Err(TransportError::Closed("expected a session request".into())),
-    }
+    let Some(StreamRequest::Session(hello)) = stream.receiver.receive_authorized().await? else {
+        return Err(TransportError::Closed("expected a session request".into()));
+    };
+    Ok((hello, stream.sender, stream.receiver))
 }
 
 /// Sends heartbeat responses before commands, so that a long queue cannot let the lease expire.
