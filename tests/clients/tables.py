@@ -5,6 +5,7 @@ import os
 import random
 import subprocess
 import sys
+import zipfile
 from pathlib import Path
 
 import openpyxl
@@ -57,6 +58,12 @@ def write(seed):
             cell.number_format = rng.choice(FORMATS)
     book.create_sheet("Help").append(["Fill in one row for each sample."])
     book.save(f"{seed}-d.xlsx")
+    with zipfile.ZipFile(f"{seed}-d.xlsx") as old, zipfile.ZipFile(f"{seed}-e.xlsx", "w") as new:
+        for entry in old.infolist():
+            content = old.read(entry)
+            # A time stamp whose flags announce three times, but which has two.
+            entry.extra = b"UT\x09\x00\x07" + bytes(8)
+            new.writestr(entry, content)
     return columns, rows
 
 

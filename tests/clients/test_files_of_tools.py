@@ -114,4 +114,4 @@ def test_generated_tables(cluster, venv, folder):
     of_r = list(environments.CACHE.glob("conda/r-parallelly/bin/Rscript"))
     argv = [venv("sheets") / "bin/python", "-", str(SEEDS), *of_r]
     done = cluster.run(argv, input=(HERE / "tables.py").read_text(), cwd=folder)
-    assert len(done.stdout.split()) == SEEDS * (8 if of_r else 4)
+    assert len(done.stdout.split()) == SEEDS * (9 if of_r else 5)

@@ -29,7 +29,13 @@ const PROBE_ROWS_MAX: usize = 200;
 /// The number of ranges of rows that a note names.
 const NOTED_RANGES_MAX: usize = 20;
 /// The values of `--sheet-keep`.
-const RULES: [&str; 4] = ["comments", "row-numbers", "total", "stored-values"];
+const RULES: [&str; 5] = [
+    "comments",
+    "row-numbers",
+    "short-rows",
+    "total",
+    "stored-values",
+];
 const SAVE_AS: &str = "save it as CSV UTF-8, or as xlsx without a password";
 
 /// The rows of a file that are not empty, with titles and header.

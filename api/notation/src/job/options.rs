@@ -502,7 +502,9 @@ const OPTIONS: &[Declaration] = &[
         .help("What separates the columns of --each-row: one character, tab, space or none")
         .value_name("CHAR"),
     sheet_option("sheet-keep", Text)
-        .help("Switch rules of --each-row off: comments, row-numbers, total, stored-values")
+        .help(
+            "Rules of --each-row to skip: comments, row-numbers, short-rows, total, stored-values",
+        )
         .value_name("LIST"),
     option("each-line", "entries", Lines)
         .help("Run one task per line of this file; the task finds its line in $GO_ENTRY")

@@ -12,6 +12,20 @@ use crate::usage_error::UsageError;
 const SEPARATORS: [u8; 4] = *b"\t,;|";
 /// The separator of a single column. UTF-8 never has this byte.
 const NONE: u8 = 0xff;
+/// What a failed download leaves in place of a sheet, by its first bytes.
+const OTHER_FORMATS: [(&str, &str, &str); 3] = [
+    (
+        "<!doctype html",
+        "it is a web page",
+        "download the raw file",
+    ),
+    ("<html", "it is a web page", "download the raw file"),
+    (
+        "version https://git-lfs.",
+        "it is a pointer of Git LFS",
+        "run git lfs pull",
+    ),
+];
 
 pub(super) fn read(
     bytes: &[u8],
@@ -40,6 +54,13 @@ pub(super) fn read(
         .trim_start_matches('\u{feff}')
         .trim_end_matches('\u{1a}');
     let (first, rest) = text.split_once('\n').unwrap_or((text, ""));
+    if let Some((_, cause, remedy)) = OTHER_FORMATS.iter().find(|(start, ..)| {
+        first
+            .get(..start.len())
+            .is_some_and(|own| own.eq_ignore_ascii_case(start))
+    }) {
+        return Err(UsageError::new(*cause).hint(*remedy));
+    }
     let (separator, text, lines_before) = match first.trim_matches('"').as_bytes() {
         [
             b's' | b'S',
@@ -114,9 +135,10 @@ fn read_rows(
                 .zip(&quoted)
                 .filter(|(field, is_quoted)| separator != b' ' || **is_quoted || !field.is_empty());
             let cells = fields.map(|(field, _)| value(field)).collect();
+            let first = trim(&record[0]);
             // Excel puts a comment into quotes if it has a separator.
-            let is_comment =
-                is_comment || has_comments && values == 1 && source.starts_with("\"# ");
+            let is_comment = is_comment
+                || has_comments && values == 1 && first.starts_with('#') && first.contains(' ');
             grid.rows.push(Row {
                 number,
                 cells,

@@ -338,6 +338,6 @@ fn names_sample(row: &Row) -> bool {
     row.values().any(is_sample_name)
 }
 
-fn is_sample_name(cell: &str) -> bool {
+pub(super) fn is_sample_name(cell: &str) -> bool {
     sample_column(&["", &cell.replace([' ', '-', '.', '#'], "")]) == 1
 }

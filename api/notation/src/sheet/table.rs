@@ -1,11 +1,16 @@
 //! Turns the cells of a file into a sheet: selects the rows and columns, and checks them.
 
+use std::collections::BTreeSet;
+
 use api_types::limits::{ENTRY_BYTES_MAX, NAME_BYTES_MAX};
 use api_types::row::SEPARATOR;
 
 use super::{Budget, Grid, Row, Sheet, SheetOptions, header, letters, rows, variable};
 use crate::format::sanitize;
 use crate::usage_error::UsageError;
+
+/// A header has at least this many names for each column of values without one.
+const NAMES_PER_UNNAMED_MIN: usize = 3;
 
 pub(super) fn from_grid(
     mut grid: Grid,
@@ -32,7 +37,8 @@ pub(super) fn from_grid(
         ));
     };
     if (grid.rows[0].number..=last.number).contains(&grid.last_merged) {
-        let remedy = "unmerge the cells, and give each row its value";
+        let remedy =
+            "unmerge the cells, and give each row its value; or choose another --header-row";
         return Err(grid.invalid(
             grid.last_merged,
             "has a cell that is merged with the one above",
@@ -40,8 +46,14 @@ pub(super) fn from_grid(
         ));
     }
     resolve_row_names(&mut grid, &mut header, options.keeps("row-numbers"));
+    name_other_columns(&mut grid, &mut header, options.header_row.is_some());
     let columns = variables(&mut grid, &header)?;
     let width = header.width();
+    for row in grid.rows.iter_mut().filter(|_| options.keeps("short-rows")) {
+        budget.charge(header.cells.len().saturating_sub(row.cells.len()), 0)?;
+        row.cells
+            .resize(header.cells.len().max(row.cells.len()), String::new());
+    }
     for row in &grid.rows {
         check_row(&grid, &header, width, row)?;
         budget.charge(width.saturating_sub(row.cells.len()), 0)?;
@@ -87,6 +99,41 @@ fn resolve_row_names(grid: &mut Grid, header: &mut Row, keeps_numbers: bool) {
     }
 }
 
+/// Names the columns that have values and an empty heading. With many of them, the header may be a
+/// title, unless the user has chosen it.
+fn name_other_columns(grid: &mut Grid, header: &mut Row, is_chosen: bool) {
+    let cells = grid
+        .rows
+        .iter()
+        .flat_map(|row| row.cells.iter().enumerate());
+    let mut unnamed = BTreeSet::new();
+    unnamed.extend(
+        cells
+            .filter(|(column, cell)| {
+                !cell.is_empty()
+                    && header
+                        .cells
+                        .get(*column)
+                        .map_or(grid.is_workbook, String::is_empty)
+            })
+            .map(|(column, _)| column),
+    );
+    if !is_chosen && unnamed.len() * NAMES_PER_UNNAMED_MIN > header.values().count() {
+        return;
+    }
+    for column in unnamed {
+        header
+            .cells
+            .resize(header.cells.len().max(column + 1), String::new());
+        header.cells[column] = variable::name("", column);
+        grid.warnings.push(format!(
+            "column {} has no name: it is ${}",
+            letters(column),
+            header.cell(column)
+        ));
+    }
+}
+
 fn variables(grid: &mut Grid, header: &Row) -> Result<Vec<String>, UsageError> {
     grid.check_width(header.number, header.values().count() + 1)?;
     let headings = header
@@ -96,7 +143,7 @@ fn variables(grid: &mut Grid, header: &Row) -> Result<Vec<String>, UsageError> {
         .filter(|(_, heading)| !heading.is_empty());
     let plain =
         Vec::from_iter(headings.map(|(column, heading)| (column, variable::name(heading, column))));
-    let mut names = Vec::new();
+    let (mut names, mut repeated) = (Vec::new(), Vec::new());
     for (column, own) in &plain {
         let heading = header.cell(*column);
         let mut name = own.clone();
@@ -104,7 +151,11 @@ fn variables(grid: &mut Grid, header: &Row) -> Result<Vec<String>, UsageError> {
         let collides = plain
             .iter()
             .any(|(other, name)| name == own && header.cell(*other) != heading);
-        if collides && name != heading {
+        // SDRF and ISA-Tab repeat names.
+        let is_repeated = plain
+            .iter()
+            .any(|(other, _)| other != column && header.cell(*other) == heading);
+        if is_repeated || collides && name != heading {
             let suffix = format!("_{}", letters(*column));
             name.truncate(NAME_BYTES_MAX - suffix.len());
             name += &suffix;
@@ -121,11 +172,20 @@ fn variables(grid: &mut Grid, header: &Row) -> Result<Vec<String>, UsageError> {
                 "rename one of them, or choose another --header-row",
             ));
         }
-        if (collides || name.starts_with(variable::PREFIX)) && name != heading {
+        if is_repeated {
+            repeated.push(format!("${name}"));
+        } else if (collides || name.starts_with(variable::PREFIX)) && name != heading {
             grid.notes
                 .push(format!("the column `{heading:.40}` is ${name}"));
         }
         names.push(name);
+    }
+    if !repeated.is_empty() {
+        let what = format!(
+            "has equal names, so their columns are {}",
+            repeated.join(", ")
+        );
+        grid.warn(header.number, &what);
     }
     Ok(names)
 }
@@ -147,7 +207,7 @@ fn check_row(grid: &Grid, header: &Row, width: usize, row: &Row) -> Result<(), U
                 header.number
             ),
             "give each row all columns, and put values that contain a separator into \"quotes\"; \
-             or use --header-row or --separator",
+             or use --header-row, --separator or --sheet-keep short-rows",
         );
     }
     if let Some(column) = unnamed {
@@ -160,7 +220,7 @@ fn check_row(grid: &Grid, header: &Row, width: usize, row: &Row) -> Result<(), U
         );
         return invalid(
             &cause,
-            "name the column, empty it, or choose another --header-row",
+            "name the column, empty it, or name the header with --header-row",
         );
     }
     if row

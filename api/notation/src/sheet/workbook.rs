@@ -25,9 +25,42 @@ pub(super) fn read(
     options: &SheetOptions,
     budget: &mut Budget,
 ) -> Result<Grid, UsageError> {
-    let unpacked = check_unpacked_size(bytes, budget)?;
+    let repaired;
+    let (bytes, unpacked) = match check_unpacked_size(bytes, budget) {
+        Ok(unpacked) => (bytes, unpacked),
+        Err(error) => {
+            repaired = without_extra_fields(bytes);
+            (
+                &repaired[..],
+                check_unpacked_size(&repaired, budget).or(Err(error))?,
+            )
+        }
+    };
     let read = std::panic::AssertUnwindSafe(|| chosen_worksheet(bytes, unpacked, options, budget));
     std::panic::catch_unwind(read).unwrap_or_else(|_| Err(damaged("invalid content")))
+}
+
+/// `zip` refuses the irregular time stamps that some programs write into the extra fields of an
+/// entry. This makes one unknown field of them. The checksums reveal a change of any content.
+fn without_extra_fields(bytes: &[u8]) -> Vec<u8> {
+    let mut copy = bytes.to_vec();
+    let number = |at: usize| Some(u16::from_le_bytes(*bytes.get(at..)?.first_chunk()?));
+    for (start, signature) in bytes.windows(4).enumerate() {
+        let (lengths, name) = match signature {
+            b"PK\x01\x02" => (start + 28, start + 46),
+            b"PK\x03\x04" => (start + 26, start + 30),
+            _ => continue,
+        };
+        if let (Some(name_bytes), Some(extra_bytes @ 4..)) = (number(lengths), number(lengths + 2))
+            && let Some(field) = copy
+                .get_mut(name + usize::from(name_bytes)..)
+                .and_then(<[u8]>::first_chunk_mut)
+        {
+            let [low, high] = (extra_bytes - 4).to_le_bytes();
+            *field = [0xff, 0xff, low, high];
+        }
+    }
+    copy
 }
 
 /// calamine has no limits, and the sizes that an archive declares can be false.

@@ -48,8 +48,11 @@ pub(super) fn choose(
     let Some(((name, own), others)) = filled.split_first() else {
         return Ok(None);
     };
-    // The table may go on there, or follow a page of text.
-    if let Some((other, _)) = others.iter().find(|(_, row)| row == own || own.len() == 1) {
+    // The table may go on there, or follow a page of instructions.
+    let has_samples = own.iter().any(|cell| super::header::is_sample_name(cell));
+    let competes =
+        |row: &Vec<String>| row == own || own.len() == 1 || row.len() > own.len() && !has_samples;
+    if let Some((other, _)) = others.iter().find(|(_, row)| competes(row)) {
         return Err(refusal(format!(
             "the worksheets `{name:.40}` and `{other:.40}` could both have the samples"
         )));

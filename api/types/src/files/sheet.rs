@@ -17,7 +17,7 @@ pub struct SheetOptions {
     pub header_row: Option<usize>,
     /// One character, `tab`, `space`, or `none` for a single column.
     pub separator: Option<String>,
-    /// Any of `comments`, `row-numbers`, `total` and `stored-values`, separated by commas.
+    /// Any of `comments`, `row-numbers`, `short-rows`, `total` and `stored-values`, with commas.
     pub keep: Option<String>,
 }
 
