@@ -100,7 +100,9 @@ pub fn read_any(path: &Path, max: u64) -> std::io::Result<String> {
         _ => String::from_utf8_lossy(&bytes).into_owned(),
     };
     if text.contains('\0') {
-        return Err(std::io::Error::other("not a text file in UTF-8 or UTF-16"));
+        return Err(std::io::Error::other(
+            "not a text file in UTF-8 or UTF-16: save all of it as UTF-8",
+        ));
     }
     Ok(text
         .replace('\u{feff}', "")

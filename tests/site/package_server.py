@@ -21,19 +21,20 @@ class Handler(http.server.SimpleHTTPRequestHandler):
 
 class PackageServer(http.server.ThreadingHTTPServer):
     def __init__(self, root):
-        super().__init__(("127.0.0.1", PORT), functools.partial(Handler, directory=root))
+        # The tests have their own network namespace, in which jobs on the bridge connect too.
+        super().__init__(("", PORT), functools.partial(Handler, directory=root))
         self.root = root
         self.records = {}
 
-    def add_wheel(self, name, version, *requires):
+    def add_wheel(self, name, version, *requires, index="simple"):
         """Its program `name` prints name and version."""
-        directory = self.root / "simple" / name
+        directory = self.root / index / name
         directory.mkdir(parents=True, exist_ok=True)
         info = f"{name}-{version}.dist-info"
         metadata = ["Metadata-Version: 2.1", f"Name: {name}", f"Version: {version}"]
         metadata += [f"Requires-Dist: {requirement}" for requirement in requires]
         files = {
-            f"{name}.py": f"def main(): print('{name} {version}')",
+            f"{name}.py": f"def main(): print('{name} {version}')  # from {index}",
             f"{info}/METADATA": "\n".join(metadata),
             f"{info}/WHEEL": "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any",
             f"{info}/entry_points.txt": f"[console_scripts]\n{name} = {name}:main",

@@ -9,4 +9,6 @@ export PYTHONPATH=$PWD/../clients:$PWD/../releases PYTHONPYCACHEPREFIX=$GODOCKER
 export GODOCKER_BIN_DIR=${GODOCKER_BIN_DIR:-$CARGO_TARGET_DIR/debug}
 
 environment=$(../clients/support/environments.py pytest)
+# The namespace has no network to install these.
+python3 -c 'from support.packages import installed; installed()'
 exec ../../packaging/current-engine.sh run "$environment/bin/pytest" "$@"

@@ -1,7 +1,9 @@
 """`--environment` with uv, micromamba and pixi, and packages from a server of the test."""
 
 import contextlib
+import json
 import os
+import random
 import re
 import shlex
 import shutil
@@ -14,12 +16,16 @@ import pytest
 from lab import PROGRAMS, SMALL, Lab, docker
 from nodes import PASSWORD
 from package_server import CHANNEL, INDEX, PackageServer
+from support import environments
+from support.packages import installed
 from support.processes import wait_until
 
 IMAGE = "godocker/python:3"
 CONDA = Path(os.environ["GODOCKER_CACHE"], "conda")
 TOOLS = {name: CONDA / name / "bin" / name for name in ("uv", "micromamba", "pixi")}
 MOUNT_POINT = Path("/mnt/environment")
+# This interpreter uses the standard library of the image.
+PYTHON = {"bin/python": Path("/usr/bin/python3").read_bytes(), "pyvenv.cfg": b"home = /usr/bin\n"}
 
 
 @pytest.fixture(scope="module")
@@ -51,12 +57,7 @@ def packages(lab):
     with PackageServer(lab.root / "packages") as server:
         server.add_wheel("base", "1.0")
         server.add_conda("aligner", "1.0")
-        # This interpreter uses the standard library of the image.
-        python = {
-            "bin/python": Path("/usr/bin/python3").read_bytes(),
-            "pyvenv.cfg": b"home = /usr/bin\n",
-        }
-        server.add_conda("python", "3.11.0", files=python)
+        server.add_conda("python", "3.11.0", files=PYTHON)
         server.add_conda("pip", "1.0")
         threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
         yield server
@@ -343,10 +344,8 @@ def test_variables_are_those_of_micromamba(lab, packages):
     packages.add_conda("ocr", "1.0", files={"etc/conda/env_vars.d/ocr.json": b'{"DATA": "a b"}'})
     text = f"channels: [{CHANNEL}]\ndependencies: [ocr]\nvariables: {{MODE: fast}}"
     file, script = write(lab, "ocr/ocr.yml", text), "printenv DATA MODE"
-    own = f"$0 create -qy -p ./env -f {file} >&2; $0 run -p ./env {script}"
-    env = {"HOME": str(file.parent), "PATH": "/usr/bin:/bin"}
-    argv = ["sh", "-ec", own, TOOLS["micromamba"]]
-    expected = subprocess.check_output(argv, cwd=file.parent, env=env, text=True)
+    own = f"micromamba create -qy -p ./env -f {file} >&2; micromamba run -p ./env {script}"
+    expected = run_tool(file, own)
     assert run(lab, file, script).stdout == expected == "a b\nfast\n"
 
 
@@ -355,6 +354,10 @@ def test_failed_script_of_a_package_fails_the_build(lab, packages):
     assert "no data" in run_failing(lab, write(lab, "annot.yml", "dependencies: [annot]"))
 
 
+SUBMIT = """import godocker, sys
+request = dict(argv=["python", "-m", "own"], uploads=".", environment=sys.argv[1])
+print(godocker.Cluster().submit(**request).id)
+"""
 BACKEND = """import os, zipfile
 def build_editable(directory, *_, **__):
     name = "own-1-py3-none-any.whl"
@@ -381,6 +384,15 @@ def test_edited_code_never_runs_in_its_old_form(lab):
     refused = lab.run_goctl("alice", "rerun", "--upload=.", "last", cwd=folder, code=2)
     assert "add --environment" in refused.stderr
 
+    write(lab, "own/src/own.py", "print(3)")
+    argv = [environments.environment("tools") / "bin/python", "-c", SUBMIT]
+    env = lab.goctl_env("alice") | {"PYTHONPATH": str(installed())}
+    options = {"cwd": folder, "env": env, "capture_output": True, "text": True}
+    old = environment_of(lab, done)["id"]
+    assert "copy of local code" in subprocess.run([*argv, old], **options).stderr
+    job = subprocess.run([*argv, "requirements.txt"], check=True, **options).stdout.strip()
+    assert lab.goctl("alice", "logs", "-f", job) == "3"
+
 
 def test_environment_has_the_packages_of_one_version_of_its_image(lab, packages):
     def build_image(version):
@@ -403,6 +415,131 @@ def test_environment_has_the_packages_of_one_version_of_its_image(lab, packages)
     assert "built for another version" in run(lab, file, *args, code=125).stderr
 
 
+def run_tool(file, script):
+    """The output of a script that uses the tools themselves, beside the file."""
+    path = ":".join(str(tool.parent) for tool in TOOLS.values())
+    env = {"HOME": str(file.parent / "home"), "PATH": f"{path}:/usr/bin:/bin"}
+    env["UV_DEFAULT_INDEX"] = INDEX
+    return subprocess.check_output(["sh", "-ec", script], cwd=file.parent, env=env, text=True)
+
+
+@pytest.mark.parametrize("seed", range(int(os.environ.get("PACKAGE_SEEDS", "3"))))
+def test_generated_file_gives_what_its_tool_installs(lab, packages, seed):
+    rng = random.Random(seed)
+    names = [f"s{seed}p{index}" for index in range(8)]
+    file = ["requirements.txt", "pyproject.toml", "environment.yml"][seed % 3]
+    is_conda = file.endswith(".yml")
+    # Each range includes 1.5, so there is a solution.
+    ranges = ["", "<2", ">=1.1,<3", "==1.5", "!=3.0", "~=1.0", " >= 1.5", "<=1.10"]
+    ranges += ["=1", "=1.5=0", " 1.5|2.0", " 1.*"] if is_conda else ["==1.*", "[all]", " (<3)"]
+    for name, needed in zip(names, [*names[4:], None, None, None, None], strict=True):
+        for version in "1.0", "1.5", "1.10", "2.0", "3.0", "4.0rc1":
+            extra = "" if is_conda else rng.choice(["", "; extra == 'all'"])
+            depends = [f"{needed} {rng.choice(['<2', '>=1'])}{extra}"] if needed else []
+            (packages.add_conda if is_conda else packages.add_wheel)(name, version, *depends)
+    specs = [name + rng.choice(ranges) for name in rng.choices(names[:4], k=5)]
+    markers = ["", "", "; os_name == 'nt'", ' ; python_version>="3.9" or os_name=="nt"']
+    if is_conda:
+        value = rng.choice(["a b", "007", "1.10", "true", "é", '"x#y"', "$HOME"])
+        text = f"channels: [{CHANNEL}]\nvariables:\n  MODE: {value}\ndependencies:\n"
+        text += "".join(f"  - {spec}{rng.choice(['', ' # why'])}\n" for spec in specs)
+        own = f"micromamba create -qy -p ./env -f {file} >&2; micromamba run -p ./env"
+    else:
+        specs = [rng.choice([spec, spec.upper()]) + rng.choice(markers) for spec in specs]
+        text = f'[project]\nname = "a"\nversion = "1"\ndependencies = {json.dumps(specs)}'
+        if file.endswith(".txt"):
+            write(lab, f"seed{seed}/more.txt", f"{names[4]}<1.10\n{names[1]}<3")
+            specs.append(rng.choice(["-r more.txt", "-c more.txt", "--constraint=more.txt"]))
+            text = "".join(spec + rng.choice(["\n", "\r\n", "  # why\n\n"]) for spec in specs)
+        own = f"uv venv -q; uv pip install -qr {file}; PATH=$PWD/.venv/bin:$PATH"
+    file = write(lab, f"seed{seed}/{file}", text)
+    script = "; ".join([*names, "printenv MODE", "true"])
+    expected = run_tool(file, f"{own} sh -c '{script}'")
+    assert run(lab, file, script).stdout == expected != "", text
+
+
+def test_uv_lock_keeps_the_index_of_each_package(lab, packages):
+    packages.add_wheel("tensor", "1.0", "kernel", index="simple2")
+    for index in "simple", "simple2":
+        packages.add_wheel("kernel", "1.0", index=index)
+    text = f"""
+        project = {{name = "a", version = "1", requires-python = ">=3", dependencies = ["tensor"]}}
+        [tool.uv]
+        sources.tensor.index = "gpu"
+        index = [{{name = "gpu", url = "{INDEX}2", explicit = true}}]
+    """
+    manifest = write(lab, "indexes/pyproject.toml", text)
+    run_tool(manifest, "uv lock")
+    script = "grep -ho 'from .*' $GO_ENVIRONMENT/lib/*/site-packages/[kt]e*.py"
+    with policy(lab, package_indexes=[INDEX, f"{INDEX}2"]):
+        for file in manifest, manifest.with_name("uv.lock"):
+            assert run(lab, file, script).stdout == "from simple\nfrom simple2\n"
+
+
+def test_python_version_applies_also_with_the_conda_packages_of_an_app(lab, packages):
+    packages.add_conda("python", "3.10.0", files=PYTHON)
+    packages.add_conda("viewer", "1.0", "python")
+    write(lab, "older/.python-version", "3.10\n")
+    done = run(lab, write(lab, "older/requirements.txt", "base"), "base")
+    assert "python=3.10.0=0" in environment_of(lab, done)["packages"]
+
+    app = {"title": "Viewer", "request": {"argv": ["viewer"], "web_port": 8000}}
+    app["packages"] = {"name": "app.yml", "content": "dependencies: [viewer]"}
+    lab.api("admin", "PUT", "/apps/viewer", app)
+    body = {"name": "r.txt", "content": "base", "beside": {".python-version": "3.10"}}
+    built = lab.api("alice", "POST", "/environments", body | {"app": "viewer"})
+    assert run(lab, built["id"], "viewer; base").stdout == "viewer 1.0\nbase 1.0\n"
+    assert "python=3.10.0=0" in lab.api("alice", "GET", f"/uploads/{built['id']}")["packages"]
+
+
+def test_activation_is_that_of_pixi(lab):
+    text = f"""
+        dependencies.aligner = "*"
+        activation = {{scripts = ["setup.sh"], env.MODE = "$DATA b"}}
+        [workspace]
+        channels = ["{CHANNEL}"]
+        platforms = ["linux-64", "linux-aarch64"]
+        conda-pypi-map = {{}}
+    """
+    file = lock("pixi", write(lab, "active/pixi.toml", text))
+    write(lab, "active/setup.sh", '. "$PIXI_PROJECT_ROOT/more.sh"')
+    write(lab, "active/more.sh", "export DATA=a")
+    write(lab, "active/.goignore", "home")
+    args = ["run", *SMALL, "--environment", file, "--wrap", "printenv DATA MODE"]
+    done = lab.run_goctl("alice", *args, "--upload=.", cwd=file.parent)
+    assert done.stdout == run_tool(file, "pixi run printenv DATA MODE") == "a\na b\n"
+    assert "setup.sh has failed" in lab.run_goctl("alice", *args, code=125).stderr
+
+
+def test_entry_point_before_an_environment_gets_a_warning(lab):
+    docker("commit", '--change=ENTRYPOINT ["env"]', docker("create", IMAGE, "true"), "entry:1")
+    args = ["run", *SMALL, "--image=entry:1", "--environment", write(lab, "entry.txt", "base")]
+    for option, warns in [("--fresh", True), ("--warm", True), ("--entrypoint=none", False)]:
+        done = lab.run_goctl("alice", *args, option, "--", "base")
+        assert ("the entry point env may put" in done.stderr) == warns
+
+
+def test_required_hashes_and_empty_projects_are_left_to_uv(lab):
+    file = write(lab, "hashes.txt", "--require-hashes\nbase==1.0")
+    assert "must have a hash" in run_failing(lab, file)
+    done = run(lab, write(lab, "empty.toml", '[project]\nname = "a"'), "command -v python")
+    assert done.stdout == f"{MOUNT_POINT}/bin/python\n"
+
+
+def test_allowed_repository_includes_its_revisions(lab):
+    with policy(lab, package_indexes=[INDEX, "https://git.lab/a", "https://own.lab"]):
+        for url, status in [("git.lab/a.git@v1", 200), ("git.lab/ab", 422), ("own.lab@b/a", 422)]:
+            body = {"name": "r.txt", "content": f"a @ git+https://{url}"}
+            assert lab.request("head1", "alice", "POST", "/environments:check", body)[0] == status
+
+
+def test_build_on_the_bridge(lab):
+    subprocess.run(["ip", "address", "add", "192.0.2.9/32", "dev", "lo"], check=True)
+    index = INDEX.replace("127.0.0.1", "192.0.2.9")
+    with policy(lab, build_network="bridge", package_indexes=[index]):
+        assert run(lab, write(lab, "bridge.txt", "base"), "base").stdout == "base 1.0\n"
+
+
 REFUSED = {
     "index.txt": (f"base\n-i {INDEX}2", f"index.txt, line 2: `{INDEX}2` is not an index"),
     "links.txt": (f"-f {INDEX}2", "is not from an index"),
@@ -415,6 +552,8 @@ REFUSED = {
     "lost.txt": ("\n-r nowhere.txt", "lost.txt, line 2: "),
     "empty.txt": ("# nothing", "lists no packages"),
     "pyproject.toml": ("[project]", "lists no packages"),
+    "range.toml": ('[project]\nrequires-python = "3.12"', "line 2: `3.12` is not a range"),
+    "types.toml": ('[project]\ndependencies = ["a", 3]', "line 2: `dependencies` is not a list"),
     "both.yml": ("channels: [one, two]\ndependencies: [a]", "allows; both.yml, line 1: `two`"),
     "channel.yml": ("name: other\nchannels:\n- other", "line 3: `other` is not a channel"),
     "spec.yml": ("dependencies:\n- other::aligner", "line 2: `other` is not a channel"),

@@ -1,8 +1,9 @@
-"""`goctl images` on a real engine."""
+"""`goctl images`, and the identity of an image, on a real engine."""
 
+import hashlib
 import json
 
-from lab import docker, proxy
+from lab import docker, import_image, layer, proxy
 from test_registry import _registry, push  # noqa: F401
 
 
@@ -21,3 +22,13 @@ def test_image_that_was_pulled_with_a_login_is_not_listed(lab):
     [listed] = [image for image in json.loads(text) if image["name"] == public]
     assert listed["nodes"] == 1 and listed["size_bytes"] > 100_000
     assert "unlisted" not in text and "godocker/probe" not in text
+
+
+def test_identity_follows_from_the_content_alone(lab):
+    """Runs with both image stores. Stored environments have this value."""
+    files = {"version": b"1"}
+    image = import_image("identity:1", files, CMD=["sh"], WORKDIR="/bin")
+    layers = ["sha256:" + hashlib.sha256(layer(files)).hexdigest()]
+    key = [docker("version", "-f", "{{.Server.Arch}}"), layers, [[], [], ["sh"]], "/bin"]
+    digest = hashlib.sha256(json.dumps(key, separators=(",", ":")).encode()).hexdigest()
+    assert lab.run("--wrap", "echo $GO_IMAGE_ID", image=image) == f"sha256:{digest}"

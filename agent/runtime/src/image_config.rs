@@ -50,6 +50,14 @@ impl<'a> ImageConfig<'a> {
 
     /// Sets what the shim must know of the image.
     pub(crate) fn configure(self, spec: &JobSpec, launch: &mut Launch) {
+        let has_entrypoint = matches!(spec.entrypoint(), Entrypoint::Custom(_))
+            || !ImageConfig { cmd: &[], ..self }.used_words(spec).is_empty();
+        if has_entrypoint && spec.attachments().build.is_some() {
+            let program = self.command(spec).into_iter().next();
+            launch
+                .env
+                .extend(program.map(|name| (shim::ENTRYPOINT_VARIABLE.into(), name)));
+        }
         let settings = &mut launch.image;
         if spec.entrypoint() == Entrypoint::Image {
             settings.entrypoint = self.entrypoint.to_vec();

@@ -13,7 +13,7 @@ const IMAGE_FILE: &str = ".go-image";
 /// The program to start first, if any. Fails if the image has changed since the build.
 pub(crate) fn activation(
     variables: &BTreeMap<OsString, OsString>,
-    entrypoint: &[String],
+    program: Option<&OsString>,
 ) -> Result<Option<OsString>, String> {
     let variable = |name| {
         variables
@@ -34,11 +34,13 @@ pub(crate) fn activation(
              image by its digest, or remove the environment with goctl uploads rm, and submit again"
         ));
     }
-    if let Some(program) = entrypoint.first() {
+    if let Some(program) =
+        variable(shim::ENTRYPOINT_VARIABLE).filter(|name| program.is_some_and(|own| own == name))
+    {
         let _ = writeln!(
             io::stderr(),
             "godocker: the entry point {program} may put its own programs before those of the \
-             environment; a script or --wrap runs without it"
+             environment; --entrypoint none runs the job without it"
         );
     }
     let file = dir.join(ACTIVATION_FILE);

@@ -42,6 +42,8 @@ pub const API_SOCKET: &str = "api.sock";
 pub const STEPS_SOCKET: &str = "steps.sock";
 /// The variable with its path, in jobs that can use it.
 pub const STEPS_VARIABLE: &str = "GO_STEPS_SOCKET";
+/// The variable with the entry point of a job that has an environment, of which the shim warns.
+pub const ENTRYPOINT_VARIABLE: &str = "GO_ENTRYPOINT";
 /// The variable that is set if the ranks have no network in common.
 pub const NO_NETWORK_VARIABLE: &str = "GO_RANKS_ISOLATED";
 /// The variable that is set if each node runs the program. Only rank 0 then starts steps.

@@ -324,13 +324,13 @@ fn execute(entrypoint: &[String], program: &Program, env: &Environment) -> (u8, 
         Program::CommandLine(line) => shell_with(&["-c", line]),
         Program::Shell | Program::Sftp | Program::Step => shell_with(&[]),
     };
-    let activation = match crate::environment::activation(env, entrypoint) {
+    let entrypoint = entrypoint.iter().map(OsString::from);
+    let argv = argv.map(|argv| Vec::from_iter(entrypoint.chain(argv)));
+    let activation = match crate::environment::activation(env, argv.iter().flatten().next()) {
         Ok(activation) => activation,
         Err(reason) => return (FAILED, reason),
     };
-    let entrypoint = entrypoint.iter().map(OsString::from);
-    let argv =
-        argv.map(|argv| Vec::from_iter(activation.into_iter().chain(entrypoint).chain(argv)));
+    let argv = argv.map(|argv| Vec::from_iter(activation.into_iter().chain(argv)));
     let Some((program, args)) = argv.as_ref().and_then(|argv| argv.split_first()) else {
         let reason = "the image has no shell (bash or sh): name a program to run instead";
         return (exec_error::NOT_FOUND, reason.into());

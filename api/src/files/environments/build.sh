@@ -3,6 +3,7 @@
 #
 #   conda.yml          conda packages to solve
 #   requirements.txt   Python packages to solve; with the file `prereleases`, also those
+#   hashes             exists if each of them must have a hash
 #   constraints.txt    limits for their versions
 #   locked.txt         Python packages to install as they are, and their indexes
 #   project/           a project of uv, whose lock file gives the packages for locked.txt
@@ -103,7 +104,7 @@ if [ -d local ]; then
 fi
 mkdir -p "$base"
 [ ! -e conda.yml ] || install_conda conda.yml
-[ ! -e app-conda.yml ] || install_conda app-conda.yml
+[ ! -e app-conda.yml ] || (install_app_conda)
 [ ! -e requirements.txt ] || (install_requirements requirements.txt)
 [ ! -e locked.txt ] || (install_locked)
 [ ! -d sync ] || (install_project)

@@ -64,8 +64,32 @@ activation() {
     echo '    [ ! -e "$go_script" ] || . "$go_script"'
     echo 'done'
     if [ -d pixi ] && [ -e activation.sh ]; then
-        echo 'export PIXI_PROJECT_ROOT="$GO_JOBDIR"'
+        pixi_functions
         cat activation.sh
     fi
     printf '%s\n' '}' 'go_activate </dev/null >&2' 'exec "$@"'
+}
+
+# An activation script may read the files beside it, which only the job's upload has. Without that,
+# the copy in the environment runs, and its first error ends the job.
+pixi_functions() {
+    cat <<'END'
+export PIXI_PROJECT_ROOT="$GO_JOBDIR"
+go_source() {
+    go_copy=$GO_ENVIRONMENT/local/1/2/$1 go_uploaded=$GO_JOBDIR/$1
+    set --
+    [ -e "$go_copy" ] || return 0
+    if [ -e "$go_uploaded" ] && [ "$(cat "$go_uploaded")" = "$(cat "$go_copy")" ]; then
+        . "$go_uploaded"
+    else
+        [ -z "${BASH-}" ] || trap '[ "$BASH_SOURCE" = "$0" ] || go_fail' ERR
+        . "$go_copy"
+        [ -z "${BASH-}" ] || trap - ERR
+    fi
+}
+go_fail() {
+    echo "godocker: ${go_copy##*/} has failed: send its project with --upload ."
+    exit 125
+}
+END
 }

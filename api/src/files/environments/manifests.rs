@@ -18,13 +18,20 @@ pub(super) fn read_pyproject(
     sources: &Sources,
 ) -> Result<Recipe, FileError> {
     let mut file = Value::from(cost::parse_toml(text)?);
-    if get(&file, "tool.pixi").is_some() {
-        return Err(FileError::new(
-            "it is a project of pixi",
-            "name its pixi.lock",
-        ));
-    }
+    check_types(&file)?;
     let mut recipe = Recipe::default();
+    if get(&file, "tool.pixi").is_some() {
+        if get(&file, "project.dependencies").is_none() {
+            return Err(FileError::new(
+                "it is a project of pixi",
+                "name its pixi.lock",
+            ));
+        }
+        recipe.append(
+            "note.txt",
+            "note: [tool.pixi] is ignored: for its packages, name pixi.lock",
+        );
+    }
     let mut requirements = Requirements::new(sources);
     for line in strings(get(&file, "project.dependencies")) {
         requirements.add_package(&Vec::from_iter(line.split_whitespace()).join(" "))?;
@@ -32,7 +39,7 @@ pub(super) fn read_pyproject(
     // Only its build backend then knows the dependencies.
     let needs_code = get(&file, "project").is_none()
         || get(&file, "tool.uv.workspace").is_some()
-        || strings(get(&file, "project.dynamic")).any(|key| key.ends_with("dependencies"));
+        || strings(get(&file, "project.dynamic")).any(|key| key == "dependencies");
     if needs_code {
         requirements.add_line("-e .")?;
     }
@@ -40,7 +47,10 @@ pub(super) fn read_pyproject(
         .next()
         .unwrap_or(">=3")
         .replace(' ', "");
-    if !consists_of(&python, ".,<>=!~*") {
+    let has_operators = python
+        .split_terminator(',')
+        .all(|part| part.starts_with(['<', '>', '=', '!', '~']));
+    if !has_operators || !consists_of(&python, ".,<>=!~*") {
         return Err(FileError::of(
             &python,
             "is not a range of versions",
@@ -76,7 +86,11 @@ pub(super) fn read_pyproject(
             ),
         );
     } else if requirements.is_empty() {
-        return Err(FileError::empty());
+        get(&file, "project.name").ok_or_else(FileError::empty)?;
+        recipe.append(
+            "note.txt",
+            "note: the project has no dependencies, so it gets only Python",
+        );
     }
     requirements.write(
         if is_of_uv {
@@ -87,6 +101,30 @@ pub(super) fn read_pyproject(
         &mut recipe,
     )?;
     Ok(recipe)
+}
+
+/// Refuses the values that would otherwise be skipped.
+fn check_types(file: &Value) -> Result<(), FileError> {
+    let is_list = |value: &Value| {
+        value
+            .as_array()
+            .is_some_and(|items| items.iter().all(Value::is_str))
+    };
+    if !get(file, "project.dependencies").is_none_or(is_list) {
+        return Err(FileError::of(
+            "dependencies",
+            "is not a list of texts",
+            "write [\"numpy\", \"pandas\"]",
+        ));
+    }
+    if !get(file, "project.requires-python").is_none_or(Value::is_str) {
+        return Err(FileError::of(
+            "requires-python",
+            "is not a text",
+            "write \">=3.11\" or similar",
+        ));
+    }
+    Ok(())
 }
 
 /// Checks the sources in `[tool.uv]`, and replaces PyPI by its mirror.
@@ -177,8 +215,7 @@ pub(super) fn add_pixi_activation(
         .flat_map(|feature| strings(of(feature, "scripts").next_back()))
     {
         sources.location(script);
-        let file = format!("\"$GO_ENVIRONMENT\"/local/1/2/{script}");
-        recipe.append("activation.sh", &format!("[ ! -e {file} ] || . {file}"));
+        recipe.append("activation.sh", &format!("go_source {script}"));
     }
     for (name, value) in features
         .iter()

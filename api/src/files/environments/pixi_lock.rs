@@ -114,7 +114,7 @@ pub(super) fn read(text: &str, sources: &Sources) -> Result<Recipe, FileError> {
         }
     }
     if recipe.files.is_empty() {
-        let hint = "run `pixi workspace platform add linux-64`";
+        let hint = "run `pixi workspace platform add linux-64`, or add features to `default`";
         return Err(FileError::new(
             "its default environment has no packages for Linux",
             hint,

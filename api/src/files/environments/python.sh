@@ -11,7 +11,9 @@ install_requirements() {
     if [ -e "$cache/image.json" ] && [ -n "${GO_IMAGE_ID-}" ]; then
         "$python" -I image_packages.py declare "$cache/image.json"
     fi
-    set -- --requirement "$inputs/$1"
+    list=$1
+    set -- --requirement "$inputs/$list"
+    [ ! -e hashes ] || [ "$list" != requirements.txt ] || set -- "$@" --require-hashes
     [ ! -e constraints.txt ] || set -- "$@" --constraint "$inputs/constraints.txt"
     install_pip "$@"
 }
@@ -48,6 +50,16 @@ install_project() {
     export XDG_CONFIG_HOME="$cache/config" XDG_CONFIG_DIRS="$cache/config" \
         UV_PROJECT_ENVIRONMENT="$prefix"
     run_uv sync --inexact "$@"
+}
+
+# If the conda packages of an app bring a Python, it must have the version that the user wants.
+install_app_conda() {
+    if [ -e python-version ] || [ -e pyproject.toml ]; then
+        mkdir -p "$prefix/conda-meta"
+        limit_python "$(cut -d . -f 1,2 python-version 2>/dev/null || echo 3)"
+        grep -o '"python [^"]*' "$cache/python.yml" | cut -c 2- >"$prefix/conda-meta/pinned"
+    fi
+    install_conda app-conda.yml
 }
 
 install_pip() {

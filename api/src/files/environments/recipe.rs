@@ -118,7 +118,8 @@ impl FileError {
     /// The error for a package that is named by a URL or a path.
     pub(super) fn location(value: &str) -> FileError {
         if value.contains("://") && !value.contains("file:") {
-            let hint = "name a released version, or the relative path of a copy";
+            let hint = "name a released version or the relative path of a copy, or ask an \
+                        administrator to add its URL, without git+, to --package-indexes";
             FileError::of(
                 value,
                 "is not from an index or channel that this cluster allows",

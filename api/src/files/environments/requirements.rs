@@ -15,6 +15,7 @@ pub(super) struct Requirements<'a> {
     extra_indexes: BTreeSet<&'a str>,
     options: Vec<String>,
     allows_prereleases: bool,
+    requires_hashes: bool,
     packages: BTreeSet<String>,
     constraints: BTreeSet<String>,
     /// The files of `-c` that have begun and not ended. Clients insert them, between two options.
@@ -65,6 +66,7 @@ impl<'a> Requirements<'a> {
             extra_indexes: BTreeSet::new(),
             options: Vec::new(),
             allows_prereleases: false,
+            requires_hashes: false,
             packages: BTreeSet::new(),
             constraints: BTreeSet::new(),
             open_constraints: 0,
@@ -174,8 +176,9 @@ impl<'a> Requirements<'a> {
                     .extend(value.split(',').map(|name| format!("{option}={name}")));
             }
             "--pre" if value.is_empty() => self.allows_prereleases = true,
-            // uv prefers the wheels of a version, and verifies the hashes that are given.
-            "--prefer-binary" | "--require-hashes" if value.is_empty() => {}
+            // uv prefers the wheels of a version.
+            "--prefer-binary" if value.is_empty() => {}
+            "--require-hashes" if value.is_empty() => self.requires_hashes = true,
             // The site decides which certificates are trusted.
             "--trusted-host" => {}
             "-e" | "--editable" => self.add_location("-e ", value),
@@ -214,6 +217,9 @@ impl<'a> Requirements<'a> {
         recipe.add(name, lines.join("\n") + "\n");
         for line in &self.constraints {
             recipe.append("constraints.txt", line);
+        }
+        if self.requires_hashes {
+            recipe.additions.insert("hashes".into(), "require\n".into());
         }
         if self.allows_prereleases {
             recipe.add("prereleases", "allow\n");

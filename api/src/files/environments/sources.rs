@@ -122,7 +122,16 @@ impl Sources {
         let url = text.trim_start_matches("git+");
         let is_below = |index: &String| {
             url.strip_prefix(index.trim_end_matches('/'))
-                .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+                .is_some_and(|rest| {
+                    // After a host, `@` would begin another host.
+                    let is_repository =
+                        url != text && index.trim_end_matches('/').matches('/').count() > 2;
+                    let revision = rest.strip_prefix(".git").unwrap_or(rest);
+                    rest.is_empty()
+                        || rest.starts_with('/')
+                        || is_repository
+                            && (revision.is_empty() || revision.starts_with(['@', '#']))
+                })
         };
         let is_plain = consists_of(url, ":/._-+@#=&%~")
             && !url.to_lowercase().replace("%2e", ".").contains("..");

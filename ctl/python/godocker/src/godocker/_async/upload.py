@@ -25,6 +25,8 @@ SHEET_BYTES_MAX = 4 << 20
 ROUNDS_MAX = 5
 # A head responds once a majority has the content on disk.
 TIMEOUT = httpx.Timeout(120, connect=5)
+# The line that a build adds to the list of its packages.
+HAS_LOCAL_FILES = "# includes local files"
 # The fields of a job that the build of its environment needs.
 BUILD_FIELDS = ("image", "project", "queue", "constraints", "memory_bytes")
 
@@ -55,6 +57,8 @@ async def attach(
             )
         if folder:
             await _check_quota(http, folder)
+        if folder and _is_id(environment or request.get("environment", "")):
+            await _check_code_is_current(http, str(environment or request["environment"]))
         if environment is not None:
             request["environment"] = await _environment(http, request, environment)
         if folder:
@@ -120,6 +124,22 @@ async def _environment(http: httpx.AsyncClient, request: dict[str, Any], file: P
     body.update(name=Path(file).name, content=content, gpus=bool(request.get("gpus")))
     await _add_local_files(http, Path(file), body)
     return str((await _post(http, "/api/v1/environments", body))["id"])
+
+
+async def _check_code_is_current(http: httpx.AsyncClient, environment: str) -> None:
+    """A job with new files must not run the copy of them in its environment."""
+    try:
+        upload = (await http.get(f"/api/v1/uploads/{environment}")).json()
+    except ApiError as error:
+        # The submission reports an unknown ID.
+        if error.code in ("NOT_FOUND", "FORBIDDEN"):
+            return
+        raise
+    if HAS_LOCAL_FILES in upload.get("packages", ()):
+        raise InputError(
+            "environment: it has a copy of local code, which may have changed: "
+            f"name the file {upload['name']} instead of the ID"
+        )
 
 
 async def _add_local_files(http: httpx.AsyncClient, file: Path, body: dict[str, Any]) -> None:
