@@ -91,16 +91,16 @@ part_long() {
 }
 part_site() {
     local package
-    for package in openmpi mpich pytorch-cpu apptainer conda r-parallelly; do
+    for package in openmpi mpich pytorch-cpu apptainer conda r-parallelly groovy; do
         packaging/conda.sh "$package"
     done
     packaging/unpack-hpc.sh
     packaging/setup.sh acme
     # Builds it where there is a network.
     packaging/images.sh tar godocker/hpc:1
-    tests/site/run.sh
+    PACKAGE_SEEDS=60 tests/site/run.sh
     FILE_SEEDS=150 tests/clients/run.sh test_files_of_tools.py
-    CONTAINERD_STORE=false tests/site/run.sh test_registry.py test_jobs.py
+    CONTAINERD_STORE=false tests/site/run.sh test_registry.py test_jobs.py test_images.py
 }
 part_current_engine() {
     local images

@@ -273,7 +273,8 @@ def test_submitit_continues_from_its_checkpoint_on_two_nodes(site):
 def test_only_the_script_has_counts_that_slurm_would_not_set(site):
     body = "echo $SLURM_NTASKS $SLURM_CPUS_PER_TASK; env | grep -E '^SLURM_(NTASKS|CPUS_PER_TASK)='"
     assert site.output_of("-n 4", body) == "4 1\nSLURM_NTASKS=4"
-    assert site.output_of("-c 4", body) == "1 4\nSLURM_CPUS_PER_TASK=4"
+    assert site.output_of("-c 4", "printenv SLURM_NTASKS SLURM_CPUS_PER_TASK") == "1\n4"
+    assert site.output_of("-c 4 --exclusive", body).splitlines()[1:] == ["SLURM_CPUS_PER_TASK=4"]
     assert site.output_of("-n 2", "srun -n1 -c1 --exact printenv OMP_NUM_THREADS") == "1"
 
 
@@ -299,3 +300,18 @@ def test_r_uses_all_tasks(site):
     assert (
         site.output_of("-n 4", f'{conda_prefix("r-parallelly")}/bin/Rscript -e "{script}"') == "4"
     )
+
+
+def test_script_finds_its_path_and_cluster(site):
+    (site.cwd / "own.sh").write_text("#!/bin/sh\necho $SLURM_CLUSTER_NAME")
+    job = site.shell("sbatch --parsable -W -o out own.sh")
+    assert f"Command={site.cwd}/own.sh" in site.shell(f"scontrol show job {job}").split()
+    assert site.shell("sacctmgr -nP show cluster") == site.read("out") != ""
+
+
+@long
+def test_mpirun_counts_hyperthreads(site):
+    one_core = "HWLOC_SYNTHETIC='pack:1 core:1 pu:2' HWLOC_THISSYSTEM=1"
+    mpirun = f"{conda_prefix('openmpi')}/bin/mpirun --bind-to none echo rank"
+    output = site.shell(f"goctl run {site.options} --cpu 2 -- env {one_core} {mpirun}")
+    assert output.split() == ["rank"] * 2

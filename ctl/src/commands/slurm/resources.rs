@@ -113,7 +113,7 @@ impl Resources {
             }
             None => None,
         };
-        variables.extend(markers(options, has_tasks, nodes.max(cpus).max(gpus)));
+        variables.extend(markers(options, has_tasks, cpus, gpus));
         variables.extend(per_node.map(|each| ("SLURM_NTASKS_PER_NODE", each.to_string())));
         match gpu_option {
             Some(("gpus-per-task", _)) => variables.push((
@@ -176,19 +176,21 @@ impl Resources {
     }
 }
 
-/// Variables for the node. `size` is the largest of the numbers of nodes, CPUs and GPUs.
+/// Variables for the node. `cpus` and `gpus` are for each node.
 fn markers(
     options: &Options,
     has_tasks: bool,
-    size: u32,
+    cpus: u32,
+    gpus: u32,
 ) -> impl Iterator<Item = (&'static str, String)> {
-    // Slurm would not set these. R and Lightning would use one CPU or GPU because of them.
+    // Slurm would not set these. Because of them, Lightning would use one GPU, and R one CPU.
+    let has_several = |count| count > 1 || options.has("exclusive");
     let implied = [
-        (!has_tasks).then_some("SLURM_NTASKS"),
-        (!options.has("cpus-per-task")).then_some("SLURM_CPUS_PER_TASK"),
+        (!has_tasks && has_several(gpus)).then_some("SLURM_NTASKS"),
+        (!options.has("cpus-per-task") && has_several(cpus)).then_some("SLURM_CPUS_PER_TASK"),
     ];
     let implied = Vec::from_iter(implied.into_iter().flatten()).join(" ");
-    let is_harmful = !implied.is_empty() && (size > 1 || options.has("exclusive"));
+    let is_harmful = !implied.is_empty();
     let overcommit = options
         .has("overcommit")
         .then(|| ("SLURM_OVERCOMMIT", "1".into()));
