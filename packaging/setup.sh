@@ -36,6 +36,7 @@ has_c_headers() { [ -e /usr/include/stdio.h ]; }
 has_static_busybox() { has_command busybox && ! ldd "$(command -v busybox)" >/dev/null 2>&1; }
 has_keyring() { [ -e /usr/share/keyrings/debian-archive-keyring.gpg ]; }
 has_venv() { /usr/bin/python3 -c 'import ensurepip, venv' 2>/dev/null; }
+has_fusepy() { /usr/bin/python3 -c 'import fusepy' 2>/dev/null; }
 has_aiosmtpd() { /usr/bin/python3 -c 'import aiosmtpd' 2>/dev/null; }
 has_certbot_rfc2136() { /usr/bin/python3 -c 'import certbot_dns_rfc2136' 2>/dev/null; }
 # If AppArmor is enabled in the kernel, Docker loads a profile before it starts a container.
@@ -93,6 +94,7 @@ has_command rsync          | rsync
 has_command podman         | podman
 has_command systemd-analyze | systemd
 has_command chromium       | chromium
+has_fusepy                 | python3-fusepy
 has_aiosmtpd               | python3-aiosmtpd
 has_venv                   | python3-venv
 has_command haproxy        | haproxy

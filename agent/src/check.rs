@@ -16,6 +16,8 @@ mod storage;
 
 use std::io::Write;
 
+use std::path::Path;
+
 use model::ClusterId;
 use model::NodeId;
 
@@ -33,6 +35,10 @@ pub async fn run(config: &Config) -> Vec<CheckResult> {
         RuntimeChoice::Exec(program) => plugin::run(config, program, cluster, node).await,
         RuntimeChoice::Process | RuntimeChoice::Mock | RuntimeChoice::None => Vec::new(),
     });
+    results.extend(
+        machine::user_namespaces(Path::new("/proc/sys"))
+            .filter(|_| matches!(config.runtime.kind, RuntimeChoice::Process)),
+    );
     results.extend(gpus::run(config).await);
     results.extend(offer::cpuset(config));
     results.extend(offer::scratch(config));

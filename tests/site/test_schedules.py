@@ -106,3 +106,11 @@ def test_job_has_the_files_of_the_last_accepted_change(site):
     assert site.goctl("alice", "logs", "1") == "accepted"
     schedule(site, "remove", "s")
     assert site.api("alice", "GET", "/templates")["items"] == []
+
+
+def test_days_that_cron_reads_differently_get_a_warning_with_the_remedy(site):
+    for days, warns in [("1 * SAT", False), ("*/2 * SAT", True), ("*/2 * +SAT", False)]:
+        args = ["set", "s", "--cron", f"0 16 {days}", "--time-zone", "UTC", *SMALL, "--", "true"]
+        assert ("cron would" in site.run_goctl("alice", "schedule", *args).stderr) == warns
+    due = datetime.fromisoformat(show(site)["next_run_at"])
+    assert due.isoweekday() == 6 and due.day % 2 == 1

@@ -26,7 +26,7 @@ impl Topology {
     }
 
     /// Selects `count` of the `free` CPUs: near the GPUs, then on few NUMA nodes by best fit, then
-    /// on few cores. `None` if there are fewer.
+    /// on few cores, idle ones first. `None` if there are fewer.
     pub fn select(&self, free: &CpuSet, count: usize, gpus: &[String]) -> Option<CpuSet> {
         let near = CpuSet::from_iter(
             gpus.iter()
@@ -39,17 +39,26 @@ impl Topology {
                 .iter()
                 .map(|cores| Vec::from_iter(cores.iter().map(|core| core & free))),
         );
+        let all_cores = self.numa_nodes.iter().flatten();
+        let busy = CpuSet::from_iter(
+            all_cores
+                .filter(|core| !core.is_subset(free))
+                .flatten()
+                .copied(),
+        );
         let mut selected = CpuSet::new();
         while selected.len() < count {
             let mut cores = take_best(&mut nodes, |cores| {
                 let is_far = cores.iter().all(|core| core.is_disjoint(&near));
-                (
-                    is_far,
-                    fit(cores.iter().map(CpuSet::len).sum(), count - selected.len()),
-                )
+                let missing = count - selected.len();
+                let (found, size) = fit(cores.iter().map(CpuSet::len).sum(), missing);
+                let idle = cores.iter().flat_map(|core| core.difference(&busy)).count();
+                (is_far, found, idle < missing, size)
             })?;
             while let missing @ 1.. = count - selected.len()
-                && let Some(core) = take_best(&mut cores, |core| fit(core.len(), missing))
+                && let Some(core) = take_best(&mut cores, |core| {
+                    (core.is_subset(&busy), fit(core.len(), missing))
+                })
             {
                 selected.extend(core.into_iter().take(missing));
             }
@@ -88,8 +97,10 @@ mod tests {
         for (free, count, gpu, expected) in [
             ("0-15", 4, "", "0-1,8-9"),
             ("1-15", 2, "", "1,9"),
-            ("1-15", 1, "", "8"),
-            ("1-15", 3, "", "1,8-9"),
+            ("1-15", 1, "", "1"),
+            ("4-15", 1, "", "4"),
+            ("8-15", 1, "", "8"),
+            ("1-15", 3, "", "1-2,9"),
             ("1-15", 8, "", "4-7,12-15"),
             ("0-4,8-12", 2, "", "4,12"),
             ("1-15", 10, "", "1,4-7,9,12-15"),

@@ -128,3 +128,45 @@ pub(super) fn clock() -> CheckResult {
         }
     }
 }
+
+/// Warns if the settings below `sysctl` keep Apptainer from running in jobs.
+pub(super) fn user_namespaces(sysctl: &Path) -> Option<CheckResult> {
+    let (name, value, hint) = [
+        ("user.max_user_namespaces", "0", "raise it with sysctl"),
+        (
+            "kernel.unprivileged_userns_clone",
+            "0",
+            "set it to 1 with sysctl",
+        ),
+        (
+            "kernel.apparmor_restrict_unprivileged_userns",
+            "1",
+            "only an Apptainer with an AppArmor profile is exempt: install that, or set it to 0",
+        ),
+    ]
+    .into_iter()
+    .find(|(name, value, _)| {
+        std::fs::read_to_string(sysctl.join(name.replace('.', "/")))
+            .is_ok_and(|text| text.trim() == *value)
+    })?;
+    let detail = format!("jobs cannot run Apptainer, because {name} is {value}");
+    Some(CheckResult::warn("user namespaces", detail, hint))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn restricted_user_namespaces_are_named() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::create_dir(dir.path().join("kernel")).unwrap();
+        let file = dir
+            .path()
+            .join("kernel/apparmor_restrict_unprivileged_userns");
+        for (value, warns) in [("0\n", false), ("1\n", true)] {
+            std::fs::write(&file, value).unwrap();
+            assert_eq!(user_namespaces(dir.path()).is_some(), warns);
+        }
+    }
+}

@@ -11,8 +11,8 @@ pub fn warning(expression: &str) -> Option<String> {
         && !weekday.starts_with('+'))
     .then(|| {
         crate::format::sanitize(&format!(
-            "it runs on days that match `{day}` or `{weekday}`, but cron needs both: for that, \
-             write `+{weekday}`"
+            "it runs if the day matches `{day}` or the weekday matches `{weekday}`, but cron \
+             would run it only if both match: for that, write the weekday as `+{weekday}`"
         ))
     })
 }

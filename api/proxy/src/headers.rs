@@ -120,7 +120,7 @@ pub(crate) fn for_app<B: Body>(request: &Request<B>, origin: &str) -> Request<()
 }
 
 /// Confines the response of the app at `origin` to that origin.
-pub(crate) fn for_browser(headers: &mut HeaderMap, origin: &str, is_upgrade: bool) {
+pub(crate) fn for_browser(headers: &mut HeaderMap, origin: &str, port: u16, is_upgrade: bool) {
     if headers.contains_key(header::TRANSFER_ENCODING) {
         headers.remove(header::CONTENT_LENGTH);
     }
@@ -138,7 +138,7 @@ pub(crate) fn for_browser(headers: &mut HeaderMap, origin: &str, is_upgrade: boo
     for cookie in cookies {
         headers.append(header::SET_COOKIE, cookie);
     }
-    if let Some(location) = text(headers, "location").and_then(|url| with_scheme_of(origin, url)) {
+    if let Some(location) = text(headers, "location").and_then(|url| at_origin(origin, port, url)) {
         headers.insert(header::LOCATION, location);
     }
     for (name, value) in [
@@ -159,13 +159,13 @@ pub(crate) fn for_browser(headers: &mut HeaderMap, origin: &str, is_upgrade: boo
     );
 }
 
-/// Corrects the redirect of an app that ignores `X-Forwarded-Proto`.
-fn with_scheme_of(origin: &str, url: &str) -> Option<HeaderValue> {
-    let path = url
-        .strip_prefix("http://")?
-        .strip_prefix(origin.strip_prefix("https://")?)?
-        .strip_prefix('/')?;
-    format!("{origin}/{path}").try_into().ok()
+/// Corrects the redirect of an app that ignores `X-Forwarded-Proto`, or names its own `port`.
+fn at_origin(origin: &str, port: u16, url: &str) -> Option<HeaderValue> {
+    let rest = url.strip_prefix("http://")?;
+    let (host, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+    let own = ["127.0.0.1", "localhost", "0.0.0.0", "[::1]"].map(|name| format!("{name}:{port}"));
+    let is_of_app = origin.strip_prefix("https://") == Some(host) || own.contains(&host.into());
+    is_of_app.then(|| format!("{origin}{path}").try_into().ok())?
 }
 
 /// A `Set-Cookie` header without its domain; `None` if it would replace a cookie of the proxy.
@@ -232,6 +232,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_a_redirect_to_the_port_of_the_app_leads_to_its_origin() {
+        let corrected = |url| at_origin("https://7.apps.lab", 88, url);
+        assert_eq!(
+            corrected("http://127.0.0.1:88/a?b").unwrap(),
+            "https://7.apps.lab/a?b"
+        );
+        assert_eq!(corrected("http://127.0.0.1:888/"), None);
+        assert_eq!(corrected("http://localhost:88@other/"), None);
+    }
+
+    #[test]
     fn response_loses_the_headers_of_its_connection() {
         let pairs = [
             ("connection", "close, X-Own"),
@@ -242,7 +253,7 @@ mod tests {
         for (name, value) in pairs {
             headers.insert(name, HeaderValue::from_static(value));
         }
-        for_browser(&mut headers, "https://7.apps.lab", false);
+        for_browser(&mut headers, "https://7.apps.lab", 80, false);
         assert!(!headers.contains_key("x-own"));
         assert_eq!(headers["location"], "https://7.apps.lab/lab?a");
     }

@@ -56,7 +56,8 @@ impl Default for Upstream {
 }
 
 impl Upstream {
-    /// Passes a request to the app at `origin`. Awaits `connect` if it needs a new connection.
+    /// Passes a request to the app at `origin`, which listens on `port`. Awaits `connect` if it
+    /// needs a new connection.
     ///
     /// The extensions of the request are kept for as long as its WebSocket is open.
     ///
@@ -66,6 +67,7 @@ impl Upstream {
         self: Arc<Self>,
         mut request: Request<B>,
         origin: &str,
+        port: u16,
         connect: impl Future<Output = Result<Io, E>>,
     ) -> Result<Response<Body>, Error<E>>
     where
@@ -119,7 +121,7 @@ impl Upstream {
                 }
             });
         }
-        headers::for_browser(response.headers_mut(), origin, is_upgrade);
+        headers::for_browser(response.headers_mut(), origin, port, is_upgrade);
         *response.version_mut() = Version::HTTP_11;
         Ok(response.map(boxed))
     }

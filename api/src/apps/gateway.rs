@@ -225,7 +225,7 @@ impl Gateway {
             Ok::<_, Error>(session.into_byte_stream())
         });
         upstream
-            .forward(request, &target.origin, connect)
+            .forward(request, &target.origin, port, connect)
             .await
             .map(|reply| reply.map(|body| proxy::with_guard(body, permit)))
             .or_else(|error| {

@@ -58,11 +58,16 @@ impl DockerRuntime {
         let mounts = self.create_mounts(shim.container_dir(), assignment, &image);
         let mounts = mounts.await?;
         let parent = self.stats.parent(attempt_dir.attempt);
+        // An upgrade of the engine or of a driver changes these.
+        let cdi_devices = match assignment.gpus[..] {
+            [] => Vec::new(),
+            _ => Box::pin(self.engine.info()).await?.cdi_devices,
+        };
         let context = container::HostContext {
             limits: container::HostLimits {
                 cgroup_parent: parent.as_deref(),
                 cpus: self.info.cpus,
-                cdi_devices: &self.info.cdi_devices,
+                cdi_devices: &cdi_devices,
             },
             image: &image,
             mounts: &mounts,

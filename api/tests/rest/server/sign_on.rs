@@ -186,11 +186,12 @@ fn provider_routes(issuer: &str) -> Router {
         "response_types_supported": ["code"],
         "subject_types_supported": ["public"],
         "id_token_signing_alg_values_supported": ["HS256"],
+        "userinfo_signing_alg_values_supported": ["HS256"],
     }));
     Router::new()
         .route("/.well-known/openid-configuration", get(metadata))
         .route("/keys", get(Json(json!({"keys": []}))))
-        .route("/info", get(StatusCode::UNAUTHORIZED))
+        .route("/info", get(user_info))
         .route("/token", post(exchange_code))
 }
 
@@ -211,12 +212,28 @@ async fn exchange_code(
             Json(json!({"error": "invalid_grant"})),
         );
     }
-    let signed = [r#"{"alg":"HS256"}"#, &form["code"]]
+    let claims: Value = serde_json::from_str(&form["code"]).unwrap();
+    let (info, id_token) = (
+        claims["info"].as_str().unwrap_or("none"),
+        sign(&form["code"]),
+    );
+    let tokens = json!({"access_token": info, "token_type": "bearer", "id_token": id_token});
+    (StatusCode::OK, Json(tokens))
+}
+
+/// Responds with the claim `info` of the ID token, which is the access token.
+async fn user_info(headers: HeaderMap) -> Result<String, StatusCode> {
+    match &headers["authorization"].to_str().unwrap()["Bearer ".len()..] {
+        "none" => Err(StatusCode::UNAUTHORIZED),
+        info => Ok(info.into()),
+    }
+}
+
+fn sign(claims: &str) -> String {
+    let signed = [r#"{"alg":"HS256"}"#, claims]
         .map(|part| URL_SAFE_NO_PAD.encode(part))
         .join(".");
-    let id_token = format!("{signed}.{}", URL_SAFE_NO_PAD.encode(hmac(&signed)));
-    let tokens = json!({"access_token": "unused", "token_type": "bearer", "id_token": id_token});
-    (StatusCode::OK, Json(tokens))
+    format!("{signed}.{}", URL_SAFE_NO_PAD.encode(hmac(&signed)))
 }
 
 /// HMAC-SHA-256 with [`SECRET`].
@@ -464,5 +481,21 @@ async fn claims_may_have_the_forms_that_providers_send() {
         claims[name] = value.into();
         // A missing name or role could be in the user info, which this provider refuses.
         site.sign_on_with("one", "", claims).await.expect(503);
+    }
+}
+
+#[tokio::test]
+async fn signed_user_info_counts_only_with_its_signature_and_subject() {
+    let site = Site::new(3, None).await;
+    let info = sign(r#"{"sub": "one", "uidNumber": 5001}"#);
+    let forged = format!("{}.AAAA", info.rsplit_once('.').unwrap().0);
+    for (subject, info, status) in [
+        ("one", &forged, 503),
+        ("two", &info, 503),
+        ("one", &info, 200),
+    ] {
+        site.sign_on_with(subject, "cy", json!({"info": info}))
+            .await
+            .expect(status);
     }
 }

@@ -135,7 +135,7 @@ impl LocalApp<'_> {
         let cause = match self
             .upstream
             .clone()
-            .forward(request, &origin, Box::pin(self.connect()))
+            .forward(request, &origin, self.web_port, Box::pin(self.connect()))
             .await
         {
             Ok(response) => return response,

@@ -136,7 +136,7 @@ impl DockerRuntime {
         let limits = HostLimits {
             cgroup_parent: parent.as_deref(),
             cpus: self.info.cpus,
-            cdi_devices: &self.info.cdi_devices,
+            cdi_devices: &[],
         };
         let context = HostContext {
             limits,
