@@ -135,10 +135,18 @@ fn read_rows(
                 .zip(&quoted)
                 .filter(|(field, is_quoted)| separator != b' ' || **is_quoted || !field.is_empty());
             let cells = fields.map(|(field, _)| value(field)).collect();
-            let first = trim(&record[0]);
-            // Excel puts a comment into quotes if it has a separator.
+            // Excel puts a comment into quotes if it has a separator. R does so with each text.
+            let quotes_all = grid
+                .rows
+                .last()
+                .is_some_and(|row| row.is_quoted && !row.is_comment)
+                || quoted[1..].contains(&true);
+            let text = trim(&record[0])
+                .strip_prefix('#')
+                .filter(|_| has_comments && values == 1);
             let is_comment = is_comment
-                || has_comments && values == 1 && first.starts_with('#') && first.contains(' ');
+                || text
+                    .is_some_and(|text| text.starts_with(' ') || text.contains(' ') && !quotes_all);
             grid.rows.push(Row {
                 number,
                 cells,

@@ -80,6 +80,16 @@ pub(super) fn take(grid: &mut Grid, options: &SheetOptions) -> Result<Row, Usage
         ));
     }
     if options.header_row.is_none() {
+        // pandas numbers its columns, but not with fractions.
+        if header.cells.iter().all(|cell| cell.parse::<f64>().is_ok())
+            && header.values().any(|cell| cell.contains('.'))
+        {
+            let remedy = format!(
+                "use --header-row {}, or 0 if there is no header",
+                header.number
+            );
+            return Err(grid.invalid(header.number, "could be the header or a task", &remedy));
+        }
         warn_of_doubts(grid, &header);
     }
     Ok(header)

@@ -10,7 +10,7 @@ use crate::format::sanitize;
 use crate::usage_error::UsageError;
 
 /// A header has at least this many names for each column of values without one.
-const NAMES_PER_UNNAMED_MIN: usize = 3;
+const NAMES_PER_UNNAMED_MIN: usize = 10;
 
 pub(super) fn from_grid(
     mut grid: Grid,
@@ -30,11 +30,7 @@ pub(super) fn from_grid(
     }
     rows::skip(&mut grid, &header);
     let Some(last) = grid.rows.last() else {
-        return Err(grid.invalid(
-            header.number,
-            "is the header, and no row follows",
-            "add a row for each task",
-        ));
+        return Err(no_rows(&grid, &header));
     };
     if (grid.rows[0].number..=last.number).contains(&grid.last_merged) {
         let remedy =
@@ -47,6 +43,9 @@ pub(super) fn from_grid(
     }
     resolve_row_names(&mut grid, &mut header, options.keeps("row-numbers"));
     name_other_columns(&mut grid, &mut header, options.header_row.is_some());
+    if grid.rows.is_empty() {
+        return Err(no_rows(&grid, &header));
+    }
     let columns = variables(&mut grid, &header)?;
     let width = header.width();
     for row in grid.rows.iter_mut().filter(|_| options.keeps("short-rows")) {
@@ -74,6 +73,14 @@ pub(super) fn from_grid(
         rows: grid.rows.into_iter().map(|row| row.cells).collect(),
         notes: grid.notes.iter().map(|note| sanitize(note)).collect(),
     })
+}
+
+fn no_rows(grid: &Grid, header: &Row) -> UsageError {
+    grid.invalid(
+        header.number,
+        "is the header, and no row follows",
+        "add a row for each task",
+    )
 }
 
 /// pandas and R write the numbers or names of the rows into a first column without a name.
@@ -120,6 +127,15 @@ fn name_other_columns(grid: &mut Grid, header: &mut Row, is_chosen: bool) {
     );
     if !is_chosen && unnamed.len() * NAMES_PER_UNNAMED_MIN > header.values().count() {
         return;
+    }
+    let width = header.width();
+    let is_aside = |row: &mut Row| row.cells.iter().take(width + 1).all(String::is_empty);
+    let notes = Vec::from_iter(grid.rows.extract_if(.., is_aside).map(|row| row.number));
+    if !notes.is_empty() {
+        grid.warnings.push(format!(
+            "skipped {}, with values only beside the table",
+            grid.list(&notes)
+        ));
     }
     for column in unnamed {
         header
@@ -182,7 +198,7 @@ fn variables(grid: &mut Grid, header: &Row) -> Result<Vec<String>, UsageError> {
     }
     if !repeated.is_empty() {
         let what = format!(
-            "has equal names, so their columns are {}",
+            "has equal names, so their columns are {}; if it is a task, use --header-row 0",
             repeated.join(", ")
         );
         grid.warn(header.number, &what);

@@ -24,7 +24,7 @@ const EQUAL: [&[u8]; 12] = [
 ];
 
 /// Files, and their tables or the start of their errors.
-const OTHERS: [(&[u8], &str); 37] = [
+const OTHERS: [(&[u8], &str); 38] = [
     (
         b",type\nliver,treated\nbrain,mock",
         "ROW_A|type/liver|treated/brain|mock",
@@ -55,6 +55,7 @@ const OTHERS: [(&[u8], &str); 37] = [
     (b"By,Ada\nsample,x\na,1\n", "By|Ada/sample|x/a|1"),
     (b"id,a b,a b\n1,2,3\n", "id|a_b_B|a_b_C/1|2|3"),
     (b"a,a,a_B\n1,2,3\n", "f: line 1 gives columns B and C"),
+    (b"1.5,2\n2.5,3\n", "f: line 1 could be the header or a task"),
     (b"<!DOCTYPE html>\n<p>\n", "f: it is a web page"),
     (b"id,x\n\na,\"1\n2\"\n\nb\n", "f: line 6 has 1 value,"),
     (b"tissue,x\na,1\nb,c,d\ne,f,g\n", "f: line 3 has 3 values"),
