@@ -342,11 +342,11 @@ def test_constraints_manifests_and_lists_of_conda(lab, packages):
 
 def test_variables_are_those_of_micromamba(lab, packages):
     packages.add_conda("ocr", "1.0", files={"etc/conda/env_vars.d/ocr.json": b'{"DATA": "a b"}'})
-    text = f"channels: [{CHANNEL}]\ndependencies: [ocr]\nvariables: {{MODE: fast}}"
+    text = f"channels: [{CHANNEL}]\ndependencies: [ocr]\nvariables: {{MODE: 3.10}}"
     file, script = write(lab, "ocr/ocr.yml", text), "printenv DATA MODE"
     own = f"micromamba create -qy -p ./env -f {file} >&2; micromamba run -p ./env {script}"
     expected = run_tool(file, own)
-    assert run(lab, file, script).stdout == expected == "a b\nfast\n"
+    assert run(lab, file, script).stdout == expected == "a b\n3.10\n"
 
 
 def test_failed_script_of_a_package_fails_the_build(lab, packages):
@@ -508,7 +508,9 @@ def test_activation_is_that_of_pixi(lab):
     args = ["run", *SMALL, "--environment", file, "--wrap", "printenv DATA MODE"]
     done = lab.run_goctl("alice", *args, "--upload=.", cwd=file.parent)
     assert done.stdout == run_tool(file, "pixi run printenv DATA MODE") == "a\na b\n"
-    assert "setup.sh has failed" in lab.run_goctl("alice", *args, code=125).stderr
+    os.utime(file, (0, 0))
+    alone = lab.run_goctl("alice", *args)
+    assert alone.stdout == done.stdout and "pixi.toml is newer" in alone.stderr
 
 
 def test_entry_point_before_an_environment_gets_a_warning(lab):
@@ -553,6 +555,7 @@ REFUSED = {
     "empty.txt": ("# nothing", "lists no packages"),
     "pyproject.toml": ("[project]", "lists no packages"),
     "range.toml": ('[project]\nrequires-python = "3.12"', "line 2: `3.12` is not a range"),
+    "comma.toml": ('[project]\nrequires-python = ">=3.9 <3.11"', "is not a range"),
     "types.toml": ('[project]\ndependencies = ["a", 3]', "line 2: `dependencies` is not a list"),
     "both.yml": ("channels: [one, two]\ndependencies: [a]", "allows; both.yml, line 1: `two`"),
     "channel.yml": ("name: other\nchannels:\n- other", "line 3: `other` is not a channel"),

@@ -20,6 +20,8 @@ const OPTION: &str = "--environment";
 const TEXT_BYTES_MAX: usize = 3_500 << 10;
 /// The line that a build adds to the list of its packages.
 const HAS_LOCAL_FILES: &str = "# includes local files";
+/// The name of the folder of a package file in the build job.
+const PROJECT: &str = "local/1/2";
 /// Levels of `-r`.
 const INCLUDE_DEPTH_MAX: usize = 16;
 
@@ -106,10 +108,12 @@ pub async fn create(
         .as_deref()
         .filter(|path| super::is_local(path))
     {
+        warn_of_old_lock(Path::new(path));
         Box::pin(add_local_files(
             session,
             Path::new(path),
             &mut body,
+            &super::local_paths(request),
             downloads,
         ))
         .await?;
@@ -137,11 +141,31 @@ pub async fn create(
     Ok(())
 }
 
+/// `uv run` and `pixi run` would lock again. A checkout writes both files within a few seconds.
+fn warn_of_old_lock(lock: &Path) -> Option<()> {
+    let (tool, names) = match lock.file_name()?.to_str()? {
+        "uv.lock" => ("uv", &["pyproject.toml"][..]),
+        "pixi.lock" => ("pixi", &["pixi.toml", "pyproject.toml"][..]),
+        _ => return None,
+    };
+    let modified = |file: &Path| file.metadata().ok()?.modified().ok();
+    let (name, at) = names
+        .iter()
+        .find_map(|name| Some((name, modified(&lock.with_file_name(name))?)))?;
+    (at.duration_since(modified(lock)?).ok()?.as_secs() > 1).then(|| {
+        crate::output::warn_once(&format!(
+            "{name} is newer than {tool}.lock, whose versions count: if its packages have changed, \
+             run {tool} lock"
+        ));
+    })
+}
+
 /// Adds the files beside a package file, and uploads the paths that it names.
 async fn add_local_files(
     session: &Session,
     path: &Path,
     body: &mut EnvironmentRequest,
+    uploads: &[&Path],
     downloads: &[String],
 ) -> Result<(), CliError> {
     let names: &[&str] = match body.name.as_str() {
@@ -162,7 +186,7 @@ async fn add_local_files(
         .body(body)?
         .idempotent()
         .slow();
-    let checked: EnvironmentCheck = match session.client()?.request_json(&check).await {
+    let mut checked: EnvironmentCheck = match session.client()?.request_json(&check).await {
         // A head of release 0.2.0.
         Err(error) if error.has_code(code::NOT_FOUND) => {
             body.beside.clear();
@@ -177,17 +201,26 @@ async fn add_local_files(
     let is_of_pip = body.name.ends_with(".txt") || body.name.ends_with(".in");
     let base = path.with_file_name(".");
     let base = if is_of_pip { Path::new(".") } else { &base };
+    if body.name == "pixi.lock" {
+        // pixi skips an activation script that does not exist. Any other may need its project.
+        checked
+            .local_paths
+            .retain(|_, path| base.join(path).exists());
+        let is_uploaded = uploads.contains(&Path::new("."))
+            && base.canonicalize()? == Path::new(".").canonicalize()?;
+        if !is_uploaded && !checked.local_paths.is_empty() {
+            checked.local_paths.insert(PROJECT.into(), ".".into());
+        }
+    }
     if checked.local_paths.is_empty() {
         return Ok(());
     }
-    let mut paths = Vec::from_iter(
+    let paths = Vec::from_iter(
         checked
             .local_paths
             .iter()
             .map(|(name, path)| (base.join(path), name.into())),
     );
-    // pixi skips an activation script that does not exist.
-    paths.retain(|(path, _)| body.name != "pixi.lock" || path.exists());
     paths
         .iter()
         .try_for_each(|(path, _)| check_place(path, base))?;

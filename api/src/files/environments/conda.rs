@@ -22,7 +22,8 @@ const DEFAULTS: [&str; 7] = [
 struct File {
     channels: Option<Vec<String>>,
     dependencies: Option<Vec<Value>>,
-    variables: Option<BTreeMap<String, Value>>,
+    /// As in micromamba, `3.10` and `true` stay as they are written.
+    variables: Option<BTreeMap<String, String>>,
     #[serde(flatten)]
     others: BTreeMap<String, IgnoredAny>,
 }
@@ -101,20 +102,7 @@ fn settings(file: &File) -> Result<Recipe, FileError> {
         }
         recipe.append("note.txt", &format!("note: conda ignores the key {key:?}"));
     }
-    for (name, value) in file.variables.iter().flatten() {
-        let text = match value {
-            Value::String(text) => text.clone(),
-            Value::Number(number) => number.to_string(),
-            Value::Bool(true) => "True".into(),
-            Value::Bool(false) => "False".into(),
-            _ => {
-                return Err(FileError::of(
-                    name,
-                    "has no text as its value",
-                    "put the value into quotes",
-                ));
-            }
-        };
+    for (name, text) in file.variables.iter().flatten() {
         recipe.export(name, &format!("'{}'", text.replace('\'', r"'\''")))?;
     }
     Ok(recipe)

@@ -70,26 +70,22 @@ activation() {
     printf '%s\n' '}' 'go_activate </dev/null >&2' 'exec "$@"'
 }
 
-# An activation script may read the files beside it, which only the job's upload has. Without that,
-# the copy in the environment runs, and its first error ends the job.
+# An activation script may read the files beside it. Unless the job uploads its project, clients put
+# all of that into the environment.
 pixi_functions() {
     cat <<'END'
+go_copy=$GO_ENVIRONMENT/local/1/2
 export PIXI_PROJECT_ROOT="$GO_JOBDIR"
+[ ! -e "$go_copy/pixi.toml" ] && [ ! -e "$go_copy/pyproject.toml" ] || PIXI_PROJECT_ROOT=$go_copy
 go_source() {
-    go_copy=$GO_ENVIRONMENT/local/1/2/$1 go_uploaded=$GO_JOBDIR/$1
-    set --
-    [ -e "$go_copy" ] || return 0
-    if [ -e "$go_uploaded" ] && [ "$(cat "$go_uploaded")" = "$(cat "$go_copy")" ]; then
-        . "$go_uploaded"
-    else
-        [ -z "${BASH-}" ] || trap '[ "$BASH_SOURCE" = "$0" ] || go_fail' ERR
-        . "$go_copy"
-        [ -z "${BASH-}" ] || trap - ERR
+    [ -e "$go_copy/$1" ] || return 0
+    go_script=$PIXI_PROJECT_ROOT/$1
+    if [ ! -e "$go_script" ]; then
+        echo "godocker: the job lacks the activation script $1: add --upload . --upload $1"
+        exit 125
     fi
-}
-go_fail() {
-    echo "godocker: ${go_copy##*/} has failed: send its project with --upload ."
-    exit 125
+    set --
+    . "$go_script"
 }
 END
 }

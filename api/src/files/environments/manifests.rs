@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use toml::Value;
 
-use super::recipe::{FileError, Recipe, consists_of};
+use super::recipe::{FileError, Recipe};
 use super::requirements::Requirements;
 use super::sources::Sources;
 use super::{cost, uv_lock};
@@ -21,7 +21,7 @@ pub(super) fn read_pyproject(
     check_types(&file)?;
     let mut recipe = Recipe::default();
     if get(&file, "tool.pixi").is_some() {
-        if get(&file, "project.dependencies").is_none() {
+        if strings(get(&file, "project.dependencies")).next().is_none() {
             return Err(FileError::new(
                 "it is a project of pixi",
                 "name its pixi.lock",
@@ -47,10 +47,7 @@ pub(super) fn read_pyproject(
         .next()
         .unwrap_or(">=3")
         .replace(' ', "");
-    let has_operators = python
-        .split_terminator(',')
-        .all(|part| part.starts_with(['<', '>', '=', '!', '~']));
-    if !has_operators || !consists_of(&python, ".,<>=!~*") {
+    if python.is_empty() || !python.split_terminator(',').all(is_comparison) {
         return Err(FileError::of(
             &python,
             "is not a range of versions",
@@ -101,6 +98,23 @@ pub(super) fn read_pyproject(
         &mut recipe,
     )?;
     Ok(recipe)
+}
+
+/// Such as `>=3.11`, `!=3.9.*` or `<4.0a0`. When uv looks for a Python, it ignores any other text.
+fn is_comparison(text: &str) -> bool {
+    let operators = ["===", "==", "!=", "~=", "<=", ">=", "<", ">"];
+    operators
+        .iter()
+        .find_map(|operator| text.strip_prefix(operator))
+        .is_some_and(|version| {
+            let mut numbers = version.trim_end_matches(".*").replace(".dev", "dev");
+            for stage in ["dev", "rc", "a", "b"] {
+                numbers = numbers.replacen(stage, ".0", 1);
+            }
+            numbers
+                .split('.')
+                .all(|number| number.parse::<u16>().is_ok())
+        })
 }
 
 /// Refuses the values that would otherwise be skipped.

@@ -56,7 +56,8 @@ install_project() {
 install_app_conda() {
     if [ -e python-version ] || [ -e pyproject.toml ]; then
         mkdir -p "$prefix/conda-meta"
-        limit_python "$(cut -d . -f 1,2 python-version 2>/dev/null || echo 3)"
+        wanted=$(cat python-version 2>/dev/null || echo 3)
+        has_python "$wanted" || limit_python "$(echo "$wanted" | cut -d . -f 1,2)"
         grep -o '"python [^"]*' "$cache/python.yml" | cut -c 2- >"$prefix/conda-meta/pinned"
     fi
     install_conda app-conda.yml

@@ -36,13 +36,16 @@ def files_beside(path: Path) -> dict[str, str]:
     return {file.name: read_text(file, "replace") for file in files if file.is_file()}
 
 
-def local_files(path: Path, paths: dict[str, str]) -> Folder:
+def local_files(path: Path, paths: dict[str, str], uploads: list[Path]) -> Folder:
     """Lists the paths that a package file names, by their names in the build job."""
     # pip begins paths in the current directory, and the other tools in that of the file.
     base = Path() if path.suffix in (".txt", ".in") else path.parent
     if path.name == "pixi.lock":
         # pixi skips an activation script that does not exist.
         paths = {name: own for name, own in paths.items() if (base / own).exists()}
+        # Any other may need its project.
+        if paths and not (Path() in uploads and base.samefile(".")):
+            paths = {"local/1/2": "."} | paths
     for own in [(base / relative).resolve() for relative in paths.values()]:
         # Neither the cluster nor somebody else's file may choose private files of this computer.
         is_package = any((own / file).exists() for file in ("pyproject.toml", "setup.py"))

@@ -60,7 +60,7 @@ async def attach(
         if folder and _is_id(environment or request.get("environment", "")):
             await _check_code_is_current(http, str(environment or request["environment"]))
         if environment is not None:
-            request["environment"] = await _environment(http, request, environment)
+            request["environment"] = await _environment(http, request, environment, paths)
         if folder:
             ids.append(await _send_folder(http, folder))
     except OSError as error:
@@ -116,13 +116,15 @@ async def _check_quota(http: httpx.AsyncClient, folder: Folder) -> None:
         raise InputError(f"uploads: {message}; {folder.remedy()}")
 
 
-async def _environment(http: httpx.AsyncClient, request: dict[str, Any], file: PathName) -> str:
+async def _environment(
+    http: httpx.AsyncClient, request: dict[str, Any], file: PathName, uploads: list[Path]
+) -> str:
     if _is_id(file):
         return str(file)
     body = {field: request[field] for field in BUILD_FIELDS if request.get(field)}
     content = await call_in_thread(lambda: read_environment(Path(file)))
     body.update(name=Path(file).name, content=content, gpus=bool(request.get("gpus")))
-    await _add_local_files(http, Path(file), body)
+    await _add_local_files(http, Path(file), body, uploads)
     return str((await _post(http, "/api/v1/environments", body))["id"])
 
 
@@ -142,7 +144,9 @@ async def _check_code_is_current(http: httpx.AsyncClient, environment: str) -> N
         )
 
 
-async def _add_local_files(http: httpx.AsyncClient, file: Path, body: dict[str, Any]) -> None:
+async def _add_local_files(
+    http: httpx.AsyncClient, file: Path, body: dict[str, Any], uploads: list[Path]
+) -> None:
     beside = await call_in_thread(lambda: files_beside(file))
     try:
         checked = await _post(http, "/api/v1/environments:check", body | {"beside": beside})
@@ -153,7 +157,7 @@ async def _add_local_files(http: httpx.AsyncClient, file: Path, body: dict[str, 
         raise
     body["beside"] = beside
     if paths := checked["local_paths"]:
-        folder = await call_in_thread(lambda: local_files(file, paths))
+        folder = await call_in_thread(lambda: local_files(file, paths, uploads))
         body["local_files"] = await _send_folder(http, folder)
 
 
