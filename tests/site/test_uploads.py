@@ -340,8 +340,10 @@ def test_stopped_readers_hold_little_and_go_on_at_another_head(tmp_path):
         assert reader.wait() == 0
 
 
-def test_log_empty_folders_and_links_work_on_each_run(site, tmp_path):
+@pytest.mark.parametrize("own", [".gitkeep", "README"])
+def test_log_empty_folders_and_links_work_on_each_run(site, tmp_path, own):
     (tmp_path / "results/figures").mkdir(parents=True)
+    (tmp_path / "results" / own).touch()
     script = "set -e; cd results; mkdir own; echo $GO_JOB_ID >figures/a; ln -s $PWD/figures/a last"
     argv = [PROGRAMS / "goctl", "run", *SMALL, "--upload=.", "--download=results", "--wrap", script]
     for _ in range(2):
@@ -350,3 +352,5 @@ def test_log_empty_folders_and_links_work_on_each_run(site, tmp_path):
         text = (tmp_path / "run.log").read_text()
         assert done.returncode == 0, text
         assert f"job {int((tmp_path / 'results/last').read_text())} " in text
+    done = goctl(site, tmp_path, *argv[1:-1], "true", code=125)
+    assert "the files here are not from this job" in done.stderr

@@ -9,11 +9,20 @@ use walkdir::WalkDir;
 
 /// The file in a folder that `--download` has filled.
 pub(super) const MARKER: &str = ".goctl-download";
+/// The same file in a folder that has files of the user too, and that other jobs upload.
+const MIXED_MARKER: &str = ".goctl-directories";
 /// The first line of the marker if the user had created the folder. Lines `+PATH` name their empty
 /// directories, and `-PATH` those of jobs.
 const EXISTED: &str = "This folder existed before the download.\n";
 /// Files that do not make a directory a result.
-const PLACEHOLDERS: [&str; 4] = [".gitkeep", ".keep", ".gitignore", ".DS_Store"];
+const PLACEHOLDERS: [&str; 6] = [
+    ".gitkeep",
+    ".keep",
+    ".gitignore",
+    ".DS_Store",
+    MARKER,
+    MIXED_MARKER,
+];
 
 /// A folder before a download.
 pub struct Target<'a> {
@@ -28,15 +37,15 @@ impl<'a> Target<'a> {
         Target {
             path,
             own: own_directories(path),
-            has_only_results: !path.exists()
-                || path.join(MARKER).exists()
-                || empty_directories(path).contains(Path::new("")),
+            has_only_results: path.join(MARKER).exists() || !has_files(path),
         }
     }
 
-    /// Writes the marker, unless the folder had files of the user.
+    /// Writes the marker, if later uploads need it.
     pub fn mark(self) {
-        if !self.has_only_results || fs::read_dir(self.path).map_or(0, Iterator::count) == 0 {
+        if !self.has_only_results && self.own.len() < 2
+            || fs::read_dir(self.path).map_or(0, Iterator::count) == 0
+        {
             return;
         }
         let mut text = String::new();
@@ -51,7 +60,11 @@ impl<'a> Target<'a> {
             }
         }
         // The job may have delivered a link with this name. Without the marker, uploads send more.
-        let marker = self.path.join(MARKER);
+        let marker = self.path.join(if self.has_only_results {
+            MARKER
+        } else {
+            MIXED_MARKER
+        });
         let _ = fs::remove_file(&marker);
         let _ = fs::File::create_new(marker)
             .and_then(|mut file| std::io::Write::write_all(&mut file, text.as_bytes()));
@@ -60,7 +73,10 @@ impl<'a> Target<'a> {
 
 /// The directories that a job gets, relative to the folder. That has the empty path.
 pub(super) fn own_directories(folder: &Path) -> BTreeSet<PathBuf> {
-    let marker = fs::read_to_string(folder.join(MARKER)).unwrap_or(EXISTED.into());
+    let read = |name| fs::read_to_string(folder.join(name));
+    let marker = read(MARKER)
+        .or_else(|_| read(MIXED_MARKER))
+        .unwrap_or(EXISTED.into());
     let Some(lines) = marker.strip_prefix(EXISTED).filter(|_| folder.is_dir()) else {
         return BTreeSet::new();
     };
@@ -78,6 +94,11 @@ pub(super) fn own_directories(folder: &Path) -> BTreeSet<PathBuf> {
         .chain([Path::new("")])
         .map(Into::into)
         .collect()
+}
+
+/// False for a folder that is missing, or has only directories and placeholders.
+pub fn has_files(folder: &Path) -> bool {
+    folder.exists() && !empty_directories(folder).contains(Path::new(""))
 }
 
 /// Those without a file at any depth.

@@ -16,7 +16,7 @@ use crate::local_files::{self, NewFile, is_file_name, stays_inside};
 use crate::output::format;
 use crate::output::progress::Progress;
 use crate::session::Session;
-use crate::upload::results::Target;
+use crate::upload::results::{Target, has_files};
 
 /// Characters of a sample in the name of a task's directory.
 const SAMPLE_CHARS_MAX: usize = 50;
@@ -53,6 +53,8 @@ struct Writer<'a> {
     open: Option<Unfinished>,
     /// The file whose further sections are not written.
     skipped: Option<String>,
+    /// The local folder of the current task, until a file arrives for it.
+    unfilled: Option<PathBuf>,
     files: usize,
     replaced: usize,
     bytes: u64,
@@ -163,7 +165,7 @@ impl Download {
         })
         .await?;
         drop(progress);
-        writer.abandon();
+        writer.end_task();
         let mut amount = format::files_and_size(writer.files, writer.bytes);
         if writer.replaced > 0 {
             amount += &format!("; {} replaced", writer.replaced);
@@ -184,6 +186,7 @@ impl<'a> Writer<'a> {
             top: download.to.clone(),
             open: None,
             skipped: None,
+            unfilled: None,
             files: 0,
             replaced: 0,
             bytes: 0,
@@ -192,9 +195,16 @@ impl<'a> Writer<'a> {
     }
 
     fn write(&mut self, record: FileRecord, content: &[u8]) -> Result<(), CliError> {
+        match record.kind {
+            FileRecordKind::Directory if record.path == self.download.from => {
+                self.unfilled = self.place(&record).ok().map(|(path, _)| path)
+            }
+            FileRecordKind::File | FileRecordKind::Link => self.unfilled = None,
+            _ => {}
+        }
         let written = match record.kind {
             FileRecordKind::Task => {
-                self.abandon();
+                self.end_task();
                 if record.attempt.is_none() && record.job.is_none() {
                     self.missing.add(
                         record.task,
@@ -304,6 +314,24 @@ impl<'a> Writer<'a> {
             new,
             record: record.clone(),
         }))
+    }
+
+    /// A job gets the user's empty folder, so only its files show that it has written there.
+    fn end_task(&mut self) {
+        self.abandon();
+        let is_of_run = matches!(self.download.overwrite, Overwrite::UnlessEdited(_));
+        if self
+            .unfilled
+            .take()
+            .is_some_and(|dir| is_of_run && dir != Path::new(".") && has_files(&dir))
+        {
+            let message = format!(
+                "{}: it is empty, and the files here are not from this job",
+                self.download.from
+            );
+            self.missing
+                .add(self.task.task, ErrorKind::NotFound, message);
+        }
     }
 
     /// Gives up a file whose last section has not arrived.
