@@ -285,6 +285,11 @@ def test_sacct_has_the_steps(site):
     assert site.shell(sacct).split()[2:] == steps
     assert site.shell(f"{sacct}.1; {sacct}.7") == steps[1]
 
+    job = site.sbatch("-W", "srun python3 -c 'bytes(1) * (50 << 20)'; exec srun true")
+    large, last = site.shell(f"sacct -nP -o TotalCPU,MaxRSS -j {job}").split()[2:]
+    assert int(large.split("|")[1].rstrip("K")) > 50 << 10
+    assert re.fullmatch(r"00:00\.\d{3}\|", last)
+
 
 @long
 def test_open_mpi_under_srun_fails_and_names_mpirun(site):

@@ -2,7 +2,7 @@
 //!
 //! A step has one line for its start, and a longer one for its end. Tabs separate its number, name,
 //! nodes, CPUs and start; its end, exit code and signal; and if all tasks ran on this node, their
-//! CPU time in microseconds and the peak of the largest process in bytes.
+//! CPU time in microseconds and the peak of the largest process in bytes, or 0 if that is unknown.
 
 use std::fs::File;
 use std::io::Write;
@@ -20,7 +20,7 @@ pub(super) struct Record {
     start: String,
     is_local: bool,
     /// A script that ends with `exec srun` has had children before.
-    earlier_cpu_micros: u64,
+    earlier: (u64, u64),
 }
 
 impl Record {
@@ -62,7 +62,7 @@ impl Record {
         Record {
             start,
             is_local: shares.iter().all(|share| share.position == step.hosts.own),
-            earlier_cpu_micros: kernel::usage_of_children().0,
+            earlier: kernel::usage_of_children(),
         }
     }
 
@@ -75,7 +75,12 @@ impl Record {
         let mut line = format!("{}\t{}\t{code}\t{signal}", self.start, now());
         if self.is_local {
             let (cpu_micros, peak_bytes) = kernel::usage_of_children();
-            line += &format!("\t{}\t{peak_bytes}", cpu_micros - self.earlier_cpu_micros);
+            let peak_bytes = if peak_bytes > self.earlier.1 {
+                peak_bytes
+            } else {
+                0
+            };
+            line += &format!("\t{}\t{peak_bytes}", cpu_micros - self.earlier.0);
         }
         append(&line);
     }

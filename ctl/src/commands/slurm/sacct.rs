@@ -167,9 +167,28 @@ const FIELDS: &[Field<Row>] = &[
     }),
     sized("", "TotalCPU", 10, |row, _| {
         let usage = row.run().and_then(|job| job.usage.as_ref());
-        long_duration(whole(usage.map_or(0.0, |usage| usage.cpu_seconds)))
+        let seconds = usage.map_or(0.0, |usage| usage.cpu_seconds);
+        // As in Slurm, so that the sum of many short steps is right.
+        match (&row.step, whole(seconds * 1e3)) {
+            (Some(step), millis @ 1..3_600_000) if step.id != "batch" => format!(
+                "{:02}:{:02}.{:03}",
+                millis / 60_000,
+                millis / 1_000 % 60,
+                millis % 1_000
+            ),
+            _ => long_duration(whole(seconds)),
+        }
     }),
     sized("", "MaxRSS", 10, |row, context| {
+        let is_unknown = step_suffix(row) != ".batch"
+            && row
+                .job
+                .usage
+                .iter()
+                .all(|usage| usage.memory_peak_bytes == 0);
+        if is_unknown {
+            return String::new();
+        }
         used(row, context, |usage| usage.memory_peak_bytes)
     }),
     sized("", "MaxDiskRead", 12, |row, context| {
@@ -303,7 +322,11 @@ pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, 
         || layout
             .headers()
             .any(|header| ["MaxRSS", "TotalCPU"].contains(&header));
-    if has_steps && wants_steps && (options.has("jobs") || options.has("name")) {
+    if has_steps
+        && !options.has("truncate")
+        && wants_steps
+        && (options.has("jobs") || options.has("name"))
+    {
         steps = Box::pin(Steps::read(context, &jobs, &selection)).await;
     }
     if steps.is_incomplete {

@@ -154,7 +154,9 @@ fn parse(of_job: &Row, line: &str, now: Timestamp) -> Option<(u64, Row)> {
     job.submitted_at = start.to_string();
     job.finished_at = end.map(|end| end.to_string());
     job.exit_code = number(6).and_then(|code| code.try_into().ok());
+    // Only SIGKILL keeps `srun` from recording its end.
     job.signal = number(7)
+        .or(end.map(|_| 9))
         .filter(|signal| *signal > 0)
         .and_then(|signal| signal.try_into().ok());
     job.usage =
