@@ -503,7 +503,8 @@ def test_activation_is_that_of_pixi(lab):
     """
     file = lock("pixi", write(lab, "active/pixi.toml", text))
     write(lab, "active/setup.sh", '. "$PIXI_PROJECT_ROOT/more.sh"')
-    write(lab, "active/more.sh", "export DATA=a")
+    write(lab, "active/more.sh", "export DATA=$(cat value)")
+    write(lab, "active/value", "a")
     write(lab, "active/.goignore", "home")
     args = ["run", *SMALL, "--environment", file, "--wrap", "printenv DATA MODE"]
     done = lab.run_goctl("alice", *args, "--upload=.", cwd=file.parent)

@@ -249,7 +249,9 @@ async fn add_local_files(
         folder.summary()
     ));
     for line in folder.left_out() {
-        session.output.status(&format!("  {line}"));
+        session
+            .output
+            .status(&format!("  {line}").replace(&format!("{PROJECT}/"), ""));
     }
     body.local_files = Some(super::send_folder(session, folder, &paths).await?);
     Ok(())

@@ -85,7 +85,10 @@ go_source() {
         exit 125
     fi
     set --
+    go_dir=$PWD
+    cd "$PIXI_PROJECT_ROOT"
     . "$go_script"
+    cd "$go_dir"
 }
 END
 }
