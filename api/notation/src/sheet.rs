@@ -66,6 +66,7 @@ struct Row {
 }
 
 /// Counts the cells of a file against its limit.
+#[derive(Clone)]
 struct Budget {
     bytes_max: usize,
     text_bytes: usize,

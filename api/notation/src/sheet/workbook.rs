@@ -25,17 +25,22 @@ pub(super) fn read(
     options: &SheetOptions,
     budget: &mut Budget,
 ) -> Result<Grid, UsageError> {
-    let repaired;
-    let (bytes, unpacked) = match check_unpacked_size(bytes, budget) {
-        Ok(unpacked) => (bytes, unpacked),
-        Err(error) => {
-            repaired = without_extra_fields(bytes);
-            (
-                &repaired[..],
-                check_unpacked_size(&repaired, budget).or(Err(error))?,
-            )
-        }
-    };
+    let unused = budget.clone();
+    read_archive(bytes, options, budget).or_else(|error| {
+        let repaired = Some(without_extra_fields(bytes))
+            .filter(|repaired| repaired != bytes)
+            .ok_or(error)?;
+        *budget = unused;
+        read_archive(&repaired, options, budget)
+    })
+}
+
+fn read_archive(
+    bytes: &[u8],
+    options: &SheetOptions,
+    budget: &mut Budget,
+) -> Result<Grid, UsageError> {
+    let unpacked = check_unpacked_size(bytes, budget)?;
     let read = std::panic::AssertUnwindSafe(|| chosen_worksheet(bytes, unpacked, options, budget));
     std::panic::catch_unwind(read).unwrap_or_else(|_| Err(damaged("invalid content")))
 }
