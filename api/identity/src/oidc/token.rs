@@ -46,7 +46,14 @@ impl<'a> Signed<'a> {
         let is_signed = if alg == CoreJwsSigningAlgorithm::None || !allowed.contains(&alg) {
             false
         } else if alg.uses_shared_secret() {
-            has_signed(&CoreJsonWebKey::new_symmetric(secret?.expose().into()))
+            // The library panics for a signature of another length.
+            let length = match alg {
+                CoreJwsSigningAlgorithm::HmacSha256 => 32,
+                CoreJwsSigningAlgorithm::HmacSha384 => 48,
+                _ => 64,
+            };
+            signature.len() == length
+                && has_signed(&CoreJsonWebKey::new_symmetric(secret?.expose().into()))
         } else {
             provider.jwks().keys().iter().any(has_signed)
         };
