@@ -1,14 +1,15 @@
 //! Decides behind which attempts tasks are prefetched, and when their node must give them back.
 //!
-//! A chain keeps resources without a pass. So it exists only while no other job could use them, and
-//! a pass would give them to the same array under any order.
+//! A chain keeps resources without a pass. So it is extended only while no other job could use
+//! them, and a pass would give them to the same array under any order. Arrays of short tasks take
+//! turns: each placement gets one chain, after which a pass decides again.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use model::jobs::attempt::Attempt;
 
 use model::jobs::Job;
-use model::jobs::prefetch::{CHAIN_TASKS_MAX, Prefetch, SHORT_TASK, SHORT_TASKS_MIN};
+use model::jobs::prefetch::{CHAIN_TASKS_MAX, Prefetch, SHORT_TASK};
 use model::jobs::task::Task;
 use model::limits::PLAN_MAX;
 use model::scheduling::policy::PolicyKind;
@@ -18,6 +19,8 @@ use model::{NodeId, State, Timestamp};
 const NODE_TASKS_MAX: usize = 1_024;
 /// With more classes, looking for jobs that compete would slow every pass down.
 const CLASSES_MAX: usize = 64;
+/// Tasks are prefetched after this many short tasks of their array in a row.
+const SHORT_RUN_MIN: u8 = 8;
 /// Shorter chains would need a plan for each task.
 const CHAIN_TASKS_MIN: usize = 4;
 
@@ -25,11 +28,7 @@ const CHAIN_TASKS_MIN: usize = 4;
 pub fn plan(state: &State, now: Timestamp) -> Vec<Prefetch> {
     let mut prefetches = Vec::new();
     for job in state.first_jobs_of_classes().take(CLASSES_MAX) {
-        let Some(array) = job
-            .array
-            .as_ref()
-            .filter(|array| array.short_tasks >= SHORT_TASKS_MIN)
-        else {
+        let Some(array) = job.array.as_ref().filter(|_| has_short_tasks(job)) else {
             continue;
         };
         // Towards the end, each task goes to the first node that is free.
@@ -37,10 +36,16 @@ pub fn plan(state: &State, now: Timestamp) -> Vec<Prefetch> {
         let share = usize::try_from(share)
             .unwrap_or(usize::MAX)
             .min(CHAIN_TASKS_MAX);
-        for (node, tasks) in placed_tasks(job, now) {
+        for (node, mut tasks) in placed_tasks(job, now) {
             let length = share.min(NODE_TASKS_MAX / tasks.len());
             if length < CHAIN_TASKS_MIN || !may_continue(state, job, node, now) {
                 continue;
+            }
+            if competitors(state, job, node).next().is_some() {
+                tasks.retain(|task| {
+                    task.attempt()
+                        .is_some_and(|attempt| attempt.chain.is_none())
+                });
             }
             if tasks
                 .iter()
@@ -85,23 +90,34 @@ pub(crate) fn may_continue(state: &State, job: &Job, node: NodeId, now: Timestam
     let Some(node) = state.node(node) else {
         return false;
     };
-    let has_project_quota = state
-        .project(&job.spec.project)
-        .is_some_and(|project| project.quota.applies_at_start());
-    let competes = |other: &Job| {
-        node.can_run(&other.spec, &other.spec.resources)
-            || other.owner == job.owner
-            || has_project_quota && other.spec.project == job.spec.project
-    };
     !matches!(state.policy().scheduler.kind, PolicyKind::Exec(_))
         && state.pending_classes().nth(CLASSES_MAX).is_none()
-        && !state
-            .first_jobs_of_classes()
-            .any(|other| other.id != job.id && competes(other))
+        && competitors(state, job, node.id)
+            .all(|other| has_short_tasks(other) && other.spec.queue == job.spec.queue)
         && !state.tasks_on(node.id).any(|(_, task)| {
             task.attempt()
                 .and_then(Attempt::suspension)
                 .is_some_and(|suspension| suspension.cpu_released)
         })
         && state.may_prefetch(job, node, now)
+}
+
+/// The pending jobs that could use the node, or a quota of the job.
+fn competitors<'a>(state: &'a State, job: &'a Job, node: NodeId) -> impl Iterator<Item = &'a Job> {
+    let node = state.node(node);
+    let has_project_quota = state
+        .project(&job.spec.project)
+        .is_some_and(|project| project.quota.applies_at_start());
+    state.first_jobs_of_classes().filter(move |other| {
+        other.id != job.id
+            && (node.is_some_and(|node| node.can_run(&other.spec, &other.spec.resources))
+                || other.owner == job.owner
+                || has_project_quota && other.spec.project == job.spec.project)
+    })
+}
+
+fn has_short_tasks(job: &Job) -> bool {
+    job.array
+        .as_ref()
+        .is_some_and(|array| array.short_tasks >= SHORT_RUN_MIN)
 }

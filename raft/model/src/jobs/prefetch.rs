@@ -14,7 +14,7 @@ use crate::unit::{Millis, Timestamp};
 
 /// A task that has run for at most this time is short.
 pub const SHORT_TASK: Millis = Millis(200);
-/// Tasks are prefetched after this many short tasks of their array in a row.
+/// An array counts its short tasks in a row up to this number.
 pub const SHORT_TASKS_MIN: u8 = 32;
 /// Maximum number of tasks that wait behind one attempt.
 pub const CHAIN_TASKS_MAX: usize = 16;

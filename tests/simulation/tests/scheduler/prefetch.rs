@@ -384,3 +384,33 @@ fn why_says_that_a_task_waits_on_its_node() {
     assert!(why.blockers[0].to_string().starts_with("on a node"));
     assert!(why.position.is_none() && why.suggestion.is_none());
 }
+
+#[test]
+fn arrays_of_two_users_have_chains_that_end() {
+    let mut site = Site::new(false);
+    let other = JobSpec {
+        array: array(TASKS.into()),
+        ..spec(1, 1)
+    };
+    site.cluster.submit("bob", other, Millis(0));
+    let mut chains = BTreeMap::<_, BTreeSet<_>>::new();
+    let waits = |site: &Site| site.cluster.state().first_jobs_of_classes().count() == 2;
+    for _ in 0..TASKS {
+        site.round();
+        for (job, task) in site.cluster.state().tasks().filter(|_| waits(&site)) {
+            let chain = chains.entry((job.id, task.chain())).or_default();
+            chain.extend(task.prefetched().iter().map(|next| next.index));
+        }
+    }
+    for job in [ARRAY, JobId(2)] {
+        let own = chains
+            .iter()
+            .filter(|((id, _), tasks)| *id == job && !tasks.is_empty());
+        let lengths = Vec::from_iter(own.map(|(_, tasks)| tasks.len()));
+        assert!(lengths.len() > CPUS, "job {job}: {lengths:?}");
+        assert_eq!(
+            lengths.iter().max(),
+            Some(&model::jobs::prefetch::CHAIN_TASKS_MAX)
+        );
+    }
+}
