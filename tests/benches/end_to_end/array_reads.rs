@@ -55,7 +55,9 @@ pub(crate) fn measure(report: &mut Report) -> anyhow::Result<()> {
     for (size, tasks) in [smaller, 10 * smaller].into_iter().enumerate() {
         let cluster = start_cluster(3)?;
         let dir = tempfile::tempdir()?;
-        let submit = format!("$GOCTL submit --wait --mem 32M --array 1-{tasks} -- echo one line");
+        // With a file, each task keeps its directory, which `find` needs.
+        let script = "echo one line; : >file";
+        let submit = format!("$GOCTL submit --wait --mem 32M --array 1-{tasks} --wrap '{script}'");
         command::measure(&cluster, dir.path(), &submit)?;
         let median = |line: &str| {
             let runs = (0..RUNS).map(|_| command::measure(&cluster, dir.path(), line));

@@ -9,6 +9,7 @@
 //!     BENCH=submit,failover make bench        only these benchmarks, without a report
 //!     HISTORY_TASKS=100000 make bench         a smaller history than 5,000,000 tasks
 //!     READ_TASKS=500 make bench               arrays of 500 and 5,000 tasks, not ten times that
+//!     SAMPLES=300 make bench                  no study of 3,000 samples
 //!     WORKERS=1000 make bench                 fewer simulated workers than 10,000
 //!     WEB_JOBS=10000 make bench               fewer jobs than 1,000,000 behind the web pages
 //!     WEB_PAGES=40 WEB_SECONDS=10 make bench  fewer open pages than 1,000, for less than 300 s
@@ -22,6 +23,7 @@ mod command;
 mod costs;
 mod engine;
 mod etcd;
+mod everyday;
 mod failover;
 mod history;
 mod host;
@@ -42,7 +44,7 @@ use tests::cluster::{Cluster, Layout};
 use tokio::runtime::Runtime;
 
 /// The benchmarks, in order.
-const PARTS: [&str; 17] = [
+const PARTS: [&str; 18] = [
     "plan",
     "start",
     "throughput",
@@ -53,6 +55,7 @@ const PARTS: [&str; 17] = [
     "history",
     "web",
     "engine",
+    "everyday",
     "tasks",
     "scale",
     "apps",
@@ -108,6 +111,9 @@ fn main() -> anyhow::Result<()> {
     }
     if is_selected("engine") {
         engine::measure(&mut bench)?;
+    }
+    if is_selected("everyday") {
+        everyday::measure(&mut bench.report)?;
     }
     if is_selected("tasks") {
         short_tasks::measure(&mut bench)?;

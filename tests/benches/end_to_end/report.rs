@@ -19,7 +19,7 @@ pub(crate) struct Report {
 /// One result.
 #[derive(Serialize)]
 struct Metric {
-    metric: &'static str,
+    metric: String,
     value: f64,
     unit: &'static str,
     better: &'static str,
@@ -34,13 +34,7 @@ pub(crate) enum Better {
 
 impl Report {
     /// Prints and records a result.
-    pub(crate) fn add(
-        &mut self,
-        metric: &'static str,
-        value: f64,
-        unit: &'static str,
-        way: Better,
-    ) {
+    pub(crate) fn add(&mut self, metric: &str, value: f64, unit: &'static str, way: Better) {
         print_line(&format!("{metric:<58} {value:>10.2} {unit}"));
         let better = match way {
             Better::Higher => "higher",
@@ -48,7 +42,7 @@ impl Report {
         };
         let value = (value * 1e3).round() / 1e3;
         self.metrics.push(Metric {
-            metric,
+            metric: metric.into(),
             value,
             unit,
             better,
