@@ -40,6 +40,11 @@ pub trait Backend: Send + Sync {
     /// Current wall-clock time.
     fn now(&self) -> Timestamp;
 
+    /// True if a node has told this head that its job directories cannot have overlays.
+    fn lacks_overlays(&self, _node: NodeId) -> bool {
+        false
+    }
+
     /// Opens the stdout or stderr of an attempt on its node.
     ///
     /// # Errors

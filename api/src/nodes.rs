@@ -38,7 +38,7 @@ pub(crate) async fn list_nodes(caller: Caller) -> Result<Snapshot<NodeList>, Err
     let nodes = snapshot
         .data
         .nodes()
-        .map(|node| node_to_api(&snapshot.data, node, leader));
+        .map(|node| node_to_api(&caller.service, &snapshot.data, node, leader));
     let list = NodeList {
         items: nodes.collect(),
         alarms: alarms_to_api(&snapshot.data, caller.can_view_all()),
@@ -197,7 +197,7 @@ impl Service {
         let node = state
             .node(id)
             .ok_or_else(|| Error::not_found(format!("node {id}")))?;
-        Ok(node_to_api(state, node, self.store().leader()))
+        Ok(node_to_api(self, state, node, self.store().leader()))
     }
 }
 
@@ -275,7 +275,7 @@ pub(crate) fn find_node<'a>(state: &'a State, text: &str) -> Result<&'a Node, Er
 }
 
 /// Converts a node, with the resources allocated to its jobs.
-fn node_to_api(state: &State, node: &Node, leader: Option<NodeId>) -> api::Node {
+fn node_to_api(service: &Service, state: &State, node: &Node, leader: Option<NodeId>) -> api::Node {
     api::Node {
         id: node.id.0,
         name: node.name.clone(),
@@ -288,6 +288,10 @@ fn node_to_api(state: &State, node: &Node, leader: Option<NodeId>) -> api::Node 
         drain_deadline: node.drain_deadline.map(time),
         drained_at: node.drained.as_ref().map(|drain| time(drain.at)),
         drained_by: (node.drained.as_ref()).and_then(|drain| Some(drain.by.as_ref()?.0.clone())),
+        copies_uploads: node.info.capacity.is_some()
+            && (!node.info.shared_dir.is_empty()
+                || service.backend().lacks_overlays(node.id)
+                || node.info.runtime == model::nodes::RuntimeKind::Plugin),
         labels: node.labels.clone(),
         raft_role: node.raft_role,
         leader: leader == Some(node.id),

@@ -18,6 +18,7 @@ use api_types::files::upload::{
 use api_types::jobs::request::JobRequest;
 use api_types::limits::TEMPLATE_BYTES_MAX;
 use api_types::limits::{ENTRIES_PART_BYTES_MAX, ENTRY_BYTES_MAX, UPLOAD_PARTS_MAX};
+use api_types::nodes::NodeList;
 use api_types::problem::code;
 use api_types::row::SEPARATOR;
 use bytes::Bytes;
@@ -39,7 +40,7 @@ const PARTS_AT_ONCE: usize = 3;
 const ROUNDS_MAX: usize = 5;
 /// Entries up to this size stay in the request, and with it in the history.
 const INLINE_ENTRIES_BYTES_MAX: usize = 2_000_000;
-/// A larger upload gets a warning if each task of an array receives a copy.
+/// More bytes in the copies of an upload for all tasks cause a warning.
 const ARRAY_COPY_BYTES_MAX: u64 = 1 << 30;
 
 /// Reads the part with an index. Blocks.
@@ -86,6 +87,7 @@ async fn attach_with_limit(
     let entries = long_entries(request, inline_bytes_max)?;
     Box::pin(environment::attach(session, request, downloads)).await?;
     if let Some(folder) = folder {
+        Box::pin(warn_of_copies(session, request, folder.size())).await;
         let paths = Vec::from_iter(request.uploads.extract_if(.., |path| is_local(path)));
         request
             .uploads
@@ -114,6 +116,39 @@ async fn attach_with_limit(
         request.rows = Vec::new();
     }
     Ok(())
+}
+
+/// Warns if many bytes are written because each task gets its own copy of a folder.
+async fn warn_of_copies(session: &Session, request: &JobRequest, bytes: u64) -> Option<()> {
+    let tasks = match &request.array {
+        Some(list) => {
+            let ranges = notation::parse::indices::parse(list.split('%').next()?)?;
+            ranges
+                .iter()
+                .map(|range| u64::from((range.last - range.first) / range.step) + 1)
+                .sum()
+        }
+        None => (request.entries.len() + request.rows.len()) as u64,
+    };
+    let total = Some(bytes.saturating_mul(tasks)).filter(|total| *total > ARRAY_COPY_BYTES_MAX)?;
+    let cause = if request.run_as_root {
+        "as root".into()
+    } else {
+        let nodes: NodeList = session
+            .client()
+            .ok()?
+            .request_json(&Request::get("/nodes"))
+            .await
+            .ok()?;
+        let node = nodes.items.iter().find(|node| node.copies_uploads)?;
+        format!("on nodes such as {}", format::sanitize(&node.name))
+    };
+    warn_once(&format!(
+        "{cause}, each task gets a copy of the upload, {} in all: put large data into a volume \
+         with goctl cp",
+        format::size(total)
+    ));
+    Some(())
 }
 
 /// Removes what [`attach`] would send, so that the cluster can check the rest of a request.
@@ -165,11 +200,6 @@ pub fn scan(
         .status(&format!("upload: {}", folder.summary()));
     for line in folder.left_out() {
         session.output.status(&format!("  {line}"));
-    }
-    if request.is_array() && folder.size() > ARRAY_COPY_BYTES_MAX {
-        warn_once(
-            "each task gets a copy of the upload: put large data into a volume with goctl cp",
-        );
     }
     Ok(Some(folder))
 }

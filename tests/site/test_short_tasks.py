@@ -72,6 +72,18 @@ def test_each_task_runs_once_with_its_result_while_nodes_are_killed(site):
     assert [int(line) for line in lines] == list(range(10, 601, 10))
 
 
+def test_printing_tasks_keep_their_lines_while_their_node_is_killed(site):
+    """Without a volume, and each with its own name in the files of its slot."""
+    image = ["--image", IMAGE] if site.worker == "docker1" else []
+    script = 'grep -qw "$(hostname)" /etc/hosts && echo $GO_TASK_ID'
+    job = site.goctl("alice", "submit", "-q", *image, *HALF, "--array=1-400", "--wrap", script)
+    for count in 60, 200:
+        wait_until(lambda n=count: counts(site, job).get("succeeded", 0) > n, "tasks have run", 60)
+        restart(site, site.worker)
+    site.goctl("alice", "wait", job)
+    assert site.goctl("alice", "logs", job).split() == [str(index) for index in range(1, 401)]
+
+
 def test_node_continues_without_a_head_and_yields_to_another_job(site):
     job = submit(site, f"{NOTE}; sleep 0.02", "--array", "1-5000")
 

@@ -288,6 +288,9 @@ def test_tasks_of_a_dead_node_are_read_from_shared_storage_or_named(tmp_path):
         site.join("process2", **shared)
         site.join("process3")
         site.wait_ready()
+        write(tmp_path, {"large": bytes(1 << 20)})
+        held = ["submit", "--hold", "--upload=large", "--array=1-2048%5", "--", "true"]
+        assert "a copy of the upload, 2G in all" in goctl(site, tmp_path, *held).stderr
         script = "echo $GO_TASK_ID | tee out.txt"
         job = submit(site, tmp_path, "--wait", "--nodes", "3", "--wrap", script)
         hosts = site.job(job)["array"]["hosts"]

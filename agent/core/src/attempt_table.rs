@@ -32,6 +32,8 @@ pub struct AttemptTable {
     /// Attempts that have had no status update yet.
     starting: BTreeSet<AttemptId>,
     chains: Chains,
+    /// The sequence number of the last update of a task that ends a chain.
+    chain_end: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -355,6 +357,12 @@ impl AttemptTable {
         };
         self.starting.remove(&attempt_ref.attempt);
         self.last_sequence += 1;
+        if entry
+            .position
+            .is_some_and(|at| at.0 != attempt_ref && !self.chains.is_followed(&at))
+        {
+            self.chain_end = Some(self.last_sequence);
+        }
         let report = StatusUpdate {
             attempt: attempt_ref.attempt,
             fencing_token: attempt_ref.fencing_token,
@@ -368,9 +376,22 @@ impl AttemptTable {
         self.outbox.insert(self.last_sequence, attempt_ref.attempt);
     }
 
-    /// The number of attempts that have had no status update yet.
+    /// The number of attempts that have had no status update yet; 0 until the leader knows that a
+    /// chain has ended, because the tasks of other chains cannot use its resources.
     pub fn starting(&self) -> usize {
+        if self
+            .chain_end
+            .is_some_and(|sequence| self.outbox.contains_key(&sequence))
+        {
+            return 0;
+        }
         self.starting.len()
+    }
+
+    /// True if a later task of its chain takes the resources of this attempt.
+    pub fn is_followed(&self, attempt: AttemptId) -> bool {
+        let position = self.entries.get(&attempt).and_then(|entry| entry.position);
+        position.is_some_and(|position| self.chains.is_followed(&position))
     }
 
     /// Stores the latest usage sample of an attempt.

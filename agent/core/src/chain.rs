@@ -72,6 +72,12 @@ impl Chains {
         }
     }
 
+    /// True if a later task of the chain uses its resources, or waits for them.
+    pub(crate) fn is_followed(&self, position: &Position) -> bool {
+        self.members(position.0)
+            .any(|(member, _)| member > position)
+    }
+
     fn members(
         &self,
         first: AttemptRef,

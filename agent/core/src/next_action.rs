@@ -24,6 +24,8 @@ const START_TRIES: u32 = 5;
 pub enum Action {
     /// Ask the runtime for the state of the container.
     Inspect,
+    /// Mount its uploads before its turn, if the node has them. A failure has no effect.
+    MountAhead,
     /// Wait until the tasks before it in its chain have ended, or it is recalled.
     WaitForTurn,
     /// End a prefetched task with [`RunState::give_back`].
@@ -56,6 +58,8 @@ pub enum Action {
     CopyOutputs(Outcome),
     /// Run the epilog of the node.
     Epilog(AttemptOutcome),
+    /// Make the job directory durable, so that a power loss cannot take the files of a success.
+    SyncFiles(AttemptOutcome),
     /// Persist and report this outcome.
     Report(AttemptOutcome),
     /// Remove everything that is left of the attempt.
@@ -76,6 +80,7 @@ pub fn next_action(
         return action;
     }
     let state = match (run.turn, inspected) {
+        (TurnState::Awaited, None) if run.mounts_ahead && !run.prolog => return Action::MountAhead,
         (TurnState::Awaited, _) if stop.is_none() => return Action::WaitForTurn,
         (_, None) => return Action::Inspect,
         (TurnState::Awaited | TurnState::Recalled, Some(None)) => return Action::GiveBack,
@@ -109,6 +114,8 @@ fn action_after_exit(persisted: &PersistedAttempt, run: &RunState) -> Option<Act
         (*stop == persisted.stop).then_some(Action::CopyOutputs(result.outcome))
     } else if run.epilog {
         Some(Action::Epilog(result.clone()))
+    } else if run.sync {
+        Some(Action::SyncFiles(result.clone()))
     } else {
         Some(Action::Report(result.clone()))
     }

@@ -47,6 +47,16 @@ impl AttemptOutcome {
         }
     }
 
+    /// A success does not count without its files. Returns true if this was one.
+    pub fn lose_files(&mut self, cause: &str) -> bool {
+        let was_success = self.outcome == Outcome::Succeeded;
+        if was_success {
+            self.add_note(&format!("its files on the node may be incomplete: {cause}"));
+            self.outcome = Outcome::SystemError;
+        }
+        was_success
+    }
+
     /// Appends a note to the message.
     pub fn add_note(&mut self, note: &str) {
         if !self.message.is_empty() {

@@ -17,12 +17,16 @@ use crate::progress::{AttemptProgress, StopCondition};
 pub struct RunState {
     /// Whether it may use the resources of its chain.
     pub turn: TurnState,
+    /// It has not tried to mount its uploads while it waits.
+    pub mounts_ahead: bool,
     /// The prolog is still to run.
     pub prolog: bool,
     /// The stages of its plan that are left.
     pub stages: Stages,
     /// The epilog is still to run.
     pub epilog: bool,
+    /// Its files are still to be made durable.
+    pub(crate) sync: bool,
     /// A start was requested, and may have taken effect.
     pub start_requested: bool,
     /// Its failures to start.
@@ -68,6 +72,8 @@ impl RunState {
             prolog: has_hooks,
             stages,
             epilog: has_hooks,
+            mounts_ahead: stages.inputs,
+            sync: true,
             may_have_begun: handle.may_have_begun,
             ..RunState::default()
         }
@@ -96,6 +102,13 @@ impl RunState {
             AttemptOutcome::unstarted(NotStarted::GivenBack, String::new()),
             None,
         );
+    }
+
+    /// Records that the files are durable, or why they are not. Returns a changed outcome.
+    pub fn on_synced(&mut self, synced: Result<(), String>) -> Option<AttemptOutcome> {
+        self.sync = false;
+        let ((result, _), cause) = self.ended.as_mut().zip(synced.err())?;
+        result.lose_files(&cause).then(|| result.clone())
     }
 
     /// Records that the outputs are copied, or why they are not.

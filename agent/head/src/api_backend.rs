@@ -108,6 +108,14 @@ impl Backend for ApiBackend {
         self.raft.now()
     }
 
+    fn lacks_overlays(&self, node: NodeId) -> bool {
+        let warnings = self
+            .sessions
+            .get(node)
+            .and_then(|session| session.warnings());
+        warnings.is_some_and(|warnings| warnings.lacks_overlays)
+    }
+
     async fn open_log(&self, request: LogRequest) -> Result<LogResponse, BackendError> {
         if self.files.stand_in(request.node).is_some() {
             return self.files.open_shared_log(request).await;

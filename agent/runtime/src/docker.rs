@@ -57,7 +57,7 @@ use model::jobs::attempt::{ExitStatus, StartInfo, Usage};
 use model::nodes::RuntimeKind;
 use model::sessions::PortBinding;
 
-use crate::shim::{ShimStatus, Shims};
+use crate::shim::Shims;
 use crate::usage::CgroupPaths;
 use crate::{CredentialProvider, ImageSource, Runtime};
 use engine::Engine;
@@ -192,6 +192,12 @@ impl Runtime for DockerRuntime {
         RuntimeKind::Docker
     }
 
+    async fn mounting_process(&self) -> Option<u32> {
+        let socket = self.config.socket.trim_start_matches("unix://");
+        let engine = tokio::net::UnixStream::connect(socket).await.ok()?;
+        engine.peer_cred().ok()?.pid()?.try_into().ok()
+    }
+
     async fn create(
         &self,
         assignment: &Assignment,
@@ -251,8 +257,8 @@ impl Runtime for DockerRuntime {
         &self,
         attempt_dir: &AttemptDir,
     ) -> Result<Option<String>, RuntimeError> {
-        let status = self.launched(attempt_dir)?;
-        Ok(status.and_then(ShimStatus::missing_output))
+        // Also reads the status files of other attempts.
+        self.warm.sandboxes.missing_output(attempt_dir)
     }
 
     async fn set_cpus(&self, attempt_dir: &AttemptDir, cpus: &CpuSet) -> Result<(), RuntimeError> {
@@ -319,7 +325,12 @@ impl Runtime for DockerRuntime {
         }
     }
 
+    async fn release(&self, attempt_dir: &AttemptDir) {
+        self.release_warm_task(attempt_dir).await;
+    }
+
     async fn remove(&self, attempt_dir: &AttemptDir) -> Result<(), RuntimeError> {
+        self.warm.on_removed(attempt_dir);
         match self.warm.sandboxes_with(attempt_dir) {
             Some(_) => self.remove_warm_task(attempt_dir).await,
             None => self.remove_attempt(attempt_dir).await,

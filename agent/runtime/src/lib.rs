@@ -46,7 +46,7 @@ use model::sessions::PortBinding;
 use usage::CgroupPaths;
 
 pub use atomic_file::write_atomically;
-pub use blocking::blocking;
+pub use blocking::{blocking, in_place};
 pub use credentials::CredentialProvider;
 pub use environment::DEFAULT_PATH;
 pub use image_source::{ImageContent, ImageSource};
@@ -75,6 +75,11 @@ pub trait Runtime: Send + Sync {
     /// on the node's own disk.
     fn uses_workdir(&self) -> bool {
         true
+    }
+
+    /// The process that mounts job directories into containers, if that is known.
+    async fn mounting_process(&self) -> Option<u32> {
+        None
     }
 
     /// Pulls the image as the pull policy says and creates the container under the attempt's name.
@@ -185,6 +190,10 @@ pub trait Runtime: Send + Sync {
 
     /// Current and peak resource usage of the attempt.
     async fn usage(&self, attempt_dir: &AttemptDir) -> Result<Usage, RuntimeError>;
+
+    /// Passes the slot of an exited task on, if it has one. Its state and usage stay until it is
+    /// removed; its [`Runtime::extra_files`] do not.
+    async fn release(&self, _attempt_dir: &AttemptDir) {}
 
     /// Removes an exited attempt. Succeeds if it does not exist.
     async fn remove(&self, attempt_dir: &AttemptDir) -> Result<(), RuntimeError>;

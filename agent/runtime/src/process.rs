@@ -17,7 +17,7 @@ use agent_core::runtime_error::RuntimeError;
 use model::jobs::assignment::Assignment;
 use model::jobs::attempt::{ExitStatus, StartInfo, Usage};
 use model::nodes::RuntimeKind;
-use shim::sandbox::{Mount, Namespaces, READ_ONLY};
+use shim::sandbox::{Namespaces, READ_ONLY};
 
 use self::mounts::HostPaths;
 use crate::sandbox::Sandboxes;
@@ -105,6 +105,10 @@ impl Runtime for ProcessRuntime {
         RuntimeKind::Process
     }
 
+    async fn mounting_process(&self) -> Option<u32> {
+        Some(std::process::id())
+    }
+
     async fn create(
         &self,
         assignment: &Assignment,
@@ -121,15 +125,11 @@ impl Runtime for ProcessRuntime {
         let tmp = self.sandboxes.tmp_dir(attempt_dir);
         let spec = spec::sandbox_spec(&self.config, assignment, attempt_dir, &tmp, &paths);
         let mut spec = spec.map_err(|error| io_error(&attempt_dir.work(), error))?;
-        if let Some(sandbox) = &mut spec.launch.launch.sandbox
+        if let Some(sandbox) = &spec.launch.launch.sandbox
             && let Some(hosts) = hosts_file(assignment, attempt_dir, &sandbox.namespaces)
         {
-            let file = self
-                .sandboxes
-                .shims
-                .shim(attempt_dir)
-                .write_etc_file("hosts", &hosts)?;
-            sandbox.mounts.push(Mount::bind(file, HOSTS, READ_ONLY));
+            let shim = self.sandboxes.shims.shim(attempt_dir);
+            spec.launch.add_etc_file(&shim, "hosts", hosts, READ_ONLY);
         }
         self.sandboxes.create(attempt_dir, spec)
     }
@@ -189,6 +189,10 @@ impl Runtime for ProcessRuntime {
 
     async fn usage(&self, attempt_dir: &AttemptDir) -> Result<Usage, RuntimeError> {
         self.sandboxes.usage(attempt_dir)
+    }
+
+    async fn release(&self, attempt_dir: &AttemptDir) {
+        self.sandboxes.release(attempt_dir).await;
     }
 
     async fn remove(&self, attempt_dir: &AttemptDir) -> Result<(), RuntimeError> {

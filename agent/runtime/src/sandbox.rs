@@ -7,14 +7,15 @@
 
 pub(crate) mod cgroup;
 mod fork_server;
+mod removal;
 mod slot;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::os::fd::OwnedFd;
 
 use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -31,7 +32,7 @@ use tokio::time::timeout;
 use self::slot::{IDLE_TIMEOUT, Slot, Slots};
 use crate::blocking;
 use crate::shim::{
-    Connection, LaunchSpec, STATUS, ShimState, ShimStatus, Shims, io_error, older_attempts,
+    Connection, LaunchSpec, STATUS, ShimState, ShimStatus, Shims, SlotFiles, older_attempts,
 };
 use crate::usage::{CgroupPaths, UsageSamples};
 use cgroup::Cgroup;
@@ -58,6 +59,8 @@ struct Created {
     slot: Slot,
     /// Its status, once that cannot change.
     exited: OnceLock<ShimStatus>,
+    /// Only its status file is left.
+    is_released: AtomicBool,
     /// The CPUs to start it on; empty: all.
     cpus: tokio::sync::watch::Sender<CpuSet>,
     /// The connection to the shim of its slot, and whether that was seen to be idle.
@@ -171,7 +174,7 @@ impl Sandboxes {
             });
         let slot = Slot {
             sandbox,
-            job: attempt_dir.attempt.task.job,
+            job: (!spec.launch.is_in_series).then_some(attempt_dir.attempt.task.job),
             limits: spec.limits,
             pids_max: spec.pids_max,
             cgroup: spec.info.cgroup.clone(),
@@ -183,6 +186,7 @@ impl Sandboxes {
                 spec,
                 slot,
                 exited: OnceLock::new(),
+                is_released: AtomicBool::new(false),
                 cpus: Default::default(),
                 shim: Mutex::default(),
             }),
@@ -203,14 +207,11 @@ impl Sandboxes {
         }
         let created = self.find(attempt_dir).ok_or(RuntimeError::NotFound)?;
         let mut idle = self.slots.take(&created.slot);
-        let mut connection = match idle
-            .as_mut()
-            .and_then(|idle| idle.shim.take())
-            .filter(Connection::is_open)
-        {
-            Some(connection) => connection,
+        let kept = idle.as_mut().and_then(|idle| idle.shim.take());
+        let (mut connection, files) = match kept.filter(|(connection, _)| connection.is_open()) {
+            Some(kept) => kept,
             // First, because the server's scope contains the cgroup.
-            None => self.server.fork().await?,
+            None => (self.server.fork().await?, SlotFiles::default()),
         };
         let container = created
             .spec
@@ -224,6 +225,7 @@ impl Sandboxes {
         let prepare = move || {
             shared
                 .prepare(idle)
+                .map(|()| files)
                 .map_err(|error| unavailable("start", &error))
         };
         let (status, is_idle) = shim
@@ -333,60 +335,19 @@ impl Sandboxes {
         if let Ok(sample) = cgroup.read() {
             self.samples.add(attempt_dir.attempt, sample);
         }
+        self.sampled_usage(attempt_dir)
+    }
+
+    fn sampled_usage(&self, attempt_dir: &AttemptDir) -> Result<Usage, RuntimeError> {
         let status = self.status(attempt_dir)?;
+        if let Some(usage) = status.as_ref().and_then(|status| status.released_with) {
+            return Ok(usage);
+        }
         let mut usage = self.samples.total(attempt_dir.attempt, status.as_ref());
         if let Some(ShimState::Exited(exit)) = status.as_ref().map(|status| &status.state) {
             usage.cpu_micros = usage.cpu_micros.saturating_add(exit.shim_cpu_micros);
         }
         Ok(usage)
-    }
-
-    /// Kills the attempt, and removes its cgroup and files. Succeeds if it does not exist.
-    pub(crate) async fn remove(&self, attempt_dir: &AttemptDir) -> Result<(), RuntimeError> {
-        let shim = self.shims.shim(attempt_dir);
-        let status = self.wait_launched(attempt_dir).await?;
-        let is_reusable = status.as_ref().is_some_and(
-            |status| matches!(&status.state, ShimState::Exited(exit) if !exit.oom_killed),
-        );
-        let reusable = self
-            .find(attempt_dir)
-            .filter(|created| is_reusable && created.slot.sandbox.is_some());
-        let idle_shim = match self
-            .find(attempt_dir)
-            .filter(|created| created.exited.get().is_some())
-        {
-            Some(created) => created.idle_shim().await,
-            None => None,
-        };
-        let slots = self.slots.clone();
-        if status.is_some_and(|it| !matches!(it.state, ShimState::Exited(_))) {
-            self.force_kill(attempt_dir).await?;
-            with_timeout("remove", shim.wait()).await?;
-        }
-        let info = self.info(attempt_dir);
-        blocking("remove", move || {
-            if let Some(info) = &info {
-                info.cgroup
-                    .delete_cpuset()
-                    .map_err(|error| unavailable("remove", &error))?;
-            }
-            if reusable.is_some_and(|created| slots.release(&created.slot, idle_shim)) {
-                return shim.remove();
-            }
-            let deleted = info.map_or(Ok(()), |info| info.cgroup.delete());
-            deleted.map_err(|error| unavailable("remove", &error))?;
-            let tmp = shim.path(TMP);
-            if fs::remove_dir(&tmp).is_err() {
-                // The job's directories may be nested deeply.
-                let removed = safepath::remove_all(&tmp).map_err(std::io::Error::other);
-                removed.map_err(|error| io_error(&tmp, error))?;
-            }
-            shim.remove()
-        })
-        .await?;
-        self.created().remove(&attempt_dir.attempt_ref());
-        self.samples.remove(attempt_dir.attempt);
-        Ok(())
     }
 
     /// Kills the attempts of an earlier node that lost this data directory. Returns their names.
@@ -397,7 +358,10 @@ impl Sandboxes {
     ) -> Result<Vec<String>, RuntimeError> {
         let dir = self.shims.attempts_dir();
         blocking("list", move || {
-            for parent in parent.iter().flat_map(Cgroup::dirs).chain([dir.clone()]) {
+            let cgroups = parent
+                .iter()
+                .flat_map(|parent| parent.dirs().chain(parent.separate_cpuset()));
+            for parent in cgroups.chain([dir.clone()]) {
                 slot::remove_idle(&parent);
             }
             fork_server::kill_orphaned(&dir)

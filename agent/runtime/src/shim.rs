@@ -9,13 +9,14 @@ pub(crate) mod container;
 
 mod launch;
 pub mod session;
+mod slot_files;
 mod state;
 mod stop_time;
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
@@ -35,6 +36,7 @@ use crate::atomic_file::replace_file;
 
 pub use connection::Connection;
 pub use launch::LaunchSpec;
+pub(crate) use slot_files::{IDLE, SlotFiles};
 pub use state::{ShimState, ShimStatus};
 pub use stop_time::{DEADLINE_MARGIN, StopTime};
 
@@ -117,6 +119,11 @@ impl Shims {
     /// Lets new shims write what the oldest release that may run in this cluster can read.
     pub fn set_cluster_version(&self, version: u8) {
         self.0.records_usage.store(version >= 3, Ordering::Relaxed);
+    }
+
+    /// True if the tasks of a slot may share a status file.
+    pub(crate) fn has_journals(&self) -> bool {
+        self.0.records_usage.load(Ordering::Relaxed)
     }
 
     /// The absolute path of the directory.
@@ -237,7 +244,10 @@ impl Shim {
             if std::mem::replace(&mut is_repeated, true) {
                 sleep(POLL_INTERVAL).await;
             }
-            if let Ok(connection) = self.connect().await {
+            // The socket of a slot also exists after the exit.
+            if let Ok(connection) = self.connect().await
+                && self.status()?.is_some_and(|status| status.state.is_alive())
+            {
                 connection.closed().await;
             }
         }
@@ -263,6 +273,13 @@ impl Shim {
     /// # Errors
     /// [`RuntimeError::Io`].
     pub fn set_deadlines(&self, deadlines: Deadlines) -> Result<(), RuntimeError> {
+        // Its journal may have the deadlines of the next task.
+        if self
+            .status()?
+            .is_some_and(|status| status.released_with.is_some())
+        {
+            return Ok(());
+        }
         let path = self.path(STATUS);
         let file = File::options().write(true).open(&path);
         ignore_missing(file.and_then(|file| deadlines.write(&file)))
@@ -274,25 +291,12 @@ impl Shim {
     /// # Errors
     /// [`RuntimeError::Io`].
     pub fn remove(&self) -> Result<(), RuntimeError> {
-        self.remove_with(&ETC_FILES)
-    }
-
-    fn remove_with(&self, extensions: &[&str]) -> Result<(), RuntimeError> {
-        for extension in extensions.iter().chain(&[SOCKET, STATUS]) {
+        for extension in ETC_FILES.iter().chain(&[SOCKET, STATUS]) {
             let path = self.path(extension);
             ignore_missing(fs::remove_file(&path)).map_err(|error| io_error(&path, error))?;
         }
         self.shims.launched().remove(&self.attempt);
         Ok(())
-    }
-
-    /// Writes one of [`ETC_FILES`], and returns its path.
-    pub(crate) fn write_etc_file(&self, name: &str, text: &str) -> Result<PathBuf, RuntimeError> {
-        let path = self.path(name);
-        fs::write(&path, text)
-            .and_then(|()| fs::set_permissions(&path, fs::Permissions::from_mode(0o644)))
-            .map_err(|error| io_error(&path, error))?;
-        Ok(path)
     }
 }
 

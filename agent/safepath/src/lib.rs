@@ -26,6 +26,8 @@ mod kernel;
 mod mountinfo;
 mod mounts;
 pub use mounts::{BindMounts, MountOptions};
+mod overlay;
+pub use overlay::Overlay;
 
 mod entry;
 mod exclusive_walk;

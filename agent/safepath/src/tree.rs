@@ -11,12 +11,16 @@ mod copy;
 mod list;
 mod read;
 mod remove;
+mod sync;
 mod usage;
 mod write;
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+
+use rustix::io::Errno;
+use rustix::mount::{OpenTreeFlags, open_tree};
 
 use crate::error::PathError;
 use crate::ids::{Credentials, as_user};
@@ -56,11 +60,38 @@ impl Root {
     /// [`PathError::Link`] and [`PathError::NotDirectory`] for its last component.
     pub fn open(dir: &Path, ids: Credentials) -> Result<Root, PathError> {
         let (_, _, dir) = open_dir(dir)?;
-        Ok(Root {
+        Ok(Root::of(dir, ids))
+    }
+
+    /// Like [`Root::open`], but without what is mounted on the directory.
+    ///
+    /// # Errors
+    /// As [`Root::open`].
+    pub fn open_uncovered(dir: &Path, ids: Credentials) -> Result<Root, PathError> {
+        let (parent, name, _) = open_dir(dir)?;
+        let open = |parent: &OwnedFd| {
+            open_beneath(
+                parent.as_fd(),
+                name.bytes(),
+                O_PATH_DIRECTORY_FLAGS,
+                MOUNT_CROSSING,
+            )
+        };
+        let alone = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
+        let dir = match open(&parent) {
+            Err(Errno::XDEV) => open_tree(&parent, ".", alone).and_then(|parent| open(&parent)),
+            dir => dir,
+        };
+        let dir = dir.map_err(|errno| map_errno("open", name.bytes(), errno, MOUNT_CROSSING))?;
+        Ok(Root::of(dir, ids))
+    }
+
+    pub(crate) fn of(dir: OwnedFd, ids: Credentials) -> Root {
+        Root {
             dir,
             ids,
             crossing: MOUNT_CROSSING,
-        })
+        }
     }
 
     /// The credentials of the user who owns the tree.

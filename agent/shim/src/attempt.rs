@@ -20,6 +20,7 @@ use shim::status::{self, Exit, ProcessUsage, Record, StopReason};
 
 use crate::attempt_timer::{Action, AttemptTimer, Limits, Next};
 use crate::clock::{boot_millis, cpu_micros, unix_millis};
+use crate::container_stop::ContainerStop;
 use crate::memory_peak::MemorySampler;
 use crate::output::{self, Output};
 use crate::processes::process_exit;
@@ -57,6 +58,7 @@ struct Attempt {
     lease: Option<File>,
     /// A pidfd of PID 1 of the warm container.
     container: Option<OwnedFd>,
+    container_stop: Option<ContainerStop>,
     oom_counter: Option<File>,
     memory: Option<MemorySampler>,
     /// The result of `memory`, once the program has exited.
@@ -79,7 +81,7 @@ struct Attempt {
 /// Receives the launch message.
 pub(crate) fn receive(agent: UnixStream) -> io::Result<Launched> {
     let ((version, launch), files): ((u32, Launch), _) = shim::message::receive(&agent)?;
-    let files = LaunchFiles::from_vec(files).filter(|_| version == shim::VERSION);
+    let files = LaunchFiles::from_vec(files, &launch).filter(|_| version == shim::VERSION);
     let files = files.ok_or_else(|| io::Error::other("invalid launch message"))?;
     Ok(Launched(launch, files, agent))
 }
@@ -92,6 +94,7 @@ pub(crate) fn run(
 ) -> io::Result<(u8, Option<UnixStream>)> {
     slurm::add_commands(&mut launch);
     let status = File::from(files.status.try_clone()?);
+    let log = files.stdout.try_clone()?;
     let keep_ms = launch.keep_ms;
     let records_usage = launch.usage_interval_ms.is_some();
     let keeps_connection = launch.shared_mounts.is_some();
@@ -115,8 +118,20 @@ pub(crate) fn run(
         // An error only ends that time early.
         let _ = attempt.keep_after_failure(time);
     }
+    let is_long = boot_millis() - started_at > SYNC_AFTER_MS;
     // Closed after the record is written, because `goagent` reads it when its connection ends.
-    let (mut exit, _sessions) = attempt.finish(setup_micros);
+    let (mut exit, sessions) = attempt.finish(setup_micros, is_long || !records_usage);
+    // Without `goagent`, nobody else would sync the files before the next reboot.
+    let is_synced = || {
+        is_long
+            && sessions.is_empty()
+            && [log.as_fd(), status.as_fd()]
+                .into_iter()
+                .try_for_each(rustix::fs::syncfs)
+                .is_ok()
+    };
+    exit.is_unsynced = records_usage && !is_synced();
+    drop(log);
     // The shim has written the logs.
     let log_bytes = kernel::own_usage()
         .written_bytes
@@ -127,12 +142,16 @@ pub(crate) fn run(
     }
     let code = exit.program.code;
     agent.take_if(|_| exit.stopped.is_some());
-    if let Some(slot) = slot.filter(|_| agent.is_none()) {
+    if let Some(slot) = slot.as_mut().filter(|_| agent.is_none()) {
         slot.close();
     }
     status::append(&status, &Record::Exited(exit))?;
-    if boot_millis() - started_at > SYNC_AFTER_MS {
+    if is_long {
         status.sync_data()?;
+    }
+    if let Some(slot) = slot {
+        slot.listener = Some(sessions.into_listener());
+        slot.refuse_requests();
     }
     Ok((code, agent))
 }
@@ -142,11 +161,14 @@ impl Attempt {
     fn start(
         launch: Launch,
         files: LaunchFiles,
-        slot: Option<&mut Slot<'_>>,
+        mut slot: Option<&mut Slot<'_>>,
     ) -> Result<Attempt, Record> {
         if std::process::id() != 1 {
             return Err(io::Error::other("the shim is not PID 1").into());
         }
+        let kept = slot.as_mut().and_then(|slot| slot.listener.take());
+        let listener = files.listener.or(kept.map(OwnedFd::from));
+        let listener = listener.ok_or_else(|| io::Error::other("the launch has no socket"))?;
         let signals = kernel::Signals::block_all()?;
         let (oom_counter, cgroup) = launch
             .oom_counters
@@ -161,6 +183,10 @@ impl Attempt {
             slot.enter(sandbox, launch.shared_mounts, files.namespaces.as_ref())
         };
         let isolation = launch.sandbox.map(enter).transpose()?;
+        let container_stop = files
+            .namespaces
+            .as_ref()
+            .and_then(|_| ContainerStop::delay());
         let spawner = Spawner::new(launch.env, &launch.workdir, isolation, launch.image)?;
         let (mut streams, logs, master) = match launch.terminal {
             Some(terminal) => {
@@ -190,9 +216,10 @@ impl Attempt {
             output,
             redirection,
             has_copier_failed: false,
-            sessions: Sessions::new(files.listener, spawner, program, master, launch.slurm),
+            sessions: Sessions::new(listener, spawner, program, master, launch.slurm),
             lease: launch.stop_on_lease_expiry.then(|| files.lease.into()),
             container: files.namespaces,
+            container_stop,
             oom_counter,
             memory,
             memory_peak_bytes: None,
@@ -217,6 +244,9 @@ impl Attempt {
                 self.last_attached_at = now;
             }
             if now >= check_at {
+                if self.notice_container_stop() && !self.is_terminated {
+                    self.sessions.signal_job(libc::SIGTERM);
+                }
                 check_at = self.enforce_limits(now)?.min(now + RECHECK_INTERVAL_MS);
             }
             let sample_at = self
@@ -229,11 +259,23 @@ impl Attempt {
             }
             self.handle_events(timeout)?;
         }
+        // systemd sends its signal to the program too.
+        self.notice_container_stop();
         self.memory_peak_bytes = self
             .memory
             .take()
             .map(|memory| memory.finish(boot_millis()));
         Ok(())
+    }
+
+    /// Returns true once, when its warm container is being stopped.
+    fn notice_container_stop(&mut self) -> bool {
+        let is_new =
+            self.stopped.is_none() && self.container_stop.iter().any(ContainerStop::is_requested);
+        if is_new {
+            self.stopped = Some(StopReason::ContainerExited);
+        }
+        is_new
     }
 
     /// Serves sessions for this long if the program has failed by itself.
@@ -363,11 +405,11 @@ impl Attempt {
 
     /// Kills the remaining processes, and completes the output. `setup_micros` is the CPU time of
     /// the shim at the start of the program.
-    fn finish(mut self, setup_micros: u64) -> (Exit, Sessions) {
+    fn finish(mut self, setup_micros: u64, syncs_output: bool) -> (Exit, Sessions) {
         let at = unix_millis();
         kernel::kill_job();
         while self.reap(WaitOptions::empty()) {}
-        let output_lost = self.output.finish();
+        let output_lost = self.output.finish(syncs_output);
         self.sessions.on_output();
         let failed = ProcessExit {
             code: FAILED,
@@ -383,6 +425,7 @@ impl Attempt {
             shim_cpu_micros: cpu_micros().saturating_sub(setup_micros),
             usage: self.usage,
             memory_peak_bytes: self.memory_peak_bytes,
+            is_unsynced: false,
         };
         (exit, self.sessions)
     }

@@ -97,6 +97,7 @@ fn run_slot(mut agent: UnixStream, networks: &SpareNetworks) -> u8 {
         if !slot.leave() || agent.write_all(&[0]).is_err() {
             break;
         }
+        slot.wait_for(&agent);
     }
     slot.close();
     0

@@ -371,3 +371,17 @@ fn byte_lock(file: &File, command: libc::c_int, offset: u64) -> io::Result<libc:
     check(unsafe { libc::fcntl(file.as_raw_fd(), command, &raw mut lock) })?;
     Ok(lock)
 }
+
+/// True if a process outside of this PID namespace has a record lock on the file.
+pub(crate) fn has_foreign_lock(file: &impl AsRawFd) -> bool {
+    let mut lock = libc::flock {
+        l_type: libc::F_WRLCK.try_into().unwrap_or_default(),
+        l_whence: 0,
+        l_start: 0,
+        l_len: 0,
+        l_pid: -1,
+    };
+    // SAFETY: the call writes only to `lock`.
+    let result = unsafe { libc::fcntl(file.as_raw_fd(), libc::F_GETLK, &raw mut lock) };
+    result == 0 && i32::from(lock.l_type) != libc::F_UNLCK && lock.l_pid == 0
+}

@@ -47,6 +47,9 @@ pub struct Launch {
     /// [`crate::status::Exit::usage`], which releases before version 3 cannot read.
     #[serde(default, with = "versioned::Since::<3>")]
     pub usage_interval_ms: Option<u64>,
+    /// The shim goes on with the listener of its previous task, and receives none.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub keeps_listener: bool,
 }
 
 /// The parts of an image's configuration that apply to a job.
@@ -108,8 +111,8 @@ pub struct Terminal {
 pub struct LaunchFiles {
     /// The [`crate::status`] file, locked and opened for reading and appending.
     pub status: OwnedFd,
-    /// The listening socket for [`crate::request`]s.
-    pub listener: OwnedFd,
+    /// The listening socket for [`crate::request`]s, unless [`Launch::keeps_listener`] is set.
+    pub listener: Option<OwnedFd>,
     /// The node's lease, see [`crate::deadline::read_lease`].
     pub lease: OwnedFd,
     /// The file for the standard output.
@@ -123,22 +126,24 @@ pub struct LaunchFiles {
 impl LaunchFiles {
     /// The descriptors in the order in which they are sent.
     pub fn into_vec(self) -> Vec<OwnedFd> {
-        let required = [
-            self.status,
-            self.listener,
-            self.lease,
-            self.stdout,
-            self.stderr,
-        ];
-        required.into_iter().chain(self.namespaces).collect()
+        [self.status]
+            .into_iter()
+            .chain(self.listener)
+            .chain([self.lease, self.stdout, self.stderr])
+            .chain(self.namespaces)
+            .collect()
     }
 
     /// The reverse of [`LaunchFiles::into_vec`]; `None` if a descriptor is missing.
-    pub fn from_vec(files: Vec<OwnedFd>) -> Option<LaunchFiles> {
+    pub fn from_vec(files: Vec<OwnedFd>, launch: &Launch) -> Option<LaunchFiles> {
         let mut files = files.into_iter();
         Some(LaunchFiles {
             status: files.next()?,
-            listener: files.next()?,
+            listener: if launch.keeps_listener {
+                None
+            } else {
+                files.next()
+            },
             lease: files.next()?,
             stdout: files.next()?,
             stderr: files.next()?,

@@ -8,6 +8,7 @@ mod attempt;
 mod attempt_timer;
 mod clock;
 mod commands;
+mod container_stop;
 mod context;
 mod environment;
 mod exec_error;
@@ -55,7 +56,7 @@ fn main() -> ExitCode {
         [_, shim::MODE_LAUNCHER, ..] if args.len() > 2 => launchers::start(&args[2], &args[3..]),
         // Further arguments only show the job's command in `docker ps`.
         [program, shim::MODE_INIT, ..] => run_in_container(Path::new(program)),
-        [_, shim::MODE_PAUSE] => pause(),
+        [_, shim::MODE_PAUSE] => container_stop::pause(),
         [_, shim::MODE_STEP] => steps::relay::run(),
         [_, shim::MODE_WAIT] => steps::wait(),
         [_, shim::MODE_SERVER, state_dir] => fork_server::run(Path::new(state_dir)),
@@ -85,11 +86,4 @@ fn run_in_container(program: &Path) -> io::Result<u8> {
         std::thread::sleep(interval);
         interval = (interval * 2).min(CONNECT_INTERVAL_MAX);
     }
-}
-
-/// Holds the namespaces of a warm container open, until the engine stops it.
-fn pause() -> io::Result<u8> {
-    let signals = kernel::Signals::block_all()?;
-    while signals.next()?.number != libc::SIGTERM {}
-    Ok(0)
 }

@@ -95,7 +95,7 @@ impl Output {
 
     /// Copies what is left after all processes have exited, and syncs the files. Returns the reason
     /// if output was lost.
-    pub(crate) fn finish(mut self) -> Option<String> {
+    pub(crate) fn finish(mut self, syncs: bool) -> Option<String> {
         // A job can pass a pipe to a process outside, so the end of a stream may never come.
         let deadline = Instant::now() + FULL_DISK_TIMEOUT * 2;
         while (self.copy() || self.is_disk_full()) && Instant::now() < deadline {
@@ -103,7 +103,10 @@ impl Output {
                 std::thread::sleep(RETRY_INTERVAL);
             }
         }
-        self.streams.iter_mut().for_each(Stream::sync);
+        self.streams
+            .iter_mut()
+            .filter(|_| syncs)
+            .for_each(Stream::sync);
         let error = self.streams.into_iter().find_map(|stream| stream.error);
         error.map(|error| error.to_string())
     }
@@ -211,7 +214,7 @@ mod tests {
         let file = tempfile::tempfile().unwrap();
         let files = vec![file.try_clone().unwrap(), file.try_clone().unwrap()];
         let limit = CHUNK_BYTES as u64 + 7;
-        assert_eq!(copy_to(files, 3 * CHUNK_BYTES, limit).finish(), None);
+        assert_eq!(copy_to(files, 3 * CHUNK_BYTES, limit).finish(true), None);
         assert_eq!(file.metadata().unwrap().len(), limit);
     }
 
@@ -219,11 +222,11 @@ mod tests {
     fn stream_is_drained_after_an_error() {
         let read_only = File::open("/dev/null").unwrap();
         let output = copy_to(vec![read_only], 4 * CHUNK_BYTES, u64::MAX);
-        assert!(output.finish().is_some());
+        assert!(output.finish(true).is_some());
         // Accepts every write, and fails to sync.
         let length = UNSYNCED_BYTES_MAX + 4 * CHUNK_BYTES;
         let output = copy_to(vec![writable("/dev/null")], length, u64::MAX);
-        assert!(output.finish().is_some());
+        assert!(output.finish(true).is_some());
     }
 
     #[test]
@@ -233,6 +236,6 @@ mod tests {
         assert!(output.is_disk_full());
         assert_eq!(output.sources().count(), 0);
         output.streams[0].full_disk_timeout = Duration::ZERO;
-        assert!(output.finish().unwrap().contains("No space"));
+        assert!(output.finish(true).unwrap().contains("No space"));
     }
 }

@@ -67,6 +67,11 @@ impl Sessions {
         }
     }
 
+    /// Closes all connections.
+    pub(crate) fn into_listener(self) -> UnixListener {
+        self.listener
+    }
+
     /// The descriptors to wait for: the listener, then the connections.
     pub(crate) fn sources(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
         let connections = self.connections.iter().map(|it| it.stream.as_fd());
@@ -111,6 +116,11 @@ impl Sessions {
 
     pub(crate) fn has_attached_client(&self) -> bool {
         self.attached().next().is_some()
+    }
+
+    /// False while `goagent` waits for the exit.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.connections.is_empty()
     }
 
     fn attached(&self) -> impl Iterator<Item = &Connection> {

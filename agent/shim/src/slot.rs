@@ -7,7 +7,9 @@ use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::net::{UnixListener, UnixStream};
 
+use rustix::event::{PollFd, PollFlags, poll};
 use rustix::mount::{MountPropagationFlags, mount_change};
 use rustix::thread::{
     LinkNameSpaceType, ThreadNameSpaceType, UnshareFlags, move_into_link_name_space,
@@ -37,6 +39,8 @@ pub(crate) struct Slot<'a> {
     shared: Option<Shared>,
     /// The mounts of the current task.
     own_mounts: Vec<Attached>,
+    /// Set between two tasks.
+    pub(crate) listener: Option<UnixListener>,
 }
 
 /// What the first task has set up for all.
@@ -59,6 +63,7 @@ impl Slot<'_> {
             network_owner: None,
             shared: None,
             own_mounts: Vec::new(),
+            listener: None,
         }
     }
 
@@ -149,6 +154,30 @@ impl Slot<'_> {
                 && shared.last_pid.write_all_at(b"1", 0).is_ok()
                 && enter_mounts(&shared.host_namespace).is_ok()
         })
+    }
+
+    /// Waits for the next launch.
+    pub(crate) fn wait_for(&self, agent: &UnixStream) {
+        while let Some(listener) = &self.listener {
+            let mut sources = [
+                PollFd::new(agent, PollFlags::IN),
+                PollFd::new(listener, PollFlags::IN),
+            ];
+            let has_failed = poll(&mut sources, None).is_err();
+            self.refuse_requests();
+            if has_failed || !sources[0].revents().is_empty() {
+                return;
+            }
+        }
+    }
+
+    /// Closes late connections, so that no signal or session for one task reaches the next.
+    pub(crate) fn refuse_requests(&self) {
+        while self
+            .listener
+            .iter()
+            .any(|listener| listener.accept().is_ok())
+        {}
     }
 
     /// Passes its network namespace on to another slot, after its last task.

@@ -1,7 +1,8 @@
 //! The status file of an attempt: the [`Deadlines`], followed by [`Record`]s.
 //!
 //! `goagent` creates and locks the file, and passes it to the shim, which only appends to it. The
-//! kernel releases the lock when the shim exits.
+//! kernel releases the lock when the shim exits. The tasks of a slot share one file, its *journal*,
+//! in which each has a section. The lock and the deadlines belong to the last one.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -49,6 +50,10 @@ pub enum Record {
     Terminated,
     /// The program has failed with this code, and the shim stays for sessions.
     Kept(#[serde(with = "versioned::VariantSince::<2>")] u8),
+    /// Begins the section of the attempt with this name in a journal.
+    Section(#[serde(with = "versioned::VariantSince::<3>")] String),
+    /// `goagent` has passed the slot on, whose cgroup had counted this usage.
+    Released(#[serde(with = "versioned::VariantSince::<3>")] Vec<u8>),
 }
 
 impl From<io::Error> for Record {
@@ -78,6 +83,9 @@ pub struct Exit {
     /// The most memory that the job had in use; `None` if the shim has not measured it.
     #[serde(default, with = "versioned::Since::<3>")]
     pub memory_peak_bytes: Option<u64>,
+    /// The shim has left the sync of the job's files to `goagent`, so a reboot may have cut them.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub is_unsynced: bool,
 }
 
 /// What the kernel has counted for processes that have exited.
@@ -98,7 +106,7 @@ pub enum StopReason {
     LeaseExpired,
     /// No client was attached to its terminal for too long.
     Detached,
-    /// The warm container in which it ran has exited.
+    /// The warm container in which it ran was stopped, or has exited.
     ContainerExited,
     /// The shim cannot supervise it any more, for example because the job has lowered the shim's
     /// resource limits.

@@ -80,9 +80,11 @@ fn run(cgroup: &Path, argv: &[&str]) -> String {
     };
     let files = LaunchFiles {
         status: status.into(),
-        listener: UnixListener::bind(dir.path().join("socket"))
-            .unwrap()
-            .into(),
+        listener: Some(
+            UnixListener::bind(dir.path().join("socket"))
+                .unwrap()
+                .into(),
+        ),
         lease: open("lease").into(),
         stdout: open("output").into(),
         stderr: open("output").into(),

@@ -83,13 +83,16 @@ fn status_files_match_the_golden_file() {
             shim_cpu_micros: 300,
             usage: ProcessUsage::default(),
             memory_peak_bytes: None,
+            is_unsynced: false,
         }),
         Record::Terminated,
         Record::Kept(3),
+        Record::Section("1-2-1-5".into()),
+        Record::Released(b"{}".into()),
     ];
     let mut samples = Samples::default();
     let all = variants!(Record: Created, Starting, SetupFailed, StartFailed, Started, Exited,
-        Terminated, Kept);
+        Terminated, Kept, Section, Released);
     samples.put_all(all, &records, &whole_file);
     let with_usage = Record::Exited(Exit {
         at: 70_001,
@@ -103,6 +106,7 @@ fn status_files_match_the_golden_file() {
             written_bytes: 300 << 20,
         },
         memory_peak_bytes: Some(300 << 20),
+        is_unsynced: true,
     });
     samples.put("exit.usage", &with_usage, &whole_file);
     check(&samples, "status");
@@ -161,6 +165,7 @@ fn messages_match_the_golden_file() {
     samples.put("launch.shared_mounts", &in_slot, &framed());
     let measured = Launch {
         usage_interval_ms: Some(20),
+        keeps_listener: true,
         ..launch()
     };
     samples.put("launch.usage_interval", &measured, &framed());
@@ -172,6 +177,7 @@ fn launch() -> Launch {
         shared_mounts: None,
         keep_ms: None,
         usage_interval_ms: None,
+        keeps_listener: false,
         argv: vec!["bwa".into()],
         env: vec![("A".into(), "b".into())],
         workdir: "/job/cwd".into(),

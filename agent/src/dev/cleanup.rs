@@ -44,6 +44,7 @@ pub(super) async fn cleanup(config: &Config) -> Result<(), AgentError> {
         reason: error.to_string(),
     })?;
     volumes.remove_stale(&[]);
+    storage.unmount_stale(&[]);
     crate::daemon::scratch(config, &dir).remove_stale(&[]);
     remove_cgroups(owner.cluster);
     Ok(())

@@ -158,3 +158,44 @@ async fn shim_is_passed_on_without_what_a_task_has_left() {
     }
     assert!(same_shim > 0);
 }
+
+#[tokio::test]
+async fn released_tasks_keep_their_results_through_a_restart() {
+    let fixture = Fixture::new();
+    fixture.runtime.shims().unwrap().set_cluster_version(3);
+    let mut tasks = Vec::new();
+    for code in 0..30 {
+        let mut task = argv(1, &["sh", "-c", &format!("exit {code}")]);
+        task.array = Some(Default::default());
+        task.attempt.task.index = code;
+        let mut dir = fixture.attempt_dir(1, task.fencing_token.0);
+        dir.attempt = task.attempt;
+        std::fs::create_dir_all(dir.work()).unwrap();
+        fixture.runtime.create(&task, &dir).await.unwrap();
+        fixture.runtime.start(&dir).await.unwrap();
+        fixture.wait_exit(&dir).await;
+        let usage = fixture.runtime.usage(&dir).await.unwrap();
+        fixture.runtime.release(&dir).await;
+        assert_eq!(fixture.cgroups(&dir), Vec::<PathBuf>::new());
+        tasks.push((dir, usage));
+    }
+    let files = fixture
+        .runtime
+        .shims()
+        .unwrap()
+        .path()
+        .join("attempts")
+        .read_dir()
+        .unwrap();
+    let has_journal = files
+        .flatten()
+        .filter_map(|file| file.metadata().ok())
+        .any(|file| file.is_file() && file.nlink() > 2);
+    assert!(has_journal);
+    let restarted = fixture.restarted();
+    for (code, (dir, usage)) in (0..).zip(tasks) {
+        assert_eq!(restarted.wait(&dir).await.unwrap().code, Some(code));
+        assert_eq!(restarted.usage(&dir).await.unwrap(), usage);
+        restarted.remove(&dir).await.unwrap();
+    }
+}

@@ -10,7 +10,9 @@ pub(crate) mod arrays;
 pub(crate) mod attempt_dirs;
 pub(crate) mod disk_limit;
 pub(crate) mod disk_usage;
+mod durability;
 mod extra_files;
+pub(crate) mod layers;
 mod measured_usage;
 pub(crate) mod results;
 pub(crate) mod retention;
@@ -155,14 +157,13 @@ fn create_job_dir(attempt_dir: &AttemptDir, meta: &AttemptMeta) -> io::Result<()
     chown_if_root(&attempt_dir.dir, None, meta.gid)?;
     // After chown, which clears the set-group-ID bit.
     set_mode(&attempt_dir.dir, DIRECTORY_MODE)?;
-    create_work_dir(attempt_dir, meta)
+    create_work_dir(&attempt_dir.work(), meta)
 }
 
-fn create_work_dir(attempt_dir: &AttemptDir, meta: &AttemptMeta) -> io::Result<()> {
-    let work = attempt_dir.work();
-    make_private(&work)?;
-    set_mode(&work, WORK_MODE)?;
-    chown_if_root(&work, Some(meta.uid), meta.gid)
+fn create_work_dir(work: &Path, meta: &AttemptMeta) -> io::Result<()> {
+    make_private(work)?;
+    set_mode(work, WORK_MODE)?;
+    chown_if_root(work, Some(meta.uid), meta.gid)
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! The outbox keeps the latest status update of every attempt until the leader has committed it.
 
 mod attempt;
+mod exit_groups;
 mod job_sockets;
 mod prestart;
 mod reconcile;
@@ -76,6 +77,7 @@ impl Runner {
         };
         let attempt_dirs: Vec<AttemptDir> = table.attempts().into_iter().map(to_dir).collect();
         options.volumes.remove_stale(&attempt_dirs);
+        options.storage.unmount_stale(&attempt_dirs);
         options.scratch.remove_stale(&attempt_dirs);
         let health = Health::new();
         if options.storage.is_shared() {
@@ -90,6 +92,9 @@ impl Runner {
             health,
             before_boot,
             cluster_version: 0.into(),
+            has_overlays: Default::default(),
+            lacks_overlays: Default::default(),
+            exits: Default::default(),
             head_time: watch::Sender::new(None),
             disk_usage,
             usage: UsageTable::new(),
@@ -391,14 +396,21 @@ impl Runner {
 
     /// Lets the node store what every release of this cluster version can read.
     pub(crate) fn set_cluster_version(&self, version: u8) {
-        self.shared
-            .cluster_version
-            .store(version, Ordering::Relaxed);
+        let before = self.shared.cluster_version.swap(version, Ordering::Relaxed);
         let storage = &self.shared.options.storage;
+        if before < 3 && version >= 3 && !storage.is_shared() {
+            // Now, so that the first submission can warn of copies.
+            let shared = self.shared.clone();
+            tokio::spawn(async move { shared.probe_overlays().await });
+        }
         storage.arrays.set_cluster_version(version);
         if let Some(shims) = self.shared.runtime.shims() {
             shims.set_cluster_version(version);
         }
+    }
+
+    pub(crate) fn lacks_overlays(&self) -> bool {
+        self.shared.lacks_overlays.load(Ordering::Relaxed)
     }
 
     pub(crate) fn options(&self) -> &RunnerOptions {

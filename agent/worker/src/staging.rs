@@ -22,6 +22,7 @@ use model::Bytes;
 use model::files::staging::{Input, Location, S3Object, StagingAccess};
 use model::jobs::assignment::Assignment;
 use nix::errno::Errno;
+use runtime::attempt_meta::AttemptMeta;
 use safepath::{CopyOptions, Credentials, PathError, Root};
 use sha2::{Digest, Sha256};
 use tokio::sync::{oneshot, watch};
@@ -110,12 +111,14 @@ pub(crate) async fn run<T: Send + 'static>(
 }
 
 impl Transfer {
-    /// Fetches the uploads and the inputs; stops at the first error. Blocks.
+    /// Fetches the uploads and the inputs; stops at the first error. With `layer_owner`, the
+    /// uploads are an input layer. Blocks.
     pub(crate) fn fetch_inputs(
         &self,
         secrets: &[SecretFile],
         cache: Option<&Arc<UploadCache>>,
         storage: &AttemptDirs,
+        layer_owner: Option<&AttemptMeta>,
         quota: &mut QuotaReservation,
     ) -> Result<(), TransferError> {
         if storage.is_low_on_space() {
@@ -139,16 +142,13 @@ impl Transfer {
             is_durable: false,
             reserve: &mut reserve,
         };
-        let attachments = self.assignment.spec.attachments();
-        for id in &attachments.files {
-            let uploads = self.uploads(cache)?;
-            let upload = uploads
-                .describe(*id)
-                .map_err(PathError::Reader)
-                .map_err(about("upload"))?;
-            self.work()?
-                .unpack(uploads.read(&upload), Path::new(""), &mut options)
-                .map_err(about("upload"))?;
+        if !self.assignment.spec.attachments().files.is_empty() {
+            let (uploads, dir) = (self.uploads(cache)?, &self.attempt_dir.dir);
+            let unpacked = match layer_owner {
+                Some(meta) => uploads.unpack_once(&storage.layers, dir, meta, &mut options),
+                None => uploads.unpack(&self.work()?, true, &mut options),
+            };
+            unpacked.map_err(about("upload"))?;
         }
         let Some(staging) = &self.assignment.spec.staging else {
             return Ok(());

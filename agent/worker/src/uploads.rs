@@ -5,7 +5,7 @@ mod environment;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, Read};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
@@ -16,12 +16,15 @@ use model::LogIndex;
 use model::files::upload::{Blob, Digest, Upload};
 use model::jobs::assignment::{Assignment, AttemptRef};
 use model::users::UserName;
+use runtime::attempt_meta::AttemptMeta;
+use safepath::{CopyOptions, PathError, Root};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedMutexGuard, mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use transport::message::{HeadAddr, UploadError, UploadOperation, UploadRequest, UploadResponse};
 
+use crate::files::layers::Layers;
 use crate::secrets::SecretsClient;
 
 /// How long a blob stays in the cache without a use.
@@ -180,11 +183,45 @@ impl AttemptUploads {
         }
     }
 
+    /// Unpacks the files of the attempt. With `is_cached`, their blobs stay for the next. Blocks.
+    pub(crate) fn unpack(
+        &self,
+        root: &Root,
+        is_cached: bool,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), PathError> {
+        for id in &self.assignment.spec.attachments().files {
+            let upload = self.describe(*id).map_err(PathError::Reader)?;
+            root.unpack(self.read(&upload, is_cached), "".as_ref(), options)?;
+        }
+        Ok(())
+    }
+
+    /// Unpacks them into a layer for the job directory `dir`, unless the node has that. Blocks.
+    pub(crate) fn unpack_once(
+        &self,
+        layers: &Layers,
+        dir: &Path,
+        meta: &AttemptMeta,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), PathError> {
+        let key = Layers::key(&self.assignment, meta);
+        let layer = layers.link(dir, key).map_err(PathError::Reader)?;
+        let _unpacking = self
+            .block_on(self.cache.lock(&self.assignment.owner, key))
+            .map_err(PathError::Reader)?;
+        if !layer.is_complete() {
+            layer.create(meta, |root| self.unpack(root, false, options))?;
+        }
+        layers
+            .mount(dir, self.assignment.chain().is_some())
+            .map_err(PathError::Reader)
+    }
+
     /// Begins to fetch the content of an upload. That ends when the reader is dropped.
-    pub(crate) fn read(&self, upload: &Upload) -> UploadReader {
+    pub(crate) fn read(&self, upload: &Upload, is_cached: bool) -> UploadReader {
         let (sender, blobs) = mpsc::channel(1);
         let wanted = Vec::from_iter(upload.blobs());
-        let is_cached = upload.environment().is_none();
         let this = self.clone();
         self.cache.runtime.spawn(async move {
             let forward = async {

@@ -36,6 +36,9 @@ pub struct Node {
     pub drained_at: Option<String>,
     /// User who drained the node. Absent as `drained_at` is, and if the cluster has drained it.
     pub drained_by: Option<String>,
+    /// True if each task gets its own copy of an upload, as with shared storage.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub copies_uploads: bool,
     /// Labels that operators have set. A value may be empty.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,

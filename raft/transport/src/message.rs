@@ -100,6 +100,9 @@ pub struct NodeWarnings {
     pub clock_offset_seconds: i64,
     /// Why it does not work as it is configured.
     pub degraded: Option<String>,
+    /// Its job directories cannot have overlays, so each task gets a copy of its uploads.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub lacks_overlays: bool,
 }
 
 /// Messages from a worker to a head in a session.

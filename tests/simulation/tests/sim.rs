@@ -26,6 +26,8 @@ const COVERAGE_MARKS: &[&str] = &[
     "an output could not be copied",
     "a failed attempt was kept for debugging",
     "an epilog ran",
+    "files were synced",
+    "inputs were mounted ahead",
     "a further signal reached an attempt",
     "the leader knew of a grace period",
     "an agent crashed between two stages",

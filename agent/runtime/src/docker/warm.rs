@@ -14,6 +14,7 @@ mod container;
 mod hostname;
 mod pool;
 mod profile;
+mod series;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::PathBuf;
@@ -65,6 +66,7 @@ pub(super) struct WarmContainers {
 struct State {
     pool: Pool<Key, Arc<WarmContainer>>,
     in_use: BTreeMap<AttemptRef, Task>,
+    series: series::Series,
     /// The names of the containers that this process has created and not given up.
     names: HashSet<String>,
     unsupported: HashMap<Key, (Unsupported, Instant)>,
@@ -109,11 +111,20 @@ impl DockerRuntime {
         attempt_dir: &AttemptDir,
         image: &Image,
     ) -> Result<Option<ContainerUse>, RuntimeError> {
+        let key = key(assignment, image);
+        let follows = || {
+            series::may_include(&assignment.spec)
+                && self
+                    .warm
+                    .state()
+                    .series
+                    .begin(attempt_dir.attempt_ref(), &key, Instant::now())
+        };
         let obstacle = match AttemptPlan::of(assignment).warm_container {
-            Reuse::Unwanted => return Ok(None),
+            Reuse::Unwanted if !follows() => return Ok(None),
             _ if !nix::unistd::geteuid().is_root() => Some("goagent is not root"),
             Reuse::Prevented(reason) => Some(reason),
-            Reuse::Allowed => None,
+            Reuse::Allowed | Reuse::Unwanted => None,
         };
         if let Some(reason) = obstacle {
             return Ok(Some(ContainerUse::Fresh(reason.into())));
@@ -121,7 +132,6 @@ impl DockerRuntime {
         self.warm.sandboxes.remove_older(attempt_dir).await?;
         let ids = assignment.runs_as(self.config.default_ids);
         script::write_files(attempt_dir, assignment, (ids.uid, ids.gid)).await?;
-        let key = key(assignment, image);
         let pooled = match self.acquire(&key, assignment, image).await? {
             Ok(pooled) => pooled,
             Err(reason) => return Ok(Some(ContainerUse::Fresh(reason))),
@@ -229,13 +239,13 @@ impl DockerRuntime {
         let cgroup = container.profile.cgroup.child(name.name());
         let (work, tmp) = (attempt_dir.work(), self.warm.sandboxes.tmp_dir(attempt_dir));
         let work = std::path::absolute(&work).unwrap_or(work);
-        let (mut sandbox, shared_mounts) =
-            container.profile.sandbox(assignment, &cgroup, work, tmp);
+        let (sandbox, shared_mounts) = container.profile.sandbox(assignment, &cgroup, work, tmp);
+        launch.is_in_series = assignment.array.is_none() && series::may_include(&assignment.spec);
         launch.share_mounts(assignment, shared_mounts);
-        if has_own_name {
-            container.hostname.replace(hostname, &mut sandbox, &name)?;
-        }
         launch.launch.sandbox = Some(sandbox);
+        if has_own_name {
+            container.hostname.replace(hostname, &mut launch, &name);
+        }
         let start_info = StartInfo {
             container: container.name().into(),
             image_digest: image.id.clone(),
@@ -262,6 +272,13 @@ impl DockerRuntime {
         let sandboxes = &self.warm.sandboxes;
         let mut files = match self.warm.container_of(attempt_dir) {
             Some(container) => container.writable_files.clone(),
+            // They were measured before, and now belong to another task.
+            None if self
+                .launched(attempt_dir)?
+                .is_some_and(|status| status.released_with.is_some()) =>
+            {
+                Vec::new()
+            }
             None => {
                 let info = sandboxes.info(attempt_dir).ok_or(RuntimeError::NotFound)?;
                 let found = self.inspect_container(&info.start_info.container).await?;
@@ -291,12 +308,26 @@ impl DockerRuntime {
         Err(RuntimeError::NotFound)
     }
 
+    /// See [`crate::Runtime::release`].
+    pub(super) async fn release_warm_task(&self, attempt_dir: &AttemptDir) {
+        if let Some(container) = self.warm.container_of(attempt_dir)
+            && self.warm.sandboxes.release(attempt_dir).await
+        {
+            let is_unchanged = blocking("remove", move || Ok(container.baseline.is_current()));
+            self.warm
+                .release(attempt_dir, is_unchanged.await.unwrap_or(false));
+        }
+    }
+
     /// Removes a task, and gives its container to the next one if it has left nothing.
     pub(super) async fn remove_warm_task(
         &self,
         attempt_dir: &AttemptDir,
     ) -> Result<(), RuntimeError> {
         let warm = &self.warm;
+        if warm.sandboxes.is_released(attempt_dir) && warm.container_of(attempt_dir).is_none() {
+            return warm.sandboxes.remove(attempt_dir).await;
+        }
         let has_ended_normally = match self.launched(attempt_dir)?.map(|status| status.state) {
             Some(ShimState::Exited(exit)) => !exit.oom_killed,
             None | Some(ShimState::StartFailed { .. }) => true,
@@ -323,6 +354,7 @@ impl WarmContainers {
             state: Mutex::new(State {
                 pool: Pool::new(),
                 in_use: BTreeMap::new(),
+                series: Default::default(),
                 names: HashSet::new(),
                 unsupported: HashMap::new(),
                 is_expiring: false,
@@ -332,6 +364,13 @@ impl WarmContainers {
             wants_spare: Notify::new(),
             queue: Default::default(),
         })
+    }
+
+    /// Must be called when any attempt is removed.
+    pub(super) fn on_removed(&self, attempt_dir: &AttemptDir) {
+        self.state()
+            .series
+            .end(attempt_dir.attempt_ref(), Instant::now());
     }
 
     /// The runner of the attempt, if it is a task of a warm container.
@@ -468,10 +507,17 @@ fn key(assignment: &Assignment, image: &Image) -> Key {
         container_reuse,
         ..
     } = &*assignment.spec;
-    let job = (*container_reuse != ContainerReuse::Warm).then_some(assignment.attempt.task.job);
+    let is_shared = *container_reuse == ContainerReuse::Warm || assignment.array.is_none();
+    let job = (!is_shared).then_some(assignment.attempt.task.job);
     let mounts = assignment.mounts.iter();
     let mounts: Vec<_> = mounts.map(|it| (&it.mount_path, it.writable)).collect();
-    let user = (&assignment.owner, &assignment.ids, project, job);
+    let user = (
+        &assignment.owner,
+        &assignment.ids,
+        project,
+        job,
+        container_reuse,
+    );
     let container = (&image.id, resources, network, volumes, secrets, mounts);
     format!("{user:?} {container:?}").into()
 }

@@ -16,12 +16,13 @@ use model::JobId;
 use model::resource::Resources;
 
 use super::cgroup::Cgroup;
-use crate::shim::Connection;
+use crate::shim::{Connection, IDLE, SlotFiles};
 
-/// How long a slot waits for the next task.
+/// How long a slot waits for the next task: for the turn of another array, but not as long as its
+/// warm container.
+const IDLE_MAX: Duration = Duration::from_secs(4);
+/// How long a shim may take to become idle, and the interval at which slots expire.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_millis(500);
-/// The extension of the directories of idle slots.
-const IDLE: &str = "idle";
 /// Permissions of `/tmp`: writable for everybody, with the sticky bit.
 const TMP_MODE: u32 = 0o1777;
 /// A larger directory once had many files, and would count against the next disk limit.
@@ -33,7 +34,8 @@ pub(super) struct Slots(Mutex<State>);
 
 /// The slot of an attempt.
 pub(super) struct Slot {
-    pub(super) job: JobId,
+    /// `None` in a series of single jobs, which have the same warm container.
+    pub(super) job: Option<JobId>,
     pub(super) limits: Resources,
     pub(super) pids_max: u32,
     pub(super) cgroup: Cgroup,
@@ -50,7 +52,7 @@ struct State {
 
 /// A slot without an attempt. Dropping it deletes what the next task has not taken.
 pub(super) struct Idle {
-    pub(super) shim: Option<Connection>,
+    pub(super) shim: Option<(Connection, SlotFiles)>,
     slot: Slot,
     since: Instant,
     is_used_up: bool,
@@ -77,14 +79,18 @@ impl Slots {
             slot.cgroup
                 .create(&slot.limits, slot.pids_max, old.map(|old| &old.cgroup))?;
         if let Some(idle) = &mut idle {
-            idle.is_used_up = has_tmp && has_cgroup;
+            idle.is_used_up = idle.slot.cgroup.rename_cpuset(&slot.cgroup) && has_tmp && has_cgroup;
         }
         Ok(())
     }
 
     /// Keeps the slot of a task whose processes have all exited. Returns false if the caller must
     /// delete a part that has kept its name. Blocking.
-    pub(super) fn release(self: &Arc<Self>, slot: &Slot, shim: Option<Connection>) -> bool {
+    pub(super) fn release(
+        self: &Arc<Self>,
+        slot: &Slot,
+        shim: Option<(Connection, SlotFiles)>,
+    ) -> bool {
         let renamed = Slot {
             cgroup: Cgroup(format!("{}.{IDLE}", slot.cgroup.0)),
             tmp: slot.tmp.with_extension(IDLE),
@@ -93,6 +99,7 @@ impl Slots {
         };
         let has_tmp = is_empty(&slot.tmp) && fs::rename(&slot.tmp, &renamed.tmp).is_ok();
         let has_cgroup = slot.cgroup.rename(&renamed.cgroup);
+        slot.cgroup.rename_cpuset(&renamed.cgroup);
         let mut state = self.state();
         state.idle.push(Idle {
             shim,
@@ -101,27 +108,25 @@ impl Slots {
             is_used_up: false,
         });
         if !std::mem::replace(&mut state.is_expiring, true) {
-            let slots = self.clone();
-            tokio::task::spawn_blocking(move || slots.expire());
+            tokio::spawn(self.clone().expire());
         }
         has_tmp && has_cgroup
     }
 
     /// Runs as long as there are idle slots.
-    fn expire(&self) {
+    async fn expire(self: Arc<Self>) {
         let mut is_expiring = true;
         while is_expiring {
-            std::thread::sleep(IDLE_TIMEOUT);
+            tokio::time::sleep(IDLE_TIMEOUT).await;
             let mut state = self.state();
             let expired = Vec::from_iter(
                 state
                     .idle
-                    .extract_if(.., |idle| idle.since.elapsed() >= IDLE_TIMEOUT),
+                    .extract_if(.., |idle| idle.since.elapsed() >= IDLE_MAX),
             );
             is_expiring = !state.idle.is_empty();
             state.is_expiring = is_expiring;
-            drop(state);
-            drop(expired);
+            tokio::task::spawn_blocking(move || drop(expired));
         }
     }
 
@@ -143,7 +148,12 @@ impl Slot {
 impl Drop for Idle {
     fn drop(&mut self) {
         if !self.is_used_up {
-            for dir in self.slot.cgroup.dirs().chain([self.slot.tmp.clone()]) {
+            let cgroup = &self.slot.cgroup;
+            for dir in cgroup
+                .dirs()
+                .chain(cgroup.separate_cpuset())
+                .chain([self.slot.tmp.clone()])
+            {
                 // What remains is found by `remove_idle`.
                 let _ = fs::remove_dir(dir);
             }
@@ -156,7 +166,7 @@ pub(super) fn remove_idle(parent: &Path) {
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
         if entry.path().extension().is_some_and(|end| end == IDLE) {
             // A task may have taken it meanwhile.
-            let _ = fs::remove_dir(entry.path());
+            let _ = fs::remove_dir(entry.path()).or_else(|_| fs::remove_file(entry.path()));
         }
     }
 }

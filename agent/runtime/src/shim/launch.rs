@@ -5,7 +5,7 @@
 //! A prefetched task needs no sync, because the worker never starts it after a reboot.
 
 use std::fs::{self, File, Permissions};
-use std::io;
+use std::io::{self, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::os::unix::net::UnixListener;
@@ -24,14 +24,15 @@ use nix::fcntl::OFlag;
 use shim::deadline::Deadlines;
 use shim::launch::{Launch, LaunchFiles, ProcessPaths, SlurmJob, Terminal};
 use shim::request::WindowSize;
+use shim::sandbox::Mount;
 use shim::status::{self, Record};
 use tokio::time::{sleep, timeout};
 
 use super::commands::mount_point;
 use super::state::BOOT_ID;
 use super::{
-    Connection, POLL_INTERVAL, STATUS, Shim, ShimState, ShimStatus, StopTime, ignore_missing,
-    io_error,
+    Connection, POLL_INTERVAL, SOCKET, STATUS, Shim, ShimState, ShimStatus, SlotFiles, StopTime,
+    ignore_missing, io_error,
 };
 use crate::{blocking, output_bytes};
 
@@ -41,7 +42,9 @@ const USAGE_INTERVAL_MS: u64 = 20;
 /// limits and stop requests apply to it.
 const EXEC_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the launch of a task waits for its exit. A shorter one needs no record of its start.
-const EXIT_WAIT: Duration = Duration::from_millis(100);
+const EXIT_WAIT: Duration = Duration::from_millis(model::jobs::prefetch::SHORT_TASK.0);
+/// A single job records its start anyway, so it waits only for that.
+const START_WAIT: Duration = Duration::from_millis(10);
 /// Permissions of the output files.
 const OUTPUT_MODE: u32 = 0o640;
 
@@ -56,6 +59,10 @@ pub struct LaunchSpec {
     grace_period: Millis,
     /// Its assignment is the durable record of its start.
     is_prefetched: bool,
+    /// A single job that passes its slot on to another job.
+    pub(crate) is_in_series: bool,
+    /// The names and contents of its [`super::ETC_FILES`].
+    pub(crate) etc_files: Vec<(&'static str, String)>,
 }
 
 impl LaunchSpec {
@@ -99,13 +106,38 @@ impl LaunchSpec {
             time_limit: spec.time_limit,
             grace_period: spec.grace_period,
             is_prefetched: assignment.chain().is_some(),
+            is_in_series: false,
+            etc_files: Vec::new(),
         }
     }
 
     /// Lets the next task of an array use the sandbox with its first `count` mounts.
     pub(crate) fn share_mounts(&mut self, assignment: &Assignment, count: usize) {
         let may_be_followed = assignment.array.is_some() && assignment.hosts().is_empty();
-        self.launch.shared_mounts = may_be_followed.then_some(count);
+        self.launch.shared_mounts = (may_be_followed || self.is_in_series).then_some(count);
+    }
+
+    /// Replaces a file in `/etc` of its sandbox. A slot keeps the mount, unless a volume hides it.
+    pub(crate) fn add_etc_file(
+        &mut self,
+        shim: &Shim,
+        name: &'static str,
+        text: String,
+        attributes: u32,
+    ) {
+        let Some(sandbox) = &mut self.launch.sandbox else {
+            return;
+        };
+        let mount = Mount::bind(shim.path(name), Path::new("/etc").join(name), attributes);
+        let hides = |other: &Mount| mount.target.starts_with(&other.target);
+        match &mut self.launch.shared_mounts {
+            Some(count) if !sandbox.mounts[*count..].iter().any(hides) => {
+                sandbox.mounts.insert(*count, mount);
+                *count += 1;
+            }
+            Some(_) | None => sandbox.mounts.push(mount),
+        }
+        self.etc_files.push((name, text));
     }
 
     /// The deadlines until the worker sets them.
@@ -180,26 +212,37 @@ impl Shim {
         attempt_dir: &AttemptDir,
         namespaces: Option<OwnedFd>,
     ) -> Result<ShimStatus, RuntimeError> {
-        self.launch_after(|| Ok(()), &mut connection, spec, attempt_dir, namespaces)
-            .await
-            .map(|(status, _)| status)
+        self.launch_after(
+            || Ok(SlotFiles::default()),
+            &mut connection,
+            spec,
+            attempt_dir,
+            namespaces,
+        )
+        .await
+        .map(|(status, _)| status)
     }
 
     /// Like [`Shim::launch`], but first calls `prepare` on the thread that creates the files. Also
     /// returns whether the shim waits for the next task already.
     pub(crate) async fn launch_after(
         &self,
-        prepare: impl FnOnce() -> Result<(), RuntimeError> + Send + 'static,
+        prepare: impl FnOnce() -> Result<SlotFiles, RuntimeError> + Send + 'static,
         connection: &mut Connection,
         spec: &LaunchSpec,
         attempt_dir: &AttemptDir,
         namespaces: Option<OwnedFd>,
     ) -> Result<(ShimStatus, bool), RuntimeError> {
         let (shim, attempt_dir) = (self.clone(), attempt_dir.clone());
-        let (deadlines, metadata) = (spec.deadlines(), spec.metadata.clone());
+        let (deadlines, etc_files) = (spec.deadlines(), spec.etc_files.clone());
+        let is_in_journal = spec.launch.shared_mounts.is_some() && self.shims.has_journals();
+        let mut records = Vec::from_iter(is_in_journal.then(|| Record::Section(self.name.clone())));
+        records.push(Record::Created {
+            boot_id: *BOOT_ID,
+            metadata: spec.metadata.clone(),
+        });
         let files = blocking("start", move || {
-            prepare()?;
-            shim.create_files(&attempt_dir, deadlines, metadata)
+            shim.create_files(&attempt_dir, deadlines, &records, &etc_files, prepare()?)
         });
         let files = files.await?;
         if !spec.is_prefetched {
@@ -220,16 +263,20 @@ impl Shim {
                 let records_usage = self.shims.0.records_usage.load(Ordering::Relaxed);
                 let launch = Launch {
                     usage_interval_ms: spec.launch.usage_interval_ms.filter(|_| records_usage),
+                    keeps_listener: files.listener.is_none(),
                     ..spec.launch.clone()
                 };
                 let message = (shim::VERSION, launch);
                 // If this fails, the status shows that the shim has not started the program.
                 let sent = connection.send(&message, &files.into_vec()).await;
                 if sent.is_ok() {
-                    let limit = spec
-                        .launch
-                        .shared_mounts
-                        .map_or(EXEC_TIMEOUT, |_| EXIT_WAIT);
+                    let limit = spec.launch.shared_mounts.map_or(EXEC_TIMEOUT, |_| {
+                        if spec.is_in_series {
+                            START_WAIT
+                        } else {
+                            EXIT_WAIT
+                        }
+                    });
                     is_idle = timeout(limit, connection.wait_idle()).await == Ok(true);
                 }
             }
@@ -270,27 +317,40 @@ impl Shim {
         &self,
         attempt_dir: &AttemptDir,
         deadlines: Deadlines,
-        metadata: Vec<u8>,
+        records: &[Record],
+        etc_files: &[(&str, String)],
+        mut slot: SlotFiles,
     ) -> Result<Option<LaunchFiles>, RuntimeError> {
         match self.status()?.map(|status| status.state) {
-            // The files for `/etc` stay, because only the creation of an attempt writes them.
-            Some(ShimState::NotStarted(_)) => self.remove_with(&[])?,
+            Some(ShimState::NotStarted(_)) => self.remove()?,
             Some(_) => return Ok(None),
             None => {}
         }
         let state_error = |error| io_error(&self.path(STATUS), error);
-        let Some(status) = self
-            .create_status(deadlines, metadata)
-            .map_err(state_error)?
-        else {
+        let status = match slot.continue_journal(self, deadlines, records) {
+            None => self
+                .create_status(deadlines, records)
+                .map_err(state_error)?,
+            journal => journal,
+        };
+        let Some(status) = status else {
             return Ok(None);
         };
         self.shims.launched().insert(self.attempt);
+        for (name, text) in etc_files {
+            slot.give(name, self);
+            let path = self.path(name);
+            write_etc_file(&path, text).map_err(|error| io_error(&path, error))?;
+        }
+        let listener = (!slot.give(SOCKET, self)).then(|| self.listen());
         let dir = &self.shims.0;
         let output = |path: PathBuf| create_output(&path).map_err(|error| io_error(&path, error));
         let files = LaunchFiles {
             status: status.into(),
-            listener: self.listen().map_err(state_error)?.into(),
+            listener: listener
+                .transpose()
+                .map_err(state_error)?
+                .map(OwnedFd::from),
             lease: File::open(dir.path.join("lease"))
                 .map_err(state_error)?
                 .into(),
@@ -303,13 +363,14 @@ impl Shim {
     }
 
     /// Creates the status file, complete and locked; `None` if a concurrent call has.
-    fn create_status(&self, deadlines: Deadlines, metadata: Vec<u8>) -> io::Result<Option<File>> {
+    fn create_status(&self, deadlines: Deadlines, records: &[Record]) -> io::Result<Option<File>> {
         let mut file = tempfile::Builder::new();
         let file = file.append(true).tempfile_in(self.shims.attempts_dir())?;
         file.as_file().lock()?;
-        let boot_id = *BOOT_ID;
-        let created = Record::Created { boot_id, metadata };
-        status::create(file.as_file(), deadlines, &created)?;
+        status::create(file.as_file(), deadlines, &records[0])?;
+        records[1..]
+            .iter()
+            .try_for_each(|record| status::append(file.as_file(), record))?;
         match file.persist_noclobber(self.path(STATUS)) {
             Ok(file) => Ok(Some(file)),
             Err(error) if error.error.kind() == io::ErrorKind::AlreadyExists => Ok(None),
@@ -324,6 +385,21 @@ impl Shim {
         listener.set_nonblocking(true)?;
         Ok(listener)
     }
+}
+
+/// Keeps the inode, which a slot has mounted. ext4 would flush a file that was truncated first.
+fn write_etc_file(path: &Path, text: &str) -> io::Result<()> {
+    let mut file = File::options()
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(path)?;
+    file.write_all(text.as_bytes())?;
+    let metadata = file.metadata()?;
+    if metadata.len() > text.len() as u64 {
+        file.set_len(text.len() as u64)?;
+    }
+    file.set_permissions(Permissions::from_mode(0o644))
 }
 
 /// Opens an output file. It belongs to the agent, in a directory that the job cannot write to.
@@ -341,24 +417,79 @@ mod tests {
     use super::*;
     use crate::shim::{Shims, parse_status_name};
 
-    #[test]
-    fn second_try_of_a_launch_still_has_its_hosts_file() {
-        let dir = tempfile::tempdir().unwrap();
-        let id = parse_status_name("1-0-1-5.status").unwrap();
+    /// Creates the files of a task, whose deadline and `hosts` are its index.
+    fn create(dir: &Path, index: u64, slot: SlotFiles) -> (Shim, LaunchFiles) {
+        let id = parse_status_name(&format!("1-{index}-1-5.status")).unwrap();
         let attempt_dir = AttemptDir {
             attempt: id.attempt,
             fencing_token: id.fencing_token,
-            dir: dir.path().into(),
+            dir: dir.into(),
         };
-        let shim = Shims::open(dir.path()).unwrap().shim_of(id);
-        let hosts = shim.write_etc_file("hosts", "").unwrap();
+        let shim = Shims::open(dir).unwrap().shim_of(id);
+        let deadlines = Deadlines {
+            terminate_at: index,
+            kill_at: index,
+        };
+        let records = [
+            Record::Section(shim.name.clone()),
+            Record::Created {
+                boot_id: *BOOT_ID,
+                metadata: Vec::new(),
+            },
+        ];
+        let files = shim.create_files(
+            &attempt_dir,
+            deadlines,
+            &records,
+            &[("hosts", index.to_string())],
+            slot,
+        );
+        assert_eq!(
+            fs::read_to_string(shim.path("hosts")).unwrap(),
+            index.to_string()
+        );
+        (shim, files.unwrap().unwrap())
+    }
+
+    #[test]
+    fn second_try_of_a_launch_still_has_its_hosts_file() {
+        let dir = tempfile::tempdir().unwrap();
         for _ in 0..2 {
-            let deadlines = Deadlines {
-                terminate_at: 0,
-                kill_at: 0,
-            };
-            let files = shim.create_files(&attempt_dir, deadlines, Vec::new());
-            assert!(files.unwrap().is_some() && hosts.exists());
+            create(dir.path(), 1, SlotFiles::default());
         }
+    }
+
+    #[test]
+    fn task_has_only_its_own_section_of_a_journal() {
+        let dir = tempfile::tempdir().unwrap();
+        let (first, files) = create(dir.path(), 10, SlotFiles::default());
+        let end = Record::StartFailed {
+            code: 127,
+            reason: String::new(),
+        };
+        status::append(&files.status.into(), &end).unwrap();
+        assert!(first.record_released(&Default::default()).unwrap());
+        let before = first.status().unwrap();
+        let length = first.path(STATUS).metadata().unwrap().len();
+
+        let (second, files) = create(
+            dir.path(),
+            2,
+            first.pass_on(&[("hosts", String::new())], true),
+        );
+        assert!(files.listener.is_none() && !first.path(SOCKET).exists());
+        assert_eq!(
+            first.status().unwrap(),
+            before,
+            "it has the records of another task"
+        );
+        let state = || second.status().unwrap().unwrap().state;
+        assert_eq!(state(), ShimState::Starting);
+        let journal = File::from(files.status);
+        first.set_deadlines(Deadlines::NONE).unwrap();
+        assert_eq!(Deadlines::read(&journal).unwrap().kill_at, 2);
+        // As after a power loss.
+        journal.set_len(length).unwrap();
+        assert_eq!(state(), ShimState::Crashed);
     }
 }

@@ -8,7 +8,7 @@ use agent_core::clock;
 use agent_core::container::{ContainerState, ShimExit, ShimStop};
 use agent_core::runtime_error::{RuntimeError, first_line};
 use model::Timestamp;
-use model::jobs::attempt::{ExitStatus, StartInfo};
+use model::jobs::attempt::{ExitStatus, StartInfo, Usage};
 use shim::status::{self, Exit, Record, StopReason};
 use versioned::DecodeError;
 
@@ -35,6 +35,10 @@ pub struct ShimStatus {
     pub was_terminated: bool,
     /// See [`Record::Kept`].
     pub kept_with: Option<u8>,
+    /// See [`Record::Section`].
+    pub is_in_journal: bool,
+    /// See [`Record::Released`].
+    pub released_with: Option<Usage>,
 }
 
 /// The state of a launched attempt.
@@ -67,11 +71,33 @@ impl Shim {
     /// [`RuntimeError::Io`].
     pub fn status(&self) -> Result<Option<ShimStatus>, RuntimeError> {
         let path = self.path(STATUS);
-        match File::open(&path).and_then(read) {
+        match File::open(&path).and_then(|file| read(file, &self.name)) {
             Ok(status) => Ok(Some(status)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(io_error(&path, error)),
         }
+    }
+
+    /// Records that the files of an attempt that has exited are durable. Blocks.
+    ///
+    /// # Errors
+    /// If the status file cannot be written.
+    pub fn record_synced(&self) -> io::Result<()> {
+        let file = File::options().append(true).open(self.path(STATUS))?;
+        let status = read(File::open(self.path(STATUS))?, &self.name)?;
+        if let ShimState::Exited(exit) = status.state
+            && status.released_with.is_none()
+            && exit.is_unsynced
+        {
+            status::append(
+                &file,
+                &Record::Exited(Exit {
+                    is_unsynced: false,
+                    ..exit
+                }),
+            )?;
+        }
+        file.sync_data()
     }
 
     /// The status of the attempt; `None` if it may still be launched.
@@ -83,17 +109,17 @@ impl Shim {
     }
 }
 
-fn read(file: File) -> io::Result<ShimStatus> {
+fn read(file: File, name: &str) -> io::Result<ShimStatus> {
     // The lock first: once the shim has released it, no more records are written.
     let is_locked = match file.try_lock_shared() {
         Ok(()) => false,
         Err(TryLockError::WouldBlock) => true,
         Err(TryLockError::Error(error)) => return Err(error),
     };
-    let mut content = Vec::with_capacity(1 << 10);
+    let mut content = Vec::with_capacity(10 << 10);
     file.take(STATUS_BYTES_MAX).read_to_end(&mut content)?;
     let (records, error) = status::parse(&content);
-    let mut status = ShimStatus::new(records, is_locked, *BOOT_ID);
+    let mut status = ShimStatus::new(section(records, name), is_locked, *BOOT_ID);
     match error {
         None => {}
         // The attempt keeps its file, and with it its result, until that release reads it.
@@ -112,6 +138,18 @@ fn read(file: File) -> io::Result<ShimStatus> {
     Ok(status)
 }
 
+/// The records of one attempt. After a power loss, a journal may have none.
+fn section(mut records: Vec<Record>, name: &str) -> Vec<Record> {
+    let mut is_own = true;
+    records.retain(|record| {
+        if let Record::Section(next) = record {
+            is_own = next == name;
+        }
+        is_own
+    });
+    records
+}
+
 impl ShimStatus {
     fn new(records: Vec<Record>, is_locked: bool, current_boot: u128) -> ShimStatus {
         let if_locked = |locked, unlocked| if is_locked { locked } else { unlocked };
@@ -122,6 +160,8 @@ impl ShimStatus {
             is_of_current_boot: false,
             was_terminated: false,
             kept_with: None,
+            released_with: None,
+            is_in_journal: false,
         };
         for record in records {
             status.state = match record {
@@ -144,6 +184,14 @@ impl ShimStatus {
                     status.started_at = Some(Timestamp(at));
                     if_locked(ShimState::Running, ShimState::Crashed)
                 }
+                Record::Section(_) => {
+                    status.is_in_journal = true;
+                    status.state
+                }
+                Record::Released(usage) => {
+                    status.released_with = Some(serde_json::from_slice(&usage).unwrap_or_default());
+                    status.state
+                }
                 Record::Kept(code) => {
                     status.kept_with = Some(code);
                     status.state
@@ -151,6 +199,12 @@ impl ShimStatus {
                 Record::Terminated => {
                     status.was_terminated = true;
                     status.state
+                }
+                // A success does not count without its files.
+                Record::Exited(exit)
+                    if exit.is_unsynced && exit.program.code == 0 && !status.is_of_current_boot =>
+                {
+                    ShimState::Crashed
                 }
                 Record::Exited(exit) => ShimState::Exited(exit),
             };
@@ -253,28 +307,52 @@ mod tests {
 
     use super::*;
 
+    fn exited(code: u8, is_unsynced: bool) -> Record {
+        Record::Exited(Exit {
+            at: 0,
+            program: ProcessExit { code, signal: None },
+            oom_killed: false,
+            stopped: None,
+            output_lost: None,
+            shim_cpu_micros: 0,
+            usage: status::ProcessUsage::default(),
+            memory_peak_bytes: None,
+            is_unsynced,
+        })
+    }
+
     #[test]
     fn exit_is_not_the_jobs_if_a_shutdown_has_caused_it() {
         let is_killed = |boot_id, was_terminated: bool, code| {
             let metadata = Vec::new();
             let mut records = vec![Record::Created { boot_id, metadata }, Record::Starting];
             records.extend(was_terminated.then_some(Record::Terminated));
-            records.push(Record::Exited(Exit {
-                at: 0,
-                program: ProcessExit { code, signal: None },
-                oom_killed: false,
-                stopped: None,
-                output_lost: None,
-                shim_cpu_micros: 0,
-                usage: status::ProcessUsage::default(),
-                memory_peak_bytes: None,
-            }));
+            records.push(exited(code, false));
             let state = ShimStatus::new(records, false, 2).container_state(StartInfo::default());
             matches!(state, ContainerState::Exited { killed_by_engine, .. } if killed_by_engine)
         };
         assert!(is_killed(1, true, 0), "the job has handled the signal");
         assert!(!is_killed(1, false, 143), "the job has ended before");
         assert!(!is_killed(2, true, 143), "the host has not restarted");
+    }
+
+    #[test]
+    fn success_outlasts_a_reboot_only_after_a_sync() {
+        let state = |boot_id, records: &[bool]| {
+            let created = Record::Created {
+                boot_id,
+                metadata: Vec::new(),
+            };
+            let exits = records.iter().map(|is_unsynced| exited(0, *is_unsynced));
+            ShimStatus::new([created].into_iter().chain(exits).collect(), false, 2).state
+        };
+        assert_eq!(
+            state(1, &[true]),
+            ShimState::Crashed,
+            "its files may be lost"
+        );
+        assert!(matches!(state(1, &[true, false]), ShimState::Exited(_)));
+        assert!(matches!(state(2, &[true]), ShimState::Exited(_)));
     }
 
     #[test]
@@ -287,7 +365,7 @@ mod tests {
             };
             status::create(file.as_file(), shim::deadline::Deadlines::NONE, &created)?;
             io::Write::write_all(&mut file, tail)?;
-            read(file.reopen()?)
+            read(file.reopen()?, "")
         };
         assert!(read_with(&[]).is_ok_and(|status| !status.is_launched()));
         assert!(read_with(&[99]).is_ok_and(|status| status.state == ShimState::Crashed));

@@ -1,8 +1,8 @@
 //! The directories of the tasks of large arrays (ADR 46).
 //!
-//! A *silent* task has succeeded and written nothing. It leaves only a record, and passes its
-//! directory on to the next task. A request for its files creates them from the record. A directory
-//! that was asked for is never passed on, because its logs may be open.
+//! A *silent* task has succeeded, written no file and printed little. It leaves only a record and
+//! its logs, and passes its directory on to the next task. A request for its files creates them
+//! again. A directory that was asked for is never passed on, because its logs may be open.
 
 mod records;
 #[cfg(test)]
@@ -11,7 +11,7 @@ mod tests;
 use std::collections::{HashMap, HashSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::path::{Component, Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
@@ -21,9 +21,11 @@ use agent_core::attempt_dir::AttemptDir;
 use model::jobs::assignment::Assignment;
 use model::jobs::plan::{AttemptPlan, Reuse};
 use model::{AttemptId, JobId};
+use nix::sys::memfd::{MFdFlags, memfd_create};
 use runtime::attempt_meta::AttemptMeta;
 use runtime::group_sync::GroupSync;
 use runtime::script::SCRIPT;
+use transport::message::LogStream;
 
 use self::records::{ArrayDir, Template, offset};
 use super::summary::{Summary, write_file};
@@ -124,6 +126,53 @@ impl Arrays {
         matches!(self.dir_of(attempt).read(attempt), Ok(Some(_)))
     }
 
+    /// A log of a silent task, as a file in memory.
+    pub(crate) fn open_log(&self, attempt: AttemptId, stream: LogStream) -> io::Result<File> {
+        let array = self.dir_of(attempt);
+        let details = array.read(attempt)?.ok_or(ErrorKind::NotFound)?;
+        let bytes = &array.read_logs(&details)?[usize::from(stream == LogStream::Stderr)];
+
+        let file = File::from(memfd_create("log", MFdFlags::MFD_CLOEXEC)?);
+        file.write_all_at(bytes, 0)?;
+        file.set_permissions(PermissionsExt::from_mode(0o600))?;
+        file.set_modified(UNIX_EPOCH + Duration::from_millis(details.finished_ms))?;
+        Ok(file)
+    }
+
+    /// Overwrites a log of a silent task, which would return once its directory has expired.
+    pub(crate) fn erase_log(&self, attempt: AttemptId, stream: LogStream) -> io::Result<()> {
+        let _restoring = lock(&self.restoring);
+        self.dir_of(attempt)
+            .erase_log(attempt, usize::from(stream == LogStream::Stderr))
+    }
+
+    /// The arrays that have logs, with their owners and the size of the logs.
+    pub(super) fn log_usage(&self) -> Vec<(JobId, AttemptMeta)> {
+        let usage = |entry: fs::DirEntry| {
+            let array = ArrayDir(entry.path());
+            let bytes = Some(array.logs().metadata().ok()?.len());
+            let job = JobId(entry.file_name().to_str()?.parse().ok()?);
+            Some((
+                job,
+                AttemptMeta {
+                    bytes,
+                    ..array.meta().ok()??
+                },
+            ))
+        };
+        fs::read_dir(&self.dir)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter_map(usage)
+            .collect()
+    }
+
+    /// The file whose time is that of the last silent task of an array.
+    pub(super) fn records_of(&self, job: JobId) -> PathBuf {
+        self.dir_of(job.task().attempt(1)).records()
+    }
+
     /// The metadata of a task that has none of its own.
     pub(super) fn meta(&self, attempt: AttemptId) -> io::Result<Option<AttemptMeta>> {
         self.dir_of(attempt).meta()
@@ -149,8 +198,15 @@ impl Arrays {
         let finished = UNIX_EPOCH + Duration::from_millis(details.finished_ms);
         let set_time = |path: &Path| File::open(path)?.set_modified(finished);
         create_job_dir(&new, &meta)?;
-        for log in [new.stdout(), new.stderr()] {
-            write_file(&log, b"", &meta)?;
+        for (log, bytes) in [new.stdout(), new.stderr()]
+            .iter()
+            .zip(array.read_logs(&details)?)
+        {
+            write_file(log, &bytes, &meta)?;
+            // Readers prefer the directory, also after a power loss.
+            if !bytes.is_empty() {
+                File::open(log)?.sync_all()?;
+            }
         }
         if let Some(script) = template.script {
             let path = new.work().join(SCRIPT);
@@ -178,7 +234,8 @@ impl Arrays {
         if attempt.number == 1
             && !attempt_dir.dir.exists()
             && array.meta()?.is_some()
-            && let Some(record) = array.template()?.record(summary)
+            && array.read(attempt)?.is_none()
+            && let Some(record) = array.template()?.record(summary, None)
         {
             let records = File::options().write(true).open(array.records())?;
             records.write_all_at(&record, offset(attempt))?;
@@ -224,41 +281,64 @@ impl ArrayFiles {
             let spare = lock(&self.spare).pop();
             match spare {
                 Some(spare) => fs::rename(spare, &attempt_dir.dir)
-                    .and_then(|()| create_work_dir(attempt_dir, &self.meta)),
+                    .and_then(|()| create_work_dir(&attempt_dir.work(), &self.meta)),
                 None => create_job_dir(attempt_dir, &self.meta),
             }
         });
         created.inspect_err(|_| self.leave(attempt_dir.attempt))
     }
 
-    /// Replaces the directory of a task that has exited by a record, if it is silent. Blocks.
+    /// Replaces the directory of a task that has exited by a record, if it is silent. Returns the
+    /// bytes of its logs then. Blocks.
     pub(crate) fn replace_dir(
         &self,
         attempt_dir: &AttemptDir,
         summary: &Summary,
-    ) -> io::Result<bool> {
+        log_bytes_max: u64,
+    ) -> io::Result<Option<u64>> {
         let _replacing = self.replacing.read();
         let is_unseen = lock(&self.unseen).remove(&attempt_dir.attempt);
-        let Some(record) = self.template.record(summary).filter(|_| is_unseen) else {
-            return Ok(false);
-        };
-        if !self.is_unchanged(attempt_dir)? {
-            return Ok(false);
+        let [stdout, stderr] = [attempt_dir.stdout(), attempt_dir.stderr()];
+        let log_bytes = stdout.metadata()?.len() + stderr.metadata()?.len();
+        if !is_unseen || log_bytes > log_bytes_max || !self.is_unchanged(attempt_dir)? {
+            return Ok(None);
         }
+        let mut range = None;
+        if log_bytes > 0 {
+            let logs = [fs::read(stdout)?, fs::read(stderr)?];
+            range = Some(self.dir.append_logs(&logs)?);
+        }
+        let Some(record) = self.template.record(summary, range) else {
+            return Ok(None);
+        };
         self.records()?
             .write_all_at(&record, offset(attempt_dir.attempt))?;
+        fs::rename(&attempt_dir.dir, self.dir.0.join(attempt_dir.name()))?;
+        Ok(Some(log_bytes))
+    }
+
+    /// Empties a directory that was replaced, for a later task. Blocks.
+    pub(crate) fn reuse_dir(&self, attempt_dir: &AttemptDir) -> io::Result<()> {
         let spare = AttemptDir {
             dir: self.dir.0.join(attempt_dir.name()),
             ..attempt_dir.clone()
         };
-        fs::rename(&attempt_dir.dir, &spare.dir)?;
-        // `work` is not passed on: the job may have changed its attributes.
-        let is_empty =
-            self.template.script.is_none() || fs::remove_file(spare.work().join(SCRIPT)).is_ok();
-        if is_empty && fs::remove_dir(spare.work()).is_ok() {
-            lock(&self.spare).push(spare.dir);
+        if self.template.script.is_some() {
+            fs::remove_file(spare.work().join(SCRIPT))?;
         }
-        Ok(true)
+        // `work` is not passed on: the job may have changed its attributes.
+        fs::remove_dir(spare.work())?;
+        for log in [spare.stdout(), spare.stderr()] {
+            if log.metadata()?.len() > 0 {
+                log_options().write(true).truncate(true).open(log)?;
+            }
+        }
+        lock(&self.spare).push(spare.dir);
+        Ok(())
+    }
+
+    pub(crate) fn meta(&self) -> &AttemptMeta {
+        &self.meta
     }
 
     /// Makes the records durable, with one sync for all who wait.
@@ -279,9 +359,7 @@ impl ArrayFiles {
             fs::read_dir(dir).map(|entries| entries.take(count + 1).count() == count)
         };
         let script = self.template.script.as_deref();
-        Ok(attempt_dir.stdout().metadata()?.len() == 0
-            && attempt_dir.stderr().metadata()?.len() == 0
-            && has(&attempt_dir.work(), script.iter().len())?
+        Ok(has(&attempt_dir.work(), script.iter().len())?
             && has(&attempt_dir.dir, ENTRIES)?
             && has_mode(&attempt_dir.work(), WORK_MODE)?
             && (script.is_none() || has_mode(&attempt_dir.work().join(SCRIPT), SCRIPT_MODE)?)

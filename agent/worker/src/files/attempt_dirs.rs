@@ -4,11 +4,13 @@
 //! write. It contains the location of the directory, so that a change of the configuration moves
 //! nothing, and each node removes only directories that it has created.
 
-use std::fs::{self};
+use std::ffi::OsStr;
+use std::fs::{self, File};
 use std::io;
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use agent_core::attempt_dir::{AttemptDir, name};
@@ -17,12 +19,14 @@ use model::jobs::assignment::Assignment;
 use model::{AttemptId, ClusterId, FencingToken, JobId};
 use nix::sys::statvfs::statvfs;
 use runtime::attempt_meta::{AttemptMeta, meta_path};
-use safepath::{PathError, Root};
+use runtime::group_sync::GroupSync;
+use safepath::{Overlay, PathError, Root};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::arrays::Arrays;
+use super::layers::Layers;
 use super::shared::{self, SharedStorage};
 use super::{create_job_dir, make_private};
 
@@ -38,6 +42,8 @@ pub struct AttemptDirs {
     /// Local directories, and the metadata of all attempts.
     pub(super) attempts: PathBuf,
     pub(crate) arrays: Arc<Arrays>,
+    pub(crate) layers: Arc<Layers>,
+    pub(super) disk: Arc<LocalDisk>,
     cluster: ClusterId,
     /// Shared storage for new attempts; `None`: they are stored locally.
     shared: Option<SharedStorage>,
@@ -47,11 +53,22 @@ pub struct AttemptDirs {
     probe_permits: Arc<Semaphore>,
 }
 
+/// The file system of the node's own job directories.
+#[derive(Debug, Default)]
+pub(super) struct LocalDisk {
+    /// Stays open, because a new descriptor does not report an error that another has reported.
+    pub(super) file: OnceLock<File>,
+    pub(super) syncs: GroupSync,
+    pub(super) failures: AtomicU64,
+}
+
 impl AttemptDirs {
     /// Creates job directories on the local disk, below `attempts`.
     pub fn new(attempts: PathBuf, cluster: ClusterId) -> AttemptDirs {
         AttemptDirs {
             arrays: Arc::new(Arrays::new(&attempts)),
+            layers: Arc::new(Layers::new(&attempts)),
+            disk: Arc::default(),
             attempts,
             cluster,
             shared: None,
@@ -242,8 +259,14 @@ impl AttemptDirs {
     ) -> Result<(), RuntimeError> {
         let mut meta = AttemptMeta::of(assignment, ids);
         let Some(shared) = self.shared_storage_of(attempt_dir.attempt) else {
-            let created = create_job_dir(attempt_dir, &meta)
-                .and_then(|()| self.write_meta(attempt_dir.attempt, &meta));
+            let path = meta_path(&attempt_dir.dir);
+            let created = create_job_dir(attempt_dir, &meta).and_then(|()| {
+                // A prefetched task never starts after a reboot, and its end syncs the file system.
+                if assignment.chain().is_some() && !meta.closed {
+                    return meta.append(&path);
+                }
+                self.write_meta(attempt_dir.attempt, &meta)
+            });
             return created.map_err(|source| RuntimeError::Io {
                 path: attempt_dir.work(),
                 source,
@@ -263,6 +286,31 @@ impl AttemptDirs {
         })?;
         // If it was unmounted meanwhile, the directory is on the local disk.
         shared.verify()
+    }
+
+    /// Unmounts the inputs of all but these attempts.
+    pub fn unmount_stale(&self, attempts: &[AttemptDir]) {
+        let in_use = |name: &OsStr| {
+            parse_name(&name.to_string_lossy())
+                .is_none_or(|id| attempts.iter().any(|dir| dir.attempt == id))
+        };
+        if let Err(error) = Overlay::detach_stale(&self.attempts, in_use)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            tracing::warn!(%error, "cannot unmount stale inputs");
+        }
+    }
+
+    /// Restores what a reboot has taken from an attempt that is about to end. Blocks.
+    pub(crate) fn restore(&self, attempt_dir: &AttemptDir, meta: &AttemptMeta) -> io::Result<()> {
+        let dir = &attempt_dir.dir;
+        if self.layers.is_local(dir)
+            && dir.exists()
+            && !matches!(self.read_meta(attempt_dir.attempt), Ok(Some(_)))
+        {
+            self.write_meta(attempt_dir.attempt, meta)?;
+        }
+        self.layers.mount(dir, false)
     }
 
     /// Removes the directory of an earlier try if its user had access: a container's root must not

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::attempt_dirs::AttemptDirs;
 use super::extra_files::{self, OPEN_FILES_MAX};
-use super::measured_usage::{MeasuredUsage, measured};
+use super::measured_usage::{MeasuredUsage, measured, measured_usage};
 
 /// Minimum interval at which a running attempt is measured.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(2);
@@ -106,12 +106,21 @@ impl RunningAttempt {
         let mut usage = measured(&self.attempt_dir, &meta)?;
         let pids = self.cgroup.as_ref().map(CgroupPaths::pids);
         let pids = pids.unwrap_or_default();
-        usage.add(&extra_files::measured(
-            &pids,
-            &self.mount_points,
-            &meta.ids()?,
-            &self.extra_files,
-        )?);
+        let extra =
+            extra_files::measured(&pids, &self.mount_points, &meta.ids()?, &self.extra_files)?;
+        // Inputs count unless the job has deleted them. They are listed only if that can matter.
+        let (layers, dir) = (&self.storage.layers, &self.attempt_dir.dir);
+        if let Some(inputs) = layers.of(dir).and_then(|layer| layer.meta()?.bytes)
+            && meta.disk_limit
+                <= Some(
+                    inputs
+                        .saturating_add(usage.bytes)
+                        .saturating_add(extra.bytes),
+                )
+        {
+            usage = measured_usage(&layers.open(dir, meta.ids()?, false)?.root)?;
+        }
+        usage.add(&extra);
         Ok(usage)
     }
 

@@ -11,11 +11,12 @@ use std::time::Duration;
 use agent_core::attempt_dir::AttemptDir;
 use model::files::disk_usage::{DiskUsage, RemainingQuota};
 use model::projects::quota::QuotaSubject;
-use model::{AttemptId, Bytes, FencingToken};
+use model::{AttemptId, Bytes, FencingToken, JobId};
 use runtime::attempt_meta::AttemptMeta;
 use tokio::sync::watch;
 
 use super::attempt_dirs::AttemptDirs;
+use super::layers::Layer;
 use super::measured_usage::measured;
 
 /// Change of the totals after which they are reported immediately.
@@ -33,6 +34,10 @@ pub(crate) struct DiskUsageTable {
 #[derive(Default)]
 struct UsageTable {
     attempts: BTreeMap<AttemptId, FinishedAttempt>,
+    /// Each counts once, however many attempts use it.
+    layers: BTreeMap<Layer, FinishedAttempt>,
+    /// The logs of silent tasks.
+    arrays: BTreeMap<JobId, FinishedAttempt>,
     totals: BTreeMap<QuotaSubject, u64>,
     /// Bytes of uploads that are not in the totals yet.
     reserved: BTreeMap<QuotaSubject, u64>,
@@ -53,6 +58,18 @@ pub(crate) struct QuotaReservation {
     table: Arc<Mutex<UsageTable>>,
     quotas: Vec<RemainingQuota>,
     bytes: u64,
+}
+
+impl FinishedAttempt {
+    fn of(meta: &AttemptMeta) -> FinishedAttempt {
+        let user = std::iter::once(QuotaSubject::User(meta.owner.as_str().into()));
+        let project =
+            (!meta.project.is_empty()).then(|| QuotaSubject::Project(meta.project.clone()));
+        FinishedAttempt {
+            subjects: user.chain(project).collect(),
+            bytes: meta.bytes.unwrap_or(0),
+        }
+    }
 }
 
 impl QuotaReservation {
@@ -127,7 +144,39 @@ impl DiskUsageTable {
                 Err(error) => tracing::warn!(%attempt, %error, "cannot read attempt metadata"),
             }
         }
+        self.measure_arrays();
         self.report();
+    }
+
+    /// Counts the logs of a silent task.
+    pub(crate) fn add_logs(&self, job: JobId, owner: &AttemptMeta, bytes: u64) {
+        if bytes > 0 {
+            let added = FinishedAttempt {
+                bytes,
+                ..FinishedAttempt::of(owner)
+            };
+            let mut table = self.table();
+            table.add(&added);
+            table
+                .arrays
+                .entry(job)
+                .and_modify(|array| array.bytes += bytes)
+                .or_insert(added);
+        }
+    }
+
+    /// Logs that are added meanwhile may count only from the next call.
+    fn measure_arrays(&self) {
+        let arrays = self.storage.arrays.log_usage();
+        let mut table = self.table();
+        for old in std::mem::take(&mut table.arrays).values() {
+            table.subtract(old);
+        }
+        for (job, meta) in arrays {
+            let usage = FinishedAttempt::of(&meta);
+            table.add(&usage);
+            table.arrays.insert(job, usage);
+        }
     }
 
     /// Measures the directory of a finished attempt. Blocks.
@@ -153,6 +202,15 @@ impl DiskUsageTable {
     pub(crate) fn measure_again(&self, attempt_dir: &AttemptDir) {
         let finished = self.table().attempts.contains_key(&attempt_dir.attempt);
         if finished {
+            let layers = &self.storage.layers;
+            if let Ok(Some(meta)) = self.storage.read_meta(attempt_dir.attempt)
+                && layers
+                    .release_if_empty(&attempt_dir.dir, &meta)
+                    .unwrap_or(false)
+            {
+                layers.gc();
+                self.prune();
+            }
             self.measure(attempt_dir);
             self.report();
         }
@@ -183,13 +241,10 @@ impl DiskUsageTable {
     }
 
     fn insert(&self, attempt: AttemptId, meta: &AttemptMeta) {
-        let user = std::iter::once(QuotaSubject::User(meta.owner.as_str().into()));
-        let project =
-            (!meta.project.is_empty()).then(|| QuotaSubject::Project(meta.project.clone()));
-        let mut finished = FinishedAttempt {
-            subjects: user.chain(project).collect(),
-            bytes: meta.bytes.unwrap_or(0),
-        };
+        let mut finished = FinishedAttempt::of(meta);
+        if let Some(layer) = self.storage.layers.of(&self.storage.local_dir(attempt)) {
+            self.insert_layer(layer);
+        }
         let mut table = self.table();
         if let Some((_, neighbour)) = table.attempts.range(..attempt).next_back()
             && neighbour.subjects == finished.subjects
@@ -202,13 +257,30 @@ impl DiskUsageTable {
         }
     }
 
+    fn insert_layer(&self, layer: Layer) {
+        let mut table = self.table();
+        if !table.layers.contains_key(&layer)
+            && let Some(meta) = layer.meta()
+        {
+            let usage = FinishedAttempt::of(&meta);
+            table.add(&usage);
+            table.layers.insert(layer, usage);
+        }
+    }
+
     /// Removes attempts whose metadata has been deleted by garbage collection. Directories on
     /// shared storage that is unavailable still count. Blocks.
     pub(crate) fn prune(&self) {
+        self.measure_arrays();
         // Listed first: an attempt that finishes meanwhile already has metadata.
         let counted: Vec<AttemptId> = self.table().attempts.keys().copied().collect();
         let existing: BTreeSet<AttemptId> = self.storage.list_meta().collect();
         let mut table = self.table();
+        for (_, removed) in
+            Vec::from_iter(table.layers.extract_if(.., |layer, _| !layer.is_complete()))
+        {
+            table.subtract(&removed);
+        }
         for attempt in counted.iter().filter(|attempt| !existing.contains(attempt)) {
             if let Some(removed) = table.attempts.remove(attempt) {
                 table.subtract(&removed);

@@ -36,12 +36,12 @@ impl MeasuredUsage {
     }
 }
 
-/// Measures the directory of an attempt.
+/// Measures the directory of an attempt, without its input layer.
 pub(super) fn measured(
     attempt_dir: &AttemptDir,
     meta: &AttemptMeta,
 ) -> Result<MeasuredUsage, PathError> {
-    measured_usage(&Root::open(&attempt_dir.dir, meta.ids()?)?)
+    measured_usage(&Root::open_uncovered(&attempt_dir.dir, meta.ids()?)?)
 }
 
 /// Measures a directory tree.

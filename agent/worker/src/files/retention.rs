@@ -13,6 +13,9 @@ use runtime::attempt_meta::{self, AttemptMeta};
 
 use super::attempt_dirs::{AttemptDirs, free_bytes, parse_name};
 
+/// The number that no attempt has. It stands for the records and logs of an array.
+const WHOLE_ARRAY: u32 = 0;
+
 /// The directory of a finished attempt.
 struct FinishedDir {
     finished_at: SystemTime,
@@ -32,17 +35,25 @@ impl AttemptDirs {
         for entry in fs::read_dir(&self.attempts)? {
             let path = entry?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy();
+            if name == super::layers::DIRECTORY {
+                continue;
+            }
             if name == super::arrays::DIRECTORY {
                 self.arrays.gc(|records| is_expired(records, age), &in_use);
             } else if let Some((attempt, _)) = name.split_once('.') {
                 if !in_use(attempt) && !self.attempts.join(attempt).exists() {
                     removed += usize::from(self.gc_shared(&path, attempt, age)?);
                 }
-            } else if is_expired(&path, age) && !in_use(&name) && remove(&path) {
+            } else if is_expired(&path, age)
+                && !in_use(&name)
+                && self.layers.unmount(&path).is_ok()
+                && remove(&path)
+            {
                 removed += 1;
                 remove_meta(&attempt_meta::meta_path(&path))?;
             }
         }
+        self.layers.gc();
         Ok(removed)
     }
 
@@ -51,7 +62,7 @@ impl AttemptDirs {
     fn gc_shared(&self, meta_path: &Path, name: &str, age: Duration) -> io::Result<bool> {
         let meta = match AttemptMeta::read(meta_path) {
             Ok(meta) => meta,
-            // A temporary file of an interrupted write: the complete file is beside it.
+            // The link to an input layer, or a temporary file of an interrupted write.
             Err(_) if meta_path != attempt_meta::meta_path(meta_path) => None,
             Err(error) => {
                 // Kept: it may be the only link to a directory on shared storage.
@@ -89,25 +100,58 @@ impl AttemptDirs {
         if !self.is_low_on_space() {
             return 0;
         }
+        self.layers.gc();
+        let mut users = self.layers.users().unwrap_or_default();
         let finished = self.list_meta().filter(|attempt| !in_use(&name(*attempt)));
         let dirs = finished.filter_map(|attempt| {
             let meta = self.read_meta(attempt).ok()??;
             let dir = self.attempt_dir(attempt, FencingToken(0)).dir;
             // Others are on another file system.
             let dir = dir.starts_with(self.new_dirs()).then_some(dir)?;
+            let inputs = self
+                .layers
+                .of(&dir)
+                .and_then(|layer| Some(layer.meta()?.bytes? / users.get(&layer)?));
             Some(FinishedDir {
                 finished_at: finished_at(&dir)?,
                 attempt,
                 owner: meta.owner,
-                bytes: meta.bytes.unwrap_or(0),
+                bytes: meta.bytes.unwrap_or(0).saturating_add(inputs.unwrap_or(0)),
+            })
+        });
+        let arrays = self
+            .arrays
+            .log_usage()
+            .into_iter()
+            .filter(|_| !self.is_shared());
+        let arrays = arrays.filter_map(|(job, meta)| {
+            Some(FinishedDir {
+                finished_at: finished_at(&self.arrays.records_of(job))?,
+                attempt: job.task().attempt(WHOLE_ARRAY),
+                owner: meta.owner,
+                bytes: meta.bytes?,
             })
         });
         let mut removed = 0;
-        for attempt in removal_order(dirs.collect(), age) {
+        for attempt in removal_order(dirs.chain(arrays).collect(), age) {
             if !self.is_low_on_space() {
                 break;
             }
+            if attempt.number == WHOLE_ARRAY {
+                let records = self.arrays.records_of(attempt.task.job);
+                self.arrays.gc(|path| path == records, &in_use);
+                removed += usize::from(!records.exists());
+                continue;
+            }
+            let layer = self.layers.of(&self.local_dir(attempt));
             let result = self.remove(attempt);
+            // At once, or more results would be removed than necessary.
+            if let Some(count) = layer.and_then(|layer| users.get_mut(&layer)) {
+                *count = count.saturating_sub(1);
+                if *count == 0 {
+                    self.layers.gc();
+                }
+            }
             removed += usize::from(result.unwrap_or_else(|error| {
                 tracing::warn!(%attempt, %error, "cannot remove a job directory");
                 false
@@ -132,7 +176,7 @@ impl AttemptDirs {
 
     /// Removes an attempt's directory and metadata, if the directory is on the file system of new
     /// attempts.
-    fn remove(&self, attempt: AttemptId) -> io::Result<bool> {
+    pub(crate) fn remove(&self, attempt: AttemptId) -> io::Result<bool> {
         let dir = self.attempt_dir(attempt, FencingToken(0)).dir;
         if !dir.starts_with(self.new_dirs()) {
             return Ok(false);
@@ -144,7 +188,10 @@ impl AttemptDirs {
                 shared.verify().map_err(io::Error::other)?;
                 shared.remove_dir(&dir)?;
             }
-            None => safepath::remove_all(&dir).map_err(io::Error::other)?,
+            None => {
+                self.layers.unmount(&dir)?;
+                safepath::remove_all(&dir).map_err(io::Error::other)?;
+            }
         }
         remove_meta(&meta_path).map(|()| true)
     }

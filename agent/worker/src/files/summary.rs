@@ -52,6 +52,18 @@ pub(super) struct Details {
     pub(super) finished_ms: u64,
     cpu_micros: u64,
     memory_peak_bytes: u64,
+    /// `None` if both logs are empty.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub(super) logs: Option<LogRange>,
+}
+
+/// Where a task's standard output and error are in the log file of its array.
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(super) struct LogRange {
+    pub(super) offset: u64,
+    pub(super) lengths: [u16; 2],
+    /// After a power loss, the range of a task that was not reported may be given to another.
+    pub(super) checksum: u32,
 }
 
 /// Writes the summary, and gives it and the logs to the job's user. Errors are only logged: a full

@@ -24,7 +24,7 @@ use model::jobs::assignment::AttemptRef;
 use model::users::FileRoot;
 use safepath::{Entry, InvalidPath, Kind, PathError, escape};
 use transport::message::{
-    FileEntry, FileError, FileKind, FileOperation, FilesRequest, FilesResponse,
+    FileEntry, FileError, FileKind, FileOperation, FilesRequest, FilesResponse, LogStream,
 };
 use transport::{Stream, TransportError};
 
@@ -76,6 +76,7 @@ pub(super) async fn serve(
         };
         let remaining = || shared.remaining(free);
         open(
+            &metadata.options().storage.layers,
             &attempt_dir,
             request,
             metadata.attempt_meta(attempt_dir.attempt),
@@ -102,7 +103,8 @@ pub(super) async fn serve(
             FileOperation::Records(_) | FileOperation::Unpack => Err(unsupported()),
             FileOperation::Remove => {
                 let is_running = client.runner.is_running(dir.attempt);
-                let removed = blocking(move || remove(&target, &dir, is_running)).await;
+                let arrays = client.runner.options().storage.arrays.clone();
+                let removed = blocking(move || remove(&target, &dir, &arrays, is_running)).await;
                 tokio::task::spawn_blocking(remeasure);
                 removed
             }
@@ -212,6 +214,7 @@ fn to_file_entry(entry: &Entry) -> FileEntry {
 fn remove(
     target: &FileTarget,
     dir: &AttemptDir,
+    arrays: &crate::files::arrays::Arrays,
     is_running: bool,
 ) -> Result<FilesResponse, FileErrorResponse> {
     let is_target = |log: &PathBuf| log.file_name() == Some(target.path.as_os_str());
@@ -220,11 +223,18 @@ fn remove(
             let emptied = crate::files::log_options()
                 .write(true)
                 .truncate(true)
-                .open(log);
-            emptied.map_err(|error| FileErrorResponse {
-                code: FileError::Failed,
-                message: format!("cannot empty the log: {error}"),
-            })?;
+                .open(&log);
+            let stream = if log == dir.stdout() {
+                LogStream::Stdout
+            } else {
+                LogStream::Stderr
+            };
+            emptied
+                .and_then(|_| arrays.erase_log(dir.attempt, stream))
+                .map_err(|error| FileErrorResponse {
+                    code: FileError::Failed,
+                    message: format!("cannot empty the log: {error}"),
+                })?;
         }
         Some(_) | None => target.root.remove(&target.path)?,
     }

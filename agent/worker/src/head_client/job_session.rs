@@ -49,6 +49,10 @@ async fn open(
             terminal,
         } => shim.exec(program, env, terminal).await,
         JobSessionKind::Attach { stdout, stderr } => {
+            let (arrays, attempt) = (runner.options().storage.arrays.clone(), request.attempt);
+            // Otherwise the open logs could go to another task.
+            let kept = tokio::task::spawn_blocking(move || arrays.keep(attempt)).await;
+            kept.map_err(|panic| JobSessionResponse::Failed(panic.to_string()))?;
             let log = async |path: std::path::PathBuf, start| {
                 let log = async { Log::new(open_log(&path).await?, start).await };
                 log.await.map_err(|error| {

@@ -49,9 +49,6 @@ async fn try_handle(
     match request? {
         Some(StreamRequest::Log { owner, request }) => {
             if is_owned_by(client, request.attempt, &owner).await {
-                let (runner, attempt) = (client.runner.clone(), request.attempt);
-                // After a panic, the log is reported as missing.
-                let _ = tokio::task::spawn_blocking(move || runner.provide_dir(attempt)).await;
                 match client.logs.acquire(&request.requester) {
                     Ok(_log_permit) => {
                         drop(permit);
@@ -131,7 +128,16 @@ async fn send_log(
     };
     let path = files::log_path(&client.runner.attempt_dir(attempt_ref), request.stream);
     let running = || client.runner.is_running(request.attempt);
-    let log_file = match open_log(&path).await {
+    let arrays = client.runner.options().storage.arrays.clone();
+    let (attempt, kind, own) = (request.attempt, request.stream, path.clone());
+    let opened = tokio::task::spawn_blocking(move || {
+        arrays.keep(attempt);
+        files::log_options()
+            .read(true)
+            .open(own)
+            .or_else(|_| arrays.open_log(attempt, kind))
+    });
+    let log_file = match async { opened.await?.map(File::from_std) }.await {
         Ok(file) => Some(file),
         Err(_) if running() => None,
         Err(_) => return sender.send(&LogResponse::Missing).await,

@@ -69,8 +69,8 @@ struct Session<'a> {
     updates_due: Option<Instant>,
     /// How often the outbox has changed since updates were sent.
     collected: usize,
-    /// The offset of the clock that was last reported to this head, in seconds.
-    reported_offset: Option<i64>,
+    /// What was last reported to this head.
+    warnings: Option<NodeWarnings>,
 }
 
 /// Opens a session and runs it until the connection fails.
@@ -111,7 +111,7 @@ pub(super) async fn run(
         last_heartbeat: Instant::now(),
         updates_due: None,
         collected: 0,
-        reported_offset: None,
+        warnings: None,
     };
     let result = session.run(&mut receiver).await;
     if let Err(SessionError::Transport(error)) = &result {
@@ -279,17 +279,19 @@ impl Session<'_> {
         } else {
             0
         };
-        if self
-            .reported_offset
-            .is_some_and(|reported| reported.abs_diff(offset) <= tolerance)
-        {
+        let lacks_overlays = self.client.runner.lacks_overlays();
+        if self.warnings.as_ref().is_some_and(|reported| {
+            reported.clock_offset_seconds.abs_diff(offset) <= tolerance
+                && reported.lacks_overlays == lacks_overlays
+        }) {
             return Ok(());
         }
-        self.reported_offset = Some(offset);
         let warnings = NodeWarnings {
             clock_offset_seconds: offset,
             degraded: self.client.degraded.clone(),
+            lacks_overlays,
         };
+        self.warnings = Some(warnings.clone());
         Ok(self.sender.send(&ToHead::Warnings(warnings)).await?)
     }
 

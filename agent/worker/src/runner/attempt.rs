@@ -16,6 +16,7 @@ mod memory;
 mod running;
 mod scratch;
 mod staging;
+mod sync;
 mod turn;
 mod usage;
 
@@ -69,13 +70,15 @@ pub(super) struct AttemptRunner {
     turn: Option<watch::Receiver<agent_core::chain::Turn>>,
     /// Set if the attempt may share files with the other tasks of its array.
     array_files: Option<Arc<ArrayFiles>>,
-    /// Its directory was replaced by a record.
-    is_silent: bool,
+    /// Set if a record has replaced its directory: the bytes of its logs.
+    recorded_bytes: Option<u64>,
     attempt_dir: AttemptDir,
     attempt_ref: AttemptRef,
     failures: u32,
     run: RunState,
     has_prolog: bool,
+    /// The syncs of the node that had failed before it.
+    sync_failures: u64,
     /// What [`Action::Finalize`] has found, for the report.
     exit: end::ExitDetails,
     /// Set once the inputs are fetched.
@@ -129,6 +132,7 @@ impl AttemptRunner {
         };
         let ports_reported = assignment.spec.ports.is_empty();
         AttemptRunner {
+            sync_failures: storage.sync_failures(),
             shared,
             assignment,
             control: control::ControlState::new(desired, &persisted),
@@ -137,7 +141,7 @@ impl AttemptRunner {
             exit_acked,
             turn,
             array_files,
-            is_silent: false,
+            recorded_bytes: None,
             previous_attempts,
             attempt_dir,
             attempt_ref,
@@ -178,48 +182,90 @@ impl AttemptRunner {
     }
 
     async fn run_actions(&mut self) -> Result<(), StateDbError> {
-        let mut inspected = None;
-        loop {
-            // A stop request that has come since does not change how the program has ended.
-            if !matches!(inspected, Some(Some(ContainerState::Exited { .. }))) {
-                self.apply_stop_request().await?;
-            }
-            let previous_remain = any_remaining(&self.previous_attempts);
-            match next_action(
-                &self.persisted,
-                &self.run,
-                inspected.take(),
-                previous_remain,
-            ) {
-                Action::Inspect => {
-                    let state = self.inspect().await;
-                    self.run
-                        .on_inspected(&self.persisted.progress, state.as_ref());
-                    inspected = Some(state);
-                }
-                Action::WaitForTurn => self.wait_for_turn().await,
-                Action::GiveBack => self.run.give_back(),
-                Action::WaitForPrevious => self.wait_for_previous().await,
-                Action::Prolog => Box::pin(self.run_prolog()).await?,
-                Action::FetchInputs => Box::pin(self.fetch_inputs()).await?,
-                Action::Create => self.create().await?,
-                Action::WaitForGang => Box::pin(self.wait_for_gang()).await,
-                Action::Start => self.start().await?,
-                Action::RecordStarted(started) => self.record_started(started, None).await?,
-                Action::Wait => self.watch().await,
-                Action::HoldForDebugging(code) => {
-                    self.control.kept_with.send_replace(Some(code));
-                    self.watch().await;
-                }
-                Action::Finalize(result) => self.end_step(result).await?,
-                Action::RemoveInitStep => Box::pin(self.remove_step()).await?,
-                Action::RemoveUnstarted(result) => self.remove_unstarted(result).await?,
-                Action::CopyOutputs(outcome) => Box::pin(self.copy_outputs(outcome)).await,
-                Action::Epilog(result) => self.run_epilog(&result).await,
-                Action::Report(result) => self.report_exit(result).await?,
-                Action::CleanUp => return self.clean_up().await,
-            }
+        let mut action = self.decide(None).await?;
+        while action != Action::CleanUp {
+            action = if self.is_local(&action) {
+                runtime::in_place(Box::pin(self.run_local_actions(action))).await?
+            } else {
+                self.run_action(action).await?
+            };
         }
+        self.clean_up().await
+    }
+
+    /// True for the actions of a short task that need no other machine.
+    fn is_local(&self, action: &Action) -> bool {
+        matches!(action, Action::Create | Action::Start | Action::Finalize(_))
+            && self.assignment.chain().is_some()
+            && self.assignment.mounts.is_empty()
+            && self.shared.runtime.shims().is_some()
+            && self
+                .shared
+                .options
+                .storage
+                .layers
+                .is_local(&self.attempt_dir.dir)
+    }
+
+    async fn run_local_actions(&mut self, mut action: Action) -> Result<Action, StateDbError> {
+        while action == Action::Inspect || self.is_local(&action) {
+            action = self.run_action(action).await?;
+        }
+        Ok(action)
+    }
+
+    /// Returns the next action.
+    async fn run_action(&mut self, action: Action) -> Result<Action, StateDbError> {
+        let mut inspected = None;
+        match action {
+            Action::Inspect => {
+                let state = self.inspect().await;
+                self.run
+                    .on_inspected(&self.persisted.progress, state.as_ref());
+                inspected = Some(state);
+            }
+            Action::MountAhead => Box::pin(self.mount_ahead()).await,
+            Action::WaitForTurn => self.wait_for_turn().await,
+            Action::GiveBack => self.run.give_back(),
+            Action::WaitForPrevious => self.wait_for_previous().await,
+            Action::Prolog => Box::pin(self.run_prolog()).await?,
+            Action::FetchInputs => Box::pin(self.fetch_inputs()).await?,
+            Action::Create => self.create().await?,
+            Action::WaitForGang => Box::pin(self.wait_for_gang()).await,
+            Action::Start => self.start().await?,
+            Action::RecordStarted(started) => self.record_started(started, None).await?,
+            Action::Wait => self.watch().await,
+            Action::HoldForDebugging(code) => {
+                self.control.kept_with.send_replace(Some(code));
+                self.watch().await;
+            }
+            Action::Finalize(result) => self.end_step(result).await?,
+            Action::RemoveInitStep => Box::pin(self.remove_step()).await?,
+            Action::RemoveUnstarted(result) => self.remove_unstarted(result).await?,
+            Action::CopyOutputs(outcome) => Box::pin(self.copy_outputs(outcome)).await,
+            Action::Epilog(result) => self.run_epilog(&result).await,
+            Action::SyncFiles(result) => self.sync_files(result).await,
+            Action::Report(result) => self.report_exit(result).await?,
+            Action::CleanUp => {}
+        }
+        self.decide(inspected).await
+    }
+
+    async fn decide(
+        &mut self,
+        inspected: Option<Option<ContainerState>>,
+    ) -> Result<Action, StateDbError> {
+        // A stop request that has come since does not change how the program has ended.
+        if !matches!(inspected, Some(Some(ContainerState::Exited { .. }))) {
+            self.apply_stop_request().await?;
+        }
+        let previous_remain = any_remaining(&self.previous_attempts);
+        Ok(next_action(
+            &self.persisted,
+            &self.run,
+            inspected,
+            previous_remain,
+        ))
     }
 
     /// Persists a new stop request before it takes effect.
@@ -302,6 +348,7 @@ impl AttemptRunner {
         let (attempt_dir, assignment) = (self.attempt_dir.clone(), self.step_assignment());
         let interruption = self.wait_interruption();
         let must_be_closed = assignment.spec.run_as_root && self.is_between_steps();
+        let has_dirs = self.inputs.is_some() && !self.is_between_steps();
         let result = tokio::select! {
             result = async {
                 if let Some(reason) = self.assignment.invalid_reason() {
@@ -315,7 +362,9 @@ impl AttemptRunner {
                     ensure_closed(shared.clone(), dir()).await?;
                 }
                 let array = self.array_files.clone();
-                create_dirs(shared.clone(), dir(), assignment.clone(), array).await?;
+                if !has_dirs {
+                    create_dirs(shared.clone(), dir(), assignment.clone(), array).await?;
+                }
                 let mounted = mount_volumes(shared.clone(), dir(), assignment.clone()).await?;
                 let mounted = ask_heads(&shared, attempt_dir.attempt_ref(), mounted).await?;
                 let mounted = mount_secrets(shared.clone(), dir(), mounted).await?;

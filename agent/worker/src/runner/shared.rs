@@ -1,5 +1,6 @@
 //! State shared by the tasks that run attempts.
 
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -28,7 +29,12 @@ pub(super) struct Shared {
     /// The last time that a head on another machine has sent, and the boot time at which it came.
     pub(super) head_time: watch::Sender<Option<(Timestamp, Millis)>>,
     /// 0 until a head has named it.
-    pub(super) cluster_version: std::sync::atomic::AtomicU8,
+    pub(super) cluster_version: AtomicU8,
+    /// Set once an overlay has worked.
+    pub(super) has_overlays: tokio::sync::OnceCell<()>,
+    /// The last probe of an overlay has failed.
+    pub(super) lacks_overlays: AtomicBool,
+    pub(super) exits: super::exit_groups::ExitGroups,
     pub(super) disk_usage: DiskUsageTable,
     pub(super) usage: UsageTable,
     pub(super) table: Mutex<AttemptTable>,
@@ -68,6 +74,24 @@ pub struct RunnerOptions {
 }
 
 impl Shared {
+    /// True if job directories can have overlays. A probe that has failed is repeated.
+    pub(super) async fn probe_overlays(&self) -> bool {
+        let probe = async || {
+            let pid = self.runtime.mounting_process().await.ok_or(())?;
+            let layers = self.options.storage.layers.clone();
+            let probed = tokio::task::spawn_blocking(move || layers.probe(pid))
+                .await
+                .map_err(drop)?;
+            if !self.lacks_overlays.swap(probed.is_err(), Ordering::Relaxed)
+                && let Err(error) = &probed
+            {
+                tracing::warn!(%error, "no overlays: each task copies its uploads");
+            }
+            probed.map_err(drop)
+        };
+        self.has_overlays.get_or_try_init(probe).await.is_ok()
+    }
+
     /// What the clock of a head on another machine shows now.
     pub(super) fn time_of_head(&self) -> Option<Timestamp> {
         let (time, received_at) = (*self.head_time.borrow())?;

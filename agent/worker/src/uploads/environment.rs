@@ -133,7 +133,7 @@ impl AttemptUploads {
             reserve: &mut |_| check_space(&disk, self.cache.store.min_free()),
         };
         Root::open(&unfinished, ids.clone())?.unpack(
-            self.read(&upload),
+            self.read(&upload, false),
             Path::new(""),
             &mut options,
         )?;

@@ -33,7 +33,7 @@ pub struct AttemptPlan {
     pub warm_container: Reuse,
     /// Waiting on a node for the resources of another task.
     pub prefetch: Reuse,
-    /// Passing its directory on, if it has written nothing.
+    /// Passing its directory on, if it has written no file.
     pub silent_task: Reuse,
     /// True if its start needs no record of its own when it has exited already.
     pub reports_start_with_exit: bool,

@@ -337,6 +337,7 @@ fn session_messages(samples: &mut Samples) {
         ToHead::Warnings(transport::message::NodeWarnings {
             clock_offset_seconds: -300,
             degraded: Some("no GPUs".into()),
+            lacks_overlays: false,
         }),
     ];
     samples.put_all(
@@ -346,6 +347,11 @@ fn session_messages(samples: &mut Samples) {
         &to_head,
         &framed(),
     );
+    let copies = ToHead::Warnings(transport::message::NodeWarnings {
+        lacks_overlays: true,
+        ..Default::default()
+    });
+    samples.put("warnings.lacks_overlays", &copies, &framed());
     let commands = [
         WorkerCommand::Assign(vec![fixtures::assignment()]),
         WorkerCommand::Stop(vec![fixtures::stop()]),

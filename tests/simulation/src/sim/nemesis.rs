@@ -9,6 +9,7 @@ use model::{Command, JobRef, Millis};
 
 use super::agents::Agent;
 use super::heads::Waiter;
+use super::workload::PREEMPTIBLE_QUEUE;
 use super::{Event, World};
 
 impl World {
@@ -18,10 +19,13 @@ impl World {
         }
         self.schedule_in(100, 1_200, Event::Nemesis);
         if let Some(agent) = self
-            .agent_of_gang_without_lease()
+            .agent_with_rare_attempt()
             .filter(|_| self.rng.chance(50))
         {
-            self.partition_node(agent);
+            // Long enough for the node to be down.
+            for head in 0..self.heads.len() {
+                self.block_link(agent, head, true, true, self.now + 20_000);
+            }
             return Ok(());
         }
         let (agent, head) = (
@@ -59,15 +63,25 @@ impl World {
         Ok(())
     }
 
-    /// An agent with a rank of a gang with one program. Random faults hit those too rarely.
-    fn agent_of_gang_without_lease(&mut self) -> Option<usize> {
-        let has_rank = |agent: &usize| {
+    /// An agent with a rank of a gang with one program, or with an attempt that is being stopped
+    /// for another. Random faults hit those too rarely.
+    fn agent_with_rare_attempt(&mut self) -> Option<usize> {
+        // Most preemptions must complete.
+        let hits_preemption = self.users.has_preemption && self.rng.chance(10);
+        let has_one = |agent: &usize| {
             let mut tasks = self.log.state().tasks_on(self.agents[*agent].node);
-            tasks.any(|(job, _)| {
-                job.spec.placement().first_node_only && !job.spec.requeue && job.cancel.is_none()
+            tasks.any(|(job, task)| {
+                hits_preemption
+                    && job.spec.queue == PREEMPTIBLE_QUEUE
+                    && task
+                        .attempt()
+                        .is_some_and(|attempt| attempt.stop().is_some())
+                    || job.spec.placement().first_node_only
+                        && !job.spec.requeue
+                        && job.cancel.is_none()
             })
         };
-        let agents = Vec::from_iter((0..self.agents.len()).filter(has_rank));
+        let agents = Vec::from_iter((0..self.agents.len()).filter(has_one));
         if agents.is_empty() {
             None
         } else {

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
 use model::cluster::policy::Volume;
-use model::command::{CreateJoinToken, InitCluster, PutUser, RedeemJoinToken};
+use model::command::{
+    ChangeUpload, CreateJoinToken, InitCluster, PutUser, RedeemJoinToken, UploadChange,
+};
+use model::files::upload::Digest;
 use model::nodes::{NodeInfo, NodeRole, RuntimeKind};
 use model::projects::{AccessList, Queue};
 use model::users::{Role, TokenId, UserName};
@@ -109,6 +112,16 @@ impl World {
                 role: Role::User,
                 ..PutUser::default()
             }))?;
+        }
+        if self.users.has_chains && self.users.first_version > 1 {
+            for change in [crate::samples::create_upload(1), UploadChange::Complete] {
+                let upload = ChangeUpload {
+                    user: "ada".into(),
+                    id: Digest([1; 32]),
+                    change,
+                };
+                self.append_command(Command::ChangeUpload(upload.into()))?;
+            }
         }
         if self.users.has_preemption {
             self.append_command(Command::PutQueue(Queue {

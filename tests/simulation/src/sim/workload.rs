@@ -8,6 +8,7 @@ use model::command::{
     CancelJobs, ControlAction, ControlJobs, IdempotencyKey, SubmitJobs, UpdateJobs,
 };
 use model::files::staging::{Input, Output, Staging};
+use model::files::upload::Attachments;
 use model::format::CLUSTER_VERSION;
 use model::jobs::array::ArraySpec;
 use model::jobs::dependency::Parent;
@@ -233,7 +234,14 @@ impl World {
                 indices: "1-300".parse().unwrap_or_default(),
                 ..ArraySpec::default()
             };
+            let mut uploads = self.log.state().uploads().all();
+            let upload = uploads.find(|(owner, _, upload)| owner.0 == user && upload.is_complete);
+            let attachments = upload.map(|(_, id, _)| Attachments {
+                files: vec![id],
+                ..Attachments::default()
+            });
             spec = JobSpec {
+                attachments: attachments.map(Arc::new),
                 array: Some(array.into()),
                 requeue,
                 ..small_job("short")
@@ -400,7 +408,7 @@ impl World {
         let is_acknowledged = |request: &Request| request.job.is_some() && !request.cancel;
         self.users.requests.iter().all(is_acknowledged)
             && self.log.state().active_jobs() == 0
-            && self.unsettled_uploads() == 0
+            && (!self.users.has_saved || self.unsettled_uploads() == 0)
             && self.agents.iter().all(super::Agent::is_idle)
     }
 

@@ -44,7 +44,7 @@ impl Baseline {
         }
         let sockets = pid.map(|pid| {
             let path = PathBuf::from(format!("/proc/{pid}/net"));
-            tcp_sockets(&path).map(|counters| (path, counters))
+            socket_counters(&path).map(|counters| (path, counters))
         });
         let sockets = sockets.transpose().map_err(unreadable)?;
         Ok(Baseline { files, sockets })
@@ -56,7 +56,7 @@ impl Baseline {
             fs::symlink_metadata(path).is_ok_and(|now| version(&now) == *before)
         };
         let has_same_sockets =
-            |(path, before): &(PathBuf, _)| tcp_sockets(path).is_ok_and(|now| now == *before);
+            |(path, before): &(PathBuf, _)| socket_counters(path).is_ok_and(|now| now == *before);
         self.files.iter().all(is_unchanged) && self.sockets.iter().all(has_same_sockets)
     }
 }
@@ -66,8 +66,9 @@ fn version(metadata: &fs::Metadata) -> Version {
 }
 
 /// The counters of TCP sockets that are in use or in `TIME_WAIT`. They outlive their process, and
-/// occupy its ports.
-fn tcp_sockets(net_dir: &Path) -> io::Result<Vec<String>> {
+/// occupy its ports. And the list of Unix sockets: one that was sent to itself keeps any
+/// descriptors open until the kernel collects it.
+fn socket_counters(net_dir: &Path) -> io::Result<Vec<String>> {
     let mut text = fs::read_to_string(net_dir.join("sockstat"))?;
     // Missing without IPv6.
     text += &fs::read_to_string(net_dir.join("sockstat6")).unwrap_or_default();
@@ -77,5 +78,6 @@ fn tcp_sockets(net_dir: &Path) -> io::Result<Vec<String>> {
     let own = words
         .windows(2)
         .filter(|it| matches!(it[0], "inuse" | "tw"));
-    Ok(own.map(|pair| pair[1].to_owned()).collect())
+    let unix = fs::read_to_string(net_dir.join("unix"))?;
+    Ok(own.map(|pair| pair[1].to_owned()).chain([unix]).collect())
 }

@@ -29,7 +29,7 @@ use crate::docker::responses::Image;
 use crate::docker::{DockerRuntime, writable_layer};
 use crate::sandbox::unavailable;
 use crate::shim::container::{entrypoint, executes_shim, is_shim_covered};
-use crate::shim::{ETC_FILES, STATUS, io_error};
+use crate::shim::io_error;
 
 /// Memory of a container beyond the limit of its tasks, so that only their own limit applies.
 const SPARE_MEMORY_BYTES: i64 = 16 << 20;
@@ -240,32 +240,10 @@ impl WarmContainers {
         }
     }
 
-    /// Removes the files of containers and tasks that a killed process was creating or removing.
+    /// Removes the files of containers that a killed process was creating or removing.
     pub(in crate::docker) async fn remove_stale_files(&self) {
         for entry in fs::read_dir(self.dir("")).into_iter().flatten().flatten() {
             Box::pin(self.remove_if_stale(&entry.file_name().to_string_lossy())).await;
-        }
-        let shims = self.sandboxes.shims();
-        // Held so that no task is created meanwhile.
-        let state = self.state();
-        let created = state
-            .in_use
-            .keys()
-            .map(|attempt| shims.shim_of(*attempt).path(STATUS));
-        let created: Vec<PathBuf> = created.collect();
-        for entry in fs::read_dir(shims.attempts_dir())
-            .into_iter()
-            .flatten()
-            .flatten()
-        {
-            let path = entry.path();
-            let status = path.with_extension(STATUS);
-            let is_etc_file = ETC_FILES
-                .iter()
-                .any(|name| path.with_extension(name) == path);
-            if is_etc_file && !created.contains(&status) && !status.exists() {
-                let _ = fs::remove_file(path);
-            }
         }
     }
 

@@ -2,13 +2,12 @@
 //! PID, and all tasks have the same PIDs.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use agent_core::runtime_error::RuntimeError;
-use shim::sandbox::{Mount, READ_ONLY, Sandbox};
+use shim::sandbox::READ_ONLY;
 
 use super::profile::Unsupported;
-use crate::shim::{ETC_FILES, Shim};
+use crate::shim::{ETC_FILES, LaunchSpec, Shim};
 
 /// The host name of a warm container.
 #[derive(Debug)]
@@ -54,12 +53,7 @@ impl Hostname {
     }
 
     /// Gives a task its own name instead, also in its [`ETC_FILES`].
-    pub(super) fn replace(
-        &self,
-        name: &str,
-        sandbox: &mut Sandbox,
-        shim: &Shim,
-    ) -> Result<(), RuntimeError> {
+    pub(super) fn replace(&self, name: &str, launch: &mut LaunchSpec, shim: &Shim) {
         let rename = |word: &str| {
             if word.trim_end() == self.name {
                 word.replace(&self.name, name)
@@ -76,17 +70,15 @@ impl Hostname {
             if file == "hostname" && !self.has_file {
                 continue;
             }
-            let path = shim.write_etc_file(file, &content)?;
             let attributes = if file == "hosts" && self.has_own_hosts {
                 READ_ONLY
             } else {
                 0
             };
-            sandbox
-                .mounts
-                .push(Mount::bind(path, Path::new("/etc").join(file), attributes));
+            launch.add_etc_file(shim, file, content, attributes);
         }
-        sandbox.hostname = Some(name.into());
-        Ok(())
+        if let Some(sandbox) = &mut launch.launch.sandbox {
+            sandbox.hostname = Some(name.into());
+        }
     }
 }

@@ -38,6 +38,12 @@ impl Cgroup {
         Some(hierarchy.root.join(&self.0))
     }
 
+    /// Gives [`Cgroup::separate_cpuset`] to a sibling. False if it has kept its name. Blocking.
+    pub(crate) fn rename_cpuset(&self, to: &Cgroup) -> bool {
+        let dirs = self.separate_cpuset().zip(to.separate_cpuset());
+        dirs.is_none_or(|(old, new)| ignore_missing(fs::rename(old, new)).is_ok())
+    }
+
     /// Deletes [`Cgroup::separate_cpuset`]. Succeeds if it does not exist. Blocking.
     pub(crate) fn delete_cpuset(&self) -> io::Result<()> {
         self.separate_cpuset()

@@ -5,7 +5,7 @@
 //! about them is held in memory.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Seek, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -19,7 +19,7 @@ use runtime::write_atomically;
 use serde::{Deserialize, Serialize};
 
 use crate::files::make_private;
-use crate::files::summary::{Details, Summary};
+use crate::files::summary::{Details, LogRange, Summary};
 
 /// A record is its version, its [`Details`] and zeros. It never spans two sectors.
 const RECORD_BYTES: usize = 128;
@@ -51,12 +51,14 @@ impl Template {
     }
 
     /// `None` if a record cannot express the summary.
-    pub(super) fn record(&self, summary: &Summary) -> Option<[u8; RECORD_BYTES]> {
-        let (common, details) = summary.replace(String::new(), Details::default());
-        let mut bytes = vec![0];
-        bytes[0] = versioned::encode(&details, &mut bytes);
-        bytes.resize(RECORD_BYTES.max(bytes.len()), 0);
-        bytes.try_into().ok().filter(|_| common == self.summary)
+    pub(super) fn record(
+        &self,
+        summary: &Summary,
+        logs: Option<LogRange>,
+    ) -> Option<[u8; RECORD_BYTES]> {
+        let (common, mut details) = summary.replace(String::new(), Details::default());
+        details.logs = logs;
+        encode(&details).filter(|_| common == self.summary)
     }
 }
 
@@ -94,6 +96,63 @@ impl ArrayDir {
         self.0.join("records")
     }
 
+    pub(super) fn logs(&self) -> PathBuf {
+        self.0.join("logs")
+    }
+
+    /// Appends the two logs of a task with one write, so that concurrent tasks need no lock.
+    pub(super) fn append_logs(&self, logs: &[Vec<u8>; 2]) -> io::Result<LogRange> {
+        let mut file = File::options()
+            .append(true)
+            .create(true)
+            .open(self.logs())?;
+        let bytes = logs.concat();
+        if file.write(&bytes)? < bytes.len() {
+            return Err(ErrorKind::StorageFull.into());
+        }
+        let length = |log: &[u8]| log.len().try_into().map_err(io::Error::other);
+        Ok(LogRange {
+            offset: file.stream_position()? - bytes.len() as u64,
+            lengths: [length(&logs[0])?, length(&logs[1])?],
+            checksum: crc32fast::hash(&bytes),
+        })
+    }
+
+    pub(super) fn read_logs(&self, details: &Details) -> io::Result<[Vec<u8>; 2]> {
+        let Some(range) = details.logs else {
+            return Ok(Default::default());
+        };
+        let [stdout, stderr] = range.lengths.map(usize::from);
+        let mut bytes = vec![0; stdout + stderr];
+        File::open(self.logs())?.read_exact_at(&mut bytes, range.offset)?;
+        if crc32fast::hash(&bytes) != range.checksum {
+            return Err(io::Error::other("the stored logs are damaged"));
+        }
+        let stderr = bytes.split_off(stdout);
+        Ok([bytes, stderr])
+    }
+
+    /// `index`: 0 for the standard output, 1 for the standard error.
+    pub(super) fn erase_log(&self, attempt: AttemptId, index: usize) -> io::Result<()> {
+        let mut details = self.read(attempt)?.unwrap_or_default();
+        let logs = self.read_logs(&details)?;
+        let Some(range) = &mut details.logs else {
+            return Ok(());
+        };
+        let offsets = [range.offset, range.offset + logs[0].len() as u64];
+        range.offset = offsets[1 - index];
+        range.lengths[index] = 0;
+        range.checksum = crc32fast::hash(&logs[1 - index]);
+        let open = |path| File::options().write(true).open(path);
+        let records = open(self.records())?;
+        records.write_all_at(
+            &encode(&details).ok_or(ErrorKind::InvalidData)?,
+            offset(attempt),
+        )?;
+        records.sync_data()?;
+        open(self.logs())?.write_all_at(&vec![0; logs[index].len()], offsets[index])
+    }
+
     pub(super) fn meta(&self) -> io::Result<Option<AttemptMeta>> {
         AttemptMeta::read(&self.0.join("meta"))
     }
@@ -125,4 +184,11 @@ impl ArrayDir {
 /// The position of an attempt's record.
 pub(super) fn offset(attempt: AttemptId) -> u64 {
     u64::from(attempt.task.index) * RECORD_BYTES as u64
+}
+
+fn encode(details: &Details) -> Option<[u8; RECORD_BYTES]> {
+    let mut bytes = vec![0];
+    bytes[0] = versioned::encode(details, &mut bytes);
+    bytes.resize(RECORD_BYTES.max(bytes.len()), 0);
+    bytes.try_into().ok()
 }

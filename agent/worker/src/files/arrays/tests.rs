@@ -81,8 +81,9 @@ fn run(storage: &AttemptDirs, index: u32) -> Task {
 impl Task {
     fn is_replaced(&self) -> bool {
         self.array
-            .replace_dir(&self.dir, &self.summary)
-            .unwrap_or(false)
+            .replace_dir(&self.dir, &self.summary, 3)
+            .is_ok_and(|bytes| bytes.is_some())
+            && self.array.reuse_dir(&self.dir).is_ok()
     }
 }
 
@@ -143,4 +144,45 @@ fn stored_record_does_not_change() {
         bytes[128..139],
         [1, 0, 0, 0x80, 0xd0, 0x95, 0xff, 0xbc, 0x31, 1, 0]
     );
+}
+
+#[test]
+fn short_logs_stay_with_their_task() {
+    let root = tempfile::tempdir().unwrap();
+    let storage = storage(&root);
+    let tasks = [(1, ["a", "bc"]), (2, ["", "d"])].map(|(index, logs)| {
+        let task = run(&storage, index);
+        fs::write(task.dir.stdout(), logs[0]).unwrap();
+        fs::write(task.dir.stderr(), logs[1]).unwrap();
+        assert!(task.is_replaced());
+        (task, logs)
+    });
+    for (task, logs) in &tasks {
+        storage.arrays.recover(&task.dir, &task.summary).unwrap();
+        assert!(storage.arrays.restore(&task.dir).unwrap());
+        let found =
+            [task.dir.stdout(), task.dir.stderr()].map(|log| fs::read_to_string(log).unwrap());
+        assert_eq!(found, *logs, "the logs have changed");
+    }
+    assert_eq!(storage.arrays.log_usage()[0].1.bytes, Some(4));
+    storage
+        .arrays
+        .erase_log(assignment(1).attempt, LogStream::Stdout)
+        .unwrap();
+    let file = root.path().join("arrays/1/logs");
+    assert_eq!(fs::read(&file).unwrap(), b"\0bcd");
+    fs::write(file, "\0bcx").unwrap();
+    let is_read = |index| {
+        storage
+            .arrays
+            .open_log(assignment(index).attempt, LogStream::Stderr)
+            .is_ok()
+    };
+    assert!(is_read(1) && !is_read(2));
+    drop(tasks);
+    let full = storage.with_min_free(u64::MAX);
+    for (in_use, left) in [("1", 1), ("2", 0)] {
+        full.gc_to_min_free(Duration::ZERO, |name| name == in_use);
+        assert_eq!(full.arrays.log_usage().len(), left);
+    }
 }

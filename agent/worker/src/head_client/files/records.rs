@@ -16,7 +16,7 @@ use safepath::limits::PAGE_MAX;
 use safepath::{Kind, PathError, Root, as_user, escape};
 use tokio::sync::mpsc;
 use transport::limits::FILE_FRAME_MAX;
-use transport::message::{FileError, FilesRequest, FilesResponse};
+use transport::message::{FileError, FilesRequest, FilesResponse, LogStream};
 use transport::{Stream, TransportError};
 
 use super::error::FileErrorResponse;
@@ -104,7 +104,9 @@ impl Writer {
             arrays.keep(attempt);
             if !dir.exists() && arrays.is_silent(attempt) {
                 if !query.logs.is_empty() {
-                    return Ok(Ok(()));
+                    return self
+                        .logs(query, |stream| arrays.open_log(attempt, stream).map(Some))
+                        .ok_or_else(no_directory);
                 }
                 let path = requested_path(&request.path)?;
                 if is_written_by_job(&path) {
@@ -115,10 +117,14 @@ impl Writer {
         }
         // Logs are opened as root, which is safe only in a directory that root owns.
         if !query.logs.is_empty() && !matches!(request.root, FileRoot::Volume { .. }) {
-            return self.logs(&dir, query).ok_or_else(no_directory);
+            let open = |stream| match log_options().read(true).open(dir.join(log_name(stream))) {
+                Err(error) if error.kind() == ErrorKind::NotFound && dir.exists() => Ok(None),
+                opened => opened.map(Some),
+            };
+            return self.logs(query, open).ok_or_else(no_directory);
         }
         let path = requested_path(&request.path)?;
-        let root = open_root(&request.root, &dir, ids)?;
+        let root = open_root(runner.options(), &request.root, &dir, ids)?;
         let work = match request.root {
             FileRoot::Volume { .. } => Vec::new(),
             FileRoot::Attempt | FileRoot::Shared(_) => {
@@ -134,32 +140,34 @@ impl Writer {
     }
 
     /// Sends the logs that are not empty. `None` if the directory does not exist.
-    fn logs(&mut self, dir: &Path, query: &RecordQuery) -> Option<Result<(), Closed>> {
+    fn logs(
+        &mut self,
+        query: &RecordQuery,
+        open: impl Fn(LogStream) -> io::Result<Option<File>>,
+    ) -> Option<Result<(), Closed>> {
         let names = Vec::from_iter(query.logs.iter().map(|stream| Path::new(log_name(*stream))));
         let first = names
             .iter()
             .position(|name| self.resumed_offset(name).is_some());
-        for name in &names[first.unwrap_or(0)..] {
-            let opened = log_options()
-                .read(true)
-                .open(dir.join(name))
-                .and_then(|file| {
-                    let mut section = whole(&file)?;
-                    section.offset = match (self.resumed_offset(name), query.tail) {
-                        (Some(offset), _) => offset,
-                        (None, Some(tail)) => start_of_tail(&file, section.size, tail)?,
-                        (None, None) => 0,
-                    };
-                    Ok((file, section))
-                });
+        for (name, stream) in names.iter().zip(&query.logs).skip(first.unwrap_or(0)) {
+            let Some(file) = open(*stream).transpose() else {
+                continue;
+            };
+            let opened = file.and_then(|file| {
+                let mut section = whole(&file)?;
+                section.offset = match (self.resumed_offset(name), query.tail) {
+                    (Some(offset), _) => offset,
+                    (None, Some(tail)) => start_of_tail(&file, section.size, tail)?,
+                    (None, None) => 0,
+                };
+                Ok((file, section))
+            });
             let sent = match opened {
                 Ok((file, section)) if section.offset < section.size => {
                     self.sections(name, &file, section)
                 }
                 Ok(_) => Ok(()),
-                Err(error) if error.kind() == ErrorKind::NotFound => {
-                    dir.exists().then_some(Ok(()))?
-                }
+                Err(error) if error.kind() == ErrorKind::NotFound => return None,
                 Err(error) => self.unreadable(name, &error),
             };
             if sent.is_err() {

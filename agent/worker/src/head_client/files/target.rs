@@ -5,6 +5,7 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use agent_core::attempt_dir::AttemptDir;
 use model::AttemptId;
@@ -12,10 +13,11 @@ use model::files::mount::denied_host_path;
 use model::users::FileRoot;
 use runtime::attempt_meta::AttemptMeta;
 use safepath::Credentials;
-use safepath::{PathError, Root, unescape};
+use safepath::{Overlay, PathError, Root, unescape};
 use transport::message::{FileError, FileOperation, FilesRequest};
 
 use super::error::FileErrorResponse;
+use crate::files::layers::{Layers, View};
 use crate::runner::RunnerOptions;
 
 /// A path in an open directory, and the operation on it.
@@ -25,6 +27,7 @@ pub(super) struct FileTarget {
     pub(super) operation: FileOperation,
     /// A job that runs as root writes there; see [`AttemptMeta::closed`].
     closed: bool,
+    _overlay: Option<Arc<Overlay>>,
 }
 
 impl FileTarget {
@@ -42,6 +45,7 @@ impl FileTarget {
 
 /// Opens the directory of an attempt, if it belongs to the user that the head names.
 pub(super) fn open(
+    layers: &Layers,
     attempt_dir: &AttemptDir,
     mut request: FilesRequest,
     owner: io::Result<Option<AttemptMeta>>,
@@ -80,7 +84,8 @@ pub(super) fn open(
             });
         }
     }
-    let root = match Root::open(&attempt_dir.dir, owner.ids()?) {
+    let is_write = request.operation.is_write();
+    let View { root, overlay } = match layers.open(&attempt_dir.dir, owner.ids()?, is_write) {
         Err(PathError::Missing(_)) => return Err(missing()),
         opened => opened?,
     };
@@ -90,6 +95,7 @@ pub(super) fn open(
         path,
         operation: request.operation,
         closed: owner.closed,
+        _overlay: overlay,
     })
 }
 
@@ -100,10 +106,11 @@ pub(super) fn open_foreign(
 ) -> Result<FileTarget, FileErrorResponse> {
     let (dir, ids) = locate(options, &request, request.attempt)?;
     Ok(FileTarget {
-        root: open_root(&request.root, &dir, ids)?,
+        root: open_root(options, &request.root, &dir, ids)?,
         path: requested_path(&request.path)?,
         operation: request.operation,
         closed: false,
+        _overlay: None,
     })
 }
 
@@ -149,13 +156,18 @@ pub(super) fn locate(
 }
 
 pub(super) fn open_root(
+    options: &RunnerOptions,
     root: &FileRoot,
     dir: &Path,
     ids: Credentials,
 ) -> Result<Root, FileErrorResponse> {
     let opened = match root {
         FileRoot::Volume { .. } => Root::open_configured(dir, ids),
-        FileRoot::Attempt | FileRoot::Shared(_) => Root::open(dir, ids),
+        FileRoot::Shared(_) => Root::open(dir, ids),
+        FileRoot::Attempt => match options.storage.layers.open(dir, ids, false) {
+            Err(error @ PathError::Reader(_)) => return Err(error.into()),
+            view => view.map(|view| view.root),
+        },
     };
     // The error would reveal the path on the node.
     opened.map_err(|_| no_directory())

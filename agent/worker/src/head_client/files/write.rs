@@ -104,6 +104,8 @@ pub(super) async fn receive(
         let _quota = written.is_ok().then_some(quota);
         // Fails if the request was aborted.
         let _ = result_tx.send(written);
+        // The end of an overlay can block.
+        drop(target);
         remeasure();
     });
     // An error drops the sender, and the writing thread removes the temporary file.

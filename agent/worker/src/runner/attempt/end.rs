@@ -11,7 +11,7 @@ use agent_core::progress::AttemptProgress;
 use agent_core::runtime_error::RuntimeError;
 use model::Timestamp;
 use model::files::results::Results;
-use model::jobs::assignment::{AttemptEvent, StopCause};
+use model::jobs::assignment::{AttemptEvent, ExitReport, StopCause};
 use model::jobs::attempt::Outcome;
 use runtime::attempt_meta::AttemptMeta;
 use runtime::blocking;
@@ -25,6 +25,9 @@ use crate::state_db::StateDbError;
 
 /// Tries to change the owner of a job directory.
 const CHOWN_TRIES: u32 = 3;
+
+/// Logs up to this size are kept with the record of a task.
+const RECORDED_LOG_BYTES_MAX: u64 = 4 << 10;
 
 /// What the report of an exit has beside the outcome.
 #[derive(Default)]
@@ -42,6 +45,7 @@ impl AttemptRunner {
         // Taken first, because the steps below may take long.
         let at = result.exited_at.unwrap_or_else(clock::now);
         self.exit.at = Some(at);
+        self.restore_directory(&mut result).await;
         let steps = Box::pin(self.step_results(&mut result)).await;
         self.include_earlier_steps(&mut result);
         self.remove_scratch(&mut result).await;
@@ -54,13 +58,17 @@ impl AttemptRunner {
             if has_written_much {
                 result = self.apply_disk_limit(result).await;
             }
-            self.is_silent = self.end_silently(&result, at).await;
-            if self.is_silent {
+            self.recorded_bytes = self.end_silently(&result, at).await;
+            if !has_written_much && self.recorded_bytes.is_none() {
+                result = self.apply_disk_limit(result).await;
+            }
+            self.pass_on_slot(&result).await;
+            if let Some(array) = self.recorded_bytes.and(self.array_files.clone()) {
+                let dir = self.attempt_dir.clone();
+                // What remains is removed with the array.
+                let _ = blocking("remove", move || Ok(array.reuse_dir(&dir))).await;
                 self.run.on_finalized(result, self.persisted.stop);
                 return Ok(());
-            }
-            if !has_written_much {
-                result = self.apply_disk_limit(result).await;
             }
             result = self.finalize_output(result).await;
         }
@@ -80,31 +88,61 @@ impl AttemptRunner {
         if self.assignment.spec.staging.is_some() {
             self.exit.at = Some(clock::now());
         }
+        Box::pin(self.sync_before_stages(&mut result)).await;
         self.exit.outputs_copied = self.run.stages.outputs.then_some(false);
         self.run.on_finalized(result, self.persisted.stop);
         Ok(())
     }
 
-    /// Replaces the directory by a record, if the task has succeeded and written nothing.
-    async fn end_silently(&self, result: &AttemptOutcome, at: Timestamp) -> bool {
-        let Some(array) = self.array_files.clone() else {
-            return false;
-        };
-        if result.outcome != Outcome::Succeeded || self.missing_output().await.is_some() {
-            return false;
+    /// Lets the next task of its chain have its slot, unless more must happen in it.
+    async fn pass_on_slot(&self, result: &AttemptOutcome) {
+        let has_exited = matches!(result.outcome, Outcome::Succeeded | Outcome::Failed);
+        if has_exited && !self.has_later_stages() && self.assignment.spec.main_step() == 0 {
+            self.shared.runtime.release(&self.attempt_dir).await;
+            self.pass_on_resources(true);
         }
-        let report = exit_report(result.clone(), &self.persisted.progress, at, self.usage);
-        let dir = self.attempt_dir.clone();
-        let summary = Summary::of(&self.assignment, &report);
-        let replaced = spawn_blocking(move || array.replace_dir(&dir, &summary));
-        matches!(replaced.await, Ok(Ok(true)))
     }
 
-    /// Persists and reports the exit. The next task of its chain need not wait for that.
-    pub(super) async fn report_exit(&mut self, result: AttemptOutcome) -> Result<(), StateDbError> {
+    /// Replaces the directory by a record, if the task has succeeded and written no file. Returns
+    /// the bytes of its logs then.
+    async fn end_silently(&self, result: &AttemptOutcome, at: Timestamp) -> Option<u64> {
+        let array = self.array_files.clone()?;
+        if result.outcome != Outcome::Succeeded || self.missing_output().await.is_some() {
+            return None;
+        }
+        let report = exit_report(result.clone(), &self.persisted.progress, at, self.usage);
+        let (shared, dir) = (self.shared.clone(), self.attempt_dir.clone());
+        let summary = Summary::of(&self.assignment, &report);
+        let log_bytes_max = self.recorded_log_bytes_max();
+        let replaced = blocking("record", move || {
+            let bytes = array
+                .replace_dir(&dir, &summary, log_bytes_max)
+                .unwrap_or(None);
+            shared
+                .disk_usage
+                .add_logs(dir.attempt.task.job, array.meta(), bytes.unwrap_or(0));
+            Ok(bytes)
+        });
+        replaced.await.ok()?
+    }
+
+    /// Only the sync of a prefetched task covers the files of its array. An epilog may read logs.
+    fn recorded_log_bytes_max(&self) -> u64 {
+        if self.assignment.chain().is_none()
+            || self.has_later_stages()
+            || self.shared.cluster_version.load(Ordering::Relaxed) < 3
+        {
+            return 0;
+        }
+        let spec = &self.assignment.spec;
+        let limits = [spec.output_limit, spec.disk_limit].into_iter().flatten();
+        limits.fold(RECORDED_LOG_BYTES_MAX, |max, limit| max.min(limit.0))
+    }
+
+    pub(super) fn exit_report(&self, result: AttemptOutcome) -> ExitReport {
         let at = self.exit.at.unwrap_or_else(clock::now);
         let mut report = exit_report(result, &self.persisted.progress, at, self.usage);
-        report.results = self.exit.results.take();
+        report.results.clone_from(&self.exit.results);
         // Until then, the node can be downgraded to a release that could not read its database.
         if self.shared.cluster_version.load(Ordering::Relaxed) < 3 {
             report.not_started = None;
@@ -112,16 +150,12 @@ impl AttemptRunner {
         {
             report.results.get_or_insert_default().outputs_copied = self.exit.outputs_copied;
         }
-        if self.shared.runtime.uses_workdir() && !self.is_silent && !report.is_given_back() {
-            let ids = self.shared.options.default_ids;
-            files::summary::write_summary(&self.attempt_dir, &self.assignment, &report, ids).await;
-        }
-        self.release_cpus();
-        // One that has not started would do so after a crash. And only the persisted exit then
-        // shows that the next task may have had its prolog.
-        if report.start_info.is_some() && !self.has_prolog {
-            self.shared.table().end_turn(self.attempt_ref.attempt);
-        }
+        report
+    }
+
+    /// Persists and reports the exit.
+    pub(super) async fn report_exit(&mut self, result: AttemptOutcome) -> Result<(), StateDbError> {
+        let report = self.exit_report(result);
         self.persisted.progress = AttemptProgress::Finished(report.clone());
         self.save().await?;
         self.shared
@@ -260,7 +294,7 @@ impl AttemptRunner {
         }
     }
 
-    /// Measures the attempt's directory. After the report, because a large directory takes long.
+    /// Unmounts its inputs and measures its directory. After the report, because both can be slow.
     async fn measure(&self) {
         let (shared, attempt_dir) = (self.shared.clone(), self.attempt_dir.clone());
         let (assignment, progress) = (self.assignment.clone(), self.persisted.progress.clone());
@@ -274,6 +308,9 @@ impl AttemptRunner {
                     .recover(&attempt_dir, &Summary::of(&assignment, &report))
             {
                 tracing::warn!(%error, "cannot write the record of a task");
+            }
+            if let Err(error) = shared.options.storage.layers.unmount(&attempt_dir.dir) {
+                tracing::warn!(attempt = %attempt_dir.attempt, %error, "cannot unmount the inputs");
             }
             shared.disk_usage.measure(&attempt_dir);
             if let Some(time) = clock::read_with(shared.time_of_head()).corrected_time() {
@@ -305,7 +342,20 @@ impl AttemptRunner {
             self.unmount_volumes().await;
         }
         self.shared.table().mark_removed(self.attempt_ref.attempt);
-        if has_directory && !self.is_silent && !is_given_back {
+        if has_directory && is_given_back && !self.assignment.spec.attachments().files.is_empty() {
+            let (storage, dir) = (
+                self.shared.options.storage.clone(),
+                self.attempt_dir.clone(),
+            );
+            // What remains expires.
+            let _ = spawn_blocking(move || {
+                storage
+                    .layers
+                    .linked(&dir.dir)
+                    .and_then(|_| storage.remove(dir.attempt))
+            })
+            .await;
+        } else if has_directory && self.recorded_bytes.is_none() && !is_given_back {
             self.measure().await;
         }
         // The measurement includes the inputs.
@@ -314,7 +364,7 @@ impl AttemptRunner {
         let _ = self.exit_acked.wait_for(|acked| *acked).await;
         if let Some(array) = self.array_files.take() {
             array.leave(self.attempt_ref.attempt);
-            if self.is_silent
+            if self.recorded_bytes == Some(0)
                 && let Err(error) = array.sync().await
             {
                 tracing::warn!(%error, "cannot sync the records of an array");

@@ -1,5 +1,6 @@
 //! When the inputs of an attempt are fetched and its outputs copied, and for how long.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use agent_core::outcome::{input_failed, not_started};
@@ -13,6 +14,7 @@ use transport::message::SecretFile;
 
 use super::AttemptRunner;
 use crate::files::disk_usage::QuotaReservation;
+use crate::files::layers::{Layer, Layers};
 use crate::runner::prestart::create_dirs;
 use crate::staging::{self, TRANSFER_TIMEOUT, Transfer, TransferError};
 use crate::state_db::StateDbError;
@@ -69,9 +71,19 @@ impl AttemptRunner {
         let uploads = self.shared.options.uploads.clone();
         let limit = self.assignment.spec.time_limit;
         let limit = limit.map_or(TRANSFER_TIMEOUT, |limit| Duration::from_millis(limit.0));
+        let owner = self
+            .has_input_layer()
+            .await
+            .then(|| AttemptMeta::of(&self.assignment, self.shared.options.default_ids));
         let started = Instant::now();
         let fetched = self.transfer(limit, move |transfer| {
-            transfer.fetch_inputs(&secrets, uploads.as_ref(), &storage, &mut quota)?;
+            transfer.fetch_inputs(
+                &secrets,
+                uploads.as_ref(),
+                &storage,
+                owner.as_ref(),
+                &mut quota,
+            )?;
             Ok(quota)
         });
         match fetched.await {
@@ -84,6 +96,69 @@ impl AttemptRunner {
             Some(Err(error)) => self.fail_inputs(error).await,
             None => Ok(()),
         }
+    }
+
+    /// Creates the directory of a prefetched task over a layer that the node has.
+    pub(super) async fn mount_ahead(&mut self) {
+        self.run.mounts_ahead = false;
+        if self.assignment.invalid_reason().is_some() || !self.has_input_layer().await {
+            return;
+        }
+        let (shared, dir, assignment) = (
+            self.shared.clone(),
+            self.attempt_dir.clone(),
+            self.assignment.clone(),
+        );
+        let mount = move || {
+            let (storage, ids) = (&shared.options.storage, shared.options.default_ids);
+            if dir.dir.exists() || storage.is_low_on_space() {
+                return None;
+            }
+            storage.create(&dir, &assignment, ids).ok()?;
+            let key = Layers::key(&assignment, &AttemptMeta::of(&assignment, ids));
+            storage
+                .layers
+                .link(&dir.dir, key)
+                .ok()
+                .filter(Layer::is_complete)?;
+            storage.layers.mount(&dir.dir, true).ok()
+        };
+        let is_mounted = matches!(tokio::task::spawn_blocking(mount).await, Ok(Some(())));
+        let spec = &self.assignment.spec;
+        if is_mounted && spec.attachments().build.is_none() && spec.staging.is_none() {
+            let _quota = self.shared.disk_usage.reservation(Vec::new());
+            self.run.stages.inputs = false;
+            self.inputs = Some(FetchedInputs {
+                duration: Duration::ZERO,
+                _quota,
+            });
+        }
+    }
+
+    /// False if the attempt gets its own copy of its uploads. ADR 58 has the reasons.
+    async fn has_input_layer(&self) -> bool {
+        let (shared, spec) = (&self.shared, &self.assignment.spec);
+        if spec.attachments().files.is_empty() {
+            return false;
+        }
+        let layers = &shared.options.storage.layers;
+        // An earlier try has decided.
+        if layers.linked(&self.attempt_dir.dir).is_ok() {
+            return true;
+        }
+        let has_quota = self
+            .assignment
+            .staging
+            .iter()
+            .any(|access| !access.disk_quotas.is_empty());
+        if spec.run_as_root
+            || has_quota && self.assignment.array.is_none()
+            || !layers.is_local(&self.attempt_dir.dir)
+            || shared.cluster_version.load(Ordering::Relaxed) < 3
+        {
+            return false;
+        }
+        shared.probe_overlays().await
     }
 
     async fn fail_inputs(&mut self, error: TransferError) -> Result<(), StateDbError> {

@@ -53,11 +53,13 @@ impl World {
         match action {
             Action::Inspect => anyhow::bail!("{attempt} is inspected twice"),
             Action::WaitForTurn
+            | Action::MountAhead
             | Action::GiveBack
             | Action::Prolog
             | Action::FetchInputs
             | Action::WaitForGang
             | Action::CopyOutputs(_)
+            | Action::SyncFiles(_)
             | Action::Epilog(_) => self.run_stage(agent, attempt, &action),
             Action::HoldForDebugging(code) => self.supervise(agent, attempt, stop, Some(code)),
             Action::Report(outcome) => self.report_exit(agent, attempt, outcome),
@@ -406,6 +408,13 @@ impl World {
 
     fn clean_up(&mut self, agent: usize, attempt: AttemptId) -> anyhow::Result<()> {
         if self.run(agent, attempt).is_some_and(|run| !run.removed) {
+            // A retry rarely arrives before the removal, unless that fails several times.
+            let may_be_retried = self
+                .run(agent, attempt)
+                .is_some_and(|run| run.handle.assignment.spec.retry.is_some());
+            if may_be_retried && !self.users.has_preemption && self.has_fault(850) {
+                return self.back_off(agent, attempt);
+            }
             let (now, fault) = (self.now, self.next_fault(agent));
             let engine = &mut self.agents[agent].engine;
             if engine.remove(now, fault, attempt).is_err() {

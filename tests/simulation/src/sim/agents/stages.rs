@@ -31,6 +31,8 @@ pub(in crate::sim) struct StagesDone {
     /// Its gang need not wait: it has arrived, or its node was down or too old to call.
     pub(in crate::sim) is_ready: bool,
     lacks_outputs: bool,
+    /// A power loss could take what it has written.
+    is_unsynced: bool,
 }
 
 impl World {
@@ -58,6 +60,15 @@ impl World {
                 TurnState::Taken => "a prefetched task had its turn",
                 TurnState::Awaited | TurnState::Recalled => return Ok(()),
             },
+            Action::MountAhead => {
+                ensure!(
+                    !self.users.has_hooks,
+                    "prolog: {attempt} gets its inputs before it"
+                );
+                run.state.mounts_ahead = false;
+                run.state.stages.inputs = fails;
+                "inputs were mounted ahead"
+            }
             Action::GiveBack => {
                 run.state.give_back();
                 "a prefetched task was given back"
@@ -115,6 +126,11 @@ impl World {
                 done.is_prepared = false;
                 "an epilog ran"
             }
+            Action::SyncFiles(_) => {
+                run.state.on_synced(Ok(()));
+                done.is_unsynced &= runs;
+                "files were synced"
+            }
             other => bail!("{other:?} is no stage"),
         };
         self.cover(mark);
@@ -169,6 +185,7 @@ impl World {
             done.is_prepared || !self.users.has_hooks,
             "prolog: {attempt} starts without it"
         );
+        done.is_unsynced = true;
         if let Some(staging) = &assignment.spec.staging {
             ensure!(done.has_inputs, "inputs: {attempt} starts without them");
             done.lacks_outputs = !staging.outputs.is_empty();
@@ -193,6 +210,10 @@ impl World {
         ensure!(
             record.result.outcome != Outcome::Succeeded || !done.lacks_outputs,
             "outputs: {attempt} has succeeded without them"
+        );
+        ensure!(
+            record.result.outcome != Outcome::Succeeded || !done.is_unsynced,
+            "sync: {attempt} has succeeded before it"
         );
         Ok(())
     }

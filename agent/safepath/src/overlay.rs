@@ -1,0 +1,153 @@
+//! Overlay file systems: one directory shows the files of another, and receives all changes.
+
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
+use rustix::io::Errno;
+use rustix::mount::{
+    FsMountFlags, FsOpenFlags, MountAttrFlags, MoveMountFlags, UnmountFlags, fsconfig_create,
+    fsconfig_set_flag, fsconfig_set_string, fsmount, fsopen, move_mount, unmount,
+};
+
+use crate::ids::Credentials;
+use crate::tree::Root;
+
+/// Directories can be renamed, and a changed file is complete in the upper directory, whatever the
+/// defaults of the kernel are.
+const OPTIONS: [(&str, &str); 4] = [
+    ("source", "overlay"),
+    ("redirect_dir", "on"),
+    ("index", "off"),
+    ("metacopy", "off"),
+];
+
+/// A mounted overlay. Unless it is attached, it ends with its last open file.
+#[derive(Debug)]
+pub struct Overlay(OwnedFd);
+
+impl Overlay {
+    /// Shows what a writable overlay of both directories has shown. It needs no free space.
+    ///
+    /// # Errors
+    /// Those of the kernel.
+    pub fn read_only(lower: &Path, upper: &Path) -> io::Result<Overlay> {
+        let (lower, upper) = (File::open(lower)?, File::open(upper)?);
+        mount(
+            &[("lowerdir", format!("{}:{}", name(&upper), name(&lower)))],
+            false,
+        )
+    }
+
+    /// `scratch` is an empty directory on the file system of `upper`. A volatile overlay omits all
+    /// syncs. Any other syncs that whole file system at its end.
+    ///
+    /// # Errors
+    /// Those of the kernel.
+    pub fn writable(
+        lower: &Path,
+        upper: &Path,
+        scratch: &Path,
+        is_volatile: bool,
+    ) -> io::Result<Overlay> {
+        let dirs = [
+            ("lowerdir", File::open(lower)?),
+            ("upperdir", File::open(upper)?),
+            ("workdir", File::open(scratch)?),
+        ];
+        mount(
+            &dirs.each_ref().map(|(key, dir)| (*key, name(dir))),
+            is_volatile,
+        )
+    }
+
+    /// What is attached to a directory, if anything.
+    ///
+    /// # Errors
+    /// If the directory cannot be opened.
+    pub fn attached_to(point: &Path) -> io::Result<Option<Overlay>> {
+        let dir = File::open(point)?;
+        let attributes = statx(&dir, "", AtFlags::EMPTY_PATH, StatxFlags::empty())?.stx_attributes;
+        Ok(attributes
+            .contains(StatxAttributes::MOUNT_ROOT)
+            .then(|| Overlay(dir.into())))
+    }
+
+    /// Gives it a path.
+    ///
+    /// # Errors
+    /// Those of the kernel.
+    pub fn attach(&self, point: &Path) -> io::Result<()> {
+        Ok(move_mount(
+            self.0.as_fd(),
+            "",
+            CWD,
+            point,
+            MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH,
+        )?)
+    }
+
+    /// Takes its path away. Succeeds if nothing is attached there.
+    ///
+    /// # Errors
+    /// Those of the kernel.
+    pub fn detach(point: &Path) -> io::Result<()> {
+        match unmount(point, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW) {
+            Err(Errno::INVAL | Errno::NOENT) => Ok(()),
+            result => Ok(result?),
+        }
+    }
+
+    /// Detaches all that is attached to an entry of `parent`, unless its name is in use.
+    ///
+    /// # Errors
+    /// The first of the kernel.
+    pub fn detach_stale(parent: &Path, in_use: impl Fn(&OsStr) -> bool) -> io::Result<()> {
+        let parent = parent.canonicalize()?;
+        for point in crate::mountinfo::mount_points().map_err(io::Error::other)? {
+            let point = Path::new(OsStr::from_bytes(&point));
+            if point.parent() == Some(&parent) && !point.file_name().is_some_and(&in_use) {
+                Overlay::detach(point)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Opens its files for a user.
+    ///
+    /// # Errors
+    /// If the process has too many open files.
+    pub fn root(&self, ids: Credentials) -> io::Result<Root> {
+        Ok(Root::of(self.0.try_clone()?, ids))
+    }
+}
+
+/// The options have a limited length, and their own syntax for paths.
+fn name(dir: &File) -> String {
+    format!("/proc/self/fd/{}", dir.as_raw_fd())
+}
+
+fn mount(dirs: &[(&str, String)], is_volatile: bool) -> io::Result<Overlay> {
+    let context = fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC)?;
+    for (key, value) in dirs
+        .iter()
+        .map(|(key, dir)| (*key, dir.as_str()))
+        .chain(OPTIONS)
+    {
+        fsconfig_set_string(&context, key, value)?;
+    }
+    if is_volatile {
+        fsconfig_set_flag(&context, "volatile")?;
+    }
+    fsconfig_create(&context)?;
+    let attributes = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV;
+    Ok(Overlay(fsmount(
+        &context,
+        FsMountFlags::FSMOUNT_CLOEXEC,
+        attributes,
+    )?))
+}
