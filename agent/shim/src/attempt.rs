@@ -150,7 +150,9 @@ pub(crate) fn run(
         status.sync_data()?;
     }
     if let Some(slot) = slot {
-        slot.listener = Some(sessions.into_listener());
+        let listener = sessions.into_listener();
+        listener.set_nonblocking(true)?;
+        slot.listener = Some(listener);
         slot.refuse_requests();
     }
     Ok((code, agent))
