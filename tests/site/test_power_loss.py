@@ -88,6 +88,12 @@ def test_tasks_without_a_directory_keep_their_logs(site):
     lines = site.goctl("alice", "logs", job).splitlines()
     assert [line.split()[-1] for line in lines] == [f"<{index}>" for index in range(1, 301)]
     assert site.goctl("alice", "logs", f"{job}_200") == "<200>"
+    attempts = site.root / WORKER / "attempts"
+    silent = next(index for index in range(1, 301) if not (attempts / f"{job}-{index}-1").exists())
+    site.goctl("alice", "files", "rm", f"{job}_{silent}", "stdout.log")
+    lines.remove(f"<{silent}>")
+    assert site.goctl("alice", "logs", job).splitlines() == lines
+    assert not (attempts / f"{job}-{silent}-1").exists()
 
 
 @pytest.mark.parametrize(

@@ -323,6 +323,12 @@ impl Runner {
         self.shared.disk_usage.measure_again(attempt_dir);
     }
 
+    /// Reports the logs of silent tasks again. Blocks.
+    pub(crate) fn remeasure_arrays(&self) {
+        self.shared.disk_usage.measure_arrays();
+        self.shared.disk_usage.report();
+    }
+
     /// Returns the current usage of a running attempt; the last sample if it cannot be read.
     pub async fn usage(&self, attempt: AttemptId) -> Option<Usage> {
         let (attempt_ref, last) = self.shared.table().usage(attempt)?;

@@ -139,7 +139,7 @@ impl Arrays {
         Ok(file)
     }
 
-    /// Overwrites a log of a silent task, which would return once its directory has expired.
+    /// Removes a log from the record of a silent task, but not from its directory.
     pub(crate) fn erase_log(&self, attempt: AttemptId, stream: LogStream) -> io::Result<()> {
         let _restoring = lock(&self.restoring);
         self.dir_of(attempt)
@@ -150,7 +150,8 @@ impl Arrays {
     pub(super) fn log_usage(&self) -> Vec<(JobId, AttemptMeta)> {
         let usage = |entry: fs::DirEntry| {
             let array = ArrayDir(entry.path());
-            let bytes = Some(array.logs().metadata().ok()?.len());
+            let logs = array.logs().metadata().ok()?;
+            let bytes = Some(logs.len().min(logs.blocks() * 512));
             let job = JobId(entry.file_name().to_str()?.parse().ok()?);
             Some((
                 job,
@@ -183,13 +184,14 @@ impl Arrays {
         let attempt = attempt_dir.attempt;
         self.keep(attempt);
         let array = self.dir_of(attempt);
-        let Some(details) = array.read(attempt)? else {
-            return Ok(false);
-        };
-        let _restoring = lock(&self.restoring);
-        if attempt_dir.dir.exists() {
+        if array.read(attempt)?.is_none() {
             return Ok(false);
         }
+        let _restoring = lock(&self.restoring);
+        // Read again, because a log may have been erased meanwhile.
+        let Some(details) = array.read(attempt)?.filter(|_| !attempt_dir.dir.exists()) else {
+            return Ok(false);
+        };
         let (meta, template) = (array.meta()?.ok_or(ErrorKind::NotFound)?, array.template()?);
         let new = AttemptDir {
             dir: array.0.join("new"),

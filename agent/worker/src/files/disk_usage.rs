@@ -166,7 +166,7 @@ impl DiskUsageTable {
     }
 
     /// Logs that are added meanwhile may count only from the next call.
-    fn measure_arrays(&self) {
+    pub(crate) fn measure_arrays(&self) {
         let arrays = self.storage.arrays.log_usage();
         let mut table = self.table();
         for old in std::mem::take(&mut table.arrays).values() {

@@ -20,6 +20,7 @@ use std::time::UNIX_EPOCH;
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::limit::ConcurrencyLimit;
 use model::FencingToken;
+use model::files::record::log_name;
 use model::jobs::assignment::AttemptRef;
 use model::users::FileRoot;
 use safepath::{Entry, InvalidPath, Kind, PathError, escape};
@@ -29,6 +30,7 @@ use transport::message::{
 use transport::{Stream, TransportError};
 
 use super::client::HeadClient;
+use crate::runner::Runner;
 use error::FileErrorResponse;
 use target::{FileTarget, blocking, open, parse_path};
 
@@ -54,6 +56,16 @@ pub(super) async fn serve(
     }
     if request.root != FileRoot::Attempt {
         return serve_foreign(client, request, stream).await;
+    }
+    if request.operation == FileOperation::Remove {
+        let (runner, request) = (client.runner.clone(), request.clone());
+        if let Some(result) = blocking(move || remove_recorded_log(&runner, &request))
+            .await
+            .transpose()
+        {
+            let response = result.unwrap_or_else(FileErrorResponse::into_response);
+            return stream.sender.send(&response).await;
+        }
     }
     // The path does not depend on the fencing token.
     let attempt_dir = client.runner.attempt_dir(AttemptRef {
@@ -103,8 +115,8 @@ pub(super) async fn serve(
             FileOperation::Records(_) | FileOperation::Unpack => Err(unsupported()),
             FileOperation::Remove => {
                 let is_running = client.runner.is_running(dir.attempt);
-                let arrays = client.runner.options().storage.arrays.clone();
-                let removed = blocking(move || remove(&target, &dir, &arrays, is_running)).await;
+
+                let removed = blocking(move || remove(&target, &dir, is_running)).await;
                 tokio::task::spawn_blocking(remeasure);
                 removed
             }
@@ -214,7 +226,7 @@ fn to_file_entry(entry: &Entry) -> FileEntry {
 fn remove(
     target: &FileTarget,
     dir: &AttemptDir,
-    arrays: &crate::files::arrays::Arrays,
+
     is_running: bool,
 ) -> Result<FilesResponse, FileErrorResponse> {
     let is_target = |log: &PathBuf| log.file_name() == Some(target.path.as_os_str());
@@ -223,20 +235,41 @@ fn remove(
             let emptied = crate::files::log_options()
                 .write(true)
                 .truncate(true)
-                .open(&log);
-            let stream = if log == dir.stdout() {
-                LogStream::Stdout
-            } else {
-                LogStream::Stderr
-            };
-            emptied
-                .and_then(|_| arrays.erase_log(dir.attempt, stream))
-                .map_err(|error| FileErrorResponse {
-                    code: FileError::Failed,
-                    message: format!("cannot empty the log: {error}"),
-                })?;
+                .open(log);
+            emptied.map_err(|error| log_error(&error))?;
         }
         Some(_) | None => target.root.remove(&target.path)?,
     }
     Ok(FilesResponse::Done { bytes: 0 })
+}
+
+/// Erases a log of a silent task. Returns a response if the task has no directory, which would
+/// take more of the quota than the log.
+fn remove_recorded_log(
+    runner: &Runner,
+    request: &FilesRequest,
+) -> Result<Option<FilesResponse>, FileErrorResponse> {
+    let (arrays, attempt) = (&runner.options().storage.arrays, request.attempt);
+    let is_target =
+        |stream: &LogStream| parse_path(&request.path) == Some(log_name(*stream).into());
+    let stream = [LogStream::Stdout, LogStream::Stderr]
+        .into_iter()
+        .find(is_target);
+    let Some(stream) = stream.filter(|_| !runner.is_running(attempt) && arrays.is_silent(attempt))
+    else {
+        return Ok(None);
+    };
+    let (dir, _) = target::locate(runner.options(), request, attempt)?;
+    arrays
+        .erase_log(attempt, stream)
+        .map_err(|error| log_error(&error))?;
+    runner.remeasure_arrays();
+    Ok((!dir.exists()).then_some(FilesResponse::Done { bytes: 0 }))
+}
+
+fn log_error(error: &std::io::Error) -> FileErrorResponse {
+    FileErrorResponse {
+        code: FileError::Failed,
+        message: format!("cannot empty the log: {error}"),
+    }
 }

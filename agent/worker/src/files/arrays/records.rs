@@ -14,6 +14,7 @@ use model::jobs::assignment::{Assignment, ExitReport};
 use model::jobs::attempt::Outcome;
 use model::jobs::spec::Program;
 use model::{AttemptId, Timestamp};
+use nix::fcntl::{FallocateFlags, fallocate};
 use runtime::attempt_meta::AttemptMeta;
 use runtime::write_atomically;
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,7 @@ use crate::files::summary::{Details, LogRange, Summary};
 
 /// A record is its version, its [`Details`] and zeros. It never spans two sectors.
 const RECORD_BYTES: usize = 128;
+const BLOCK_BYTES: u16 = 4 << 10;
 
 /// The directory of an array.
 #[derive(Debug)]
@@ -143,14 +145,14 @@ impl ArrayDir {
         range.offset = offsets[1 - index];
         range.lengths[index] = 0;
         range.checksum = crc32fast::hash(&logs[1 - index]);
-        let open = |path| File::options().write(true).open(path);
+        let open = |path| File::options().read(true).write(true).open(path);
         let records = open(self.records())?;
         records.write_all_at(
             &encode(&details).ok_or(ErrorKind::InvalidData)?,
             offset(attempt),
         )?;
         records.sync_data()?;
-        open(self.logs())?.write_all_at(&vec![0; logs[index].len()], offsets[index])
+        erase(&open(self.logs())?, offsets[index], logs[index].len())
     }
 
     pub(super) fn meta(&self) -> io::Result<Option<AttemptMeta>> {
@@ -191,4 +193,19 @@ fn encode(details: &Details) -> Option<[u8; RECORD_BYTES]> {
     bytes[0] = versioned::encode(details, &mut bytes);
     bytes.resize(RECORD_BYTES.max(bytes.len()), 0);
     bytes.try_into().ok()
+}
+
+/// Writes zeros, and frees the blocks that then have nothing else.
+fn erase(file: &File, offset: u64, length: usize) -> io::Result<()> {
+    file.write_all_at(&vec![0; length], offset)?;
+    let mut block = vec![0; BLOCK_BYTES.into()];
+    let first = offset - offset % u64::from(BLOCK_BYTES);
+    for start in (first..offset + length as u64).step_by(block.len()) {
+        if file.read_exact_at(&mut block, start).is_ok() && block.iter().all(|byte| *byte == 0) {
+            let punch = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
+            // Without holes, the space is freed with the array.
+            let _ = fallocate(file, punch, start.cast_signed(), BLOCK_BYTES.into());
+        }
+    }
+    Ok(())
 }
