@@ -76,6 +76,10 @@ class Site:
             finally:
                 for name in reversed(list(site.nodes)):
                     site.stop(name)
+                # A stopped worker leaves the inputs of its attempts mounted for its next start.
+                mounts = Path("/proc/mounts").read_text()
+                for inputs in re.findall(rf" ({root}/\w+/attempts/\S+) overlay ", mounts):
+                    subprocess.run(["umount", "-l", inputs], check=True)
 
     def set_clock(self, seconds):
         """Lets the programs continue from this time, so that nothing has expired."""

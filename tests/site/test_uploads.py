@@ -264,7 +264,7 @@ def test_upload_survives_its_head_and_a_restore(tmp_path):
         site.admin("snapshot", "save", site.root / "lab.snap", *passphrase)
         for name in list(site.nodes):
             kill(site, name)
-        for folder in ["head2/uploads", "process1/upload-cache"]:
+        for folder in ["head2/uploads", "process1/attempts/inputs"]:
             shutil.rmtree(site.root / folder)
         site.goagent("head2", "restore", site.root / "lab.snap", *passphrase, "--yes").wait()
         site.heads = ["head2"]
