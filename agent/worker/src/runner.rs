@@ -375,7 +375,7 @@ impl Runner {
         matches!(meta, Ok(Ok(Some(owner))) if owner.is_owned_by(user))
     }
 
-    /// Must be called before the files of an attempt are opened: a task that has written nothing
+    /// Must be called before the files of an attempt are opened: a task that has written no file
     /// has a directory only once somebody asks for it. Blocks.
     pub(crate) fn provide_dir(&self, attempt: AttemptId) {
         let storage = &self.shared.options.storage;

@@ -1,6 +1,6 @@
 //! Warm containers: tasks that need the same container run in it one after the other.
 //!
-//! PID 1 of a warm container does nothing. Each task is a sandbox ([`crate::sandbox`]) that joins
+//! PID 1 of a warm container only waits. Each task is a sandbox ([`crate::sandbox`]) that joins
 //! the container's file system and network, and gets its restrictions ([`profile`]). The container
 //! is removed if a task leaves anything in what they share ([`baseline`]).
 //!
