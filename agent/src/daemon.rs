@@ -131,9 +131,23 @@ pub async fn run(
     let result = node
         .serve(&mut worker, storage_failures, ready, stop.as_mut())
         .await;
-    let Err(error) = result.map_err(|error| disk_pressure::classify_enospc(error, &dir.0)) else {
-        return Ok(());
+    let result = match result {
+        Ok(()) => Ok(()),
+        Err(error) => wait_after_failure(error, &dir, &supervision, &mut worker, stop).await,
     };
+    worker.detach().await;
+    result
+}
+
+/// Returns the error once the node can restart, unless it is stopped before.
+async fn wait_after_failure(
+    error: AgentError,
+    dir: &DataDir,
+    supervision: &Supervision,
+    worker: &mut WorkerTask,
+    stop: impl Future<Output = ()>,
+) -> Result<(), AgentError> {
+    let error = disk_pressure::classify_enospc(error, &dir.0);
     if let AgentError::Raft(fenced @ raft::RaftError::Fenced(_)) = &error {
         identity::write(&dir.fenced(), format!("{fenced}\n").as_bytes(), 0o644)?;
         return Err(error);

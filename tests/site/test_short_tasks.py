@@ -72,6 +72,17 @@ def test_each_task_runs_once_with_its_result_while_nodes_are_killed(site):
     assert [int(line) for line in lines] == list(range(10, 601, 10))
 
 
+def test_no_task_fails_because_goagent_stops(site):
+    job = submit(site, NOTE, "--array", "1-50000")
+    for _ in range(15):
+        wait_for_notes(site, job, len(notes(site, job)) + 30)
+        site.stop(site.worker)
+        site.start(site.worker)
+    site.goctl("alice", "cancel", job)
+    wait_until(lambda: site.job(job)["state"] in ("cancelled", "failed"), "it has ended")
+    assert set(counts(site, job)) == {"succeeded", "cancelled"}
+
+
 def test_printing_tasks_keep_their_lines_while_their_node_is_killed(site):
     """Without a volume, and each with its own name in the files of its slot."""
     image = ["--image", IMAGE] if site.worker == "docker1" else []

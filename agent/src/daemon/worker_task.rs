@@ -18,6 +18,8 @@ use crate::identity::{DataDir, NodeRecord};
 
 /// How long a failed node keeps trying to stop attempts whose lease has expired.
 const ENFORCE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a stopping node waits for the calls that its attempts are in.
+const DETACH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A worker that is starting or has started.
 pub(super) struct WorkerTask {
@@ -80,9 +82,18 @@ impl WorkerTask {
         }
     }
 
+    /// Stops following the attempts, which continue to run.
+    pub(super) async fn detach(mut self) {
+        if let Ok(Ok(head_client)) = timeout(Duration::ZERO, self.started()).await
+            && timeout(DETACH_TIMEOUT, head_client.detach()).await.is_err()
+        {
+            tracing::error!("an attempt is blocked in a call of the kernel");
+        }
+    }
+
     /// Waits until a failed node can restart: until its disk has free space, or until no attempt
     /// with an expired lease is running.
-    pub(super) async fn enforce_leases(mut self, error: &AgentError, dir: &Path) {
+    pub(super) async fn enforce_leases(&mut self, error: &AgentError, dir: &Path) {
         if let AgentError::DiskFull { .. } = error {
             return disk_pressure::wait_for_space(dir).await;
         }

@@ -137,6 +137,11 @@ impl HeadClient {
         self.runner.give_back_prefetched().await;
     }
 
+    /// See [`crate::Runner::detach`].
+    pub async fn detach(&self) {
+        self.runner.detach().await;
+    }
+
     /// Waits until no attempt is running whose lease has expired.
     pub async fn wait_expired_stopped(&self) {
         if !self.lease.is_valid() {

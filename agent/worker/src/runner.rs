@@ -98,6 +98,8 @@ impl Runner {
             head_time: watch::Sender::new(None),
             disk_usage,
             usage: UsageTable::new(),
+            runners: Default::default(),
+            detached: Default::default(),
             table: Mutex::new(table),
             shim_lease: Mutex::default(),
             job_sockets: Mutex::default(),
@@ -202,6 +204,14 @@ impl Runner {
             self.recall(&self.attempts());
             tokio::time::sleep(GIVE_BACK_INTERVAL).await;
         }
+    }
+
+    /// Leaves the attempts to the next process. Must be called before tokio shuts down: calls fail
+    /// from then on, and an attempt would persist that as its outcome.
+    pub async fn detach(&self) {
+        self.shared.detached.cancel();
+        self.shared.runners.close();
+        self.shared.runners.wait().await;
     }
 
     /// Suspends or resumes attempts, or changes their time limits.
@@ -505,8 +515,8 @@ impl Shared {
     fn run(self: Arc<Self>, handle: AttemptHandle, array_files: Option<Arc<ArrayFiles>>) {
         job_sockets::listen(&self, &handle.assignment.owner);
         // The future has some KiB: boxed, so that it is moved only once.
-        tokio::spawn(Box::pin(
-            attempt::AttemptRunner::new(self, handle, array_files).run(),
-        ));
+        let run = Box::pin(attempt::AttemptRunner::new(self.clone(), handle, array_files).run());
+        self.runners
+            .spawn(self.detached.clone().run_until_cancelled_owned(run));
     }
 }

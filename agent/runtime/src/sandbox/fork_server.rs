@@ -123,7 +123,10 @@ fn kill_shims(
     let is_match = |file: fs::DirEntry| {
         let target = fs::read_link(file.path()).unwrap_or_default();
         let name = target.file_name().unwrap_or_default();
-        name.to_string_lossy().contains(".status") && matches(name, &file.path())
+        // The shim of a slot may have gone on to its next task meanwhile.
+        name.to_string_lossy().contains(".status")
+            && matches(name, &file.path())
+            && fs::read_link(file.path()).is_ok_and(|now| now == target)
     };
     let mut killed = Vec::new();
     for process in safepath::processes_by_command_line(is_own) {

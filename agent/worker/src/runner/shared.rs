@@ -9,6 +9,8 @@ use model::jobs::assignment::{AttemptEvent, AttemptRef};
 use model::unit::{Millis, Timestamp};
 use runtime::Runtime;
 use tokio::sync::{mpsc, watch};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use crate::files::attempt_dirs::AttemptDirs;
 use crate::files::disk_usage::DiskUsageTable;
@@ -37,6 +39,9 @@ pub(super) struct Shared {
     pub(super) exits: super::exit_groups::ExitGroups,
     pub(super) disk_usage: DiskUsageTable,
     pub(super) usage: UsageTable,
+    /// The tasks that run attempts, and the request that ends them.
+    pub(super) runners: TaskTracker,
+    pub(super) detached: CancellationToken,
     pub(super) table: Mutex<AttemptTable>,
     /// The tasks that serve the sockets of the jobs of each user.
     pub(super) job_sockets:
