@@ -3,10 +3,19 @@
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
+use std::sync::LazyLock;
+use std::task::ready;
 
 use agent_core::runtime_error::RuntimeError;
 use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::Semaphore;
 use tokio::task::block_in_place;
+
+/// The threads that may work in place at once. Each keeps a heap of up to 2 MiB.
+static THREADS: LazyLock<Semaphore> = LazyLock::new(|| {
+    Semaphore::new(THREADS_PER_CPU * std::thread::available_parallelism().map_or(1, usize::from))
+});
+const THREADS_PER_CPU: usize = 2;
 
 tokio::task_local! {
     static IN_PLACE: ();
@@ -19,8 +28,13 @@ pub async fn in_place<T>(steps: impl Future<Output = T>) -> T {
     if Handle::current().runtime_flavor() != RuntimeFlavor::MultiThread {
         return steps.await;
     }
-    poll_fn(|context| block_in_place(|| IN_PLACE.sync_scope((), || steps.as_mut().poll(context))))
-        .await
+    let mut permit = pin!(THREADS.acquire());
+    poll_fn(|context| {
+        let _permit = ready!(permit.as_mut().poll(context));
+        permit.set(THREADS.acquire());
+        block_in_place(|| IN_PLACE.sync_scope((), || steps.as_mut().poll(context)))
+    })
+    .await
 }
 
 /// Runs `work` on tokio's blocking pool.
