@@ -3,6 +3,7 @@
 import json
 import os
 import signal
+from contextlib import suppress
 
 import pytest
 
@@ -93,6 +94,37 @@ def test_printing_tasks_keep_their_lines_while_their_node_is_killed(site):
         restart(site, site.worker)
     site.goctl("alice", "wait", job)
     assert site.goctl("alice", "logs", job).split() == [str(index) for index in range(1, 401)]
+
+
+def test_prepared_tasks_run_once_in_their_turn_and_in_a_clean_container(site):
+    """They last long enough for the next to prepare. Some leave a socket in TIME_WAIT."""
+    script = """
+        [ $(wc -l < /proc/net/tcp) = 1 ] && [ $(wc -l < /proc/net/tcp6) = 1 ] || exit 9
+        read start rest < /proc/uptime
+        [ $((GO_TASK_ID % 25)) != 0 ] || { busybox nc -l -p 9999 -e true &
+            until busybox nc 127.0.0.1 9999 < /dev/null 2> /dev/null; do :; done; }
+        sleep 0.06
+        read end rest < /proc/uptime
+        echo $GO_TASK_ID $start $end
+    """
+    image = ["--image", IMAGE] if site.worker == "docker1" else []
+    options = [*image, *HALF, "--array=1-200", "--wrap", script]
+    job = site.goctl("alice", "submit", "-q", *options)
+    shims = site.root / site.worker / "shims/attempts"
+
+    def is_prepared():
+        with suppress(FileNotFoundError):
+            return any(file.read_bytes().endswith(b"its turn") for file in shims.glob("*.status"))
+
+    for count in 40, 100:
+        wait_until(lambda n=count: counts(site, job).get("succeeded", 0) > n, "tasks have run", 60)
+        wait_until(lambda: not image or is_prepared(), "a task waits in its sandbox", 30)
+        restart(site, site.worker)
+    site.goctl("alice", "wait", job)
+    runs = [list(map(float, line.split())) for line in site.goctl("alice", "logs", job).split("\n")]
+    assert [index for index, _, _ in runs] == list(range(1, 201))
+    assert max(sum(start <= at < end for _, start, end in runs) for _, at, _ in runs) == 2
+    wait_until(lambda: not list(shims.glob(f"{job}-*")), "no sandbox is left", 30)
 
 
 def test_node_continues_without_a_head_and_yields_to_another_job(site):

@@ -16,6 +16,8 @@ pub(crate) type Position = (AttemptRef, FencingToken, AttemptId);
 pub enum Turn {
     /// Wait for this attempt, and for those between them.
     Behind(AttemptId),
+    /// Wait for only this attempt.
+    Next(AttemptId),
     /// Start.
     Now,
     /// Be given back, unless it has started.
@@ -36,12 +38,27 @@ pub(crate) fn position(assignment: &Assignment) -> Option<Position> {
     Some((first, assignment.fencing_token, assignment.attempt))
 }
 
+impl Turn {
+    /// True while it is behind another attempt.
+    pub fn is_waiting(self) -> bool {
+        matches!(self, Turn::Behind(_) | Turn::Next(_))
+    }
+
+    /// The turn of the attempt that follows `attempt`, which has this one.
+    fn after(self, attempt: AttemptId) -> Turn {
+        match self {
+            Turn::Behind(front) | Turn::Next(front) => Turn::Behind(front),
+            Turn::Now | Turn::Recalled => Turn::Next(attempt),
+        }
+    }
+}
+
 impl Chains {
     /// Must be called in the order of the positions.
     pub(crate) fn insert(&mut self, position: Position) -> watch::Receiver<Turn> {
-        let front = self.members(position.0).next();
+        let before = self.members(position.0).take(2);
         let (sender, receiver) =
-            watch::channel(front.map_or(Turn::Now, |(front, _)| Turn::Behind(front.2)));
+            watch::channel(before.fold(Turn::Now, |turn, (member, _)| turn.after(member.2)));
         self.0.insert(position, sender);
         receiver
     }
@@ -52,7 +69,7 @@ impl Chains {
         }
     }
 
-    /// Wakes only the attempt that may start.
+    /// Wakes only the attempt that may start, and the next.
     pub(crate) fn remove(&mut self, position: &Position) {
         if self.0.remove(position).is_none() {
             return;
@@ -60,15 +77,13 @@ impl Chains {
         let mut next = Turn::Now;
         for (member, turn) in self.members(position.0) {
             turn.send_if_modified(|turn| {
-                let is_waiting = matches!(turn, Turn::Behind(_));
-                if is_waiting {
+                let moves = turn.is_waiting() && *turn != next;
+                if moves {
                     *turn = next;
                 }
-                is_waiting && next == Turn::Now
+                moves && !matches!(next, Turn::Behind(_))
             });
-            if next == Turn::Now {
-                next = Turn::Behind(member.2);
-            }
+            next = next.after(member.2);
         }
     }
 

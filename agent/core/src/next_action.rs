@@ -28,6 +28,8 @@ pub enum Action {
     MountAhead,
     /// Wait until the tasks before it in its chain have ended, or it is recalled.
     WaitForTurn,
+    /// Set up its directory and sandbox while this attempt runs. A failure has no effect.
+    PrepareStart(model::AttemptId),
     /// End a prefetched task with [`RunState::give_back`].
     GiveBack,
     /// Wait until the containers of all previous attempts of the task are removed.
@@ -81,7 +83,10 @@ pub fn next_action(
     }
     let state = match (run.turn, inspected) {
         (TurnState::Awaited, None) if run.mounts_ahead && !run.prolog => return Action::MountAhead,
-        (TurnState::Awaited, _) if stop.is_none() => return Action::WaitForTurn,
+        (TurnState::Awaited, _) if stop.is_none() => {
+            let front = run.front.filter(|_| run.may_prepare());
+            return front.map_or(Action::WaitForTurn, Action::PrepareStart);
+        }
         (_, None) => return Action::Inspect,
         (TurnState::Awaited | TurnState::Recalled, Some(None)) => return Action::GiveBack,
         (_, Some(state)) => state,

@@ -19,6 +19,10 @@ pub struct RunState {
     pub turn: TurnState,
     /// It has not tried to mount its uploads while it waits.
     pub mounts_ahead: bool,
+    /// The running task that it follows, once its start can be prepared.
+    pub front: Option<model::AttemptId>,
+    /// It has tried to prepare its start.
+    pub is_prepared: bool,
     /// The prolog is still to run.
     pub prolog: bool,
     /// The stages of its plan that are left.
@@ -93,6 +97,11 @@ impl RunState {
     /// Records the outcome, once the logs and result files are complete.
     pub fn on_finalized(&mut self, result: AttemptOutcome, stop: Option<StopCondition>) {
         self.ended = Some((result, stop));
+    }
+
+    /// True if nothing but its turn must come before its container.
+    pub fn may_prepare(&self) -> bool {
+        !self.is_prepared && !self.prolog && !self.stages.inputs
     }
 
     /// Ends a prefetched task without an attempt. Before a restart, its prolog may have run.

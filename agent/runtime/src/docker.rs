@@ -325,12 +325,35 @@ impl Runtime for DockerRuntime {
         }
     }
 
+    fn can_prepare(&self, front: model::AttemptId) -> bool {
+        self.warm.can_prepare(front)
+    }
+
+    async fn prepare(
+        &self,
+        assignment: &Assignment,
+        attempt_dir: &AttemptDir,
+        front: model::AttemptId,
+    ) {
+        self.prepare_warm_task(assignment, attempt_dir, front).await;
+    }
+
+    async fn discard(&self, attempt_dir: &AttemptDir) -> Result<(), RuntimeError> {
+        self.warm.discard_prepared(attempt_dir).await?;
+        self.warm.sandboxes.discard(attempt_dir, None).await
+    }
+
+    async fn hand_over(&self, attempt_dir: &AttemptDir) -> bool {
+        self.warm.hand_over(attempt_dir).await
+    }
+
     async fn release(&self, attempt_dir: &AttemptDir) {
         self.release_warm_task(attempt_dir).await;
     }
 
     async fn remove(&self, attempt_dir: &AttemptDir) -> Result<(), RuntimeError> {
         self.warm.on_removed(attempt_dir);
+        self.warm.discard_prepared(attempt_dir).await?;
         match self.warm.sandboxes_with(attempt_dir) {
             Some(_) => self.remove_warm_task(attempt_dir).await,
             None => self.remove_attempt(attempt_dir).await,

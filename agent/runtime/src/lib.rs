@@ -191,6 +191,31 @@ pub trait Runtime: Send + Sync {
     /// Current and peak resource usage of the attempt.
     async fn usage(&self, attempt_dir: &AttemptDir) -> Result<Usage, RuntimeError>;
 
+    /// True if [`Runtime::prepare`] would help the task that follows `front` in its chain.
+    fn can_prepare(&self, _front: model::AttemptId) -> bool {
+        false
+    }
+
+    /// Does work of [`Runtime::create`] and [`Runtime::start`] while `front` runs. The attempt does
+    /// not exist yet, and a failure has no effect. Not cancel safe.
+    async fn prepare(
+        &self,
+        _assignment: &Assignment,
+        _attempt_dir: &AttemptDir,
+        _front: model::AttemptId,
+    ) {
+    }
+
+    /// Undoes [`Runtime::prepare`] for an attempt that was never created.
+    async fn discard(&self, _attempt_dir: &AttemptDir) -> Result<(), RuntimeError> {
+        Ok(())
+    }
+
+    /// Gives the container of an exited task to the prepared one. True if that can start now.
+    async fn hand_over(&self, _attempt_dir: &AttemptDir) -> bool {
+        false
+    }
+
     /// Passes the slot of an exited task on, if it has one. Its state and usage stay until it is
     /// removed; its [`Runtime::extra_files`] do not.
     async fn release(&self, _attempt_dir: &AttemptDir) {}

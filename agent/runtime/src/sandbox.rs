@@ -7,6 +7,7 @@
 
 pub(crate) mod cgroup;
 mod fork_server;
+mod prepared;
 mod removal;
 mod slot;
 
@@ -37,6 +38,7 @@ use crate::shim::{
 use crate::usage::{CgroupPaths, UsageSamples};
 use cgroup::Cgroup;
 use fork_server::ForkServer;
+pub(crate) use prepared::Prepared;
 
 /// Timeout of calls that only use this host's kernel and disk.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -65,6 +67,8 @@ struct Created {
     cpus: tokio::sync::watch::Sender<CpuSet>,
     /// The connection to the shim of its slot, and whether that was seen to be idle.
     shim: Mutex<Option<(Connection, bool)>>,
+    /// A shim that waits for its turn, and the CPUs that its slot has.
+    waiting: Mutex<Option<(Connection, CpuSet)>>,
 }
 
 /// How to start a sandboxed attempt.
@@ -150,8 +154,18 @@ impl Sandboxes {
     pub(crate) fn create(
         &self,
         attempt_dir: &AttemptDir,
-        mut spec: SandboxSpec,
+        spec: SandboxSpec,
     ) -> Result<(), RuntimeError> {
+        let created = self.describe(attempt_dir, spec)?;
+        self.created().insert(attempt_dir.attempt_ref(), created);
+        Ok(())
+    }
+
+    fn describe(
+        &self,
+        attempt_dir: &AttemptDir,
+        mut spec: SandboxSpec,
+    ) -> Result<Arc<Created>, RuntimeError> {
         let metadata = serde_json::to_vec(&spec.info);
         spec.launch.metadata = metadata.map_err(|error| unavailable("create", &error))?;
         let oom_counter = spec.info.cgroup.oom_counter();
@@ -180,18 +194,15 @@ impl Sandboxes {
             cgroup: spec.info.cgroup.clone(),
             tmp: self.tmp_dir(attempt_dir),
         };
-        self.created().insert(
-            attempt_dir.attempt_ref(),
-            Arc::new(Created {
-                spec,
-                slot,
-                exited: OnceLock::new(),
-                is_released: AtomicBool::new(false),
-                cpus: Default::default(),
-                shim: Mutex::default(),
-            }),
-        );
-        Ok(())
+        Ok(Arc::new(Created {
+            spec,
+            slot,
+            exited: OnceLock::new(),
+            is_released: AtomicBool::new(false),
+            cpus: Default::default(),
+            shim: Mutex::default(),
+            waiting: Mutex::default(),
+        }))
     }
 
     /// Starts the attempt, unless it is running or has run.
@@ -206,6 +217,32 @@ impl Sandboxes {
             return Ok(status);
         }
         let created = self.find(attempt_dir).ok_or(RuntimeError::NotFound)?;
+        let spec = &created.spec.launch;
+        let mut connection = match created.take_waiting() {
+            Some(mut connection) => shim
+                .give_turn(&mut connection, spec)
+                .await?
+                .then_some(connection),
+            None => {
+                self.send_launch(attempt_dir, &created, &created.launch_spec())
+                    .await?
+            }
+        };
+        let (status, is_idle) = shim.wait_executed(connection.as_mut(), spec).await?;
+        created.remember(&status);
+        if created.slot.sandbox.is_some() {
+            *created.shim() = connection.map(|connection| (connection, is_idle));
+        }
+        Ok(status)
+    }
+
+    /// Gives the attempt a slot. Returns the connection to its shim, if that has got the message.
+    async fn send_launch(
+        &self,
+        attempt_dir: &AttemptDir,
+        created: &Arc<Created>,
+        launch: &LaunchSpec,
+    ) -> Result<Option<Connection>, RuntimeError> {
         let mut idle = self.slots.take(&created.slot);
         let kept = idle.as_mut().and_then(|idle| idle.shim.take());
         let (mut connection, files) = match kept.filter(|(connection, _)| connection.is_open()) {
@@ -220,7 +257,6 @@ impl Sandboxes {
             .map(OwnedFd::try_clone)
             .transpose();
         let container = container.map_err(|error| unavailable("start", &error))?;
-        let launch = created.launch_spec();
         let shared = created.clone();
         let prepare = move || {
             shared
@@ -228,14 +264,11 @@ impl Sandboxes {
                 .map(|()| files)
                 .map_err(|error| unavailable("start", &error))
         };
-        let (status, is_idle) = shim
-            .launch_after(prepare, &mut connection, &launch, attempt_dir, container)
+        let shim = self.shims.shim(attempt_dir);
+        let is_sent = shim
+            .send_launch(prepare, &mut connection, launch, attempt_dir, container)
             .await?;
-        created.remember(&status);
-        if created.slot.sandbox.is_some() {
-            *created.shim() = Some((connection, is_idle));
-        }
-        Ok(status)
+        Ok(is_sent.then_some(connection))
     }
 
     /// See [`crate::Runtime::set_cpus`].

@@ -98,7 +98,7 @@ pub(crate) fn run(
     let keep_ms = launch.keep_ms;
     let records_usage = launch.usage_interval_ms.is_some();
     let keeps_connection = launch.shared_mounts.is_some();
-    let mut attempt = match Attempt::start(launch, files, slot.as_deref_mut()) {
+    let mut attempt = match Attempt::start(launch, files, &agent, slot.as_deref_mut()) {
         Ok(attempt) => attempt,
         Err(failure) => {
             status::append(&status, &failure)?;
@@ -163,6 +163,7 @@ impl Attempt {
     fn start(
         launch: Launch,
         files: LaunchFiles,
+        mut agent: &UnixStream,
         mut slot: Option<&mut Slot<'_>>,
     ) -> Result<Attempt, Record> {
         if std::process::id() != 1 {
@@ -185,10 +186,6 @@ impl Attempt {
             slot.enter(sandbox, launch.shared_mounts, files.namespaces.as_ref())
         };
         let isolation = launch.sandbox.map(enter).transpose()?;
-        let container_stop = files
-            .namespaces
-            .as_ref()
-            .and_then(|_| ContainerStop::delay());
         let spawner = Spawner::new(launch.env, &launch.workdir, isolation, launch.image)?;
         let (mut streams, logs, master) = match launch.terminal {
             Some(terminal) => {
@@ -206,6 +203,13 @@ impl Attempt {
         let slave = slave.transpose()?;
         let output = Output::new(logs, launch.output_bytes)?;
         let status = File::from(files.status);
+        if launch.waits_for_turn {
+            agent.read_exact(&mut [0])?;
+        }
+        let container_stop = files
+            .namespaces
+            .as_ref()
+            .and_then(|_| ContainerStop::delay());
         status::append(&status, &Record::Starting)?;
         let redirect = |paths| spawner.redirect(paths, &mut streams);
         let redirection = launch.paths.map(redirect).transpose()?;

@@ -50,6 +50,9 @@ pub struct Launch {
     /// The shim goes on with the listener of its previous task, and receives none.
     #[serde(default, with = "versioned::Since::<3>")]
     pub keeps_listener: bool,
+    /// The shim sets the sandbox up, and executes the program only after one more byte.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub waits_for_turn: bool,
 }
 
 /// The parts of an image's configuration that apply to a job.

@@ -166,6 +166,7 @@ fn messages_match_the_golden_file() {
     let measured = Launch {
         usage_interval_ms: Some(20),
         keeps_listener: true,
+        waits_for_turn: true,
         ..launch()
     };
     samples.put("launch.usage_interval", &measured, &framed());
@@ -178,6 +179,7 @@ fn launch() -> Launch {
         keep_ms: None,
         usage_interval_ms: None,
         keeps_listener: false,
+        waits_for_turn: false,
         argv: vec!["bwa".into()],
         env: vec![("A".into(), "b".into())],
         workdir: "/job/cwd".into(),

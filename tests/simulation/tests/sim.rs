@@ -28,6 +28,7 @@ const COVERAGE_MARKS: &[&str] = &[
     "an epilog ran",
     "files were synced",
     "inputs were mounted ahead",
+    "a start was prepared",
     "a further signal reached an attempt",
     "the leader knew of a grace period",
     "an agent crashed between two stages",

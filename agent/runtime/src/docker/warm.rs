@@ -12,6 +12,7 @@
 mod baseline;
 mod container;
 mod hostname;
+mod next_task;
 mod pool;
 mod profile;
 mod series;
@@ -66,6 +67,7 @@ pub(super) struct WarmContainers {
 struct State {
     pool: Pool<Key, Arc<WarmContainer>>,
     in_use: BTreeMap<AttemptRef, Task>,
+    next: BTreeMap<AttemptRef, next_task::NextTask>,
     series: series::Series,
     /// The names of the containers that this process has created and not given up.
     names: HashSet<String>,
@@ -112,6 +114,10 @@ impl DockerRuntime {
         image: &Image,
     ) -> Result<Option<ContainerUse>, RuntimeError> {
         let key = key(assignment, image);
+        if self.warm.use_prepared(attempt_dir, &key).is_some() {
+            return Ok(Some(ContainerUse::Warm));
+        }
+        self.warm.discard_prepared(attempt_dir).await?;
         let follows = || {
             series::may_include(&assignment.spec)
                 && self
@@ -273,9 +279,10 @@ impl DockerRuntime {
         let mut files = match self.warm.container_of(attempt_dir) {
             Some(container) => container.writable_files.clone(),
             // They were measured before, and now belong to another task.
-            None if self
-                .launched(attempt_dir)?
-                .is_some_and(|status| status.released_with.is_some()) =>
+            None if sandboxes.has_exited_normally(attempt_dir)
+                || self
+                    .launched(attempt_dir)?
+                    .is_some_and(|status| status.released_with.is_some()) =>
             {
                 Vec::new()
             }
@@ -310,8 +317,8 @@ impl DockerRuntime {
 
     /// See [`crate::Runtime::release`].
     pub(super) async fn release_warm_task(&self, attempt_dir: &AttemptDir) {
-        if let Some(container) = self.warm.container_of(attempt_dir)
-            && self.warm.sandboxes.release(attempt_dir).await
+        if self.warm.sandboxes.release(attempt_dir).await
+            && let Some(container) = self.warm.container_of(attempt_dir)
         {
             let is_unchanged = blocking("remove", move || Ok(container.baseline.is_current()));
             self.warm
@@ -354,6 +361,7 @@ impl WarmContainers {
             state: Mutex::new(State {
                 pool: Pool::new(),
                 in_use: BTreeMap::new(),
+                next: BTreeMap::new(),
                 series: Default::default(),
                 names: HashSet::new(),
                 unsupported: HashMap::new(),

@@ -51,7 +51,7 @@ impl Sandboxes {
     }
 
     /// The attempt, if it has exited and another may have its slot.
-    fn reusable(&self, attempt_dir: &AttemptDir) -> Option<Arc<Created>> {
+    pub(super) fn reusable(&self, attempt_dir: &AttemptDir) -> Option<Arc<Created>> {
         let created = self.find(attempt_dir)?;
         let state = &created.exited.get()?.state;
         let is_intact = matches!(state, ShimState::Exited(exit) if !exit.oom_killed);

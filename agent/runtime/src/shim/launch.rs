@@ -26,6 +26,7 @@ use shim::launch::{Launch, LaunchFiles, ProcessPaths, SlurmJob, Terminal};
 use shim::request::WindowSize;
 use shim::sandbox::Mount;
 use shim::status::{self, Record};
+use tokio::io::AsyncWriteExt;
 use tokio::time::{sleep, timeout};
 
 use super::commands::mount_point;
@@ -140,6 +141,13 @@ impl LaunchSpec {
         self.etc_files.push((name, text));
     }
 
+    fn created_record(&self) -> Record {
+        Record::Created {
+            boot_id: *BOOT_ID,
+            metadata: self.metadata.clone(),
+        }
+    }
+
     /// The deadlines until the worker sets them.
     fn deadlines(&self) -> Deadlines {
         let at = self.time_limit.map(|limit| clock::boottime().plus(limit));
@@ -212,34 +220,34 @@ impl Shim {
         attempt_dir: &AttemptDir,
         namespaces: Option<OwnedFd>,
     ) -> Result<ShimStatus, RuntimeError> {
-        self.launch_after(
-            || Ok(SlotFiles::default()),
-            &mut connection,
-            spec,
-            attempt_dir,
-            namespaces,
-        )
-        .await
-        .map(|(status, _)| status)
+        let prepare = || Ok(SlotFiles::default());
+        let is_sent = self
+            .send_launch(prepare, &mut connection, spec, attempt_dir, namespaces)
+            .await?;
+        let (status, _) = self
+            .wait_executed(is_sent.then_some(&mut connection), spec)
+            .await?;
+        Ok(status)
     }
 
-    /// Like [`Shim::launch`], but first calls `prepare` on the thread that creates the files. Also
-    /// returns whether the shim waits for the next task already.
-    pub(crate) async fn launch_after(
+    /// The first half of [`Shim::launch`], which calls `prepare` on the thread that creates the
+    /// files. Returns true if the shim has got the message.
+    pub(crate) async fn send_launch(
         &self,
         prepare: impl FnOnce() -> Result<SlotFiles, RuntimeError> + Send + 'static,
         connection: &mut Connection,
         spec: &LaunchSpec,
         attempt_dir: &AttemptDir,
         namespaces: Option<OwnedFd>,
-    ) -> Result<(ShimStatus, bool), RuntimeError> {
+    ) -> Result<bool, RuntimeError> {
         let (shim, attempt_dir) = (self.clone(), attempt_dir.clone());
         let (deadlines, etc_files) = (spec.deadlines(), spec.etc_files.clone());
         let is_in_journal = spec.launch.shared_mounts.is_some() && self.shims.has_journals();
         let mut records = Vec::from_iter(is_in_journal.then(|| Record::Section(self.name.clone())));
-        records.push(Record::Created {
-            boot_id: *BOOT_ID,
-            metadata: spec.metadata.clone(),
+        records.push(if spec.launch.waits_for_turn {
+            Record::SetupFailed("it has not had its turn".into())
+        } else {
+            spec.created_record()
         });
         let files = blocking("start", move || {
             shim.create_files(&attempt_dir, deadlines, &records, &etc_files, prepare()?)
@@ -253,43 +261,74 @@ impl Shim {
                 .run(blocking("start", move || shims.sync()))
                 .await?;
         }
-        let launch = async {
-            let mut is_idle = false;
-            if let Some(files) = files {
-                let files = LaunchFiles {
-                    namespaces,
-                    ..files
-                };
-                let records_usage = self.shims.0.records_usage.load(Ordering::Relaxed);
-                let launch = Launch {
-                    usage_interval_ms: spec.launch.usage_interval_ms.filter(|_| records_usage),
-                    keeps_listener: files.listener.is_none(),
-                    ..spec.launch.clone()
-                };
-                let message = (shim::VERSION, launch);
-                // If this fails, the status shows that the shim has not started the program.
-                let sent = connection.send(&message, &files.into_vec()).await;
-                if sent.is_ok() {
-                    let limit = spec.launch.shared_mounts.map_or(EXEC_TIMEOUT, |_| {
-                        if spec.is_in_series {
-                            START_WAIT
-                        } else {
-                            EXIT_WAIT
-                        }
-                    });
-                    is_idle = timeout(limit, connection.wait_idle()).await == Ok(true);
-                }
-            }
+        let Some(files) = files else {
+            return Ok(false);
+        };
+        let records_usage = self.shims.0.records_usage.load(Ordering::Relaxed);
+        let launch = Launch {
+            usage_interval_ms: spec.launch.usage_interval_ms.filter(|_| records_usage),
+            keeps_listener: files.listener.is_none(),
+            ..spec.launch.clone()
+        };
+        let files = LaunchFiles {
+            namespaces,
+            ..files
+        }
+        .into_vec();
+        // If this fails, the status shows that the shim has not started the program.
+        let sent = timeout(
+            EXEC_TIMEOUT,
+            connection.send(&(shim::VERSION, launch), &files),
+        )
+        .await;
+        Ok(sent.map_err(|_| exec_timed_out())?.is_ok())
+    }
+
+    /// Lets a shim with [`Launch::waits_for_turn`] go on. Only now does the attempt count as
+    /// launched. Returns true if the shim has got the message.
+    pub(crate) async fn give_turn(
+        &self,
+        connection: &mut Connection,
+        spec: &LaunchSpec,
+    ) -> Result<bool, RuntimeError> {
+        let path = self.path(STATUS);
+        let record = || {
+            spec.deadlines()
+                .write(&File::options().write(true).open(&path)?)?;
+            status::append(
+                &File::options().append(true).open(&path)?,
+                &spec.created_record(),
+            )
+        };
+        record().map_err(|error| io_error(&path, error))?;
+        Ok(connection.0.write_all(&[0]).await.is_ok())
+    }
+
+    /// The second half of [`Shim::launch`], with the connection if the message was sent. Also
+    /// returns whether the shim waits for the next task already.
+    pub(crate) async fn wait_executed(
+        &self,
+        connection: Option<&mut Connection>,
+        spec: &LaunchSpec,
+    ) -> Result<(ShimStatus, bool), RuntimeError> {
+        let limit = match spec.launch.shared_mounts {
+            None => EXEC_TIMEOUT,
+            Some(_) if spec.is_in_series => START_WAIT,
+            Some(_) => EXIT_WAIT,
+        };
+        let executed = async {
+            let is_idle = match connection {
+                Some(connection) => timeout(limit, connection.wait_idle()).await == Ok(true),
+                None => false,
+            };
             Ok((
                 self.wait_started().await?.ok_or(RuntimeError::NotFound)?,
                 is_idle,
             ))
         };
-        let timed_out = RuntimeError::TimedOut {
-            call: "execute the program",
-            seconds: EXEC_TIMEOUT.as_secs(),
-        };
-        timeout(EXEC_TIMEOUT, launch).await.or(Err(timed_out))?
+        timeout(EXEC_TIMEOUT, executed)
+            .await
+            .map_err(|_| exec_timed_out())?
     }
 
     /// Like [`Shim::launched`], but first waits up to [`EXEC_TIMEOUT`] for a start in progress.
@@ -384,6 +423,13 @@ impl Shim {
         let listener = UnixListener::bind(&path)?;
         listener.set_nonblocking(true)?;
         Ok(listener)
+    }
+}
+
+fn exec_timed_out() -> RuntimeError {
+    RuntimeError::TimedOut {
+        call: "execute the program",
+        seconds: EXEC_TIMEOUT.as_secs(),
     }
 }
 

@@ -83,6 +83,8 @@ pub(super) struct AttemptRunner {
     exit: end::ExitDetails,
     /// Set once the inputs are fetched.
     inputs: Option<staging::FetchedInputs>,
+    /// Its directory was created before its turn.
+    has_dirs: bool,
     /// The secrets are mounted for the runtime.
     secrets_mounted: bool,
     usage: Usage,
@@ -150,6 +152,7 @@ impl AttemptRunner {
             run,
             exit: Default::default(),
             inputs: None,
+            has_dirs: false,
             secrets_mounted: false,
             usage: Usage::default(),
             start_since_boot: None,
@@ -226,6 +229,7 @@ impl AttemptRunner {
             }
             Action::MountAhead => Box::pin(self.mount_ahead()).await,
             Action::WaitForTurn => self.wait_for_turn().await,
+            Action::PrepareStart(front) => Box::pin(self.prepare_start(front)).await,
             Action::GiveBack => self.run.give_back(),
             Action::WaitForPrevious => self.wait_for_previous().await,
             Action::Prolog => Box::pin(self.run_prolog()).await?,
@@ -348,7 +352,7 @@ impl AttemptRunner {
         let (attempt_dir, assignment) = (self.attempt_dir.clone(), self.step_assignment());
         let interruption = self.wait_interruption();
         let must_be_closed = assignment.spec.run_as_root && self.is_between_steps();
-        let has_dirs = self.inputs.is_some() && !self.is_between_steps();
+        let has_dirs = self.has_dirs || self.inputs.is_some() && !self.is_between_steps();
         let result = tokio::select! {
             result = async {
                 if let Some(reason) = self.assignment.invalid_reason() {

@@ -77,6 +77,21 @@ impl<K: Clone + Eq + Hash, C> Pool<K, C> {
         Acquired::Start
     }
 
+    /// Takes a certain idle container. Use it, then call [`Pool::release`].
+    pub(super) fn acquire_if(
+        &mut self,
+        key: &K,
+        is_wanted: impl Fn(&C) -> bool,
+    ) -> Option<Pooled<C>> {
+        let group = self.groups.get_mut(key)?;
+        let index = group
+            .idle
+            .iter()
+            .position(|(pooled, _)| is_wanted(&pooled.container))?;
+        group.busy += 1;
+        Some(group.idle.remove(index).0)
+    }
+
     /// True if none is idle, and at least `count` are in use or being started.
     pub(super) fn are_all_taken(&self, key: &K, count: u64) -> bool {
         self.groups.get(key).is_some_and(|group| {

@@ -15,7 +15,6 @@ use model::jobs::assignment::{AttemptEvent, ExitReport, StopCause};
 use model::jobs::attempt::Outcome;
 use runtime::attempt_meta::AttemptMeta;
 use runtime::blocking;
-use tokio::task::spawn_blocking;
 
 use super::AttemptRunner;
 use super::limits::exceeded_limit;
@@ -45,6 +44,10 @@ impl AttemptRunner {
         // Taken first, because the steps below may take long.
         let at = result.exited_at.unwrap_or_else(clock::now);
         self.exit.at = Some(at);
+        if self.is_done_with_slot(&result) && self.shared.runtime.hand_over(&self.attempt_dir).await
+        {
+            self.pass_on_resources(true);
+        }
         self.restore_directory(&mut result).await;
         let steps = Box::pin(self.step_results(&mut result)).await;
         self.include_earlier_steps(&mut result);
@@ -94,10 +97,14 @@ impl AttemptRunner {
         Ok(())
     }
 
-    /// Lets the next task of its chain have its slot, unless more must happen in it.
-    async fn pass_on_slot(&self, result: &AttemptOutcome) {
+    fn is_done_with_slot(&self, result: &AttemptOutcome) -> bool {
         let has_exited = matches!(result.outcome, Outcome::Succeeded | Outcome::Failed);
-        if has_exited && !self.has_later_stages() && self.assignment.spec.main_step() == 0 {
+        has_exited && !self.has_later_stages() && self.assignment.spec.main_step() == 0
+    }
+
+    /// Lets a later task of its chain have its slot, unless more must happen in it.
+    async fn pass_on_slot(&self, result: &AttemptOutcome) {
+        if self.is_done_with_slot(result) {
             self.shared.runtime.release(&self.attempt_dir).await;
             self.pass_on_resources(true);
         }
@@ -342,20 +349,9 @@ impl AttemptRunner {
             self.unmount_volumes().await;
         }
         self.shared.table().mark_removed(self.attempt_ref.attempt);
-        if has_directory && is_given_back && !self.assignment.spec.attachments().files.is_empty() {
-            let (storage, dir) = (
-                self.shared.options.storage.clone(),
-                self.attempt_dir.clone(),
-            );
-            // What remains expires.
-            let _ = spawn_blocking(move || {
-                storage
-                    .layers
-                    .linked(&dir.dir)
-                    .and_then(|_| storage.remove(dir.attempt))
-            })
-            .await;
-        } else if has_directory && self.recorded_bytes.is_none() && !is_given_back {
+        if is_given_back {
+            self.discard_preparations().await;
+        } else if has_directory && self.recorded_bytes.is_none() {
             self.measure().await;
         }
         // The measurement includes the inputs.

@@ -54,6 +54,7 @@ impl World {
             Action::Inspect => anyhow::bail!("{attempt} is inspected twice"),
             Action::WaitForTurn
             | Action::MountAhead
+            | Action::PrepareStart(_)
             | Action::GiveBack
             | Action::Prolog
             | Action::FetchInputs

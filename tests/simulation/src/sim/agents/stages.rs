@@ -69,6 +69,14 @@ impl World {
                 run.state.stages.inputs = fails;
                 "inputs were mounted ahead"
             }
+            Action::PrepareStart(_) => {
+                ensure!(
+                    !self.users.has_hooks,
+                    "prolog: {attempt} gets its sandbox before it"
+                );
+                run.state.is_prepared = true;
+                "a start was prepared"
+            }
             Action::GiveBack => {
                 run.state.give_back();
                 "a prefetched task was given back"
@@ -235,10 +243,13 @@ impl AttemptRunner {
             .map_or(Turn::Now, |turn| *turn.borrow());
         self.turn.take_if(|(before, _)| *before != turn);
         let (_, since) = *self.turn.get_or_insert((turn, now));
+        if let Turn::Next(front) = turn {
+            self.state.front = Some(front);
+        }
         self.state.turn = match turn {
             Turn::Now => TurnState::Taken,
-            Turn::Behind(_) if now < since + STALL_TIMEOUT => TurnState::Awaited,
-            Turn::Behind(_) | Turn::Recalled => TurnState::Recalled,
+            Turn::Behind(_) | Turn::Next(_) if now < since + STALL_TIMEOUT => TurnState::Awaited,
+            Turn::Behind(_) | Turn::Next(_) | Turn::Recalled => TurnState::Recalled,
         };
         self.state.turn
     }
