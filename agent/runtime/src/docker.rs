@@ -356,7 +356,11 @@ impl Runtime for DockerRuntime {
         self.warm.discard_prepared(attempt_dir).await?;
         match self.warm.sandboxes_with(attempt_dir) {
             Some(_) => self.remove_warm_task(attempt_dir).await,
-            None => self.remove_attempt(attempt_dir).await,
+            None => {
+                self.remove_attempt(attempt_dir).await?;
+                // It may have been prepared before a reboot.
+                self.warm.sandboxes.discard(attempt_dir, None).await
+            }
         }
     }
 

@@ -46,7 +46,7 @@ use model::sessions::PortBinding;
 use usage::CgroupPaths;
 
 pub use atomic_file::write_atomically;
-pub use blocking::{blocking, in_place};
+pub use blocking::{blocking, in_place, on_blocking_threads};
 pub use credentials::CredentialProvider;
 pub use environment::DEFAULT_PATH;
 pub use image_source::{ImageContent, ImageSource};

@@ -98,8 +98,11 @@ pub(crate) fn run(
     let keep_ms = launch.keep_ms;
     let records_usage = launch.usage_interval_ms.is_some();
     let keeps_connection = launch.shared_mounts.is_some();
-    let mut attempt = match Attempt::start(launch, files, &agent, slot.as_deref_mut()) {
+    let mut turn = launch.waits_for_turn.then_some(&agent);
+    let mut attempt = match Attempt::start(launch, files, &mut turn, slot.as_deref_mut()) {
         Ok(attempt) => attempt,
+        // The running task may be the cause. In its turn, it is set up again.
+        Err(_) if turn.is_some() => return Ok((FAILED, None)),
         Err(failure) => {
             status::append(&status, &failure)?;
             return Ok(match failure {
@@ -159,11 +162,12 @@ pub(crate) fn run(
 }
 
 impl Attempt {
-    /// Returns the record of the failure if the program was not started.
+    /// Returns the record of the failure if the program was not started. `turn` is the connection
+    /// on which it waits for its turn, until that has come.
     fn start(
         launch: Launch,
         files: LaunchFiles,
-        mut agent: &UnixStream,
+        turn: &mut Option<&UnixStream>,
         mut slot: Option<&mut Slot<'_>>,
     ) -> Result<Attempt, Record> {
         if std::process::id() != 1 {
@@ -203,8 +207,9 @@ impl Attempt {
         let slave = slave.transpose()?;
         let output = Output::new(logs, launch.output_bytes)?;
         let status = File::from(files.status);
-        if launch.waits_for_turn {
+        if let Some(agent) = turn {
             agent.read_exact(&mut [0])?;
+            *turn = None;
         }
         let container_stop = files
             .namespaces

@@ -52,7 +52,8 @@ pub enum Record {
     Kept(#[serde(with = "versioned::VariantSince::<2>")] u8),
     /// Begins the section of the attempt with this name in a journal.
     Section(#[serde(with = "versioned::VariantSince::<3>")] String),
-    /// `goagent` has passed the slot on, whose cgroup had counted this usage.
+    /// `goagent` has passed the slot on, whose cgroup had counted this usage. Without one, it has
+    /// passed on only the container.
     Released(#[serde(with = "versioned::VariantSince::<3>")] Vec<u8>),
 }
 

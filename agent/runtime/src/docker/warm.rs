@@ -279,10 +279,9 @@ impl DockerRuntime {
         let mut files = match self.warm.container_of(attempt_dir) {
             Some(container) => container.writable_files.clone(),
             // They were measured before, and now belong to another task.
-            None if sandboxes.has_exited_normally(attempt_dir)
-                || self
-                    .launched(attempt_dir)?
-                    .is_some_and(|status| status.released_with.is_some()) =>
+            None if self
+                .launched(attempt_dir)?
+                .is_some_and(|status| status.has_left_container) =>
             {
                 Vec::new()
             }

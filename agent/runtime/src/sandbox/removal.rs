@@ -10,7 +10,7 @@ use model::jobs::attempt::Usage;
 
 use super::{Created, Sandboxes, TMP, unavailable, with_timeout};
 use crate::blocking;
-use crate::shim::{ShimState, io_error};
+use crate::shim::{ShimState, ignore_missing, io_error};
 
 impl Sandboxes {
     /// See [`crate::Runtime::release`]. Its usage must have been read after its exit. False if
@@ -73,7 +73,7 @@ impl Sandboxes {
             Some(created) => created.idle_shim().await,
             None => None,
         };
-        blocking("remove", move || {
+        let full_tmp = blocking("remove", move || {
             let failed = |error| unavailable("remove", &error);
             let with_journal = usage
                 .map_or(Ok(false), |usage| shim.record_released(&usage))
@@ -91,20 +91,21 @@ impl Sandboxes {
             if !is_passed_on {
                 info.map_or(Ok(()), |info| info.cgroup.delete())
                     .map_err(failed)?;
-                let tmp = shim.path(TMP);
-                if fs::remove_dir(&tmp).is_err() {
-                    // The job's directories may be nested deeply.
-                    let removed = safepath::remove_all(&tmp).map_err(std::io::Error::other);
-                    removed.map_err(|error| io_error(&tmp, error))?;
-                }
             }
-            if usage.is_some() {
-                Ok(())
-            } else {
-                shim.remove()
-            }
-        })
-        .await
+            let tmp = shim.path(TMP);
+            Ok((!is_passed_on && ignore_missing(fs::remove_dir(&tmp)).is_err()).then_some(tmp))
+        });
+        if let Some(tmp) = full_tmp.await? {
+            // Never in place: the job's directories may be large, and nested deeply.
+            let remove = move || {
+                safepath::remove_all(&tmp)
+                    .map_err(|error| io_error(&tmp, std::io::Error::other(error)))
+            };
+            tokio::task::spawn_blocking(remove)
+                .await
+                .map_err(|error| unavailable("remove", &error))??;
+        }
+        usage.map_or_else(|| self.shims.shim(attempt_dir).remove(), |_| Ok(()))
     }
 }
 

@@ -33,6 +33,12 @@ impl Shim {
         Ok(file.metadata()?.len() < JOURNAL_BYTES_MAX)
     }
 
+    /// Records that what its container has from now on is not of this attempt.
+    pub(crate) fn record_left_container(&self) -> io::Result<()> {
+        let file = File::options().append(true).open(self.path(STATUS))?;
+        status::append(&file, &Record::Released(Vec::new()))
+    }
+
     /// Takes the files from an attempt whose shim is idle.
     pub(crate) fn pass_on(
         &self,

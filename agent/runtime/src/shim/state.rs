@@ -39,6 +39,8 @@ pub struct ShimStatus {
     pub is_in_journal: bool,
     /// See [`Record::Released`].
     pub released_with: Option<Usage>,
+    /// Another task may have its container.
+    pub has_left_container: bool,
 }
 
 /// The state of a launched attempt.
@@ -161,6 +163,7 @@ impl ShimStatus {
             was_terminated: false,
             kept_with: None,
             released_with: None,
+            has_left_container: false,
             is_in_journal: false,
         };
         for record in records {
@@ -189,7 +192,9 @@ impl ShimStatus {
                     status.state
                 }
                 Record::Released(usage) => {
-                    status.released_with = Some(serde_json::from_slice(&usage).unwrap_or_default());
+                    status.has_left_container = true;
+                    status.released_with = (!usage.is_empty())
+                        .then(|| serde_json::from_slice(&usage).unwrap_or_default());
                     status.state
                 }
                 Record::Kept(code) => {

@@ -197,7 +197,7 @@ impl AttemptRunner {
     }
 
     /// True for the actions of a short task that need no other machine.
-    fn is_local(&self, action: &Action) -> bool {
+    pub(super) fn is_local(&self, action: &Action) -> bool {
         matches!(action, Action::Create | Action::Start | Action::Finalize(_))
             && self.assignment.chain().is_some()
             && self.assignment.mounts.is_empty()

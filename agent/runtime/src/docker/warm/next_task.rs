@@ -83,10 +83,14 @@ impl WarmContainers {
             .next
             .values()
             .any(|next| next.front == attempt_dir.attempt);
+        let shim = self.sandboxes.shims().shim(attempt_dir);
         if is_followed
             && self.sandboxes.has_exited_normally(attempt_dir)
             && let Some(container) = self.container_of(attempt_dir)
-            && let Ok(true) = blocking("remove", move || Ok(container.baseline.is_current())).await
+            && let Ok(true) = blocking("remove", move || {
+                Ok(container.baseline.is_current() && shim.record_left_container().is_ok())
+            })
+            .await
         {
             self.release(attempt_dir, true);
             return true;

@@ -25,6 +25,9 @@ use crate::state_db::StateDbError;
 /// Tries to change the owner of a job directory.
 const CHOWN_TRIES: u32 = 3;
 
+/// How long a task that has exited leaves its CPU to the start of the prepared one.
+const NEXT_START_TIME: Duration = Duration::from_millis(4);
+
 /// Logs up to this size are kept with the record of a task.
 const RECORDED_LOG_BYTES_MAX: u64 = 4 << 10;
 
@@ -47,6 +50,7 @@ impl AttemptRunner {
         if self.is_done_with_slot(&result) && self.shared.runtime.hand_over(&self.attempt_dir).await
         {
             self.pass_on_resources(true);
+            tokio::time::sleep(NEXT_START_TIME).await;
         }
         self.restore_directory(&mut result).await;
         let steps = Box::pin(self.step_results(&mut result)).await;
