@@ -20,7 +20,7 @@ const NODE_TASKS_MAX: usize = 1_024;
 /// With more classes, looking for jobs that compete would slow every pass down.
 const CLASSES_MAX: usize = 64;
 /// Tasks are prefetched after this many short tasks of their array in a row.
-const SHORT_RUN_MIN: u8 = 8;
+const SHORT_RUN_MIN: u8 = 4;
 /// Shorter chains would need a plan for each task.
 const CHAIN_TASKS_MIN: usize = 4;
 
@@ -31,12 +31,17 @@ pub fn plan(state: &State, now: Timestamp) -> Vec<Prefetch> {
         let Some(array) = job.array.as_ref().filter(|_| has_short_tasks(job)) else {
             continue;
         };
-        // Towards the end, each task goes to the first node that is free.
-        let share = array.eligible.len() / u64::from(job.placed_count.max(1));
-        let share = usize::try_from(share)
-            .unwrap_or(usize::MAX)
-            .min(CHAIN_TASKS_MAX);
+        // Towards the end, each task goes to the first resources that are free, also those of
+        // another array.
         for (node, mut tasks) in placed_tasks(job, now) {
+            let ending = state
+                .tasks_on(node)
+                .filter(|(other, _)| other.id != job.id && has_short_tasks(other));
+            let share =
+                array.eligible.len() / (u64::from(job.placed_count.max(1)) + ending.count() as u64);
+            let share = usize::try_from(share)
+                .unwrap_or(usize::MAX)
+                .min(CHAIN_TASKS_MAX);
             let length = share.min(NODE_TASKS_MAX / tasks.len());
             if length < CHAIN_TASKS_MIN || !may_continue(state, job, node, now) {
                 continue;
