@@ -56,6 +56,8 @@ pub(crate) struct Admission {
     nodes: Mutex<HashMap<NodeId, Pool>>,
     /// Requests that read from many nodes at once.
     pub(crate) task_reads: Pool,
+    /// The same for jobs that take results, which must not lock their users out.
+    pub(crate) result_reads: Pool,
     /// Commands with many jobs. The leader limits their total.
     bulk_commands: Pool,
     pub(crate) command_rate: CommandRate,
@@ -138,6 +140,11 @@ impl Default for Admission {
             )
             .with_active(limits::EVENT_READS_ACTIVE_PER_USER_MAX),
             nodes: Mutex::default(),
+            result_reads: Pool::new(
+                "results for jobs",
+                limits::TASK_READS_MAX,
+                limits::TASK_READS_PER_USER_MAX,
+            ),
             task_reads: Pool::new(
                 "reads of many tasks",
                 limits::TASK_READS_MAX,

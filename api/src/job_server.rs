@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use axum::Router;
 use axum::extract::{ConnectInfo, Request};
+use futures_util::FutureExt;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -14,13 +15,19 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tower::ServiceExt;
 
+use crate::files::result_archive::ResultRequest;
 use crate::limits::{HEADER_BUFFER_BYTES, REQUEST_HEADER_TIMEOUT};
 use crate::service::Service;
 use crate::service::caller::{Caller, RequestInfo};
 use crate::service::error::Error;
 
 /// A connection of a job. Its sender limits their number.
-pub type JobConnection = (DuplexStream, JobPeer);
+pub enum JobConnection {
+    /// To the REST API.
+    Api(DuplexStream, JobPeer),
+    /// For the results that it takes.
+    Results(ResultRequest),
+}
 
 /// The client of such a connection. Requests have it as an extension.
 #[derive(Clone, Copy, Debug)]
@@ -32,10 +39,21 @@ pub struct JobPeer {
 }
 
 /// Serves until it is dropped. With HTTP/1 only, a connection has one request at a time.
-pub(crate) async fn serve(mut connections: mpsc::Receiver<JobConnection>, routes: Router) {
+pub(crate) async fn serve(
+    mut connections: mpsc::Receiver<JobConnection>,
+    routes: Router,
+    service: &Service,
+) {
     let mut open = JoinSet::new();
-    while let Some((stream, peer)) = connections.recv().await {
+    while let Some(connection) = connections.recv().await {
         while open.try_join_next().is_some() {}
+        let (stream, peer) = match connection {
+            JobConnection::Api(stream, peer) => (stream, peer),
+            JobConnection::Results(request) => {
+                open.spawn(request.serve(service.clone()).map(Ok));
+                continue;
+            }
+        };
         let routes = routes.clone();
         let service = service_fn(move |mut request: Request<_>| {
             request.extensions_mut().insert(ConnectInfo(peer.address));

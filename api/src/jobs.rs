@@ -5,6 +5,7 @@ pub(crate) mod control;
 pub(crate) mod counts;
 pub(crate) mod diagnosis;
 pub(crate) mod images;
+mod lineage;
 pub(crate) mod list;
 pub(crate) mod overview;
 pub(crate) mod pagination;

@@ -83,7 +83,7 @@ pub async fn serve(
     let mut serving = pin!(server.serve(routes));
     tokio::select! {
         ended = &mut serving => return Ok(ended?),
-        () = job_server::serve(jobs, api) => {}
+        () = job_server::serve(jobs, api, &service) => {}
         () = log_unauthenticated(&app.unauthenticated) => {}
         () = service.flush_audit_periodically() => {}
         () = schedules::runner::run_periodically(&service) => {}

@@ -1,5 +1,5 @@
 //! Serves the calls of nodes: the connections of jobs to the API and to their other ranks, the
-//! common start of a gang, and drains after a failed hook (ADR 48).
+//! common start of a gang, results as inputs, and drains after a failed hook (ADR 48).
 
 mod relay;
 
@@ -9,12 +9,14 @@ use std::time::Duration;
 use agent_core::barrier::Barriers;
 use agent_core::limit::{ConcurrencyLimit, Permit};
 use api::{JobConnection, JobPeer};
+use bytes::Bytes;
 use model::command::DrainNode;
+use model::files::lineage::ResultPart;
 use model::jobs::Job;
 use model::jobs::assignment::AttemptRef;
 use model::store::ReplicatedStore;
 use model::text::truncated;
-use model::{Command, NodeId, State};
+use model::{Command, JobId, NodeId, State};
 use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -34,6 +36,8 @@ const API_CONNECTIONS_PER_USER_MAX: usize = 256;
 const STEPS_MAX: usize = 2_048;
 /// Enough for one step on the largest gang.
 const STEPS_PER_USER_MAX: usize = 1_024;
+/// Job ids in one frame.
+const LISTED_JOBS_MAX: usize = 256;
 /// Timeout for receiving a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long one call waits for the other ranks.
@@ -58,6 +62,8 @@ enum Target {
     Nothing,
     Api(DuplexStream, Permit),
     Step(Box<Stream>, Permit),
+    Results(mpsc::Receiver<ResultPart<Bytes>>),
+    Jobs(Vec<JobId>),
 }
 
 impl Calls {
@@ -117,6 +123,10 @@ impl Calls {
                 Box::pin(self.connect_step(node, attempt, rank)).await
             }
             CallRequest::Barrier(attempt) => self.wait_for_gang(node, attempt).await,
+            CallRequest::Results(attempt, position) => {
+                self.request_results(node, attempt, position)
+            }
+            CallRequest::NeededResults => self.needed_results(),
             CallRequest::Drain(reason) => self.drain(node, reason).await,
         };
         let response = target.as_ref().map(|_| ()).map_err(Clone::clone);
@@ -124,6 +134,13 @@ impl Calls {
         match target {
             Ok(Target::Api(server, _permit)) => relay::to_api(stream, server).await,
             Ok(Target::Step(rank, _permit)) => relay::to_rank(stream, *rank).await,
+            Ok(Target::Results(parts)) => relay::results(stream, parts).await,
+            Ok(Target::Jobs(jobs)) => {
+                for list in jobs.chunks(LISTED_JOBS_MAX).chain([&[][..]]) {
+                    stream.sender.send(&list).await.ok()?;
+                }
+                stream.sender.finish().ok()?;
+            }
             Ok(Target::Nothing) | Err(_) => stream.sender.finish().ok()?,
         }
         Some(())
@@ -146,9 +163,35 @@ impl Calls {
             .map_err(CallError::Unavailable)?;
         let (client, server) = tokio::io::duplex(CHUNK_BYTES_MAX);
         self.api
-            .try_send((server, peer))
+            .try_send(JobConnection::Api(server, peer))
             .map_err(CallError::unavailable)?;
         Ok(Target::Api(client, permit))
+    }
+
+    fn request_results(
+        &self,
+        node: NodeId,
+        attempt: AttemptRef,
+        position: u32,
+    ) -> Result<Target, CallError> {
+        job_on(&self.raft.read(), node, attempt)?;
+        let (parts, response) = mpsc::channel(1);
+        let request = api::ResultRequest {
+            attempt,
+            position: position as usize,
+            parts,
+        };
+        self.api
+            .try_send(JobConnection::Results(request))
+            .map_err(CallError::unavailable)?;
+        Ok(Target::Results(response))
+    }
+
+    fn needed_results(&self) -> Result<Target, CallError> {
+        self.raft
+            .leader()
+            .ok_or_else(|| CallError::unavailable("the cluster has no leader"))?;
+        Ok(Target::Jobs(self.raft.read().needed_results().collect()))
     }
 
     async fn connect_step(

@@ -91,7 +91,17 @@ impl Retention {
         while let Some(runner) = runner.upgrade() {
             runner.gc_images().await;
             let [max_age, min_age] = self.ages(runner.time_of_head());
-            let is_due = self.trusted.time().0.abs_diff(last_gc.0) >= GC_INTERVAL.0;
+            let mut is_due = self.trusted.time().0.abs_diff(last_gc.0) >= GC_INTERVAL.0;
+            let reader = runner.clone();
+            if is_due
+                || matches!(
+                    spawn_blocking(move || reader.is_low_on_space()).await,
+                    Ok(true)
+                )
+            {
+                // A full disk cannot wait for a head, so it uses the last response.
+                is_due &= runner.update_needed_results().await;
+            }
             if is_due {
                 last_gc = self.trusted.time();
             }

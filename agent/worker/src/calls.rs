@@ -1,12 +1,13 @@
 //! Client for [`CallRequest`]s. Any connected head may respond.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::select_ok;
-use model::NodeId;
 use model::jobs::assignment::AttemptRef;
+use model::{JobId, NodeId};
 use tokio::time::{Instant, sleep, timeout};
 use transport::message::{CallError, CallRequest};
 use transport::{ConnectionPool, Endpoint, Protocol, Stream, TransportError};
@@ -84,6 +85,22 @@ impl CallClient {
                 return;
             }
             sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// The jobs whose results other jobs still need; `None` if no head responds.
+    pub(crate) async fn needed_results(&self) -> Option<BTreeSet<JobId>> {
+        let mut stream = self.call(&CallRequest::NeededResults, 0).await.ok()?;
+        let mut jobs = BTreeSet::new();
+        loop {
+            let list: Vec<JobId> = timeout(RESPONSE_TIMEOUT, stream.receiver.receive())
+                .await
+                .ok()?
+                .ok()??;
+            if list.is_empty() {
+                return Some(jobs);
+            }
+            jobs.extend(list);
         }
     }
 

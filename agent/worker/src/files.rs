@@ -12,6 +12,7 @@ pub(crate) mod disk_limit;
 pub(crate) mod disk_usage;
 mod durability;
 mod extra_files;
+pub(crate) mod given;
 pub(crate) mod layers;
 mod measured_usage;
 pub(crate) mod results;

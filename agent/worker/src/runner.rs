@@ -22,6 +22,7 @@ use agent_core::clock;
 use agent_core::lease_deadline::LeaseDeadline;
 use agent_core::progress::{AttemptProgress, PersistedAttempt};
 use agent_core::session_state::SessionState;
+use futures_util::FutureExt;
 use model::AttemptId;
 use model::files::disk_usage::{DiskUsage, RemainingQuota};
 use model::jobs::assignment::{Assignment, AttemptRef, StatusUpdate, StopRequest};
@@ -45,6 +46,8 @@ pub use shared::RunnerOptions;
 /// How long a stopping node waits until the leader has taken its prefetched tasks back.
 const GIVE_BACK_TIMEOUT: Duration = Duration::from_secs(2);
 const GIVE_BACK_INTERVAL: Duration = Duration::from_millis(10);
+/// How long a clean-up waits for the first session with a head.
+const FIRST_SESSION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs the attempts of one node.
 pub struct Runner {
@@ -95,6 +98,7 @@ impl Runner {
             has_overlays: Default::default(),
             lacks_overlays: Default::default(),
             exits: Default::default(),
+            needed_results: Default::default(),
             head_time: watch::Sender::new(None),
             disk_usage,
             usage: UsageTable::new(),
@@ -466,11 +470,45 @@ impl Runner {
         move |name: &str| names.contains(name)
     }
 
+    /// Like [`Runner::is_active_name`], and for the jobs whose results other jobs still need.
+    fn is_needed_name(&self) -> impl Fn(&str) -> bool + use<> {
+        let (is_active, needed) = (
+            self.is_active_name(),
+            self.shared.needed_results.borrow().clone(),
+        );
+        let job_of = |name: &str| name.split('-').next()?.parse::<model::JobId>().ok();
+        move |name: &str| is_active(name) || job_of(name).is_some_and(|job| needed.contains(&job))
+    }
+
+    /// True if [`Runner::free_space`] would remove directories. Blocks.
+    pub fn is_low_on_space(&self) -> bool {
+        self.shared.options.storage.is_low_on_space()
+    }
+
+    /// Asks a head which results must stay. Returns false if that is not known.
+    pub async fn update_needed_results(&self) -> bool {
+        let Some(calls) = &self.shared.options.calls else {
+            return true;
+        };
+        let deadline = tokio::time::Instant::now() + FIRST_SESSION_TIMEOUT;
+        let version = || self.shared.cluster_version.load(Ordering::Relaxed);
+        while version() == 0 && tokio::time::Instant::now() < deadline {
+            tokio::time::sleep(FIRST_SESSION_TIMEOUT / 50).await;
+        }
+        if version() < 3 {
+            return version() > 0;
+        }
+        let needed = calls.needed_results().await;
+        needed
+            .map(|jobs| self.shared.needed_results.send_replace(jobs))
+            .is_some()
+    }
+
     /// Removes the oldest directories of finished attempts, but none younger than `age`, until the
     /// minimum is free. Triggers a health check if that is not enough. Blocks.
     pub fn free_space(&self, age: Duration) {
         let storage = &self.shared.options.storage;
-        let removed = storage.gc_to_min_free(age, self.is_active_name());
+        let removed = storage.gc_to_min_free(age, self.is_needed_name());
         if removed > 0 {
             tracing::warn!(
                 removed,
@@ -501,7 +539,7 @@ impl Runner {
 
     /// Removes directories of attempts that finished more than `age` ago. Blocks.
     pub fn gc(&self, age: Duration) {
-        match self.shared.options.storage.gc(age, self.is_active_name()) {
+        match self.shared.options.storage.gc(age, self.is_needed_name()) {
             Ok(0) => {}
             Ok(removed) => tracing::info!(removed, "removed old attempt directories"),
             Err(error) => tracing::warn!(%error, "cannot remove old attempt directories"),
@@ -514,9 +552,19 @@ impl Shared {
     /// Spawns the task of an attempt. It ends when the attempt is removed.
     fn run(self: Arc<Self>, handle: AttemptHandle, array_files: Option<Arc<ArrayFiles>>) {
         job_sockets::listen(&self, &handle.assignment.owner);
+        let runner = attempt::AttemptRunner::new(self.clone(), handle, array_files);
+        let is_local = runner.is_local(&agent_core::next_action::Action::Start);
         // The future has some KiB: boxed, so that it is moved only once.
-        let run = Box::pin(attempt::AttemptRunner::new(self.clone(), handle, array_files).run());
-        self.runners
-            .spawn(self.detached.clone().run_until_cancelled_owned(run));
+        let run = self
+            .detached
+            .clone()
+            .run_until_cancelled_owned(Box::pin(runner.run()))
+            .map(drop);
+        if is_local {
+            self.runners
+                .spawn(runtime::on_blocking_threads(Box::pin(run)));
+        } else {
+            self.runners.spawn(run);
+        }
     }
 }

@@ -8,6 +8,7 @@ mod failure;
 mod http;
 mod matches;
 mod outputs;
+mod results;
 mod s3;
 
 use std::collections::BTreeSet;
@@ -29,6 +30,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
 use transport::message::SecretFile;
 
+use crate::calls::CallClient;
 use crate::files::attempt_dirs::AttemptDirs;
 use crate::files::disk_usage::QuotaReservation;
 use crate::uploads::{AttemptUploads, UploadCache};
@@ -117,6 +119,7 @@ impl Transfer {
         &self,
         secrets: &[SecretFile],
         cache: Option<&Arc<UploadCache>>,
+        calls: Option<&CallClient>,
         storage: &AttemptDirs,
         layer_owner: Option<&AttemptMeta>,
         quota: &mut QuotaReservation,
@@ -149,6 +152,20 @@ impl Transfer {
                 None => uploads.unpack(&self.work()?, true, &mut options),
             };
             unpacked.map_err(about("upload"))?;
+        }
+        let attachments = self.assignment.spec.attachments();
+        let takes_results = !attachments.lineage().inputs.is_empty();
+        if takes_results {
+            self.fetch_results(
+                calls.ok_or("this node cannot fetch results")?,
+                &self.uploads(cache)?,
+                &mut options,
+            )?;
+        }
+        if takes_results || layer_owner.is_none() && !attachments.files.is_empty() {
+            storage
+                .record_given(&self.attempt_dir, &self.ids)
+                .map_err(about("inputs"))?;
         }
         let Some(staging) = &self.assignment.spec.staging else {
             return Ok(());

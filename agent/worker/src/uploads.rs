@@ -273,7 +273,8 @@ impl AttemptUploads {
         Ok(response.map_err(to_io)?.message)
     }
 
-    fn block_on<T>(&self, work: impl Future<Output = T>) -> io::Result<T> {
+    /// Waits for `work`, unless the transfer must end.
+    pub(crate) fn block_on<T>(&self, work: impl Future<Output = T>) -> io::Result<T> {
         self.cache.runtime.block_on(self.until_aborted(work))
     }
 

@@ -13,6 +13,7 @@ pub mod life;
 pub mod outcome;
 pub mod parse;
 pub mod rerun;
+pub mod result_paths;
 pub mod settings;
 pub mod sheet;
 pub mod sizing;

@@ -3,6 +3,7 @@
 pub mod rows;
 
 use api_types::files::upload::Upload;
+use api_types::jobs::lineage::SubmitQuery;
 use api_types::jobs::request::JobRequest;
 use api_types::jobs::{Job, JobRef, JobState};
 
@@ -98,6 +99,18 @@ pub fn request(job: &Job, selection: &Selection) -> Result<JobRequest, Refusal> 
         }
     }
     Ok(request)
+}
+
+/// Links the rerun of a job to it. One of selected tasks is a repair, and so is that of a repair.
+pub fn link(job: &Job, selection: &Selection) -> SubmitQuery {
+    let is_repair = job.lineage.iter().any(|lineage| lineage.repairs.is_some());
+    let has_failed = job.array.is_none() && job.state != JobState::Succeeded;
+    let is_partial = selection.tasks.is_some() || selection.failed || selection.cancelled;
+    SubmitQuery {
+        rerun_of: Some(job.id),
+        repair: Some(is_repair || has_failed || is_partial),
+        ..SubmitQuery::default()
+    }
 }
 
 /// The request that gives an equal job. A response has `requeue: false` also if the user has said

@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::{Buf, Bytes};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
-use model::files::record::{Record, RecordKind, RecordQuery};
+use model::files::record::{Details, Record, RecordKind, RecordQuery};
 use model::users::{FileRoot, UserName};
 use model::{JobId, NodeId};
 use tokio::sync::mpsc;
@@ -63,8 +63,9 @@ impl NodeRecords {
     pub(super) async fn open(
         caller: &Caller,
         file: FileRef,
-        query: RecordQuery,
+        mut query: RecordQuery,
     ) -> Result<NodeRecords, BackendError> {
+        query.with_details = caller.service.state().meta().version >= 3;
         let deadline = Instant::now() + NODE_TIMEOUT;
         let frames = loop {
             match from_node(
@@ -90,6 +91,16 @@ impl NodeRecords {
 
     /// The next record with its bytes; `None` at the end of an attempt.
     pub(super) async fn next(&mut self) -> Result<Option<(FileRecord, Bytes)>, BackendError> {
+        let (mut record, mut content) = self.decode().await?;
+        let mut details = Details::default();
+        if let RecordKind::Details(sent) = record.kind {
+            details = sent;
+            (record, content) = self.decode().await?;
+        }
+        Ok(to_api(record, details).map(|record| (record, content)))
+    }
+
+    async fn decode(&mut self) -> Result<(Record, Bytes), BackendError> {
         let malformed = || BackendError::Unreachable("its response is incomplete".into());
         while self.frame.is_empty() {
             self.frame =
@@ -98,7 +109,7 @@ impl NodeRecords {
         let (record, encoded) = Record::decode(&self.frame).ok_or_else(malformed)?;
         self.frame.advance(encoded);
         let content = self.frame.split_to(record.length());
-        Ok(to_api(record).map(|record| (record, content)))
+        Ok((record, content))
     }
 }
 
@@ -291,7 +302,7 @@ pub(super) fn failure(kind: FileRecordKind, message: String) -> FileRecord {
     }
 }
 
-fn to_api(record: Record) -> Option<FileRecord> {
+fn to_api(record: Record, details: Details) -> Option<FileRecord> {
     let converted = match record.kind {
         RecordKind::File(section) => FileRecord {
             offset: section.offset,
@@ -299,6 +310,8 @@ fn to_api(record: Record) -> Option<FileRecord> {
             size_bytes: section.size,
             modified_ms: section.modified_ms,
             executable: section.is_executable,
+            mode: details.mode,
+            input: details.is_input,
             ..of_kind(FileRecordKind::File)
         },
         RecordKind::Directory => of_kind(FileRecordKind::Directory),
@@ -309,6 +322,10 @@ fn to_api(record: Record) -> Option<FileRecord> {
         RecordKind::Absent => of_kind(FileRecordKind::Absent),
         RecordKind::Removed => failure(FileRecordKind::Removed, BackendError::Missing.to_string()),
         RecordKind::Unreadable(reason) => failure(FileRecordKind::Unavailable, reason),
+        RecordKind::Details(_) => failure(
+            FileRecordKind::Unavailable,
+            "its record is malformed".into(),
+        ),
         RecordKind::End => return None,
     };
     Some(FileRecord {

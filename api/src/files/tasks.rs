@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use api_types::files::record::{FileRecord, FileRecordKind, TaskFilesQuery};
+use api_types::files::record::{FileRecord, TaskFilesQuery};
 use api_types::jobs::tasks::{TASK_PAGE_MAX, TaskQuery};
 use api_types::jobs::{Job, JobPage};
 use axum::response::Response;
-use bytes::Bytes;
 use model::JobRef;
 use model::files::record::{Position, RecordQuery, Tail};
 use model::users::{Role, Scope};
 
-use super::records::{Nodes, Output, failure, of_kind, require_version};
+use super::records::{Nodes, Output, require_version};
+use super::task_reader::{TaskReader, estimated_bytes};
 use crate::backend::LogStream;
 use crate::front_end::extract::{JobIdPath, Query};
 use crate::jobs::record::AttemptInfo;
@@ -21,15 +21,11 @@ use crate::jobs::view::View;
 use crate::limits::{PAGE_MAX, TASK_READ_NODES_MAX};
 use crate::service::Snapshot;
 use crate::service::caller::Caller;
-use crate::service::error::{Code, Error};
+use crate::service::error::Error;
 
-/// Tasks that are requested from their nodes at once.
-const BATCH_TASKS_MAX: usize = 512;
 /// A page ends early when it has about this size, or has taken this time.
 const PAGE_BYTES_MAX: usize = 8 << 20;
 const PAGE_TIME_MAX: Duration = Duration::from_secs(1);
-/// The usual size of an attempt or a task in JSON, without the texts of its user.
-const RECORD_BYTES: usize = 512;
 /// How far `tail` reaches back.
 const TAIL_BYTES_MAX: u64 = 64 << 20;
 /// The end of a log in which its last line is sought.
@@ -38,12 +34,6 @@ const LAST_LINES: Tail = Tail {
     bytes: 2 << 10,
 };
 const LAST_LINE_CHARS_MAX: usize = 300;
-
-/// A task of a batch.
-struct Planned {
-    header: FileRecord,
-    attempt: Result<Option<AttemptInfo>, Error>,
-}
 
 /// List the tasks of an array, by index.
 ///
@@ -184,6 +174,7 @@ fn node_query(query: &TaskFilesQuery) -> Result<RecordQuery, Error> {
     };
     Ok(RecordQuery {
         further: Vec::new(),
+        with_details: false,
         logs,
         tail: query.tail.map(|lines| Tail {
             lines,
@@ -204,96 +195,19 @@ async fn send_tasks(
     node_query: RecordQuery,
     mut output: Output,
 ) -> Result<(), Error> {
-    let mut tasks = Tasks::select(&caller, &snapshot, id, selection(&query)).await?;
-    let mut nodes = Nodes::new(
-        &caller,
-        tasks.record.owner().clone(),
-        query.path.unwrap_or_default(),
-        node_query,
-    );
-    loop {
-        let mut batch = Vec::new();
-        let mut used_nodes = BTreeSet::new();
-        let mut bytes = 0;
-        while batch.len() < BATCH_TASKS_MAX
-            && used_nodes.len() < TASK_READ_NODES_MAX
-            && bytes < PAGE_BYTES_MAX
-            && let Some(index) = tasks.advance().await?
-        {
-            let entry = tasks.sample(index).await;
-            let record = &tasks.record;
-            let job = record
-                .is_unsuccessful()
-                .then(|| record.to_api_as(&snapshot.data, caller.service.now(), View::Minimal));
-            bytes +=
-                entry.as_ref().map_or(0, String::len) + job.as_ref().map_or(0, estimated_bytes);
-            let attempt = record
-                .attempt(query.attempt)
-                .map(|found| found.filter(|attempt| attempt.started || attempt.finished));
-            let found = attempt.iter().flatten().next();
-            used_nodes.extend(found.map(|attempt| attempt.node));
-            let header = FileRecord {
-                task: record.array().map(|_| index),
-                entry,
-                attempt: found.map(|attempt| attempt.id.number),
-                job: job.map(Box::new),
-                ..of_kind(FileRecordKind::Task)
-            };
-            batch.push(Planned { header, attempt });
-        }
-        if batch.is_empty() {
-            output.finish().await;
-            return Ok(());
-        }
-        let attempts = Vec::from_iter(
-            batch
-                .iter()
-                .filter_map(|task| task.attempt.as_ref().ok()?.as_ref()),
-        );
-        let resumes = attempts
-            .first()
-            .is_some_and(|first| first.id.task.index == query.from_task.unwrap_or(0));
-        output.flush().await;
-        nodes.request(&attempts, resumes).await;
-        for task in batch {
-            send_task(task, &mut nodes, &mut output).await;
-        }
+    let mut sources = Vec::new();
+    if query.repaired == Some(true) {
+        sources = snapshot.data.result_sources(id.job, None);
+        sources.retain(|repair| *repair > id.job);
     }
-}
-
-async fn send_task(task: Planned, nodes: &mut Nodes<'_>, output: &mut Output) {
-    output.write(&task.header, Bytes::new()).await;
-    let attempt = match task.attempt {
-        Ok(Some(attempt)) => attempt,
-        Ok(None) => return,
-        Err(error) => {
-            let kind = if error.code == Code::Purged {
-                FileRecordKind::Purged
-            } else {
-                FileRecordKind::Removed
-            };
-            return output
-                .write(&failure(kind, error.detail.clone()), Bytes::new())
-                .await;
-        }
-    };
-    loop {
-        if nodes.must_wait(attempt.node) {
-            output.flush().await;
-        }
-        // An attempt whose start was never reported usually has no files, so none are missing.
-        match nodes.next(attempt.node).await {
-            Ok(Some((record, _))) if record.kind == FileRecordKind::Removed && !attempt.started => {
-            }
-            Ok(Some((record, content))) => output.write(&record, content).await,
-            Err(message) if attempt.started => {
-                return output
-                    .write(&failure(FileRecordKind::Unavailable, message), Bytes::new())
-                    .await;
-            }
-            Ok(None) | Err(_) => return,
-        }
-    }
+    let mut reader = TaskReader::new(&caller, &snapshot, id, selection(&query), &sources).await?;
+    reader.attempt = query.attempt;
+    reader.has_details = query.logs.is_none() && caller.revision >= 3;
+    reader
+        .send(query.path.unwrap_or_default(), node_query, &mut output)
+        .await?;
+    output.finish().await;
+    Ok(())
 }
 
 async fn add_last_lines(mut nodes: Nodes<'_>, tasks: &mut [Job], attempts: &[Option<AttemptInfo>]) {
@@ -332,17 +246,4 @@ fn last_line(end: &[u8]) -> Option<String> {
     let line = lines
         .find(|line| !matches!(*line, "" | "Execution halted") && !line.starts_with("Calls: "))?;
     Some(line.chars().take(LAST_LINE_CHARS_MAX).collect())
-}
-
-fn estimated_bytes(task: &Job) -> usize {
-    let texts = (
-        &task.spec,
-        &task.request,
-        &task.result,
-        &task.entry,
-        &task.tags,
-        &task.message,
-    );
-    serde_json::to_vec(&texts).map_or(0, |json| json.len())
-        + (task.attempts.len() + 1) * RECORD_BYTES
 }

@@ -117,7 +117,7 @@ const OPTIONS: &str = "
     requeue retry retry_delay_seconds retry_memory_factor retry_memory_max_bytes
     array entries columns rows only_tasks max_running max_failures
     volumes secrets network ports run_as_root inputs outputs notify mail_user webhook
-    uploads entries_upload environment";
+    uploads entries_upload environment results_of allow_missing_results";
 
 /// Middleware of all routes of all front ends: denies a confined job what is not listed.
 pub(crate) async fn check_operation(
@@ -380,6 +380,7 @@ pub(crate) fn status_of(job: Job) -> Job {
         sizing: None,
         omitted_attempts: job.omitted_attempts,
         reuse_prevented: Default::default(),
+        lineage: None,
     }
 }
 

@@ -57,6 +57,7 @@ pub(crate) struct AttemptInfo {
     pub(crate) node: NodeId,
     pub(crate) started: bool,
     pub(crate) finished: bool,
+    pub(crate) image_digest: Option<String>,
 }
 
 impl Caller {
@@ -262,6 +263,7 @@ impl JobRecord<'_> {
         }
         if view == View::Full {
             job.directory = self.shared_directory(state);
+            job.lineage = self.lineage(state);
         }
         match (self.id.task, self.array()) {
             (Some(index), Some(array)) if self.is_finished() => {
@@ -274,6 +276,27 @@ impl JobRecord<'_> {
             }
             _ => job,
         }
+    }
+
+    fn lineage(&self, state: &State) -> Option<Box<api::lineage::Lineage>> {
+        let (own, id) = (self.spec().attachments().lineage(), self.id.job);
+        // Each task of a page would repeat the lists.
+        let relatives = state.relatives_of(id).filter(|_| self.id.task.is_none());
+        let relatives = relatives.cloned().unwrap_or_default();
+        let lineage = api::lineage::Lineage {
+            rerun_of: own.rerun_of.map(|job| job.0),
+            repairs: own.repairs.map(|job| job.0),
+            repaired_by: relatives
+                .repairs
+                .iter()
+                .filter(|job| **job > id)
+                .map(|job| job.0)
+                .collect(),
+            consumers: relatives.consumers.iter().map(|job| job.0).collect(),
+            sheet: own.sheet.clone(),
+            script: own.script.clone(),
+        };
+        (lineage != Default::default()).then(|| lineage.into())
     }
 
     /// The directory of the last attempt, if it has started on a node with shared storage.
@@ -308,12 +331,17 @@ impl JobRecord<'_> {
             node: result.node,
             started: result.started.is_some(),
             finished: true,
+            image_digest: result
+                .started
+                .as_ref()
+                .map(|start| start.image_digest.clone()),
         });
         let current = current.map(|attempt| AttemptInfo {
             id: id.attempt(attempt.number),
             node: attempt.node,
             started: attempt.started().is_some(),
             finished: false,
+            image_digest: attempt.started().map(|start| start.image_digest.clone()),
         });
         let mut attempts = past.chain(current);
         let Some(wanted) = number.map(|number| id.attempt(number)) else {

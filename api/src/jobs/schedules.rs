@@ -228,6 +228,13 @@ fn template_request(state: &State, user: &UserName, name: &str) -> Result<JobReq
 
 /// Converts the request of a template as a submission does.
 fn job_spec(service: &Service, user: &UserName, request: JobRequest) -> Result<JobSpec, Error> {
+    if !request.results_of.is_empty() {
+        return Err(Error::invalid(
+            "results_of",
+            "a schedule would outlive these results",
+            "let it read them from a volume",
+        ));
+    }
     let mut spec = service.single_spec(request)?;
     if spec.parents().next().is_some() {
         return Err(Error::invalid(

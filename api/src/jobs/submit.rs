@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use api_types::header::IDEMPOTENCY_KEY;
+use api_types::jobs::lineage::SubmitQuery;
 use api_types::jobs::request::{
     BatchSubmitRequest, BatchSubmitResponse, DEFAULT_CPU, DEFAULT_MEMORY_BYTES, JobRequest,
     SubmitResponse,
@@ -31,7 +32,7 @@ use sha2::{Digest, Sha256};
 use super::record::StoredJob;
 use super::request;
 use crate::convert;
-use crate::front_end::extract::Json;
+use crate::front_end::extract::{Json, Query};
 use crate::limits::{BATCH_BYTES_MAX, FIELD_ERRORS_MAX, SPEC_BYTES_MAX, SUBMISSION_BYTES_MAX};
 use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
@@ -74,6 +75,7 @@ type Dependents<'a> = BTreeMap<JobId, Vec<(After, &'a JobSpec)>>;
         ("Idempotency-Key" = Option<String>, Header, description = "1 to 128 printable bytes"),
         ("GoDocker-Follow" = Option<String>, Header,
             description = "With any value: submit only if the token may also read the job"),
+        SubmitQuery,
     ),
     request_body = JobRequest,
     responses(
@@ -84,13 +86,16 @@ type Dependents<'a> = BTreeMap<JobId, Vec<(After, &'a JobSpec)>>;
 pub(crate) async fn submit_job(
     caller: Caller,
     headers: HeaderMap,
+    Query(query): Query<SubmitQuery>,
     Json(request): Json<JobRequest>,
 ) -> Result<Response, Error> {
     let key = key_in_headers(&headers);
     if headers.contains_key(api_types::header::FOLLOW) {
         caller.require_reading()?;
     }
-    let submitted = caller.submit_job(key, request).await?;
+    let submitted = caller
+        .submit_linked(caller.name(), key, request, query)
+        .await?;
     let id = submitted.id;
     let replayed = submitted.replayed;
     Ok(submission_response(id, replayed, axum::Json(submitted)))
@@ -168,8 +173,20 @@ impl Caller {
         key: Option<String>,
         request: JobRequest,
     ) -> Result<SubmitResponse, Error> {
+        self.submit_linked(owner, key, request, SubmitQuery::default())
+            .await
+    }
+
+    async fn submit_linked(
+        &self,
+        owner: &UserName,
+        key: Option<String>,
+        request: JobRequest,
+        query: SubmitQuery,
+    ) -> Result<SubmitResponse, Error> {
         let key = idempotency_key(key, "job", &request)?;
-        let spec = self.single_spec(request)?;
+        let mut spec = self.single_spec(request)?;
+        Box::pin(self.add_lineage(&mut spec, query)).await?;
         let name = spec.name.clone();
         let auto_memory = spec.reruns_for_memory();
         let specs = vec![spec];
@@ -190,6 +207,7 @@ impl Caller {
         prefix: fn(usize) -> String,
     ) -> Result<BatchSubmitResponse, Error> {
         self.check_uploads(&specs).await?;
+        Box::pin(self.check_producers(&specs)).await?;
         let fields = ErrorFields::new(&self.service.state(), &specs, prefix);
         let mut command = self.submission(key, specs);
         command.by = owner.clone();
@@ -379,7 +397,7 @@ impl ErrorFields {
 /// Validates and converts a batch.
 fn prepare(
     key: Option<String>,
-    batch: BatchSubmitRequest,
+    mut batch: BatchSubmitRequest,
     state: &State,
     now: Timestamp,
 ) -> Result<(Option<IdempotencyKey>, Vec<JobSpec>), Error> {
@@ -388,6 +406,7 @@ fn prepare(
         let message = format!("{} jobs; must be 1 to {SUBMIT_BATCH_MAX}", batch.jobs.len());
         return Err(Error::invalid("jobs", message, "split the batch"));
     }
+    super::lineage::resolve_names(&mut batch.jobs)?;
     let mut specs = Vec::with_capacity(batch.jobs.len());
     let mut invalid_fields = Vec::new();
     let mut ranges = 0;

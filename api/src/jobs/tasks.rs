@@ -15,7 +15,7 @@ use super::request::INDICES_HINT;
 use super::view::tasks_by_state;
 use crate::service::Snapshot;
 use crate::service::caller::Caller;
-use crate::service::error::Error;
+use crate::service::error::{Code, Error};
 
 /// Tasks that are read from the history at once.
 const READ_TASKS_MAX: usize = 512;
@@ -120,6 +120,38 @@ impl<'a> Tasks<'a> {
     /// The sample of the task with this index.
     pub(crate) async fn sample(&mut self, index: u32) -> Option<String> {
         self.samples.get(self.caller, &self.record, index).await
+    }
+
+    /// The row or entry of the task with this index.
+    pub(crate) async fn row(&mut self, index: u32) -> Option<String> {
+        tokio::task::consume_budget().await;
+        self.samples.entry(self.caller, &self.record, index).await
+    }
+
+    /// Like [`Tasks::row`], but `None` only if there is no such row.
+    pub(crate) async fn known_row(&mut self, index: u32) -> Result<Option<String>, Error> {
+        let row = self.row(index).await;
+        if row.is_none()
+            && let Some(id) = self.record.spec().attachments().entries
+        {
+            let state = self.caller.service.state();
+            let (code, cause) = match state.uploads().get(self.record.owner(), id) {
+                Some(upload) if u64::from(index) >= upload.entry_count() => return Ok(None),
+                Some(_) => (Code::NodeUnreachable, "cannot be read"),
+                None => (Code::NotFound, "has expired"),
+            };
+            return Err(Error::new(
+                code,
+                format!("the sheet of job {} {cause}", self.id.job),
+                "submit any job with the same sheet, which uploads it again",
+            ));
+        }
+        Ok(row)
+    }
+
+    /// The selected indices, before the first [`Tasks::advance`].
+    pub(crate) fn selected(&self) -> IndexSet {
+        self.unread.clone()
     }
 
     async fn read_ahead(&mut self) -> Result<(), Error> {

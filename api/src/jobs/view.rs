@@ -433,6 +433,7 @@ fn from_spec(
         kept_tasks: None,
         omitted_attempts: None,
         reuse_prevented: reuse_prevented(spec, view),
+        lineage: None,
         sizing: super::sizing::to_api(spec).filter(|_| view == View::Full),
     }
 }

@@ -72,6 +72,7 @@ pub(crate) async fn check_job(
     caller.require(Scope::Jobs, Role::User)?;
     let turn = caller.simulation_turn().await?;
     let mut submit = caller.submission(None, vec![caller.single_spec(request)?]);
+    Box::pin(caller.check_producers(&submit.specs)).await?;
     caller.check_uploads(&submit.specs).await?;
     if submit.specs.iter().any(|it| it.parents().next().is_some()) {
         submit.finished_parents = caller.finished_parents(&submit.specs).await?;

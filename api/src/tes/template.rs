@@ -82,6 +82,8 @@ pub(super) fn defaults(template: JobRequest) -> JobRequest {
         columns: none.columns,
         rows: none.rows,
         entries_upload: none.entries_upload,
+        results_of: none.results_of,
+        allow_missing_results: none.allow_missing_results,
         only_tasks: none.only_tasks,
         max_running: none.max_running,
         max_failures: none.max_failures,

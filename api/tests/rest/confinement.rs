@@ -544,3 +544,29 @@ async fn administrators_list_and_stop_the_schedules_of_others() {
     }
     assert_eq!(head.store.read().schedules().count(), 0);
 }
+
+#[tokio::test]
+async fn job_takes_and_repairs_no_results_of_an_unrelated_job() {
+    let head = head("confined").await;
+    let (other, own) = (
+        id(running(&head, json!({})).await),
+        running(&head, json!({})).await,
+    );
+    let consumer = |producer: u64| job(&json!({"results_of": [format!("{producer}:out")]}));
+    for line in ["POST /jobs", "POST /jobs:check"] {
+        assert_confined(
+            &call(&head, own, line, &consumer(other)).await,
+            "not related",
+        );
+    }
+    let repair = format!("POST /jobs?rerun_of={other}&repair=true");
+    let child = call(&head, own, &repair, &job(&json!({})))
+        .await
+        .expect(201)["id"]
+        .as_u64()
+        .unwrap();
+    assert_eq!(head.store.read().relatives_of(JobId(other)), None);
+    call(&head, own, "POST /jobs", &consumer(child))
+        .await
+        .expect(201);
+}

@@ -2,6 +2,7 @@
 
 pub mod diagnosis;
 pub mod init_step;
+pub mod lineage;
 pub mod overview;
 pub mod request;
 pub mod schedule;
@@ -140,6 +141,8 @@ pub struct Job {
     /// names. Absent in lists.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub reuse_prevented: std::collections::BTreeMap<String, String>,
+    /// How it relates to other jobs, if it does. Absent in lists.
+    pub lineage: Option<Box<lineage::Lineage>>,
     /// The sums of early requeued attempts, which `attempts` lacks.
     pub omitted_attempts: Option<Box<OmittedAttempts>>,
 }

@@ -2,6 +2,7 @@
 
 pub mod census;
 pub mod disk_usage;
+pub mod lineage;
 pub mod mount;
 pub mod record;
 pub mod results;

@@ -18,6 +18,7 @@ mod job_indexes;
 mod job_invariants;
 mod jobs;
 mod journal;
+mod lineage;
 mod notifications;
 mod prefetch;
 mod quotas;
@@ -108,6 +109,7 @@ pub struct State {
     pub(crate) usage_profiles: Map<(UserName, String), crate::jobs::sizing::UsageProfile>,
     pub(crate) authority: Arc<Authority>,
     pub(crate) uploads: Uploads,
+    pub(crate) relatives: Map<JobId, crate::files::lineage::Relatives>,
     /// Specs that were loaded before their jobs; empty once loading is complete.
     pub(crate) loaded_specs: Map<JobId, Arc<JobSpec>>,
 
@@ -138,6 +140,8 @@ pub struct State {
     pub(crate) volume_jobs: Map<String, JobIdBitmap>,
     /// Unfinished jobs by upload. No set is empty.
     pub(crate) upload_jobs: Map<(UserName, Digest), JobIdBitmap>,
+    /// Unfinished jobs by the job whose results they take. No set is empty.
+    pub(crate) consumer_jobs: Map<JobId, JobIdBitmap>,
     /// The built-in project and queue, used until an administrator changes them.
     pub(crate) defaults: Arc<Defaults>,
     pub(crate) node_names: Map<String, NodeId>,

@@ -144,6 +144,8 @@ tables! {
     /// Usage profiles by user and key.
     UsageProfile(#[serde(with = "versioned::VariantSince::<2>")] user: UserName, key: String)
         = b'z', "usage_profile";
+    /// The repairs and consumers of jobs.
+    Relatives(#[serde(with = "versioned::VariantSince::<3>")] job: JobId) = b'l', "relatives";
 }
 
 fn join(parts: &[&dyn KeyPart]) -> Vec<u8> {

@@ -29,6 +29,7 @@ const COVERAGE_MARKS: &[&str] = &[
     "files were synced",
     "inputs were mounted ahead",
     "a start was prepared",
+    "a job started with the results of another",
     "a further signal reached an attempt",
     "the leader knew of a grace period",
     "an agent crashed between two stages",

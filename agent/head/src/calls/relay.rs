@@ -1,6 +1,7 @@
 //! Copies the data of a job's connection. Its node ends the stream, after [`JobOutput::End`].
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
+use model::files::lineage::ResultPart;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::mpsc;
 use transport::limits::CHUNK_BYTES_MAX;
@@ -44,6 +45,41 @@ pub(super) async fn to_rank(job: Stream, rank: Stream) {
         () = forward(from_job, &to_rank) => {}
         () = output => {}
         () = to_job.closed() => {}
+    }
+}
+
+pub(super) async fn results(node: Stream, mut parts: mpsc::Receiver<ResultPart<Bytes>>) {
+    let (to_node, _from_node) = duplex::split::<ResultPart<Chunk>, ()>(node);
+    let send = async {
+        while let Some(part) = parts.recv().await {
+            let part = match part {
+                ResultPart::Data(mut bytes) => {
+                    while bytes.len() > CHUNK_BYTES_MAX {
+                        to_node
+                            .send(ResultPart::Data(Chunk(bytes.split_to(CHUNK_BYTES_MAX))))
+                            .await
+                            .ok()?;
+                    }
+                    ResultPart::Data(Chunk(bytes))
+                }
+                ResultPart::Top(path) => ResultPart::Top(path),
+                ResultPart::Complete => ResultPart::Complete,
+                ResultPart::Busy => ResultPart::Busy,
+                ResultPart::Unavailable(reason) => ResultPart::Unavailable(reason),
+                ResultPart::Refused(reason) => ResultPart::Refused(reason),
+            };
+            to_node.send(part).await.ok()?;
+        }
+        // The node reads this only if the API has stopped before the end.
+        to_node
+            .send(ResultPart::Unavailable("the head stops".into()))
+            .await
+            .ok()?;
+        std::future::pending::<Option<()>>().await
+    };
+    tokio::select! {
+        _ = send => {}
+        () = to_node.closed() => {}
     }
 }
 

@@ -290,6 +290,11 @@ impl Layer {
         self.0.join(FILES).exists()
     }
 
+    /// Its files, by their paths in a working directory.
+    pub(super) fn open(&self, ids: Credentials) -> Result<Root, PathError> {
+        Root::open(&self.0.join(FILES).join("work"), ids)
+    }
+
     /// Its owner and its size on the disk.
     pub(crate) fn meta(&self) -> Option<AttemptMeta> {
         AttemptMeta::read(&self.0.join(META)).ok()?

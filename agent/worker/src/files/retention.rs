@@ -41,7 +41,10 @@ impl AttemptDirs {
             if name == super::arrays::DIRECTORY {
                 self.arrays.gc(|records| is_expired(records, age), &in_use);
             } else if let Some((attempt, _)) = name.split_once('.') {
-                if !in_use(attempt) && !self.attempts.join(attempt).exists() {
+                // On shared storage, the metadata stands for the directory.
+                let is_kept = path.extension() == Some(super::given::EXTENSION.as_ref())
+                    && attempt_meta::meta_path(&path).exists();
+                if !is_kept && !in_use(attempt) && !self.attempts.join(attempt).exists() {
                     removed += usize::from(self.gc_shared(&path, attempt, age)?);
                 }
             } else if is_expired(&path, age)

@@ -1,5 +1,7 @@
 //! Job options: their declarations, and the functions of the irregular ones.
 
+mod array;
+
 use api_types::files::staging::{Input, Output};
 use api_types::jobs::request::{JobRequest, SecretRef, VolumeMount};
 use api_types::notifications::NotifyEvent;
@@ -8,6 +10,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
 
+use self::array::{merge_array, merge_entries, merge_rows, sheet_option};
 use crate::client::{Client, EntriesFormat};
 use crate::declaration::Kind::{
     Choice, Count, Counts, Cpus, Flag, Integer, Lines, List, Name, Off, PositiveSeconds, Seconds,
@@ -415,6 +418,16 @@ const OPTIONS: &[Declaration] = &[
         )
         .value_name("FILE")
         .clearable(),
+    option("results-of", "results_of", Name)
+        .help(
+            "Wait for a job, and take this file or folder from it, laid out as by --download. \
+             With 12_{task}:PATH, each task takes only its own sample. Repeatable",
+        )
+        .value_name("JOB:PATH[:TARGET]")
+        .repeatable()
+        .clearable(),
+    option("allow-missing-results", "allow_missing_results", Flag)
+        .help("Start although tasks of --results-of have failed, or have not written the path"),
     option("input", "inputs", Text)
         .help(
             "Before the start, fetch https://HOST/PATH, s3+https://HOST/BUCKET/KEY?secret=NAME or \
@@ -788,68 +801,6 @@ fn merge_webhook(merge: &mut Merge<'_>) -> Merged {
         merge.remove("notify");
     }
     merge.store()
-}
-
-fn merge_array(merge: &mut Merge<'_>) -> Merged {
-    let mut indices = merge.typed.to_string_lossy().into_owned();
-    let old = merge.object["array"].as_str().unwrap_or_default();
-    if indices.contains('%') {
-        merge.remove("max_running");
-    } else if let Some(limit) = old.find('%') {
-        indices.push_str(&old[limit..]);
-    }
-    merge.remove("only_tasks");
-    merge.set(indices)
-}
-
-/// An option that only [`merge_rows`] reads.
-const fn sheet_option(name: &'static str, kind: crate::declaration::Kind) -> Declaration {
-    option(name, "rows", kind)
-        .written(|_| Vec::new())
-        .merged(|merge| {
-            let error = UsageError::new(format!("--{} needs --each-row", merge.option.name));
-            merge
-                .has("each-row")
-                .then_some(())
-                .ok_or(error.hint("give both on the same line"))
-        })
-}
-
-fn merge_rows(merge: &mut Merge<'_>) -> Merged {
-    remove_entries(merge);
-    let options = crate::sheet::SheetOptions {
-        name: None,
-        worksheet: merge.typed_for("worksheet"),
-        header_row: merge
-            .typed_for("header-row")
-            .and_then(|row| row.parse().ok()),
-        separator: merge.typed_for("separator"),
-        keep: merge.typed_for("sheet-keep"),
-    };
-    let sheet = merge.client.sheet(&merge.file(), &options)?;
-    merge.object["columns"] = sheet.columns.into();
-    merge.set(sheet.rows)
-}
-
-fn merge_entries(merge: &mut Merge<'_>, format: EntriesFormat) -> Merged {
-    remove_entries(merge);
-    merge.set(merge.client.entries(&merge.file(), format)?)
-}
-
-fn remove_entries(merge: &mut Merge<'_>) {
-    let fields = ["entries", "columns", "rows", "entries_upload"];
-    let has_entries = fields.iter().any(|field| !merge.object[field].is_null());
-    let indices = merge.object["only_tasks"]
-        .as_str()
-        .or(merge.object["array"].as_str());
-    if let Some(indices) = indices.filter(|_| has_entries && !merge.has("array")) {
-        merge.client.warn(&format!(
-            "the indices {indices:.40} of the old list apply to the new one: --array changes them"
-        ));
-    }
-    for field in fields {
-        merge.remove(field);
-    }
 }
 
 /// The conditions after the last `none` of a line replace those of earlier lines.

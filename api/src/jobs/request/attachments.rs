@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use api_types::jobs::request::{INCOMPLETE, JobRequest};
 use api_types::problem::FieldError;
+use model::files::lineage::Lineage;
 use model::files::upload::{Attachments, Digest};
 use model::jobs::dependency::Condition;
 use model::jobs::spec::JobSpec;
@@ -49,7 +50,16 @@ pub(super) fn take(request: &mut JobRequest) -> Result<Option<Arc<Attachments>>,
     }
     let optional =
         |field, text: &Option<String>| text.as_deref().map(|text| id(field, text)).transpose();
+    let inputs = request.results_of.iter().map(|text| text.parse());
+    let lineage = Lineage {
+        inputs: inputs
+            .collect::<Result<_, String>>()
+            .map_err(|message| field_error("results_of", &message, "use for example 12:out"))?,
+        allows_missing: request.allow_missing_results,
+        ..Lineage::default()
+    };
     let attachments = Attachments {
+        lineage: (!lineage.inputs.is_empty()).then(|| lineage.into()),
         files: request
             .uploads
             .iter()
@@ -82,6 +92,9 @@ pub(super) fn add_to(mut request: JobRequest, spec: &JobSpec) -> JobRequest {
         .environment
         .filter(|_| !attachments.is_build)
         .map(|id| id.to_string());
+    let lineage = attachments.lineage();
+    request.results_of = lineage.inputs.iter().map(ToString::to_string).collect();
+    request.allow_missing_results = lineage.allows_missing;
     if spec.array.is_some() {
         request.entries_upload = attachments.entries.map(|id| id.to_string());
         request.columns.clone_from(&attachments.columns);

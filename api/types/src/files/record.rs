@@ -25,6 +25,8 @@ pub struct TaskFilesQuery {
     pub logs: Option<String>,
     /// Only this many lines at the end of each log, within its last 64 MiB.
     pub tail: Option<u64>,
+    /// Take each task from the newest repair of the job in which it has succeeded, if any.
+    pub repaired: Option<bool>,
     /// To resume: the index of the task to begin with.
     pub from_task: Option<u32>,
     /// To resume: the path in that task to begin with. Its parent directories are sent again.
@@ -67,6 +69,18 @@ pub struct FileRecord {
     pub attempt: Option<u32>,
     /// For `task`: the task, if it has finished and did not succeed.
     pub job: Option<Box<Job>>,
+    /// For `task`: the repair whose task is read.
+    pub repair: Option<u64>,
+    /// For `task`, with files: the ID of the image of the attempt.
+    pub image_digest: Option<String>,
+    /// For `task`, with files: true if no other row of the sheet has its `entry`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub entry_is_unique: bool,
+    /// For `task`, with files: a digest of its row, if no other row is equal.
+    pub row_digest: Option<String>,
+    /// For `task`, with files: true if it has started and not finished.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unfinished: bool,
     /// The path below the directory of the attempt or volume.
     #[serde(default, skip_serializing_if = "is_default")]
     pub path: String,
@@ -85,6 +99,12 @@ pub struct FileRecord {
     /// For `file`: true if its owner may execute it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub executable: bool,
+    /// For the first record of a `file`: its permissions, unless everybody may read it.
+    pub mode: Option<u32>,
+    /// For the first record of a `file`: true if the task has got it with an upload or from an
+    /// earlier job, and has not changed it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub input: bool,
     /// For `link`: its target.
     pub target: Option<String>,
     /// For `unavailable`, `removed` and `purged`: the reason.

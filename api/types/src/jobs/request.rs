@@ -259,6 +259,16 @@ pub struct JobRequest {
     /// Requires `array`.
     #[schema(write_only)]
     pub entries_upload: Option<String>,
+    /// Results of earlier jobs for the working directory, as `JOB:PATH` or `JOB:PATH:TARGET`. The
+    /// job waits for them. `JOB` is `12`, the task `12_3`, or `12_{task}` for the task with the
+    /// same sample. In a batch, the name of an earlier job or `@0` can replace the ID.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(write_only)]
+    pub results_of: Vec<String>,
+    /// Start although some tasks of `results_of` have failed, or have not written the path.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[schema(write_only)]
+    pub allow_missing_results: bool,
 }
 
 impl JobRequest {
@@ -294,7 +304,15 @@ impl JobRequest {
     /// Removes the fields that clients of this [revision](crate::header::REVISION) reject. The job
     /// that remains reaches no more than the complete one.
     pub fn restrict_to(&mut self, revision: u32) {
-        self.full_api &= revision >= 3;
+        if revision >= 3 {
+            return;
+        }
+        self.full_api = false;
+        self.allow_missing_results = false;
+        if !std::mem::take(&mut self.results_of).is_empty() {
+            self.annotations
+                .insert(INCOMPLETE.into(), "it lacks `results_of`".into());
+        }
     }
 
     /// The uploads, entries and environment that it names.

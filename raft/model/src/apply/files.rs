@@ -1,5 +1,6 @@
 //! Records the disk usage of finished attempts.
 
+mod lineage;
 mod upload;
 
 use super::ApplyContext;

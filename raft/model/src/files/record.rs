@@ -20,6 +20,9 @@ pub struct RecordQuery {
     pub tail: Option<Tail>,
     /// Where to continue in the first attempt.
     pub resume: Option<Position>,
+    /// Asks for [`RecordKind::Details`].
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub with_details: bool,
 }
 
 /// The end of a log, within both limits.
@@ -66,6 +69,18 @@ pub enum RecordKind {
     Unreadable(String),
     /// The end of one attempt.
     End,
+    /// Precedes a file if it differs from the default. Frames have no version, so it is sent only
+    /// on request.
+    Details(Details),
+}
+
+/// More about a file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Details {
+    /// Its permissions, unless everybody may read it.
+    pub mode: Option<u32>,
+    /// True if the task has got it with an upload or from an earlier job, and has not changed it.
+    pub is_input: bool,
 }
 
 /// Consecutive bytes of a file.

@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
+use super::lineage::Lineage;
 use crate::id::JobId;
 use crate::unit::{Bytes, Millis, Timestamp};
 use crate::users::UserName;
@@ -116,6 +117,9 @@ pub struct Attachments {
     pub build: Option<JobId>,
     /// True if this job builds the environment.
     pub is_build: bool,
+    /// Absent if it equals [`Lineage::NONE`].
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub lineage: Option<Box<Lineage>>,
 }
 
 /// The cluster-wide policy for what users bring: uploads, environments and images.
@@ -282,7 +286,13 @@ impl Attachments {
         environment: None,
         build: None,
         is_build: false,
+        lineage: None,
     };
+
+    /// How the job relates to earlier ones.
+    pub fn lineage(&self) -> &Lineage {
+        self.lineage.as_deref().unwrap_or(Lineage::NONE)
+    }
 
     /// The ids of all its uploads.
     pub fn ids(&self) -> impl Iterator<Item = Digest> {

@@ -116,8 +116,9 @@ impl AttemptPlan {
             mounts, init_steps, debug,
             paths: _, append_output: _, shared_streams: _, no_api: _, web_port: _, full_api: _,
         } = spec.execution();
-        let Attachments { files, build, is_build, entries: _, columns: _, environment: _ } =
-            spec.attachments();
+        let Attachments { files, build, is_build, entries: _, columns: _, environment: _, lineage }
+            = spec.attachments();
+        let takes_results = lineage.iter().any(|lineage| !lineage.inputs.is_empty());
         let limits_failures = array.as_deref().is_some_and(|array| {
             let ArraySpec { max_failures, indices: _, only: _, max_running: _, entries: _ } = array;
             max_failures.is_some()
@@ -134,6 +135,7 @@ impl AttemptPlan {
             (!mounts.is_empty(),              WARM | SILENT,     "the job has mounts"),
             (nodes.is_some(),                 WARM,              "the job has several nodes"),
             (staging.is_some(),               PREFETCH | SILENT, "the job has inputs or outputs"),
+            (takes_results,                   PREFETCH | SILENT, "the job takes results"),
             (*exclusive,                      PREFETCH,          "the job takes whole nodes"),
             (!licenses.is_empty(),            PREFETCH,          "the job has licenses"),
             (!named.is_empty(),               PREFETCH,          "the job has named resources"),
@@ -156,7 +158,7 @@ impl AttemptPlan {
         let number = |wanted: &str| env.iter().rfind(|(name, _)| name == wanted)?.1.parse().ok();
         AttemptPlan {
             stages: Stages {
-                inputs: !files.is_empty() || build.is_some()
+                inputs: !files.is_empty() || build.is_some() || takes_results
                     || staging.iter().any(|staging| !staging.inputs.is_empty()),
                 barrier: nodes.is_some(),
                 debug_hold: *debug,

@@ -455,6 +455,7 @@ impl JobSpec {
         let strings = strings.chain(self.licenses.keys().chain(self.annotation_texts()));
         let strings = strings.chain(self.placement().texts());
         let strings = strings.chain(&self.attachments().columns);
+        let strings = strings.chain(self.attachments().lineage().texts());
         let strings = strings.chain(self.execution().texts());
         let strings = strings.chain(Some(&self.gpu_model).filter(|model| !model.is_empty()));
         let strings = strings.chain(env).chain(volumes).chain(secrets);

@@ -57,6 +57,9 @@ impl State {
         for upload in job.spec.attachments().ids() {
             entry(&mut self.upload_jobs, &(job.owner.clone(), upload)).insert(job.id);
         }
+        for producer in job.spec.attachments().lineage().producers() {
+            entry(&mut self.consumer_jobs, &producer).insert(job.id);
+        }
         for volume in &job.spec.volume_names() {
             entry(&mut self.volume_jobs, volume).insert(job.id);
         }
@@ -117,6 +120,9 @@ impl State {
         }
         for upload in spec.attachments().ids() {
             remove_from(&mut self.upload_jobs, &(job.owner.clone(), upload), id);
+        }
+        for producer in spec.attachments().lineage().producers() {
+            remove_from(&mut self.consumer_jobs, &producer, id);
         }
         for volume in &spec.volume_names() {
             remove_from(&mut self.volume_jobs, volume, id);

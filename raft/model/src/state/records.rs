@@ -59,6 +59,7 @@ impl State {
                 .usage_profiles
                 .get(&(user.clone(), key.clone()))
                 .map(encode),
+            RecordKey::Relatives(id) => self.relatives.get(id).map(encode),
             RecordKey::Authority => self.stored_authority().map(encode),
         }
     }
@@ -132,6 +133,7 @@ impl State {
             RecordKey::UsageProfile(user, key) => {
                 self.usage_profiles.insert_mut((user, key), decode(bytes)?)
             }
+            RecordKey::Relatives(id) => self.relatives.insert_mut(id, decode(bytes)?),
             RecordKey::Authority => self.authority = Arc::new(decode(bytes)?),
         }
         Ok(())
@@ -200,6 +202,7 @@ impl State {
             Table::UsageProfile => keys(&self.usage_profiles, |(user, key)| {
                 RecordKey::UsageProfile(user, key)
             }),
+            Table::Relatives => keys(&self.relatives, RecordKey::Relatives),
             Table::Authority => {
                 Box::new((self.stored_authority().into_iter()).map(|_| RecordKey::Authority))
             }

@@ -19,7 +19,11 @@ impl State {
     /// volumes that its owner may no longer use.
     pub fn staging_access(&self, job: &Job, node: NodeId) -> Option<StagingAccess> {
         let (owner, spec) = (&job.owner, &job.spec);
-        if spec.staging.is_none() && spec.attachments().files.is_empty() {
+        let attachments = spec.attachments();
+        if spec.staging.is_none()
+            && attachments.files.is_empty()
+            && attachments.lineage().inputs.is_empty()
+        {
             return None;
         }
         let volumes = spec

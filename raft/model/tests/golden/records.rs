@@ -176,6 +176,7 @@ fn record(samples: &mut Samples, table: Table) {
         Table::Schedule => samples.put(name, &crate::schedule_fixtures::schedule(), &form()),
         Table::UsageProfile => crate::sizing_fixtures::records(samples, name),
         Table::Upload => crate::upload_fixtures::records(samples, name),
+        Table::Relatives => crate::upload_fixtures::lineage(samples, name),
         Table::Task => tasks(samples, name),
         Table::UnsuccessfulJobs | Table::UnneededJobs => samples.put(name, &0x8001_u64, &form()),
         Table::FinishedParent => samples.put(name, &finished_parent(), &form()),
@@ -346,7 +347,7 @@ pub(crate) fn keys(samples: &mut Samples) {
     let all = variants!(RecordKey: Meta, Policy, User, Token, JoinToken, Volume, Node, Spec, Job,
         IdempotencyKey, NodeCondition, Project, Queue, UsageHistory, IdentityProvider, SshKey,
         Secret, Task, UnsuccessfulJobs, FinishedParent, DiskUsage, Outbox, Reservation, Association,
-        Alarm, Template, Authority, UnneededJobs, Upload, Schedule, UsageProfile);
+        Alarm, Template, Authority, UnneededJobs, Upload, Schedule, UsageProfile, Relatives);
     let keys = [
         RecordKey::Meta,
         RecordKey::Policy,
@@ -381,6 +382,7 @@ pub(crate) fn keys(samples: &mut Samples) {
         RecordKey::Upload("alice".into(), crate::upload_fixtures::ID),
         RecordKey::Schedule("alice".into(), "nightly".into()),
         RecordKey::UsageProfile("alice".into(), "bwa align".into()),
+        RecordKey::Relatives(model::JobId(7)),
     ];
     let form = Codec {
         encode: |key: &RecordKey| [key.table().name().as_bytes(), b"=", &key.bytes()].concat(),

@@ -101,6 +101,7 @@ pub(crate) fn records(samples: &mut Samples, name: &str) {
             environment: Some(Digest([2; 32])),
             build: Some(JobId(300)),
             is_build: true,
+            lineage: None,
         }
         .into(),
     );
@@ -108,4 +109,29 @@ pub(crate) fn records(samples: &mut Samples, name: &str) {
     let mut template = fixtures::template();
     template.uploads.push(ID);
     samples.put("template.uploads", &template, &form());
+}
+
+pub(crate) fn lineage(samples: &mut Samples, name: &str) {
+    use model::files::lineage::{Lineage, Relatives};
+    let relatives = Relatives {
+        original: Some(JobId(7)),
+        repairs: vec![JobId(300)],
+        consumers: vec![JobId(301)],
+    };
+    samples.put(name, &relatives, &form());
+    let lineage = Lineage {
+        rerun_of: Some(JobId(6)),
+        repairs: Some(JobId(7)),
+        sheet: Some("s.csv".into()),
+        script: Some("qc.py".into()),
+        inputs: ["3:out", "3_1:a:b", "@0_{task}:c"]
+            .map(|text| text.parse().unwrap())
+            .into(),
+        allows_missing: true,
+    };
+    let attachments = Attachments {
+        lineage: Some(lineage.into()),
+        ..Attachments::default()
+    };
+    samples.put("attachments.lineage", &attachments, &form());
 }

@@ -17,6 +17,16 @@ pub enum CallRequest {
     Barrier(AttemptRef),
     /// Drains the calling node, for this reason.
     Drain(String),
+    /// Requests the results at this position among the inputs of the attempt. They follow on a
+    /// duplex stream, as [`model::files::lineage::ResultPart`]s.
+    Results(
+        #[serde(with = "versioned::VariantSince::<3>")] AttemptRef,
+        u32,
+    ),
+    /// Requests the jobs whose directories other jobs still need. Lists of ids follow, of which
+    /// the last is empty.
+    #[serde(with = "versioned::UnitVariantSince::<3>")]
+    NeededResults,
 }
 
 /// Why a call has failed, for people.

@@ -258,6 +258,13 @@ impl World {
             let parents: Vec<_> = parents.collect();
             spec.dependency = Some(random_tasks::dependency(&mut self.rng, &spec, &parents));
         }
+        if has_workflows
+            && self.log.state().meta().version >= 3
+            && spec.dependency.is_none()
+            && spec.attachments.is_none()
+        {
+            self.add_lineage(&mut spec, number);
+        }
         let key = IdempotencyKey {
             key: format!("key{number}"),
             digest: [1; 32],
@@ -275,6 +282,23 @@ impl World {
             cancel,
         });
         self.submit(number);
+    }
+
+    /// Of every eight jobs, one repairs a recent job, and the next takes the results of one.
+    fn add_lineage(&self, spec: &mut JobSpec, number: usize) {
+        let recent = self
+            .users
+            .requests
+            .iter()
+            .rev()
+            .find_map(|request| request.job);
+        let mut lineage = model::files::lineage::Lineage::default();
+        match (recent, number % 8) {
+            (Some(job), 6) => lineage.repairs = Some(job),
+            (Some(job), 7) => lineage.inputs.extend(format!("{job}:out").parse().ok()),
+            _ => return,
+        }
+        Arc::make_mut(spec.attachments.get_or_insert_default()).lineage = Some(lineage.into());
     }
 
     fn add_stages(&mut self, spec: &mut JobSpec) {

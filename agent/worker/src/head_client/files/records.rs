@@ -10,7 +10,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use agent_core::error_chain::error_chain;
 use model::AttemptId;
-use model::files::record::{Record, RecordKind, RecordQuery, Section, Tail, log_name};
+use model::files::record::{Details, Record, RecordKind, RecordQuery, Section, Tail, log_name};
 use model::users::FileRoot;
 use safepath::limits::PAGE_MAX;
 use safepath::{Kind, PathError, Root, as_user, escape};
@@ -22,6 +22,7 @@ use transport::{Stream, TransportError};
 use super::error::FileErrorResponse;
 use super::target::{locate, no_directory, open_root, parse_path, requested_path};
 use crate::files::arrays::is_written_by_job;
+use crate::files::given::Given;
 use crate::files::log_options;
 use crate::head_client::credit_sender::CreditSender;
 use crate::runner::Runner;
@@ -42,6 +43,8 @@ struct Writer {
     flushed_at: Instant,
     /// The file and the offset before which nothing of the current attempt is sent.
     resume: Option<(PathBuf, u64)>,
+    /// Set if details are wanted: the inputs of the current attempt.
+    given: Option<Given>,
 }
 
 /// The head has stopped reading.
@@ -65,6 +68,7 @@ pub(super) async fn send(
             frame: Vec::new(),
             flushed_at: Instant::now(),
             resume,
+            given: query.with_details.then(Given::default),
         };
         for attempt in [request.attempt].iter().chain(&query.further) {
             match writer.attempt(&runner, &request, &query, *attempt) {
@@ -125,6 +129,9 @@ impl Writer {
         }
         let path = requested_path(&request.path)?;
         let root = open_root(runner.options(), &request.root, &dir, ids)?;
+        if query.with_details && request.root == FileRoot::Attempt {
+            self.given = Some(runner.options().storage.given(attempt, root.ids())?);
+        }
         let work = match request.root {
             FileRoot::Volume { .. } => Vec::new(),
             FileRoot::Attempt | FileRoot::Shared(_) => {
@@ -222,6 +229,17 @@ impl Writer {
     }
 
     fn file(&mut self, path: &Path, file: &File) -> Result<(), Closed> {
+        if let Some(given) = &self.given
+            && let Ok(metadata) = file.metadata()
+        {
+            let details = Details {
+                mode: Some(metadata.mode() & 0o777).filter(|mode| mode & 0o004 == 0),
+                is_input: given.contains(path, &metadata),
+            };
+            if details != Details::default() {
+                self.push(Path::new(""), RecordKind::Details(details))?;
+            }
+        }
         match whole(file) {
             Ok(section) => {
                 let offset = self.resumed_offset(path).unwrap_or(0).min(section.size);

@@ -75,11 +75,13 @@ impl AttemptRunner {
             .has_input_layer()
             .await
             .then(|| AttemptMeta::of(&self.assignment, self.shared.options.default_ids));
+        let calls = self.shared.options.calls.clone();
         let started = Instant::now();
         let fetched = self.transfer(limit, move |transfer| {
             transfer.fetch_inputs(
                 &secrets,
                 uploads.as_ref(),
+                calls.as_deref(),
                 &storage,
                 owner.as_ref(),
                 &mut quota,

@@ -221,7 +221,11 @@ async fn run_again(
     // The old maximum must not reject more memory.
     let max = request.retry_memory_max_bytes;
     request.retry_memory_max_bytes = max.map(|max| max.max(memory.unwrap_or(0)));
-    let call = session.api.post(&["jobs"]).body(&request);
+    let call = session
+        .api
+        .post(&["jobs"])
+        .query(&rerun::link(&job, &selection))
+        .body(&request);
     let new: SubmitResponse = call.header(IDEMPOTENCY_KEY, form.key).json().await?;
     Ok(back(new.id, format!("Job {} is a rerun of {id}.", new.id)))
 }

@@ -230,7 +230,11 @@ async fn run_again(session: &Session, id: u64, options: &Options) -> Result<Outc
         let environment = session.api.get(&["uploads", id]).json().await?;
         rerun::check_environment(&job, &environment).map_err(refused)?;
     }
-    let call = session.api.post(&["jobs"]).body(&request);
+    let call = session
+        .api
+        .post(&["jobs"])
+        .query(&rerun::link(&job, &selection))
+        .body(&request);
     let call = call.header(IDEMPOTENCY_KEY, format!("rerun-{id}-{}", options.key));
     let submitted: SubmitResponse = call.json().await?;
     Ok(Outcome {

@@ -64,6 +64,7 @@ impl ApplyContext<'_> {
         }
         self.check_pending_limits(&submit.by, &counts)?;
         self.check_class_limit(&submit.by, &submit.specs)?;
+        self.resolve_lineages(&submit.by, &mut submit.specs)?;
         self.resolve_parents(&mut submit)?;
         Ok(self.create_jobs(submit))
     }
@@ -172,6 +173,7 @@ impl ApplyContext<'_> {
             }
             self.mark_dirty(RecordKey::Spec(JobId(id)));
             self.mark_dirty(RecordKey::Job(JobId(id)));
+            self.record_lineage(JobId(id), &shared_spec);
             let job = new_job(JobId(id), &submit.by, &shared_spec, now);
             waiting.extend(job.wait.as_ref().map(|_| job.id));
             self.state.insert_job(job);

@@ -12,10 +12,26 @@ pub(super) fn put(samples: &mut Samples) {
         CallRequest::Step(attempt_ref(), 3),
         CallRequest::Barrier(attempt_ref()),
         CallRequest::Drain("no disk".into()),
+        CallRequest::Results(attempt_ref(), 2),
+        CallRequest::NeededResults,
     ];
     samples.put_all(
-        variants!(CallRequest: Api, Step, Barrier, Drain),
+        variants!(CallRequest: Api, Step, Barrier, Drain, Results, NeededResults),
         &requests,
+        &framed(),
+    );
+    type Part = model::files::lineage::ResultPart<transport::message::Chunk>;
+    let parts = [
+        Part::Top("out".into()),
+        Part::Data(transport::message::Chunk(b"tar"[..].into())),
+        Part::Complete,
+        Part::Busy,
+        Part::Unavailable("down".into()),
+        Part::Refused("failed".into()),
+    ];
+    samples.put_all(
+        variants!(Part: Top, Data, Complete, Busy, Unavailable, Refused),
+        &parts,
         &framed(),
     );
     let errors = [

@@ -12,6 +12,7 @@ use super::harness::{Samples, variants};
 
 pub(super) fn record_query() -> RecordQuery {
     RecordQuery {
+        with_details: false,
         further: vec![fixtures::attempt_id()],
         logs: vec![LogStream::Stderr],
         tail: Some(Tail {
@@ -111,9 +112,22 @@ pub(super) fn put(samples: &mut Samples) {
         RecordKind::Removed,
         RecordKind::Unreadable("no".into()),
         RecordKind::End,
+        RecordKind::Details(model::files::record::Details {
+            mode: Some(0o600),
+            is_input: true,
+        }),
     ];
-    let names = variants!(RecordKind: File, Directory, Link, Absent, Removed, Unreadable, End);
+    let names =
+        variants!(RecordKind: File, Directory, Link, Absent, Removed, Unreadable, End, Details);
     samples.put_all(names, &kinds, &framed());
+    samples.put(
+        "record_query.with_details",
+        &RecordQuery {
+            with_details: true,
+            ..record_query()
+        },
+        &framed(),
+    );
     samples.put(
         "record",
         &Record {

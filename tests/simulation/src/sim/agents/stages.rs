@@ -171,6 +171,7 @@ impl World {
     ) -> Result<()> {
         let assignment = self.assignment(agent, attempt)?;
         let own = assignment.attempt_ref();
+        self.check_producers(&assignment)?;
         let chain_of = |task: &Assignment| task.chain().unwrap_or(task.attempt_ref());
         for other in self.agents[agent].engine.all_running(self.now) {
             let shares = chain_of(&*self.assignment(agent, other)?) == chain_of(&assignment);
@@ -223,6 +224,35 @@ impl World {
             record.result.outcome != Outcome::Succeeded || !done.is_unsynced,
             "sync: {attempt} has succeeded before it"
         );
+        Ok(())
+    }
+
+    /// A consumer starts with its inputs, after its producers and their earlier repairs, whose
+    /// directories stay meanwhile.
+    fn check_producers(&mut self, assignment: &Assignment) -> Result<()> {
+        let own = assignment.attempt.task.job;
+        for producer in assignment.spec.attachments().lineage().producers() {
+            let state = self.log.state();
+            let is_source = |job: &&model::jobs::Job| {
+                job.id == producer
+                    || job.id < own && job.spec.attachments().lineage().repairs == Some(producer)
+            };
+            let unfinished = state.jobs().find(is_source).map(|job| job.id);
+            ensure!(
+                unfinished.is_none(),
+                "results: {own} starts before {unfinished:?} has ended"
+            );
+            ensure!(
+                state.job(own).is_none() || state.needed_results().any(|job| job == producer),
+                "results: those of {producer} may be removed before {own} has ended"
+            );
+            let done = self.ground_truth.stages.get(&assignment.attempt_ref());
+            ensure!(
+                done.is_some_and(|done| done.has_inputs),
+                "results: {own} starts without them"
+            );
+            self.cover("a job started with the results of another");
+        }
         Ok(())
     }
 

@@ -1,14 +1,52 @@
-//! Validates the uploads of a [`JobSpec`], and the columns of its entries.
+//! Validates the uploads of a [`JobSpec`], the results that it takes, and the columns of its entries.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
 
+use super::is_relative_subpath;
+use crate::files::lineage::RESULT_INPUTS_MAX;
 use crate::files::upload::ENVIRONMENT_PATH;
 use crate::jobs::spec::{FieldError, JobSpec, field_error};
 use crate::limits::{COLUMNS_MAX, JOB_UPLOADS_MAX, NAME_BYTES_MAX};
 use crate::row::SEPARATOR;
 
 impl JobSpec {
+    fn lineage_error(&self) -> Option<(String, &'static str)> {
+        let inputs = &self.attachments().lineage().inputs;
+        if inputs.len() > RESULT_INPUTS_MAX {
+            return Some((
+                format!("at most {RESULT_INPUTS_MAX}"),
+                "take the results of an array",
+            ));
+        }
+        for input in inputs {
+            let is_inside = |path: &str| {
+                !path.is_empty() && is_relative_subpath(path) && !path.contains(['*', '?', '\\'])
+            };
+            if let Some(path) = [&input.path, &input.to]
+                .into_iter()
+                .find(|path| !is_inside(path))
+            {
+                let hint = "name a file or folder without wildcards, such as 12:out";
+                return Some((
+                    format!("`{path:.80}` is no path below the working directory"),
+                    hint,
+                ));
+            }
+        }
+        let mut targets = Vec::from_iter(inputs.iter().map(|input| format!("{}/", input.to)));
+        targets.sort_unstable();
+        let pair = targets
+            .windows(2)
+            .find(|pair| pair[1].starts_with(&pair[0]))?;
+        Some((
+            format!("two results would be in `{:.80}`", pair[0]),
+            "give each a place of its own, as in 12:out:first",
+        ))
+    }
+
     pub(super) fn attachment_error(&self) -> Option<FieldError> {
         let attachments = self.attachments.as_deref()?;
         if attachments.files.len() > JOB_UPLOADS_MAX {
@@ -18,6 +56,9 @@ impl JobSpec {
                 message,
                 "put the files into one upload",
             ));
+        }
+        if let Some((message, hint)) = self.lineage_error() {
+            return Some(field_error("results_of", message, hint));
         }
         let mounts_environment = attachments.environment.is_some() && !attachments.is_build;
         if mounts_environment && let Some(target) = self.target_overlapping(ENVIRONMENT_PATH) {

@@ -1,0 +1,118 @@
+//! Tells the files that an attempt was given from those that it has written (ADR 59).
+//!
+//! A file is given if its path, inode, size and time are those in the input layer, or those that
+//! `ATTEMPT.given` has recorded after the copy. That file is a sorted list of short digests.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, Write};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use agent_core::attempt_dir::AttemptDir;
+use model::AttemptId;
+use safepath::{Credentials, Kind, PathError, Root, as_user};
+use sha2::{Digest, Sha256};
+
+use super::attempt_dirs::AttemptDirs;
+
+pub(super) const EXTENSION: &str = "given";
+/// Entries of a directory that one scan keeps.
+const LISTED_MAX: usize = 100_000;
+
+type Identity = [u8; 8];
+
+/// The files that one attempt was given.
+#[derive(Default)]
+pub(crate) struct Given {
+    layer: Option<Root>,
+    copied: Vec<u8>,
+}
+
+impl AttemptDirs {
+    /// Records the files that a working directory has before its start. Blocks.
+    pub(crate) fn record_given(
+        &self,
+        dir: &AttemptDir,
+        ids: &Credentials,
+    ) -> Result<(), PathError> {
+        let root = Root::open_uncovered(&dir.dir, ids.clone())?;
+        let mut all = as_user(ids, || identities(&root))??;
+        all.sort_unstable();
+        let write = || {
+            let mut file = File::create(self.local_dir(dir.attempt).with_extension(EXTENSION))?;
+            file.write_all(all.as_flattened())?;
+            file.sync_data()
+        };
+        write().map_err(PathError::Reader)
+    }
+
+    /// Blocks.
+    pub(crate) fn given(&self, attempt: AttemptId, ids: &Credentials) -> Result<Given, PathError> {
+        let dir = self.local_dir(attempt);
+        let copied = match fs::read(dir.with_extension(EXTENSION)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            read => read.map_err(PathError::Reader)?,
+        };
+        let layer = self.layers.of(&dir).map(|layer| layer.open(ids.clone()));
+        Ok(Given {
+            layer: layer.transpose()?,
+            copied,
+        })
+    }
+}
+
+impl Given {
+    /// `path` is below the job directory. Blocks.
+    pub(crate) fn contains(&self, path: &Path, file: &Metadata) -> bool {
+        let own = identity(path, file);
+        self.copied.as_chunks().0.binary_search(&own).is_ok()
+            || self
+                .layer
+                .as_ref()
+                .and_then(|layer| identity_in(layer, path.strip_prefix("work").ok()?, path))
+                == Some(own)
+    }
+}
+
+fn identities(root: &Root) -> Result<Vec<Identity>, PathError> {
+    let (mut all, mut unread) = (Vec::new(), vec![(PathBuf::from("work"), None)]);
+    while let Some((dir, after)) = unread.pop() {
+        let mut page = root.list_many(
+            &dir,
+            Option::<std::ffi::OsString>::as_deref(&after),
+            LISTED_MAX,
+        )?;
+        for entry in &page.entries {
+            let path = dir.join(&entry.name);
+            match entry.kind {
+                Kind::Directory => unread.push((path, None)),
+                _ => all.extend(identity_in(root, &path, &path)),
+            }
+        }
+        if page.more {
+            unread.push((dir, page.entries.pop().map(|last| last.name)));
+        }
+    }
+    Ok(all)
+}
+
+fn identity_in(root: &Root, below_root: &Path, path: &Path) -> Option<Identity> {
+    Some(identity(
+        path,
+        &root.open_file(below_root).ok()?.file.metadata().ok()?,
+    ))
+}
+
+fn identity(path: &Path, file: &Metadata) -> Identity {
+    let numbers = [
+        file.ino(),
+        file.size(),
+        file.mtime().cast_unsigned(),
+        file.mtime_nsec().cast_unsigned(),
+    ];
+    let digest = Sha256::new_with_prefix(numbers.map(u64::to_le_bytes).as_flattened())
+        .chain_update(path.as_os_str().as_bytes())
+        .finalize();
+    digest.first_chunk().copied().unwrap_or_default()
+}

@@ -1,0 +1,182 @@
+//! Fetches the results that an attempt takes from earlier jobs, through a head (ADR 59).
+
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use agent_core::backoff::Backoff;
+use bytes::{Buf, Bytes};
+use model::files::lineage::ResultPart;
+use safepath::{CopyOptions, PathError, Root};
+use tokio::sync::mpsc;
+use transport::duplex;
+use transport::message::{CallError, CallRequest, Chunk};
+
+use super::{Transfer, TransferError, about};
+use crate::calls::CallClient;
+use crate::uploads::AttemptUploads;
+
+/// How long a request is repeated while a node with results does not respond.
+const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(20);
+const BACKOFF: Backoff = Backoff {
+    min: Duration::from_millis(50),
+    max: Duration::from_secs(3),
+};
+
+type Part = ResultPart<Chunk>;
+
+/// The response of a head. As a reader, it yields the archive.
+struct Response<'a> {
+    transfer: &'a AttemptUploads,
+    parts: (mpsc::Sender<()>, duplex::Receiver<Part>),
+    current: Bytes,
+    /// The part that has followed the data.
+    end: Option<Part>,
+}
+
+/// Where the results at one position go.
+struct Place {
+    position: u32,
+    top: PathBuf,
+    /// True if it is `out` for the files `out.txt`, which those of `out.csv` may share.
+    is_shared: bool,
+}
+
+impl Place {
+    /// Removes what an upload has there, such as older results. Returns why it cannot be used.
+    fn clear(self, work: &Root, used: &mut Vec<Place>) -> Result<Option<String>, PathError> {
+        match used
+            .iter()
+            .find(|other| other.top.starts_with(&self.top) || self.top.starts_with(&other.top))
+        {
+            Some(other)
+                if other.position == self.position
+                    || other.top == self.top && other.is_shared && self.is_shared => {}
+            Some(_) => {
+                return Ok(Some(format!(
+                    "other results are in {}; give each a place of its own",
+                    self.top.display()
+                )));
+            }
+            None => match work.remove(&self.top) {
+                Ok(()) | Err(PathError::Missing(_)) => used.push(self),
+                Err(error) => return Err(error),
+            },
+        }
+        Ok(None)
+    }
+}
+
+impl Transfer {
+    /// Unpacks all results into the working directory. Waits as long as no head serves it. Blocks.
+    pub(super) fn fetch_results(
+        &self,
+        calls: &CallClient,
+        transfer: &AttemptUploads,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), TransferError> {
+        let (work, mut replaced) = (self.work()?, Vec::new());
+        for (position, input) in (0..).zip(&self.assignment.spec.attachments().lineage().inputs) {
+            let subject = format!("results of {input}");
+            let request = CallRequest::Results(self.assignment.attempt_ref(), position);
+            // A repeated request writes the same files again, which count only once.
+            let mut reserved = 0;
+            let mut fetch = |head| {
+                let mut response = match Response::open(calls, transfer, &request, head)
+                    .map_err(PathError::Reader)?
+                {
+                    Ok(response) => response,
+                    Err(CallError::Unavailable(_)) => return Ok(Part::Busy),
+                    Err(CallError::Refused(reason)) => return Ok(Part::Refused(reason)),
+                };
+                let top = match response.receive().map_err(PathError::Reader)? {
+                    Part::Top(top) => PathBuf::from(top),
+                    other => return Ok(other),
+                };
+                let place = Place {
+                    position,
+                    is_shared: top != Path::new(&input.to),
+                    top,
+                };
+                if let Some(reason) = place.clear(&work, &mut replaced)? {
+                    return Ok(Part::Refused(reason));
+                }
+                let mut written = 0_u64;
+                let reserve = &mut |bytes| {
+                    written = written.saturating_add(bytes);
+                    let more = written.saturating_sub(reserved);
+                    reserved += more;
+                    (options.reserve)(more)
+                };
+                let mut options = CopyOptions {
+                    reserve,
+                    temporary_name: options.temporary_name,
+                    is_durable: false,
+                };
+                let unpacked = work.unpack(&mut response, "".as_ref(), &mut options);
+                match response.end {
+                    None | Some(Part::Complete) => unpacked.map(|()| Part::Complete),
+                    Some(failure) => Ok(failure),
+                }
+            };
+            let mut unavailable_since = None;
+            for tries in 1.. {
+                match fetch(u64::from(self.assignment.attempt.task.index) + u64::from(tries))
+                    .map_err(about(&subject))?
+                {
+                    Part::Complete => break,
+                    Part::Busy | Part::Top(_) | Part::Data(_) => {}
+                    Part::Unavailable(_)
+                        if unavailable_since.get_or_insert_with(Instant::now).elapsed()
+                            < UNAVAILABLE_TIMEOUT => {}
+                    Part::Unavailable(reason) | Part::Refused(reason) => {
+                        return Err(format!("{subject}: {reason}").into());
+                    }
+                }
+                std::thread::sleep(BACKOFF.delay(tries));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<'a> Response<'a> {
+    fn open(
+        calls: &CallClient,
+        transfer: &'a AttemptUploads,
+        request: &CallRequest,
+        head: u64,
+    ) -> io::Result<Result<Response<'a>, CallError>> {
+        transfer.block_on(async {
+            let parts = duplex::split(calls.call(request, head).await?);
+            Ok(Response {
+                transfer,
+                parts,
+                current: Bytes::new(),
+                end: None,
+            })
+        })
+    }
+
+    /// A head that has left counts as busy: another one serves the request.
+    fn receive(&mut self) -> io::Result<Part> {
+        Ok(self
+            .transfer
+            .block_on(self.parts.1.receive())?
+            .unwrap_or(Part::Busy))
+    }
+}
+
+impl Read for Response<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.current.is_empty() && self.end.is_none() {
+            match self.receive()? {
+                Part::Data(Chunk(bytes)) => self.current = bytes,
+                end => self.end = Some(end),
+            }
+        }
+        let count = self.current.len().min(buffer.len());
+        self.current.copy_to_slice(&mut buffer[..count]);
+        Ok(count)
+    }
+}

@@ -1,0 +1,70 @@
+//! Merges the options that give an array its indices, rows or entries.
+
+use crate::client::EntriesFormat;
+use crate::declaration::{Declaration, Merge, Merged, option};
+use crate::usage_error::UsageError;
+
+pub(super) fn merge_array(merge: &mut Merge<'_>) -> Merged {
+    let mut indices = merge.typed.to_string_lossy().into_owned();
+    let old = merge.object["array"].as_str().unwrap_or_default();
+    if indices.contains('%') {
+        merge.remove("max_running");
+    } else if let Some(limit) = old.find('%') {
+        indices.push_str(&old[limit..]);
+    }
+    merge.remove("only_tasks");
+    merge.set(indices)
+}
+
+/// An option that only [`merge_rows`] reads.
+pub(super) const fn sheet_option(
+    name: &'static str,
+    kind: crate::declaration::Kind,
+) -> Declaration {
+    option(name, "rows", kind)
+        .written(|_| Vec::new())
+        .merged(|merge| {
+            let error = UsageError::new(format!("--{} needs --each-row", merge.option.name));
+            merge
+                .has("each-row")
+                .then_some(())
+                .ok_or(error.hint("give both on the same line"))
+        })
+}
+
+pub(super) fn merge_rows(merge: &mut Merge<'_>) -> Merged {
+    remove_entries(merge);
+    let options = crate::sheet::SheetOptions {
+        name: None,
+        worksheet: merge.typed_for("worksheet"),
+        header_row: merge
+            .typed_for("header-row")
+            .and_then(|row| row.parse().ok()),
+        separator: merge.typed_for("separator"),
+        keep: merge.typed_for("sheet-keep"),
+    };
+    let sheet = merge.client.sheet(&merge.file(), &options)?;
+    merge.object["columns"] = sheet.columns.into();
+    merge.set(sheet.rows)
+}
+
+pub(super) fn merge_entries(merge: &mut Merge<'_>, format: EntriesFormat) -> Merged {
+    remove_entries(merge);
+    merge.set(merge.client.entries(&merge.file(), format)?)
+}
+
+fn remove_entries(merge: &mut Merge<'_>) {
+    let fields = ["entries", "columns", "rows", "entries_upload"];
+    let has_entries = fields.iter().any(|field| !merge.object[field].is_null());
+    let indices = merge.object["only_tasks"]
+        .as_str()
+        .or(merge.object["array"].as_str());
+    if let Some(indices) = indices.filter(|_| has_entries && !merge.has("array")) {
+        merge.client.warn(&format!(
+            "the indices {indices:.40} of the old list apply to the new one: --array changes them"
+        ));
+    }
+    for field in fields {
+        merge.remove(field);
+    }
+}

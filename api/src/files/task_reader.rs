@@ -1,0 +1,326 @@
+//! Merges the records of nodes by task, for a client or for the job that takes them as results.
+
+use std::collections::BTreeSet;
+
+use api_types::files::record::{FileRecord, FileRecordKind};
+use api_types::jobs::{Job, JobState};
+use bytes::Bytes;
+use model::files::record::RecordQuery;
+use model::jobs::index_set::IndexSet;
+use model::{JobId, JobRef, row};
+use sha2::{Digest, Sha256};
+
+use super::records::{Nodes, Output, failure, of_kind};
+use crate::jobs::record::AttemptInfo;
+use crate::jobs::tasks::{Selection, Tasks};
+use crate::jobs::view::View;
+use crate::limits::TASK_READ_NODES_MAX;
+use crate::service::Snapshot;
+use crate::service::caller::Caller;
+use crate::service::error::{Code, Error};
+
+/// Tasks that are requested from their nodes at once, and their size in memory.
+const BATCH_TASKS_MAX: usize = 512;
+const BATCH_BYTES_MAX: usize = 8 << 20;
+/// The usual size of an attempt or a task in JSON, without the texts of its user.
+const RECORD_BYTES: usize = 512;
+
+/// Where the records go.
+pub(super) trait Sink {
+    /// An error ends the read.
+    async fn put(&mut self, record: FileRecord, content: Bytes) -> Result<(), Error>;
+
+    /// Called before the reader waits for a node.
+    async fn before_wait(&mut self) {}
+}
+
+/// Reads the selected tasks of a job, each from the first source in which it has succeeded.
+pub(super) struct TaskReader<'a> {
+    /// The number of the attempts to read; `None`: the last ones.
+    pub(super) attempt: Option<u32>,
+    /// True if the record of a task has what a receipt needs.
+    pub(super) has_details: bool,
+    /// True for a consumer: it gets no files of unsuccessful tasks, and none without their sample.
+    pub(super) is_for_job: bool,
+    caller: &'a Caller,
+    snapshot: &'a Snapshot,
+    job: JobId,
+    first: u32,
+    tasks: Tasks<'a>,
+    sources: Vec<Source<'a>>,
+}
+
+/// The succeeded tasks of the job or of a repair.
+struct Source<'a> {
+    job: JobId,
+    succeeded: IndexSet,
+    tasks: Tasks<'a>,
+}
+
+/// A task of a batch.
+struct Planned {
+    header: FileRecord,
+    attempt: Result<Option<AttemptInfo>, Error>,
+}
+
+/// The digests of the samples and of the rows that a sheet has several times, in ascending order.
+#[derive(Default)]
+struct Repeated {
+    samples: Vec<u64>,
+    rows: Vec<u64>,
+}
+
+impl<'a> TaskReader<'a> {
+    pub(super) async fn new(
+        caller: &'a Caller,
+        snapshot: &'a Snapshot,
+        id: JobRef,
+        selection: Selection<'_>,
+        jobs: &[JobId],
+    ) -> Result<TaskReader<'a>, Error> {
+        let tasks = Tasks::select(caller, snapshot, id, selection).await?;
+        let mut sources = Vec::new();
+        for &job in jobs {
+            let selection = Selection {
+                states: Some(JobState::Succeeded.as_str()),
+                ..selection
+            };
+            let tasks = Tasks::select(caller, snapshot, job.into(), selection).await?;
+            if tasks.record.shows_only_status {
+                return Err(Error::forbidden(
+                    format!(
+                        "job {job} has repaired it, and the calling job has not submitted that"
+                    ),
+                    "submit the calling job with --full-api",
+                ));
+            }
+            sources.push(Source {
+                job,
+                succeeded: tasks.selected(),
+                tasks,
+            });
+        }
+        Ok(TaskReader {
+            attempt: None,
+            has_details: false,
+            is_for_job: false,
+            caller,
+            snapshot,
+            job: id.job,
+            first: selection.first,
+            tasks,
+            sources,
+        })
+    }
+
+    /// The number of the tasks that have succeeded in no source, and the first with their samples.
+    pub(super) async fn unsuccessful(
+        &mut self,
+        named_max: usize,
+    ) -> (usize, Vec<(u32, Option<String>)>) {
+        let (mut count, mut named) = (0, Vec::new());
+        for index in self.tasks.selected().iter() {
+            if !self
+                .sources
+                .iter()
+                .any(|source| source.succeeded.contains(index))
+            {
+                count += 1;
+                if count <= named_max {
+                    named.push((index, self.tasks.sample(index).await));
+                }
+            }
+            tokio::task::consume_budget().await;
+        }
+        (count, named)
+    }
+
+    pub(super) async fn send(
+        mut self,
+        path: String,
+        query: RecordQuery,
+        sink: &mut impl Sink,
+    ) -> Result<(), Error> {
+        let mut nodes = Nodes::new(self.caller, self.tasks.record.owner().clone(), path, query);
+        let repeated = self.repeated().await.ok();
+        loop {
+            let (mut batch, mut used_nodes, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
+            while batch.len() < BATCH_TASKS_MAX
+                && used_nodes.len() < TASK_READ_NODES_MAX
+                && bytes < BATCH_BYTES_MAX
+                && let Some(index) = self.tasks.advance().await?
+            {
+                let task = self.plan(index, repeated.as_ref()).await?;
+                bytes += task.header.entry.as_ref().map_or(0, String::len)
+                    + task.header.job.as_deref().map_or(0, estimated_bytes);
+                used_nodes.extend(task.attempt.iter().flatten().map(|attempt| attempt.node));
+                batch.push(task);
+            }
+            if batch.is_empty() {
+                return Ok(());
+            }
+            let attempts = Vec::from_iter(
+                batch
+                    .iter()
+                    .filter_map(|task| task.attempt.as_ref().ok()?.as_ref()),
+            );
+            let resumes = attempts
+                .first()
+                .is_some_and(|first| first.id.task.index == self.first);
+            sink.before_wait().await;
+            nodes.request(&attempts, resumes).await;
+            for task in batch {
+                send_task(task, &mut nodes, sink).await?;
+            }
+        }
+    }
+
+    async fn plan(&mut self, index: u32, repeated: Option<&Repeated>) -> Result<Planned, Error> {
+        let source = self
+            .sources
+            .iter_mut()
+            .find(|source| source.succeeded.contains(index));
+        let is_read = !self.is_for_job || source.is_some();
+        let (repair, tasks) = match source.filter(|source| source.job != self.job) {
+            Some(source) => {
+                while source.tasks.advance().await?.is_some_and(|at| at < index) {}
+                (Some(source.job.0), &mut source.tasks)
+            }
+            None => (None, &mut self.tasks),
+        };
+        let row = if self.is_for_job {
+            tasks.known_row(index).await?
+        } else {
+            tasks.row(index).await
+        };
+        let record = &tasks.record;
+        let entry = row
+            .as_deref()
+            .map(|row| row::sample(&record.spec().attachments().columns, row));
+        let now = self.caller.service.now();
+        let job = record
+            .is_unsuccessful()
+            .then(|| record.to_api_as(&self.snapshot.data, now, View::Minimal));
+        let attempt = record
+            .attempt(self.attempt)
+            .map(|found| found.filter(|attempt| is_read && (attempt.started || attempt.finished)));
+        let found = attempt.iter().flatten().next();
+        let mut header = FileRecord {
+            task: record.array().map(|_| index),
+            entry: entry.map(String::from),
+            attempt: found.map(|attempt| attempt.id.number),
+            job: job.map(Box::new),
+            repair,
+            ..of_kind(FileRecordKind::Task)
+        };
+        if self.has_details {
+            let unique = |text: Option<&str>, repeated: &[u64]| {
+                text.map(digest)
+                    .filter(|own| repeated.binary_search(own).is_err())
+            };
+            header.entry_is_unique = repeated
+                .and_then(|all| unique(entry, &all.samples))
+                .is_some();
+            header.row_digest = repeated
+                .and_then(|all| unique(row.as_deref(), &all.rows))
+                .map(|own| format!("{own:016x}"));
+            header.image_digest = found
+                .and_then(|attempt| attempt.image_digest.clone())
+                .filter(|id| !id.is_empty());
+            header.unfinished = found.is_some() && !record.is_finished();
+        }
+        Ok(Planned { header, attempt })
+    }
+
+    /// Looks at all rows, also at those that are not selected or that a rerun has left out.
+    async fn repeated(&mut self) -> Result<Repeated, Error> {
+        let (mut all, mut index) = (Repeated::default(), 0);
+        while self.has_details
+            && let Some(row) = self.tasks.known_row(index).await?
+        {
+            all.samples.push(digest(row::sample(
+                &self.tasks.record.spec().attachments().columns,
+                &row,
+            )));
+            all.rows.push(digest(&row));
+            index += 1;
+        }
+        for digests in [&mut all.samples, &mut all.rows] {
+            digests.sort_unstable();
+            *digests = digests
+                .chunk_by(u64::eq)
+                .filter_map(|equal| equal.get(1).copied())
+                .collect();
+        }
+        Ok(all)
+    }
+}
+
+impl Sink for Output {
+    async fn put(&mut self, record: FileRecord, content: Bytes) -> Result<(), Error> {
+        self.write(&record, content).await;
+        Ok(())
+    }
+
+    async fn before_wait(&mut self) {
+        self.flush().await;
+    }
+}
+
+async fn send_task(
+    task: Planned,
+    nodes: &mut Nodes<'_>,
+    sink: &mut impl Sink,
+) -> Result<(), Error> {
+    sink.put(task.header, Bytes::new()).await?;
+    let attempt = match task.attempt {
+        Ok(Some(attempt)) => attempt,
+        Ok(None) => return Ok(()),
+        Err(error) => {
+            let kind = if error.code == Code::Purged {
+                FileRecordKind::Purged
+            } else {
+                FileRecordKind::Removed
+            };
+            return sink
+                .put(failure(kind, error.detail.clone()), Bytes::new())
+                .await;
+        }
+    };
+    loop {
+        if nodes.must_wait(attempt.node) {
+            sink.before_wait().await;
+        }
+        // An attempt whose start was never reported usually has no files, so none are missing.
+        match nodes.next(attempt.node).await {
+            Ok(Some((record, _))) if record.kind == FileRecordKind::Removed && !attempt.started => {
+            }
+            Ok(Some((record, content))) => sink.put(record, content).await?,
+            Err(message) if attempt.started => {
+                return sink
+                    .put(failure(FileRecordKind::Unavailable, message), Bytes::new())
+                    .await;
+            }
+            Ok(None) | Err(_) => return Ok(()),
+        }
+    }
+}
+
+fn digest(text: &str) -> u64 {
+    Sha256::digest(text)
+        .first_chunk()
+        .map_or(0, |bytes| u64::from_be_bytes(*bytes))
+}
+
+pub(super) fn estimated_bytes(task: &Job) -> usize {
+    let texts = (
+        &task.spec,
+        &task.request,
+        &task.result,
+        &task.entry,
+        &task.tags,
+        &task.message,
+    );
+    serde_json::to_vec(&texts).map_or(0, |json| json.len())
+        + (task.attempts.len() + 1) * RECORD_BYTES
+}

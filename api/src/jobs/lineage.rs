@@ -1,0 +1,149 @@
+//! Checks how a submitted job refers to earlier ones: as their rerun, or through their results.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use api_types::jobs::lineage::SubmitQuery;
+use api_types::jobs::request::JobRequest;
+use model::JobId;
+use model::files::lineage::{Lineage, RESULT_INPUTS_MAX, ResultInput, ResultTasks};
+use model::jobs::confinement::refusal;
+use model::jobs::spec::JobSpec;
+use model::limits::PATH_BYTES_MAX;
+
+use super::record::task_not_found;
+use crate::service::caller::Caller;
+use crate::service::error::Error;
+
+const FIELD: &str = "results_of";
+/// Results that all jobs of one submission take.
+const SUBMITTED_INPUTS_MAX: usize = 30_000;
+
+impl Caller {
+    /// Adds the parameters of a submission to its job, once the cluster can store them.
+    pub(super) async fn add_lineage(
+        &self,
+        spec: &mut JobSpec,
+        query: SubmitQuery,
+    ) -> Result<(), Error> {
+        if query == SubmitQuery::default() || self.service.state().meta().version < 3 {
+            return Ok(());
+        }
+        let is_name = |name: &String| name.len() <= PATH_BYTES_MAX;
+        let mut own = Lineage {
+            sheet: query.sheet.filter(is_name),
+            script: query.script.filter(is_name),
+            ..spec.attachments().lineage().clone()
+        };
+        if let Some(id) = query.rerun_of.map(JobId) {
+            let snapshot = self.service.linearizable_snapshot().await?;
+            let earlier = self.find_job(&snapshot, id.into()).await?;
+            if earlier.owner() == self.name() && !earlier.shows_only_status {
+                let old = earlier.spec().attachments().lineage();
+                let is_alike = earlier.array().is_some() == spec.array.is_some();
+                own.rerun_of = old.rerun_of.or(Some(id));
+                own.repairs = (query.repair == Some(true) && is_alike).then_some(id);
+                own.sheet = own.sheet.or(old.sheet.clone());
+                own.script = own.script.or(old.script.clone());
+            }
+        }
+        if own != *Lineage::NONE {
+            Arc::make_mut(spec.attachments.get_or_insert_default()).lineage = Some(own.into());
+        }
+        Ok(())
+    }
+
+    /// Fails unless the caller may read the results that these jobs take, and their tasks exist.
+    pub(crate) async fn check_producers(&self, specs: &[JobSpec]) -> Result<(), Error> {
+        let inputs = specs
+            .iter()
+            .flat_map(|spec| &spec.attachments().lineage().inputs);
+        let count = inputs.clone().count();
+        if count == 0 {
+            return Ok(());
+        }
+        self.require_reading()?;
+        let mut by_job = BTreeMap::<_, Vec<&ResultInput>>::new();
+        for (job, input) in inputs.filter_map(|input| Some((input.producer()?, input))) {
+            by_job.entry(job).or_default().push(input);
+        }
+        if count > SUBMITTED_INPUTS_MAX || by_job.len() > RESULT_INPUTS_MAX {
+            let message =
+                format!("more than {SUBMITTED_INPUTS_MAX} results or {RESULT_INPUTS_MAX} jobs");
+            return Err(Error::invalid(FIELD, message, "split the submission"));
+        }
+        let snapshot = self.service.linearizable_snapshot().await?;
+        for (named, inputs) in by_job {
+            if !self.is_visible(&snapshot.data, named).await? {
+                return Err(self.job_not_found(named).with_field(FIELD));
+            }
+            let id = snapshot.data.original_of(named);
+            let job = self.find_job(&snapshot, id.into()).await?;
+            if let Some(own) = self.confined_job()
+                && self.is_unrelated_job(&snapshot.data, id, job.spec())
+            {
+                let what = format!("the results of job {id}, to which it is not related");
+                return Err(Error::forbidden(
+                    refusal(own, &what),
+                    "submit the calling job with --full-api",
+                ));
+            }
+            for input in inputs {
+                match (input.tasks, &job.spec().array) {
+                    (ResultTasks::One(index), Some(array)) if !array.tasks().contains(index) => {
+                        return Err(task_not_found(id.task_at(index)).with_field(FIELD));
+                    }
+                    (ResultTasks::One(_) | ResultTasks::Own, None) => {
+                        return Err(Error::invalid(
+                            FIELD,
+                            format!("job {id} is no array"),
+                            "name it without a task",
+                        ));
+                    }
+                    _ => {}
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Replaces the names of earlier jobs of a batch by their positions. A number is always an ID.
+pub(super) fn resolve_names(jobs: &mut [JobRequest]) -> Result<(), Error> {
+    if jobs.iter().all(|job| job.results_of.is_empty()) {
+        return Ok(());
+    }
+    // `None` if a name occurs several times.
+    let mut positions = HashMap::<String, Option<usize>>::new();
+    for (own, job) in jobs.iter_mut().enumerate() {
+        for text in &mut job.results_of {
+            let Some((source, _)) = text
+                .split_once(':')
+                .filter(|_| text.parse::<ResultInput>().is_err())
+            else {
+                continue;
+            };
+            let name = match source.rsplit_once('_') {
+                Some((name, _)) if !positions.contains_key(source) => name,
+                Some(_) | None => source,
+            };
+            let Some(Some(position)) = positions.get(name) else {
+                let message =
+                    format!("`{source:.80}` is not the name of exactly one job before this one");
+                return Err(Error::invalid(
+                    format!("jobs[{own}].{FIELD}"),
+                    message,
+                    "give that job a `name` of its own",
+                ));
+            };
+            *text = format!("@{position}{}", &text[name.len()..]);
+        }
+        if let Some(name) = job.name.clone() {
+            positions
+                .entry(name)
+                .and_modify(|known| *known = None)
+                .or_insert(Some(own));
+        }
+    }
+    Ok(())
+}

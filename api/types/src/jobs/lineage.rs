@@ -1,0 +1,39 @@
+//! How jobs relate through their results.
+
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+/// Query parameters of `POST /jobs`. Unlike the request, they hold for no copy of the job.
+#[serde_with_macros::skip_serializing_none]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct SubmitQuery {
+    /// The job that this one runs again. Ignored unless it is the caller's own.
+    pub rerun_of: Option<u64>,
+    /// The tasks that succeed replace those with the same indices in the results of `rerun_of`.
+    pub repair: Option<bool>,
+    /// The name of the file with the rows or entries. Default: that of `rerun_of`.
+    pub sheet: Option<String>,
+    /// The name of the file with the script. Default: that of `rerun_of`.
+    pub script: Option<String>,
+}
+
+/// The jobs before and after a job, and the files that identify its study.
+#[serde_with_macros::skip_serializing_none]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct Lineage {
+    /// The first job of the reruns to which it belongs.
+    pub rerun_of: Option<u64>,
+    /// The job in whose results its tasks replace the earlier ones.
+    pub repairs: Option<u64>,
+    /// The later repairs of the same results, the oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub repaired_by: Vec<u64>,
+    /// The last 1,000 jobs that take these results, the oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub consumers: Vec<u64>,
+    /// The name of the file with its rows or entries.
+    pub sheet: Option<String>,
+    /// The name of the file with its script.
+    pub script: Option<String>,
+}

@@ -1,0 +1,152 @@
+//! Links a new job to the job that it repairs, and to those whose results it takes.
+
+use alloc::format;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use crate::apply::{ApplyContext, invalid, limit_exceeded};
+use crate::command::Rejection;
+use crate::files::lineage::{CONSUMERS_MAX, RELATED_JOBS_MAX, REPAIRS_MAX, Relatives, ResultTasks};
+use crate::id::JobId;
+use crate::jobs::dependency::{After, Condition, Parent};
+use crate::jobs::spec::JobSpec;
+use crate::limits::{CONDITIONS_MAX, SUBMIT_CONDITIONS_MAX};
+use crate::table::RecordKey;
+use crate::users::UserName;
+
+const FIELD: &str = "results_of";
+
+impl ApplyContext<'_> {
+    /// Replaces repairs by their originals, and lets consumers wait for their unfinished producers.
+    pub(in crate::apply) fn resolve_lineages(
+        &self,
+        by: &UserName,
+        specs: &mut [JobSpec],
+    ) -> Result<(), Rejection> {
+        let mut conditions = 0;
+        for spec in specs
+            .iter_mut()
+            .filter(|spec| spec.attachments().lineage.is_some())
+        {
+            self.resolve_lineage(spec)?;
+            conditions += spec.condition_count();
+            if conditions > SUBMIT_CONDITIONS_MAX {
+                return Err(limit_exceeded(
+                    "conditions in one submission",
+                    SUBMIT_CONDITIONS_MAX,
+                ));
+            }
+        }
+        if conditions == 0 {
+            return Ok(());
+        }
+        self.check_spec_bytes_limit(by, specs.iter().map(JobSpec::reserved_bytes).sum())
+    }
+
+    fn resolve_lineage(&self, spec: &mut JobSpec) -> Result<(), Rejection> {
+        let attachments = spec.attachments.as_mut();
+        let Some(lineage) = attachments.and_then(|own| Arc::make_mut(own).lineage.as_mut()) else {
+            return Ok(());
+        };
+        if let Some(job) = &mut lineage.repairs {
+            *job = self.state.original_of(*job);
+            if self.state.result_sources(*job, None).len() > REPAIRS_MAX {
+                return Err(limit_exceeded("partial reruns of one job", REPAIRS_MAX));
+            }
+        }
+        let mut parents = Vec::new();
+        for input in &mut lineage.inputs {
+            if input.tasks == ResultTasks::Own && spec.array.is_none() {
+                return Err(invalid(
+                    FIELD,
+                    "with {task}, this job needs a sheet or indices too",
+                ));
+            }
+            input.job = Parent::Job(match input.job {
+                Parent::Job(job) => {
+                    let original = self.known_original(job)?;
+                    let sources = self.state.result_sources(job, None).into_iter();
+                    parents.extend(
+                        sources
+                            .filter(|id| self.state.job(*id).is_some())
+                            .map(Parent::Job),
+                    );
+                    original
+                }
+                Parent::BatchIndex(position) => {
+                    parents.push(input.job);
+                    JobId(self.state.meta.next_job + u64::from(position))
+                }
+            });
+        }
+        if parents.is_empty() {
+            return Ok(());
+        }
+        let dependency = Arc::make_mut(spec.dependency.get_or_insert_default());
+        if dependency.any {
+            return Err(invalid(
+                FIELD,
+                "with `?` in its dependency, a job cannot wait for results",
+            ));
+        }
+        let conditions = &mut dependency.conditions;
+        conditions.extend(
+            parents
+                .into_iter()
+                .map(|job| Condition::After(job, After::Any)),
+        );
+        conditions.sort_unstable();
+        conditions.dedup();
+        if conditions.len() > CONDITIONS_MAX {
+            return Err(limit_exceeded(
+                "jobs for which one job waits",
+                CONDITIONS_MAX,
+            ));
+        }
+        Ok(())
+    }
+
+    /// Records a new job among the relatives of earlier ones.
+    pub(in crate::apply) fn record_lineage(&mut self, id: JobId, spec: &JobSpec) {
+        let lineage = spec.attachments().lineage();
+        if let Some(original) = lineage.repairs {
+            self.change_relatives(original, |own| own.repairs.push(id));
+            self.change_relatives(id, |own| own.original = Some(original));
+        }
+        for producer in lineage.producers() {
+            self.change_relatives(producer, |own| {
+                own.consumers.push(id);
+                own.consumers.dedup();
+                own.consumers
+                    .drain(..own.consumers.len().saturating_sub(CONSUMERS_MAX));
+            });
+        }
+    }
+
+    fn known_original(&self, job: JobId) -> Result<JobId, Rejection> {
+        if !self.state.was_issued(job) {
+            return Err(invalid(FIELD, format!("there is no job {job}")));
+        }
+        if self.state.has_forgotten_repairs(job) {
+            return Err(invalid(
+                FIELD,
+                format!("job {job} is so old that its repairs are forgotten"),
+            ));
+        }
+        Ok(self.state.original_of(job))
+    }
+
+    fn change_relatives(&mut self, job: JobId, change: impl FnOnce(&mut Relatives)) {
+        let all = &mut self.state.relatives;
+        let mut own = all.get(&job).cloned().unwrap_or_default();
+        change(&mut own);
+        all.insert_mut(job, own);
+        if all.size() > RELATED_JOBS_MAX
+            && let Some((&oldest, _)) = all.first()
+        {
+            all.remove_mut(&oldest);
+            self.mark_dirty(RecordKey::Relatives(oldest));
+        }
+        self.mark_dirty(RecordKey::Relatives(job));
+    }
+}

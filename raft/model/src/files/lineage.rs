@@ -1,0 +1,175 @@
+//! How jobs relate through their results: reruns, repairs and consumers (ADR 59).
+//!
+//! A *repair* runs tasks of an earlier job again, its *original*. The results of either job are the
+//! newest success of each task among the original and all its repairs.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+use core::str::FromStr;
+use serde::{Deserialize, Serialize};
+
+use crate::id::JobId;
+use crate::jobs::dependency::Parent;
+
+/// Results that one job takes.
+pub const RESULT_INPUTS_MAX: usize = 1_000;
+/// Repairs of one job. A read of its results holds the specs of all.
+pub const REPAIRS_MAX: usize = 100;
+/// The consumers that are recorded for one job. The oldest are forgotten.
+pub const CONSUMERS_MAX: usize = 1_000;
+/// Jobs whose [`Relatives`] are in the state. The oldest are forgotten.
+pub const RELATED_JOBS_MAX: usize = 200_000;
+
+/// What a job has of earlier jobs, and what identifies its study.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Lineage {
+    /// The first job of the reruns to which it belongs.
+    pub rerun_of: Option<JobId>,
+    /// Its original, if it is a repair.
+    pub repairs: Option<JobId>,
+    /// The file of its sheet, as its user has named it.
+    pub sheet: Option<String>,
+    /// The same for its script.
+    pub script: Option<String>,
+    /// The results that it takes.
+    pub inputs: Vec<ResultInput>,
+    /// True if it starts although tasks have failed, or have not written the path.
+    pub allows_missing: bool,
+}
+
+/// The results of a job as an input: `12:out`, `12_3:out` or `12_{task}:out:qc`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ResultInput {
+    /// The job. `apply` replaces it by the id of its original.
+    pub job: Parent,
+    /// Whose results.
+    pub tasks: ResultTasks,
+    /// The path in the working directory of that job.
+    pub path: String,
+    /// The path in the working directory of the consumer.
+    pub to: String,
+}
+
+/// See [`ResultInput::tasks`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum ResultTasks {
+    /// Those of all tasks.
+    All,
+    /// Those of the task with this index.
+    One(u32),
+    /// Those of the task with the sample of the consumer's task.
+    Own,
+}
+
+/// The later jobs that refer to a job.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Relatives {
+    /// Set for a repair, whose relatives are those of its original.
+    pub original: Option<JobId>,
+    /// Its repairs, the oldest first.
+    pub repairs: Vec<JobId>,
+    /// The jobs that take its results, the oldest first.
+    pub consumers: Vec<JobId>,
+}
+
+/// What a head sends to a node for one [`ResultInput`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum ResultPart<Data> {
+    /// Comes first: the path in the working directory that the archive replaces.
+    Top(String),
+    /// Bytes of a tar archive for the working directory.
+    Data(Data),
+    /// The archive has all results.
+    Complete,
+    /// The head serves too many such requests.
+    Busy,
+    /// A node or the history does not respond, for this reason.
+    Unavailable(String),
+    /// The results cannot be delivered, for this reason.
+    Refused(String),
+}
+
+impl Lineage {
+    /// That of a job without any.
+    pub const NONE: &Lineage = &Lineage {
+        rerun_of: None,
+        repairs: None,
+        sheet: None,
+        script: None,
+        inputs: Vec::new(),
+        allows_missing: false,
+    };
+
+    /// The jobs whose results it takes, as far as they have ids.
+    pub fn producers(&self) -> impl Iterator<Item = JobId> {
+        self.inputs.iter().filter_map(ResultInput::producer)
+    }
+
+    pub(crate) fn texts(&self) -> impl Iterator<Item = &String> {
+        let paths = self
+            .inputs
+            .iter()
+            .flat_map(|input| [&input.path, &input.to]);
+        paths.chain(&self.sheet).chain(&self.script)
+    }
+}
+
+impl ResultInput {
+    /// `None` for a job of the same submission, until that is applied.
+    pub fn producer(&self) -> Option<JobId> {
+        match self.job {
+            Parent::Job(id) => Some(id),
+            Parent::BatchIndex(_) => None,
+        }
+    }
+}
+
+impl fmt::Display for ResultInput {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.job {
+            Parent::Job(id) => write!(f, "{id}")?,
+            Parent::BatchIndex(position) => write!(f, "@{position}")?,
+        }
+        match self.tasks {
+            ResultTasks::All => {}
+            ResultTasks::One(index) => write!(f, "_{index}")?,
+            ResultTasks::Own => f.write_str("_{task}")?,
+        }
+        write!(f, ":{}", self.path)?;
+        if self.to != self.path {
+            write!(f, ":{}", self.to)?;
+        }
+        Ok(())
+    }
+}
+
+impl FromStr for ResultInput {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<ResultInput, String> {
+        let (source, paths) = text
+            .split_once(':')
+            .ok_or_else(|| format!("`{text:.80}` names no path"))?;
+        let (path, to) = paths.split_once(':').unwrap_or((paths, paths));
+        let invalid = || format!("`{source:.80}` is not the ID of a job or a task");
+        let (job, tasks) = match source.split_once('_') {
+            None => (source, ResultTasks::All),
+            Some((job, "*")) => (job, ResultTasks::All),
+            Some((job, "{task}")) => (job, ResultTasks::Own),
+            Some((job, index)) => (job, ResultTasks::One(index.parse().map_err(|_| invalid())?)),
+        };
+        let job = match job.strip_prefix('@') {
+            Some(position) => position.parse().ok().map(Parent::BatchIndex),
+            None => job.parse().ok().map(Parent::Job),
+        };
+        let plain = |path: &str| path.trim_start_matches("./").trim_end_matches('/').into();
+        Ok(ResultInput {
+            job: job.ok_or_else(invalid)?,
+            tasks,
+            path: plain(path),
+            to: plain(to),
+        })
+    }
+}

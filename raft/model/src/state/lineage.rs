@@ -1,0 +1,54 @@
+//! Queries for the repairs and consumers of jobs.
+
+use alloc::vec::Vec;
+
+use super::State;
+use crate::files::lineage::{RELATED_JOBS_MAX, Relatives};
+use crate::id::JobId;
+
+impl State {
+    /// The original of a repair. Any other job is its own.
+    pub fn original_of(&self, job: JobId) -> JobId {
+        self.relatives
+            .get(&job)
+            .and_then(|own| own.original)
+            .unwrap_or(job)
+    }
+
+    /// True if the job is so old that the state may no longer have its repairs.
+    pub fn has_forgotten_repairs(&self, job: JobId) -> bool {
+        self.relatives.size() >= RELATED_JOBS_MAX
+            && self
+                .relatives
+                .first()
+                .is_some_and(|(oldest, _)| self.original_of(job) < *oldest)
+    }
+
+    /// The repairs and consumers of a job or its original, if there are any.
+    pub fn relatives_of(&self, job: JobId) -> Option<&Relatives> {
+        self.relatives.get(&self.original_of(job))
+    }
+
+    /// The jobs in which a consumer looks for the success of a task, in this order: the repairs
+    /// before it, the newest first; the original; and the later repairs. So no later repair
+    /// changes a result that one of its tasks has read.
+    pub fn result_sources(&self, job: JobId, consumer: Option<JobId>) -> Vec<JobId> {
+        let repairs = self.relatives_of(job).map_or(&[][..], |own| &own.repairs);
+        let earlier = repairs.partition_point(|id| consumer.is_none_or(|consumer| *id < consumer));
+        let (earlier, later) = repairs.split_at(earlier);
+        earlier
+            .iter()
+            .rev()
+            .chain([&self.original_of(job)])
+            .chain(later)
+            .copied()
+            .collect()
+    }
+
+    /// The jobs whose directories unfinished consumers need.
+    pub fn needed_results(&self) -> impl Iterator<Item = JobId> {
+        self.consumer_jobs
+            .keys()
+            .flat_map(|job| self.result_sources(*job, None))
+    }
+}
