@@ -80,6 +80,7 @@ has_keyring                | debian-archive-keyring
 
 TEST='
 has_command faketime       | faketime
+has_command strace         | strace
 has_command nft            | nftables
 has_command losetup        | mount
 has_command mkfs.ext4      | e2fsprogs

@@ -39,7 +39,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
         &[
             "submit", "run", "ps", "show", "why", "logs", "files", "wait", "watch", "cancel",
             "hold", "release", "suspend", "resume", "requeue", "update", "rerun", "template",
-            "schedule", "uploads",
+            "schedule", "uploads", "origin",
         ],
     ),
     (
@@ -274,6 +274,11 @@ pub enum Command {
     Licenses,
     /// List the uploads and environments that the cluster keeps for you
     Uploads(files::Uploads),
+    /// Show which job has written a downloaded file, and whether it was changed since
+    Origin {
+        /// File on this computer
+        file: std::path::PathBuf,
+    },
     /// List volumes that jobs can mount
     Volumes,
     /// List the container images that nodes have

@@ -12,6 +12,7 @@ pub mod upload;
 pub mod session;
 
 pub mod commands;
+mod receipt;
 pub mod resolve;
 
 pub mod client;

@@ -5,8 +5,10 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
+
+pub(crate) use notation::result_paths::stays_inside;
 
 /// A file that is being written. It is removed unless it is completed.
 pub(crate) struct NewFile {
@@ -55,6 +57,12 @@ impl Drop for NewFile {
     }
 }
 
+/// True for a [`NewFile`] that a killed process has left.
+pub(crate) fn is_temporary(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    name.starts_with(".goctl-") && name.ends_with(".part")
+}
+
 /// Creates a directory whose last `depth` components must not be links.
 #[cfg_attr(windows, expect(unused_variables, reason = "Windows has no modes"))]
 pub(crate) fn create_directory(dir: &Path, depth: usize, mode: u32) -> io::Result<()> {
@@ -83,16 +91,6 @@ pub(crate) fn create_link(target: &Path, path: &Path, replaces: bool) -> io::Res
     return std::os::unix::fs::symlink(target, path);
     #[cfg(windows)]
     return std::os::windows::fs::symlink_file(PathBuf::from_iter(target), path);
-}
-
-/// True if a link, `depth` levels below the copied directory, leads to something in it. A `..`
-/// after a name is refused, because that name can be another link.
-pub(crate) fn stays_inside(target: &Path, depth: usize) -> bool {
-    let components = || target.components().filter(|it| *it != Component::CurDir);
-    let ups = components().take_while(|it| *it == Component::ParentDir);
-    let ups = ups.count();
-    let mut rest = components().skip(ups);
-    ups < depth && rest.all(|component| matches!(component, Component::Normal(_)))
 }
 
 /// True if the name, joined to a directory, is an entry of that directory.

@@ -67,6 +67,9 @@ pub struct Get {
     /// Overwrite existing files
     #[arg(short, long)]
     pub force: bool,
+    /// Move the results of all other jobs out of the folder
+    #[arg(long)]
+    pub move_aside: bool,
 }
 
 /// `goctl files archive`.

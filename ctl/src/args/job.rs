@@ -76,8 +76,9 @@ pub struct Run {
 #[command(
     after_help = "Tasks keep their indices, and the results of the old job stay. Omitted options \
     have the values of the old job. That includes its dependency and begin time, but not its \
-    hold. Repeatable options such as --tag and --input add to the old list; -d, --output and \
-    --upload replace it. Without --output, the old outputs are written again. The value none \
+    hold. Repeatable options such as --tag and --input add to the old list; -d, --output, \
+    --results-of and --upload replace it. \
+    Without --output, the old outputs are written again. The value none \
     empties a list other than --env, and removes optional values such as -d, --time or --retry; \
     for others, such as --mem, give the value. --gpus replaces the model too. With --each-row, \
     --each-line or --from-json, each task finds its corrected row by its sample."
@@ -100,6 +101,10 @@ pub struct Rerun {
     /// Run the cancelled tasks; can be combined with --failed or --missing
     #[arg(long)]
     pub cancelled: bool,
+    /// Also repeat your jobs that take its results, and theirs. --wait and --download then apply to
+    /// the last of them
+    #[arg(long)]
+    pub with_consumers: bool,
     /// What to download at the end.
     #[command(flatten)]
     pub results: Results,
@@ -202,6 +207,9 @@ pub struct Results {
     /// here; for an array with a folder for each task. Repeatable
     #[arg(long, value_name = "PATH", value_parser = download_path)]
     pub download: Vec<String>,
+    /// Move the results of all other jobs out of the folders of --download
+    #[arg(long, requires = "download")]
+    pub move_aside: bool,
 }
 
 fn download_path(text: &str) -> Result<String, String> {

@@ -32,7 +32,8 @@ pub struct RecordStream<'a> {
 /// The task to which records belong.
 struct Task {
     index: Option<u32>,
-    attempt: Option<u32>,
+    /// The repair, and the number of the attempt.
+    attempt: (Option<u64>, Option<u32>),
     /// True if its remaining records are of a later attempt than the first ones.
     was_replaced: bool,
 }
@@ -119,10 +120,10 @@ impl<'a> RecordStream<'a> {
 
     /// Notes where to resume, and drops what a resumed stream repeats.
     fn unless_repeated(&mut self, record: FileRecord) -> Option<FileRecord> {
+        let attempt = (record.repair, record.attempt);
         match (record.kind, &mut self.task) {
             (FileRecordKind::Task, Some(task)) if task.index == record.task => {
-                let is_other_attempt =
-                    std::mem::replace(&mut task.attempt, record.attempt) != record.attempt;
+                let is_other_attempt = std::mem::replace(&mut task.attempt, attempt) != attempt;
                 if !is_other_attempt || self.position.is_none() {
                     return None;
                 }
@@ -136,7 +137,7 @@ impl<'a> RecordStream<'a> {
             (FileRecordKind::Task, _) => {
                 self.task = Some(Task {
                     index: record.task,
-                    attempt: record.attempt,
+                    attempt,
                     was_replaced: false,
                 });
                 self.position = None;

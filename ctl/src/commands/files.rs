@@ -5,6 +5,7 @@ pub mod download;
 mod fetch;
 pub mod logs;
 mod missing;
+pub mod origin;
 pub mod results;
 mod target;
 pub mod uploads;
@@ -16,7 +17,7 @@ use api_types::files::record::TaskFilesQuery;
 use api_types::files::{
     ArchiveQuery, File, FileKind, FileListQuery, FilePage, FileQuery, FileWriteResponse,
 };
-use api_types::jobs::JobRef;
+use api_types::jobs::{JobRef, JobState};
 use api_types::problem::code;
 use reqwest::Method;
 use serde_json::json;
@@ -159,6 +160,13 @@ async fn get(session: &Session, mut args: Get) -> Result<(), CliError> {
         Selector::Tasks(job, indices) => ((*job).into(), Some(indices.clone())),
         selector => (resolve::one(client, selector).await?, None),
     };
+    if args.path.starts_with("work")
+        && let Some(newer) = Box::pin(repair_of(client, job)).await
+    {
+        print_stderr(&format!(
+            "warning: the newest result of this task is that of {newer}"
+        ));
+    }
     let name = args.path.rsplit('/').next().unwrap_or_default();
     let to = match &args.to {
         Some(dir) if dir.is_dir() && !dir.ends_with(name) => dir.join(name),
@@ -194,6 +202,7 @@ async fn get(session: &Session, mut args: Get) -> Result<(), CliError> {
         from: args.path,
         to,
         overwrite,
+        moves_others: args.move_aside,
     }
     .of_tasks(session, job, query)
     .await
@@ -209,6 +218,22 @@ async fn get(session: &Session, mut args: Get) -> Result<(), CliError> {
             error
         }
     })
+}
+
+/// The task that has replaced a single task in the results of its array.
+async fn repair_of(client: &Client, id: JobRef) -> Option<JobRef> {
+    id.task?;
+    let lineage = resolve::job(client, id.job.into()).await.ok()?.lineage?;
+    for job in lineage.repaired_by.into_iter().rev() {
+        let newer = JobRef { job, ..id };
+        if resolve::job(client, newer)
+            .await
+            .is_ok_and(|task| task.state == JobState::Succeeded)
+        {
+            return Some(newer);
+        }
+    }
+    None
 }
 
 fn is_folder_or_array(error: &CliError) -> bool {

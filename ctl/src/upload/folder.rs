@@ -13,6 +13,7 @@ use super::rules::{Rules, Verdict};
 use crate::error::CliError;
 use crate::local_files::{mode_of, walk_error};
 use crate::output::{format, warn_once};
+use crate::receipt;
 
 /// What version control, editors and interpreters keep for themselves.
 const TOOL_FILES: [&str; 8] = [
@@ -320,6 +321,9 @@ impl Walk<'_> {
     /// True if this walk does not send the path.
     fn omit(&mut self, path: &Path, name: &Path, metadata: &Metadata) -> Result<bool, CliError> {
         let is_dir = metadata.is_dir();
+        if self.rules.is_some() && name.ends_with(receipt::DIRECTORY) {
+            return Ok(true);
+        }
         let reason = self.reason_to_omit(path, name, is_dir)?;
         if self.named.contains(name) {
             return Ok(reason.is_some() || metadata.is_symlink());
@@ -360,6 +364,9 @@ impl Walk<'_> {
         Ok(match rules.verdict(path, is_dir)? {
             Verdict::Own { is_ignored } => is_ignored.then_some("by .goignore"),
             _ if is_dir && self.is_download(name) => Some("as a target of --download"),
+            _ if self.is_download(name) && receipt::is_only_result(path) => {
+                Some("as a target of --download")
+            }
             _ if has(&results::MARKER) => Some("as earlier downloads"),
             Verdict::Ignored(reason) => Some(reason),
             _ if TOOL_FILES.iter().any(|file| name.ends_with(file)) => {

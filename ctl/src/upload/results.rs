@@ -117,6 +117,7 @@ fn empty_directories(folder: &Path) -> BTreeSet<PathBuf> {
 fn entries(folder: &Path, is_dir: bool) -> impl Iterator<Item = PathBuf> {
     let entries = WalkDir::new(folder)
         .into_iter()
+        .filter_entry(|entry| entry.file_name() != crate::receipt::DIRECTORY)
         .flatten()
         .filter(move |entry| entry.file_type().is_dir() == is_dir);
     entries.filter_map(move |entry| Some(entry.path().strip_prefix(folder).ok()?.into()))

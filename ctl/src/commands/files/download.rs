@@ -1,25 +1,31 @@
 //! Downloads folders, and the files of many tasks, from one stream.
 
-use std::fs::{self};
+mod earlier;
+mod jobs;
+
 use std::io::{self, Write};
+use std::mem::take;
 use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use api_types::files::record::{FileRecord, FileRecordKind, TaskFilesQuery};
 use api_types::jobs::JobRef;
+use notation::result_paths::{place, task_label, unescape};
+use sha2::{Digest, Sha256};
 
+use self::earlier::Earlier;
+use self::jobs::Jobs;
 use super::missing::Missing;
+use crate::args::job::Results;
 use crate::client::records::RecordStream;
 use crate::commands::jobs::wait::or_interrupt;
 use crate::error::{CliError, ErrorKind};
 use crate::local_files::{self, NewFile, is_file_name, stays_inside};
-use crate::output::format;
 use crate::output::progress::Progress;
+use crate::output::{format, print_stderr};
+use crate::receipt::{self, FileEntry, TaskEntry};
 use crate::session::Session;
 use crate::upload::results::{Target, has_files};
-
-/// Characters of a sample in the name of a task's directory.
-const SAMPLE_CHARS_MAX: usize = 50;
 
 /// What happens to a local file that differs from the one in the cluster.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -40,6 +46,8 @@ pub struct Download {
     pub to: PathBuf,
     /// What happens to existing files.
     pub overwrite: Overwrite,
+    /// True if the results of all other jobs are moved aside.
+    pub moves_others: bool,
 }
 
 struct Writer<'a> {
@@ -59,11 +67,20 @@ struct Writer<'a> {
     replaced: usize,
     bytes: u64,
     missing: Missing,
+    /// `None` for a volume, and if the receipt cannot be written.
+    earlier: Option<Earlier>,
+    /// What the current task has delivered.
+    has_files: bool,
+    has_directory: bool,
+    /// The files that tasks have got and not changed.
+    inputs: usize,
 }
 
 /// A file whose last section has not arrived.
 struct Unfinished {
     new: NewFile,
+    path: PathBuf,
+    hash: Sha256,
     /// Its first record, with the offset of the next section.
     record: FileRecord,
 }
@@ -72,9 +89,9 @@ struct Unfinished {
 ///
 /// # Errors
 /// Returns the last error, after all that is available was downloaded.
-pub async fn results(session: &Session, job: JobRef, paths: &[String]) -> Result<(), CliError> {
+pub async fn results(session: &Session, job: JobRef, wanted: &Results) -> Result<(), CliError> {
     let mut result = Ok(());
-    for path in paths {
+    for path in &wanted.download {
         let from = if path == "." {
             "work".into()
         } else {
@@ -83,6 +100,7 @@ pub async fn results(session: &Session, job: JobRef, paths: &[String]) -> Result
         let download = Download {
             from,
             to: path.into(),
+            moves_others: wanted.move_aside,
             overwrite: Overwrite::UnlessEdited(
                 UNIX_EPOCH
                     + Duration::from_millis(
@@ -128,52 +146,47 @@ impl Download {
         mut query: TaskFilesQuery,
     ) -> Result<(), CliError> {
         query.path = Some(self.from.clone());
+        let whole = Box::pin(crate::resolve::job(session.client()?, job.job.into())).await?;
+        let is_repaired = whole
+            .lineage
+            .iter()
+            .any(|lineage| !lineage.repaired_by.is_empty());
+        let is_array = whole.array.is_some() && job.task.is_none();
+        query.repaired = (is_repaired && is_array && query.attempt.is_none() && self.is_in_work())
+            .then_some(true);
+        let jobs = Box::pin(Jobs::new(session.client()?, &whole, &self.from)).await;
         let stream = Box::pin(RecordStream::open(
             session.client()?,
             format!("/jobs/{job}/tasks/files"),
             &query,
         ))
         .await?;
-        Box::pin(self.receive(session, stream, Some(job))).await
+        let mut writer = Writer::new(self, Some(job));
+        writer.earlier = Earlier::open(&self.to)
+            .inspect_err(|error| {
+                print_stderr(&format!(
+                    "warning: no receipt in {}, so older results may be among these: {error}",
+                    receipt::DIRECTORY
+                ));
+            })
+            .ok();
+        Box::pin(writer.receive(session, stream, Some((job, jobs)))).await
     }
 
-    /// Writes all records of a stream.
+    fn is_in_work(&self) -> bool {
+        Path::new(&self.from).starts_with("work")
+    }
+
+    /// Writes all records of a volume.
     ///
     /// # Errors
     /// Returns an error if the disk is full, or at the end if something is missing.
     pub async fn receive(
         &self,
         session: &Session,
-        mut stream: RecordStream<'_>,
-        job: Option<JobRef>,
+        stream: RecordStream<'_>,
     ) -> Result<(), CliError> {
-        let mut writer = Writer::new(self, job);
-        let mut progress = Progress::new(None).only_if(!session.output.quiet);
-        let copy = async {
-            while let Some((mut record, content)) = stream.next().await? {
-                // A single task gets no directory of its own.
-                record.task = record
-                    .task
-                    .filter(|_| job.is_some_and(|job| job.task.is_none()));
-                writer.write(record, &content)?;
-                progress.show(writer.bytes);
-            }
-            Ok(())
-        };
-        or_interrupt(copy, || {
-            CliError::new(ErrorKind::Interrupted, "download interrupted")
-        })
-        .await?;
-        drop(progress);
-        writer.end_task();
-        let mut amount = format::files_and_size(writer.files, writer.bytes);
-        if writer.replaced > 0 {
-            amount += &format!("; {} replaced", writer.replaced);
-        }
-        session
-            .output
-            .status(&format!("{}: {amount}", writer.top.display()));
-        writer.missing.report()
+        Box::pin(Writer::new(self, None).receive(session, stream, None)).await
     }
 }
 
@@ -191,29 +204,119 @@ impl<'a> Writer<'a> {
             replaced: 0,
             bytes: 0,
             missing: Missing::new(job),
+            earlier: None,
+            has_files: false,
+            has_directory: false,
+            inputs: 0,
         }
     }
 
-    fn write(&mut self, record: FileRecord, content: &[u8]) -> Result<(), CliError> {
-        match record.kind {
-            FileRecordKind::Directory if record.path == self.download.from => {
-                self.unfilled = self.place(&record).ok().map(|(path, _)| path)
-            }
-            FileRecordKind::File | FileRecordKind::Link => self.unfilled = None,
-            _ => {}
-        }
-        let written = match record.kind {
-            FileRecordKind::Task => {
-                self.end_task();
-                if record.attempt.is_none() && record.job.is_none() {
-                    self.missing.add(
-                        record.task,
-                        ErrorKind::NotFound,
-                        "it has not started".into(),
-                    );
+    async fn receive(
+        mut self,
+        session: &Session,
+        mut stream: RecordStream<'_>,
+        mut job: Option<(JobRef, Jobs)>,
+    ) -> Result<(), CliError> {
+        let mut progress = Progress::new(None).only_if(!session.output.quiet);
+        let copy = async {
+            while let Some((mut record, content)) = stream.next().await? {
+                if record.kind == FileRecordKind::Task
+                    && let Some((id, jobs)) = &mut job
+                {
+                    let entry = jobs.task(session.client()?, &record).await?;
+                    // A single task gets no directory of its own.
+                    record.task = record.task.filter(|_| id.task.is_none());
+                    self.begin_task(record, entry);
+                } else {
+                    self.write(record, &content)?;
                 }
-                self.task = record;
-                return Ok(());
+                progress.show(self.bytes);
+            }
+            self.end_task();
+            if let Some((earlier, (_, jobs))) = self.earlier.as_mut().zip(job.as_ref())
+                && self.download.moves_others
+                && self.files > 0
+            {
+                earlier.clear_others(&jobs.own)?;
+            }
+            Ok(())
+        };
+        let interrupted = || CliError::new(ErrorKind::Interrupted, "download interrupted");
+        let copied = Box::pin(or_interrupt(copy, interrupted)).await;
+        drop(progress);
+        self.earlier.iter().for_each(Earlier::report_moved);
+        copied?;
+        self.report(session, job.map(|(_, jobs)| jobs))
+    }
+
+    fn report(mut self, session: &Session, jobs: Option<Jobs>) -> Result<(), CliError> {
+        let mut amount = format::files_and_size(self.files, self.bytes);
+        if self.replaced > 0 {
+            amount += &format!("; {} replaced", self.replaced);
+        }
+        session
+            .output
+            .status(&format!("{}: {amount}", self.top.display()));
+        if self.inputs > 0 {
+            let fate = if self.is_of_run() {
+                "left out"
+            } else {
+                "among them"
+            };
+            session.output.status(&format!(
+                "  {fate}: {} that the job has got and not written",
+                self.inputs
+            ));
+        }
+        for id in jobs.iter().flat_map(|jobs| jobs.repairs.keys()) {
+            session
+                .output
+                .status(&format!("  with the tasks that job {id} has repaired"));
+        }
+        if let Some((earlier, jobs)) = self.earlier.zip(jobs)
+            && let Some(edited) = earlier.close(&jobs.own, &self.top)?
+        {
+            let message = format!(
+                "{edited}: changed here, and kept beside the new result of its sample; move it out of the folder"
+            );
+            self.missing.add(None, ErrorKind::Conflict, message);
+        }
+        self.missing.report()
+    }
+
+    /// True for `--download`, which wants only what the job has written.
+    fn is_of_run(&self) -> bool {
+        matches!(self.download.overwrite, Overwrite::UnlessEdited(_))
+    }
+
+    fn begin_task(&mut self, record: FileRecord, entry: TaskEntry) {
+        self.end_task();
+        if record.attempt.is_none() && record.job.is_none() {
+            self.missing.add(
+                record.task,
+                ErrorKind::NotFound,
+                "it has not started".into(),
+            );
+        }
+        if let Some(earlier) = &mut self.earlier {
+            earlier.task = TaskEntry {
+                label: task_label(&record),
+                ..entry
+            }
+            .into();
+        }
+        self.task = record;
+    }
+
+    fn write(&mut self, record: FileRecord, content: &[u8]) -> Result<(), CliError> {
+        let written = match record.kind {
+            // The job has made downloads of its own.
+            _ if self.download.to.file_name().is_none()
+                && self
+                    .relative(&record)
+                    .is_ok_and(|path| path.starts_with(receipt::DIRECTORY)) =>
+            {
+                Ok(())
             }
             // The cluster has written that script, and it would prevent the next upload.
             FileRecordKind::File
@@ -222,11 +325,9 @@ impl<'a> Writer<'a> {
                 Ok(())
             }
             FileRecordKind::File => self.section(&record, content),
-            FileRecordKind::Directory => self
-                .place(&record)
-                .and_then(|(path, depth)| self.create_directory(&path, depth)),
+            FileRecordKind::Directory => self.directory(&record),
             FileRecordKind::Link => self.link(&record),
-            // A failed task of an array explains by itself why it has no results.
+            // The end of a failed task names it.
             FileRecordKind::Absent if self.task.job.is_some() && self.task.task.is_some() => Ok(()),
             _ => {
                 self.open
@@ -249,6 +350,24 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
+    fn directory(&mut self, record: &FileRecord) -> io::Result<()> {
+        let (path, depth) = self.place(record)?;
+        if self.relative(record)? == Path::new("") {
+            self.has_directory = true;
+            self.unfilled = Some(path.clone());
+            if depth > 0 {
+                self.record(&path, FileEntry::default())?;
+            }
+        }
+        self.create_directory(&path, depth)
+    }
+
+    fn record(&mut self, path: &Path, entry: FileEntry) -> io::Result<()> {
+        self.earlier
+            .as_mut()
+            .map_or(Ok(()), |earlier| earlier.add(path, entry))
+    }
+
     fn section(&mut self, record: &FileRecord, content: &[u8]) -> io::Result<()> {
         if record.offset == 0 {
             self.abandon();
@@ -265,19 +384,42 @@ impl<'a> Writer<'a> {
         let mut open =
             open.ok_or_else(|| io::Error::other("it has changed during the download"))?;
         open.new.file.write_all(content)?;
+        if self.earlier.is_some() {
+            open.hash.update(content);
+        }
         open.record.offset += content.len() as u64;
         self.bytes += content.len() as u64;
         if open.record.offset < record.size_bytes {
             self.open = Some(open);
             return Ok(());
         }
+        if !open.record.input {
+            self.record(
+                &open.path,
+                file_entry(record, hex::encode(open.hash.finalize())),
+            )?;
+        }
         open.new.complete(Some(modified(record)))?;
         self.files += 1;
         Ok(())
     }
 
-    /// Begins a file; `None` if it is the one from an earlier download, and must not be replaced.
+    /// Begins a file; `None` if it is no result, or the one from an earlier download.
     fn create(&mut self, record: &FileRecord) -> io::Result<Option<Unfinished>> {
+        if record.input && self.is_of_run() && self.relative(record)? == Path::new("") {
+            let message = format!(
+                "{}: the job has got this file, and has not written it",
+                record.path
+            );
+            self.missing
+                .add(self.task.task, ErrorKind::NotFound, message);
+            return Ok(None);
+        }
+        self.inputs += usize::from(record.input);
+        if record.input && self.is_of_run() {
+            return Ok(None);
+        }
+        self.has_files |= !record.input;
         let path = self.place_in_directory(record)?;
         let replaced = path.symlink_metadata().ok();
         if let Some(local) = &replaced {
@@ -287,11 +429,33 @@ impl<'a> Writer<'a> {
             let is_newer = lead.is_ok_and(|lead| lead >= Duration::from_secs(1));
             let is_same = changed_at == modified(record) && local.len() == record.size_bytes;
             let is_edited = |since| !is_same && (since..=SystemTime::now()).contains(&changed_at);
+            let is_older_result = || {
+                self.earlier.iter().any(|earlier| {
+                    earlier
+                        .writer_of(&path)
+                        .is_some_and(|old| old.job.id < earlier.task.job.id)
+                })
+            };
             match self.download.overwrite {
                 _ if !local.is_file() && !local.is_symlink() => {
                     return Err(io::Error::other("it exists here, and is not a file"));
                 }
+                _ if self
+                    .earlier
+                    .iter()
+                    .any(|earlier| earlier.is_repaired(&path)) =>
+                {
+                    self.replaced += 1
+                }
                 Overwrite::Never if is_same => {
+                    if !record.input
+                        && self
+                            .earlier
+                            .iter()
+                            .any(|earlier| !earlier.is_current(&path))
+                    {
+                        self.record(&path, file_entry(record, receipt::sha256_of(&path)?))?;
+                    }
                     self.files += 1;
                     self.bytes += local.len();
                     return Ok(None);
@@ -299,19 +463,32 @@ impl<'a> Writer<'a> {
                 Overwrite::Never => {
                     return Err(io::Error::other("it exists here; --force overwrites it"));
                 }
-                Overwrite::UnlessEdited(since) if is_newer || is_edited(since) => {
+                Overwrite::UnlessEdited(since)
+                    if (is_newer || is_edited(since)) && !is_older_result() =>
+                {
                     return Err(io::Error::other("it was changed here, and was kept"));
                 }
                 Overwrite::UnlessEdited(_) | Overwrite::Always => self.replaced += 1,
             }
         }
-        let new = NewFile::create(&path, if record.executable { 0o777 } else { 0o666 })?;
-        if let Some(local) = replaced.filter(fs::Metadata::is_file) {
+        let usual = if record.executable { 0o777 } else { 0o666 };
+        let new = NewFile::create(
+            &path,
+            record.mode.map_or(usual, |mode| mode & usual | 0o600),
+        )?;
+        if let Some(local) = replaced.filter(|local| {
+            local.is_file()
+                && record
+                    .mode
+                    .is_none_or(|mode| local_files::mode_of(local) & !mode & 0o077 == 0)
+        }) {
             // File systems without permissions refuse this.
             let _ = new.file.set_permissions(local.permissions());
         }
         Ok(Some(Unfinished {
             new,
+            path,
+            hash: Sha256::new(),
             record: record.clone(),
         }))
     }
@@ -319,19 +496,43 @@ impl<'a> Writer<'a> {
     /// A job gets the user's empty folder, so only its files show that it has written there.
     fn end_task(&mut self) {
         self.abandon();
-        let is_of_run = matches!(self.download.overwrite, Overwrite::UnlessEdited(_));
-        if self
+        let (is_filled, has_directory) = (take(&mut self.has_files), take(&mut self.has_directory));
+        let unfilled = self
             .unfilled
             .take()
-            .is_some_and(|dir| is_of_run && dir != Path::new(".") && has_files(&dir))
+            .filter(|_| !is_filled && self.is_of_run());
+        if let Some((index, task)) = self
+            .task
+            .task
+            .zip(self.task.job.as_ref())
+            .filter(|_| !is_filled)
         {
+            self.missing.add(
+                Some(index),
+                ErrorKind::NotFound,
+                format!("{}, without a result", task.state.as_str()),
+            );
+        } else if unfilled.is_some_and(|dir| dir != Path::new(".") && has_files(&dir)) {
             let message = format!(
                 "{}: it is empty, and the files here are not from this job",
                 self.download.from
             );
             self.missing
                 .add(self.task.task, ErrorKind::NotFound, message);
+        } else {
+            self.missing.note_state(&self.task);
         }
+        if let Some(earlier) = self.earlier.as_mut().filter(|_| is_filled || has_directory)
+            && let Err(error) = earlier.supersede()
+        {
+            self.missing.add(
+                self.task.task,
+                ErrorKind::Failed,
+                format!("its older result cannot be moved aside: {error}"),
+            );
+        }
+        // That may have removed it.
+        self.checked.clear();
     }
 
     /// Gives up a file whose last section has not arrived.
@@ -353,6 +554,19 @@ impl<'a> Writer<'a> {
         }
         let path = self.place_in_directory(record)?;
         let replaces = path.is_symlink() && self.download.overwrite != Overwrite::Never;
+        self.has_files = true;
+        if replaces
+            || path.symlink_metadata().is_err()
+            || path.read_link().is_ok_and(|old| old == target)
+        {
+            self.record(
+                &path,
+                file_entry(
+                    record,
+                    receipt::sha256(target.as_os_str().as_encoded_bytes()),
+                ),
+            )?;
+        }
         local_files::create_link(&target, &path, replaces)
     }
 
@@ -371,23 +585,14 @@ impl<'a> Writer<'a> {
 
     /// The local path of a record, and how many of its last components the user has not typed.
     fn place(&mut self, record: &FileRecord) -> io::Result<(PathBuf, usize)> {
-        let mut below = self.relative(record)?;
-        self.top.clone_from(&self.download.to);
-        if let Some(mut label) = task_label(&self.task) {
-            // `out.txt` of all tasks becomes `out/0_liver.txt` and so on.
-            let name = record.path.rsplit('/').next().unwrap_or_default();
-            if record.kind == FileRecordKind::File
-                && below == Path::new("")
-                && let Some((stem, extension)) =
-                    name.split_once('.').filter(|(stem, _)| !stem.is_empty())
-            {
-                label = format!("{label}.{extension}");
-                if self.top.ends_with(name) {
-                    self.top.set_file_name(stem);
-                }
-            }
-            below = Path::new(&label).iter().chain(&below).collect();
-        }
+        let label = task_label(&self.task);
+        let (top, below) = place(
+            &self.download.to,
+            label.as_deref(),
+            record,
+            self.relative(record)?,
+        );
+        self.top = top;
         Ok((
             self.top.iter().chain(&below).collect(),
             below.components().count(),
@@ -411,13 +616,13 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// The name of a task's directory: its index, which keeps equal samples apart, and its sample.
-fn task_label(task: &FileRecord) -> Option<String> {
-    let entry = task.entry.as_deref().unwrap_or_default();
-    let words = entry.split(|letter: char| !letter.is_alphanumeric() && !"-_.+".contains(letter));
-    let sample = Vec::from_iter(words.filter(|word| !word.is_empty())).join("_");
-    let label = format!("{}_{sample:.SAMPLE_CHARS_MAX$}", task.task?);
-    Some(label.trim_end_matches(['_', '.']).into())
+fn file_entry(record: &FileRecord, sha256: String) -> FileEntry {
+    FileEntry {
+        size_bytes: record.size_bytes,
+        modified_ms: record.modified_ms,
+        sha256: Some(sha256),
+        ..FileEntry::default()
+    }
 }
 
 fn modified(record: &FileRecord) -> SystemTime {
@@ -426,20 +631,10 @@ fn modified(record: &FileRecord) -> SystemTime {
         .unwrap_or(UNIX_EPOCH)
 }
 
-/// Decodes the `\xNN` in a path of the API. Windows has no such names, and gets `%NN`.
-fn unescape(text: &str) -> PathBuf {
-    #[cfg(unix)]
-    {
-        let encoded = text.replace('%', "%25").replace("\\x", "%");
-        let bytes = percent_encoding::percent_decode_str(&encoded).collect();
-        <std::ffi::OsString as std::os::unix::ffi::OsStringExt>::from_vec(bytes).into()
-    }
-    #[cfg(not(unix))]
-    text.replace("\\x", "%").into()
-}
-
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]
@@ -452,6 +647,7 @@ mod tests {
             from: "work/r".into(),
             to: to.clone(),
             overwrite: Overwrite::Always,
+            moves_others: false,
         };
         let mut writer = Writer::new(&download, None);
         for (path, target) in [

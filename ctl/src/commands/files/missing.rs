@@ -16,6 +16,8 @@ const REASONS_MAX: usize = 50;
 pub(super) struct Missing {
     job: Option<JobRef>,
     reasons: BTreeMap<String, Vec<RangeInclusive<u32>>>,
+    /// The tasks that were delivered and have not succeeded, by state.
+    unsuccessful: BTreeMap<&'static str, Vec<RangeInclusive<u32>>>,
     /// The problems beyond [`REASONS_MAX`].
     unnamed: usize,
     /// That of the first problem.
@@ -29,9 +31,21 @@ impl Missing {
         Missing {
             job,
             reasons: BTreeMap::new(),
+            unsuccessful: BTreeMap::new(),
             unnamed: 0,
             kind: None,
             lacks_node: false,
+        }
+    }
+
+    /// Notes the record that begins a task of an array, for a warning unless it has succeeded.
+    pub(super) fn note_state(&mut self, task: &FileRecord) {
+        let state = task.job.as_ref().map(|job| job.state.as_str());
+        if let Some((state, index)) = state
+            .or(task.unfinished.then_some("not finished"))
+            .zip(task.task)
+        {
+            push(self.unsuccessful.entry(state).or_default(), index);
         }
     }
 
@@ -61,33 +75,24 @@ impl Missing {
             return;
         }
         let ranges = self.reasons.entry(reason).or_default();
-        match (task, ranges.last_mut()) {
-            (Some(index), Some(last)) if index.saturating_sub(1) <= *last.end() => {
-                *last = *last.start()..=index
-            }
-            (Some(index), _) => ranges.push(index..=index),
-            (None, _) => {}
+        if let Some(index) = task {
+            push(ranges, index);
         }
     }
 
     /// Prints one line for each reason, and fails if there is any.
     pub(super) fn report(self) -> Result<(), CliError> {
+        for (state, ranges) in &self.unsuccessful {
+            print_stderr(&format!(
+                "warning: {}{state}, so the output may be incomplete or wrong",
+                self.prefix(ranges)
+            ));
+        }
         let Some(kind) = self.kind else { return Ok(()) };
         for (reason, ranges) in &self.reasons {
-            let list = ranges.iter().map(|range| {
-                if range.start() == range.end() {
-                    range.start().to_string()
-                } else {
-                    format!("{}-{}", range.start(), range.end())
-                }
-            });
-            let tasks = self
-                .job
-                .filter(|_| !ranges.is_empty())
-                .map(|id| format!("{}_[{}]: ", id.job, Vec::from_iter(list).join(",")));
             print_stderr(&format!(
                 "missing: {}{}",
-                tasks.unwrap_or_default(),
+                self.prefix(ranges),
                 format::sanitize(reason)
             ));
         }
@@ -103,5 +108,29 @@ impl Missing {
             )),
             None => error,
         })
+    }
+
+    /// `12_[1-3,5]: `, or nothing without tasks.
+    fn prefix(&self, ranges: &[RangeInclusive<u32>]) -> String {
+        let list = ranges.iter().map(|range| {
+            if range.start() == range.end() {
+                range.start().to_string()
+            } else {
+                format!("{}-{}", range.start(), range.end())
+            }
+        });
+        let tasks = self
+            .job
+            .filter(|_| !ranges.is_empty())
+            .map(|id| format!("{}_[{}]: ", id.job, Vec::from_iter(list).join(",")));
+        tasks.unwrap_or_default()
+    }
+}
+
+/// Adds an index that is not below those in `ranges`.
+fn push(ranges: &mut Vec<RangeInclusive<u32>>, index: u32) {
+    match ranges.last_mut() {
+        Some(last) if index.saturating_sub(1) <= *last.end() => *last = *last.start()..=index,
+        Some(_) | None => ranges.push(index..=index),
     }
 }

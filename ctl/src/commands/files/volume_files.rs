@@ -74,8 +74,9 @@ pub async fn download(
         from: from.path.clone(),
         to,
         overwrite: Overwrite::Always,
+        moves_others: false,
     };
-    download.receive(session, stream, None).await
+    download.receive(session, stream).await
 }
 
 /// Copies a file or folder of this computer to a volume.

@@ -1,18 +1,21 @@
 //! `rerun`: submit a job, or some of its tasks, again as a new job.
 
+mod consumers;
 mod missing;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use api_types::files::upload::Upload;
+use api_types::jobs::lineage::SubmitQuery;
 use api_types::jobs::request::JobRequest;
 use api_types::jobs::tasks::{TASK_PAGE_MAX, TaskQuery};
-use api_types::jobs::{JobPage, JobRef, JobState};
+use api_types::jobs::{Job, JobPage, JobRef, JobState};
 use notation::job::{Program, directive};
 use notation::rerun::rows::{self, Rows};
 use notation::rerun::{self, Refusal, Selection};
 
-use super::submit;
+use super::{outcome, submit, wait};
 use crate::args::job::{JobArgs, Rerun};
 use crate::client::{Client, Request};
 use crate::error::{CliError, ErrorKind};
@@ -63,6 +66,9 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     let mut request = rerun::request(&job, &selection).map_err(refused)?;
     if options.has("upload") {
         request.uploads.clear();
+    }
+    if options.has("results-of") {
+        request.results_of.clear();
     }
     if options.has("output") {
         // The old ones would overwrite the results of the old job.
@@ -119,16 +125,104 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     for warning in warnings {
         warn_once(&warning);
     }
-    let submission = JobArgs {
-        idempotency_key: args.idempotency_key,
+    Box::pin(submit_all(session, &args, &job, &selection, request)).await
+}
+
+/// Submits the rerun, and on request those of its consumers.
+async fn submit_all(
+    session: &Session,
+    args: &Rerun,
+    job: &Job,
+    selection: &Selection,
+    mut request: JobRequest,
+) -> Result<u8, CliError> {
+    let client = session.client()?;
+    let is_repair = args.missing || rerun::link(job, selection).repair == Some(true);
+    let link = SubmitQuery {
+        rerun_of: Some(job.id),
+        repair: Some(is_repair),
+        ..submit::study_files(&args.options, args.script.first())
+    };
+    if let Some(repair) = job
+        .lineage
+        .as_ref()
+        .and_then(|lineage| lineage.repaired_by.last())
+    {
+        warn_once(&format!(
+            "job {repair} has repaired job {}; this rerun lacks its corrections, unless you name them again",
+            job.id
+        ));
+    }
+    let mut consumers = Vec::new();
+    if args.with_consumers {
+        let only_adds = args.failed || args.missing || args.cancelled;
+        consumers = consumers::plan(client, job, only_adds).await?;
+        if consumers.is_empty() {
+            warn_once(&format!(
+                "no job that takes the results of job {} needs to run again",
+                job.id
+            ));
+        }
+    }
+    if let Some(lineage) = job
+        .lineage
+        .as_ref()
+        .filter(|lineage| !args.with_consumers && !lineage.consumers.is_empty())
+    {
+        let last = lineage.consumers[lineage.consumers.len() - 1];
+        session.output.status(&format!(
+            "job {last} takes its earlier results; --with-consumers would repeat that too"
+        ));
+    }
+    let with_key = |suffix: &str| JobArgs {
+        idempotency_key: args
+            .idempotency_key
+            .as_ref()
+            .map(|key| format!("{key}{suffix}")),
         ..JobArgs::default()
     };
-    Box::pin(submit::submit_request(
+    let waits = args.wait || !args.results.download.is_empty();
+    upload::attach(session, &mut request, &args.results.download).await?;
+    let mut submitted = submit::send_linked(client, &with_key(""), &request, &link, waits).await?;
+    let mut successors = BTreeMap::from([(consumers::original(job), submitted.id)]);
+    for consumer in consumers {
+        submit::print_submitted(session, &submitted, None)?;
+        request = consumer.request_after(&successors);
+        submitted = submit::send_linked(
+            client,
+            &with_key(&format!("-{}", consumer.original)),
+            &request,
+            &consumer.link,
+            waits,
+        )
+        .await?;
+        successors.insert(consumer.original, submitted.id);
+    }
+    // If a correction fails, its consumers take the older success.
+    for id in successors
+        .values()
+        .filter(|id| waits && **id != submitted.id)
+    {
+        let finished = Box::pin(wait::or_interrupt(
+            wait::until_finished(client, (*id).into()),
+            || wait::detached(submitted.id.into()),
+        ))
+        .await?;
+        if finished.state != JobState::Succeeded {
+            submit::print_submitted(session, &submitted, None)?;
+            print_stderr(&outcome::describe(&finished));
+            return Ok(outcome::exit_code(
+                &finished,
+                session.environment.cli_error_code(),
+            ));
+        }
+    }
+    Box::pin(submit::after_submission(
         session,
-        &submission,
-        request,
-        args.wait,
-        &args.results.download,
+        &request,
+        &submitted,
+        waits,
+        &args.results,
     ))
     .await
 }

@@ -144,6 +144,7 @@ async fn show_one(session: &Session, job: &Selector, only_spec: bool) -> Result<
         lines.extend(step_fields(&job));
         lines.extend(result_fields(&details));
         lines.extend(scheduling_fields(&job, details.priority.as_ref()));
+        lines.extend(lineage_fields(&job));
         lines.push(("reuse", prevented_reuse(&job)));
         fields::format_fields(&lines)
     })
@@ -555,6 +556,27 @@ fn container(job: &Job) -> Option<String> {
         Some(reason) => Some(format!("fresh, because {}", format::sanitize(reason))),
         None => attempt.warm.then(|| "warm".into()),
     }
+}
+
+/// The lines about the jobs before and after it.
+fn lineage_fields(job: &Job) -> [Field; 4] {
+    let lineage = job.lineage.clone().unwrap_or_default();
+    let list =
+        |texts: Vec<String>| (!texts.is_empty()).then(|| format::sanitize(&texts.join(", ")));
+    let jobs = |ids: &[u64]| list(ids.iter().map(|id| format!("job {id}")).collect());
+    [
+        (
+            "takes",
+            job.full_request()
+                .and_then(|request| list(request.results_of.clone())),
+        ),
+        ("repairs", jobs(lineage.repairs.as_slice())),
+        (
+            "repaired",
+            jobs(&lineage.repaired_by).map(|jobs| format!("by {jobs}")),
+        ),
+        ("consumers", jobs(&lineage.consumers)),
+    ]
 }
 
 /// A line for each kind of reuse that the request prevents.

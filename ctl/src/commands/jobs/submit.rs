@@ -5,15 +5,19 @@
 
 mod batch;
 
+use std::path::Path;
+
 use api_types::jobs::Job;
 use api_types::jobs::JobRef;
+use api_types::jobs::lineage::SubmitQuery;
 use api_types::jobs::request::{JobRequest, SubmitResponse};
+use notation::job::options::JobOptions;
 use reqwest::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{outcome, wait};
-use crate::args::job::{JobArgs, Run, Submit};
+use crate::args::job::{JobArgs, Results, Run, Submit};
 use crate::args::jobs::Logs;
 use crate::client::{Client, Request, new_idempotency_key};
 use crate::commands::files::download;
@@ -53,33 +57,34 @@ pub async fn submit(session: &Session, args: Submit) -> Result<u8, CliError> {
         let checked = session.client()?.request_json(&check.idempotent()).await;
         return why::print_check(session, &with_option_names(&args.job, checked)?).map(|()| 0);
     }
-    Box::pin(submit_request(
-        session, &args.job, request, args.wait, downloads,
+    let waits = args.wait || !downloads.is_empty();
+    upload::attach(session, &mut request, downloads).await?;
+    let submitted = send(session.client()?, &args.job, &request, waits).await?;
+    Box::pin(after_submission(
+        session,
+        &request,
+        &submitted,
+        waits,
+        &args.results,
     ))
     .await
 }
 
-/// Submits a job. If `waits`, or if there are `downloads`, waits for it and returns its exit code.
-///
-/// # Errors
-/// Returns an error if the job is rejected.
-pub async fn submit_request(
+/// Prints the id of a job. If `waits`, downloads its results and returns its exit code.
+pub(super) async fn after_submission(
     session: &Session,
-    job: &JobArgs,
-    mut request: JobRequest,
+    request: &JobRequest,
+    submitted: &SubmitResponse,
     waits: bool,
-    downloads: &[String],
+    results: &Results,
 ) -> Result<u8, CliError> {
     let client = session.client()?;
-    let waits = waits || !downloads.is_empty();
-    upload::attach(session, &mut request, downloads).await?;
-    let submitted = send(client, job, &request, waits).await?;
     let hint = match request.is_array() {
         true => "to see its tasks: goctl show",
         false => "to follow the output: goctl logs -f",
     };
-    print_submitted(session, &submitted, (!waits).then_some(hint))?;
-    print_notes(session, &request, &submitted);
+    print_submitted(session, submitted, (!waits).then_some(hint))?;
+    print_notes(session, request, submitted);
     let id = JobRef::from(submitted.id);
     if !waits {
         pending::report_submitted(session, client, id).await;
@@ -96,19 +101,19 @@ pub async fn submit_request(
     let finished = Box::pin(wait::or_interrupt(wait, || wait::detached(id))).await;
     let finished = finished.map_err(|error| wait::timed_out_following(error, id))?;
     session.output.status(&outcome::describe(&finished));
-    finish(session, &finished, downloads, false).await
+    finish(session, &finished, results, false).await
 }
 
 /// Downloads the results of a finished job, and returns its exit code.
 async fn finish(
     session: &Session,
     job: &Job,
-    downloads: &[String],
+    results: &Results,
     has_printed_output: bool,
 ) -> Result<u8, CliError> {
     Box::pin(super::failures::report(session, job, has_printed_output)).await;
     let exit_code = outcome::exit_code(job, session.environment.cli_error_code());
-    match Box::pin(download::results(session, job.reference(), downloads)).await {
+    match Box::pin(download::results(session, job.reference(), results)).await {
         Err(error) if exit_code == 0 || error.kind == ErrorKind::Interrupted => return Err(error),
         Err(error) if error.kind != ErrorKind::NotFound => {
             crate::output::print_stderr(&error.to_string())
@@ -165,7 +170,7 @@ pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
     if exit_code != 0 || finished.oom_killed || request.is_array() {
         session.output.status(&outcome::describe(&finished));
     }
-    finish(session, &finished, downloads, true).await
+    finish(session, &finished, &args.results, true).await
 }
 
 /// Shows how far an array is until it has finished, and then prints the output of its tasks.
@@ -305,7 +310,54 @@ pub(in crate::commands) async fn send(
     request: &JobRequest,
     follows: bool,
 ) -> Result<SubmitResponse, CliError> {
-    let mut submit = Request::new(Method::POST, "/jobs");
+    let script = job
+        .argv
+        .first()
+        .filter(|_| !job.is_command && request.is_array());
+    send_linked(
+        client,
+        job,
+        request,
+        &study_files(&job.options, script),
+        follows,
+    )
+    .await
+}
+
+/// The files by which a download knows the jobs of one study.
+pub(super) fn study_files(options: &JobOptions, script: Option<&String>) -> SubmitQuery {
+    let name = |path: &str| {
+        let path = Path::new(path)
+            .canonicalize()
+            .ok()
+            .filter(|path| path.is_file())?;
+        let here = Path::new(".").canonicalize().ok()?;
+        Some(
+            path.strip_prefix(here)
+                .unwrap_or(&path)
+                .to_string_lossy()
+                .into(),
+        )
+    };
+    let sheet = ["each-row", "each-line", "from-json"]
+        .iter()
+        .find_map(|option| options.value(option)?.as_str());
+    SubmitQuery {
+        sheet: sheet.and_then(name),
+        script: script.and_then(|path| name(path)),
+        ..SubmitQuery::default()
+    }
+}
+
+/// Like [`send`], with these parameters.
+pub(super) async fn send_linked(
+    client: &Client,
+    job: &JobArgs,
+    request: &JobRequest,
+    link: &SubmitQuery,
+    follows: bool,
+) -> Result<SubmitResponse, CliError> {
+    let mut submit = Request::new(Method::POST, "/jobs").query(link)?;
     if follows {
         submit = submit.header(api_types::header::FOLLOW, "true");
     }
@@ -352,7 +404,7 @@ async fn post<T: DeserializeOwned>(
 }
 
 /// Prints the submitted job: only its ID with `--quiet` or `-o name`.
-fn print_submitted(
+pub(super) fn print_submitted(
     session: &Session,
     submitted: &SubmitResponse,
     hint: Option<&str>,

@@ -17,6 +17,7 @@ from .errors import InputError
 
 # What version control, editors and interpreters keep for themselves.
 TOOL_FILES = ".git .hg .svn .pixi __pycache__ .ipynb_checkpoints .Rproj.user .DS_Store".split()
+TOOL_FILES.append(".goctl-results")
 # A directory with one of these is an environment of Python or conda, which works only in place.
 ENVIRONMENT_MARKERS = ("pyvenv.cfg", "conda-meta")
 # The file in a folder that goctl has downloaded, and its first line if the user had made that.

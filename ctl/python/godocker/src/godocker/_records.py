@@ -36,6 +36,8 @@ class Record(NamedTuple):
     target: str = ""
     message: str = "no such file or directory"
     content: bytes = b""
+    mode: int = 0o777
+    repair: int | None = None
 
     def missing(self, task: "Record") -> Missing:
         """Returns what a record of a failure says."""
@@ -100,7 +102,8 @@ class Decoder:
                 self._position = None
                 self._was_replaced = False
                 return record
-            if previous.attempt == record.attempt or not self._position:
+            is_same = (previous.repair, previous.attempt) == (record.repair, record.attempt)
+            if is_same or not self._position:
                 return None
             self._was_replaced = True
             return Record("unavailable", message="it was started again while it was read")

@@ -40,10 +40,13 @@ class Writer:
 
     Attributes:
         missing: what was not delivered; a resumed stream can report the same again
+        unsuccessful: the tasks that have delivered files, and did not succeed
     """
 
     def __init__(self, source: str, target: Path, *, labels_tasks: bool, force: bool) -> None:
         self.missing: list[Missing] = []
+        self.unsuccessful: list[int] = []
+        self._has_files = False
         self._source = _components(source)
         self._target = target
         self._labels_tasks = labels_tasks
@@ -58,6 +61,7 @@ class Writer:
 
     def write(self, record: Record) -> None:
         """Handles the next record. Raises `OSError` only if the disk is full."""
+        self._has_files |= record.kind in ("file", "link")
         try:
             match record.kind:
                 case "task":
@@ -69,7 +73,7 @@ class Writer:
                 case "link":
                     self._link(record)
                 case "absent" if self._task.job and self._label:
-                    # A failed task of an array explains by itself why it has no results.
+                    # `close` names it.
                     pass
                 case _:
                     self._fail(record)
@@ -79,6 +83,17 @@ class Writer:
             self._fail(record._replace(message=error.strerror or str(error)))
 
     def close(self) -> None:
+        """Ends the current task."""
+        self._abandon()
+        task, self._task = self._task, Record("task")
+        if task.job and task.task is not None and self._label:
+            if self._has_files:
+                self.unsuccessful.append(task.task)
+            else:
+                self.missing.append(Missing(task.task, "", "it did not succeed, and has no result"))
+        self._has_files = False
+
+    def _abandon(self) -> None:
         """Gives up a file whose last section has not arrived."""
         if self._open:
             self._fail(self._open.first._replace(message=CHANGED))
@@ -104,7 +119,7 @@ class Writer:
 
     def _section(self, record: Record) -> None:
         if record.offset == 0:
-            self.close()
+            self._abandon()
             self._skipped = None
             self._open = self._create(record)
         if record.path == self._skipped:
@@ -133,8 +148,10 @@ class Writer:
             if lead > TIME_TOLERANCE_SECONDS and not self._force:
                 raise OSError("the file here is newer, and was kept; force=True replaces it")
 
+        mode = record.mode | 0o600
+
         def opener(name: str, flags: int) -> int:
-            return os.open(name, flags, 0o777 if record.executable else 0o666)
+            return os.open(name, flags, (0o777 if record.executable else 0o666) & mode)
 
         temporary = path.with_name(f".godocker-{uuid.uuid4().hex}.part")
         return Unfinished(open(temporary, "xb", opener=opener), path, record)

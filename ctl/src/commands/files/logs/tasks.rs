@@ -74,6 +74,7 @@ pub(super) async fn print(
                 };
                 print_outcome(&task);
                 session.output.status(&format!("==> {job}_{index} <=="));
+                missing.note_state(&record);
                 task = record;
                 continue;
             }

@@ -1,5 +1,6 @@
 """A submitted job: its state, output and files."""
 
+import logging
 import math
 import os
 from asyncio import sleep
@@ -224,7 +225,8 @@ class AsyncJob:
 
         For an array, `target` is a folder with an entry for each task, such as `0_liver`; for the
         selection, see `tasks`. Each file appears when it is complete. Within a folder, a local
-        file that is newer is replaced only with `force`.
+        file that is newer is replaced only with `force`. A task that `goctl rerun` has repaired
+        comes from that rerun.
 
         Raises:
             IncompleteError: after all else was saved, if something of a folder or array is missing
@@ -234,9 +236,17 @@ class AsyncJob:
         if path and indices is None and not state and await self._download_file(path, target):
             return
         writer = Writer(path, Path(target), labels_tasks=self.task is None, force=force)
+        repaired = None
+        if self.task is None and not state and path.split("/")[0] == "work":
+            job = await self.status()
+            repaired = "true" if job.array and job.lineage and job.lineage.repaired_by else None
+        records = self._records(path=path, tasks=indices, state=state, repaired=repaired)
         with closing(writer):
-            async for record in self._records(path=path, tasks=indices, state=state):
+            async for record in records:
                 writer.write(record)
+        if writer.unsuccessful and not state:
+            message = "tasks %s of job %s did not succeed, so their files may be wrong"
+            logging.getLogger("godocker").warning(message, writer.unsuccessful, self)
         if writer.missing:
             raise IncompleteError(writer.missing)
 

@@ -1,0 +1,344 @@
+//! The results of earlier jobs at the place of a download: which it supersedes, and which stay.
+//!
+//! Nothing is deleted. A file that is replaced or superseded is moved beside the receipt.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::{fs, io};
+
+use walkdir::WalkDir;
+
+use crate::local_files::{create_directory, is_temporary};
+use crate::output::{format, print_stderr};
+use crate::receipt::{DIRECTORY, FileEntry, JobEntry, Receipt, TaskEntry, sha256_of};
+
+/// Paths that one line names.
+const NAMED_MAX: usize = 8;
+
+/// The receipt of a download, and what the download has done about its earlier entries.
+pub(super) struct Earlier {
+    receipt: Receipt,
+    /// The task that is being downloaded.
+    pub(super) task: Arc<TaskEntry>,
+    /// The earlier files, by all that may identify their task.
+    by_key: HashMap<Key, Vec<PathBuf>>,
+    /// What was moved aside, by the directory that has it now.
+    moved: BTreeMap<PathBuf, BTreeSet<PathBuf>>,
+    /// Superseded files that the user has changed.
+    edited: BTreeSet<PathBuf>,
+}
+
+#[derive(PartialEq, Eq, Hash)]
+enum Key {
+    Index(Option<u32>),
+    Sample(String),
+    Row(String),
+}
+
+impl Earlier {
+    pub(super) fn open(to: &Path) -> io::Result<Earlier> {
+        let receipt = Receipt::open(to)?;
+        let mut by_key = HashMap::<_, Vec<_>>::new();
+        for (path, file) in &receipt.files {
+            for key in keys(&file.task) {
+                by_key.entry(key).or_default().push(path.clone());
+            }
+        }
+        Ok(Earlier {
+            receipt,
+            task: Arc::default(),
+            by_key,
+            moved: BTreeMap::new(),
+            edited: BTreeSet::new(),
+        })
+    }
+
+    /// The task whose unchanged result is at this path.
+    pub(super) fn writer_of(&self, path: &Path) -> Option<&TaskEntry> {
+        let file = self.receipt.files.get(path)?;
+        file.is_unchanged(path).then_some(&file.task)
+    }
+
+    /// True if the receipt has the file as one of the current task.
+    pub(super) fn is_current(&self, path: &Path) -> bool {
+        self.writer_of(path)
+            .is_some_and(|old| is_same_attempt(&self.task, old) && old.state == self.task.state)
+    }
+
+    /// True if the file is of an earlier run of the current task.
+    pub(super) fn is_repaired(&self, path: &Path) -> bool {
+        self.writer_of(path)
+            .is_some_and(|old| repairs(&self.task, old))
+    }
+
+    /// Records what the current task is about to put at `path`. Other content is moved aside.
+    pub(super) fn add(&mut self, path: &Path, mut new: FileEntry) -> io::Result<()> {
+        if new.sha256.is_some() && path.symlink_metadata().is_ok() {
+            let old = self.receipt.files.get(path);
+            new.replaces_own = old.is_none_or(|old| old.replaces_own);
+            let old = old.filter(|old| old.is_unchanged(path));
+            // A file of a running job is fetched again and again.
+            let is_older_state = old.is_some_and(|old| is_same_attempt(&old.task, &self.task));
+            let digest = old.map_or_else(|| sha256_of(path).ok(), |old| old.sha256.clone());
+            if digest != new.sha256 && !is_older_state {
+                self.move_aside(path, old.map(|old| old.task.job.id))?;
+            }
+        }
+        self.edited.remove(path);
+        self.receipt.add(
+            path,
+            FileEntry {
+                task: self.task.clone(),
+                ..new
+            },
+        )
+    }
+
+    /// Moves aside what the current task supersedes. Call it once that has delivered something.
+    pub(super) fn supersede(&mut self) -> io::Result<()> {
+        let paths = keys(&self.task)
+            .filter_map(|key| self.by_key.get(&key))
+            .flatten();
+        let is_superseded = |path: &&PathBuf| {
+            self.receipt
+                .files
+                .get(*path)
+                .is_some_and(|old| supersedes(&self.task, &old.task))
+        };
+        let paths = paths.filter(is_superseded).cloned().collect();
+        let edited = self.clear(&paths)?;
+        self.edited.extend(edited);
+        Ok(())
+    }
+
+    /// Moves aside the results of all other jobs.
+    pub(super) fn clear_others(&mut self, job: &JobEntry) -> io::Result<()> {
+        self.clear(&self.others(job).map(|(path, _)| path.clone()).collect())
+            .map(drop)
+    }
+
+    /// Names what was moved. Call it also after an error.
+    pub(super) fn report_moved(&self) {
+        for (dir, paths) in &self.moved {
+            print_stderr(&format!(
+                "moved aside to {}: {}",
+                dir.display(),
+                list(paths)
+            ));
+        }
+    }
+
+    /// Names what stays of other jobs in `top`. Returns the superseded files that had to stay.
+    pub(super) fn close(self, job: &JobEntry, top: &Path) -> io::Result<Option<String>> {
+        let mut by_job = BTreeMap::<_, BTreeSet<_>>::new();
+        for (path, file) in self.others(job) {
+            let other = &file.task.job;
+            by_job
+                .entry((other.id, &other.name, file.task.has_succeeded()))
+                .or_default()
+                .insert(self.shown(path));
+        }
+        for ((id, name, has_succeeded), paths) in by_job {
+            let failed = if has_succeeded {
+                ""
+            } else {
+                "unsuccessful tasks of "
+            };
+            print_stderr(&format!(
+                "warning: from {failed}job {id} \"{}\", not from this one: {}",
+                format::sanitize(name),
+                list(&paths)
+            ));
+        }
+        let unknown = self.unknown_folders(top);
+        if !unknown.is_empty() {
+            print_stderr(&format!(
+                "warning: not from this job, and in no receipt: {}",
+                list(&unknown)
+            ));
+        }
+        self.receipt.close()?;
+        Ok((!self.edited.is_empty()).then(|| list(&self.edited)))
+    }
+
+    /// A repair and its original have the same results, except for tasks without success.
+    fn others(&self, job: &JobEntry) -> impl Iterator<Item = (&PathBuf, &FileEntry)> {
+        self.receipt.files.iter().filter(|(_, file)| {
+            let other = &*file.task.job;
+            !(is_same_job(other, job) || is_repair_of_same(other, job) && file.task.has_succeeded())
+        })
+    }
+
+    /// Folders that are named like those of tasks, as an earlier release has left them.
+    fn unknown_folders(&self, top: &Path) -> BTreeSet<PathBuf> {
+        let entries = fs::read_dir(top)
+            .into_iter()
+            .filter(|_| self.task.label.is_some())
+            .flatten()
+            .flatten();
+        let has_index = |entry: &fs::DirEntry| {
+            entry
+                .file_name()
+                .to_string_lossy()
+                .split('_')
+                .next()
+                .is_some_and(|index| index.parse::<u32>().is_ok())
+        };
+        let paths = entries.filter(has_index).map(|entry| entry.path());
+        paths
+            .filter(|path| !self.receipt.files.contains_key(path) && path.is_dir())
+            .collect()
+    }
+
+    /// Moves files aside, and removes the folders that are then empty. Returns the changed files.
+    fn clear(&mut self, paths: &BTreeSet<PathBuf>) -> io::Result<Vec<PathBuf>> {
+        let mut edited = Vec::new();
+        // The contents of a folder come first.
+        for path in paths.iter().rev() {
+            let file = &self.receipt.files[path];
+            let depth = file.path.matches('/').count();
+            if path.ancestors().take(depth).skip(1).any(Path::is_symlink) {
+                edited.push(path.clone());
+            } else if file.sha256.is_none() {
+                let entries = WalkDir::new(path)
+                    .follow_root_links(false)
+                    .contents_first(true);
+                for entry in entries.into_iter().flatten() {
+                    // A directory with files stays.
+                    let _ = if is_temporary(entry.path()) {
+                        fs::remove_file(entry.path())
+                    } else {
+                        fs::remove_dir(entry.path())
+                    };
+                }
+                self.receipt.files.remove(path);
+            } else if file.is_unchanged(path) {
+                self.move_aside(path, Some(file.task.job.id))?;
+            } else if path.symlink_metadata().is_ok() {
+                edited.push(path.clone());
+            }
+        }
+        Ok(edited)
+    }
+
+    /// `job` is `None` for a file of the user.
+    fn move_aside(&mut self, path: &Path, job: Option<u64>) -> io::Result<()> {
+        let base = &self.receipt.base;
+        let relative = path.strip_prefix(base).map_err(io::Error::other)?;
+        let name = job.map_or_else(
+            || format!("yours-before-{}", self.task.job.id),
+            |id| format!("job-{id}"),
+        );
+        let mut dir = base.join(DIRECTORY).join(&name);
+        let mut number = 1;
+        while dir.join(relative).symlink_metadata().is_ok() {
+            number += 1;
+            dir.set_file_name(format!("{name}.{number}"));
+        }
+        let target = dir.join(relative);
+        create_directory(
+            target.parent().unwrap_or(&dir),
+            relative.iter().count(),
+            0o777,
+        )?;
+        match fs::rename(path, &target) {
+            Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
+                match fs::read_link(path) {
+                    Ok(link) => crate::local_files::create_link(&link, &target, false)?,
+                    Err(_) => drop(fs::copy(path, &target)?),
+                }
+                fs::remove_file(path)?;
+            }
+            renamed => renamed?,
+        }
+        let shown = if job.is_some() {
+            self.shown(path)
+        } else {
+            path.into()
+        };
+        self.moved.entry(dir).or_default().insert(shown);
+        self.receipt.files.remove(path);
+        Ok(())
+    }
+
+    /// The folder of its task stands for a file, unless another task has that folder now.
+    fn shown(&self, path: &Path) -> PathBuf {
+        let job_at = |path: &Path| self.receipt.files.get(path).map(|file| file.task.job.id);
+        path.ancestors()
+            .skip(1)
+            .find(|dir| job_at(dir) == job_at(path))
+            .unwrap_or(path)
+            .into()
+    }
+}
+
+fn keys(task: &TaskEntry) -> impl Iterator<Item = Key> + use<> {
+    let sample = task
+        .sample
+        .clone()
+        .filter(|_| task.sample_is_unique)
+        .map(Key::Sample);
+    [
+        Some(Key::Index(task.index)),
+        sample,
+        task.row_digest.clone().map(Key::Row),
+    ]
+    .into_iter()
+    .flatten()
+}
+
+/// True if both are the same row of the same study. A name counts only if it is unique in both.
+fn supersedes(new: &TaskEntry, old: &TaskEntry) -> bool {
+    let (job, other) = (&*new.job, &*old.job);
+    let has_same_script = match (&job.script, &other.script) {
+        (Some(script), Some(other)) => script == other,
+        _ => job.program_sha256 == other.program_sha256,
+    };
+    let is_same_study = job.rerun_of.unwrap_or(job.id) == other.rerun_of.unwrap_or(other.id)
+        && job.id != other.id
+        || has_same_script && job.sheet.is_some() && job.sheet == other.sheet;
+    let is_same_row = new.row_digest.is_some() && new.row_digest == old.row_digest
+        || new.sample_is_unique && old.sample_is_unique && new.sample == old.sample;
+    repairs(new, old)
+        || is_same_study && is_same_row && !is_same_job(job, other) && has_same_layout(new, old)
+}
+
+/// True if both are runs of one task: in a job and its repair, or as attempts.
+fn repairs(new: &TaskEntry, old: &TaskEntry) -> bool {
+    new.index == old.index
+        && has_same_layout(new, old)
+        && !is_same_attempt(new, old)
+        && (is_same_job(&new.job, &old.job) || is_repair_of_same(&new.job, &old.job))
+}
+
+fn has_same_layout(one: &TaskEntry, other: &TaskEntry) -> bool {
+    one.job.path == other.job.path && one.label.is_some() == other.label.is_some()
+}
+
+fn is_same_attempt(one: &TaskEntry, other: &TaskEntry) -> bool {
+    is_same_job(&one.job, &other.job)
+        && (one.index, one.attempt) == (other.index, other.attempt)
+        && has_same_layout(one, other)
+}
+
+/// Another cluster has the same ids.
+fn is_same_job(one: &JobEntry, other: &JobEntry) -> bool {
+    one.id == other.id && one.submitted_at == other.submitted_at
+}
+
+fn is_repair_of_same(one: &JobEntry, other: &JobEntry) -> bool {
+    one.id != other.id && one.repairs.unwrap_or(one.id) == other.repairs.unwrap_or(other.id)
+}
+
+fn list(paths: &BTreeSet<PathBuf>) -> String {
+    let names = paths
+        .iter()
+        .take(NAMED_MAX)
+        .map(|path| path.to_string_lossy());
+    let names = format::sanitize(&Vec::from_iter(names).join(", "));
+    match paths.len().saturating_sub(NAMED_MAX) {
+        0 => names,
+        more => format!("{names} and {more} more"),
+    }
+}

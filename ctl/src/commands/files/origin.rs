@@ -1,0 +1,129 @@
+//! `origin`: names the job behind a downloaded file, from its receipt and without the cluster.
+
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+
+use crate::error::{CliError, ErrorKind};
+use crate::output::{fields, format};
+use crate::receipt::{self, FileEntry, JobEntry, TaskEntry};
+use crate::session::Session;
+
+#[derive(Serialize)]
+struct Origin<'a> {
+    downloaded_as: &'a Path,
+    changed: bool,
+    /// Of the file as it was downloaded.
+    sha256: Option<&'a str>,
+    job: &'a JobEntry,
+    task: &'a TaskEntry,
+}
+
+/// `goctl origin`.
+///
+/// # Errors
+/// Returns an error if the file cannot be read, or no receipt has it.
+pub fn run(session: &Session, file: &Path) -> Result<(), CliError> {
+    let name = format::sanitize(&file.to_string_lossy());
+    let failed = |error| {
+        CliError::new(ErrorKind::NotFound, format!("{name}: {error}"))
+            .hint("name a downloaded file")
+    };
+    let digest = Some(receipt::sha256_of(file).map_err(failed)?);
+    let absolute = std::path::absolute(file).map_err(failed)?;
+    let real = file.canonicalize().unwrap_or(absolute.clone());
+    let mut dirs = Vec::from_iter(
+        absolute
+            .ancestors()
+            .chain(real.ancestors())
+            .filter_map(|dir| dir.canonicalize().ok()),
+    );
+    dirs.sort();
+    dirs.dedup();
+    let (mut here, mut equal) = (Vec::new(), Vec::<(PathBuf, FileEntry)>::new());
+    for (path, entry) in dirs.iter().flat_map(|dir| receipt::all_in(dir)) {
+        if path.file_name() == file.file_name()
+            && path.canonicalize().is_ok_and(|path| path == real)
+        {
+            here.push((path, entry));
+        } else if entry.sha256 == digest && entry.size_bytes > 0 {
+            equal.push((path, entry));
+        }
+    }
+    // Downloads of a folder and of a part of it have separate receipts.
+    let Some((path, entry)) = here
+        .iter()
+        .max_by_key(|(_, entry)| (entry.sha256 == digest, &entry.task.job.submitted_at))
+    else {
+        let hint = match equal.first() {
+            Some((path, entry)) => format!(
+                "job {} has delivered the same content as {}",
+                entry.task.job.id,
+                format::sanitize(&path.to_string_lossy())
+            ),
+            None => format!(
+                "--download writes receipts into {} beside the download: keep both together",
+                receipt::DIRECTORY
+            ),
+        };
+        return Err(CliError::new(
+            ErrorKind::NotFound,
+            format!("no receipt has {name} as the result of a job"),
+        )
+        .hint(hint));
+    };
+    let origin = Origin {
+        downloaded_as: path,
+        changed: entry.sha256 != digest,
+        sha256: entry.sha256.as_deref(),
+        job: &entry.task.job,
+        task: &entry.task,
+    };
+    session.output.print_one(&origin, |_| describe(&origin))
+}
+
+fn describe(origin: &Origin<'_>) -> String {
+    let (job, task) = (origin.job, origin.task);
+    let text = |text: &Option<String>| text.as_deref().map(format::sanitize);
+    let lines = |lines: &[String]| {
+        (!lines.is_empty())
+            .then(|| Vec::from_iter(lines.iter().map(|line| format::sanitize(line))).join("\n"))
+    };
+    let id = task
+        .index
+        .map_or(job.id.to_string(), |index| format!("{}_{index}", job.id));
+    let content = if origin.changed {
+        "CHANGED since the download"
+    } else {
+        "as it was downloaded"
+    };
+    fields::format_fields(&[
+        ("content", Some(content.into())),
+        (
+            "job",
+            text(&Some(format!(
+                "{id} \"{}\" of {}, {}",
+                job.name, job.owner, task.state
+            ))),
+        ),
+        ("submitted", Some(format::sanitize(&job.submitted_at))),
+        ("repairs", job.repairs.map(|id| format!("job {id}"))),
+        ("sample", text(&task.sample)),
+        ("sheet", text(&job.sheet)),
+        (
+            "script",
+            text(&job.script).or(text(&Some(format!("sha256:{}", job.program_sha256)))),
+        ),
+        ("uploads", lines(&job.uploads)),
+        ("image", text(&job.image)),
+        ("digest", text(&task.image_digest)),
+        ("results of", lines(&job.results_of)),
+        (
+            "packages",
+            lines(&job.packages).or(job
+                .environment
+                .as_ref()
+                .map(|_| "not available at the download".into())),
+        ),
+    ])
+}

@@ -1,0 +1,315 @@
+"""Results: in a folder that several jobs fill, as the inputs of later jobs, and their origin."""
+
+import json
+import os
+import random
+import signal
+import subprocess
+import time
+
+import pytest
+
+from lab import PROGRAMS, Lab
+from support.processes import wait_until
+
+SMALL = ["--cpu", "1", "--mem", "64M"]
+# With 0, it fails after it has written a wrong result. With `x`, it fails at once.
+ONE = """#!/bin/sh
+[ $n != x ] || exit 1
+mkdir -p out; echo "$sample $n" > out/n.txt
+[ $n != 0 ] || { touch out/core; exit 1; }
+"""
+MERGE = ["--wrap", "cat out/*/n.txt"]
+
+
+@pytest.fixture(scope="module")
+def site():
+    with Lab.create(PROGRAMS, is_isolated=True) as site:
+        site.ports["head1"] = 8397
+        site.init()
+        site.add_alice()
+        site.join("process1")
+        site.join("process2")
+        site.wait_ready()
+        wait_until(lambda: site.cluster_version() > 2, "the cluster has its version")
+        yield site
+
+
+class Study:
+    """A folder of Alice, with a script for each row of a sheet."""
+
+    def __init__(self, site, folder):
+        self.site, self.folder = site, folder
+        (folder / "one.sh").write_text(ONE)
+
+    def goctl(self, *args, code=0):
+        return self.site.run_goctl("alice", *args, code=code, cwd=self.folder)
+
+    def run(self, *args, code=0):
+        return self.goctl("run", *SMALL, *args, code=code)
+
+    def submit(self, *args):
+        return self.goctl("submit", "-q", *SMALL, *args).stdout.strip()
+
+    def sheet(self, rows, name="s.csv"):
+        (self.folder / name).write_text("sample,n\n" + rows.replace(" ", "\n") + "\n")
+        return ["--each-row", name]
+
+    def download(self, rows, *more, name="s.csv", code=0):
+        options = [*self.sheet(rows, name), "--upload", ".", "--download", "out", *more]
+        return self.run(*options, "one.sh", code=code).stderr
+
+    def last(self):
+        return json.loads(self.goctl("show", "last", "-o", "json").stdout)["id"]
+
+    def files(self, top="out"):
+        top = self.folder / top
+        paths = [path for path in top.rglob("[!.]*") if path.is_file()]
+        return {str(path.relative_to(top)): path.read_text().strip() for path in paths}
+
+
+@pytest.fixture
+def study(site, tmp_path):
+    return Study(site, tmp_path)
+
+
+def test_sorted_sheet_leaves_each_sample_once_and_loses_nothing(study):
+    study.download("liver,1 lung,2 brain,3")
+    first, before = study.last(), study.files()
+    said = study.download("brain,3 liver,4")
+    assert sorted(os.listdir(study.folder / "out"))[1:] == ["0_brain", "1_liver", "1_lung"]
+    assert f"moved aside to .goctl-results/job-{first}: out/0_liver, out/2_brain" in said
+    assert f'from job {first} "one", not from this one: out/1_lung' in said
+    study.download("brain,3 liver,4", "--move-aside")
+    assert study.files() == {"0_brain/n.txt": "brain 3", "1_liver/n.txt": "liver 4"}
+    assert study.files(f".goctl-results/job-{first}/out") == before
+    assert study.run("--upload", ".", "--", "ls", "-A").stdout.split() == ["one.sh", "s.csv"]
+
+
+def test_repeated_names_supersede_nothing(study):
+    study.download("control,1 a,2 a,3")
+    study.download("b,4 control,5", name="second.csv")
+    study.download("c,6 control,5 d,7 a,8 a,2")
+    values = ["a 2", "a 3", "a 8", "b 4", "c 6", "control 5", "d 7"]
+    assert sorted(study.files().values()) == values
+
+
+def test_edited_file_stays_and_is_named(study):
+    study.download("liver,1")
+    (study.folder / "out/0_liver/n.txt").write_text("mine")
+    (study.folder / "out/notes").write_text("too")
+    assert "out/0_liver/n.txt: changed here" in study.download("lung,2 liver,1", code=125)
+    assert {"mine", "too"} < set(study.files().values())
+
+
+@pytest.mark.parametrize("has_layer", [True, False])
+def test_file_that_the_job_has_not_written_is_no_result(study, has_layer):
+    """A single job with a disk quota gets a copy of its upload."""
+    study.site.admin("quota", "set", "alice", *(["--cpu=99"] if has_layer else ["--disk=10G"]))
+    options = ["--upload", ".", "--download", "fig.txt", "--wrap"]
+    for text in "12":
+        study.run(*options, f"[ -e fig.txt ] || echo {text} > fig.txt")
+        assert (study.folder / "fig.txt").read_text() == f"{text}\n"
+    study.run(*options, "true", code=125)
+    (study.folder / "fig.txt").write_text("mine")
+    assert "has not written it" in study.run(*options, "true", code=125).stderr
+    study.site.admin("quota", "clear", "alice")
+
+
+def test_own_file_can_be_changed_in_place_again_and_again(study):
+    (study.folder / "log").write_text("0\n")
+    for _ in range(2):
+        study.run("--upload", ".", "--download", "log", "--wrap", "echo 1 >> log")
+    assert (study.folder / "log").read_text().split() == ["0", "1", "1"]
+
+
+def test_private_file_stays_private(study):
+    study.run("--download", "out", "--wrap", "mkdir out; touch out/open; umask 77; touch out/key")
+    modes = [(study.folder / "out" / name).stat().st_mode & 0o777 for name in ("key", "open")]
+    assert modes == [0o600, 0o644]
+
+
+def test_reads_name_failed_tasks_and_follow_repairs(study):
+    job = study.submit(*study.sheet("liver,1 lung,0 brain,x"), "one.sh")
+    study.goctl("wait", job, code=1)
+    said = study.goctl("files", "get", f"{job}_*", "work/out", code=3).stderr
+    assert f"warning: {job}_[1]: failed" in said
+    assert f"missing: {job}_[2]: failed" in said
+    assert f"{job}_[1-2]: failed" in study.goctl("logs", job).stderr
+    study.goctl("rerun", "--failed", "--wait", *study.sheet("brain,3 lung,2 liver,1"), job)
+    study.goctl("files", "get", f"{job}_*", "work/out")
+    assert sorted(study.files().values()) == ["brain 3", "liver 1", "lung 2"]
+
+
+def test_one_command_repairs_a_sample_and_what_follows_it(study):
+    first = study.submit(*study.sheet("liver,1 lung,0"), "one.sh")
+    other_order = study.sheet("lung,9 liver,9", "t.csv")
+    double = ["--wrap", "mkdir out; echo $sample $(cat qc/n.txt) $GO_JOB_ID > out/n.txt"]
+    second = study.submit(*other_order, "--results-of", f"{first}_{{task}}:out:qc", *double)
+    merge = ["--results-of", f"{second}:out", "--wrap", "cat out/*/n.txt > all"]
+    assert f"{second}_0 (lung) did not succeed" in study.run(*merge, code=125).stderr
+    repair = ["rerun", "--with-consumers", "--download", "all"]
+    study.goctl(*repair, "--failed", *study.sheet("liver,1 lung,2"), first)
+    lines = [f"lung lung 2 {study.last() - 1}", f"liver liver 1 {second}"]
+    assert (study.folder / "all").read_text().splitlines() == lines
+    study.goctl(*repair, *study.sheet("liver,5 lung,2"), f"{first}_0")
+    assert (study.folder / "all").read_text().split()[2::4] == ["2", "5"]
+    study.goctl(*repair, *study.sheet("liver,0 lung,2"), f"{first}_0", code=1)
+
+
+def test_batch_takes_results_by_name_in_the_layout_of_a_download(study):
+    long = "n" * 200
+    write = f"mkdir -p out/e; seq 99999 > out/{long}; ln -s {long} out/l; echo $GO_ENTRY > t.tsv"
+    check = "find out t -type f -o -type l -o -empty | sort; cat out/*/l t/* | md5sum"
+    jobs = [
+        {"name": "my_step", "entries": ["a b", "ü"], "script": write},
+        {"results_of": ["my_step:out", "my_step:t.tsv"], "script": check, "uploads": ["out"]},
+    ]
+    (study.folder / "jobs.json").write_text(json.dumps({"jobs": jobs}))
+    (study.folder / "out").mkdir()
+    (study.folder / "out/old").touch()
+    first, second = study.submit("--batch", "jobs.json").split()
+    study.goctl("wait", second)
+    (study.folder / "out/old").unlink()
+    for path in "out", "t.tsv":
+        study.goctl("files", "get", first, f"work/{path}")
+    here = subprocess.check_output(check, shell=True, cwd=study.folder, text=True, env={})
+    assert study.goctl("logs", second).stdout == here
+
+
+def test_results_of_another_user_cannot_be_taken_or_repaired(study):
+    job = study.site.goctl("admin", "submit", "-q", "--hold", "--", "true")
+    assert "no job" in study.run("--results-of", f"{job}:out", "--", "true", code=125).stderr
+    own = study.submit("--wait", "--wrap", "echo mine > out")
+    request = {"script": "echo forged > out", "hold": True}
+    study.site.api("admin", "POST", f"/jobs?rerun_of={own}&repair=true", request)
+    assert "lineage" not in study.site.job(own)
+
+
+def test_waiting_consumer_keeps_its_inputs_from_expiring(study):
+    site, on_first = study.site, ["--wait", "--only-nodes", "process1", "--wrap", "echo 7 > out"]
+    needed, other = study.submit(*on_first), study.submit(*on_first)
+    consumer = study.submit("--hold", "--results-of", f"{needed}:out", "--", "cat", "out")
+    study.submit(*on_first)
+    site.stop("process1")
+    attempts, long_ago = site.root / "process1/attempts", time.time() - 90 * 86_400
+    for job in needed, other:
+        os.utime(attempts / f"{job}-0-1", (long_ago, long_ago))
+    site.start("process1")
+    wait_until(lambda: not (attempts / f"{other}-0-1").exists(), "the other has expired", 60)
+    study.goctl("release", consumer)
+    assert study.goctl("logs", "-f", consumer).stdout == "7\n"
+
+
+def test_origin_needs_only_the_receipt(study):
+    study.download("liver,1", "--env", "KEY=made-up-secret")
+    job, file = study.last(), study.folder / "out/0_liver/n.txt"
+
+    def origin():
+        argv = [PROGRAMS / "goctl", "origin", "-o", "json", file]
+        return json.loads(subprocess.check_output(argv, env={"HOME": study.folder}))
+
+    found = origin()
+    assert (found["job"]["id"], found["job"]["script"]) == (job, "one.sh")
+    assert (found["task"]["sample"], found["changed"]) == ("liver", False)
+    file.write_text("liver 2\n")
+    assert origin()["changed"]
+    assert "made-up-secret" not in (study.folder / ".goctl-results/out.jsonl").read_text()
+    study.goctl("origin", "s.csv", code=3)
+
+
+class Model:
+    """What a folder and a merge must have. Each step changes it and the real ones."""
+
+    def __init__(self, study, seed):
+        self.study, self.random = study, random.Random(seed)
+        self.rows = {"a": "1", "b": "2", "c": "3"}
+        # By sample: the index and the value in the folder, and in the last job with its repairs.
+        self.folder, self.results = {}, {}
+        self.run()
+
+    def text(self, rows):
+        return " ".join(f"{sample},{value}" for sample, value in rows.items())
+
+    def failed(self):
+        return [sample for sample, (_, value) in self.results.items() if value in "0x"]
+
+    def deliver(self):
+        self.folder |= {name: run for name, run in self.results.items() if run[1] != "x"}
+
+    def begin(self):
+        self.results = {name: (index, n) for index, (name, n) in enumerate(self.rows.items())}
+
+    def run(self):
+        self.begin()
+        self.study.download(self.text(self.rows), code=int(bool(self.failed())))
+        self.job = self.study.last()
+        self.deliver()
+
+    def interrupt(self):
+        self.begin()
+        self.job = self.study.submit(*self.study.sheet(self.text(self.rows)), "one.sh")
+        self.study.goctl("wait", self.job, code=int(bool(self.failed())))
+        get = ["files", "get", "--force", self.job, "work/out"]
+        # strace kills it when a file is about to get its name, or to be moved aside.
+        kill = f"--inject=rename:signal={signal.SIGKILL:d}:when={self.random.randint(1, 4)}"
+        argv = ["strace", "-fo/dev/null", "--trace=rename", kill, PROGRAMS / "goctl", *get]
+        subprocess.run(argv, cwd=self.study.folder, env=self.study.site.goctl_env("alice"))
+        self.study.goctl(*get, code=3 * ("x" in self.rows.values()))
+        self.deliver()
+
+    def edit(self):
+        self.rows[self.random.choice("abcde")] = self.random.choice("0x0x12345")
+
+    def sort(self):
+        self.rows = dict(self.random.sample(list(self.rows.items()), len(self.rows)))
+
+    def remove(self):
+        if len(self.rows) > 1:
+            del self.rows[self.random.choice(list(self.rows))]
+
+    def repair(self):
+        if failed := self.failed():
+            self.results |= {name: (self.results[name][0], "9") for name in failed}
+            sheet = self.study.sheet(self.text({name: n for name, (_, n) in self.results.items()}))
+            self.study.goctl("rerun", "--failed", *sheet, "--download", "out", self.job)
+            self.deliver()
+
+    def merge(self):
+        options = ["--results-of", f"{self.job}:out", *MERGE]
+        lines = [f"{name} {n}" for name, (_, n) in self.results.items() if n not in "0x"]
+        if failed := self.failed():
+            assert f"({failed[0]})" in self.study.run(*options, code=125).stderr
+            options.append("--allow-missing-results")
+        assert self.study.run(*options, code=0 if lines else 125).stdout.splitlines() == lines
+
+    def lose_node(self):
+        site, index = self.study.site, self.random.randrange(len(self.results))
+        task = site.job(f"{self.job}_{index}")
+        if task["state"] == "succeeded" and not self.failed():
+            site.stop(task["node"])
+            other = ["--exclude-nodes", task["node"], "--results-of", f"{self.job}:out", *MERGE]
+            assert task["node"] in self.study.run(*other, code=125).stderr
+            self.study.goctl("files", "get", "--force", self.job, "work/out", code=1)
+            site.start(task["node"])
+            site.wait_ready()
+
+    def check(self):
+        files = {f"{at}_{name}/n.txt": f"{name} {n}" for name, (at, n) in self.folder.items()}
+        files |= {f"{at}_{name}/core": "" for name, (at, n) in self.folder.items() if n == "0"}
+        assert self.study.files() == files
+        assert len(list(self.study.folder.glob("out/[!.]*"))) == len(self.folder)
+
+
+LONG_SEEDS = [pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 10)]
+
+
+@pytest.mark.parametrize("seed", [0, 1, *LONG_SEEDS])
+def test_folder_equals_a_model_after_each_step(study, seed):
+    model = Model(study, seed)
+    steps = "run run edit edit sort remove repair interrupt merge".split() * 4
+    steps += ["lose_node"] * (seed > 1)
+    for step in model.random.sample(steps, len(steps)):
+        print(step, model.rows)
+        getattr(model, step)()
+        model.check()
