@@ -71,8 +71,9 @@ align_and_kill() {
 
 merge_lanes() {
     wait "$aligning" || fail "the alignment did not succeed"
-    show submit --timeout "${JOB_SECONDS}s" --upload aligned --download all.bam merge.sh ||
-        fail "the merge did not succeed"
+    show submit --timeout "${JOB_SECONDS}s" --results-of "$ALIGN_JOB:aligned" --download all.bam \
+        merge.sh || fail "the merge did not succeed"
+    show origin all.bam
 }
 
 # --- Verification ---

@@ -169,7 +169,7 @@ main() {
     prepare
     start_step "upload it, align each row, and kill the leader meanwhile"
     align_and_kill
-    start_step "download and merge the results under the new leader"
+    start_step "merge the results in the cluster, under the new leader"
     merge_lanes
     start_step "verify that no job was lost or ran twice"
     check_jobs

@@ -32,6 +32,7 @@ mod memory;
 mod plan;
 mod report;
 mod rest;
+mod results;
 mod short_tasks;
 mod start_latency;
 mod submissions;
@@ -44,7 +45,7 @@ use tests::cluster::{Cluster, Layout};
 use tokio::runtime::Runtime;
 
 /// The benchmarks, in order.
-const PARTS: [&str; 18] = [
+const PARTS: [&str; 19] = [
     "plan",
     "start",
     "throughput",
@@ -61,6 +62,7 @@ const PARTS: [&str; 18] = [
     "apps",
     "transfers",
     "reads",
+    "results",
     "workers",
     "sizing",
 ];
@@ -130,6 +132,9 @@ fn main() -> anyhow::Result<()> {
     }
     if is_selected("reads") {
         array_reads::measure(&mut bench.report)?;
+    }
+    if is_selected("results") {
+        results::measure(&mut bench.report)?;
     }
     if is_selected("workers") {
         workers::measure(&mut bench)?;

@@ -13,7 +13,8 @@ use tests::live_cluster::{IMAGE, shared_engine, tolerate_stalls};
 use super::{PLUGINS, page};
 use crate::slapd::{READER_PASSWORD, Slapd};
 
-/// The page whose examples need a cluster of their own.
+/// The pages whose examples need a cluster of their own.
+const PIPELINES: &str = "user/pipelines.md";
 const MULTI_NODE: &str = "user/multi-node.md";
 
 /// Returns the text of all pages in a directory of the book, in the order of its table of contents.
@@ -21,7 +22,8 @@ fn guide(dir: &str) -> anyhow::Result<String> {
     let contents = page("docs/src/SUMMARY.md")?;
     let links = contents.split("](").skip(1);
     let links = links.filter_map(|link| link.split(')').next());
-    let pages = links.filter(|link| link.starts_with(dir) && *link != MULTI_NODE);
+    let pages =
+        links.filter(|link| link.starts_with(dir) && ![MULTI_NODE, PIPELINES].contains(link));
     let pages: anyhow::Result<Vec<String>> = pages
         .filter(|link| *link != PLUGINS)
         .map(|link| page(&format!("docs/src/{link}")))
@@ -155,11 +157,20 @@ fn multi_node_examples_work_as_shown() -> anyhow::Result<()> {
     provide_image(&engine, "busybox:1.37")?;
     let cluster = start(1, 3, "docker", &["--docker-socket", &engine])?;
     cluster.goctl(&["admin", "policy", "set", "--host-network-everyone"])?;
+    run_page(&cluster, MULTI_NODE)
+}
+
+#[test]
+fn pipeline_examples_work_as_shown() -> anyhow::Result<()> {
+    run_page(&start(1, 2, "process", &[])?, PIPELINES)
+}
+
+fn run_page(cluster: &Cluster, name: &str) -> anyhow::Result<()> {
     let dir = tempfile::tempdir()?;
     let mut session = ConsoleSession::new(dir.path());
     let config = cluster.path().join("goctl.toml").display().to_string();
     session.variables = vec![("GOCTL_CONFIG".into(), config)];
-    let steps = blocks(&page(&format!("docs/src/{MULTI_NODE}"))?).concat();
+    let steps = blocks(&page(&format!("docs/src/{name}"))?).concat();
     ensure!(steps.len() > 5, "{} commands were found", steps.len());
     steps.iter().try_for_each(|step| session.run_step(step))
 }

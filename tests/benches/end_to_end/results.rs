@@ -1,0 +1,60 @@
+//! Merges the small results of an array in a job, beside downloading them.
+
+use anyhow::ensure;
+
+use crate::command::{self, start_cluster};
+use crate::memory::resident_mib;
+use crate::report::{Better, Report};
+
+const TASKS: usize = 10_000;
+
+/// The seconds of both ways, and the largest head after them.
+struct Merge {
+    download: f64,
+    merge: f64,
+    head_mib: f64,
+}
+
+pub(crate) fn measure(report: &mut Report) -> anyhow::Result<()> {
+    let (small, large) = (run(TASKS / 10)?, run(TASKS)?);
+    for (metric, ratio) in [
+        ("results_merge_to_download", large.merge / large.download),
+        ("results_merge_time_tenfold", large.merge / small.merge),
+        (
+            "results_head_memory_tenfold",
+            large.head_mib / small.head_mib,
+        ),
+    ] {
+        report.add(metric, ratio, "", Better::Lower);
+    }
+    Ok(())
+}
+
+fn run(tasks: usize) -> anyhow::Result<Merge> {
+    let (cluster, dir) = (start_cluster(3)?, tempfile::tempdir()?);
+    let seconds = |line: &str| anyhow::Ok(command::measure(&cluster, dir.path(), line)?.seconds);
+    let script = "mkdir out; echo $GO_TASK_ID >out/n";
+    seconds(&format!(
+        "$GOCTL submit --wait --mem 32M --array 1-{tasks} --wrap '{script}'"
+    ))?;
+    let download = seconds("$GOCTL files get 1 work/out")?;
+    let merge = seconds("$GOCTL run --results-of 1:out --wrap 'cat out/*/n'")?;
+    let merged = std::fs::read_to_string(dir.path().join("stdout"))?;
+    let sum = merged
+        .lines()
+        .map(str::parse::<usize>)
+        .sum::<Result<usize, _>>()?;
+    ensure!(
+        sum == tasks * (tasks + 1) / 2,
+        "the merge has the sum {sum}"
+    );
+    let mut head_mib = 0_f64;
+    for head in ["head-1", "head-2", "head-3"] {
+        head_mib = head_mib.max(resident_mib(&cluster, head)?);
+    }
+    Ok(Merge {
+        download,
+        merge,
+        head_mib,
+    })
+}
