@@ -124,7 +124,9 @@ def test_prepared_tasks_run_once_in_their_turn_and_in_a_clean_container(site):
     runs = [list(map(float, line.split())) for line in site.goctl("alice", "logs", job).split("\n")]
     assert [index for index, _, _ in runs] == list(range(1, 201))
     assert max(sum(start <= at < end for _, start, end in runs) for _, at, _ in runs) == 2
-    wait_until(lambda: not list(shims.glob(f"{job}-*")), "no sandbox is left", 30)
+    with suppress(AssertionError):
+        wait_until(lambda: not list(shims.glob(f"{job}-*")), timeout=30)
+    assert not list(shims.glob(f"{job}-*"))
 
 
 def test_node_continues_without_a_head_and_yields_to_another_job(site):

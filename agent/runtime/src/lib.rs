@@ -206,7 +206,7 @@ pub trait Runtime: Send + Sync {
     ) {
     }
 
-    /// Undoes [`Runtime::prepare`] for an attempt that was never created.
+    /// Undoes [`Runtime::prepare`] or an interrupted start, for an attempt that does not exist.
     async fn discard(&self, _attempt_dir: &AttemptDir) -> Result<(), RuntimeError> {
         Ok(())
     }

@@ -191,6 +191,11 @@ impl Runtime for ProcessRuntime {
         self.sandboxes.usage(attempt_dir)
     }
 
+    async fn discard(&self, attempt_dir: &AttemptDir) -> Result<(), RuntimeError> {
+        let cgroup = Cgroup(self.config.cgroup_path(attempt_dir));
+        self.sandboxes.discard(attempt_dir, Some(cgroup)).await
+    }
+
     async fn release(&self, attempt_dir: &AttemptDir) {
         self.sandboxes.release(attempt_dir).await;
     }

@@ -66,6 +66,8 @@ struct ShimsDir {
     lease: File,
     /// The attempts that have a status file.
     launched: Mutex<BTreeSet<AttemptRef>>,
+    /// Those whose shims wait for their turn, and write no record until then.
+    waiting: Mutex<BTreeSet<AttemptRef>>,
     /// Makes new status files durable.
     syncs: crate::group_sync::GroupSync,
     /// The files of `goctl`, once they are installed.
@@ -105,6 +107,7 @@ impl Shims {
                 attempts: File::open(attempts)?,
                 lease,
                 launched: Mutex::default(),
+                waiting: Mutex::default(),
                 syncs: Default::default(),
                 client: Mutex::default(),
                 records_usage: AtomicBool::new(false),
@@ -206,6 +209,13 @@ impl Shims {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn waiting(&self) -> std::sync::MutexGuard<'_, BTreeSet<AttemptRef>> {
+        self.0
+            .waiting
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// The attempts that were launched and not removed. Blocking.
     ///
     /// # Errors
@@ -295,6 +305,7 @@ impl Shim {
             let path = self.path(extension);
             ignore_missing(fs::remove_file(&path)).map_err(|error| io_error(&path, error))?;
         }
+        self.shims.waiting().remove(&self.attempt);
         self.shims.launched().remove(&self.attempt);
         Ok(())
     }

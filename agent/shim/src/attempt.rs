@@ -4,7 +4,7 @@
 //! If anything fails after the start, the job is killed: it never runs without supervision.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt;
@@ -98,7 +98,8 @@ pub(crate) fn run(
     let keep_ms = launch.keep_ms;
     let records_usage = launch.usage_interval_ms.is_some();
     let keeps_connection = launch.shared_mounts.is_some();
-    let mut turn = launch.waits_for_turn.then_some(&agent);
+    let was_prepared = launch.waits_for_turn;
+    let mut turn = was_prepared.then_some(&agent);
     let mut attempt = match Attempt::start(launch, files, &mut turn, slot.as_deref_mut()) {
         Ok(attempt) => attempt,
         // The running task may be the cause. In its turn, it is set up again.
@@ -151,6 +152,9 @@ pub(crate) fn run(
     status::append(&status, &Record::Exited(exit))?;
     if is_long {
         status.sync_data()?;
+    }
+    if let Some(agent) = agent.as_mut().filter(|_| was_prepared) {
+        agent.write_all(&[shim::SLOT_EXITED])?;
     }
     if let Some(slot) = slot {
         let listener = sessions.into_listener();

@@ -94,7 +94,7 @@ fn run_slot(mut agent: UnixStream, networks: &SpareNetworks) -> u8 {
             Err(_) => return FAILED,
         };
         // After the exit is recorded, because a volume may hang.
-        if !slot.leave() || agent.write_all(&[0]).is_err() {
+        if !slot.leave() || agent.write_all(&[shim::SLOT_IDLE]).is_err() {
             break;
         }
         slot.wait_for(&agent);

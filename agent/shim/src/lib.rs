@@ -91,6 +91,10 @@ pub const MODE_INIT: &str = "init";
 pub const MODE_PAUSE: &str = "pause";
 /// Argument of `goshim`: be the fork server, which starts attempts in a [`sandbox::Sandbox`].
 pub const MODE_SERVER: &str = "server";
+/// The byte with which the shim of a slot says that it is ready for the next task.
+pub const SLOT_IDLE: u8 = 0;
+/// Precedes it for a prepared task, as soon as its exit is recorded.
+pub const SLOT_EXITED: u8 = 1;
 /// Argument of `goshim`: print the seccomp filters of the process whose id follows.
 pub const MODE_SECCOMP: &str = "seccomp";
 /// Argument of `goshim`: connect the standard streams to the part of a step on this node.

@@ -10,12 +10,19 @@ use agent_core::attempt_dir::AttemptDir;
 use agent_core::runtime_error::RuntimeError;
 use model::jobs::assignment::AttemptRef;
 
-use super::{Created, SandboxSpec, Sandboxes, TMP, without_dir};
+use super::{Cgroup, Created, SandboxSpec, Sandboxes, TMP, without_dir};
 use crate::blocking;
 use crate::shim::{Connection, ignore_missing, io_error};
 
 /// A sandbox that must be given to [`Sandboxes::adopt`] or [`Sandboxes::discard`].
 pub(crate) struct Prepared(Arc<Created>);
+
+impl Prepared {
+    /// Ends its shim, and returns what [`Sandboxes::discard`] needs.
+    pub(crate) fn into_cgroup(self) -> Cgroup {
+        self.0.slot.cgroup.clone()
+    }
+}
 
 impl Sandboxes {
     /// Sets a sandbox up, on the CPUs of the task that it follows.
@@ -48,16 +55,15 @@ impl Sandboxes {
         self.created().insert(attempt_dir.attempt_ref(), prepared.0);
     }
 
-    /// Removes what was prepared for an attempt that does not exist, also by an earlier process.
+    /// Removes what a preparation or an interrupted start has left of an attempt that has not run.
     pub(crate) async fn discard(
         &self,
         attempt_dir: &AttemptDir,
-        prepared: Option<Prepared>,
+        cgroup: Option<Cgroup>,
     ) -> Result<(), RuntimeError> {
         let shim = self.shims.shim(attempt_dir);
-        let cgroup = prepared.map(|prepared| prepared.0.slot.cgroup.clone());
         blocking("remove", move || {
-            // What remains is removed with its container.
+            // It has no processes, so it uses nothing if it remains.
             let _ = cgroup.map(|cgroup| cgroup.delete_cpuset().and(cgroup.delete()));
             let tmp = shim.path(TMP);
             ignore_missing(fs::remove_dir(&tmp)).map_err(|error| io_error(&tmp, error))?;

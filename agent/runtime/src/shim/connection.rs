@@ -92,10 +92,19 @@ impl Connection {
 
     /// Waits until the shim of a slot is ready for the next task; false if it exits. Cancel safe.
     pub(crate) async fn wait_idle(&mut self) -> bool {
-        self.0
-            .read(&mut [0; 2])
-            .await
-            .is_ok_and(|length| length > 0)
+        while let Some(notice) = self.next_notice().await {
+            if notice == shim::SLOT_IDLE {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Waits for [`shim::SLOT_EXITED`] or [`shim::SLOT_IDLE`]; `None` if the shim exits.
+    pub(super) async fn next_notice(&mut self) -> Option<u8> {
+        let mut notices = [0; 3];
+        let length = self.0.read(&mut notices).await.ok()?;
+        notices[..length].last().copied()
     }
 
     /// False if an idle shim is known to have exited.

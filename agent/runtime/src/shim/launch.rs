@@ -30,7 +30,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::{sleep, timeout};
 
 use super::commands::mount_point;
-use super::state::BOOT_ID;
+use super::state::{BOOT_ID, waiting_record};
 use super::{
     Connection, POLL_INTERVAL, SOCKET, STATUS, Shim, ShimState, ShimStatus, SlotFiles, StopTime,
     ignore_missing, io_error,
@@ -245,7 +245,7 @@ impl Shim {
         let is_in_journal = spec.launch.shared_mounts.is_some() && self.shims.has_journals();
         let mut records = Vec::from_iter(is_in_journal.then(|| Record::Section(self.name.clone())));
         records.push(if spec.launch.waits_for_turn {
-            Record::SetupFailed("it has not had its turn".into())
+            waiting_record()
         } else {
             spec.created_record()
         });
@@ -264,6 +264,9 @@ impl Shim {
         let Some(files) = files else {
             return Ok(false);
         };
+        if spec.launch.waits_for_turn {
+            self.shims.waiting().insert(self.attempt);
+        }
         let records_usage = self.shims.0.records_usage.load(Ordering::Relaxed);
         let launch = Launch {
             usage_interval_ms: spec.launch.usage_interval_ms.filter(|_| records_usage),
@@ -292,6 +295,7 @@ impl Shim {
         spec: &LaunchSpec,
     ) -> Result<bool, RuntimeError> {
         let path = self.path(STATUS);
+        self.shims.waiting().remove(&self.attempt);
         let record = || {
             spec.deadlines()
                 .write(&File::options().write(true).open(&path)?)?;
@@ -318,7 +322,9 @@ impl Shim {
         };
         let executed = async {
             let is_idle = match connection {
-                Some(connection) => timeout(limit, connection.wait_idle()).await == Ok(true),
+                Some(connection) => {
+                    timeout(limit, connection.next_notice()).await == Ok(Some(shim::SLOT_IDLE))
+                }
                 None => false,
             };
             Ok((

@@ -72,6 +72,13 @@ impl Shim {
     /// # Errors
     /// [`RuntimeError::Io`].
     pub fn status(&self) -> Result<Option<ShimStatus>, RuntimeError> {
+        if self.shims.waiting().contains(&self.attempt) {
+            return Ok(Some(ShimStatus::new(
+                vec![waiting_record()],
+                true,
+                *BOOT_ID,
+            )));
+        }
         let path = self.path(STATUS);
         match File::open(&path).and_then(|file| read(file, &self.name)) {
             Ok(status) => Ok(Some(status)),
@@ -109,6 +116,11 @@ impl Shim {
     pub fn launched(&self) -> Result<Option<ShimStatus>, RuntimeError> {
         Ok(self.status()?.filter(ShimStatus::is_launched))
     }
+}
+
+/// The record of an attempt whose shim waits for its turn.
+pub(super) fn waiting_record() -> Record {
+    Record::SetupFailed("it has not had its turn".into())
 }
 
 fn read(file: File, name: &str) -> io::Result<ShimStatus> {

@@ -130,7 +130,7 @@ impl WarmContainers {
             return Ok(());
         };
         self.sandboxes
-            .discard(attempt_dir, Some(next.sandbox))
+            .discard(attempt_dir, Some(next.sandbox.into_cgroup()))
             .await
     }
 }

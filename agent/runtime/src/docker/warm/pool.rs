@@ -12,6 +12,8 @@ const AGE_MAX: Duration = Duration::from_secs(30 * 60);
 const TASKS_MAX: u32 = 10_000;
 /// Unused containers of a node. Each occupies a few MiB in the engine, for which no job pays.
 const IDLE_CONTAINERS_MAX: usize = 128;
+/// Containers of one key that are started at once while it has none.
+const FIRST_STARTS_MAX: usize = 2;
 /// Containers of one key that are started ahead, if as many of its tasks are running.
 const SPARES_MAX: usize = 4;
 
@@ -70,7 +72,7 @@ impl<K: Clone + Eq + Hash, C> Pool<K, C> {
             group.busy += 1;
             return Acquired::Idle(pooled);
         }
-        if group.starting >= group.busy.max(1) {
+        if group.starting >= group.busy.max(FIRST_STARTS_MAX) {
             return Acquired::Wait;
         }
         group.starting += 1;
