@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 use model::jobs::attempt::Attempt;
 
 use model::jobs::Job;
+use model::jobs::array::Array;
 use model::jobs::prefetch::{CHAIN_TASKS_MAX, Prefetch, SHORT_TASK};
 use model::jobs::task::Task;
 use model::limits::PLAN_MAX;
@@ -98,7 +99,7 @@ pub(crate) fn may_continue(state: &State, job: &Job, node: NodeId, now: Timestam
     !matches!(state.policy().scheduler.kind, PolicyKind::Exec(_))
         && state.pending_classes().nth(CLASSES_MAX).is_none()
         && competitors(state, job, node.id)
-            .all(|other| has_short_tasks(other) && other.spec.queue == job.spec.queue)
+            .all(|other| takes_turns(other) && other.spec.queue == job.spec.queue)
         && !state.tasks_on(node.id).any(|(_, task)| {
             task.attempt()
                 .and_then(Attempt::suspension)
@@ -119,6 +120,13 @@ fn competitors<'a>(state: &'a State, job: &'a Job, node: NodeId) -> impl Iterato
                 || other.owner == job.owner
                 || has_project_quota && other.spec.project == job.spec.project)
     })
+}
+
+/// True for an array whose tasks are short, or may be. The policy can keep one waiting for long.
+fn takes_turns(job: &Job) -> bool {
+    let is_untried =
+        |array: &Array| u64::from(array.short_tasks) + array.unfinished == job.spec.task_count();
+    has_short_tasks(job) || !job.is_gang() && job.array.as_deref().is_some_and(is_untried)
 }
 
 fn has_short_tasks(job: &Job) -> bool {

@@ -396,6 +396,8 @@ fn arrays_of_two_users_have_chains_that_end() {
     let mut chains = BTreeMap::<_, BTreeSet<_>>::new();
     let waits = |site: &Site| site.cluster.state().first_jobs_of_classes().count() == 2;
     for _ in 0..TASKS {
+        // Fair share needs usage.
+        site.cluster.advance(site.cluster.now().plus(Millis(50)));
         site.round();
         for (job, task) in site.cluster.state().tasks().filter(|_| waits(&site)) {
             let chain = chains.entry((job.id, task.chain())).or_default();
@@ -413,4 +415,27 @@ fn arrays_of_two_users_have_chains_that_end() {
             Some(&model::jobs::prefetch::CHAIN_TASKS_MAX)
         );
     }
+}
+
+#[test]
+fn array_that_the_policy_keeps_waiting_ends_no_chains() {
+    let mut site = Site::new(false);
+    let other = JobSpec {
+        array: array(TASKS.into()),
+        nice: 1_000,
+        ..spec(1, 1)
+    };
+    site.cluster.submit("ada", other, Millis(0));
+    let mut chains = BTreeSet::new();
+    for _ in 0..100 {
+        site.round();
+        let tasks = site.cluster.job(ARRAY).tasks.values();
+        chains.extend(
+            tasks
+                .filter(|task| !task.prefetched().is_empty())
+                .map(|task| task.chain()),
+        );
+    }
+    assert!(site.started.iter().all(|task| task.job == ARRAY));
+    assert!(chains.len() > CPUS, "{chains:?}");
 }

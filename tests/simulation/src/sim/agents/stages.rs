@@ -70,10 +70,7 @@ impl World {
                 "inputs were mounted ahead"
             }
             Action::PrepareStart(_) => {
-                ensure!(
-                    !self.users.has_hooks,
-                    "prolog: {attempt} gets its sandbox before it"
-                );
+                ensure!(!self.users.has_hooks, "prolog: {attempt} is prepared first");
                 run.state.is_prepared = true;
                 "a start was prepared"
             }
