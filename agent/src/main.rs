@@ -27,6 +27,10 @@ enum ExitReason {
     Restart,
 }
 
+/// Blocking threads take turns, and each keeps a heap. With tokio's 10 s, a few calls per second
+/// would keep all threads of the largest burst.
+const IDLE_THREAD_TIMEOUT: Duration = Duration::from_millis(100);
+
 /// mimalloc is faster than the C library's allocator for the many small allocations of a head. Huge
 /// pages stay off: they would double the memory of an idle head.
 #[global_allocator]
@@ -118,6 +122,7 @@ fn serve(cli: Cli, notifier: Option<&Notifier>) -> anyhow::Result<ExitCode> {
     transport::tls::install_crypto();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
+        .thread_keep_alive(IDLE_THREAD_TIMEOUT)
         .build()?;
     let result = runtime.block_on(async {
         let code = match cli.command {
