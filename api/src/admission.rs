@@ -83,6 +83,14 @@ pub(crate) struct Turn {
     _permit: Permit,
 }
 
+fn task_reads(name: &'static str) -> Pool {
+    Pool::new(
+        name,
+        limits::TASK_READS_MAX,
+        limits::TASK_READS_PER_USER_MAX,
+    )
+}
+
 impl Default for Admission {
     fn default() -> Self {
         Admission {
@@ -140,16 +148,8 @@ impl Default for Admission {
             )
             .with_active(limits::EVENT_READS_ACTIVE_PER_USER_MAX),
             nodes: Mutex::default(),
-            result_reads: Pool::new(
-                "results for jobs",
-                limits::TASK_READS_MAX,
-                limits::TASK_READS_PER_USER_MAX,
-            ),
-            task_reads: Pool::new(
-                "reads of many tasks",
-                limits::TASK_READS_MAX,
-                limits::TASK_READS_PER_USER_MAX,
-            ),
+            result_reads: task_reads("results for jobs"),
+            task_reads: task_reads("reads of many tasks"),
             bulk_commands: Pool::new(
                 "batches in progress",
                 usize::MAX,

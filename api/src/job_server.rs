@@ -1,7 +1,5 @@
 //! Serves the REST API to jobs, on connections that their nodes have passed on (ADR 48).
 
-use std::net::SocketAddr;
-
 use axum::Router;
 use axum::extract::{ConnectInfo, Request};
 use futures_util::FutureExt;
@@ -17,6 +15,7 @@ use tower::ServiceExt;
 
 use crate::files::result_archive::ResultRequest;
 use crate::limits::{HEADER_BUFFER_BYTES, REQUEST_HEADER_TIMEOUT};
+use crate::peer::JobPeer;
 use crate::service::Service;
 use crate::service::caller::{Caller, RequestInfo};
 use crate::service::error::Error;
@@ -27,15 +26,6 @@ pub enum JobConnection {
     Api(DuplexStream, JobPeer),
     /// For the results that it takes.
     Results(ResultRequest),
-}
-
-/// The client of such a connection. Requests have it as an extension.
-#[derive(Clone, Copy, Debug)]
-pub struct JobPeer {
-    /// The attempt, as its node has identified it.
-    pub attempt: AttemptRef,
-    /// The address of that node.
-    pub address: SocketAddr,
 }
 
 /// Serves until it is dropped. With HTTP/1 only, a connection has one request at a time.

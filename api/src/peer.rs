@@ -6,10 +6,20 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use axum::extract::{ConnectInfo, FromRequestParts};
 use axum::http::request::Parts;
 use axum::http::{Extensions, Method, Uri};
+use model::id::AttemptRef;
 
 use crate::admission::pool::Client;
 use crate::limits::PATH_CHARS_MAX;
 use crate::service::caller::{Caller, RequestInfo};
+
+/// The client of a job's connection. Requests have it as an extension.
+#[derive(Clone, Copy, Debug)]
+pub struct JobPeer {
+    /// The attempt, as its node has identified it.
+    pub attempt: AttemptRef,
+    /// The address of that node.
+    pub address: SocketAddr,
+}
 
 /// The client that a request counts against: its user, or without a token its address.
 pub(crate) fn client(extensions: &Extensions) -> Client {

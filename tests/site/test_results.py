@@ -89,6 +89,7 @@ def test_sorted_sheet_leaves_each_sample_once_and_loses_nothing(study):
 def test_repeated_names_supersede_nothing(study):
     study.download("control,1 a,2 a,3")
     study.download("b,4 control,5", name="second.csv")
+    assert {"control 1", "control 5"} < set(study.files().values())
     study.download("c,6 control,5 d,7 a,8 a,2")
     values = ["a 2", "a 3", "a 8", "b 4", "c 6", "control 5", "d 7"]
     assert sorted(study.files().values()) == values
@@ -124,9 +125,10 @@ def test_own_file_can_be_changed_in_place_again_and_again(study):
 
 
 def test_private_file_stays_private(study):
-    study.run("--download", "out", "--wrap", "mkdir out; touch out/open; umask 77; touch out/key")
-    modes = [(study.folder / "out" / name).stat().st_mode & 0o777 for name in ("key", "open")]
-    assert modes == [0o600, 0o644]
+    script = "mkdir -p out/own; cd out; touch open key own/file; chmod go= key own"
+    study.run("--download", "out", "--wrap", script)
+    modes = {name: (study.folder / "out" / name).stat().st_mode & 0o777 for name in study.files()}
+    assert modes == {"open": 0o644, "key": 0o600, "own/file": 0o600}
 
 
 def test_reads_name_failed_tasks_and_follow_repairs(study):

@@ -109,8 +109,10 @@ def test_download_keeps_local_edits_and_permissions(site, tmp_path):
     os.utime(tmp_path / "code", (1e9, 1e9))
     job = submit(site, tmp_path, "--upload", ".", "--download", ".", "--wrap", "echo 2 >> log")
     write(tmp_path, {"code": "new"})
-    error = goctl(site, tmp_path, "rerun", job, "--download", "code", code=1).stderr
-    assert "was kept" in error
+    error = goctl(site, tmp_path, "rerun", job, "--download", "code", code=3).stderr
+    assert "has not written it" in error
+    older = ["--download", "code", "--wrap", "echo old > code; touch -d 2001-01-01 code"]
+    assert "was kept" in goctl(site, tmp_path, "submit", *older, code=1).stderr
     assert tree(tmp_path) == {"key": b"secret", "code": b"new", "log": b"1\n2\n"}
     assert (tmp_path / "key").stat().st_mode & 0o777 == 0o600
     assert site.request("head1", "alice", "POST", "/jobs", site.job(job)["spec"])[0] == 422

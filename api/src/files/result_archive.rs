@@ -394,7 +394,7 @@ impl Archive<'_> {
                 );
                 return Err(Error::conflict(
                     message,
-                    "correct the path, or use --allow-missing-results",
+                    "name the path as for --download, or use --allow-missing-results",
                 ));
             }
             Some(_) | None => {}

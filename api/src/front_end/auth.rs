@@ -7,8 +7,8 @@ use axum::middleware::Next;
 use axum::response::Response;
 use base64::prelude::{BASE64_STANDARD, Engine};
 
-use crate::job_server::JobPeer;
 use crate::peer;
+use crate::peer::JobPeer;
 use crate::service::Service;
 use crate::service::caller::Caller;
 use crate::service::error::Error;

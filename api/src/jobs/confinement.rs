@@ -22,8 +22,8 @@ use self::Reach::{Any, OwnJobs};
 use crate::app::AppState;
 use crate::files::uploads::upload_id;
 use crate::front_end::extract::JobIdPath;
-use crate::job_server::JobPeer;
 use crate::peer;
+use crate::peer::JobPeer;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 

@@ -47,8 +47,8 @@ assert list(array.task_logs(stream="stderr")) == [godocker.LogPart(1, "bad", b"n
 assert [job.id for job in cluster.statuses([*range(9000, 9300), array.id])] == [array.id]
 
 for path, target in (("work/out", "folders"), ("work/out/numbers.txt", "files")):
-    subprocess.run(["goctl", "files", "get", str(array), path, f"{target}-goctl"], check=True)
-    array.download(path, target)
+    assert subprocess.call(["goctl", "files", "get", str(array), path, f"{target}-goctl"]) == 3
+    assert [missing.task for missing in incomplete(array, path, target).missing] == [1]
     assert tree(target) == tree(f"{target}-goctl"), (list(tree(target)), path)
 assert sorted(tree("files")) == ["0_liver.txt", "2_.._lung_é.txt"]
 array.download("./work/out/numbers.txt", "numbers.txt", indices="0")
@@ -62,7 +62,7 @@ async def through_interruptions() -> None:
     config = godocker.Config([proxy], os.environ["GOCTL_TOKEN"])
     async with godocker.AsyncCluster(config) as connection:
         same = connection.job(array.id)
-        await same.download("work/out", "resumed")
+        await same.download("work/out", "resumed", states=["succeeded"])
         assert tree("resumed") == tree("folders")
         for tail, expected in ((None, NUMBERS), (20_000, NUMBERS[-120_000:])):
             logs: dict[int | None, bytes] = {}

@@ -27,6 +27,8 @@ pub struct Page {
     pub entries: Vec<Entry>,
     /// True if there are more entries. Continue after the last name.
     pub more: bool,
+    /// The permission bits of the directory itself.
+    pub mode: u32,
 }
 
 impl Root {
@@ -104,7 +106,12 @@ fn read_page(
     for name in names.into_iter().take(limit) {
         entries.extend(read_entry(dir.as_fd(), name).map_err(failed)?);
     }
-    Ok(Page { entries, more })
+    let mode = rustix::fs::fstat(dir).map_err(failed)?.st_mode & 0o777;
+    Ok(Page {
+        entries,
+        more,
+        mode,
+    })
 }
 
 /// Reads the metadata of an entry. `None` if it no longer exists.

@@ -418,16 +418,19 @@ const OPTIONS: &[Declaration] = &[
         )
         .value_name("FILE")
         .clearable(),
-    option("results-of", "results_of", Name)
+    option("results-of", "results_of", Text)
         .help(
             "Wait for a job, and take this file or folder from it, laid out as by --download. \
              With 12_{task}:PATH, each task takes only its own sample. Repeatable",
         )
         .value_name("JOB:PATH[:TARGET]")
         .repeatable()
-        .clearable(),
+        .clearable()
+        .field(FILES, 7, "Results of earlier jobs")
+        .hint("One per line, for example 12:out"),
     option("allow-missing-results", "allow_missing_results", Flag)
-        .help("Start although tasks of --results-of have failed, or have not written the path"),
+        .help("Start although tasks of --results-of have failed, or have not written the path")
+        .field(FILES, 8, "Start although some of these results are missing"),
     option("input", "inputs", Text)
         .help(
             "Before the start, fetch https://HOST/PATH, s3+https://HOST/BUCKET/KEY?secret=NAME or \

@@ -58,6 +58,13 @@ pub(super) fn take(request: &mut JobRequest) -> Result<Option<Arc<Attachments>>,
         allows_missing: request.allow_missing_results,
         ..Lineage::default()
     };
+    if request.script.is_some() && lineage.inputs.iter().any(|input| input.to == "cmd.sh") {
+        return Err(field_error(
+            "results_of",
+            "the script of the job would replace cmd.sh",
+            "name another target, as in 12:cmd.sh:old.sh",
+        ));
+    }
     let attachments = Attachments {
         lineage: (!lineage.inputs.is_empty()).then(|| lineage.into()),
         files: request

@@ -277,7 +277,8 @@ impl<'a> Writer<'a> {
             && let Some(edited) = earlier.close(&jobs.own, &self.top)?
         {
             let message = format!(
-                "{edited}: changed here, and kept beside the new result of its sample; move it out of the folder"
+                "{edited}: changed here, and kept beside the new result of its sample; \
+                 move it out of the folder"
             );
             self.missing.add(None, ErrorKind::Conflict, message);
         }

@@ -149,7 +149,8 @@ async fn submit_all(
         .and_then(|lineage| lineage.repaired_by.last())
     {
         warn_once(&format!(
-            "job {repair} has repaired job {}; this rerun lacks its corrections, unless you name them again",
+            "job {repair} is a repair of job {}; this rerun lacks any corrections of that, \
+             unless you name them again",
             job.id
         ));
     }

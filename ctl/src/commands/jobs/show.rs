@@ -571,10 +571,7 @@ fn lineage_fields(job: &Job) -> [Field; 4] {
                 .and_then(|request| list(request.results_of.clone())),
         ),
         ("repairs", jobs(lineage.repairs.as_slice())),
-        (
-            "repaired",
-            jobs(&lineage.repaired_by).map(|jobs| format!("by {jobs}")),
-        ),
+        ("rerun as", jobs(&lineage.repaired_by)),
         ("consumers", jobs(&lineage.consumers)),
     ]
 }

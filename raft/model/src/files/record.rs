@@ -1,6 +1,7 @@
 //! Records: how a node sends the logs or files of many attempts in one stream.
 //!
-//! A frame holds whole records. Each is an encoded [`Record`], followed by its bytes.
+//! A frame holds whole records. Each is an encoded [`Record`], followed by its bytes. Frames have
+//! no version, so records grow only by new kinds.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -69,9 +70,8 @@ pub enum RecordKind {
     Unreadable(String),
     /// The end of one attempt.
     End,
-    /// Precedes a file if it differs from the default. Frames have no version, so it is sent only
-    /// on request.
-    Details(Details),
+    /// Precedes a file if it differs from the default. It is sent only on request.
+    Details(#[serde(with = "versioned::VariantSince::<3>")] Details),
 }
 
 /// More about a file.
@@ -107,7 +107,7 @@ impl Record {
     /// Decodes the record at the start of a frame, and returns the length of its encoding too.
     /// `None` if it is malformed or its bytes are missing.
     pub fn decode(frame: &[u8]) -> Option<(Record, usize)> {
-        let (record, rest) = versioned::decode_prefix::<Record>(versioned::FIRST, frame).ok()?;
+        let (record, rest) = versioned::decode_prefix::<Record>(versioned::NEWEST, frame).ok()?;
         (record.length() <= rest.len()).then_some((record, frame.len() - rest.len()))
     }
 

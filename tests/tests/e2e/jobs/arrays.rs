@@ -100,7 +100,7 @@ fn failed_tasks_run_again(live: &LiveCluster) -> anyhow::Result<()> {
     let row = live.cluster.goctl(&["ps", &job])?;
     let counts = format!("({} succeeded, 3 failed [{list}])", count - 3);
     ensure!(row.contains("FAILED 3") && row.contains(&counts), "{row}");
-    let before = live.show(id)?;
+    let mut before = live.show(id)?;
 
     let rerun = ["rerun", "-q", "--failed", "-e", "AGAIN=y", &job];
     let again: u64 = live.cluster.goctl(&rerun)?.trim().parse()?;
@@ -109,6 +109,7 @@ fn failed_tasks_run_again(live: &LiveCluster) -> anyhow::Result<()> {
     let highest = exit_code(live, &["wait", &again.to_string()])?;
     let first = exit_code(live, &["wait", &format!("{again}_{}", failed[0])])?;
     ensure!((highest, first) == (9, 1), "{highest}, {first}");
+    before["lineage"]["repaired_by"] = vec![again].into();
     ensure!(live.show(id)? == before);
     ensure!(output(live, id)? == (1..=count).map(printed).collect::<String>());
     Ok(())

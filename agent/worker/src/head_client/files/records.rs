@@ -35,6 +35,7 @@ const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 const LISTED_MAX: usize = 100_000;
 /// Bytes that are searched for line ends at once.
 const TAIL_BLOCK_BYTES: usize = 16 << 10;
+const ALL_PERMISSIONS: u32 = 0o777;
 
 /// Collects records into frames. Its methods fail only if the head has stopped reading.
 struct Writer {
@@ -139,8 +140,8 @@ impl Writer {
             }
         };
         Ok(as_user(root.ids(), || match root.open_file(&path) {
-            Ok(opened) => self.file(&path, &opened.file),
-            Err(PathError::Directory(_)) => self.directory(&root, &path, &work),
+            Ok(opened) => self.file(&path, &opened.file, ALL_PERMISSIONS),
+            Err(PathError::Directory(_)) => self.directory(&root, &path, &work, ALL_PERMISSIONS),
             Err(PathError::Missing(_)) => self.push(&path, RecordKind::Absent),
             Err(error) => self.unreadable(&path, &error),
         })?)
@@ -185,7 +186,13 @@ impl Writer {
     }
 
     /// The depth is limited, because `root` rejects paths with too many components.
-    fn directory(&mut self, root: &Root, dir: &Path, work: &[PathBuf]) -> Result<(), Closed> {
+    fn directory(
+        &mut self,
+        root: &Root,
+        dir: &Path,
+        work: &[PathBuf],
+        mut allowed: u32,
+    ) -> Result<(), Closed> {
         self.push(dir, RecordKind::Directory)?;
         let limit = (LISTED_MAX / dir.components().count().max(1).pow(2)).max(PAGE_MAX);
         let mut after = None;
@@ -194,6 +201,10 @@ impl Writer {
                 Ok(page) => page,
                 Err(error) => return self.unreadable(dir, &error),
             };
+            // A copy of a file must not be open to those whom the job has kept out of its folder.
+            if !work.is_empty() && dir.components().count() > 1 {
+                allowed &= 0o700 | ((page.mode & 0o011) * 0o7);
+            }
             for entry in &page.entries {
                 let path = dir.join(&entry.name);
                 if self
@@ -204,7 +215,7 @@ impl Writer {
                     continue;
                 }
                 match (entry.kind, &entry.target) {
-                    (Kind::Directory, _) => self.directory(root, &path, work)?,
+                    (Kind::Directory, _) => self.directory(root, &path, work, allowed)?,
                     (_, Some(target)) => {
                         let target = relative_target(&path, Path::new(target), work)
                             .unwrap_or(target.into());
@@ -214,7 +225,7 @@ impl Writer {
                         )?
                     }
                     (_, None) => match root.open_file(&path) {
-                        Ok(opened) => self.file(&path, &opened.file)?,
+                        Ok(opened) => self.file(&path, &opened.file, allowed)?,
                         Err(error) => self.unreadable(&path, &error)?,
                     },
                 }
@@ -228,12 +239,12 @@ impl Writer {
         }
     }
 
-    fn file(&mut self, path: &Path, file: &File) -> Result<(), Closed> {
+    fn file(&mut self, path: &Path, file: &File, allowed: u32) -> Result<(), Closed> {
         if let Some(given) = &self.given
             && let Ok(metadata) = file.metadata()
         {
             let details = Details {
-                mode: Some(metadata.mode() & 0o777).filter(|mode| mode & 0o004 == 0),
+                mode: Some(metadata.mode() & allowed).filter(|mode| mode & 0o004 == 0),
                 is_input: given.contains(path, &metadata),
             };
             if details != Details::default() {

@@ -36,6 +36,8 @@ impl Consumer {
         if let Some(dependency) = &mut request.dependency {
             let successor = |condition: &str| {
                 let (kind, job) = condition.split_once(':')?;
+                // A repair has only some of the tasks.
+                let kind = if kind == "aftercorr" { "afterok" } else { kind };
                 Some(format!("{kind}:{}", successors.get(&job.parse().ok()?)?))
             };
             let conditions = dependency

@@ -97,6 +97,10 @@ pub(super) fn put(samples: &mut Samples) {
         &roots,
         &framed(),
     );
+    put_records(samples);
+}
+
+fn put_records(samples: &mut Samples) {
     let section = Section {
         offset: 1,
         length: 2,

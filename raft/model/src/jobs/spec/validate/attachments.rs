@@ -1,4 +1,4 @@
-//! Validates the uploads of a [`JobSpec`], the results that it takes, and the columns of its entries.
+//! Validates the uploads of a [`JobSpec`], the results that it takes, and its columns.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
