@@ -167,6 +167,12 @@ pub fn name_in_place(script: &str) -> Option<String> {
     Some(name)
 }
 
+/// Splits the id off an entry of `results_of`, as the cluster returns it.
+pub fn producer(text: &str) -> Option<(u64, &str)> {
+    let (id, rest) = text.split_at(text.find(['_', ':'])?);
+    Some((id.parse().ok()?, rest))
+}
+
 /// Loads a script. Appends `warnings` about probable mistakes, also in `#GO` lines if `directives`
 /// is set.
 ///

@@ -20,6 +20,8 @@ use crate::local_files::{NewFile, create_directory};
 /// The directory with the receipts, and with the files that were moved aside.
 pub(crate) const DIRECTORY: &str = ".goctl-results";
 const EXTENSION: &str = "jsonl";
+/// The name of the receipt for a download to `.`, which has no name of its own.
+const WHOLE_DIRECTORY: &str = "_all";
 /// Bytes of the name of a download in that of its receipt.
 const NAME_BYTES_MAX: usize = 200;
 
@@ -243,7 +245,7 @@ fn locate(to: &Path) -> (PathBuf, PathBuf) {
     let (base, name) = to
         .parent()
         .zip(to.file_name())
-        .unwrap_or((to, ".".as_ref()));
+        .unwrap_or((to, WHOLE_DIRECTORY.as_ref()));
     let name = name.to_string_lossy();
     let name = &name[..name.floor_char_boundary(NAME_BYTES_MAX)];
     (

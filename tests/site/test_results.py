@@ -86,6 +86,13 @@ def test_sorted_sheet_leaves_each_sample_once_and_loses_nothing(study):
     assert study.run("--upload", ".", "--", "ls", "-A").stdout.split() == ["one.sh", "s.csv"]
 
 
+def test_download_of_the_whole_directory_leaves_each_sample_once(study):
+    for rows in "liver,1 lung,2", "lung,2 liver,3":
+        study.run(*study.sheet(rows), "--upload", ".", "--download", ".", "one.sh")
+    values = sorted(path.read_text() for path in study.folder.glob("[!.]*/**/n.txt"))
+    assert values == ["liver 3\n", "lung 2\n"]
+
+
 def test_repeated_names_supersede_nothing(study):
     study.download("control,1 a,2 a,3")
     study.download("b,4 control,5", name="second.csv")

@@ -113,8 +113,11 @@ def test_download_keeps_local_edits_and_permissions(site, tmp_path):
     assert "has not written it" in error
     older = ["--download", "code", "--wrap", "echo old > code; touch -d 2001-01-01 code"]
     assert "was kept" in goctl(site, tmp_path, "submit", *older, code=1).stderr
-    receipt = {f".goctl-results/code.{end}": b"" for end in ("jsonl", "lock")}
-    assert tree(tmp_path) == {"key": b"secret", "code": b"new", "log": b"1\n2\n"} | receipt
+    assert f'{job} "echo"' in goctl(site, tmp_path, "origin", "log").stdout
+    own = tmp_path / ".goctl-results"
+    assert tree(own / f"yours-before-{job}") == {"log": b"1\n"}
+    shutil.rmtree(own)
+    assert tree(tmp_path) == {"key": b"secret", "code": b"new", "log": b"1\n2\n"}
     assert (tmp_path / "key").stat().st_mode & 0o777 == 0o600
     assert site.request("head1", "alice", "POST", "/jobs", site.job(job)["spec"])[0] == 422
 

@@ -8,6 +8,20 @@ pub use notation::format::*;
 
 use super::View;
 
+/// Paths that one message names.
+const NAMED_PATHS_MAX: usize = 8;
+
+/// The paths with the fewest components, and the number of the others.
+pub fn paths(paths: impl IntoIterator<Item = impl AsRef<std::path::Path>>) -> String {
+    let mut paths = Vec::from_iter(paths);
+    paths.sort_by_key(|path| path.as_ref().components().count());
+    let first = paths.iter().take(NAMED_PATHS_MAX);
+    let mut shown = Vec::from_iter(first.map(|path| sanitize(&path.as_ref().to_string_lossy())));
+    let more = paths.len() - shown.len();
+    shown.extend((more > 0).then(|| format!("and {more} more")));
+    shown.join(", ")
+}
+
 /// Formats a time from the server: relative on a terminal, otherwise with its UTC offset.
 pub fn format_time(text: &str, view: &View) -> String {
     let Ok(at) = text.parse::<Timestamp>() else {

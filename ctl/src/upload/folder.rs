@@ -32,8 +32,6 @@ const ENVIRONMENT_MARKERS: [&str; 2] = ["pyvenv.cfg", "conda-meta"];
 const ITEMS_MAX: usize = 2_000_000;
 /// Components of a path, as nodes limit them.
 const DEPTH_MAX: usize = 120;
-/// Paths that one message names.
-const NAMED_MAX: usize = 8;
 /// A file up to this size may change while it is sent, whatever its name.
 const GROWING_BYTES_MAX: u64 = 1 << 20;
 
@@ -117,7 +115,7 @@ impl Folder {
             .run(name)?;
         }
         if !folder.kept_by_git.is_empty() {
-            let names = list(folder.kept_by_git.iter().map(PathBuf::as_path).collect());
+            let names = format::paths(&folder.kept_by_git);
             warn_once(&format!(
                 "Git does not ignore {names}, despite a similar rule; .goignore can leave them out"
             ));
@@ -198,7 +196,7 @@ impl Folder {
         }
         let lines = by_reason
             .into_iter()
-            .map(|(reason, names)| format!("left out {reason}: {}", list(names)));
+            .map(|(reason, names)| format!("left out {reason}: {}", format::paths(names)));
         lines.collect()
     }
 
@@ -456,14 +454,6 @@ fn is_log(name: &Path) -> bool {
 }
 
 /// Names the outermost paths.
-fn list(mut names: Vec<&Path>) -> String {
-    names.sort_by_key(|name| name.components().count());
-    let mut shown = Vec::from_iter(names.iter().take(NAMED_MAX).map(|name| display(name)));
-    shown
-        .extend((names.len() > NAMED_MAX).then(|| format!("and {} more", names.len() - NAMED_MAX)));
-    shown.join(", ")
-}
-
 /// The permissions of a copy. Its owner can always read and write it, and nobody else can write.
 fn mode(metadata: &Metadata) -> u32 {
     mode_of(metadata) & 0o755 | 0o600

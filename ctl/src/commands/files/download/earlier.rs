@@ -13,9 +13,6 @@ use crate::local_files::{create_directory, is_temporary};
 use crate::output::{format, print_stderr};
 use crate::receipt::{DIRECTORY, FileEntry, JobEntry, Receipt, TaskEntry, sha256_of};
 
-/// Paths that one line names.
-const NAMED_MAX: usize = 8;
-
 /// The receipt of a download, and what the download has done about its earlier entries.
 pub(super) struct Earlier {
     receipt: Receipt,
@@ -124,7 +121,7 @@ impl Earlier {
             print_stderr(&format!(
                 "moved aside to {}: {}",
                 dir.display(),
-                list(paths)
+                format::paths(paths)
             ));
         }
     }
@@ -148,18 +145,18 @@ impl Earlier {
             print_stderr(&format!(
                 "warning: from {failed}job {id} \"{}\", not from this one: {}",
                 format::sanitize(name),
-                list(&paths)
+                format::paths(&paths)
             ));
         }
         let unknown = self.unknown_folders(top);
         if !unknown.is_empty() {
             print_stderr(&format!(
                 "warning: not from this job, and in no receipt: {}",
-                list(&unknown)
+                format::paths(&unknown)
             ));
         }
         self.receipt.close()?;
-        Ok((!self.edited.is_empty()).then(|| list(&self.edited)))
+        Ok((!self.edited.is_empty()).then(|| format::paths(&self.edited)))
     }
 
     /// A repair and its original have the same results, except for tasks without success.
@@ -329,16 +326,4 @@ fn is_same_job(one: &JobEntry, other: &JobEntry) -> bool {
 
 fn is_repair_of_same(one: &JobEntry, other: &JobEntry) -> bool {
     one.id != other.id && one.repairs.unwrap_or(one.id) == other.repairs.unwrap_or(other.id)
-}
-
-fn list(paths: &BTreeSet<PathBuf>) -> String {
-    let names = paths
-        .iter()
-        .take(NAMED_MAX)
-        .map(|path| path.to_string_lossy());
-    let names = format::sanitize(&Vec::from_iter(names).join(", "));
-    match paths.len().saturating_sub(NAMED_MAX) {
-        0 => names,
-        more => format!("{names} and {more} more"),
-    }
 }

@@ -103,7 +103,7 @@ async fn describe(client: &Client, job: &Job, path: &str) -> Arc<JobEntry> {
 
 /// The repairs of an input that had a success when its consumer started.
 async fn repairs_before(client: &Client, consumer: &Job, input: &str) -> Option<Vec<String>> {
-    let producer: u64 = input.split(['_', ':']).next()?.parse().ok()?;
+    let (producer, _) = job_request::producer(input)?;
     let time = |text: &Option<String>| text.as_ref()?.parse::<jiff::Timestamp>().ok();
     let mut repairs = Vec::new();
     for id in resolve::job(client, producer.into())

@@ -12,6 +12,7 @@ use notation::rerun::{self, Selection};
 use super::refused;
 use crate::client::{Client, Request};
 use crate::error::{CliError, ErrorKind};
+use crate::job_request::producer;
 use crate::resolve;
 
 /// The rerun of a consumer.
@@ -159,10 +160,4 @@ fn tasks(job: &Job, have_succeeded: bool) -> BTreeSet<u32> {
         Some(_) => BTreeSet::from_iter(task_indices(job, ALL_INDICES, is_wanted)),
         None => BTreeSet::from_iter(is_wanted(job.state).then_some(0)),
     }
-}
-
-/// Splits the id off an entry of `results_of`, as the cluster returns it.
-fn producer(text: &str) -> Option<(u64, &str)> {
-    let (id, rest) = text.split_at(text.find(['_', ':'])?);
-    Some((id.parse().ok()?, rest))
 }
