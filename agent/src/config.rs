@@ -9,6 +9,7 @@ mod runtime_choice;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use head::BucketConfig;
 use head::backup::BackupConfig;
 use head::{ImageCacheConfig, InfluxConfig};
 use serde::{Deserialize, Serialize};
@@ -40,6 +41,8 @@ pub struct Config {
     pub raft: RaftConfig,
     /// `[backup]`: backups on a schedule; heads only.
     pub backup: BackupConfig,
+    /// `[bucket]`: an S3 bucket for kept results; heads only.
+    pub bucket: BucketConfig,
     /// `[log]`: logging.
     pub log: LogConfig,
     /// `[influxdb]`: metrics export by the leader; heads only.
@@ -426,6 +429,7 @@ impl Config {
         }
         let others = (self.image_cache.invalid_field())
             .or(self.backup.invalid_field())
+            .or(self.bucket.invalid_field())
             .or(self.hooks.invalid_field());
         if let Some((field, reason)) = self.influxdb.invalid_field().or(others) {
             return invalid(field, reason);

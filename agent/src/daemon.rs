@@ -280,8 +280,8 @@ impl Node<'_> {
             started => Arc::new(started?),
         };
         let (calls, jobs) = head::Calls::new(head.raft.clone(), head.sessions.clone());
+        tasks.spawn(head.leader.clone().run(calls.api()));
         tasks.spawn(accept(self.endpoint.clone(), head.clone(), calls));
-        tasks.spawn(head.leader.clone().run());
         tasks.spawn(head.uploads.clone().run());
         tasks.spawn(follow_addresses(head.clone()));
         if config.backup.is_enabled() {
@@ -367,7 +367,13 @@ async fn start_head(
     let cipher = ca.borrow().secret_cipher();
     let programs = config.node.scheduler_programs.clone();
     let leader = LeaderLoop::new(raft.clone(), sessions.clone(), cipher, influx, programs);
-    let uploads = head::Uploads::new(raft.clone(), sessions.clone(), blobs, store);
+    let uploads = head::Uploads::new(
+        raft.clone(),
+        sessions.clone(),
+        blobs,
+        store,
+        config.bucket.clone(),
+    );
     Ok(Head {
         image_cache: open_image_cache(config, dir, &raft, &leader),
         backups: Backups::new(raft.clone(), uploads.clone(), dir.tls()),

@@ -88,6 +88,11 @@ pub trait Backend: Send + Sync {
     /// does not list them.
     async fn images(&self, node: NodeId) -> Option<Vec<(String, u64)>>;
 
+    /// The IDs of the images with these references or IDs on a node; empty if it does not respond.
+    async fn image_ids(&self, _node: NodeId, _names: Vec<String>) -> Vec<Option<String>> {
+        Vec::new()
+    }
+
     /// Compares the clocks of the heads. True if a majority agrees with [`Backend::now`].
     async fn check_clock(&self) -> bool;
 

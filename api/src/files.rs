@@ -1,20 +1,28 @@
-//! Job files, on the node that ran the attempt. Everyone who may see a job can read its files; only
+//! Job files, on their node or in a kept copy. Everyone who may see a job can read its files; only
 //! the owner can change them.
 
 pub(crate) mod changes;
 pub(crate) mod download;
 pub(crate) mod environments;
+pub(crate) mod kept;
 pub(crate) mod logs;
+pub(crate) mod own_sample;
+mod packer;
 pub(crate) mod records;
 pub(crate) mod result_archive;
 pub(crate) mod results;
+pub(crate) mod shares;
+pub(crate) mod sheet_index;
 pub(crate) mod sheets;
+mod source;
 pub(crate) mod stream;
 mod task_reader;
 pub(crate) mod tasks;
 pub(crate) mod uploads;
+pub(crate) mod views;
 pub(crate) mod volume_files;
 pub(crate) mod volumes;
+mod written_archive;
 
 use api_types::files::{File, FileListQuery, FilePage};
 use model::files::disk_usage::RemainingQuota;
@@ -47,6 +55,7 @@ pub(crate) struct FileTarget {
     pub(crate) permits: (Permit, Permit),
     /// The disk quotas that limit uploads.
     pub(crate) disk_quotas: Vec<RemainingQuota>,
+    pub(crate) is_for_guest: bool,
 }
 
 /// The node with the files, for errors.
@@ -93,9 +102,9 @@ impl Caller {
             .find_file(id, query.attempt, path, Access::Read)
             .await?;
         let attempt = target.file.attempt;
-        let files = self.service.backend().files();
+
         let list = tokio::select! {
-            list = files.list(target.file, query.cursor, limit) => {
+            list = Box::pin(source::list(self, &target, query.cursor, limit)) => {
                 list.map_err(|error| node_error(error, &target.node))?
             }
             () = self.service.stopping.cancelled() => return Err(StoreError::Stopped.into()),
@@ -126,7 +135,7 @@ impl Caller {
         self.require(scope, Role::User)?;
         let permit = self.stream_permit()?;
         let snapshot = self.service.linearizable_snapshot().await?;
-        let record = self.find_job(&snapshot, id).await?;
+        let record = self.find_results(&snapshot, id).await?;
         let owner = record.owner().clone();
         if access == Access::Write && *self.name() != owner {
             let detail = format!("only {owner} can change the files of job {id}");
@@ -169,6 +178,7 @@ impl Caller {
                 denied_hint,
             },
             permits,
+            is_for_guest: record.is_for_guest,
             disk_quotas: disk_quotas(&snapshot.data, &record, &requested),
         })
     }

@@ -1,15 +1,17 @@
 //! Serves the REST API to jobs, on connections that their nodes have passed on (ADR 48).
 
+use std::collections::BTreeMap;
+
 use axum::Router;
 use axum::extract::{ConnectInfo, Request};
 use futures_util::FutureExt;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use model::Credential;
 use model::id::AttemptRef;
+use model::{Credential, JobId, NodeId};
 use tokio::io::DuplexStream;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tower::ServiceExt;
 
@@ -26,6 +28,8 @@ pub enum JobConnection {
     Api(DuplexStream, JobPeer),
     /// For the results that it takes.
     Results(ResultRequest),
+    /// From the scheduler, for the node with the sample of each task.
+    SampleNodes(JobId, oneshot::Sender<BTreeMap<u32, NodeId>>),
 }
 
 /// Serves until it is dropped. With HTTP/1 only, a connection has one request at a time.
@@ -39,6 +43,12 @@ pub(crate) async fn serve(
         while open.try_join_next().is_some() {}
         let (stream, peer) = match connection {
             JobConnection::Api(stream, peer) => (stream, peer),
+            JobConnection::SampleNodes(job, response) => {
+                open.spawn(
+                    crate::files::own_sample::send_nodes(service.clone(), job, response).map(Ok),
+                );
+                continue;
+            }
             JobConnection::Results(request) => {
                 open.spawn(request.serve(service.clone()).map(Ok));
                 continue;

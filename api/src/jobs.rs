@@ -4,6 +4,7 @@ pub(crate) mod confinement;
 pub(crate) mod control;
 pub(crate) mod counts;
 pub(crate) mod diagnosis;
+pub(crate) mod image_ids;
 pub(crate) mod images;
 mod lineage;
 pub(crate) mod list;
@@ -62,7 +63,7 @@ pub(crate) async fn show_job(
             return Err(Error::invalid("consistency", message, hint));
         }
     };
-    let record = caller.find_job(&snapshot, id).await?;
+    let record = caller.find_results(&snapshot, id).await?;
     let view = match query.brief {
         Some(true) => View::Basic,
         Some(false) | None => View::Full,
@@ -98,7 +99,7 @@ pub(crate) async fn wait_job(
     let deadline = Instant::now() + Duration::from_secs(seconds.into());
     let mut snapshot = caller.service.linearizable_snapshot().await?;
     loop {
-        let record = caller.find_job(&snapshot, id).await?;
+        let record = caller.find_results(&snapshot, id).await?;
         let done = record.is_finished() || Instant::now() >= deadline;
         if done {
             return Ok(snapshot.with(record.to_api(&snapshot.data, caller.service.now())));

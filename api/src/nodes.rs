@@ -277,6 +277,7 @@ pub(crate) fn find_node<'a>(state: &'a State, text: &str) -> Result<&'a Node, Er
 /// Converts a node, with the resources allocated to its jobs.
 fn node_to_api(service: &Service, state: &State, node: &Node, leader: Option<NodeId>) -> api::Node {
     api::Node {
+        retention_days: node.info.capacity.and(node.info.retention_days),
         id: node.id.0,
         name: node.name.clone(),
         role: node.role,

@@ -12,6 +12,9 @@ use crate::admission::pool::Client;
 use crate::limits::PATH_CHARS_MAX;
 use crate::service::caller::{Caller, RequestInfo};
 
+/// Begins the paths that have a key in place of a token.
+pub(crate) const VIEWS: &str = "/api/v1/views/";
+
 /// The client of a job's connection. Requests have it as an extension.
 #[derive(Clone, Copy, Debug)]
 pub struct JobPeer {
@@ -32,12 +35,21 @@ pub(crate) fn client(extensions: &Extensions) -> Client {
 /// Address, method and path of a request. The query is omitted because it can contain confidential
 /// data.
 pub(crate) fn request_info(method: &Method, uri: &Uri, extensions: &Extensions) -> RequestInfo {
-    let path = uri.path();
+    let path = logged_path(uri);
     let path = path.strip_prefix(api_types::PREFIX).unwrap_or(path);
     let path: String = path.chars().take(PATH_CHARS_MAX).collect();
     RequestInfo {
         source_ip: address(extensions),
         text: format!("{method} {path}"),
+    }
+}
+
+/// The path of a request, without the key of a view.
+pub(crate) fn logged_path(uri: &Uri) -> &str {
+    if uri.path().starts_with(VIEWS) {
+        VIEWS
+    } else {
+        uri.path()
     }
 }
 

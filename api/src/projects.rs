@@ -109,6 +109,27 @@ pub(crate) async fn remove_member(
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// Set the project of a user's jobs that name none. Administrators may set that of any user.
+#[utoipa::path(
+    put, path = "/users/{name}/default-project", tag = "projects",
+    params(("name" = String, Path, description = "User name")),
+    request_body = api::DefaultProjectRequest,
+    responses((status = 204)),
+)]
+pub(crate) async fn set_default_project(
+    caller: Caller,
+    PathName(name): PathName,
+    Json(request): Json<api::DefaultProjectRequest>,
+) -> Result<StatusCode, Error> {
+    caller
+        .apply(Command::SetDefaultProject(
+            name.as_str().into(),
+            request.project,
+        ))
+        .await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
 /// Show the quota and usage of a project.
 #[utoipa::path(
     get, path = "/projects/{name}/quota", tag = "projects",

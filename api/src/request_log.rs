@@ -25,7 +25,10 @@ pub(crate) async fn log_request(mut request: Request, next: Next) -> Response {
     let started = Instant::now();
     let id = RequestId(client_request_id(request.headers()).unwrap_or_else(random_hex));
     let method = request.method().clone();
-    let path: String = request.uri().path().chars().take(PATH_CHARS_MAX).collect();
+    let path: String = crate::peer::logged_path(request.uri())
+        .chars()
+        .take(PATH_CHARS_MAX)
+        .collect();
     request.extensions_mut().insert(id.clone());
     let mut response = CURRENT.scope(Some(id.0.clone()), next.run(request)).await;
     add_headers(response.headers_mut(), &id.0);

@@ -31,6 +31,8 @@ use tokio_util::task::TaskTracker;
 use self::error::Error;
 use crate::admission::Admission;
 use crate::backend::Backend;
+use crate::files::kept::cache::BlobCache;
+use crate::files::sheet_index::SheetCache;
 use crate::history::audit_buffer::AuditBuffer;
 use crate::history::hourly_usage::HourlyUsage;
 use crate::limits::{
@@ -52,6 +54,8 @@ pub(crate) struct Inner {
     pub(crate) ssh_host_key: OnceLock<Option<ssh_key::PrivateKey>>,
     last_quorum_check: tokio::sync::Mutex<Option<QuorumCheck>>,
     pub(crate) hourly_usage: tokio::sync::Mutex<HourlyUsage>,
+    pub(crate) kept_blobs: BlobCache,
+    pub(crate) sheets: SheetCache,
     pub(crate) stopping: CancellationToken,
 }
 
@@ -102,6 +106,8 @@ impl Service {
             ssh_host_key: OnceLock::new(),
             last_quorum_check: tokio::sync::Mutex::default(),
             hourly_usage: tokio::sync::Mutex::default(),
+            kept_blobs: BlobCache::default(),
+            sheets: SheetCache::default(),
             stopping,
         }))
     }

@@ -228,6 +228,7 @@ fn user_to_api(user: &User) -> api::User {
             .map_or_else(Vec::new, |ids| ids.groups.clone()),
         home: user.home.clone(),
         mail: user.mail.clone(),
+        default_project: user.default_project.clone(),
         identity_provider: user.external.as_ref().map(|source| source.provider.clone()),
         synced_at: user.external.as_ref().map(|source| time(source.synced_at)),
         disabled: user.disabled,

@@ -18,7 +18,10 @@ use crate::admission::{connections, requests};
 use crate::app::AppState;
 use crate::apps::{access, definitions};
 use crate::cluster::{self, ca, health, policy, raft, snapshots, software, upgrade, web};
-use crate::files::{self, changes, download, logs, results, tasks, uploads, volume_files, volumes};
+use crate::files::{
+    self, changes, download, kept, logs, results, shares, tasks, uploads, views, volume_files,
+    volumes,
+};
 use crate::front_end::auth;
 use crate::history::{audit, import, usage};
 use crate::jobs::{self, control, counts, list, overview, schedules, submit, templates, top};
@@ -52,7 +55,12 @@ pub(crate) fn routes(app: &AppState) -> Router<AppState> {
     let unversioned = OpenApiRouter::default().routes(routes!(metrics::read_metrics));
     let unversioned = unversioned.route_layer(short_limit);
     let unversioned = require_auth(app, unversioned).merge(probe_routes());
-    routes.merge(Router::from(unversioned))
+    let views = Router::new()
+        .route(views::ROUTE, axum::routing::get(views::read))
+        .route_layer(from_fn(requests::long_running))
+        .route_layer(from_fn(connections::count_user))
+        .route_layer(from_fn_with_state(app.service.clone(), views::authenticate));
+    routes.merge(Router::from(unversioned)).merge(views)
 }
 
 /// Requires a valid token, and the permission for the route.
@@ -163,6 +171,11 @@ fn job_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(uploads::list_uploads, uploads::create_upload))
         .routes(routes!(uploads::show_upload, uploads::remove_upload))
         .routes(routes!(uploads::put_upload_part))
+        .routes(routes!(kept::list_kept))
+        .routes(routes!(kept::keep_job, kept::release_job))
+        .routes(routes!(shares::list_shares))
+        .routes(routes!(shares::change_guests))
+        .routes(routes!(views::view_job))
         .routes(routes!(files::environments::create_environment))
         .routes(routes!(files::environments::check_environment))
         .routes(routes!(files::sheets::read_sheet))
@@ -191,6 +204,7 @@ fn account_routes() -> OpenApiRouter<AppState> {
         ))
         .routes(routes!(quota::reset_user_usage))
         .routes(routes!(users::set_password))
+        .routes(routes!(projects::set_default_project))
         .routes(routes!(tokens::list_tokens, tokens::create_token))
         .routes(routes!(tokens::rotate_token))
         .routes(routes!(
@@ -296,6 +310,9 @@ fn long_running_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(tasks::list_tasks))
         .routes(routes!(jobs::diagnosis::diagnose_job))
         .routes(routes!(tasks::read_task_files))
+        .routes(routes!(download::archive_results))
+        .routes(routes!(views::view_volume))
+        .routes(routes!(jobs::image_ids::job_image))
         .routes(routes!(volume_files::list_volume_files))
         .routes(routes!(
             volume_files::read_volume_files,

@@ -39,7 +39,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
         &[
             "submit", "run", "ps", "show", "why", "logs", "files", "wait", "watch", "cancel",
             "hold", "release", "suspend", "resume", "requeue", "update", "rerun", "template",
-            "schedule", "uploads", "origin",
+            "schedule", "uploads", "origin", "keep", "share",
         ],
     ),
     (
@@ -279,6 +279,10 @@ pub enum Command {
         /// File on this computer
         file: std::path::PathBuf,
     },
+    /// Store the results, logs, code and environment of a job until you remove them
+    Keep(files::Keep),
+    /// Let other users see the results and logs of a job
+    Share(files::Share),
     /// List volumes that jobs can mount
     Volumes,
     /// List the container images that nodes have

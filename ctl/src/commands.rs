@@ -73,6 +73,8 @@ pub async fn run(session: &Session, command: Command) -> Result<u8, CliError> {
         Command::Licenses => scheduling::licenses::list(session).await,
         Command::Uploads(args) => files::uploads::run(session, args.action).await,
         Command::Origin { file } => files::origin::run(session, &file),
+        Command::Keep(args) => Box::pin(files::keep::run(session, args)).await,
+        Command::Share(args) => Box::pin(files::share::run(session, args)).await,
         Command::Volumes => files::volumes::list(session).await,
         Command::Events(args) => notifications::events::events(session, &args).await,
         Command::Projects => projects::list(session).await,

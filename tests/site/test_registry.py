@@ -11,7 +11,7 @@ import urllib.request
 
 import pytest
 
-from lab import docker, layer, proxy, server
+from lab import docker, import_image, layer, proxy, server
 from support.processes import wait_until
 
 OCI = "application/vnd.oci.image"
@@ -65,6 +65,27 @@ def push(name, layers=None, level=1):
 
 def large_layers(*seeds):
     return [layer({"large": random.Random(seed).randbytes(5 << 20)}) for seed in seeds]
+
+
+def test_rerun_names_a_moved_tag_and_exact_uses_the_earlier_image(lab):
+    image, read = "127.0.0.1:5000/moving:1", ["/bin/sh", "-c", "read v </v; echo $v"]
+    push("moving", [layer({"v": b"first\n"})])
+    job = lab.submit("--wait", "--pull", "always", "--entrypoint", "", "--", *read, image=image)
+    push("moving", [layer({"v": b"second\n"})])
+    for options, version in (["--wait"], "second"), ([], "second"), (["--exact"], "first"):
+        said = lab.run_goctl("alice", "rerun", *options, job).stderr
+        assert ("now names another image" in said) == (version == "second")
+        assert lab.goctl("alice", "logs", "-f", "last") == version
+    assert "exactly" in lab.goctl("alice", "rerun", "--exact", "--wait", "-e", "A=1", job, code=125)
+
+
+def test_exact_rerun_fails_without_the_earlier_image(lab):
+    image = import_image("127.0.0.1:5000/local:1", {"first": b""}, CMD=["/bin/sh", "-c", ":"])
+    job = lab.submit("--wait", "--fresh", "--", "/bin/sh", "-c", ":", image=image)
+    wait_until(lambda: not docker("ps", "-aq", "-f", f"ancestor={image}"), "its container is gone")
+    docker("rmi", image)
+    import_image(image, {"second": b""})
+    assert "--exact requires" in lab.goctl("alice", "rerun", "--exact", "--wait", job, code=125)
 
 
 def test_layer_that_the_engine_has_in_another_compression(lab):

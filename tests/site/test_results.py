@@ -10,15 +10,10 @@ import time
 import pytest
 
 from lab import PROGRAMS, Lab
+from nodes import PASSWORD
+from study import Study
 from support.processes import wait_until
 
-SMALL = ["--cpu", "1", "--mem", "64M"]
-# With 0, it fails after it has written a wrong result. With `x`, it fails at once.
-ONE = """#!/bin/sh
-[ $n != x ] || exit 1
-mkdir -p out; echo "$sample $n" > out/n.txt
-[ $n != 0 ] || { touch out/core; exit 1; }
-"""
 MERGE = ["--wrap", "cat out/*/n.txt"]
 
 
@@ -33,39 +28,6 @@ def site():
         site.wait_ready()
         wait_until(lambda: site.cluster_version() > 2, "the cluster has its version")
         yield site
-
-
-class Study:
-    """A folder of Alice, with a script for each row of a sheet."""
-
-    def __init__(self, site, folder):
-        self.site, self.folder = site, folder
-        (folder / "one.sh").write_text(ONE)
-
-    def goctl(self, *args, code=0):
-        return self.site.run_goctl("alice", *args, code=code, cwd=self.folder)
-
-    def run(self, *args, code=0):
-        return self.goctl("run", *SMALL, *args, code=code)
-
-    def submit(self, *args):
-        return self.goctl("submit", "-q", *SMALL, *args).stdout.strip()
-
-    def sheet(self, rows, name="s.csv"):
-        (self.folder / name).write_text("sample,n\n" + rows.replace(" ", "\n") + "\n")
-        return ["--each-row", name]
-
-    def download(self, rows, *more, name="s.csv", code=0):
-        options = [*self.sheet(rows, name), "--upload", ".", "--download", "out", *more]
-        return self.run(*options, "one.sh", code=code).stderr
-
-    def last(self):
-        return json.loads(self.goctl("show", "last", "-o", "json").stdout)["id"]
-
-    def files(self, top="out"):
-        top = self.folder / top
-        paths = [path for path in top.rglob("[!.]*") if path.is_file()]
-        return {str(path.relative_to(top)): path.read_text().strip() for path in paths}
 
 
 @pytest.fixture
@@ -208,6 +170,63 @@ def test_waiting_consumer_keeps_its_inputs_from_expiring(study):
     wait_until(lambda: not (attempts / f"{other}-0-1").exists(), "the other has expired", 60)
     study.goctl("release", consumer)
     assert study.goctl("logs", "-f", consumer).stdout == "7\n"
+
+
+def test_task_runs_where_its_sample_is_and_matches_it_in_any_spelling(study):
+    for node in "process1", "process2":
+        first = study.submit(*study.sheet("n\u00e4s,1 lung,2"), "--only-nodes", node, "one.sh")
+        own = ["--results-of", f"{first}_{{task}}:out:a/qc", "--", "cat", "a/qc/n.txt"]
+        second = study.submit("--wait", *study.sheet("lung,9 na\u0308s,9"), *own)
+        assert [study.site.job(f"{second}_{index}")["node"] for index in (0, 1)] == [node] * 2
+        assert study.goctl("logs", f"{second}_1").stdout == "n\u00e4s 1\n"
+
+
+def test_single_file_has_an_origin_and_names_its_repair(study):
+    job = study.submit("--env", "n=0", "one.sh")
+    study.goctl("wait", job, code=1)
+    repair = study.goctl("rerun", "-q", "--wait", "--env", "n=1", job).stdout.strip()
+    assert f"is that of {repair}" in study.goctl("files", "get", job, "work/out/n.txt").stderr
+    assert f'{job} "one" of alice, failed' in study.goctl("origin", "n.txt").stdout
+
+
+def test_guest_sees_results_and_no_secret_until_that_is_taken_back(study):
+    site, secret = study.site, "made-up-secret"
+    site.api("admin", "PUT", "/users/bob", {"uid": 4400, "gid": 4400})
+    site.api("admin", "PUT", "/users/bob/password", {"password": PASSWORD})
+    site.login("bob")
+    (study.folder / "key").write_text(secret)
+    (study.folder / "own.sh").write_text(f"echo 7 > out; echo said # {secret}")
+    job = study.submit("--wait", "--upload", "key", "--env", f"KEY={secret}", "own.sh", secret)
+
+    def get(path):
+        return site.request("head1", "bob", "GET", f"/jobs/{job}{path}")
+
+    assert get("")[0] == 404
+    study.goctl("share", job, "bob")
+    view = f"/views/{get('/view')[1]['key']}/work"
+    assert site.request("head1", "", "GET", f"{view}/out") == (200, "7\n")
+    assert site.goctl("bob", "logs", job) == "said"
+    assert site.goctl("bob", "run", "--results-of", f"{job}:out", "--", "cat", "out") == "7"
+    assert [file["name"] for file in get("/files?path=work")[1]["items"]] == ["out"]
+    for path in "", "/wait", "/tasks?full=true", "/tasks/files", "/files/archive?format=tar":
+        status, content = get(path)
+        assert (status, secret in str(content)) == (200, False), path
+    for name in "key", "cmd.sh":
+        assert site.request("head1", "", "GET", f"{view}/{name}")[0] == 404
+        site.goctl("bob", "run", "--results-of", f"{job}:{name}:x", "--", "true", code=125)
+    for method, path in ("GET", "diagnosis"), ("POST", "kept"), ("DELETE", "files/content?path=x"):
+        assert site.request("head1", "bob", method, f"/jobs/{job}/{path}")[0] == 403
+    study.goctl("share", "--remove", job)
+    assert get("/logs")[0] == site.request("head1", "", "GET", f"{view}/out")[0] == 404
+
+
+def test_job_without_a_project_gets_the_default_of_its_user(study):
+    study.site.api("admin", "PUT", "/projects/lab", {"members": ["alice"]})
+    study.site.api("admin", "PUT", "/projects/other", {})
+    assert "cannot submit" in study.goctl("project", "default", "other", code=2).stderr
+    for project in "lab", "default":
+        study.goctl("project", "default", project)
+        assert study.site.job(study.submit("--", "true"))["project"] == project
 
 
 def test_origin_needs_only_the_receipt(study):

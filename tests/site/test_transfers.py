@@ -1,38 +1,20 @@
 """Inputs and outputs with MinIO, behind a proxy that fails."""
 
 import hashlib
-import os
 import random
-import subprocess
-from pathlib import Path
 
 import pytest
 
-from lab import proxy, server
-from support.processes import wait_until
+from lab import proxy
+from s3_server import ACCOUNT, minio, put
 
-MINIO = Path(os.environ["GODOCKER_CACHE"], "conda/minio-server/bin/minio")
-ACCOUNT = "tester:made-up-password"
 CONTENT = random.Random(1).randbytes(1 << 20)
-
-
-def put(path, content=b""):
-    argv = ["curl", "-fsS", "--noproxy", "*", "--aws-sigv4", "aws:amz:lab:s3", "-u", ACCOUNT]
-    argv += ["-H", f"x-amz-content-sha256: {hashlib.sha256(content).hexdigest()}"]
-    argv += ["-X", "PUT", "--data-binary", "@-", f"http://127.0.0.1:9000/{path}"]
-    return subprocess.run(argv, input=content).returncode == 0
 
 
 @pytest.fixture(scope="module")
 def s3(lab):
     """Returns the URL of a key, through the proxy."""
-    if not MINIO.exists():
-        pytest.skip("needs minio-server from conda-forge")
-    user, password = ACCOUNT.split(":")
-    env = {"MINIO_ROOT_USER": user, "MINIO_ROOT_PASSWORD": password, "MINIO_SITE_REGION": "lab"}
-    env |= {"MINIO_UPDATE": "off", "MINIO_BROWSER": "off", "HOME": str(lab.root)}
-    with server([MINIO, "server", "--address", "127.0.0.1:9000", lab.root / "s3"], 9000, **env):
-        wait_until(lambda: put("bucket"), "the bucket", 60)
+    with minio(lab):
         lab.goctl("alice", "secret", "set", "s3", input=f"{ACCOUNT} region=lab")
         yield lambda key: f"s3+http://127.0.0.1:9001/bucket/{key}?secret=s3"
 

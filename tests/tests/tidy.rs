@@ -18,7 +18,7 @@ const LINE_CHARS_MAX: usize = 100;
 const VAGUE_NAMES: [&str; 6] = ["utils", "util", "common", "helpers", "helper", "misc"];
 
 /// External crates, and the packages that may depend on them.
-const RESTRICTED_CRATES: [(&[&str], &[&str]); 29] = [
+const RESTRICTED_CRATES: [(&[&str], &[&str]); 30] = [
     (&["postcard"], &["versioned"]),
     (&["openraft", "rocksdb"], &["raft"]),
     (&["turmoil"], &["raft"]),
@@ -57,9 +57,9 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 29] = [
     ),
     (&["rustix"], &["safepath", "shim", "runtime", "ctl"]),
     (&["tar"], &["safepath", "ctl", "api"]),
-    (&["zip"], &["safepath", "ctl", "notation"]),
+    (&["zip"], &["api", "safepath", "ctl", "notation"]),
     // In `web` only its build script.
-    (&["flate2"], &["safepath", "web", "ctl"]),
+    (&["flate2"], &["api", "safepath", "web", "ctl"]),
     (&["clap"], &["ctl", "notation", "agent"]),
     (&["clap_complete", "clap_mangen"], &["ctl", "agent"]),
     (&["rpassword"], &["ctl"]),
@@ -71,7 +71,8 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 29] = [
     ),
     (&["lettre", "mail-builder"], &["head"]),
     (&["plotters"], &["lab"]),
-    (&["rusty-s3", "glob"], &["worker"]),
+    (&["glob"], &["worker"]),
+    (&["rusty-s3"], &["worker", "head"]),
     (
         &["rustls"],
         &["transport", "api", "identity", "ctl", "tests"],

@@ -6,7 +6,7 @@ import { gunzipSync } from "node:zlib";
 import { ATTACK, checkPage, expect, test } from "./support/test.js";
 
 /** A file name cannot have slashes. */
-const NAME = `${ATTACK.replaceAll("/", "")} #?&%2e;.html`;
+const NAME = `${ATTACK.replaceAll("/", "")} #?&%2e;.xml`;
 /** An image of one pixel. */
 const PNG = Buffer.from(
   "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR4" +

@@ -40,7 +40,7 @@ test("VS Code edits a file, and has the user's packages", async ({ page, site })
   writeFileSync(packages, "six==1.16.0\n");
   writeFileSync(`${site.dir}/data/notes.md`, "first\n");
   chmodSync(`${site.dir}/data/notes.md`, 0o666);
-  const options = ["--environment", packages, "--volume", "data", "--workdir", "/data"];
+  const options = ["--environment", packages, "--volume", "data"];
   options.push("--", "--disable-workspace-trust");
   await page.goto(await user.goctl("app", "code-server", ...options));
   await page.getByRole("treeitem", { name: "notes.md" }).click({ timeout: 120_000 });

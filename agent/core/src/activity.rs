@@ -55,6 +55,7 @@ pub fn node_request(
         StreamRequest::Samples(SamplesRequest::Series { .. } | SamplesRequest::Latest(_))
         | StreamRequest::Usage { .. }
         | StreamRequest::Images
+        | StreamRequest::ImageIds(_)
         | StreamRequest::Session(_)
         | StreamRequest::Secrets(_)
         | StreamRequest::RequestId(_) => return,

@@ -163,6 +163,11 @@ impl Backend for ApiBackend {
         Some(images?.0)
     }
 
+    async fn image_ids(&self, node: NodeId, names: Vec<String>) -> Vec<Option<String>> {
+        let call = worker_client::call(&self.sessions, node, StreamRequest::ImageIds(names));
+        call.await.map(|(ids, _)| ids).unwrap_or_default()
+    }
+
     async fn check_clock(&self) -> bool {
         self.raft.check_clock().await
     }

@@ -2,7 +2,9 @@
 //!
 //! [`api_types::cluster::snapshot`] has the format. The first block has the keys, the next are
 //! those of [`raft::Export`]. Then each blob has a block that names it, and one with its content.
+//! A scheduled backup only lists the blobs of kept results, which lie beside it.
 
+mod kept;
 mod schedule;
 
 use crate::uploads::{Uploads, needed_blobs};
@@ -22,14 +24,18 @@ use model::store::{ReplicatedStore, StoreError};
 use model::{Command, Timestamp};
 use tokio::sync::{OwnedRwLockReadGuard, Semaphore, mpsc};
 use tokio::task::spawn_blocking;
-use transport::tls::{Ca, PassphraseCipher};
+use transport::tls::{Ca, PassphraseCipher, SecretCipher};
 
+use kept::KeptDir;
 pub use schedule::BackupConfig;
 
 /// Where [`unpack`] puts the blobs of uploads, below its directory.
 pub const UNPACKED_UPLOADS: &str = "uploads";
 /// Begins the block with the owner of a blob. Other blocks begin with a version, which is not 0.
 const BLOB_PREFIX: &[u8] = b"\0blob of ";
+/// Begins a block that lists blobs in the [`KeptDir`].
+const BESIDE_PREFIX: &[u8] = b"\0beside ";
+const LISTED_BLOBS_MAX: usize = 4_096;
 /// Pieces of a file that wait for their reader; each has about a mebibyte.
 const PIECES_MAX: usize = 4;
 /// Concurrent downloads from one head. Each keeps a copy of the databases.
@@ -57,6 +63,8 @@ struct Prepared {
     export: raft::Export,
     /// The blobs to write.
     blobs: Blobs,
+    /// The blobs that lie beside the file.
+    beside: Blobs,
     /// The uploads that it lacks and does not record as lost, and why.
     gap: Option<String>,
     _keep_blobs: OwnedRwLockReadGuard<()>,
@@ -143,6 +151,7 @@ impl Backups {
             keys,
             export,
             blobs: &needed - &census.unheld,
+            beside: Blobs::new(),
             gap: describe(unheld.into_iter()).map(|uploads| format!("{uploads}, {cause}")),
             _keep_blobs: keep_blobs,
         })
@@ -233,6 +242,12 @@ pub fn load_ca(keys: &Keys) -> io::Result<Ca> {
     ca.map_err(|error| io::Error::other(format!("tls/ca.crt or tls/ca.key: {error}")))
 }
 
+fn cluster_cipher(keys: &Keys) -> io::Result<SecretCipher> {
+    load_ca(keys)?
+        .secret_cipher()
+        .ok_or_else(|| io::Error::other("key derivation failed"))
+}
+
 /// False for the files of a node, for unfinished ones, and for paths.
 fn is_key_name(name: &str) -> bool {
     let is_hidden = name.starts_with('.') || name.ends_with(".new");
@@ -266,6 +281,9 @@ impl Prepared {
         write(model::format::encode(&self.keys))?;
         while let Some(block) = self.export.next_block()? {
             write(block)?;
+        }
+        for list in Vec::from_iter(&self.beside).chunks(LISTED_BLOBS_MAX) {
+            write([BESIDE_PREFIX, &model::format::encode(&list)].concat())?;
         }
         let runtime = tokio::runtime::Handle::current();
         let mut blobs = self.blobs.iter();
@@ -318,6 +336,7 @@ pub fn unpack(file: &Path, passphrase: &str, dir: &Path) -> io::Result<(Manifest
     open()?.verify()?;
     let mut reader = open()?;
     let mut cipher = cipher(passphrase, &reader.salt)?;
+    let beside = KeptDir::new(file.parent().unwrap_or(file), &reader.manifest.cluster);
     let wrong = || io::Error::other("wrong passphrase, or the snapshot was modified");
     let mut next = || -> io::Result<Option<Vec<u8>>> {
         let block = reader.next_block()?;
@@ -329,6 +348,16 @@ pub fn unpack(file: &Path, passphrase: &str, dir: &Path) -> io::Result<(Manifest
     let mut import = raft::Import::new(dir);
     let blobs = blobs::Store::open(dir.join(UNPACKED_UPLOADS), 0)?;
     while let Some(block) = next()? {
+        if let Some(list) = block.strip_prefix(BESIDE_PREFIX) {
+            let cipher = cluster_cipher(&keys)?;
+            // A recovery names the uploads whose blobs are missing.
+            for (user, blob) in model::format::decode::<Blobs>(list).map_err(io::Error::other)? {
+                if let Some(content) = beside.read(blob, &cipher) {
+                    blobs.write(&user, blob, &content)?;
+                }
+            }
+            continue;
+        }
         let Some(user) = block.strip_prefix(BLOB_PREFIX) else {
             import.write_block(&block)?;
             continue;

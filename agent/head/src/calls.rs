@@ -89,6 +89,11 @@ impl Calls {
         (Arc::new(calls), connections)
     }
 
+    /// Where requests about jobs reach the API.
+    pub fn api(&self) -> mpsc::Sender<JobConnection> {
+        self.api.clone()
+    }
+
     /// Serves the connection of one node until it closes.
     pub async fn serve(self: Arc<Self>, connection: Connection) {
         let mut calls = JoinSet::new();

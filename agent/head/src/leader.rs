@@ -15,6 +15,7 @@ mod node_alarms;
 mod node_lifecycle;
 pub(crate) mod notifications;
 mod retention;
+mod sample_nodes;
 mod scheduler_loop;
 pub(crate) mod scheduler_metrics;
 mod secrets;
@@ -25,10 +26,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use api::JobConnection;
 use model::NodeId;
 use model::cluster::certificate::CertificateProfile;
 use model::store::ReplicatedStore;
 use model::unit::Millis;
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use transport::message::{HeadAddr, LeaderLease, SecretRequest, SecretResponse};
 use transport::tls::SecretCipher;
@@ -91,20 +94,20 @@ impl LeaderLoop {
     }
 
     /// Waits for leadership and runs the loops, until dropped.
-    pub async fn run(self: Arc<Self>) {
+    pub async fn run(self: Arc<Self>, api: mpsc::Sender<JobConnection>) {
         tokio::select! {
             () = self.expiry_clock.run(&self.raft) => {}
-            () = self.lead_each_term() => {}
+            () = self.lead_each_term(&api) => {}
         }
     }
 
-    async fn lead_each_term(&self) {
+    async fn lead_each_term(&self, api: &mpsc::Sender<JobConnection>) {
         let mut changes = self.raft.status_changes();
         loop {
             changes.borrow_and_update();
             let status = self.raft.status();
             if status.leader == Some(status.node) {
-                self.lead(status.term).await;
+                self.lead(status.term, api.clone()).await;
                 continue;
             }
             if changes.changed().await.is_err() {
@@ -114,7 +117,7 @@ impl LeaderLoop {
     }
 
     /// Runs the leader loops for one term.
-    async fn lead(&self, term: u64) {
+    async fn lead(&self, term: u64, api: mpsc::Sender<JobConnection>) {
         // After the barrier, everything that earlier leaders committed is applied here.
         if self.raft.barrier().await.is_err() || !self.still_leads(term) {
             tokio::time::sleep(RETRY_INTERVAL).await;
@@ -132,7 +135,7 @@ impl LeaderLoop {
         };
         let mut loops = JoinSet::new();
         let programs = self.scheduler_programs.clone();
-        let schedule = move |ctx| scheduler_loop::run(ctx, programs.clone());
+        let schedule = move |ctx| scheduler_loop::run(ctx, programs.clone(), api.clone());
         loops.spawn(supervise("scheduler", ctx.clone(), schedule));
         loops.spawn(supervise("dispatch", ctx.clone(), dispatch::run));
         loops.spawn(supervise(

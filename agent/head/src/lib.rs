@@ -17,4 +17,4 @@ pub use image_cache::{ImageCache, ImageCacheConfig};
 pub use leader::influx::config::InfluxConfig;
 pub use leader::{LeaderLoop, head_addresses};
 pub use sessions::{ChangedNodes, LeaderStatus, Sessions};
-pub use uploads::Uploads;
+pub use uploads::{BucketConfig, Uploads};

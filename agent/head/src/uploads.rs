@@ -2,6 +2,7 @@
 //!
 //! A new blob is written to a majority of the voters. The others fetch it in the background.
 
+mod bucket;
 mod census;
 mod serve;
 mod sync;
@@ -12,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use api::BackendError;
-use api::backend::files::{Backlog, Blobs, FileError, UploadBackend};
+use api::backend::files::{Backlog, Blobs, BucketBackend, FileError, UploadBackend};
 use blobs::{Client, Response, Store};
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -27,6 +28,7 @@ use tokio::sync::{OwnedRwLockReadGuard, RwLock, Semaphore, watch};
 use tokio::task::spawn_blocking;
 use transport::message::{HeadAddr, UploadError, UploadOperation, UploadRequest, UploadResponse};
 
+pub use self::bucket::BucketConfig;
 use crate::sessions::Sessions;
 
 /// Requests of workers that are served at once. Each holds one blob in memory.
@@ -38,6 +40,7 @@ pub struct Uploads {
     sessions: Arc<Sessions>,
     client: Arc<Client>,
     store: Arc<Store>,
+    bucket: Option<bucket::Bucket>,
     worker_requests: Semaphore,
     /// The head that has last failed to store a blob. It is asked after the others.
     last_failed: AtomicU64,
@@ -56,8 +59,10 @@ impl Uploads {
         sessions: Arc<Sessions>,
         client: Arc<Client>,
         store: Store,
+        bucket: BucketConfig,
     ) -> Arc<Uploads> {
         Arc::new(Uploads {
+            bucket: bucket::Bucket::new(bucket, raft.clone()),
             raft,
             sessions,
             client,
@@ -302,6 +307,12 @@ impl UploadBackend for Uploads {
 
     async fn read(&self, user: UserName, blob: Blob) -> Result<Bytes, BackendError> {
         self.read_any(&user, blob).await.map_err(to_api)
+    }
+
+    fn bucket(&self) -> Result<&dyn BucketBackend, BackendError> {
+        let missing =
+            || BackendError::Rejected("the configuration of this head lacks [bucket]".into());
+        Ok(self.bucket.as_ref().ok_or_else(missing)?)
     }
 
     async fn backlog_of(&self, head: NodeId) -> Option<Backlog> {

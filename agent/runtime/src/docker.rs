@@ -309,6 +309,10 @@ impl Runtime for DockerRuntime {
         self.list_public_images().await
     }
 
+    async fn image_id(&self, name: &str) -> Option<String> {
+        Some(self.engine.image(name).await.ok()??.id)
+    }
+
     async fn gc_images(&self) -> Result<usize, RuntimeError> {
         let engine_dir = self.info.containerd_dir.as_deref();
         let engine_dir = engine_dir.unwrap_or(Path::new(&self.info.root_dir));

@@ -183,6 +183,11 @@ pub trait Runtime: Send + Sync {
         Ok(Vec::new())
     }
 
+    /// The ID of the image on this node that has this normalized reference or ID.
+    async fn image_id(&self, _name: &str) -> Option<String> {
+        None
+    }
+
     /// Removes unused images while the engine's disk is nearly full. Returns how many.
     async fn gc_images(&self) -> Result<usize, RuntimeError> {
         Ok(0)
@@ -243,4 +248,17 @@ pub fn names_of_work_dir(work: &std::path::Path) -> [PathBuf; 3] {
         process::GANG_DIR.into(),
         work.canonicalize().unwrap_or(work.into()),
     ]
+}
+
+/// Fails if the job is an exact rerun of one with another image than this.
+fn check_image_id(spec: &model::jobs::spec::JobSpec, found: &str) -> Result<(), RuntimeError> {
+    match &spec.attachments().lineage().image_id {
+        Some(id) if id != found => Err(RuntimeError::Image {
+            image: spec.image.clone(),
+            reason: format!(
+                "this node cannot get {id:.19}, which --exact requires: load that image, or rerun without --exact"
+            ),
+        }),
+        Some(_) | None => Ok(()),
+    }
 }

@@ -362,6 +362,15 @@ impl Runner {
         Some(transport::message::NodeImages(images))
     }
 
+    /// The IDs of the images with these references or IDs.
+    pub(crate) async fn image_ids(&self, names: &[String]) -> Vec<Option<String>> {
+        let mut ids = Vec::new();
+        for name in names {
+            ids.push(self.shared.runtime.image_id(name).await);
+        }
+        ids
+    }
+
     /// The recorded usage of the attempts.
     pub(crate) fn samples(&self) -> &UsageTable {
         &self.shared.usage

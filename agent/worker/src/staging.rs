@@ -157,6 +157,7 @@ impl Transfer {
         let takes_results = !attachments.lineage().inputs.is_empty();
         if takes_results {
             self.fetch_results(
+                storage,
                 calls.ok_or("this node cannot fetch results")?,
                 &self.uploads(cache)?,
                 &mut options,

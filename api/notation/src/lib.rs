@@ -9,6 +9,7 @@ pub mod efficiency;
 pub mod failures;
 pub mod format;
 pub mod job;
+pub mod kept;
 pub mod life;
 pub mod outcome;
 pub mod parse;

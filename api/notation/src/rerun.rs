@@ -52,7 +52,7 @@ impl Refusal {
             }
             Refusal::NoRequest => format!(
                 "the response contains no job request: a confined job sees that of job {id} only \
-                 if it has submitted it"
+                 if it has submitted it, and a guest never"
             ),
             Refusal::PartOfGang => format!("the tasks of job {id} run only together"),
             Refusal::IndicesAndStates => "--failed and --cancelled apply to a whole job".into(),

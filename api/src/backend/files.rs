@@ -10,9 +10,9 @@ use model::files::record::RecordQuery;
 use model::files::upload::{Blob, Digest};
 use model::users::FileRoot;
 use model::users::UserName;
-use model::{AttemptId, NodeId};
+use model::{AttemptId, JobId, LogIndex, NodeId};
 
-use super::BackendError;
+use super::{BackendError, LogResponse, LogStart};
 
 pub use model::files::FileEntry;
 pub use model::files::census::Blobs;
@@ -101,12 +101,34 @@ pub trait UploadBackend: Send + Sync {
     /// Reads a blob.
     async fn read(&self, user: UserName, blob: Blob) -> Result<Bytes, BackendError>;
 
+    /// The bucket for kept results. Fails if this head has none.
+    fn bucket(&self) -> Result<&dyn BucketBackend, BackendError>;
+
     /// Asks a head what it lacks. `None` if it does not respond.
     async fn backlog_of(&self, head: NodeId) -> Option<Backlog>;
 
     /// The blobs of complete uploads that none of the `others` reports, and that `head` has. If it
     /// does not respond, it may have all of them.
     async fn only_on(&self, head: NodeId, others: BTreeSet<NodeId>) -> Blobs;
+}
+
+/// The blobs of kept copies in an S3 bucket. Errors are texts for users.
+#[async_trait::async_trait]
+pub trait BucketBackend: Send + Sync {
+    /// Stores a blob of a copy.
+    async fn write(
+        &self,
+        job: JobId,
+        copy: LogIndex,
+        blob: Blob,
+        content: Bytes,
+    ) -> Result<(), BackendError>;
+
+    /// Reads and verifies it.
+    async fn read(&self, job: JobId, copy: LogIndex, blob: Blob) -> Result<Bytes, BackendError>;
+
+    /// Deletes all blobs of a copy.
+    async fn delete(&self, job: JobId, copy: LogIndex) -> Result<(), BackendError>;
 }
 
 /// A path in the directory of an attempt.
@@ -143,6 +165,20 @@ pub struct OpenFile {
     pub version: u64,
     /// Sends a range of the file: offset and length in bytes.
     pub send: Box<dyn FnOnce(u64, u64) -> Content + Send>,
+}
+
+impl OpenFile {
+    /// Sends it as a log that does not grow.
+    pub fn into_log(self, position: LogStart) -> LogResponse {
+        let offset = match position {
+            LogStart::Offset(offset) => offset,
+            LogStart::BeforeEnd(count) => self.length.saturating_sub(count),
+        };
+        LogResponse {
+            offset,
+            chunks: (self.send)(offset, self.length.saturating_sub(offset)),
+        }
+    }
 }
 
 /// Why a file operation failed. Each variant calls for a different reaction of the user.

@@ -16,7 +16,7 @@ use crate::service::error::Error;
 pub(crate) async fn show_software_policy(
     caller: Caller,
 ) -> Result<Json<api::SoftwarePolicy>, Error> {
-    Ok(Json(to_api(caller.read()?.policy().software.clone())))
+    Ok(Json(to_api(&caller, &*caller.read()?)))
 }
 
 /// Set the policy for uploads, environments and the default image. For administrators.
@@ -30,7 +30,11 @@ pub(crate) async fn put_software_policy(
     Json(request): Json<api::SoftwarePolicy>,
 ) -> Result<Json<api::SoftwarePolicy>, Error> {
     let defaults = SoftwarePolicy::default();
+    let keep_quota = request
+        .keep_quota_bytes
+        .map_or_else(|| caller.service.state().keep_quota(), Bytes);
     let policy = SoftwarePolicy {
+        keep_quota: Some(keep_quota).filter(|quota| *quota != model::files::kept::DEFAULT_QUOTA),
         default_image: request.default_image,
         upload_quota: request
             .upload_quota_bytes
@@ -49,11 +53,13 @@ pub(crate) async fn put_software_policy(
     let state = caller
         .apply_and_read(Command::SetSoftwarePolicy(Box::new(policy)))
         .await?;
-    Ok(Json(to_api(state.policy().software.clone())))
+    Ok(Json(to_api(&caller, &state)))
 }
 
-fn to_api(policy: SoftwarePolicy) -> api::SoftwarePolicy {
+fn to_api(caller: &Caller, state: &model::State) -> api::SoftwarePolicy {
+    let policy = state.policy().software.clone();
     api::SoftwarePolicy {
+        keep_quota_bytes: (caller.revision >= 3).then(|| state.keep_quota().0),
         default_image: policy.default_image,
         upload_quota_bytes: Some(policy.upload_quota.0),
         upload_retention_seconds: Some(policy.upload_retention.0 / 1000),

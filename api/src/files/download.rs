@@ -17,7 +17,8 @@ use model::{AttemptId, JobId, JobRef};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::stream::JobStream;
-use super::{Access, node_error};
+use super::written_archive::{self, Request};
+use super::{Access, FileTarget, node_error, source};
 use crate::admission::pool::Permit;
 use crate::backend::files::{self, ArchiveKind};
 use crate::front_end::error::ApiError;
@@ -51,7 +52,8 @@ pub(crate) struct OpenFile {
     pub(crate) attempt: AttemptId,
     pub(crate) file: files::OpenFile,
     caller: Caller,
-    job: JobId,
+    /// `None` in a volume.
+    job: Option<JobId>,
     permits: (Permit, Permit),
 }
 
@@ -79,32 +81,9 @@ pub(crate) async fn read_file(
     Query(query): Query<FileQuery>,
     headers: HeaderMap,
 ) -> Result<Response, Error> {
-    let name = query.path.rsplit('/').next().unwrap_or_default().to_owned();
+    let path = query.path.clone();
     let opened = caller.open_file(id, query).await?;
-    let attempt = opened.attempt;
-    let size = opened.file.length;
-    let tag = format!("\"{:016x}\"", opened.file.version);
-    let (status, offset, length) = match select(&headers, size, &tag) {
-        Selection::Full => (StatusCode::OK, 0, size),
-        Selection::Partial { offset, length } => (StatusCode::PARTIAL_CONTENT, offset, length),
-        Selection::NotSatisfiable => return Ok(range_not_satisfiable(size)),
-        Selection::NotModified => {
-            let tag = [(header::ETAG, tag)];
-            return Ok((StatusCode::NOT_MODIFIED, tag).into_response());
-        }
-    };
-    let mut response = attachment(attempt, &name)
-        .status(status)
-        .header(header::CONTENT_TYPE, "application/octet-stream")
-        .header(header::CONTENT_LENGTH, length)
-        .header(header::ACCEPT_RANGES, "bytes")
-        .header(header::ETAG, tag);
-    if status == StatusCode::PARTIAL_CONTENT {
-        let last = offset + length - 1;
-        let range = format!("bytes {offset}-{last}/{size}");
-        response = response.header(header::CONTENT_RANGE, range);
-    }
-    finish(response, opened.read(offset, length))
+    opened.respond(&path, &headers)
 }
 
 /// Download files of a job as an archive.
@@ -124,6 +103,86 @@ pub(crate) async fn archive_files(
     JobIdPath(id): JobIdPath,
     Query(query): Query<ArchiveQuery>,
 ) -> Result<Response, Error> {
+    let kind = archive_kind(&query)?;
+    let path = query.path.unwrap_or_default();
+    let target = caller
+        .find_file(id, query.attempt, path, Access::Read)
+        .await?;
+    let attempt = target.file.attempt;
+    let failed = |error| node_error(error, &target.node);
+    let body = if target.is_for_guest || source::is_kept(&caller, &target.file).await {
+        Box::pin(source::first_record(&caller, &target.file))
+            .await
+            .map_err(failed)?;
+        let id = JobRef {
+            task: Some(attempt.task.index),
+            ..id
+        };
+        written_archive::body(
+            &caller,
+            Request {
+                id,
+                path: target.file.path,
+                kind,
+                attempt: Some(attempt.number),
+            },
+        )?
+    } else {
+        let content = caller
+            .service
+            .backend()
+            .files()
+            .archive(target.file, kind)
+            .await
+            .map_err(failed)?;
+        Body::from_stream(JobStream::new(content, caller, id.job, target.permits))
+    };
+    let response = archive_response(&format!("job-{id}-{}", attempt.number), kind);
+    finish(response.header(FILE_ATTEMPT, attempt.to_string()), body)
+}
+
+/// Download the results of all tasks as one archive.
+///
+/// It has what the newest success of each task has written, in a folder for each task. The last
+/// file, `god.left-out`, names the other tasks. If a node fails, the archive has no end marker.
+#[utoipa::path(
+    get, path = "/jobs/{id}/tasks/archive", tag = "files",
+    params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)"), ArchiveQuery),
+    responses((status = 200, body = Vec<u8>, content_type = "application/octet-stream")),
+)]
+pub(crate) async fn archive_results(
+    caller: Caller,
+    JobIdPath(id): JobIdPath,
+    Query(query): Query<ArchiveQuery>,
+) -> Result<Response, Error> {
+    caller.require_reading()?;
+    let kind = archive_kind(&query)?;
+    caller
+        .find_results(&caller.service.linearizable_snapshot().await?, id)
+        .await?;
+    if query.attempt.is_some() {
+        return Err(Error::invalid(
+            "attempt",
+            "results are those of last attempts",
+            "omit it",
+        ));
+    }
+    let path = query.path.unwrap_or_else(|| "work".into());
+    finish(
+        archive_response(&format!("job-{id}"), kind),
+        written_archive::body(
+            &caller,
+            Request {
+                id,
+                path,
+                kind,
+                attempt: None,
+            },
+        )?,
+    )
+}
+
+fn archive_kind(query: &ArchiveQuery) -> Result<ArchiveKind, Error> {
     let kind = match query.format.as_deref() {
         None | Some("tar.gz") => ArchiveKind::TarGz,
         Some("tar") => ArchiveKind::Tar,
@@ -137,27 +196,16 @@ pub(crate) async fn archive_files(
             ));
         }
     };
-    let path = query.path.unwrap_or_default();
-    let target = caller
-        .find_file(id, query.attempt, path, Access::Read)
-        .await?;
-    let attempt = target.file.attempt;
-    let result = caller
-        .service
-        .backend()
-        .files()
-        .archive(target.file, kind)
-        .await;
-    let content = result.map_err(|error| node_error(error, &target.node))?;
-    let content = JobStream::new(content, caller, id.job, target.permits);
+    Ok(kind)
+}
+
+fn archive_response(stem: &str, kind: ArchiveKind) -> Builder {
     let (extension, media_type) = match kind {
         ArchiveKind::Tar => ("tar", "application/x-tar"),
         ArchiveKind::TarGz => ("tar.gz", "application/gzip"),
         ArchiveKind::Zip => ("zip", "application/zip"),
     };
-    let name = format!("job-{id}-{}.{extension}", attempt.number);
-    let response = attachment(attempt, &name).header(header::CONTENT_TYPE, media_type);
-    finish(response, content)
+    attachment(&format!("{stem}.{extension}")).header(header::CONTENT_TYPE, media_type)
 }
 
 impl Caller {
@@ -166,21 +214,12 @@ impl Caller {
         let target = self
             .find_file(id, query.attempt, query.path, Access::Read)
             .await?;
-        let attempt = target.file.attempt;
-        let result = self.service.backend().files().open(target.file).await;
-        let file = result.map_err(|error| node_error(error, &target.node))?;
-        Ok(OpenFile {
-            attempt,
-            file,
-            caller: self.clone(),
-            job: id.job,
-            permits: target.permits,
-        })
+        OpenFile::new(self, target, Some(id.job)).await
     }
 }
 
 /// Starts a response that browsers save under this name and never render.
-fn attachment(attempt: AttemptId, name: &str) -> Builder {
+fn attachment(name: &str) -> Builder {
     let disposition = disposition(name);
     Response::builder()
         .header(header::CONTENT_DISPOSITION, disposition)
@@ -188,7 +227,6 @@ fn attachment(attempt: AttemptId, name: &str) -> Builder {
             header::CONTENT_SECURITY_POLICY,
             "sandbox; default-src 'none'",
         )
-        .header(FILE_ATTEMPT, attempt.to_string())
 }
 
 /// `Content-Disposition` with the name in ASCII, and percent-encoded in UTF-8 (RFC 6266).
@@ -204,8 +242,8 @@ fn disposition(name: &str) -> String {
     format!("attachment; filename=\"{ascii}\"; filename*=UTF-8''{encoded}")
 }
 
-fn finish(response: Builder, content: JobStream) -> Result<Response, Error> {
-    let result = response.body(Body::from_stream(content));
+fn finish(response: Builder, body: Body) -> Result<Response, Error> {
+    let result = response.body(body);
     result.map_err(|error| Error::internal(error.to_string()))
 }
 
@@ -278,6 +316,52 @@ fn parse_range(range: &str, length: u64) -> Option<Selection> {
 }
 
 impl OpenFile {
+    pub(super) async fn new(
+        caller: &Caller,
+        target: FileTarget,
+        job: Option<JobId>,
+    ) -> Result<OpenFile, Error> {
+        let file = Box::pin(source::open(caller, &target))
+            .await
+            .map_err(|error| node_error(error, &target.node))?;
+        Ok(OpenFile {
+            attempt: target.file.attempt,
+            file,
+            caller: caller.clone(),
+            job,
+            permits: target.permits,
+        })
+    }
+
+    /// Sends the part of it that the headers of a request select, as an attachment.
+    pub(super) fn respond(self, path: &str, headers: &HeaderMap) -> Result<Response, Error> {
+        let attempt = self.attempt;
+        let size = self.file.length;
+        let tag = format!("\"{:016x}\"", self.file.version);
+        let (status, offset, length) = match select(headers, size, &tag) {
+            Selection::Full => (StatusCode::OK, 0, size),
+            Selection::Partial { offset, length } => (StatusCode::PARTIAL_CONTENT, offset, length),
+            Selection::NotSatisfiable => return Ok(range_not_satisfiable(size)),
+            Selection::NotModified => {
+                let tag = [(header::ETAG, tag)];
+                return Ok((StatusCode::NOT_MODIFIED, tag).into_response());
+            }
+        };
+        let mut response = attachment(path.rsplit('/').next().unwrap_or_default())
+            .header(FILE_ATTEMPT, attempt.to_string())
+            .status(status)
+            .header(header::CONTENT_TYPE, "application/octet-stream")
+            .header(header::CONTENT_LENGTH, length)
+            .header(header::ACCEPT_RANGES, "bytes")
+            .header(header::ETAG, tag);
+        if status == StatusCode::PARTIAL_CONTENT {
+            let last = offset + length - 1;
+            let range = format!("bytes {offset}-{last}/{size}");
+            response = response.header(header::CONTENT_RANGE, range);
+        }
+        finish(response, Body::from_stream(self.read(offset, length)))
+    }
+
     /// Reads `length` bytes from `offset`.
     pub(crate) fn read(self, offset: u64, length: u64) -> JobStream {
         let content = (self.file.send)(offset, length);

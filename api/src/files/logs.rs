@@ -7,10 +7,12 @@ use api_types::query::LogQuery;
 use axum::body::Body;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
+use model::files::record::log_name;
 use model::users::{Role, Scope, UserName};
 use model::{AttemptId, JobRef, NodeId};
 use tokio::time::Instant;
 
+use super::source;
 use super::stream::{JobStream, from_node};
 use crate::backend::{LogRequest, LogResponse, LogStart, LogStream};
 use crate::front_end::extract::{JobIdPath, Query};
@@ -103,7 +105,10 @@ impl Caller {
             position,
             follow: follow && has_started,
         };
-        let result = from_node(self.service.backend().open_log(request)).await;
+        let result = match source::open_kept(self, attempt, log_name(stream)).await {
+            Ok(Some(file)) => Ok(file.into_log(position)),
+            Ok(None) | Err(_) => from_node(self.service.backend().open_log(request)).await,
+        };
         if result.is_err() && !has_started {
             return Ok(JobLog {
                 attempt: Some(attempt),
@@ -128,7 +133,7 @@ impl Caller {
         let deadline = Instant::now() + Duration::from_secs(WAIT_SECONDS_MAX.into());
         let mut snapshot = self.service.linearizable_snapshot().await?;
         loop {
-            let record = self.find_job(&snapshot, id).await?;
+            let record = self.find_results(&snapshot, id).await?;
             let attempt = record.attempt(number)?;
             if let Some(info) = attempt.filter(|info| info.started || info.finished) {
                 return Ok(Some(LogTarget {

@@ -1,6 +1,6 @@
 //! Receives the records of nodes, and writes them to the body of a response.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use api_types::files::record::{FileRecord, FileRecordKind};
@@ -12,11 +12,12 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use model::files::record::{Details, Record, RecordKind, RecordQuery};
 use model::users::{FileRoot, UserName};
-use model::{JobId, NodeId};
+use model::{AttemptId, JobId, NodeId};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::kept::reader::{CopyReader, Walk};
 use super::stream::{JobStream, from_node};
 use crate::BackendError;
 use crate::admission::pool::Permit;
@@ -39,7 +40,7 @@ pub(super) struct NodeRecords {
     frame: Bytes,
 }
 
-/// Reads the attempts of one job from their nodes, a batch at a time.
+/// Reads the attempts of one job from their nodes or from kept copies, a batch at a time.
 pub(super) struct Nodes<'a> {
     caller: &'a Caller,
     owner: UserName,
@@ -47,6 +48,10 @@ pub(super) struct Nodes<'a> {
     query: RecordQuery,
     /// The streams of the current batch, and why nodes have failed.
     streams: BTreeMap<NodeId, Result<NodeRecords, BackendError>>,
+    /// The kept copies of the job and of its repairs, or why they cannot be read.
+    copies: BTreeMap<JobId, Result<Option<Box<CopyReader>>, BackendError>>,
+    /// The attempts of the current batch that these copies have.
+    walks: BTreeMap<AttemptId, VecDeque<Walk>>,
     /// When the failures were last forgotten.
     retried_at: Instant,
     /// How long a node may take to accept a request.
@@ -66,6 +71,11 @@ impl NodeRecords {
         mut query: RecordQuery,
     ) -> Result<NodeRecords, BackendError> {
         query.with_details = caller.service.state().meta().version >= 3;
+        if !query.with_details && (query.only_written || query.extent != Default::default()) {
+            return Err(BackendError::Rejected(
+                "this needs cluster version 3".into(),
+            ));
+        }
         let deadline = Instant::now() + NODE_TIMEOUT;
         let frames = loop {
             match from_node(
@@ -126,6 +136,8 @@ impl<'a> Nodes<'a> {
             path,
             query,
             streams: BTreeMap::new(),
+            copies: BTreeMap::new(),
+            walks: BTreeMap::new(),
             retried_at: Instant::now(),
             open_timeout: 2 * NODE_TIMEOUT,
         }
@@ -141,10 +153,19 @@ impl<'a> Nodes<'a> {
         }
         let mut resume = self.query.resume.take().filter(|_| resumes);
         let mut requests = BTreeMap::<NodeId, (FileRef, RecordQuery)>::new();
-        for attempt in attempts
-            .iter()
-            .filter(|attempt| !self.streams.contains_key(&attempt.node))
-        {
+        self.walks.clear();
+        for attempt in attempts {
+            let own = RecordQuery {
+                resume: resume.take(),
+                ..self.query.clone()
+            };
+            if let Some(walks) = Box::pin(self.plan_kept(attempt.id, &own)).await {
+                self.walks.insert(attempt.id, walks);
+                continue;
+            }
+            if self.streams.contains_key(&attempt.node) {
+                continue;
+            }
             if let Some((_, query)) = requests.get_mut(&attempt.node) {
                 query.further.push(attempt.id);
                 continue;
@@ -157,16 +178,7 @@ impl<'a> Nodes<'a> {
                 path: self.path.clone(),
                 root: FileRoot::Attempt,
             };
-            requests.insert(
-                attempt.node,
-                (
-                    file,
-                    RecordQuery {
-                        resume: resume.take(),
-                        ..self.query.clone()
-                    },
-                ),
-            );
+            requests.insert(attempt.node, (file, own));
         }
         let caller = self.caller;
         let open_timeout = self.open_timeout;
@@ -182,11 +194,62 @@ impl<'a> Nodes<'a> {
         self.streams.extend(join_all(opened).await);
     }
 
-    /// The next record of a node; `None` at the end of an attempt. Fails with a message for users.
+    /// `None` unless the copy of its job has what the query asks for, and can be read.
+    async fn plan_kept(
+        &mut self,
+        attempt: AttemptId,
+        query: &RecordQuery,
+    ) -> Option<VecDeque<Walk>> {
+        let job = attempt.task.job;
+        let mut copy = match self.copies.remove(&job) {
+            Some(copy) => copy,
+            None => CopyReader::open(&self.caller.service, job).await,
+        };
+        let mut walks = None;
+        if let Ok(Some(reader)) = &mut copy {
+            match reader.plan(attempt, &self.path, query).await {
+                Ok(planned) => walks = planned,
+                // The walks of earlier attempts still need the reader.
+                Err(error) => tracing::debug!(%error, "reading from the node instead"),
+            }
+        }
+        self.copies.insert(job, copy);
+        walks
+    }
+
+    /// The next record of an attempt; `None` at its end. Fails with a message for users.
     pub(super) async fn next(
         &mut self,
-        node: NodeId,
+        attempt: &AttemptInfo,
     ) -> Result<Option<(FileRecord, Bytes)>, String> {
+        let job = attempt.id.task.job;
+        if let (Some(walks), Some(Ok(Some(copy)))) =
+            (self.walks.get_mut(&attempt.id), self.copies.get_mut(&job))
+        {
+            while let Some(walk) = walks.front_mut() {
+                match Box::pin(copy.next(walk))
+                    .await
+                    .map_err(|error| error.to_string())?
+                {
+                    None => drop(walks.pop_front()),
+                    found => return Ok(found),
+                }
+            }
+            return Ok(None);
+        }
+        match (self.next_of_node(attempt.node).await, self.copies.get(&job)) {
+            (Err(_), Some(Err(error))) => Err(error.to_string()),
+            (Ok(Some((record, _))), Some(Err(error))) if record.kind == FileRecordKind::Removed => {
+                Ok(Some((
+                    failure(FileRecordKind::Unavailable, error.to_string()),
+                    Bytes::new(),
+                )))
+            }
+            (next, _) => next,
+        }
+    }
+
+    async fn next_of_node(&mut self, node: NodeId) -> Result<Option<(FileRecord, Bytes)>, String> {
         let result = match self.streams.get_mut(&node) {
             Some(Ok(records)) => records.next().await,
             Some(Err(error)) => Err(error.clone()),
@@ -265,7 +328,7 @@ impl Output {
         }
     }
 
-    async fn send(&self, chunk: Bytes) {
+    pub(super) async fn send(&self, chunk: Bytes) {
         // Without a receiver, this task is being aborted.
         let _ = self.chunks.send(Ok(chunk)).await;
     }

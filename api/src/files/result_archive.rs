@@ -6,31 +6,26 @@ use std::path::{Component, Path, PathBuf};
 use api_types::files::record::{FileRecord, FileRecordKind};
 use bytes::Bytes;
 use model::files::lineage::{ResultInput, ResultPart, ResultTasks};
-use model::files::record::RecordQuery;
+use model::files::record::{Extent, RecordQuery};
 use model::id::AttemptRef;
 use model::text::truncated;
-use model::{JobId, TaskId, row};
+use model::{AttemptId, JobId, NodeId};
 use notation::result_paths::{place, stays_inside, task_label, unescape};
-use tar::{Builder, EntryType, Header};
 use tokio::sync::mpsc;
 
+use super::own_sample;
+use super::packer::Packer;
+use super::records::Nodes;
 use super::task_reader::{Sink, TaskReader};
+use crate::backend::files::ArchiveKind;
 use crate::jobs::record::StoredJob;
 use crate::jobs::tasks::{Selection, Tasks};
-use crate::service::caller::{Caller, RequestInfo};
+use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
 use crate::service::{Service, Snapshot};
 
-/// Bytes of the archive that are collected before they are sent.
-const PART_BYTES_MIN: usize = 128 << 10;
-const BLOCK_BYTES: u64 = 512;
 /// Tasks that one message names.
 const NAMED_MAX: usize = 5;
-const ALL_TASKS: Selection<'static> = Selection {
-    indices: None,
-    states: None,
-    first: 0,
-};
 
 /// The request of a node for one input of an attempt.
 pub struct ResultRequest {
@@ -48,7 +43,7 @@ struct Archive<'a> {
     input: &'a ResultInput,
     from: String,
     parts: &'a mpsc::Sender<ResultPart<Bytes>>,
-    tar: Builder<Vec<u8>>,
+    tar: Packer,
     labels_tasks: bool,
     allows_missing: bool,
     task: Option<Task>,
@@ -101,14 +96,9 @@ impl ResultRequest {
         let lineage = job.spec.attachments().lineage();
         let input = lineage.inputs.get(self.position).ok_or_else(ended)?;
         let producer = input.producer().ok_or_else(ended)?;
-        let owner = snapshot.data.user(&job.owner.0).ok_or_else(ended)?;
-        let info = RequestInfo {
-            source_ip: std::net::Ipv4Addr::UNSPECIFIED.into(),
-            text: format!("results of {input}"),
-        };
         let caller = &Caller {
             scopes: job.spec.scopes(),
-            ..Caller::with_password(service.clone(), owner.clone(), info)
+            ..Caller::on_behalf_of(service, &job.owner)?
         };
         caller.require_reading()?;
         let Ok(_permit) = caller.permit(&service.admission.result_reads) else {
@@ -139,31 +129,44 @@ impl ResultRequest {
         let sources = snapshot.data.result_sources(producer, Some(first_later));
         let index = match input.tasks {
             ResultTasks::All => {
-                let record = caller.find_job(snapshot, producer.into()).await?;
+                let record = caller.find_results(snapshot, producer.into()).await?;
                 record.spec().placement().first_node_only.then_some(0)
             }
             ResultTasks::One(index) => Some(index),
-            ResultTasks::Own => {
-                Some(own_index(caller, snapshot, self.attempt.attempt.task, &sources).await?)
-            }
+            ResultTasks::Own => Some(
+                own_sample::index_of(caller, snapshot, self.attempt.attempt.task, &sources).await?,
+            ),
         };
         let indices = index.map(|index| index.to_string());
+        let from = format!("work/{}", input.path);
+        if let Some(index) = &indices
+            && let Some(local) = Box::pin(local_attempt(
+                caller,
+                snapshot,
+                (&sources, index),
+                attempt.node,
+                from.clone(),
+            ))
+            .await
+        {
+            return Ok(ResultPart::Local(local));
+        }
         let selection = Selection {
             indices: indices.as_deref(),
-            ..ALL_TASKS
+            ..Selection::ALL
         };
         let mut reader =
             TaskReader::new(caller, snapshot, producer.into(), selection, &sources).await?;
-        reader.is_for_job = true;
+        reader.reads_only_successes = true;
         if !lineage.allows_missing {
             require_success(&mut reader, producer).await?;
         }
         let mut archive = Archive {
             job: producer,
             input,
-            from: format!("work/{}", input.path),
+            from,
             parts: &self.parts,
-            tar: Builder::new(Vec::new()),
+            tar: Packer::new(ArchiveKind::Tar),
             labels_tasks: index.is_none(),
             allows_missing: lineage.allows_missing,
             task: None,
@@ -199,54 +202,53 @@ async fn require_success(reader: &mut TaskReader<'_>, job: JobId) -> Result<(), 
     ))
 }
 
-/// The task of a producer that has the row of `task`, or else its sample. Without a sheet on either
-/// side, it is the one with its index.
-async fn own_index(
+/// The attempt from which the consumer's node can copy a sample itself: one of the same owner on
+/// that node, with a path that has files and nothing to leave out or to refuse.
+async fn local_attempt(
     caller: &Caller,
     snapshot: &Snapshot,
-    task: TaskId,
-    sources: &[JobId],
-) -> Result<u32, Error> {
-    let mut own = Tasks::select(caller, snapshot, task.job.into(), ALL_TASKS).await?;
-    let Some(own_row) = own.known_row(task.index).await? else {
-        return Ok(task.index);
-    };
-    let own_columns = own.record.spec().attachments().columns.clone();
-    let sample = row::sample(&own_columns, &own_row);
-    let mut count = 0;
-    for source in sources {
-        let mut theirs = Tasks::select(caller, snapshot, (*source).into(), ALL_TASKS).await?;
-        if theirs.known_row(0).await?.is_none()
-            || theirs.row(task.index).await.as_ref() == Some(&own_row)
-        {
-            return Ok(task.index);
+    (sources, index): (&[JobId], &str),
+    node: NodeId,
+    path: String,
+) -> Option<AttemptId> {
+    for &job in sources {
+        let succeeded = Selection {
+            states: Some("succeeded"),
+            indices: Some(index),
+            first: 0,
+        };
+        let mut source = Tasks::select(caller, snapshot, job.into(), succeeded)
+            .await
+            .ok()?;
+        if source.advance().await.ok()?.is_none() {
+            continue;
         }
-        let (mut by_row, mut by_sample, mut index) = (Vec::new(), Vec::new(), 0);
-        while let Some(row) = theirs.known_row(index).await? {
-            let columns = &theirs.record.spec().attachments().columns;
-            by_row.extend((row == own_row).then_some(index));
-            by_sample.extend((row::sample(columns, &row) == sample).then_some(index));
-            index += 1;
-        }
-        // Another lane of the sample is not its result.
-        if by_row.is_empty() && theirs.record.spec().attachments().columns == own_columns {
-            let mut index = 0;
-            while let Some(row) = own.known_row(index).await? {
-                if index != task.index && row::sample(&own_columns, &row) == sample {
-                    by_sample.clear();
-                }
-                index += 1;
+        let is_plain =
+            source.record.owner() == caller.name() && snapshot.data.kept_job(job).is_none();
+        let attempt = source
+            .record
+            .attempt(None)
+            .ok()?
+            .filter(|attempt| is_plain && attempt.node == node)?;
+        let query = RecordQuery {
+            extent: Extent::Names,
+            ..RecordQuery::default()
+        };
+        let (mut names, mut has_files) = (
+            Nodes::new(caller, caller.name().clone(), path, query),
+            false,
+        );
+        names.request(&[&attempt], false).await;
+        while let Some((record, _)) = names.next(&attempt).await.ok()? {
+            match record.kind {
+                FileRecordKind::File if !record.input => has_files = true,
+                FileRecordKind::Directory => {}
+                _ => return None,
             }
         }
-        if let ([only], _) | (_, [only]) = (&by_row[..], &by_sample[..]) {
-            return Ok(*only);
-        }
-        count = count.max(by_sample.len());
+        return has_files.then_some(attempt.id);
     }
-    Err(Error::conflict(
-        format!("{count} of its rows match that of `{sample:.80}`"),
-        "give both jobs the same sheet",
-    ))
+    None
 }
 
 fn task_name(job: JobId, index: Option<u32>, sample: Option<&str>) -> String {
@@ -303,8 +305,8 @@ impl Sink for Archive<'_> {
             }
         }
         self.task = Some(task);
-        if self.tar.get_ref().len() >= PART_BYTES_MIN {
-            self.flush().await;
+        if let Some(chunk) = self.tar.chunk() {
+            self.send(ResultPart::Data(chunk)).await;
         }
         Ok(())
     }
@@ -327,11 +329,7 @@ impl Archive<'_> {
             }
         }
         if !task.skips_file {
-            let bytes = self.tar.get_mut();
-            bytes.extend_from_slice(content);
-            if record.offset.saturating_add(content.len() as u64) == record.size_bytes {
-                bytes.extend((0..record.size_bytes.wrapping_neg() % BLOCK_BYTES).map(|_| 0));
-            }
+            self.tar.write(record, content)?;
         }
         Ok(())
     }
@@ -357,31 +355,17 @@ impl Archive<'_> {
         );
         self.send_top(&top).await;
         let path = PathBuf::from_iter(top.iter().chain(&rest));
-        let is_directory = record.kind == FileRecordKind::Directory;
-        task.has_files |= !is_directory;
-        let mut header = Header::new_gnu();
-        header.set_size(record.size_bytes);
-        header.set_mtime(record.modified_ms / 1_000);
-        header.set_mode(record.mode.unwrap_or(if is_directory || record.executable {
-            0o755
-        } else {
-            0o644
-        }));
-        let Some(target) = &record.target else {
-            header.set_entry_type(if is_directory {
-                EntryType::Directory
-            } else {
-                EntryType::Regular
-            });
-            return self.tar.append_data(&mut header, path, io::empty());
-        };
-        if !stays_inside(&unescape(target), below.components().count()) {
+        task.has_files |= record.kind != FileRecordKind::Directory;
+        if let Some(target) = record
+            .target
+            .as_ref()
+            .filter(|target| !stays_inside(&unescape(target), below.components().count()))
+        {
             return Err(io::Error::other(format!(
                 "this link leads out of the folder, to {target:.200}"
             )));
         }
-        header.set_entry_type(EntryType::Symlink);
-        self.tar.append_link(&mut header, path, unescape(target))
+        self.tar.begin(&path, record)
     }
 
     fn end_task(&mut self) -> Result<(), Error> {
@@ -413,10 +397,11 @@ impl Archive<'_> {
             ));
         }
         self.send_top(Path::new(&self.input.to)).await;
-        self.tar
+        let rest = self
+            .tar
             .finish()
             .map_err(|error| Error::internal(error.to_string()))?;
-        self.flush().await;
+        let _ = self.parts.send(ResultPart::Data(rest)).await;
         Ok(())
     }
 
@@ -425,11 +410,6 @@ impl Archive<'_> {
             self.send(ResultPart::Top(top.to_string_lossy().into()))
                 .await;
         }
-    }
-
-    async fn flush(&mut self) {
-        let bytes = std::mem::take(self.tar.get_mut());
-        self.send(ResultPart::Data(bytes.into())).await;
     }
 
     async fn send(&self, part: ResultPart<Bytes>) {

@@ -93,8 +93,9 @@ async fn read_result_file(
 ) -> Result<Excerpt, Error> {
     let path = format!("work/{name}");
     let target = caller.find_file(id, None, path, Access::Read).await?;
-    let files = caller.service.backend().files();
-    let read = async { read_part(files.open(target.file).await?, part).await };
+
+    let read =
+        async { read_part(Box::pin(super::source::open(caller, &target)).await?, part).await };
     match from_node(read).await {
         Err(BackendError::File(
             FileError::Missing

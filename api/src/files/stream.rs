@@ -59,7 +59,7 @@ impl Caller {
             }
             let Some(job) = job else { continue };
             // Other errors, such as disk errors, do not mean that access was revoked.
-            let result = self.find_job(&snapshot, job.into()).await;
+            let result = self.find_results(&snapshot, job.into()).await;
             if result.is_err_and(|error| error.code == Code::NotFound) {
                 return BackendError::Rejected("the job is no longer visible to you".into());
             }

@@ -40,8 +40,8 @@ pub(super) struct TaskReader<'a> {
     pub(super) attempt: Option<u32>,
     /// True if the record of a task has what a receipt needs.
     pub(super) has_details: bool,
-    /// True for a consumer: it gets no files of unsuccessful tasks, and none without their sample.
-    pub(super) is_for_job: bool,
+    /// True if the sink gets no files of unsuccessful tasks, and none without their sample.
+    pub(super) reads_only_successes: bool,
     caller: &'a Caller,
     snapshot: &'a Snapshot,
     job: JobId,
@@ -103,7 +103,7 @@ impl<'a> TaskReader<'a> {
         Ok(TaskReader {
             attempt: None,
             has_details: false,
-            is_for_job: false,
+            reads_only_successes: false,
             caller,
             snapshot,
             job: id.job,
@@ -138,9 +138,14 @@ impl<'a> TaskReader<'a> {
     pub(super) async fn send(
         mut self,
         path: String,
-        query: RecordQuery,
+        mut query: RecordQuery,
         sink: &mut impl Sink,
     ) -> Result<(), Error> {
+        query.only_written |= self.tasks.record.is_for_guest
+            || self
+                .sources
+                .iter()
+                .any(|source| source.tasks.record.is_for_guest);
         let mut nodes = Nodes::new(self.caller, self.tasks.record.owner().clone(), path, query);
         let repeated = self.repeated().await.ok();
         loop {
@@ -180,7 +185,7 @@ impl<'a> TaskReader<'a> {
             .sources
             .iter_mut()
             .find(|source| source.succeeded.contains(index));
-        let is_read = !self.is_for_job || source.is_some();
+        let is_read = !self.reads_only_successes || source.is_some();
         let (repair, tasks) = match source.filter(|source| source.job != self.job) {
             Some(source) => {
                 while source.tasks.advance().await?.is_some_and(|at| at < index) {}
@@ -188,7 +193,7 @@ impl<'a> TaskReader<'a> {
             }
             None => (None, &mut self.tasks),
         };
-        let row = if self.is_for_job {
+        let row = if self.reads_only_successes {
             tasks.known_row(index).await?
         } else {
             tasks.row(index).await
@@ -292,7 +297,7 @@ async fn send_task(
             sink.before_wait().await;
         }
         // An attempt whose start was never reported usually has no files, so none are missing.
-        match nodes.next(attempt.node).await {
+        match nodes.next(&attempt).await {
             Ok(Some((record, _))) if record.kind == FileRecordKind::Removed && !attempt.started => {
             }
             Ok(Some((record, content))) => sink.put(record, content).await?,

@@ -8,7 +8,7 @@ use api_types::jobs::tasks::{TASK_PAGE_MAX, TaskQuery};
 use api_types::jobs::{Job, JobPage};
 use axum::response::Response;
 use model::JobRef;
-use model::files::record::{Position, RecordQuery, Tail};
+use model::files::record::{Extent, Position, RecordQuery, Tail};
 use model::users::{Role, Scope};
 
 use super::records::{Nodes, Output, require_version};
@@ -175,6 +175,12 @@ fn node_query(query: &TaskFilesQuery) -> Result<RecordQuery, Error> {
     Ok(RecordQuery {
         further: Vec::new(),
         with_details: false,
+        only_written: query.only_written == Some(true),
+        extent: if query.only_names == Some(true) && logs.is_empty() {
+            Extent::Names
+        } else {
+            Extent::Content
+        },
         logs,
         tail: query.tail.map(|lines| Tail {
             lines,
@@ -231,7 +237,7 @@ async fn add_last_lines(mut nodes: Nodes<'_>, tasks: &mut [Job], attempts: &[Opt
                 continue;
             };
             // The error output comes last.
-            while let Ok(Some((_, content))) = nodes.next(attempt.node).await {
+            while let Ok(Some((_, content))) = nodes.next(attempt).await {
                 task.last_line = last_line(&content).or(task.last_line.take());
             }
         }

@@ -241,7 +241,7 @@ fn summary(caller: &Caller, state: &State, id: Digest, upload: &Upload) -> api::
         id: id.to_string(),
         name: upload.name.clone(),
         kind: match upload.content {
-            Content::Files => UploadKind::Files,
+            Content::Files | Content::Results => UploadKind::Files,
             Content::Entries => UploadKind::Entries,
             Content::Environment(_) => UploadKind::Environment,
         },

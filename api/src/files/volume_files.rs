@@ -12,6 +12,7 @@ use model::users::{FileRoot, Role, Scope};
 use model::{JobId, State};
 
 use super::changes::{limit_rate, record_response};
+use super::download::OpenFile;
 use super::records::{NodeRecords, Output, failure, require_version};
 use super::stream::from_node;
 use super::{Access, FileNode, FileTarget, entry_to_api, node_error};
@@ -140,6 +141,14 @@ pub(crate) async fn put_volume_files(
     record_response(event, unpack.await)
 }
 
+pub(super) async fn open(
+    caller: &Caller,
+    name: &str,
+    query: &VolumeFilesQuery,
+) -> Result<OpenFile, Error> {
+    OpenFile::new(caller, find(caller, name, query, Access::Read).await?, None).await
+}
+
 /// Checks access, and finds a node that has the directory of the volume.
 async fn find(
     caller: &Caller,
@@ -186,6 +195,7 @@ async fn find(
                 },
                 permits: (permit, node_permit),
                 disk_quotas: Vec::new(),
+                is_for_guest: false,
             });
         }
     }
@@ -216,7 +226,12 @@ fn root(
             && volume.access.allows(caller.name(), &candidate.name)
     });
     let project = projects
-        .min_by_key(|candidate| candidate.name != DEFAULT)
+        .min_by_key(|candidate| {
+            (
+                Some(&candidate.name) != caller.user.default_project.as_ref(),
+                candidate.name != DEFAULT,
+            )
+        })
         .ok_or_else(unknown)?;
     caller.check_volume(state, name, &project.name, access == Access::Write)?;
     if access == Access::Write && !volume.writable {

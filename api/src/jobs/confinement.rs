@@ -72,6 +72,9 @@ const OPERATIONS: &[(&str, &str, Reach)] = &[
     ("DELETE", "/jobs/{id}/files/content", OwnJobs),
     ("GET", "/jobs/{id}/files/archive", OwnJobs),
     ("GET", "/jobs/{id}/tasks/files", OwnJobs),
+    ("GET", "/jobs/{id}/tasks/archive", OwnJobs),
+    ("GET", "/jobs/{id}/image", OwnJobs),
+    ("POST", "/jobs/{id}/kept", OwnJobs),
     ("GET", "/jobs/{id}/usage", OwnJobs),
     ("GET", "/jobs/{id}/usage/series", OwnJobs),
     ("GET", "/jobs/{id}/usage/stream", OwnJobs),
@@ -117,7 +120,7 @@ const OPTIONS: &str = "
     requeue retry retry_delay_seconds retry_memory_factor retry_memory_max_bytes
     array entries columns rows only_tasks max_running max_failures
     volumes secrets network ports run_as_root inputs outputs notify mail_user webhook
-    uploads entries_upload environment results_of allow_missing_results";
+    uploads entries_upload environment results_of allow_missing_results keep";
 
 /// Middleware of all routes of all front ends: denies a confined job what is not listed.
 pub(crate) async fn check_operation(

@@ -5,13 +5,15 @@ use std::sync::Arc;
 
 use api_types::jobs::lineage::SubmitQuery;
 use api_types::jobs::request::JobRequest;
-use model::JobId;
 use model::files::lineage::{Lineage, RESULT_INPUTS_MAX, ResultInput, ResultTasks};
 use model::jobs::confinement::refusal;
 use model::jobs::spec::JobSpec;
 use model::limits::PATH_BYTES_MAX;
+use model::{JobId, JobRef};
 
-use super::record::task_not_found;
+use super::image_ids;
+use super::record::{JobRecord, task_not_found};
+use crate::service::Snapshot;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 
@@ -26,7 +28,9 @@ impl Caller {
         spec: &mut JobSpec,
         query: SubmitQuery,
     ) -> Result<(), Error> {
-        if query == SubmitQuery::default() || self.service.state().meta().version < 3 {
+        if query == SubmitQuery::default()
+            || self.service.state().meta().version < 3 && query.exact != Some(true)
+        {
             return Ok(());
         }
         let is_name = |name: &String| name.len() <= PATH_BYTES_MAX;
@@ -38,6 +42,9 @@ impl Caller {
         if let Some(id) = query.rerun_of.map(JobId) {
             let snapshot = self.service.linearizable_snapshot().await?;
             let earlier = self.find_job(&snapshot, id.into()).await?;
+            if query.exact == Some(true) {
+                own.image_id = self.exact_image(&snapshot, (id, &earlier), spec).await?;
+            }
             if earlier.owner() == self.name() && !earlier.shows_only_status {
                 let old = earlier.spec().attachments().lineage();
                 let is_alike = earlier.array().is_some() == spec.array.is_some();
@@ -46,11 +53,89 @@ impl Caller {
                 own.sheet = own.sheet.or(old.sheet.clone());
                 own.script = own.script.or(old.script.clone());
             }
+        } else if query.exact == Some(true) {
+            return Err(Error::invalid(
+                "exact",
+                "needs `rerun_of`",
+                "name the earlier job",
+            ));
         }
         if own != *Lineage::NONE {
             Arc::make_mut(spec.attachments.get_or_insert_default()).lineage = Some(own.into());
         }
         Ok(())
+    }
+
+    /// The ID of the image with which the tasks of a rerun have run before, if they had one.
+    async fn exact_image(
+        &self,
+        snapshot: &Snapshot,
+        (id, earlier): (JobId, &JobRecord<'_>),
+        spec: &JobSpec,
+    ) -> Result<Option<String>, Error> {
+        let refused = |cause: &str| {
+            Error::conflict(
+                format!("job {id} cannot run again exactly: {cause}"),
+                "rerun it without --exact",
+            )
+        };
+        if earlier.owner() != self.name() || earlier.shows_only_status {
+            return Err(refused("it is not yours"));
+        }
+        if earlier.spec().image != spec.image
+            || spec.step_images().any(|image| *image != spec.image)
+        {
+            return Err(refused("the new job or its init steps name another image"));
+        }
+        let _permit = self.permit(&self.service.admission.task_reads)?;
+        let mut ids = image_ids::used_by(self, snapshot, id.into(), None).await?;
+        if let Some(array) = spec.array.as_ref().filter(|_| ids.len() > 1) {
+            ids = image_ids::used_by(self, snapshot, id.into(), Some(&array.tasks().to_string()))
+                .await?;
+        }
+        match ids.len() {
+            0 if !spec.image.is_empty() => {
+                Err(refused("it has never started, so its image is not known"))
+            }
+            0 | 1 => Ok(ids.pop()),
+            2.. => Err(refused("its tasks have run with different images")
+                .with_hint("rerun single tasks, or omit --exact")),
+        }
+    }
+
+    /// A job of the caller, with its original and all repairs.
+    pub(crate) async fn own_results<'a>(
+        &self,
+        snapshot: &'a Snapshot,
+        id: JobRef,
+        verb: &str,
+    ) -> Result<BTreeMap<JobId, JobRecord<'a>>, Error> {
+        let named = self.find_results(snapshot, id).await?;
+        if named.owner() != self.name() {
+            return Err(Error::forbidden(
+                format!("only {} can {verb} job {}", named.owner(), id.job),
+                "ask its owner",
+            ));
+        }
+        if id.task.is_some() {
+            return Err(Error::invalid(
+                "id",
+                format!("you can {verb} only a whole job"),
+                "name the job without a task",
+            ));
+        }
+        if snapshot.data.has_forgotten_repairs(id.job) {
+            return Err(Error::conflict(
+                "the job is so old that its repairs are forgotten",
+                "run it again",
+            ));
+        }
+        let mut records = BTreeMap::new();
+        for job in snapshot.data.result_sources(id.job, None) {
+            let record = self.find_job(snapshot, job.into()).await?;
+            records.extend((!record.shows_only_status).then_some((job, record)));
+        }
+        Ok(records)
     }
 
     /// Fails unless the caller may read the results that these jobs take, and their tasks exist.
@@ -74,11 +159,11 @@ impl Caller {
         }
         let snapshot = self.service.linearizable_snapshot().await?;
         for (named, inputs) in by_job {
-            if !self.is_visible(&snapshot.data, named).await? {
-                return Err(self.job_not_found(named).with_field(FIELD));
-            }
+            self.find_results(&snapshot, named.into())
+                .await
+                .map_err(|error| error.with_field(FIELD))?;
             let id = snapshot.data.original_of(named);
-            let job = self.find_job(&snapshot, id.into()).await?;
+            let job = self.find_results(&snapshot, id.into()).await?;
             if let Some(own) = self.confined_job()
                 && self.is_unrelated_job(&snapshot.data, id, job.spec())
             {

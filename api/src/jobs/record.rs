@@ -13,6 +13,7 @@ use model::{AttemptId, JobId, JobRef, NodeId, State, TaskId, Timestamp};
 use super::confinement::status_of;
 use super::view::{View, finished_task, from_active, from_finished, is_imported};
 use crate::convert;
+use crate::files::kept::{self, reader::CopyReader};
 use crate::notifications::delivery_failures;
 use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
@@ -36,7 +37,7 @@ pub(crate) struct JobRecord<'a> {
     /// Has an index only for a task of an array.
     id: JobRef,
     /// Set for a finished task of an array that had an attempt.
-    finished_task: Option<FinishedTask>,
+    pub(crate) finished_task: Option<FinishedTask>,
     /// True for a finished task of an array whose attempts may have been purged.
     is_purged: bool,
     /// True for the owner and operators: failures contain addresses and replies of servers.
@@ -45,6 +46,8 @@ pub(crate) struct JobRecord<'a> {
     is_own: bool,
     /// True if the caller is a confined job that has not submitted this one.
     pub(crate) shows_only_status: bool,
+    /// True if the caller sees it only because its owner shares it.
+    pub(crate) is_for_guest: bool,
     /// See [`api_types::header::REVISION`].
     revision: u32,
     /// Decrypts the environment.
@@ -67,8 +70,27 @@ impl Caller {
         snapshot: &'a Snapshot,
         id: JobRef,
     ) -> Result<JobRecord<'a>, Error> {
-        let job = self.find_stored(&snapshot.data, id.job).await?;
-        let Some(job) = job else {
+        let record = self.find_results(snapshot, id).await?;
+        if record.is_for_guest {
+            return Err(Error::forbidden(
+                format!(
+                    "{} shares only the results and logs of job {}",
+                    record.owner(),
+                    id.job
+                ),
+                "use goctl show, logs or files",
+            ));
+        }
+        Ok(record)
+    }
+
+    /// Like [`Caller::find_job`], but also for its guests, who must get neither request nor inputs.
+    pub(crate) async fn find_results<'a>(
+        &self,
+        snapshot: &'a Snapshot,
+        id: JobRef,
+    ) -> Result<JobRecord<'a>, Error> {
+        let Some((job, is_for_guest)) = self.find_shared(&snapshot.data, id.job).await? else {
             return Err(match self.find_purged(&snapshot.data, id.job).await? {
                 Some(job) => purged_job_error(&job),
                 None => self.job_not_found(id.job),
@@ -82,6 +104,7 @@ impl Caller {
             can_view_delivery_failures: self.can_view_all(),
             is_own: false,
             shows_only_status: false,
+            is_for_guest,
             revision: self.revision,
             service: self.service.clone(),
         };
@@ -94,9 +117,10 @@ impl Caller {
                 if record.is_finished() {
                     let finished = self
                         .service
-                        .store()
-                        .finished_task(id.job.task_at(index))
-                        .await?;
+                        .finished_tasks(vec![id.job.task_at(index)])
+                        .await?
+                        .pop()
+                        .flatten();
                     record.select_task(index, finished);
                 }
             }
@@ -111,17 +135,39 @@ impl Caller {
         state: &'a State,
         id: JobId,
     ) -> Result<Option<StoredJob<'a>>, Error> {
-        if let Some(job) = state.job(id) {
-            let is_visible =
-                self.can_view_job(state, &job.owner, &job.spec.project, job.submitted_at);
-            return Ok(is_visible.then_some(StoredJob::Active(job)));
-        }
-        if !state.was_issued(id) {
-            return Ok(None);
-        }
-        let job = self.service.store().finished_job(id).await?;
-        let job = job.filter(|job| self.can_view_finished(state, job));
-        Ok(job.map(|job| StoredJob::Finished(Box::new(job))))
+        Ok(self
+            .find_shared(state, id)
+            .await?
+            .and_then(|(job, is_for_guest)| (!is_for_guest).then_some(job)))
+    }
+
+    /// Also finds a job of which the caller is only a guest, and then returns true with it.
+    async fn find_shared<'a>(
+        &self,
+        state: &'a State,
+        id: JobId,
+    ) -> Result<Option<(StoredJob<'a>, bool)>, Error> {
+        let job = match state.job(id) {
+            Some(job) => StoredJob::Active(job),
+            None if !state.was_issued(id) => return Ok(None),
+            None => match self.service.store().finished_job(id).await? {
+                Some(job) => StoredJob::Finished(job.into()),
+                None => match Box::pin(CopyReader::open(&self.service, id)).await? {
+                    Some(copy) => StoredJob::Finished(copy.manifest.job.into()),
+                    None => return Ok(None),
+                },
+            },
+        };
+        let (owner, spec, submitted_at) = match &job {
+            StoredJob::Active(job) => (&job.owner, &job.spec, job.submitted_at),
+            StoredJob::Finished(job) => (&job.owner, &job.spec, job.submitted_at),
+        };
+        let is_visible = self.can_view_job(state, owner, &spec.project, submitted_at);
+        let is_found = is_visible
+            || state
+                .share_of(owner, id)
+                .is_some_and(|share| share.guests.contains(self.name()));
+        Ok(is_found.then_some((job, !is_visible)))
     }
 
     /// Finds what remains of a purged job; `None` if the caller may not see it.
@@ -232,6 +278,16 @@ impl JobRecord<'_> {
         if self.shows_only_status {
             return status_of(job);
         }
+        if self.is_for_guest {
+            let (lineage, result, has_summary) =
+                (self.lineage(state), job.result.take(), job.has_summary);
+            return api::Job {
+                lineage,
+                result,
+                has_summary,
+                ..status_of(job)
+            };
+        }
         job
     }
 
@@ -283,6 +339,9 @@ impl JobRecord<'_> {
         // Each task of a page would repeat the lists.
         let relatives = state.relatives_of(id).filter(|_| self.id.task.is_none());
         let relatives = relatives.cloned().unwrap_or_default();
+        let share = state
+            .share_of(self.owner(), id)
+            .filter(|_| self.is_own && self.id.task.is_none());
         let lineage = api::lineage::Lineage {
             rerun_of: own.rerun_of.map(|job| job.0),
             repairs: own.repairs.map(|job| job.0),
@@ -295,6 +354,15 @@ impl JobRecord<'_> {
             consumers: relatives.consumers.iter().map(|job| job.0).collect(),
             sheet: own.sheet.clone(),
             script: own.script.clone(),
+            kept: state
+                .kept_job(id)
+                .map(|kept| kept::status::to_api(state, id, kept)),
+            guests: share
+                .iter()
+                .flat_map(|share| &share.guests)
+                .map(|guest| guest.0.clone())
+                .collect(),
+            as_guest: self.is_for_guest,
         };
         (lineage != Default::default()).then(|| lineage.into())
     }

@@ -235,7 +235,7 @@ fn job_spec(service: &Service, user: &UserName, request: JobRequest) -> Result<J
             "let it read them from a volume",
         ));
     }
-    let mut spec = service.single_spec(request)?;
+    let mut spec = service.single_spec(user, request)?;
     if spec.parents().next().is_some() {
         return Err(Error::invalid(
             "dependency",

@@ -126,7 +126,7 @@ pub(crate) async fn submit_batch(
     let convert = move || {
         let mut requests = batch.jobs.iter();
         requests.try_for_each(|request| submitter.check_options(request))?;
-        prepare(key, batch, &state, now)
+        prepare(submitter.name(), key, batch, &state, now)
     };
     let (key, specs) = blocking::run_if(large, convert).await??;
     let submitted = caller
@@ -185,7 +185,8 @@ impl Caller {
         query: SubmitQuery,
     ) -> Result<SubmitResponse, Error> {
         let key = idempotency_key(key, "job", &request)?;
-        let mut spec = self.single_spec(request)?;
+        self.check_options(&request)?;
+        let mut spec = self.service.single_spec(owner, request)?;
         Box::pin(self.add_lineage(&mut spec, query)).await?;
         let name = spec.name.clone();
         let auto_memory = spec.reruns_for_memory();
@@ -229,7 +230,7 @@ impl Caller {
     /// See [`Service::single_spec`].
     pub(crate) fn single_spec(&self, request: JobRequest) -> Result<JobSpec, Error> {
         self.check_options(&request)?;
-        self.service.single_spec(request)
+        self.service.single_spec(self.name(), request)
     }
 
     /// The command that submits jobs, without their finished parents.
@@ -351,8 +352,12 @@ impl Service {
     }
 
     /// Validates and converts the request for one job.
-    pub(crate) fn single_spec(&self, request: JobRequest) -> Result<JobSpec, Error> {
-        let spec = to_spec(request, "", &self.state(), self.now());
+    pub(crate) fn single_spec(
+        &self,
+        owner: &UserName,
+        request: JobRequest,
+    ) -> Result<JobSpec, Error> {
+        let spec = to_spec(owner, request, "", &self.state(), self.now());
         let spec = spec.map_err(Error::invalid_fields)?;
         check_sizes(std::slice::from_ref(&spec), no_prefix)?;
         Ok(spec)
@@ -396,6 +401,7 @@ impl ErrorFields {
 
 /// Validates and converts a batch.
 fn prepare(
+    owner: &UserName,
     key: Option<String>,
     mut batch: BatchSubmitRequest,
     state: &State,
@@ -411,7 +417,7 @@ fn prepare(
     let mut invalid_fields = Vec::new();
     let mut ranges = 0;
     for (index, request) in batch.jobs.into_iter().enumerate() {
-        match to_spec(request, &prefix(index), state, now) {
+        match to_spec(owner, request, &prefix(index), state, now) {
             Ok(spec) => {
                 ranges += spec.array.as_ref().map_or(0, |array| array.range_count());
                 specs.push(spec);
@@ -435,11 +441,15 @@ fn prepare(
 
 /// Converts a request that was received at `now`.
 fn to_spec(
+    owner: &UserName,
     mut request: JobRequest,
     prefix: &str,
     state: &State,
     now: Timestamp,
 ) -> Result<JobSpec, Vec<FieldError>> {
+    request.project = request
+        .project
+        .or_else(|| state.user(&owner.0)?.default_project.clone());
     let queue = state.queue(request.queue.as_deref().unwrap_or(DEFAULT));
     if queue.is_some_and(|queue| queue.preemptible) {
         request.requeue.get_or_insert(true);

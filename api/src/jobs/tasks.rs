@@ -46,6 +46,14 @@ pub(crate) struct Samples {
     samples: Vec<String>,
 }
 
+impl Selection<'_> {
+    pub(crate) const ALL: Selection<'static> = Selection {
+        indices: None,
+        states: None,
+        first: 0,
+    };
+}
+
 impl<'a> Tasks<'a> {
     pub(crate) async fn select(
         caller: &'a Caller,
@@ -53,7 +61,7 @@ impl<'a> Tasks<'a> {
         id: JobRef,
         selection: Selection<'_>,
     ) -> Result<Tasks<'a>, Error> {
-        let record = caller.find_job(snapshot, id).await?;
+        let record = caller.find_results(snapshot, id).await?;
         let groups = match (
             record.spec().array.as_deref().zip(record.array()),
             &record.job,
@@ -168,13 +176,7 @@ impl<'a> Tasks<'a> {
             .filter(|index| is_finished(**index))
             .map(|index| self.id.job.task_at(*index))
             .collect();
-        let mut finished = self
-            .caller
-            .service
-            .store()
-            .finished_tasks(ids)
-            .await?
-            .into_iter();
+        let mut finished = self.caller.service.finished_tasks(ids).await?.into_iter();
         for index in indices {
             let record = if is_finished(index) {
                 finished.next().flatten()

@@ -63,6 +63,20 @@ impl Caller {
         }
     }
 
+    /// The owner of a job, for what a head reads for that job.
+    pub(crate) fn on_behalf_of(service: &Service, owner: &UserName) -> Result<Caller, Error> {
+        let user = service
+            .state()
+            .user(&owner.0)
+            .cloned()
+            .ok_or_else(|| Error::unknown("user", &owner.0))?;
+        let request = RequestInfo {
+            source_ip: std::net::Ipv4Addr::UNSPECIFIED.into(),
+            text: "results".into(),
+        };
+        Ok(Caller::with_password(service.clone(), user, request))
+    }
+
     pub(crate) fn name(&self) -> &UserName {
         &self.user.name
     }

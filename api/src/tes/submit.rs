@@ -104,7 +104,11 @@ fn defaults(caller: &Caller, name: Option<&String>) -> Result<JobRequest, Error>
 }
 
 fn default_s3_secret(caller: &Caller, job: &JobRequest) -> Result<Option<String>, Error> {
-    let project = job.project.as_deref().unwrap_or(DEFAULT);
+    let project = job
+        .project
+        .as_deref()
+        .or(caller.user.default_project.as_deref())
+        .unwrap_or(DEFAULT);
     let mut secrets = caller.list_secrets()?.items.into_iter();
     let found = secrets.find(|secret| {
         secret.name == DEFAULT_S3_SECRET && secret.project.as_ref().is_none_or(|it| it == project)

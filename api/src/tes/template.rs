@@ -84,6 +84,7 @@ pub(super) fn defaults(template: JobRequest) -> JobRequest {
         entries_upload: none.entries_upload,
         results_of: none.results_of,
         allow_missing_results: none.allow_missing_results,
+        keep: none.keep,
         only_tasks: none.only_tasks,
         max_running: none.max_running,
         max_failures: none.max_failures,

@@ -444,6 +444,27 @@ const ROWS: &[Row] = &[
         "",
         Operators,
     ),
+    (
+        "GET",
+        "/jobs/{id}/tasks/archive",
+        "/jobs/2/tasks/archive",
+        "",
+        Users,
+    ),
+    (
+        "GET",
+        "/jobs/{id}/tasks/archive",
+        "/jobs/3/tasks/archive",
+        "",
+        Operators,
+    ),
+    ("GET", "/jobs/{id}/view", "/jobs/2/view", "", Users),
+    ("GET", "/jobs/{id}/view", "/jobs/3/view", "", Operators),
+    ("GET", "/jobs/{id}/image", "/jobs/2/image", "", Users),
+    ("GET", "/jobs/{id}/image", "/jobs/3/image", "", Operators),
+    ("GET", "/kept", "/kept", "", Users),
+    ("GET", "/kept", "/kept?user=bob", "", Admins),
+    ("GET", "/shares", "/shares", "", Users),
     ("GET", "/secrets", "/secrets", "", Users),
     (
         "PUT",
@@ -513,7 +534,12 @@ const TIMEOUTS: &str = concat!(
 );
 
 /// Operations that succeed only once or need other setup. They are tested elsewhere.
-const ONCE: [(&str, &str); 22] = [
+const ONCE: [(&str, &str); 27] = [
+    ("POST", "/jobs/{id}/kept"),
+    ("DELETE", "/jobs/{id}/kept"),
+    ("POST", "/jobs/{id}/guests"),
+    ("GET", "/volumes/{name}/view"),
+    ("PUT", "/users/{name}/default-project"),
     ("POST", "/login:begin"),
     ("POST", "/login:finish"),
     ("POST", "/login-codes:confirm"),

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::files::upload::EnvironmentRequest;
+use crate::files::volume::Volume;
 use crate::jobs::request::JobRequest;
 
 /// The tag of the jobs that are started from an app of the cluster.
@@ -92,6 +93,29 @@ impl App {
             job.tags.push(TAG.into());
         }
         job
+    }
+
+    /// Where `job` starts, unless in its own directory. An editor that brings no files and has no
+    /// relative paths starts in its first writable volume.
+    pub fn start_directory(&self, job: &JobRequest, volumes: &[Volume]) -> Option<String> {
+        let has_files = !(job.uploads.is_empty()
+            && job.inputs.is_empty()
+            && job.results_of.is_empty()
+            && job.outputs.is_empty()
+            && job.keep.is_empty())
+            || job.stdin.is_some()
+            || job.stdout.is_some()
+            || job.stderr.is_some();
+        if job.workdir.is_some() || has_files || !matches!(&*self.name, "jupyter" | "code-server") {
+            return job.workdir.clone();
+        }
+        let mut mounts = job.volumes.iter().filter(|mount| !mount.read_only);
+        let volume = mounts.find_map(|mount| {
+            volumes
+                .iter()
+                .find(|volume| volume.name == mount.name && volume.writable)
+        })?;
+        Some(volume.mount_path.clone())
     }
 
     /// The environment of `job`, with the packages of this app and those of the user.

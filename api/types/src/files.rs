@@ -3,8 +3,10 @@
 //! File names are encoded as one line of text: bytes that are not UTF-8, control characters and
 //! backslashes are written as `\xNN`. Paths in requests use the same encoding.
 
+pub mod kept;
 pub mod record;
 pub mod results;
+pub mod share;
 pub mod sheet;
 pub mod staging;
 pub mod upload;

@@ -163,6 +163,11 @@ pub fn split_task_number(number: u64) -> Option<(u64, u32)> {
 }
 
 impl Job {
+    /// True if its owner shares only its results and logs with the caller.
+    pub fn is_for_guest(&self) -> bool {
+        self.lineage.iter().any(|lineage| lineage.as_guest)
+    }
+
     /// Its request with all fields; `None` in lists.
     pub fn full_request(&self) -> Option<&JobRequest> {
         self.request.as_deref().or(self.spec.as_ref())

@@ -70,6 +70,8 @@ pub struct Node {
     pub api_addr: String,
     /// Time at which the node joined the cluster.
     pub joined_at: String,
+    /// The days for which it keeps the directories of finished jobs, if it runs any.
+    pub retention_days: Option<u64>,
 }
 
 /// A GPU of a node.

@@ -263,3 +263,11 @@ pub struct QueueRequest {
     #[schema(write_only)]
     pub auto_time: Option<bool>,
 }
+
+/// Request body of `PUT /users/{name}/default-project`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DefaultProjectRequest {
+    /// A project to which the user may submit jobs.
+    pub project: String,
+}

@@ -33,6 +33,8 @@ pub struct User {
     /// Email address.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub mail: String,
+    /// The project of the user's jobs that name none. Absent: `default`.
+    pub default_project: Option<String>,
     /// Identity provider that authenticates the user. Absent for local accounts.
     pub identity_provider: Option<String>,
     /// Time at which the account was last synced from the identity provider.
@@ -101,4 +103,11 @@ pub struct PasswordRequest {
     /// Require the user to change the password at the next login. For administrators.
     #[serde(default)]
     pub must_change_password: bool,
+}
+
+impl User {
+    /// The project of the user's jobs that name none.
+    pub fn project(&self) -> &str {
+        self.default_project.as_deref().unwrap_or("default")
+    }
 }

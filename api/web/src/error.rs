@@ -117,3 +117,9 @@ impl IntoResponse for Error {
         (self.status(), Extension(self)).into_response()
     }
 }
+
+/// The error for content that a node has not sent completely.
+pub(crate) fn interrupted(cause: impl std::fmt::Display) -> Error {
+    let detail = format!("the transfer from the node was interrupted: {cause}");
+    Error::new(StatusCode::BAD_GATEWAY, code::NODE_UNREACHABLE, detail).hint("try again")
+}

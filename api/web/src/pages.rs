@@ -17,11 +17,13 @@ mod login;
 mod nodes;
 mod overview;
 mod policy;
+mod preview;
 mod projects;
 mod queues;
 mod schedules;
 mod secrets;
 mod sign_on;
+mod storage;
 mod submit;
 mod tokens;
 mod usage;
@@ -37,6 +39,7 @@ pub(crate) fn private_routes() -> Router {
         .merge(submit::routes())
         .merge(schedules::routes())
         .merge(apps::routes())
+        .merge(storage::routes())
         .merge(sign_on::private_routes())
         .merge(nodes::routes())
         .merge(queues::routes())

@@ -143,6 +143,37 @@ pub struct VolumeArgs {
     pub node: Option<String>,
 }
 
+/// `goctl keep`.
+#[derive(Args, Debug)]
+pub struct Keep {
+    /// Job: 42, last, name:NAME or tag:TAG. Without one, list the kept jobs
+    #[arg(value_parser = parse_single)]
+    pub job: Option<Selector>,
+    /// Files or folders in its working directory. Without any: those kept so far, or else all
+    /// that it has written
+    pub paths: Vec<String>,
+    /// Delete what is kept of the job
+    #[arg(long, requires = "job", conflicts_with = "paths")]
+    pub remove: bool,
+    /// List the kept jobs of this user (administrators only)
+    #[arg(long, conflicts_with = "job")]
+    pub user: Option<String>,
+}
+
+/// `goctl share`.
+#[derive(Args, Debug)]
+pub struct Share {
+    /// Job: 42, last, name:NAME or tag:TAG. Without one, list the jobs shared by you and with you
+    #[arg(value_parser = parse_single)]
+    pub job: Option<Selector>,
+    /// Users who may see its logs and what it has written, but no script, variables or uploads
+    #[arg(value_delimiter = ',')]
+    pub users: Vec<String>,
+    /// Take that back from these users, or from all
+    #[arg(long, requires = "job")]
+    pub remove: bool,
+}
+
 /// `goctl uploads …`.
 #[derive(Args, Debug)]
 pub struct Uploads {

@@ -105,6 +105,9 @@ pub struct Rerun {
     /// the last of them
     #[arg(long)]
     pub with_consumers: bool,
+    /// Use the same image, files and packages as before, or fail
+    #[arg(long, conflicts_with_all = ["script", "with_consumers"])]
+    pub exact: bool,
     /// What to download at the end.
     #[command(flatten)]
     pub results: Results,

@@ -10,6 +10,14 @@ pub enum Project {
         /// Name of the project
         name: String,
     },
+    /// Show or set the project of your jobs that name none
+    Default {
+        /// Name of the project
+        name: Option<String>,
+        /// Of this user (administrators only)
+        #[arg(long)]
+        user: Option<String>,
+    },
     /// Manage the members of a project (project managers only)
     #[command(subcommand, visible_alias = "member")]
     Members(Members),

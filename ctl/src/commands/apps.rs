@@ -6,8 +6,10 @@ mod local;
 use std::time::Duration;
 
 use api_types::apps::{App, AppList, AppStatus, Ticket};
+use api_types::files::volume::VolumeList;
 use api_types::jobs::request::JobRequest;
 use api_types::jobs::{Job, JobRef, JobState};
+use api_types::nodes::NodeList;
 use notation::job::{Program, build_request};
 use notation::parse::selector::parse_reference;
 use reqwest::Method;
@@ -120,6 +122,15 @@ async fn start(session: &Session, name: &str, args: &app::App) -> Result<JobRef,
         &mut job.argv
     };
     words.extend_from_slice(&args.args);
+    let volumes: VolumeList = client.request_json(&Request::get("/volumes")).await?;
+    job.workdir = app.start_directory(&job, &volumes.items);
+    if job.workdir.is_none() && job.keep.is_empty() {
+        let nodes: NodeList = client.request_json(&Request::get("/nodes")).await?;
+        session.output.status(&format!(
+            "its directory is {}; save your work in a --volume, or use goctl keep",
+            notation::kept::deletion(&nodes.items)
+        ));
+    }
     let own = environment::package_file(&job)?;
     let is_provided = job.environment.is_some() || args.options.has("image") && !args.install;
     // Without the environment, which gets the packages of the app too.

@@ -3,10 +3,12 @@
 pub mod build;
 pub mod download;
 mod fetch;
+pub mod keep;
 pub mod logs;
 mod missing;
 pub mod origin;
 pub mod results;
+pub mod share;
 mod target;
 pub mod uploads;
 pub mod volume_admin;
@@ -164,7 +166,7 @@ async fn get(session: &Session, mut args: Get) -> Result<(), CliError> {
         && let Some(newer) = Box::pin(repair_of(client, job)).await
     {
         print_stderr(&format!(
-            "warning: the newest result of this task is that of {newer}"
+            "warning: the newest result of {job} is that of {newer}"
         ));
     }
     let name = args.path.rsplit('/').next().unwrap_or_default();
@@ -220,10 +222,12 @@ async fn get(session: &Session, mut args: Get) -> Result<(), CliError> {
     })
 }
 
-/// The task that has replaced a single task in the results of its array.
+/// The repair that has replaced a single task or job. The download of an array takes it itself.
 async fn repair_of(client: &Client, id: JobRef) -> Option<JobRef> {
-    id.task?;
-    let lineage = resolve::job(client, id.job.into()).await.ok()?.lineage?;
+    let whole = resolve::job(client, id.job.into()).await.ok()?;
+    let lineage = whole
+        .lineage
+        .filter(|_| id.task.is_some() || whole.array.is_none())?;
     for job in lineage.repaired_by.into_iter().rev() {
         let newer = JobRef { job, ..id };
         if resolve::job(client, newer)
@@ -271,6 +275,12 @@ async fn get_file(session: &Session, job: JobRef, args: &Get) -> Result<(), CliE
         false => error,
     })?;
     print_size(session, &target, downloaded);
+    if let Target::File(to) = &target
+        && args.path.starts_with("work/")
+    {
+        // The file is complete, also where no receipt can be written.
+        let _ = Box::pin(download::add_receipt(client, job, query, to)).await;
+    }
     Ok(())
 }
 
@@ -356,7 +366,17 @@ async fn remove(session: &Session, args: Rm) -> Result<(), CliError> {
         attempt: args.attempt_args.attempt,
     };
     let request = Request::new(Method::DELETE, format!("/jobs/{job}/files/content"));
-    client.execute(&request.query(&query)?.slow()).await
+    client.execute(&request.query(&query)?.slow()).await?;
+    if resolve::job(client, job)
+        .await
+        .is_ok_and(|job| job.lineage.is_some_and(|lineage| lineage.kept.is_some()))
+    {
+        print_stderr(&format!(
+            "warning: what is kept of the job stays, until goctl keep --remove {}",
+            job.job
+        ));
+    }
+    Ok(())
 }
 
 /// Removes the trailing slash that shells add when they complete a directory name.

@@ -5,7 +5,9 @@ pub mod queue;
 pub mod quota;
 pub mod quota_admin;
 
-use api_types::projects::{MemberRequest, Project, ProjectList, QuotaUsage};
+use api_types::projects::{DefaultProjectRequest, MemberRequest, Project, ProjectList, QuotaUsage};
+use api_types::users::User;
+use api_types::users::login::WhoAmI;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use notation::declaration::Table;
 use notation::settings::ProjectTable;
@@ -85,6 +87,7 @@ async fn with_usage(
 pub async fn run(session: &Session, args: ProjectArgs) -> Result<(), CliError> {
     match args {
         ProjectArgs::Show { name } => show(session, &name).await,
+        ProjectArgs::Default { name, user } => default(session, name, user).await,
         ProjectArgs::Members(Members::Add {
             name,
             user,
@@ -104,6 +107,39 @@ pub async fn run(session: &Session, args: ProjectArgs) -> Result<(), CliError> {
             session.output.stdout(&format!("{message}\n"))
         }
     }
+}
+
+async fn default(
+    session: &Session,
+    project: Option<String>,
+    user: Option<String>,
+) -> Result<(), CliError> {
+    let client = session.client()?;
+    let user: User = match user {
+        Some(name) => {
+            client
+                .request_json(&Request::get(format!("/users/{}", percent_encode(&name))))
+                .await?
+        }
+        None => {
+            client
+                .request_json::<WhoAmI>(&Request::get("/whoami"))
+                .await?
+                .user
+        }
+    };
+    let body = DefaultProjectRequest {
+        project: project.clone().unwrap_or_else(|| user.project().into()),
+    };
+    if project.is_some() {
+        let path = format!("/users/{}/default-project", percent_encode(&user.name));
+        client
+            .execute(&Request::new(Method::PUT, path).body(&body)?)
+            .await?;
+    }
+    session.output.print_one(&body, |_| {
+        format!("the default project of {} is {}\n", user.name, body.project)
+    })
 }
 
 fn member(method: Method, project: &str, user: &str) -> Request {

@@ -5,6 +5,7 @@
 mod audit;
 mod jobs;
 mod reply;
+mod results;
 mod schedule;
 mod upload;
 
@@ -22,6 +23,7 @@ pub use jobs::{
     Preemption, SubmitJobs, UpdateAttempts, UpdateJobs,
 };
 pub use reply::{CancelResult, ObjectKind, PlacementError, Rejection, Reply, UpdateResult};
+pub use results::{ChangeResults, CopyStep, ResultsChange};
 pub use schedule::{AdvanceSchedule, ChangeSchedule, RunAction, ScheduleChange};
 pub use upload::{ChangeUpload, UploadChange};
 
@@ -197,6 +199,18 @@ pub enum Command {
     RebindUser(#[serde(with = "versioned::VariantSince::<2>")] RebindUser),
     /// Like [`Command::Expire`], but by this time if it is earlier than that of the entry.
     ExpireBy(#[serde(with = "versioned::VariantSince::<3>")] Timestamp),
+    /// Keeps or shares the results of a job, or takes that back.
+    ChangeResults(#[serde(with = "versioned::VariantSince::<3>")] Box<ChangeResults>),
+    /// Records a step of the leader in copying a kept job.
+    RecordCopy(
+        #[serde(with = "versioned::VariantSince::<3>")] crate::JobId,
+        Box<CopyStep>,
+    ),
+    /// Sets the project of a user's jobs that name none.
+    SetDefaultProject(
+        #[serde(with = "versioned::VariantSince::<3>")] UserName,
+        String,
+    ),
 }
 
 impl Command {

@@ -2,10 +2,12 @@
 
 pub mod census;
 pub mod disk_usage;
+pub mod kept;
 pub mod lineage;
 pub mod mount;
 pub mod record;
 pub mod results;
+pub mod share;
 pub mod staging;
 pub mod upload;
 

@@ -64,6 +64,9 @@ pub struct NodeInfo {
     pub address: String,
     /// Where it mounts the shared storage of job directories; empty if they are on its own disk.
     pub shared_dir: String,
+    /// The days for which it keeps the directories of finished attempts.
+    #[serde(default, with = "versioned::OptionalSince::<3>")]
+    pub retention_days: Option<u64>,
 }
 
 /// A node of the cluster.

@@ -18,6 +18,7 @@ mod job_indexes;
 mod job_invariants;
 mod jobs;
 mod journal;
+mod kept;
 mod lineage;
 mod notifications;
 mod prefetch;
@@ -110,6 +111,8 @@ pub struct State {
     pub(crate) authority: Arc<Authority>,
     pub(crate) uploads: Uploads,
     pub(crate) relatives: Map<JobId, crate::files::lineage::Relatives>,
+    pub(crate) kept: kept::KeptJobs,
+    pub(crate) shares: Map<(UserName, JobId), crate::files::share::Share>,
     /// Specs that were loaded before their jobs; empty once loading is complete.
     pub(crate) loaded_specs: Map<JobId, Arc<JobSpec>>,
 
@@ -179,6 +182,9 @@ pub struct Meta {
     pub recoveries: Arc<alloc::vec::Vec<crate::cluster::recovery::Recovery>>,
     /// The ids of jobs that are imported from another scheduler.
     pub imports: crate::history::import::Imports,
+    /// The last job before cluster version 3. Nodes do not know which files such a job was given.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub last_job_of_version_2: u64,
 }
 
 /// The jobs that were created with an idempotency key.

@@ -146,6 +146,11 @@ tables! {
         = b'z', "usage_profile";
     /// The repairs and consumers of jobs.
     Relatives(#[serde(with = "versioned::VariantSince::<3>")] job: JobId) = b'l', "relatives";
+    /// Kept jobs.
+    Kept(#[serde(with = "versioned::VariantSince::<3>")] job: JobId) = b'R', "kept";
+    /// Shared jobs by owner.
+    Share(#[serde(with = "versioned::VariantSince::<3>")] owner: UserName, job: JobId)
+        = b'G', "share";
 }
 
 fn join(parts: &[&dyn KeyPart]) -> Vec<u8> {

@@ -58,6 +58,9 @@ pub struct User {
     /// The codes of devices that the user has confirmed lately.
     #[serde(default, with = "versioned::Since::<3>")]
     pub used_codes: Vec<UsedCode>,
+    /// The project of jobs that name none; `None`: [`crate::projects::DEFAULT`].
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub default_project: Option<String>,
 }
 
 /// How long a [`UsedCode`] is rejected. No head may accept its secret for longer.

@@ -66,6 +66,11 @@ impl Planner {
         plan.unwrap_or_else(|| self.scheduler.plan(state, in_backoff, now))
     }
 
+    /// See [`Scheduler::sample_nodes`].
+    pub fn sample_nodes(&mut self) -> &mut scheduler::locality::SampleNodes {
+        self.scheduler.sample_nodes()
+    }
+
     /// How the program last failed, until it works again or the policy changes. It is one line of
     /// at most [`model::limits::TEXT_BYTES_MAX`] bytes.
     pub fn failure(&self) -> Option<&str> {

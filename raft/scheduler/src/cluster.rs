@@ -34,6 +34,7 @@ type GroupId = u64;
 /// The view.
 #[derive(Default)]
 pub(crate) struct Cluster {
+    pub(crate) sample_nodes: crate::locality::SampleNodes,
     /// No group is empty. Their order depends on history, so no decision may depend on it.
     groups: BTreeMap<GroupId, NodeGroup>,
     group_ids: BTreeMap<GroupKey<'static>, GroupId>,
@@ -94,7 +95,10 @@ impl Cluster {
                 }
             }
         } else {
-            *self = Cluster::default();
+            *self = Cluster {
+                sample_nodes: core::mem::take(&mut self.sample_nodes),
+                ..Cluster::default()
+            };
             state.nodes().for_each(|node| insert(self, node));
         }
         (self.now, self.revision) = (now, Some(journal.revision()));

@@ -15,6 +15,7 @@ mod cluster;
 pub mod estimate;
 pub mod failure_detector;
 pub mod fair_share;
+pub mod locality;
 mod pass;
 mod pending_queue;
 pub mod pending_reason;

@@ -19,6 +19,7 @@ use model::{NodeId, State, TaskId, Timestamp};
 
 use crate::class_cache::ClassCache;
 use crate::cluster::{Cluster, RESOURCES_MIN, Slot};
+use crate::locality::{self, SampleNodes};
 use crate::pass::Pass;
 use crate::pending_queue::ClassCursor;
 use crate::policy::{Fifo, PriorityPolicy};
@@ -57,11 +58,17 @@ impl Scheduler {
         in_backoff: &BTreeSet<TaskId>,
         now: Timestamp,
     ) -> CommitPlan {
-        let plan = match self.has_work(state, now) {
+        let mut plan = match self.has_work(state, now) {
             true => self.pass(state, in_backoff, now, None).run(),
             false => CommitPlan::default(),
         };
+        locality::exchange_tasks(&mut plan.placements, state, &self.cluster.sample_nodes);
         with_timed_changes(plan, state, now)
+    }
+
+    /// Where the samples of pending tasks are. The caller reads that from the history.
+    pub fn sample_nodes(&mut self) -> &mut SampleNodes {
+        &mut self.cluster.sample_nodes
     }
 
     /// Plans with the order of another policy.

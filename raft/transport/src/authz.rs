@@ -131,6 +131,7 @@ impl Authorize for StreamRequest {
             | StreamRequest::JobSession(_)
             | StreamRequest::Diagnostics
             | StreamRequest::Images
+            | StreamRequest::ImageIds(_)
             | StreamRequest::RequestId(_)
             | StreamRequest::Log { .. }
             | StreamRequest::Usage { .. }

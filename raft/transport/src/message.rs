@@ -81,6 +81,9 @@ pub enum StreamRequest {
     /// `Option<`[`NodeImages`]`>`, `None` if its engine fails.
     #[serde(with = "versioned::UnitVariantSince::<2>")]
     Images,
+    /// Head to worker: requests the IDs of the images with these references or IDs. The response
+    /// is one `Vec<Option<String>>`.
+    ImageIds(#[serde(with = "versioned::VariantSince::<3>")] Vec<String>),
 }
 
 /// What a worker sends when it opens a session.

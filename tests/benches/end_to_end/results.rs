@@ -1,4 +1,4 @@
-//! Merges the small results of an array in a job, beside downloading them.
+//! Merges the small results of an array in a job, beside downloading them, and keeps them.
 
 use anyhow::ensure;
 
@@ -7,11 +7,14 @@ use crate::memory::resident_mib;
 use crate::report::{Better, Report};
 
 const TASKS: usize = 10_000;
+/// Tasks of 0.1 s that run with and without `--keep`.
+const TIMED_TASKS: usize = 300;
 
-/// The seconds of both ways, and the largest head after them.
+/// The seconds of each step, and the largest head after them.
 struct Merge {
     download: f64,
     merge: f64,
+    keep: f64,
     head_mib: f64,
 }
 
@@ -19,6 +22,12 @@ pub(crate) fn measure(report: &mut Report) -> anyhow::Result<()> {
     let (small, large) = (run(TASKS / 10)?, run(TASKS)?);
     for (metric, ratio) in [
         ("results_merge_to_download", large.merge / large.download),
+        ("results_keep_to_plain", keep_to_plain()?),
+        ("results_keep_time_tenfold", large.keep / small.keep),
+        (
+            "results_keep_per_task_to_100_ms",
+            large.keep / (0.1 * TASKS as f64),
+        ),
         ("results_merge_time_tenfold", large.merge / small.merge),
         (
             "results_head_memory_tenfold",
@@ -28,6 +37,17 @@ pub(crate) fn measure(report: &mut Report) -> anyhow::Result<()> {
         report.add(metric, ratio, "", Better::Lower);
     }
     Ok(())
+}
+
+fn keep_to_plain() -> anyhow::Result<f64> {
+    let (cluster, dir) = (start_cluster(3)?, tempfile::tempdir()?);
+    let seconds = |option: &str| {
+        let script = "sleep 0.1; mkdir out; echo $GO_TASK_ID >out/n";
+        let line =
+            format!("$GOCTL submit --wait {option} --array 1-{TIMED_TASKS} --wrap '{script}'");
+        anyhow::Ok(command::measure(&cluster, dir.path(), &line)?.seconds)
+    };
+    Ok(seconds("--keep out")? / seconds("")?)
 }
 
 fn run(tasks: usize) -> anyhow::Result<Merge> {
@@ -48,6 +68,7 @@ fn run(tasks: usize) -> anyhow::Result<Merge> {
         sum == tasks * (tasks + 1) / 2,
         "the merge has the sum {sum}"
     );
+    let keep = seconds("$GOCTL keep 1 out")?;
     let mut head_mib = 0_f64;
     for head in ["head-1", "head-2", "head-3"] {
         head_mib = head_mib.max(resident_mib(&cluster, head)?);
@@ -55,6 +76,7 @@ fn run(tasks: usize) -> anyhow::Result<Merge> {
     Ok(Merge {
         download,
         merge,
+        keep,
         head_mib,
     })
 }

@@ -37,6 +37,7 @@ const COVERAGE_MARKS: &[&str] = &[
     "automatic memory could not grow",
     "a head had no room for a blob",
     "an upload was lost",
+    "a kept job was copied",
     "the last head with a blob was not removed",
     "a schedule submitted a job",
     "a second run of a schedule was rejected",

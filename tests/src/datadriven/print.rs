@@ -404,6 +404,8 @@ fn record(key: &RecordKey) -> String {
         | RecordKey::Alarm(name)
         | RecordKey::IdentityProvider(name) => format!("{} {name}", table.name()),
         RecordKey::Secret(owner, name) => format!("{} {owner}/{name}", table.name()),
+        RecordKey::Kept(job) => format!("kept {job}"),
+        RecordKey::Share(_, job) => format!("share {job}"),
         RecordKey::Relatives(job) => format!("relatives {job}"),
         RecordKey::Upload(user, id) => format!("upload {user} {id}"),
         RecordKey::Template(user, name)

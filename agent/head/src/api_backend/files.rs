@@ -7,7 +7,7 @@ use api::backend::BackendError;
 use api::backend::files::{
     ArchiveKind, Content, FileBackend, FileError, FileList, FileRef, OpenFile,
 };
-use api::backend::{LogRequest, LogResponse, LogStart};
+use api::backend::{LogRequest, LogResponse};
 use futures_util::StreamExt;
 use model::NodeId;
 use model::files::disk_usage::RemainingQuota;
@@ -70,15 +70,7 @@ impl WorkerFiles {
             path: log_name(request.stream).into(),
             root: FileRoot::Attempt,
         };
-        let file = self.open(file).await?;
-        let offset = match request.position {
-            LogStart::Offset(offset) => offset,
-            LogStart::BeforeEnd(count) => file.length.saturating_sub(count),
-        };
-        Ok(LogResponse {
-            offset,
-            chunks: (file.send)(offset, file.length.saturating_sub(offset)),
-        })
+        Ok(self.open(file).await?.into_log(request.position))
     }
 
     async fn request(

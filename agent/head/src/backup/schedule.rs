@@ -8,6 +8,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::backend::files::Blobs;
 use api_types::cluster::snapshot::parse_passphrase;
 use futures_util::StreamExt;
 use model::cluster::alarm;
@@ -18,9 +19,11 @@ use model::{Bytes, Command, Timestamp};
 use serde::{Deserialize, Serialize};
 use tokio::fs::{self, File};
 use tokio::io::AsyncWriteExt;
+use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::{Backups, Prepared, utc};
+use super::kept::KeptDir;
+use super::{Backups, Prepared, cluster_cipher, utc};
 
 /// Longest time between two checks whether a backup is due, and before a failed one is repeated.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(60);
@@ -142,7 +145,49 @@ impl Backups {
             remove(&config.dir.join(old.file_name(&prefix))).await?;
         }
         self.record(&path, taken_at, lacks).await;
-        Ok(())
+        let oldest = list(&config.dir, &prefix)
+            .await?
+            .iter()
+            .map(|saved| saved.taken_at)
+            .min()
+            .unwrap_or_default();
+        let kept = KeptDir::new(&config.dir, &self.raft.read().meta().cluster.to_string());
+        spawn_blocking(move || kept.remove_before(oldest)).await?
+    }
+
+    /// Moves the blobs of kept results from the file of a backup into the directory beside it.
+    async fn save_kept(
+        &self,
+        prepared: &mut Prepared,
+        dir: &Path,
+        taken_at: Timestamp,
+        reserve: u64,
+    ) -> io::Result<()> {
+        let state = prepared.export.state.clone();
+        let blobs = Blobs::from_iter(
+            prepared
+                .blobs
+                .extract_if(.., |(user, blob)| state.uploads().is_only_kept(user, *blob)),
+        );
+        if blobs.is_empty() {
+            return Ok(());
+        }
+        prepared.beside = blobs.clone();
+        let (kept, disk) = (
+            KeptDir::new(dir, &prepared.manifest.cluster),
+            File::open(dir).await?,
+        );
+        let (cipher, node) = (cluster_cipher(&prepared.keys)?, self.raft.status().node);
+        let (uploads, runtime) = (self.uploads.clone(), tokio::runtime::Handle::current());
+        spawn_blocking(move || {
+            kept.save(&blobs, (taken_at, node), &cipher, |user, blob| {
+                check_space(&disk, blob.size.into(), reserve)?;
+                runtime
+                    .block_on(uploads.read_any(user, blob))
+                    .map_err(io::Error::other)
+            })
+        })
+        .await?
     }
 
     /// When the last rotation of the CA has finished.
@@ -169,7 +214,9 @@ impl Backups {
         let mut file = options.open(path).await?;
         let reserve = self.reserve(config).await?;
         check_space(&file, 0, reserve)?;
-        let prepared = self.prepare(taken_at).await?;
+        let mut prepared = self.prepare(taken_at).await?;
+        self.save_kept(&mut prepared, &config.dir, taken_at, reserve)
+            .await?;
         check_space(&file, prepared.blob_bytes(), reserve)?;
         let lacks = prepared.manifest.lacks();
         let mut content = pin!(self.start(prepared, passphrase));

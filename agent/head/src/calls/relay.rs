@@ -65,6 +65,7 @@ pub(super) async fn results(node: Stream, mut parts: mpsc::Receiver<ResultPart<B
                 ResultPart::Top(path) => ResultPart::Top(path),
                 ResultPart::Complete => ResultPart::Complete,
                 ResultPart::Busy => ResultPart::Busy,
+                ResultPart::Local(attempt) => ResultPart::Local(attempt),
                 ResultPart::Unavailable(reason) => ResultPart::Unavailable(reason),
                 ResultPart::Refused(reason) => ResultPart::Refused(reason),
             };

@@ -12,6 +12,7 @@ use plugin::{Planner, Programs};
 use scheduler::backoff::BackoffTracker;
 
 use super::context::LeaderContext;
+use super::sample_nodes::SampleLookup;
 
 /// Interval of the loop while the state does not change: time alone can make a task eligible.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -29,7 +30,12 @@ enum Progress {
 }
 
 /// `programs` is the directory of the programs that the policy may name.
-pub(super) async fn run(ctx: LeaderContext, programs: PathBuf) {
+pub(super) async fn run(
+    ctx: LeaderContext,
+    programs: PathBuf,
+    api: tokio::sync::mpsc::Sender<api::JobConnection>,
+) {
+    let mut samples = SampleLookup::new(api);
     let mut planner = Planner::new(Programs::In(programs));
     let mut backoff = BackoffTracker::default();
     let mut no_effect_delay = NO_EFFECT_DELAY_MIN;
@@ -37,6 +43,7 @@ pub(super) async fn run(ctx: LeaderContext, programs: PathBuf) {
         let index = ctx.raft.applied();
         let started = Instant::now();
         let (state, now) = (ctx.raft.read(), ctx.raft.now());
+        samples.update(&state, planner.sample_nodes()).await;
         // Blocks: very many kinds of jobs may be pending, or a program may be slow.
         let pass = tokio::task::spawn_blocking(move || {
             let waiting = backoff.in_backoff(&state, clock::monotonic(), now);

@@ -34,7 +34,7 @@ impl Uploads {
             sleep(SYNC_INTERVAL).await;
             let uploads = self.raft.read().uploads().clone();
             let now = Instant::now();
-            let is_full_sync = now >= full_sync_at && uploads.users().next().is_some();
+            let is_full_sync = now >= full_sync_at && uploads.all().next().is_some();
             let is_due = is_full_sync
                 || synced
                     .as_ref()

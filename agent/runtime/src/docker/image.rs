@@ -3,6 +3,7 @@
 //! The engine only gets full references, never the user's text, which could be the id of an image
 //! that no policy and no registry has allowed.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agent_core::runtime_error::RuntimeError;
@@ -46,8 +47,38 @@ enum ImageAccess {
 }
 
 impl DockerRuntime {
-    /// Provides the job's image on this node, as the pull policy says.
+    /// Provides the job's image on this node. For an exact rerun, that is the earlier one.
     pub(super) async fn ensure_image(
+        &self,
+        assignment: &Assignment,
+        attempt_ref: AttemptRef,
+    ) -> Result<Image, RuntimeError> {
+        // This also checks that the user may still use the repository.
+        let current = self.ensure_reference(assignment, attempt_ref).await?;
+        let Err(error) = crate::check_image_id(&assignment.spec, &current.id) else {
+            return Ok(current);
+        };
+        // A head has taken the ID from an attempt of the same user with the same reference.
+        let id = assignment
+            .spec
+            .attachments()
+            .lineage()
+            .image_id
+            .as_deref()
+            .unwrap_or_default();
+        if let Some(earlier) = self.engine.image(id).await? {
+            return Ok(earlier);
+        }
+        // With the image store of containerd, the ID is the digest in the registry.
+        let mut by_digest = assignment.clone();
+        Arc::make_mut(&mut by_digest.spec).image =
+            format!("{}@{id}", repository(&assignment.spec.image));
+        let pulled = Box::pin(self.ensure_reference(&by_digest, attempt_ref)).await;
+        pulled.ok().filter(|image| image.id == id).ok_or(error)
+    }
+
+    /// Provides the image with the job's reference, as the pull policy says.
+    async fn ensure_reference(
         &self,
         assignment: &Assignment,
         attempt_ref: AttemptRef,

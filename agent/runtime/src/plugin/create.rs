@@ -50,6 +50,7 @@ impl PluginRuntime {
             return Ok(());
         }
         let image = self.ensure_image(&assignment.spec).await?;
+        crate::check_image_id(&assignment.spec, &image.digest)?;
         let argv = image.config().program(&assignment.spec)?;
         let mut spec = LaunchSpec::in_container(assignment, argv, JOB_DIR.into());
         image.config().configure(&assignment.spec, &mut spec.launch);

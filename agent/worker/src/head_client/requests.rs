@@ -79,6 +79,12 @@ async fn try_handle(
             drop(permit);
             return super::job_session::serve(client, request, stream).await;
         }
+        Some(StreamRequest::ImageIds(names)) => {
+            stream
+                .sender
+                .send(&client.runner.image_ids(&names).await)
+                .await?
+        }
         Some(StreamRequest::Images) => stream.sender.send(&client.runner.images().await).await?,
         Some(StreamRequest::Diagnostics) => stream.sender.send(&(client.diagnostics)()).await?,
         Some(

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use agent_core::backoff::Backoff;
 use bytes::{Buf, Bytes};
+use model::FencingToken;
 use model::files::lineage::ResultPart;
 use safepath::{CopyOptions, PathError, Root};
 use tokio::sync::mpsc;
@@ -14,6 +15,7 @@ use transport::message::{CallError, CallRequest, Chunk};
 
 use super::{Transfer, TransferError, about};
 use crate::calls::CallClient;
+use crate::files::attempt_dirs::AttemptDirs;
 use crate::uploads::AttemptUploads;
 
 /// How long a request is repeated while a node with results does not respond.
@@ -71,6 +73,7 @@ impl Transfer {
     /// Unpacks all results into the working directory. Waits as long as no head serves it. Blocks.
     pub(super) fn fetch_results(
         &self,
+        storage: &AttemptDirs,
         calls: &CallClient,
         transfer: &AttemptUploads,
         options: &mut CopyOptions<'_>,
@@ -89,8 +92,9 @@ impl Transfer {
                     Err(CallError::Unavailable(_)) => return Ok(Part::Busy),
                     Err(CallError::Refused(reason)) => return Ok(Part::Refused(reason)),
                 };
-                let top = match response.receive().map_err(PathError::Reader)? {
-                    Part::Top(top) => PathBuf::from(top),
+                let (top, local) = match response.receive().map_err(PathError::Reader)? {
+                    Part::Top(top) => (PathBuf::from(top), None),
+                    Part::Local(attempt) => (PathBuf::from(&input.to), Some(attempt)),
                     other => return Ok(other),
                 };
                 let place = Place {
@@ -113,6 +117,15 @@ impl Transfer {
                     temporary_name: options.temporary_name,
                     is_durable: false,
                 };
+                if let Some(attempt) = local {
+                    tracing::debug!(%attempt, "copying results on this node");
+                    let dir = storage.attempt_dir(attempt, FencingToken(0)).dir;
+                    let source = storage.layers.open(&dir, self.ids.clone(), false)?;
+                    let from = Path::new("work").join(&input.path);
+                    return work
+                        .copy_from(&source.root, &from, input.to.as_ref(), &mut options)
+                        .map(|()| Part::Complete);
+                }
                 let unpacked = work.unpack(&mut response, "".as_ref(), &mut options);
                 match response.end {
                     None | Some(Part::Complete) => unpacked.map(|()| Part::Complete),
@@ -125,7 +138,7 @@ impl Transfer {
                     .map_err(about(&subject))?
                 {
                     Part::Complete => break,
-                    Part::Busy | Part::Top(_) | Part::Data(_) => {}
+                    Part::Busy | Part::Top(_) | Part::Data(_) | Part::Local(_) => {}
                     Part::Unavailable(_)
                         if unavailable_since.get_or_insert_with(Instant::now).elapsed()
                             < UNAVAILABLE_TIMEOUT => {}

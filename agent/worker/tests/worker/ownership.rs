@@ -161,6 +161,7 @@ fn node(dir: &Path, identity: &Identity, head: String) -> (Arc<Runner>, Arc<Head
             peer_addr: String::new(),
             api_addr: String::new(),
             ssh_addr: String::new(),
+            retention_days: None,
             shared_dir: String::new(),
             cluster_versions: Default::default(),
             address: String::new(),

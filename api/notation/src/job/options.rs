@@ -431,6 +431,16 @@ const OPTIONS: &[Declaration] = &[
     option("allow-missing-results", "allow_missing_results", Flag)
         .help("Start although tasks of --results-of have failed, or have not written the path")
         .field(FILES, 8, "Start although some of these results are missing"),
+    option("keep", "keep", Text)
+        .help(
+            "Store this file or folder with the logs, code and environment when the job has \
+             finished, so that they outlive its nodes; . is all that it writes. Repeatable",
+        )
+        .value_name("PATH")
+        .repeatable()
+        .clearable()
+        .field(FILES, 9, "Results to keep")
+        .hint("One file or folder per line. They stay until you remove them."),
     option("input", "inputs", Text)
         .help(
             "Before the start, fetch https://HOST/PATH, s3+https://HOST/BUCKET/KEY?secret=NAME or \

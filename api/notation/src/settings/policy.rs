@@ -257,6 +257,10 @@ const SOFTWARE: &[Declaration] = &[
         .shown(days)
         .field(UPLOADS, 2, "Keep unused uploads for")
         .or("7d"),
+    option("keep-quota", "keep_quota_bytes", Size)
+        .help("Size of the kept results of each user [initially: 50G]")
+        .field(UPLOADS, 3, "Kept results of each user")
+        .or("50G"),
     option("default-image", "default_image", Name)
         .help("Image of jobs that name none, unless a node runs jobs without images; or none")
         .value_name("IMAGE")

@@ -29,7 +29,7 @@ impl Contents {
                 .content
             {
                 Content::Environment(built) => Some(built.installed.packages.clone()),
-                Content::Files | Content::Entries => None,
+                Content::Files | Content::Entries | Content::Results => None,
             }
         });
         let archives = [

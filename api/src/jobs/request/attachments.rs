@@ -56,6 +56,11 @@ pub(super) fn take(request: &mut JobRequest) -> Result<Option<Arc<Attachments>>,
             .collect::<Result<_, String>>()
             .map_err(|message| field_error("results_of", &message, "use for example 12:out"))?,
         allows_missing: request.allow_missing_results,
+        keep: request
+            .keep
+            .iter()
+            .map(|path| model::files::kept::plain_path(path))
+            .collect(),
         ..Lineage::default()
     };
     if request.script.is_some() && lineage.inputs.iter().any(|input| input.to == "cmd.sh") {
@@ -66,7 +71,7 @@ pub(super) fn take(request: &mut JobRequest) -> Result<Option<Arc<Attachments>>,
         ));
     }
     let attachments = Attachments {
-        lineage: (!lineage.inputs.is_empty()).then(|| lineage.into()),
+        lineage: (!lineage.inputs.is_empty() || !lineage.keep.is_empty()).then(|| lineage.into()),
         files: request
             .uploads
             .iter()
@@ -102,6 +107,7 @@ pub(super) fn add_to(mut request: JobRequest, spec: &JobSpec) -> JobRequest {
     let lineage = attachments.lineage();
     request.results_of = lineage.inputs.iter().map(ToString::to_string).collect();
     request.allow_missing_results = lineage.allows_missing;
+    request.keep.clone_from(&lineage.keep);
     if spec.array.is_some() {
         request.entries_upload = attachments.entries.map(|id| id.to_string());
         request.columns.clone_from(&attachments.columns);

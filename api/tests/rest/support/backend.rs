@@ -370,6 +370,10 @@ impl UploadBackend for MockBackend {
         content.ok_or(BackendError::Missing)
     }
 
+    fn bucket(&self) -> Result<&dyn api::backend::files::BucketBackend, BackendError> {
+        Err(BackendError::Missing)
+    }
+
     async fn backlog_of(&self, _: NodeId) -> Option<Backlog> {
         Some(self.counters.lock().unwrap().backlog)
     }

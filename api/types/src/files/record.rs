@@ -27,6 +27,10 @@ pub struct TaskFilesQuery {
     pub tail: Option<u64>,
     /// Take each task from the newest repair of the job in which it has succeeded, if any.
     pub repaired: Option<bool>,
+    /// Leave out the script of the job, and the files that it has got and not changed.
+    pub only_written: Option<bool>,
+    /// Send one record for each file, without its bytes.
+    pub only_names: Option<bool>,
     /// To resume: the index of the task to begin with.
     pub from_task: Option<u32>,
     /// To resume: the path in that task to begin with. Its parent directories are sent again.

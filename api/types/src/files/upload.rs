@@ -156,6 +156,8 @@ pub struct SoftwarePolicy {
     pub default_image: Option<String>,
     /// The size of the uploads and environments of each user. Default: 20 GiB.
     pub upload_quota_bytes: Option<u64>,
+    /// The size of the kept results of each user, initially 50 GiB. If absent, it stays as it is.
+    pub keep_quota_bytes: Option<u64>,
     /// How long uploads are kept after their last use. Default: 7 days.
     pub upload_retention_seconds: Option<u64>,
     /// How long environments are kept after their last use. Default: 180 days.

@@ -12,6 +12,8 @@ pub struct SubmitQuery {
     pub rerun_of: Option<u64>,
     /// The tasks that succeed replace those with the same indices in the results of `rerun_of`.
     pub repair: Option<bool>,
+    /// Run only with the image ID with which `rerun_of` has run, wherever its tag points now.
+    pub exact: Option<bool>,
     /// The name of the file with the rows or entries. Default: that of `rerun_of`.
     pub sheet: Option<String>,
     /// The name of the file with the script. Default: that of `rerun_of`.
@@ -36,4 +38,23 @@ pub struct Lineage {
     pub sheet: Option<String>,
     /// The name of the file with its script.
     pub script: Option<String>,
+    /// What is kept of it.
+    pub kept: Option<crate::files::kept::KeptJob>,
+    /// For its owner: the users with whom it is shared.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub guests: Vec<String>,
+    /// True if the caller sees it only as a guest: without its request, and without its inputs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub as_guest: bool,
+}
+
+/// Response of `GET /jobs/{id}/image`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct JobImage {
+    /// The IDs of the images with which its tasks have run; at most 8.
+    pub ids: Vec<String>,
+    /// The nodes on which its tag now names none of these images.
+    pub moved_on: Vec<String>,
+    /// The nodes that still have the first of these images.
+    pub present_on: Vec<String>,
 }

@@ -269,6 +269,11 @@ pub struct JobRequest {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[schema(write_only)]
     pub allow_missing_results: bool,
+    /// Paths in the working directory that the cluster keeps once the job has finished, with its
+    /// logs, uploads and environment. They outlive its nodes and the history.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(write_only)]
+    pub keep: Vec<String>,
 }
 
 impl JobRequest {
@@ -309,6 +314,7 @@ impl JobRequest {
         }
         self.full_api = false;
         self.allow_missing_results = false;
+        self.keep.clear();
         if !std::mem::take(&mut self.results_of).is_empty() {
             self.annotations
                 .insert(INCOMPLETE.into(), "it lacks `results_of`".into());

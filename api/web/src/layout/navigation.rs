@@ -19,6 +19,7 @@ const GROUPS: [(&str, &[Link]); 5] = [
             ("Jobs", "/jobs", Some(User)),
             ("Submit", "/submit", Some(User)),
             ("Apps", "/apps", Some(User)),
+            ("Storage", "/storage", Some(User)),
             ("Schedules", "/schedules", Some(User)),
         ],
     ),

@@ -1,5 +1,6 @@
 //! The user's own account and password.
 
+use api_types::projects::DefaultProjectRequest;
 use api_types::users::{PasswordRequest, User};
 use axum::Router;
 use axum::routing::{get, post};
@@ -16,6 +17,7 @@ use crate::ui::{self, field};
 pub(super) fn routes() -> Router {
     Router::new()
         .route("/account", get(show))
+        .route("/account/project", post(set_project))
         .route("/account/password", post(change_password))
 }
 
@@ -54,16 +56,34 @@ async fn show(session: Session) -> Page {
         (field::password("New password", "password", "new-password").required())
         (field::password("Repeat the new password", "repeated", "new-password").required())
     };
+    let project = field::text("Default project", "project")
+        .value(user.project())
+        .required()
+        .hint("For jobs that name none.");
     let password = match user.identity_provider {
         Some(_) => html! { p .muted { "Your site's identity provider manages your password." } },
         None => ui::form("/account/password", "Change password", fields),
     };
     let body = html! {
         (ui::card("Account", facts(user)))
+        div .narrow { (ui::card("Jobs", ui::form("/account/project", "Set project", project))) }
         div .narrow { (ui::card("Password", password)) }
     };
     let page = Page::new("Profile", body);
     page.command(["whoami"]).command(["passwd"])
+}
+
+async fn set_project(
+    session: Session,
+    Form(form): Form<DefaultProjectRequest>,
+) -> Result<Redirect> {
+    session
+        .api
+        .put(&["users", session.name(), "default-project"])
+        .body(&form)
+        .send()
+        .await?;
+    Ok(Redirect::to("/account").notice(format!("Your default project is {}.", form.project)))
 }
 
 #[derive(Deserialize)]

@@ -5,6 +5,7 @@ use api_types::files::volume::VolumeList;
 use api_types::header::IDEMPOTENCY_KEY;
 use api_types::jobs::request::{JobRequest, SubmitResponse, VolumeMount};
 use api_types::jobs::{JobPage, JobRef};
+use api_types::nodes::NodeList;
 use axum::Router;
 use axum::extract::Path;
 use axum::routing::{get, post};
@@ -48,6 +49,8 @@ pub(super) fn routes() -> Router {
 async fn list(session: Session) -> Result<Page> {
     let apps: AppList = session.api.get(&["apps"]).json().await?;
     let volumes: VolumeList = session.api.get(&["volumes"]).json().await?;
+    let nodes: NodeList = session.api.get(&["nodes"]).json().await?;
+    let deletion = notation::kept::deletion(&nodes.items);
     let jobs: JobPage = session
         .api
         .get(&["jobs"])
@@ -78,7 +81,9 @@ async fn list(session: Session) -> Result<Page> {
         @if let Some(notice) = missing_domain(&session, "jupyter").await? { (notice) }
         (ui::live("apps", table))
         div .columns {
-            @for app in &apps.items { (ui::card(&app.title, form(app, &volumes, &new_key()?))) }
+            @for app in &apps.items {
+                (ui::card(&app.title, form(app, &volumes, &deletion, &new_key()?)))
+            }
         }
     };
     Ok(Page::new("Apps", body)
@@ -86,7 +91,7 @@ async fn list(session: Session) -> Result<Page> {
         .command(["app"]))
 }
 
-fn form(app: &App, volumes: &VolumeList, key: &str) -> Markup {
+fn form(app: &App, volumes: &VolumeList, deletion: &str, key: &str) -> Markup {
     let job = &app.request;
     let texts = [
         ("CPUs", "cpus", job.cpu.map(format::number)),
@@ -105,10 +110,10 @@ fn form(app: &App, volumes: &VolumeList, key: &str) -> Markup {
     let is_mounted = |name: &str| job.volumes.iter().any(|mount| mount.name == name);
     let fields = html! {
         (field::hidden("key", key))
-        @if job.workdir.is_none() {
+        @if app.start_directory(job, &volumes.items).is_none() {
             p .muted {
-                "It starts in a new directory, which is deleted after some weeks. "
-                "To keep your work, choose a volume under Options."
+                "It starts in a new directory, which is " (deletion) ". To keep your work, "
+                "choose a writable volume under Options, and save it there."
             }
         }
         details {
@@ -143,6 +148,8 @@ async fn start(
 ) -> Result<Redirect> {
     let app: App = session.api.get(&["apps", &name]).json().await?;
     let mut job = form.apply(app.job())?;
+    let volumes: VolumeList = session.api.get(&["volumes"]).json().await?;
+    job.workdir = app.start_directory(&job, &volumes.items);
     let own = (!form.packages.trim().is_empty()).then(|| PackageFile {
         name: "Packages".into(),
         content: form.packages,

@@ -11,6 +11,7 @@ mod files;
 mod log;
 mod markdown;
 mod overview;
+mod results;
 mod spec;
 mod task_table;
 mod tasks;
@@ -51,6 +52,7 @@ pub(super) fn routes() -> Router {
         .merge(app::routes())
         .merge(log::routes())
         .merge(files::routes())
+        .merge(results::routes())
         .merge(terminal::routes())
 }
 
@@ -84,6 +86,11 @@ impl Tab {
     /// An array has no attempts of its own, and so no log, usage, files or terminal.
     fn is_offered(self, job: &Job) -> bool {
         match self {
+            Tab::Usage | Tab::Terminal | Tab::Dependencies | Tab::Events | Tab::Spec
+                if job.is_for_guest() =>
+            {
+                false
+            }
             Tab::Tasks => job.array.is_some(),
             Tab::Log | Tab::Usage | Tab::Files | Tab::Terminal => job.array.is_none(),
             Tab::Overview | Tab::Dependencies | Tab::Events | Tab::Spec => true,

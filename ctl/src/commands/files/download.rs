@@ -8,6 +8,7 @@ use std::mem::take;
 use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use api_types::files::FileQuery;
 use api_types::files::record::{FileRecord, FileRecordKind, TaskFilesQuery};
 use api_types::jobs::JobRef;
 use notation::result_paths::{place, task_label, unescape};
@@ -18,6 +19,7 @@ use self::jobs::Jobs;
 use super::missing::Missing;
 use crate::args::job::Results;
 use crate::client::records::RecordStream;
+use crate::client::{Client, Request};
 use crate::commands::jobs::wait::or_interrupt;
 use crate::error::{CliError, ErrorKind};
 use crate::local_files::{self, NewFile, is_file_name, stays_inside};
@@ -132,6 +134,47 @@ pub async fn results(session: &Session, job: JobRef, wanted: &Results) -> Result
         }
     }
     result
+}
+
+/// Records the origin of a single file, if it is a result and its task has finished.
+pub(super) async fn add_receipt(
+    client: &Client,
+    id: JobRef,
+    file: FileQuery,
+    to: &Path,
+) -> Option<()> {
+    let query = TaskFilesQuery {
+        path: Some(file.path.clone()),
+        attempt: file.attempt,
+        only_names: Some(true),
+        only_written: Some(true),
+        ..TaskFilesQuery::default()
+    };
+    let request = Request::get(format!("/jobs/{id}/tasks/files"))
+        .query(&query)
+        .ok()?;
+    let text = client.send(&request).await.ok()?.text().await.ok()?;
+    let mut records = text.lines().flat_map(serde_json::from_str::<FileRecord>);
+    let task = records.next().filter(|task| !task.unfinished)?;
+    let size = to.metadata().ok()?.len();
+    let record = records
+        .next()
+        .filter(|record| record.kind == FileRecordKind::File && record.size_bytes == size)?;
+    let job = crate::resolve::job(client, id.job.into()).await.ok()?;
+    let task = Jobs::new(client, &job, &file.path)
+        .await
+        .task(client, &task)
+        .await
+        .ok()?
+        .into();
+    let mut receipt = receipt::Receipt::open(to).ok()?;
+    // Unlike a result of `--download`, the next upload has it.
+    let entry = FileEntry {
+        task,
+        replaces_own: true,
+        ..file_entry(&record, receipt::sha256_of(to).ok()?)
+    };
+    receipt.add(to, entry).and_then(|()| receipt.close()).ok()
 }
 
 impl Download {

@@ -113,6 +113,15 @@ pub async fn logs(session: &Session, args: &Logs) -> Result<(), CliError> {
             }
             printed => printed?,
         }
+        if let Ok(ended) = resolve::job(client, task).await
+            && ended.state.is_finished()
+            && ended.state != JobState::Succeeded
+        {
+            print_stderr(&format!(
+                "warning: {task}: {}, so the output may be incomplete or wrong",
+                ended.state.as_str()
+            ));
+        }
     }
     first_purged.map_or(Ok(()), Err)
 }

@@ -1,6 +1,7 @@
 //! `rerun`: submit a job, or some of its tasks, again as a new job.
 
 mod consumers;
+mod exact;
 mod missing;
 
 use std::collections::BTreeMap;
@@ -18,6 +19,7 @@ use notation::rerun::{self, Refusal, Selection};
 use super::{outcome, submit, wait};
 use crate::args::job::{JobArgs, Rerun};
 use crate::client::{Client, Request};
+use crate::commands::files::keep;
 use crate::error::{CliError, ErrorKind};
 use crate::output::{print_stderr, warn_once};
 use crate::parse::selector::ALL_INDICES;
@@ -125,6 +127,7 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     for warning in warnings {
         warn_once(&warning);
     }
+    Box::pin(exact::check(client, &args, &job, &mut request)).await?;
     Box::pin(submit_all(session, &args, &job, &selection, request)).await
 }
 
@@ -141,40 +144,10 @@ async fn submit_all(
     let link = SubmitQuery {
         rerun_of: Some(job.id),
         repair: Some(is_repair),
+        exact: args.exact.then_some(true),
         ..submit::study_files(&args.options, args.script.first())
     };
-    if let Some(repair) = job
-        .lineage
-        .as_ref()
-        .and_then(|lineage| lineage.repaired_by.last())
-    {
-        warn_once(&format!(
-            "job {repair} is a repair of job {}; this rerun lacks any corrections of that, \
-             unless you name them again",
-            job.id
-        ));
-    }
-    let mut consumers = Vec::new();
-    if args.with_consumers {
-        let only_adds = args.failed || args.missing || args.cancelled;
-        consumers = consumers::plan(client, job, only_adds).await?;
-        if consumers.is_empty() {
-            warn_once(&format!(
-                "no job that takes the results of job {} needs to run again",
-                job.id
-            ));
-        }
-    }
-    if let Some(lineage) = job
-        .lineage
-        .as_ref()
-        .filter(|lineage| !args.with_consumers && !lineage.consumers.is_empty())
-    {
-        let last = lineage.consumers[lineage.consumers.len() - 1];
-        session.output.status(&format!(
-            "job {last} takes its earlier results; --with-consumers would repeat that too"
-        ));
-    }
+    let consumers = Box::pin(plan_consumers(session, args, job)).await?;
     let with_key = |suffix: &str| JobArgs {
         idempotency_key: args
             .idempotency_key
@@ -185,6 +158,10 @@ async fn submit_all(
     let waits = args.wait || !args.results.download.is_empty();
     upload::attach(session, &mut request, &args.results.download).await?;
     let mut submitted = submit::send_linked(client, &with_key(""), &request, &link, waits).await?;
+    let own = submitted.id;
+    if is_repair && args.options.has("keep") && !request.keep.is_empty() {
+        keep::request(client, own.into(), &request.keep).await?;
+    }
     let mut successors = BTreeMap::from([(consumers::original(job), submitted.id)]);
     for consumer in consumers {
         submit::print_submitted(session, &submitted, None)?;
@@ -218,14 +195,60 @@ async fn submit_all(
             ));
         }
     }
-    Box::pin(submit::after_submission(
+    let code = Box::pin(submit::after_submission(
         session,
         &request,
         &submitted,
         waits,
         &args.results,
     ))
-    .await
+    .await?;
+    if waits && !args.options.has("image") {
+        Box::pin(exact::compare_after_run(client, job, own)).await;
+    }
+    Ok(code)
+}
+
+/// The consumers that run again too. Warns of the repairs and consumers that are left out.
+async fn plan_consumers(
+    session: &Session,
+    args: &Rerun,
+    job: &Job,
+) -> Result<Vec<consumers::Consumer>, CliError> {
+    let client = session.client()?;
+    if let Some(repair) = job
+        .lineage
+        .as_ref()
+        .and_then(|lineage| lineage.repaired_by.last())
+    {
+        warn_once(&format!(
+            "job {repair} is a repair of job {}; this rerun lacks any corrections of that, \
+             unless you name them again",
+            job.id
+        ));
+    }
+    let mut consumers = Vec::new();
+    if args.with_consumers {
+        let only_adds = args.failed || args.missing || args.cancelled;
+        consumers = consumers::plan(client, job, only_adds).await?;
+        if consumers.is_empty() {
+            warn_once(&format!(
+                "no job that takes the results of job {} needs to run again",
+                job.id
+            ));
+        }
+    }
+    if let Some(lineage) = job
+        .lineage
+        .as_ref()
+        .filter(|lineage| !args.with_consumers && !lineage.consumers.is_empty())
+    {
+        let last = lineage.consumers[lineage.consumers.len() - 1];
+        session.output.status(&format!(
+            "job {last} takes its earlier results; --with-consumers would repeat that too"
+        ));
+    }
+    Ok(consumers)
 }
 
 /// Moves the rows out of the request of a job, or lists their samples if they are in an upload.

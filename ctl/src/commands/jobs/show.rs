@@ -559,7 +559,7 @@ fn container(job: &Job) -> Option<String> {
 }
 
 /// The lines about the jobs before and after it.
-fn lineage_fields(job: &Job) -> [Field; 4] {
+fn lineage_fields(job: &Job) -> [Field; 6] {
     let lineage = job.lineage.clone().unwrap_or_default();
     let list =
         |texts: Vec<String>| (!texts.is_empty()).then(|| format::sanitize(&texts.join(", ")));
@@ -573,6 +573,11 @@ fn lineage_fields(job: &Job) -> [Field; 4] {
         ("repairs", jobs(lineage.repairs.as_slice())),
         ("rerun as", jobs(&lineage.repaired_by)),
         ("consumers", jobs(&lineage.consumers)),
+        (
+            "kept",
+            list(lineage.kept.iter().map(notation::kept::describe).collect()),
+        ),
+        ("guests", list(lineage.guests)),
     ]
 }
 

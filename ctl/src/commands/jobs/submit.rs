@@ -104,7 +104,7 @@ pub(super) async fn after_submission(
     finish(session, &finished, results, false).await
 }
 
-/// Downloads the results of a finished job, and returns its exit code.
+/// Downloads the results of a finished job, waits until they are kept, and returns its exit code.
 async fn finish(
     session: &Session,
     job: &Job,
@@ -113,7 +113,11 @@ async fn finish(
 ) -> Result<u8, CliError> {
     Box::pin(super::failures::report(session, job, has_printed_output)).await;
     let exit_code = outcome::exit_code(job, session.environment.cli_error_code());
-    match Box::pin(download::results(session, job.reference(), results)).await {
+    let downloaded = match Box::pin(download::results(session, job.reference(), results)).await {
+        Ok(()) => Box::pin(crate::commands::files::keep::confirm(session, job)).await,
+        failed => failed,
+    };
+    match downloaded {
         Err(error) if exit_code == 0 || error.kind == ErrorKind::Interrupted => return Err(error),
         Err(error) if error.kind != ErrorKind::NotFound => {
             crate::output::print_stderr(&error.to_string())

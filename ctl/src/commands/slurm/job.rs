@@ -98,7 +98,11 @@ impl<'a> Draft<'a> {
         for notice in nodes::apply(context, options, &mut draft.request).await? {
             draft.notice(&notice);
         }
-        let project = draft.request.project.as_deref().unwrap_or("default");
+        let project = draft
+            .request
+            .project
+            .as_deref()
+            .unwrap_or(context.me.user.project());
         if draft.request.nodes.is_some()
             && !draft.site.connect_nodes(&context.me.user.name, project)
         {

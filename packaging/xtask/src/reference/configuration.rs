@@ -16,6 +16,7 @@ const SOURCES: [&str; 5] = [
     "agent/worker/src/hooks.rs",
     "agent/head/src/image_cache/config.rs",
     "agent/head/src/backup/schedule.rs",
+    "agent/head/src/uploads/bucket.rs",
     "agent/head/src/leader/influx/config.rs",
 ];
 /// The type of the whole file. Its fields are the sections.

@@ -1,5 +1,6 @@
 //! Records the disk usage of finished attempts.
 
+mod kept;
 mod lineage;
 mod upload;
 

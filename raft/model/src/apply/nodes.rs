@@ -49,6 +49,7 @@ impl ApplyContext<'_> {
         check_node_info(&init.head_info)?;
         let now = self.now();
         self.state.meta = Meta {
+            last_job_of_version_2: 0,
             version: crate::format::FIRST_CLUSTER_VERSION,
             cluster: init.cluster,
             name: init.name,
@@ -95,6 +96,9 @@ impl ApplyContext<'_> {
             if self.state.meta.version < 2 && version > 2 {
                 Arc::make_mut(&mut self.state.policy).jobs.job_api = JobApi::Confined;
                 self.mark_dirty(RecordKey::Policy);
+            }
+            if self.state.meta.version < 3 && version >= 3 {
+                self.state.meta.last_job_of_version_2 = self.state.meta.next_job.saturating_sub(1);
             }
             self.state.meta.version = version;
             self.mark_dirty(RecordKey::Meta);

@@ -1,6 +1,7 @@
 //! Creates, updates and removes projects, their members, queues and quotas.
 
 use alloc::format;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -14,6 +15,29 @@ use crate::text::truncated;
 use crate::users::{Role, UserName};
 
 impl ApplyContext<'_> {
+    pub(super) fn set_default_project(
+        &mut self,
+        name: UserName,
+        project: String,
+    ) -> Result<Reply, Rejection> {
+        self.user(&name)?;
+        let is_usable = self
+            .state
+            .project(&project)
+            .is_some_and(|found| found.can_submit(&name) && !found.closed);
+        if !is_usable && project != DEFAULT {
+            return Err(invalid(
+                "project",
+                format!("{name} cannot submit jobs to a project `{project:.80}`"),
+            ));
+        }
+        if let Some(user) = self.state.users.get_mut(&name) {
+            user.default_project = (project != DEFAULT).then_some(project);
+        }
+        self.mark_dirty(RecordKey::User(name));
+        Ok(Reply::Done)
+    }
+
     pub(super) fn put_project(&mut self, project: Project) -> Result<Reply, Rejection> {
         check_name(&project.name)?;
         check_priority(project.priority)?;

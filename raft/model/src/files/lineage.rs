@@ -37,6 +37,10 @@ pub struct Lineage {
     pub inputs: Vec<ResultInput>,
     /// True if it starts although tasks have failed, or have not written the path.
     pub allows_missing: bool,
+    /// The paths in its working directory that are kept once it has finished.
+    pub keep: Vec<String>,
+    /// For an exact rerun: the ID of the image with which the earlier job has run.
+    pub image_id: Option<String>,
 }
 
 /// The results of a job as an input: `12:out`, `12_3:out` or `12_{task}:out:qc`.
@@ -89,6 +93,8 @@ pub enum ResultPart<Data> {
     Unavailable(String),
     /// The results cannot be delivered, for this reason.
     Refused(String),
+    /// Replaces all other parts: the node copies the path from this attempt, which it has run.
+    Local(crate::AttemptId),
 }
 
 impl Lineage {
@@ -100,6 +106,8 @@ impl Lineage {
         script: None,
         inputs: Vec::new(),
         allows_missing: false,
+        keep: Vec::new(),
+        image_id: None,
     };
 
     /// The jobs whose results it takes, as far as they have ids.
@@ -112,7 +120,11 @@ impl Lineage {
             .inputs
             .iter()
             .flat_map(|input| [&input.path, &input.to]);
-        paths.chain(&self.sheet).chain(&self.script)
+        paths
+            .chain(&self.sheet)
+            .chain(&self.script)
+            .chain(&self.keep)
+            .chain(&self.image_id)
     }
 }
 

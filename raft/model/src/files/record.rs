@@ -5,10 +5,14 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::ops::Range;
 use primitives::LogStream;
 use serde::{Deserialize, Serialize};
 
 use crate::id::AttemptId;
+
+/// Bytes that are searched for line ends at once.
+const TAIL_BLOCK_BYTES: u64 = 16 << 10;
 
 /// What to read, for one attempt after the other.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -24,6 +28,24 @@ pub struct RecordQuery {
     /// Asks for [`RecordKind::Details`].
     #[serde(default, with = "versioned::Since::<3>")]
     pub with_details: bool,
+    /// Leaves out the script of the job, and the files with [`Details::is_input`].
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub only_written: bool,
+    /// How much of the path is sent.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub extent: Extent,
+}
+
+/// See [`RecordQuery::extent`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub enum Extent {
+    /// All files below it, with their bytes.
+    #[default]
+    Content,
+    /// One record without bytes for each of them.
+    Names,
+    /// The same, without what is in its subdirectories.
+    Children,
 }
 
 /// The end of a log, within both limits.
@@ -96,6 +118,58 @@ pub struct Section {
     pub modified_ms: u64,
     /// True if its owner may execute it.
     pub is_executable: bool,
+}
+
+/// Looks for the start of a [`Tail`], a block at a time from the end of the log.
+pub struct TailSearch {
+    /// The bytes that are not searched yet.
+    rest: Range<u64>,
+    lines: u64,
+}
+
+impl Tail {
+    /// Begins the search in a log of this size. A line end at the very end begins no line.
+    pub fn search(self, size: u64) -> TailSearch {
+        let first = if self.lines == 0 {
+            size
+        } else {
+            size.saturating_sub(self.bytes)
+        };
+        TailSearch {
+            rest: first..size.saturating_sub(1),
+            lines: self.lines,
+        }
+    }
+}
+
+impl TailSearch {
+    /// The bytes that [`TailSearch::read`] needs next; `None` once the start is known.
+    pub fn next_block(&self) -> Option<Range<u64>> {
+        let Range { start, end } = self.rest;
+        (start < end).then(|| start.max(end.saturating_sub(TAIL_BLOCK_BYTES))..end)
+    }
+
+    /// Searches that block.
+    pub fn read(&mut self, block: &[u8]) {
+        self.rest.end -= block.len() as u64;
+        for (index, _) in block
+            .iter()
+            .enumerate()
+            .rev()
+            .filter(|(_, byte)| **byte == b'\n')
+        {
+            self.lines -= 1;
+            if self.lines == 0 {
+                self.rest.start = self.rest.end + index as u64 + 1;
+                return;
+            }
+        }
+    }
+
+    /// The offset of the last lines.
+    pub fn start(&self) -> u64 {
+        self.rest.start
+    }
 }
 
 impl Record {

@@ -80,6 +80,9 @@ pub enum Content {
     Entries,
     /// A tar archive for [`ENVIRONMENT_PATH`]. It has no parts until its build job has ended.
     Environment(Box<Environment>),
+    /// A batch of the blobs of a [kept job](super::kept). It does not expire.
+    #[serde(with = "versioned::UnitVariantSince::<3>")]
+    Results,
 }
 
 /// Software that a build job installs.
@@ -141,12 +144,16 @@ pub struct SoftwarePolicy {
     pub package_indexes: Vec<String>,
     /// The allowed conda channels, as names or URLs.
     pub conda_channels: Vec<String>,
+    /// The size of the kept results of each user; `None`: [`super::kept::DEFAULT_QUOTA`].
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub keep_quota: Option<Bytes>,
 }
 
 impl Default for SoftwarePolicy {
     fn default() -> Self {
         SoftwarePolicy {
             default_image: None,
+            keep_quota: None,
             upload_quota: Bytes::mebi(20 << 10),
             upload_retention: Millis::seconds(7 * DAY_SECONDS),
             environment_retention: Millis::seconds(180 * DAY_SECONDS),
@@ -221,7 +228,7 @@ impl Upload {
     pub fn environment(&self) -> Option<&Environment> {
         match &self.content {
             Content::Environment(environment) => Some(environment),
-            Content::Files | Content::Entries => None,
+            Content::Files | Content::Entries | Content::Results => None,
         }
     }
 
@@ -229,6 +236,7 @@ impl Upload {
     pub fn loss_message(&self) -> Option<String> {
         let remedy = match self.content {
             Content::Files | Content::Entries => "submit the same files again",
+            Content::Results => "keep the job again, while its nodes have the files",
             Content::Environment(_) => "submit with its file again, which builds it anew",
         };
         let name = self.short_name();
@@ -245,7 +253,7 @@ impl Upload {
     pub fn expires_at(&self, policy: &SoftwarePolicy) -> Timestamp {
         self.used_at.plus(match self.content {
             Content::Environment(_) => policy.environment_retention,
-            Content::Files | Content::Entries => policy.upload_retention,
+            Content::Files | Content::Entries | Content::Results => policy.upload_retention,
         })
     }
 }

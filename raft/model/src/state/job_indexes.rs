@@ -266,7 +266,7 @@ impl State {
 }
 
 /// Removes a job from one set of a map, and the set if it is empty.
-fn remove_from<K: Ord + Clone>(map: &mut Map<K, JobIdBitmap>, key: &K, id: JobId) {
+pub(super) fn remove_from<K: Ord + Clone>(map: &mut Map<K, JobIdBitmap>, key: &K, id: JobId) {
     if let Some(jobs) = map.get_mut(key) {
         jobs.remove(id);
         if jobs.is_empty() {

@@ -9,8 +9,7 @@ use crate::id::JobId;
 impl State {
     /// The original of a repair. Any other job is its own.
     pub fn original_of(&self, job: JobId) -> JobId {
-        self.relatives
-            .get(&job)
+        self.own_relatives(job)
             .and_then(|own| own.original)
             .unwrap_or(job)
     }
@@ -18,6 +17,7 @@ impl State {
     /// True if the job is so old that the state may no longer have its repairs.
     pub fn has_forgotten_repairs(&self, job: JobId) -> bool {
         self.relatives.size() >= RELATED_JOBS_MAX
+            && self.kept_job(self.original_of(job)).is_none()
             && self
                 .relatives
                 .first()
@@ -26,7 +26,13 @@ impl State {
 
     /// The repairs and consumers of a job or its original, if there are any.
     pub fn relatives_of(&self, job: JobId) -> Option<&Relatives> {
-        self.relatives.get(&self.original_of(job))
+        self.own_relatives(self.original_of(job))
+    }
+
+    pub(crate) fn own_relatives(&self, job: JobId) -> Option<&Relatives> {
+        self.relatives
+            .get(&job)
+            .or_else(|| self.kept_job(job)?.relatives.as_ref())
     }
 
     /// The jobs in which a consumer looks for the success of a task, in this order: the repairs
@@ -45,10 +51,14 @@ impl State {
             .collect()
     }
 
-    /// The jobs whose directories unfinished consumers need.
+    /// The jobs whose directories unfinished consumers need, or that are yet to be kept.
     pub fn needed_results(&self) -> impl Iterator<Item = JobId> {
+        let uncopied = self
+            .unsettled_kept_jobs()
+            .filter(|(_, kept)| kept.needs_nodes());
         self.consumer_jobs
             .keys()
             .flat_map(|job| self.result_sources(*job, None))
+            .chain(uncopied.map(|(job, _)| job))
     }
 }

@@ -60,6 +60,8 @@ impl State {
                 .get(&(user.clone(), key.clone()))
                 .map(encode),
             RecordKey::Relatives(id) => self.relatives.get(id).map(encode),
+            RecordKey::Kept(id) => self.kept.record(*id).map(encode),
+            RecordKey::Share(owner, id) => self.shares.get(&(owner.clone(), *id)).map(encode),
             RecordKey::Authority => self.stored_authority().map(encode),
         }
     }
@@ -134,6 +136,8 @@ impl State {
                 self.usage_profiles.insert_mut((user, key), decode(bytes)?)
             }
             RecordKey::Relatives(id) => self.relatives.insert_mut(id, decode(bytes)?),
+            RecordKey::Kept(id) => self.kept.put(id, decode(bytes)?),
+            RecordKey::Share(owner, id) => self.shares.insert_mut((owner, id), decode(bytes)?),
             RecordKey::Authority => self.authority = Arc::new(decode(bytes)?),
         }
         Ok(())
@@ -191,11 +195,11 @@ impl State {
                 RecordKey::Template(user, name)
             }),
             Table::UnneededJobs => keys(&self.unneeded_jobs, RecordKey::UnneededJobs),
-            Table::Upload => Box::new(self.uploads.users().flat_map(|user| {
+            Table::Upload => Box::new(
                 self.uploads
-                    .of(user)
-                    .map(|(id, _)| RecordKey::Upload(user.clone(), id))
-            })),
+                    .all()
+                    .map(|(user, id, _)| RecordKey::Upload(user.clone(), id)),
+            ),
             Table::Schedule => keys(&self.schedules, |(user, name)| {
                 RecordKey::Schedule(user, name)
             }),
@@ -203,6 +207,8 @@ impl State {
                 RecordKey::UsageProfile(user, key)
             }),
             Table::Relatives => keys(&self.relatives, RecordKey::Relatives),
+            Table::Kept => keys(&self.kept.by_id, RecordKey::Kept),
+            Table::Share => keys(&self.shares, |(owner, id)| RecordKey::Share(owner, id)),
             Table::Authority => {
                 Box::new((self.stored_authority().into_iter()).map(|_| RecordKey::Authority))
             }

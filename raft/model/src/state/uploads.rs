@@ -5,7 +5,7 @@ use alloc::string::String;
 use rpds::RedBlackTreeMapSync as Map;
 
 use super::{State, entry};
-use crate::files::upload::{Blob, Digest, Upload};
+use crate::files::upload::{Blob, Content, Digest, Upload};
 use crate::unit::{Bytes, Millis, Timestamp};
 use crate::users::UserName;
 
@@ -20,6 +20,14 @@ const LOSS_REPORT_PERIOD: Millis = Millis::seconds(7 * 86_400);
 /// The uploads of all users.
 #[derive(Clone, Default)]
 pub struct Uploads {
+    /// What users have sent or built.
+    sent: Group,
+    /// The batches of kept jobs, which have a quota and limits of their own.
+    kept: Group,
+}
+
+#[derive(Clone, Default)]
+struct Group {
     /// Only users who have an upload.
     users: Map<UserName, UserUploads>,
     weight: usize,
@@ -37,24 +45,30 @@ struct UserUploads {
 impl Uploads {
     /// Returns an upload.
     pub fn get(&self, user: &UserName, id: Digest) -> Option<&Upload> {
-        self.users.get(user)?.by_id.get(&id)
+        [&self.sent, &self.kept]
+            .into_iter()
+            .find_map(|group| group.get(user, id))
     }
 
-    /// The users who have uploads.
-    pub fn users(&self) -> impl Iterator<Item = &UserName> {
-        self.users.keys()
-    }
-
-    /// The uploads of one user by id.
+    /// The uploads of one user by id, without the batches of kept jobs.
     pub fn of(&self, user: &UserName) -> impl Iterator<Item = (Digest, &Upload)> + use<'_> {
-        let uploads = self.users.get(user).into_iter().flat_map(|own| &own.by_id);
+        let uploads = self
+            .sent
+            .users
+            .get(user)
+            .into_iter()
+            .flat_map(|own| &own.by_id);
         uploads.map(|(id, upload)| (*id, upload))
     }
 
     /// The uploads of all users.
     pub fn all(&self) -> impl Iterator<Item = (&UserName, Digest, &Upload)> {
-        self.users()
-            .flat_map(|user| self.of(user).map(move |(id, upload)| (user, id, upload)))
+        let users = self.sent.users.iter().chain(&self.kept.users);
+        users.flat_map(|(user, own)| {
+            own.by_id
+                .iter()
+                .map(move |(id, upload)| (user, *id, upload))
+        })
     }
 
     /// The complete uploads with a blob that `filter` accepts.
@@ -83,31 +97,81 @@ impl Uploads {
 
     /// True if an upload of the user has this blob.
     pub fn has_blob(&self, user: &UserName, blob: Blob) -> bool {
-        self.users
-            .get(user)
-            .is_some_and(|own| own.blobs.contains_key(&blob))
+        self.sent.has_blob(user, blob) || self.kept.has_blob(user, blob)
+    }
+
+    /// True if only kept jobs have this blob.
+    pub fn is_only_kept(&self, user: &UserName, blob: Blob) -> bool {
+        self.kept.has_blob(user, blob) && !self.sent.has_blob(user, blob)
     }
 
     /// What counts against the quota of a user.
     pub fn usage(&self, user: &UserName) -> Bytes {
-        Bytes(self.users.get(user).map_or(0, |own| own.usage))
+        Bytes(self.sent.users.get(user).map_or(0, |own| own.usage))
     }
 
     /// True if nothing has changed since `earlier` was cloned.
     pub fn is_same(&self, earlier: &Uploads) -> bool {
-        self.users.ptr_eq(&earlier.users)
+        self.sent.users.ptr_eq(&earlier.sent.users) && self.kept.users.ptr_eq(&earlier.kept.users)
     }
 
     /// True if a user has more uploads or parts than the memory of heads allows.
     pub(crate) fn has_too_many(&self, user: &UserName) -> bool {
         use crate::limits::{PARTS_MAX, UPLOADS_PER_USER_MAX, per_user_limit};
-        self.users.get(user).is_some_and(|own| {
+        self.sent.users.get(user).is_some_and(|own| {
             own.by_id.size() > UPLOADS_PER_USER_MAX
-                || own.weight > per_user_limit(PARTS_MAX, self.weight - own.weight)
+                || own.weight > per_user_limit(PARTS_MAX, self.sent.weight - own.weight)
         })
     }
 
+    /// What kept jobs count against [`crate::limits::PARTS_MAX`].
+    pub(crate) fn kept_weight(&self) -> usize {
+        self.kept.weight
+    }
+
     pub(crate) fn put(&mut self, user: &UserName, id: Digest, upload: Upload) {
+        let group = if upload.content == Content::Results {
+            &mut self.kept
+        } else {
+            &mut self.sent
+        };
+        group.put(user, id, upload);
+    }
+
+    /// Returns an upload, whose parts and content must stay as they are.
+    pub(crate) fn get_mut(&mut self, user: &UserName, id: Digest) -> Option<&mut Upload> {
+        self.group_with(user, id)
+            .users
+            .get_mut(user)?
+            .by_id
+            .get_mut(&id)
+    }
+
+    pub(crate) fn remove(&mut self, user: &UserName, id: Digest) {
+        self.group_with(user, id).remove(user, id);
+    }
+
+    fn group_with(&mut self, user: &UserName, id: Digest) -> &mut Group {
+        if self.kept.get(user, id).is_some() {
+            &mut self.kept
+        } else {
+            &mut self.sent
+        }
+    }
+}
+
+impl Group {
+    fn get(&self, user: &UserName, id: Digest) -> Option<&Upload> {
+        self.users.get(user)?.by_id.get(&id)
+    }
+
+    fn has_blob(&self, user: &UserName, blob: Blob) -> bool {
+        self.users
+            .get(user)
+            .is_some_and(|own| own.blobs.contains_key(&blob))
+    }
+
+    fn put(&mut self, user: &UserName, id: Digest, upload: Upload) {
         self.remove(user, id);
         let own = entry(&mut self.users, user);
         for blob in upload.blobs() {
@@ -122,12 +186,7 @@ impl Uploads {
         own.by_id.insert_mut(id, upload);
     }
 
-    /// Returns an upload, whose parts and content must stay as they are.
-    pub(crate) fn get_mut(&mut self, user: &UserName, id: Digest) -> Option<&mut Upload> {
-        self.users.get_mut(user)?.by_id.get_mut(&id)
-    }
-
-    pub(crate) fn remove(&mut self, user: &UserName, id: Digest) {
+    fn remove(&mut self, user: &UserName, id: Digest) {
         let Some(upload) = self.get(user, id).cloned() else {
             return;
         };
@@ -164,10 +223,13 @@ impl State {
         &self.uploads
     }
 
-    /// Names an unfinished job or a template that needs an upload.
+    /// Names an unfinished job, a kept job or a template that needs an upload.
     pub fn upload_needed_by(&self, user: &UserName, id: Digest) -> Option<String> {
         if let Some(jobs) = self.upload_jobs.get(&(user.clone(), id)) {
             return jobs.first().map(|job| format!("job {job}"));
+        }
+        if let Some(jobs) = self.kept.by_upload.get(&(user.clone(), id)) {
+            return jobs.first().map(|job| format!("kept job {job}"));
         }
         let template = self
             .templates_of(user)
@@ -180,7 +242,7 @@ impl State {
         &self,
         now: Timestamp,
     ) -> impl Iterator<Item = (UserName, Digest)> {
-        self.uploads.users().flat_map(move |user| {
+        self.uploads.sent.users.keys().flat_map(move |user| {
             self.uploads
                 .of(user)
                 .filter(move |(_, upload)| upload.expires_at(&self.policy.software) <= now)

@@ -2,7 +2,7 @@
 //! committed.
 
 use super::{Role, Scope, UserName};
-use crate::command::Command;
+use crate::command::{Command, ResultsChange};
 
 /// The permission that a command requires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,6 +40,15 @@ impl Command {
                 managed(Scope::Jobs, &change.user)
             }
             Command::ChangeSchedule(change) => own(Scope::Jobs, &change.user),
+            Command::ChangeResults(results) => match results.change {
+                ResultsChange::Keep(_) | ResultsChange::Share { .. } => {
+                    own(Scope::Jobs, &results.user)
+                }
+                ResultsChange::Release | ResultsChange::Unshare(_) => {
+                    managed(Scope::Jobs, &results.user)
+                }
+            },
+            Command::SetDefaultProject(user, _) => managed(Scope::Account, user),
             Command::PutTemplate(template) => own(Scope::Jobs, &template.user),
             Command::RemoveTemplate(remove) => own(Scope::Jobs, &remove.user),
             Command::MarkJobLost(mark) => as_role(Role::Operator, Subject::Caller(&mark.by)),
@@ -99,6 +108,7 @@ impl Command {
             | Command::ExpireBy(_)
             | Command::SetAlarm(_)
             | Command::RecordBackup(_)
+            | Command::RecordCopy(..)
             | Command::Recover(_)
             | Command::PurgeHistory(_)
             | Command::ClearPreviousLeases(_)

@@ -44,7 +44,8 @@ pub(crate) fn commands(samples: &mut Samples) {
         PutTemplate, RemoveTemplate,
         ChangeCa, ReportCertificate,
         AuthorizeBackup, RecordBackup, Recover, ImportJobs, ChangeUpload, SetSoftwarePolicy,
-        ChangeSchedule, AdvanceSchedule, SetWebPolicy, SetApp, RebindUser, ExpireBy);
+        ChangeSchedule, AdvanceSchedule, SetWebPolicy, SetApp, RebindUser, ExpireBy, ChangeResults,
+        RecordCopy, SetDefaultProject);
     samples.put_all(all, &values(), &form());
 }
 
@@ -56,6 +57,7 @@ pub(crate) fn values() -> Vec<Command> {
         crate::upload_fixtures::commands(),
         crate::schedule_fixtures::commands(),
         crate::web_fixtures::commands(),
+        crate::result_fixtures::commands(),
         accounts(),
         projects_and_identities(),
         requests(),

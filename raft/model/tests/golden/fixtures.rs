@@ -102,6 +102,7 @@ pub(crate) fn node_info() -> NodeInfo {
         peer_addr: "head1:8443".into(),
         api_addr: "head1:8444".into(),
         ssh_addr: "head1:2222".into(),
+        retention_days: None,
         shared_dir: "/srv/godocker".into(),
         address: "head1".into(),
         cluster_versions: model::format::ClusterVersions {

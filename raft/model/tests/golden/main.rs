@@ -12,6 +12,7 @@ mod origins;
 mod permissions;
 mod policy_fixtures;
 mod records;
+mod result_fixtures;
 mod schedule_fixtures;
 mod scheduling_fixtures;
 mod sign_on;

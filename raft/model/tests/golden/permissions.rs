@@ -19,6 +19,9 @@ const TABLE: &str = "
     ControlJobs jobs user
     PutTemplate jobs user
     ChangeUpload jobs user
+    ChangeResults jobs user
+    SetDefaultProject account user
+    RecordCopy - -
     ChangeSchedule jobs user
     AdvanceSchedule - -
     RemoveTemplate jobs user

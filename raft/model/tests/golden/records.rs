@@ -176,6 +176,8 @@ fn record(samples: &mut Samples, table: Table) {
         Table::Schedule => samples.put(name, &crate::schedule_fixtures::schedule(), &form()),
         Table::UsageProfile => crate::sizing_fixtures::records(samples, name),
         Table::Upload => crate::upload_fixtures::records(samples, name),
+        Table::Kept => crate::result_fixtures::kept(samples, name),
+        Table::Share => crate::result_fixtures::share(samples, name),
         Table::Relatives => crate::upload_fixtures::lineage(samples, name),
         Table::Task => tasks(samples, name),
         Table::UnsuccessfulJobs | Table::UnneededJobs => samples.put(name, &0x8001_u64, &form()),
@@ -219,6 +221,7 @@ fn meta() -> Meta {
             former_heads: vec!["h1:8443".into()],
             skipped_jobs: 100..200,
         }]),
+        last_job_of_version_2: 0,
         imports: model::history::import::Imports {
             ranges: std::sync::Arc::new(vec![model::history::import::ImportRange {
                 source: 1..5,
@@ -286,6 +289,7 @@ fn user(samples: &mut Samples, name: &str) {
         }),
         quota: Some(quota()),
         used_codes: Vec::new(),
+        default_project: None,
     };
     samples.put(name, &user, &form());
 }
@@ -347,7 +351,8 @@ pub(crate) fn keys(samples: &mut Samples) {
     let all = variants!(RecordKey: Meta, Policy, User, Token, JoinToken, Volume, Node, Spec, Job,
         IdempotencyKey, NodeCondition, Project, Queue, UsageHistory, IdentityProvider, SshKey,
         Secret, Task, UnsuccessfulJobs, FinishedParent, DiskUsage, Outbox, Reservation, Association,
-        Alarm, Template, Authority, UnneededJobs, Upload, Schedule, UsageProfile, Relatives);
+        Alarm, Template, Authority, UnneededJobs, Upload, Schedule, UsageProfile, Relatives, Kept,
+        Share);
     let keys = [
         RecordKey::Meta,
         RecordKey::Policy,
@@ -383,6 +388,8 @@ pub(crate) fn keys(samples: &mut Samples) {
         RecordKey::Schedule("alice".into(), "nightly".into()),
         RecordKey::UsageProfile("alice".into(), "bwa align".into()),
         RecordKey::Relatives(model::JobId(7)),
+        RecordKey::Kept(model::JobId(7)),
+        RecordKey::Share("alice".into(), model::JobId(7)),
     ];
     let form = Codec {
         encode: |key: &RecordKey| [key.table().name().as_bytes(), b"=", &key.bytes()].concat(),

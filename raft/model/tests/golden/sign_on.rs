@@ -39,6 +39,7 @@ fn sign_on_encoding_matches_the_golden_file() {
     };
     samples.put("token.is_device_code", &token, &form());
     let user = User {
+        default_project: Some("lab".into()),
         used_codes: vec![UsedCode {
             id: TokenId("tk".into()),
             at: Timestamp(1_700_000_000_000),

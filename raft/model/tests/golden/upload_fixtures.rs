@@ -128,6 +128,8 @@ pub(crate) fn lineage(samples: &mut Samples, name: &str) {
             .map(|text| text.parse().unwrap())
             .into(),
         allows_missing: true,
+        keep: vec!["out".into()],
+        image_id: Some("sha256:ab".into()),
     };
     let attachments = Attachments {
         lineage: Some(lineage.into()),

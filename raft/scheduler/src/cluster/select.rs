@@ -25,6 +25,7 @@ struct Score {
     /// Jobs with access to a reservation leave the other nodes to everyone else.
     is_reserved: Reverse<bool>,
     gpus_left: u32,
+    has_sample: Reverse<bool>,
     /// Millionths of the CPUs in use, for [`Strategy::Spread`].
     allocated_share: u64,
     has_image: Reverse<bool>,
@@ -61,6 +62,12 @@ impl Cluster {
             false => IMAGE_SEARCH_NODES_MAX / matches.len().max(1),
         };
         let count = width + request.previous_nodes().count();
+        let home = self
+            .sample_nodes
+            .get(&request.job.id)
+            .filter(|_| width == 1)
+            .and_then(|nodes| nodes.get(&request.index))
+            .copied();
         let mut candidates = Vec::new();
         for Match { group, needed } in matches {
             let group = self.groups.get_mut(group)?;
@@ -70,8 +77,22 @@ impl Cluster {
             }
             let before = candidates.len();
             let nodes = group.candidates(request, *needed, strategy, now, (count, for_images));
-            candidates.extend(nodes.map(|(node, slot)| {
-                let score = group.score(request, node, needed, strategy, now);
+            let at_home = home.and_then(|id| group.nodes.get(&id)).and_then(|node| {
+                let deadline = node.check(request, needed, now).ok()?;
+                Some((
+                    node,
+                    Slot {
+                        node: node.id,
+                        resources: *needed,
+                        deadline,
+                    },
+                ))
+            });
+            candidates.extend(nodes.chain(at_home).map(|(node, slot)| {
+                let score = Score {
+                    has_sample: Reverse(home == Some(node.id)),
+                    ..group.score(request, node, needed, strategy, now)
+                };
                 (score, slot)
             }));
             if candidates.len() == before {
@@ -155,6 +176,7 @@ impl NodeGroup {
             was_tried: request.previous_nodes().any(|tried| tried == node.id),
             preferred_labels: Reverse(preferred.count()),
             is_reserved: Reverse(self.is_reserved(now)),
+            has_sample: Reverse(false),
             // Spreading over GPUs must not pack by them.
             gpus_left: match strategy == Strategy::Spread && needed.gpus > 0 {
                 true => 0,

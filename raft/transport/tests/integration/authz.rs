@@ -112,6 +112,7 @@ impl Message {
             Message::Stream(StreamRequest::Samples(SamplesRequest::Latest(Vec::new()))),
             Message::Stream(StreamRequest::Diagnostics),
             Message::Stream(StreamRequest::Images),
+            Message::Stream(StreamRequest::ImageIds(Vec::new())),
             Message::Stream(StreamRequest::RequestId("7f3a".into())),
         ]
     }
@@ -167,7 +168,7 @@ impl Message {
             Message::Stream(StreamRequest::Usage { .. }) => "usage",
             Message::Stream(StreamRequest::Samples(_)) => "samples",
             Message::Stream(StreamRequest::Diagnostics) => "diagnostics",
-            Message::Stream(StreamRequest::Images) => "node images",
+            Message::Stream(StreamRequest::Images | StreamRequest::ImageIds(_)) => "node images",
             Message::Stream(StreamRequest::RequestId(_)) => "request id",
             Message::ToHead(ToHead::Heartbeat(_)) => "heartbeat",
             Message::ToHead(ToHead::Attempts { .. }) => "attempts",
@@ -244,6 +245,7 @@ fn node_info() -> NodeInfo {
         peer_addr: String::new(),
         api_addr: String::new(),
         ssh_addr: String::new(),
+        retention_days: None,
         shared_dir: String::new(),
         cluster_versions: Default::default(),
         address: String::new(),

@@ -103,11 +103,12 @@ fn stream_requests(samples: &mut Samples) {
         StreamRequest::Diagnostics,
         StreamRequest::RequestId("7f3a".into()),
         StreamRequest::Images,
+        StreamRequest::ImageIds(vec!["quay.io/a/b:1".into()]),
     ];
     samples.put_all(
         variants!(
             StreamRequest: Session, Secrets, Files, Log, Usage, Samples, JobSession, Diagnostics,
-            RequestId, Images
+            RequestId, Images, ImageIds
         ),
         &stream_requests,
         &framed(),

@@ -1,12 +1,14 @@
 //! Commands about what users save: uploads, templates, schedules and apps.
 
 use model::command::{
-    AdvanceSchedule, ChangeSchedule, ChangeUpload, RemoveTemplate, RunAction, ScheduleChange,
-    SetApp, UploadChange,
+    AdvanceSchedule, ChangeResults, ChangeSchedule, ChangeUpload, CopyStep, RemoveTemplate,
+    ResultsChange, RunAction, ScheduleChange, SetApp, UploadChange,
 };
+use model::files::kept::{CopySummary, KeepRequest};
 use model::files::upload::Digest;
 use model::jobs::schedule::{NextRun, ScheduleSpec};
-use model::{Command, JobId, LogIndex, Millis, State};
+use model::users::UserName;
+use model::{Bytes, Command, JobId, LogIndex, Millis, State};
 
 use super::CommandGenerator;
 use crate::samples;
@@ -19,7 +21,8 @@ impl CommandGenerator {
             due_at: self.now.plus(Millis(60_000)),
             computed_at: self.now,
         };
-        match (self.rng.below(12), state.schedule(&user, &name)) {
+        match (self.rng.below(16), state.schedule(&user, &name)) {
+            (12.., _) => self.results_command(state, user),
             (0..4, _) => Command::ChangeUpload(Box::new(ChangeUpload {
                 user,
                 id: Digest([self.rng.choose([1, 1, 2]); 32]),
@@ -60,6 +63,57 @@ impl CommandGenerator {
                 Command::ChangeSchedule(Box::new(ChangeSchedule { user, name, change }))
             }
         }
+    }
+
+    fn results_command(&mut self, state: &State, user: UserName) -> Command {
+        let job = JobId(1 + self.rng.below(2));
+        let kept = state.kept_job(job);
+        let draft = kept.and_then(|kept| kept.draft).unwrap_or_default().id;
+        let change = |change| {
+            Command::ChangeResults(Box::new(ChangeResults {
+                user: user.clone(),
+                job,
+                change,
+            }))
+        };
+        let step = match self.rng.below(if kept.is_some() { 16 } else { 6 }) {
+            0 => {
+                return Command::SetDefaultProject(
+                    user,
+                    self.rng.choose(["default", "lab"]).into(),
+                );
+            }
+            1 => {
+                return change(ResultsChange::Share {
+                    guest: "root".into(),
+                    name: "qc".into(),
+                });
+            }
+            2 => return change(ResultsChange::Unshare("root".into())),
+            3..6 => {
+                return change(ResultsChange::Keep(KeepRequest {
+                    name: "qc".into(),
+                    paths: vec![self.rng.choose(["out", ".", "a/b", ".."]).into()],
+                    uploads: vec![Digest([1; 32])],
+                }));
+            }
+            6 => return change(ResultsChange::Release),
+            7 => CopyStep::Deleted(draft),
+            number if number == 8 || draft == LogIndex(0) => CopyStep::Begin {
+                is_in_bucket: self.rng.chance(30),
+            },
+            9 => CopyStep::Fail(draft, "full".into()),
+            10..13 => CopyStep::Batch(draft, vec![samples::part(1).blob]),
+            _ => CopyStep::Finish(
+                draft,
+                CopySummary {
+                    size: Bytes(self.rng.choose([100, 100, u64::MAX])),
+                    ..CopySummary::default()
+                },
+                Vec::new(),
+            ),
+        };
+        Command::RecordCopy(job, step.into())
     }
 
     fn upload_change(&mut self, state: &State) -> UploadChange {

@@ -18,6 +18,7 @@ const OWNER: &str = "ada";
 impl World {
     pub(super) fn move_blobs(&mut self) -> Result<()> {
         let head = self.rng.index(self.heads.len());
+        self.copy_kept_jobs()?;
         match self.rng.below(40) {
             0..6 => self.fetch_blobs(head),
             6..14 => return self.mark_losses(head),
@@ -38,15 +39,7 @@ impl World {
             None => samples::create_upload(number),
             Some(upload) if upload.is_complete => return,
             Some(upload) => {
-                let blobs = blobs_of(upload);
-                let mut voters = self.log.voters.clone();
-                voters.retain(|voter| {
-                    self.responds(head, *voter) && self.heads[*voter].full_until <= self.now
-                });
-                for voter in voters.iter().take(2) {
-                    self.heads[*voter].blobs.extend(blobs.clone());
-                }
-                if voters.len() < 2 {
+                if !self.write_blobs(head, &blobs_of(&user, upload)) {
                     return;
                 }
                 UploadChange::Complete
@@ -56,6 +49,18 @@ impl World {
             &Command::ChangeUpload(Box::new(ChangeUpload { user, id, change })),
             Waiter::None,
         );
+    }
+
+    /// Returns false unless a majority of the voters has taken them.
+    pub(super) fn write_blobs(&mut self, head: usize, blobs: &Blobs) -> bool {
+        let mut voters = self.log.voters.clone();
+        voters.retain(|voter| {
+            self.responds(head, *voter) && self.heads[*voter].full_until <= self.now
+        });
+        for voter in voters.iter().take(2) {
+            self.heads[*voter].blobs.extend(blobs.clone());
+        }
+        voters.len() >= 2
     }
 
     fn fetch_blobs(&mut self, head: usize) {
@@ -80,15 +85,16 @@ impl World {
         let blobs = state
             .uploads()
             .all()
-            .flat_map(|(_, _, upload)| blobs_of(upload));
+            .flat_map(|(user, _, upload)| blobs_of(user, upload));
         for change in self
             .census(head, blobs.collect(), 0..self.heads.len())
             .changes(&state)
         {
             if let UploadChange::SetLost { is_lost: true, .. } = change.change {
                 let upload = state.uploads().get(&change.user, change.id);
-                let exists =
-                    upload.is_some_and(|upload| blobs_of(upload).is_subset(&self.all_blobs()));
+                let exists = upload.is_some_and(|upload| {
+                    blobs_of(&change.user, upload).is_subset(&self.all_blobs())
+                });
                 ensure!(!exists, "blobs: an upload that exists is marked as lost");
                 self.cover("an upload was lost");
             }
@@ -128,16 +134,17 @@ impl World {
         Ok(true)
     }
 
-    /// The number of uploads that are neither on all voters nor rightly marked as lost.
+    /// The number of uploads that are neither on all voters nor rightly marked as lost, and of
+    /// the jobs that are yet to be kept.
     pub(super) fn unsettled_uploads(&self) -> usize {
         let uploads = self.log.state().uploads().all();
-        let unsettled = uploads.filter(|(_, _, upload)| {
-            let blobs = blobs_of(upload);
+        let unsettled = uploads.filter(|(user, _, upload)| {
+            let blobs = blobs_of(user, upload);
             let lacks = |voter: &usize| !blobs.is_subset(&self.heads[*voter].blobs);
             upload.is_complete && self.log.voters.iter().any(lacks)
                 || upload.lost_at.is_some() && blobs.is_subset(&self.all_blobs())
         });
-        unsettled.count()
+        unsettled.count() + self.log.state().unsettled_kept_jobs().count()
     }
 
     fn census(&self, caller: usize, blobs: Blobs, heads: impl Iterator<Item = usize>) -> Census {
@@ -171,6 +178,6 @@ impl World {
     }
 }
 
-fn blobs_of(upload: &Upload) -> Blobs {
-    upload.blobs().map(|blob| (OWNER.into(), blob)).collect()
+pub(super) fn blobs_of(user: &model::users::UserName, upload: &Upload) -> Blobs {
+    upload.blobs().map(|blob| (user.clone(), blob)).collect()
 }

@@ -235,7 +235,11 @@ impl World {
                 ..ArraySpec::default()
             };
             let mut uploads = self.log.state().uploads().all();
-            let upload = uploads.find(|(owner, _, upload)| owner.0 == user && upload.is_complete);
+            let upload = uploads.find(|(owner, _, upload)| {
+                owner.0 == user
+                    && upload.is_complete
+                    && upload.content == model::files::upload::Content::Files
+            });
             let attachments = upload.map(|(_, id, _)| Attachments {
                 files: vec![id],
                 ..Attachments::default()
@@ -294,6 +298,7 @@ impl World {
             .find_map(|request| request.job);
         let mut lineage = model::files::lineage::Lineage::default();
         match (recent, number % 8) {
+            (_, 5) if self.users.has_saved => lineage.keep.push("out".into()),
             (Some(job), 6) => lineage.repairs = Some(job),
             (Some(job), 7) => lineage.inputs.extend(format!("{job}:out").parse().ok()),
             _ => return,

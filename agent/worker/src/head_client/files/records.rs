@@ -10,7 +10,9 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use agent_core::error_chain::error_chain;
 use model::AttemptId;
-use model::files::record::{Details, Record, RecordKind, RecordQuery, Section, Tail, log_name};
+use model::files::record::{
+    Details, Extent, Record, RecordKind, RecordQuery, Section, Tail, log_name,
+};
 use model::users::FileRoot;
 use safepath::limits::PAGE_MAX;
 use safepath::{Kind, PathError, Root, as_user, escape};
@@ -33,8 +35,6 @@ const SECTION_BYTES_MAX: usize = FILE_FRAME_MAX - (32 << 10);
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 /// Entries of the top directory that one scan keeps. Deeper levels keep fewer, since all are open.
 const LISTED_MAX: usize = 100_000;
-/// Bytes that are searched for line ends at once.
-const TAIL_BLOCK_BYTES: usize = 16 << 10;
 const ALL_PERMISSIONS: u32 = 0o777;
 
 /// Collects records into frames. Its methods fail only if the head has stopped reading.
@@ -46,6 +46,8 @@ struct Writer {
     resume: Option<(PathBuf, u64)>,
     /// Set if details are wanted: the inputs of the current attempt.
     given: Option<Given>,
+    only_written: bool,
+    extent: Extent,
 }
 
 /// The head has stopped reading.
@@ -70,6 +72,8 @@ pub(super) async fn send(
             flushed_at: Instant::now(),
             resume,
             given: query.with_details.then(Given::default),
+            only_written: query.only_written,
+            extent: query.extent,
         };
         for attempt in [request.attempt].iter().chain(&query.further) {
             match writer.attempt(&runner, &request, &query, *attempt) {
@@ -117,6 +121,9 @@ impl Writer {
                 if is_written_by_job(&path) {
                     return Ok(self.push(&path, RecordKind::Absent));
                 }
+                if query.only_written && path == Path::new("work") {
+                    return Ok(self.push(&path, RecordKind::Directory));
+                }
                 runner.provide_dir(attempt);
             }
         }
@@ -132,6 +139,9 @@ impl Writer {
         let root = open_root(runner.options(), &request.root, &dir, ids)?;
         if query.with_details && request.root == FileRoot::Attempt {
             self.given = Some(runner.options().storage.given(attempt, root.ids())?);
+        } else if query.only_written {
+            let reason = "only its node knows which files the job has written, and that is down";
+            return Ok(self.push(Path::new(""), RecordKind::Unreadable(reason.into())));
         }
         let work = match request.root {
             FileRoot::Volume { .. } => Vec::new(),
@@ -140,6 +150,7 @@ impl Writer {
             }
         };
         Ok(as_user(root.ids(), || match root.open_file(&path) {
+            Ok(opened) if self.omits(&path, &opened.file) => self.push(&path, RecordKind::Absent),
             Ok(opened) => self.file(&path, &opened.file, ALL_PERMISSIONS),
             Err(PathError::Directory(_)) => self.directory(&root, &path, &work, ALL_PERMISSIONS),
             Err(PathError::Missing(_)) => self.push(&path, RecordKind::Absent),
@@ -215,6 +226,9 @@ impl Writer {
                     continue;
                 }
                 match (entry.kind, &entry.target) {
+                    (Kind::Directory, _) if self.extent == Extent::Children => {
+                        self.push(&path, RecordKind::Directory)?
+                    }
                     (Kind::Directory, _) => self.directory(root, &path, work, allowed)?,
                     (_, Some(target)) => {
                         let target = relative_target(&path, Path::new(target), work)
@@ -225,6 +239,7 @@ impl Writer {
                         )?
                     }
                     (_, None) => match root.open_file(&path) {
+                        Ok(opened) if self.omits(&path, &opened.file) => self.keep_alive()?,
                         Ok(opened) => self.file(&path, &opened.file, allowed)?,
                         Err(error) => self.unreadable(&path, &error)?,
                     },
@@ -237,6 +252,32 @@ impl Writer {
             self.flush()?;
             after = page.entries.pop().map(|last| last.name).or(after);
         }
+    }
+
+    /// True if only what the job has written is wanted, and this is something else.
+    fn omits(&self, path: &Path, file: &File) -> bool {
+        if !self.only_written {
+            return false;
+        }
+        let path = PathBuf::from_iter(path.components());
+        if !path.starts_with("work") {
+            return [LogStream::Stdout, LogStream::Stderr]
+                .iter()
+                .all(|log| path != Path::new(log_name(*log)));
+        }
+        path == Path::new("work/cmd.sh")
+            || self
+                .given
+                .as_ref()
+                .zip(file.metadata().ok())
+                .is_none_or(|(given, metadata)| given.contains(&path, &metadata))
+    }
+
+    fn keep_alive(&mut self) -> Result<(), Closed> {
+        if self.flushed_at.elapsed() > FLUSH_INTERVAL {
+            self.flush()?;
+        }
+        Ok(())
     }
 
     fn file(&mut self, path: &Path, file: &File, allowed: u32) -> Result<(), Closed> {
@@ -252,6 +293,9 @@ impl Writer {
             }
         }
         match whole(file) {
+            Ok(section) if self.extent != Extent::Content => {
+                self.push(path, RecordKind::File(section))
+            }
             Ok(section) => {
                 let offset = self.resumed_offset(path).unwrap_or(0).min(section.size);
                 self.sections(path, file, Section { offset, ..section })
@@ -312,8 +356,8 @@ impl Writer {
         };
         let mut encoded = Vec::new();
         record.encode(&mut encoded);
-        let is_full = self.frame.len() + encoded.len() + record.length() > FILE_FRAME_MAX;
-        if is_full || self.flushed_at.elapsed() > FLUSH_INTERVAL {
+        self.keep_alive()?;
+        if self.frame.len() + encoded.len() + record.length() > FILE_FRAME_MAX {
             self.flush()?;
         }
         let start = self.frame.len();
@@ -363,34 +407,13 @@ fn whole(file: &File) -> io::Result<Section> {
     })
 }
 
-/// The offset of the last lines of a file. A line end at the very end begins no line.
+/// The offset of the last lines of a file.
 fn start_of_tail(file: &File, size: u64, tail: Tail) -> io::Result<u64> {
-    if tail.lines == 0 {
-        return Ok(size);
+    let mut search = tail.search(size);
+    while let Some(range) = search.next_block() {
+        let mut block = Vec::from_iter(range.clone().map(|_| 0));
+        file.read_exact_at(&mut block, range.start)?;
+        search.read(&block);
     }
-    let first = size.saturating_sub(tail.bytes);
-    let mut end = size.saturating_sub(1);
-    let mut lines = tail.lines;
-    while end > first {
-        let mut block = vec![
-            0;
-            usize::try_from(end - first)
-                .unwrap_or(usize::MAX)
-                .min(TAIL_BLOCK_BYTES)
-        ];
-        end -= block.len() as u64;
-        file.read_exact_at(&mut block, end)?;
-        for (index, _) in block
-            .iter()
-            .enumerate()
-            .rev()
-            .filter(|(_, byte)| **byte == b'\n')
-        {
-            lines -= 1;
-            if lines == 0 {
-                return Ok(end + index as u64 + 1);
-            }
-        }
-    }
-    Ok(first)
+    Ok(search.start())
 }

@@ -11,6 +11,9 @@ use crate::session::Session;
 use crate::ui::{self, field};
 
 pub(super) async fn buttons(session: &Session, job: &Job) -> Markup {
+    if job.is_for_guest() {
+        return html! {};
+    }
     let has = |wanted: JobState| count_tasks(job, |state| state == wanted) > 0;
     let can_change = !job.state.is_finished() && may_change(session, job).await;
     let is_whole = job.task.is_none();
@@ -38,6 +41,7 @@ pub(super) async fn buttons(session: &Session, job: &Job) -> Markup {
             (cancel(job))
         }
         @if job.state.is_finished() || count_tasks(job, has_failed) > 0 { (rerun(session, job)) }
+        @if is_whole && job.owner == session.name() { (super::results::access::dialogs(job)) }
         a #copy-job .button href={ "/submit?from=" (job.reference()) } { "Copy to new job" }
     }
 }

@@ -1,6 +1,5 @@
 //! The tab with the files of a job.
 
-mod preview;
 mod transfer;
 
 use api_types::files::{ArchiveQuery, File, FileKind, FileListQuery, FilePage};
@@ -18,6 +17,7 @@ use crate::api::{path, with_query};
 use crate::error::Result;
 use crate::form::{Query, Redirect};
 use crate::page::Page;
+use crate::pages::preview::{self, View};
 use crate::session::Session;
 use crate::ui;
 
@@ -152,6 +152,10 @@ async fn listing(
     let page = call.json::<FilePage>().await;
     let is_owner = session.name() == job.owner;
     let base = path(&["jobs", &id, "files"]);
+    let gallery = with_query(
+        &format!("/jobs/{}/gallery", job.id),
+        &[("path", &directory.path)],
+    );
     let attempt_url = |number| with_query(&base, &[("attempt", number)]);
     let header = html! {
         div .row.spread {
@@ -159,6 +163,7 @@ async fn listing(
             div .row {
                 (attempt_choice::attempts(job, directory.attempt.unwrap_or(1), attempt_url))
                 @if page.is_ok() && is_owner { (upload_dialog(&id, directory)) }
+                @if job.task.is_some() { a .button href=(gallery) { "All samples" } }
                 @if page.is_ok() { (archive_links(&id, directory)) }
             }
         }
@@ -292,10 +297,16 @@ async fn view(
 ) -> Result<Page> {
     let job = super::load(&session, &id).await?;
     let id = job.reference().to_string();
-    let preview = preview::render(&session, &id, &file).await;
+    let view = View::of_job(&session, job.reference(), file.attempt).await?;
+    let preview = preview::render(&session, &view, &file.path).await;
+    let gallery = with_query(
+        &format!("/jobs/{}/gallery", job.id),
+        &[("path", &file.path)],
+    );
     let body = html! {
         div .row.spread {
             (breadcrumbs(&id, &file))
+            @if job.task.is_some() { a href=(gallery) { "Show for all samples" } }
             @if preview.is_ok() { a .button href=(file.url(&id, Some("download"))) { "Download" } }
         }
         (preview.unwrap_or_else(|error| error.render()))

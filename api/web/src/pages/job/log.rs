@@ -18,7 +18,6 @@ use notation::format;
 use serde::{Deserialize, Serialize};
 
 pub(super) use self::render::plain;
-pub(super) use self::window::interrupted;
 use self::window::{CONTEXT_BYTES, Log, WINDOW_BYTES, Window, signed};
 use super::{Tab, attempt_choice, changes};
 use crate::api::{path, with_query};

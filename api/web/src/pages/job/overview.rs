@@ -31,10 +31,15 @@ const FACT_CHARS_MAX: usize = 300;
 
 pub(super) async fn show(session: Session, Path(id): Path<String>) -> Result<Page> {
     let job = load(&session, &id).await?;
+    let (output, results) = tokio::join!(
+        Box::pin(output::cards(&session, &job)),
+        Box::pin(super::results::card(&session, &job))
+    );
+    let has_failed = job.state != JobState::Succeeded;
     let content = html! {
         (explanation::notices(&job))
         (explanation::why(&session, &job).await)
-        (Box::pin(output::cards(&session, &job)).await)
+        @if has_failed { (output) (results) } @else { (results) (output) }
         (Box::pin(explanation::diagnosis(&session, &job)).await)
         @if job.array.is_some() { (ui::card("Tasks", tasks::states(&job))) }
         (result(&job))
@@ -103,6 +108,7 @@ fn details(job: &Job) -> Markup {
     let hosts = job.array.as_ref().map(|array| array.hosts.join(", "));
     let max_running = job.array.as_ref().and_then(|array| array.max_running);
     let nice = spec.and_then(|spec| spec.nice).filter(|nice| *nice > 0);
+    let lineage = job.lineage.clone().unwrap_or_default();
     let project = path(&["projects", &job.project]);
     let tags = html! { @for tag in &job.tags { (filter("tag", tag)) " " } };
     ui::facts([
@@ -133,6 +139,11 @@ fn details(job: &Job) -> Markup {
         ("Tasks at once", text(&format::or_empty(max_running))),
         ("Nice", text(&format::or_empty(nice))),
         ("Tags", tags),
+        (
+            "Kept",
+            html! { @if let Some(kept) = &lineage.kept { (notation::kept::describe(kept)) } },
+        ),
+        ("Shared with", text(&lineage.guests.join(", "))),
     ])
 }
 

@@ -26,6 +26,7 @@ pub(super) struct Choices {
     /// The patterns that the policy allows; empty if it has no rules.
     pub(super) allowed_images: Vec<String>,
     pub(super) projects: Vec<Project>,
+    pub(super) default_project: String,
     pub(super) queues: Vec<Queue>,
     pub(super) volumes: Vec<Volume>,
     /// Secrets that can be mounted.
@@ -88,6 +89,7 @@ impl Choices {
             images: images.into_iter().collect(),
             allowed_images,
             projects,
+            default_project: session.me.user.project().into(),
             queues,
             volumes,
             secrets: names(files).collect(),

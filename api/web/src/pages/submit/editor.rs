@@ -15,7 +15,7 @@ use crate::ui::field;
 
 /// Patterns of allowed images that the hint names.
 const PATTERNS_MAX: usize = 5;
-/// The project and the queue of a job that names none.
+/// The queue of a job that names none.
 const DEFAULT: &str = "default";
 
 const SCRIPT_EXAMPLE: &str =
@@ -161,9 +161,14 @@ impl Editor<'_> {
     /// A choice of a project or queue. The current value stays, even if it is not offered.
     fn select(&self, input: &Declaration, mut options: Vec<(String, String)>) -> Markup {
         let current = self.draft.get(input.field.name);
+        let implied = if input.field.name == "project" {
+            &self.choices.default_project
+        } else {
+            DEFAULT
+        };
         // Without a value, a `#GO` line can set another one.
-        let default = options.iter_mut().find(|(name, _)| name == DEFAULT);
-        if let Some((name, _)) = default.filter(|_| current != DEFAULT) {
+        let default = options.iter_mut().find(|(name, _)| name == implied);
+        if let Some((name, _)) = default.filter(|_| current != implied) {
             name.clear();
         }
         if options.iter().all(|(name, _)| name != current) {

@@ -84,7 +84,7 @@ fn start(checked: &Explanation) -> String {
 
 /// What is left of the quota of the user or of the project, whichever is less.
 async fn hours(session: &Session, job: &JobRequest) -> Option<String> {
-    let project = job.project.as_deref().unwrap_or("default");
+    let project = job.project.as_deref().unwrap_or(session.me.user.project());
     let mut quotas = Vec::new();
     for (kind, name) in [("users", session.name()), ("projects", project)] {
         let status = session.api.get(&[kind, name, "quota"]).json().await;

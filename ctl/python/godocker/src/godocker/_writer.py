@@ -47,6 +47,9 @@ class Writer:
         self.missing: list[Missing] = []
         self.unsuccessful: list[int] = []
         self._has_files = False
+        # The paths of this download, and the folder with the entries of tasks.
+        self._paths: set[Path] = set()
+        self._top = target
         self._source = _components(source)
         self._target = target
         self._labels_tasks = labels_tasks
@@ -92,6 +95,12 @@ class Writer:
             else:
                 self.missing.append(Missing(task.task, "", "it did not succeed, and has no result"))
         self._has_files = False
+
+    def leftovers(self) -> list[Path]:
+        """Returns the files that look like results of tasks, and are not of this download."""
+        entries = self._top.glob("[0-9]*") if self._label else ()
+        paths = (path for entry in entries for path in (entry, *entry.rglob("*")))
+        return sorted(path for path in paths if path not in self._paths and not path.is_dir())
 
     def _abandon(self) -> None:
         """Gives up a file whose last section has not arrived."""
@@ -191,6 +200,8 @@ class Writer:
     def _place_in_directory(self, record: Record) -> Path:
         top, below = self._place(record)
         self._create_directory(top if below else top.parent, below[:-1])
+        self._top = top
+        self._paths.add(top.joinpath(*below))
         return top.joinpath(*below)
 
     def _create_directory(self, path: Path, below: list[str]) -> None:

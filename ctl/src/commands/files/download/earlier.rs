@@ -290,11 +290,14 @@ fn supersedes(new: &TaskEntry, old: &TaskEntry) -> bool {
     let (job, other) = (&*new.job, &*old.job);
     let has_same_script = match (&job.script, &other.script) {
         (Some(script), Some(other)) => script == other,
-        _ => job.program_sha256 == other.program_sha256,
+        _ => !job.program_sha256.is_empty() && job.program_sha256 == other.program_sha256,
     };
     let is_same_study = job.rerun_of.unwrap_or(job.id) == other.rerun_of.unwrap_or(other.id)
         && job.id != other.id
-        || has_same_script && job.sheet.is_some() && job.sheet == other.sheet;
+        || has_same_script
+            && job.owner == other.owner
+            && job.sheet.is_some()
+            && job.sheet == other.sheet;
     let is_same_row = new.row_digest.is_some() && new.row_digest == old.row_digest
         || new.sample_is_unique && old.sample_is_unique && new.sample == old.sample;
     repairs(new, old)

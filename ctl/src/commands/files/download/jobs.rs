@@ -92,8 +92,13 @@ async fn describe(client: &Client, job: &Job, path: &str) -> Arc<JobEntry> {
         repairs: lineage.repairs,
         sheet: lineage.sheet,
         script: lineage.script.or(job_request::name_in_place(&program)),
-        program_sha256: sha256(program.as_bytes()),
-        image: request.image,
+        program_sha256: job
+            .full_request()
+            .map(|_| sha256(program.as_bytes()))
+            .unwrap_or_default(),
+        image: request
+            .image
+            .or_else(|| Some(job.image.clone()).filter(|image| !image.is_empty())),
         uploads: request.uploads,
         environment: request.environment,
         packages,

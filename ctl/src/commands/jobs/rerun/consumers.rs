@@ -101,6 +101,7 @@ pub(super) async fn plan(
                 .await?;
             rerun::check_environment(&newest, &upload).map_err(refused)?;
         }
+        Box::pin(super::exact::warn_of_moved_tag(client, &newest)).await;
         let link = SubmitQuery {
             rerun_of: Some(newest.id),
             repair: Some(!is_outdated),

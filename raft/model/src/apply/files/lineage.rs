@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use crate::apply::{ApplyContext, invalid, limit_exceeded};
 use crate::command::Rejection;
+use crate::files::kept::KeptJob;
 use crate::files::lineage::{CONSUMERS_MAX, RELATED_JOBS_MAX, REPAIRS_MAX, Relatives, ResultTasks};
 use crate::id::JobId;
 use crate::jobs::dependency::{After, Condition, Parent};
@@ -37,6 +38,7 @@ impl ApplyContext<'_> {
                 ));
             }
         }
+        self.check_new_kept(by, specs)?;
         if conditions == 0 {
             return Ok(());
         }
@@ -107,7 +109,8 @@ impl ApplyContext<'_> {
     }
 
     /// Records a new job among the relatives of earlier ones.
-    pub(in crate::apply) fn record_lineage(&mut self, id: JobId, spec: &JobSpec) {
+    pub(in crate::apply) fn record_lineage(&mut self, id: JobId, owner: &UserName, spec: &JobSpec) {
+        self.keep_new(id, owner, spec);
         let lineage = spec.attachments().lineage();
         if let Some(original) = lineage.repairs {
             self.change_relatives(original, |own| own.repairs.push(id));
@@ -137,14 +140,18 @@ impl ApplyContext<'_> {
     }
 
     fn change_relatives(&mut self, job: JobId, change: impl FnOnce(&mut Relatives)) {
+        let mut own = self.state.own_relatives(job).cloned().unwrap_or_default();
         let all = &mut self.state.relatives;
-        let mut own = all.get(&job).cloned().unwrap_or_default();
         change(&mut own);
         all.insert_mut(job, own);
         if all.size() > RELATED_JOBS_MAX
-            && let Some((&oldest, _)) = all.first()
+            && let Some((&oldest, relatives)) = all.first()
         {
+            let relatives = Some(relatives.clone());
             all.remove_mut(&oldest);
+            if let Some(kept) = self.state.kept_job(oldest).cloned() {
+                self.put_kept(oldest, KeptJob { relatives, ..kept });
+            }
             self.mark_dirty(RecordKey::Relatives(oldest));
         }
         self.mark_dirty(RecordKey::Relatives(job));

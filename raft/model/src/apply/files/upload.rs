@@ -394,15 +394,21 @@ impl ApplyContext<'_> {
         let mut changed = Vec::from([id]);
         while uploads.usage(user) > quota || uploads.has_too_many(user) {
             let Some(oldest) = unneeded.next() else {
+                // The audit log stores this text, so it stays that of 0.2.0 without kept jobs.
+                let kept = if self.state.kept.count_of(user) > 0 {
+                    ", and their kept jobs,"
+                } else {
+                    ""
+                };
                 let message = if uploads.usage(user) > quota {
                     uploads.remove(user, id);
                     let needed = uploads.usage(user);
                     format!(
                         "{size} do not fit into the upload quota of {quota}, of which \
-                         unfinished jobs and templates of {user} need {needed}"
+                         unfinished jobs and templates of {user}{kept} need {needed}"
                     )
                 } else {
-                    format!("unfinished jobs and templates of {user} need too many uploads")
+                    format!("unfinished jobs and templates of {user}{kept} need too many uploads")
                 };
                 return Err(Rejection::QuotaExceeded {
                     field: "uploads".into(),
@@ -419,7 +425,7 @@ impl ApplyContext<'_> {
         Ok(())
     }
 
-    fn remove_upload(&mut self, user: UserName, id: Digest) {
+    pub(super) fn remove_upload(&mut self, user: UserName, id: Digest) {
         self.state.uploads.remove(&user, id);
         self.mark_dirty(RecordKey::Upload(user, id));
     }
@@ -433,6 +439,7 @@ fn check_parts(content: &Content, parts: &[Part]) -> Result<(), Rejection> {
         ));
     }
     let max = match content {
+        Content::Results => return Err(invalid("kind", "only the leader stores results")),
         Content::Entries => limits::ENTRIES_PART_BYTES_MAX,
         Content::Files | Content::Environment(_) => limits::PART_BYTES_MAX,
     };

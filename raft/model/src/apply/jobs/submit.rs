@@ -173,7 +173,7 @@ impl ApplyContext<'_> {
             }
             self.mark_dirty(RecordKey::Spec(JobId(id)));
             self.mark_dirty(RecordKey::Job(JobId(id)));
-            self.record_lineage(JobId(id), &shared_spec);
+            self.record_lineage(JobId(id), &submit.by, &shared_spec);
             let job = new_job(JobId(id), &submit.by, &shared_spec, now);
             waiting.extend(job.wait.as_ref().map(|_| job.id));
             self.state.insert_job(job);

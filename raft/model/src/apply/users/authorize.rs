@@ -7,7 +7,7 @@ use alloc::format;
 use alloc::string::String;
 
 use crate::apply::{ApplyContext, forbidden};
-use crate::command::{Command, Precondition, Rejection};
+use crate::command::{Command, Precondition, Rejection, ResultsChange};
 use crate::id::{AttemptRef, JobId};
 use crate::jobs::Job;
 use crate::jobs::confinement::refusal;
@@ -105,6 +105,10 @@ impl ApplyContext<'_> {
     fn authorize_confined(&self, own: JobId, command: &Command) -> Result<(), Rejection> {
         let changed = match command {
             Command::SubmitJobs(_) | Command::CancelJobs(_) | Command::ChangeUpload(_) => {
+                return Ok(());
+            }
+            // Only the history knows whether a finished job is related, so the head checks that.
+            Command::ChangeResults(results) if matches!(results.change, ResultsChange::Keep(_)) => {
                 return Ok(());
             }
             Command::UpdateJobs(update) => &update.jobs,

@@ -28,9 +28,10 @@ pub(super) fn put(samples: &mut Samples) {
         Part::Busy,
         Part::Unavailable("down".into()),
         Part::Refused("failed".into()),
+        Part::Local(model::JobId(7).task().attempt(2)),
     ];
     samples.put_all(
-        variants!(Part: Top, Data, Complete, Busy, Unavailable, Refused),
+        variants!(Part: Top, Data, Complete, Busy, Unavailable, Refused, Local),
         &parts,
         &framed(),
     );

@@ -13,6 +13,8 @@ use super::harness::{Samples, variants};
 pub(super) fn record_query() -> RecordQuery {
     RecordQuery {
         with_details: false,
+        only_written: false,
+        extent: Default::default(),
         further: vec![fixtures::attempt_id()],
         logs: vec![LogStream::Stderr],
         tail: Some(Tail {
@@ -128,6 +130,8 @@ fn put_records(samples: &mut Samples) {
         "record_query.with_details",
         &RecordQuery {
             with_details: true,
+            only_written: true,
+            extent: model::files::record::Extent::Children,
             ..record_query()
         },
         &framed(),

@@ -14,8 +14,8 @@ use maud::html;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::render;
-use super::window::{CONTEXT_BYTES, Log, WINDOW_BYTES, Window, interrupted, signed};
-use crate::error::Result;
+use super::window::{CONTEXT_BYTES, Log, WINDOW_BYTES, Window, signed};
+use crate::error::{Result, interrupted};
 
 /// Time for which output is collected for one event.
 const COLLECT_INTERVAL: Duration = Duration::from_millis(200);

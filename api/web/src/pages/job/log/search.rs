@@ -7,8 +7,8 @@ use futures_util::StreamExt;
 use tokio::time::{Instant, timeout_at};
 
 use super::render;
-use super::window::{Log, Window, character_start, interrupted, signed};
-use crate::error::{Error, Result};
+use super::window::{Log, Window, character_start, signed};
+use crate::error::{Error, Result, interrupted};
 
 /// Length of the text to find, in bytes.
 const TEXT_BYTES_MAX: usize = 200;

@@ -8,11 +8,10 @@ use std::ops::Range;
 use api_types::header::LOG_OFFSET;
 use api_types::query::LogQuery;
 use axum::body::BodyDataStream;
-use axum::http::StatusCode;
 use futures_util::StreamExt;
 
 use crate::api::Api;
-use crate::error::{Error, Result};
+use crate::error::{Result, interrupted};
 
 /// Visible bytes in a part.
 const PART_BYTES_MAX: usize = 32 << 10;
@@ -89,13 +88,6 @@ impl Log {
 pub(super) fn signed(offset: u64) -> i64 {
     // A read at the largest offset would overflow.
     i64::try_from(offset).unwrap_or(i64::MAX).min(i64::MAX / 2)
-}
-
-/// The error for content that a node has not sent completely.
-pub(in crate::pages::job) fn interrupted(cause: impl std::fmt::Display) -> Error {
-    let code = api_types::problem::code::NODE_UNREACHABLE;
-    let detail = format!("the transfer from the node was interrupted: {cause}");
-    Error::new(StatusCode::BAD_GATEWAY, code, detail).hint("try again")
 }
 
 impl Window {

@@ -226,7 +226,7 @@ class AsyncJob:
         For an array, `target` is a folder with an entry for each task, such as `0_liver`; for the
         selection, see `tasks`. Each file appears when it is complete. Within a folder, a local
         file that is newer is replaced only with `force`. A task that `goctl rerun` has repaired
-        comes from that rerun.
+        comes from that rerun. Results of other jobs stay in the folder, and cause a warning.
 
         Raises:
             IncompleteError: after all else was saved, if something of a folder or array is missing
@@ -247,6 +247,9 @@ class AsyncJob:
         if writer.unsuccessful and not state:
             message = "tasks %s of job %s did not succeed, so their files may be wrong"
             logging.getLogger("godocker").warning(message, writer.unsuccessful, self)
+        if indices is None and not state and (others := writer.leftovers()):
+            message = "%d files, such as %s, are not from job %s: a sample may be there twice"
+            logging.getLogger("godocker").warning(message, len(others), others[0], self)
         if writer.missing:
             raise IncompleteError(writer.missing)
 

@@ -60,6 +60,13 @@ impl JobSpec {
         if let Some((message, hint)) = self.lineage_error() {
             return Some(field_error("results_of", message, hint));
         }
+        if let Some(message) = crate::files::kept::paths_error(&attachments.lineage().keep) {
+            return Some(field_error(
+                "keep",
+                message,
+                "name a file or folder, as for --download",
+            ));
+        }
         let mounts_environment = attachments.environment.is_some() && !attachments.is_build;
         if mounts_environment && let Some(target) = self.target_overlapping(ENVIRONMENT_PATH) {
             let message = format!("{target} overlaps with the environment at {ENVIRONMENT_PATH}");

@@ -1,5 +1,7 @@
-//! Shows the beginning of a file as text or as a table, or the file as an image.
+//! Shows the beginning of a file as text or as a table, or as an image, report or PDF.
 
+use api_types::files::share::{self, ViewQuery};
+use api_types::jobs::JobRef;
 use api_types::problem::code;
 use axum::body::to_bytes;
 use axum::http::header;
@@ -7,9 +9,8 @@ use bytes::Bytes;
 use maud::{Markup, html};
 use notation::format;
 
-use super::Location;
-use crate::error::Result;
-use crate::pages::job::log::interrupted;
+use crate::api::path;
+use crate::error::{Result, interrupted};
 use crate::session::Session;
 
 /// Bytes of a file that are read.
@@ -23,17 +24,63 @@ const COLUMNS_MAX: usize = 40;
 /// Size of an image that is shown, in bytes.
 const IMAGE_BYTES_MAX: u64 = 16 << 20;
 
-pub(super) async fn render(session: &Session, id: &str, file: &Location) -> Result<Markup> {
-    let (bytes, size) = read(session, id, file).await?;
+/// The files of a job or a volume, at addresses that need no cookie.
+#[derive(serde::Deserialize)]
+pub(super) struct View(share::View);
+
+impl View {
+    pub(super) async fn of_job(
+        session: &Session,
+        id: JobRef,
+        attempt: Option<u32>,
+    ) -> Result<View> {
+        session
+            .api
+            .get(&["jobs", &id.to_string(), "view"])
+            .query(&ViewQuery { attempt })
+            .json()
+            .await
+    }
+
+    pub(super) fn url(&self, file: &str) -> String {
+        format!("{}{}", api_types::PREFIX, path(&self.segments(file)))
+    }
+
+    fn segments<'a>(&'a self, file: &'a str) -> Vec<&'a str> {
+        ["views", &self.0.key]
+            .into_iter()
+            .chain(file.split('/'))
+            .collect()
+    }
+}
+
+/// True if pages show a file of this name and size as an image.
+pub(super) fn is_image(file: &str, size: u64) -> bool {
+    size <= IMAGE_BYTES_MAX
+        && matches!(
+            &*extension(file),
+            "png" | "jpg" | "jpeg" | "gif" | "webp" | "svg"
+        )
+}
+
+pub(super) async fn render(session: &Session, view: &View, file: &str) -> Result<Markup> {
+    let (bytes, size) = read(session, view, file).await?;
+    let (url, name) = (view.url(file), file.rsplit('/').next().unwrap_or_default());
     let unavailable = |reason: &str| {
         html! { p .empty { (reason) " (" (format::size(size)) "). Download it to open it." } }
     };
     if size == 0 {
         return Ok(html! { p .empty { "This file is empty." } });
     }
-    if is_raster_image(&bytes) {
-        // Browsers decode an attachment as an image, but would never take it for SVG.
-        let image = html! { img .preview src=(file.url(id, Some("download"))) alt=(file.name()); };
+    if matches!(&*extension(file), "html" | "htm" | "pdf") {
+        // The response puts a report into a sandbox, also in a tab of its own.
+        return Ok(html! {
+            p { a href=(url) target="_blank" rel="noopener" { "Open in a new tab" } }
+            iframe .preview src=(url) title=(name) {}
+        });
+    }
+    if is_raster_image(&bytes) || extension(file) == "svg" {
+        let image = html! { img .preview src=(url) alt=(name); };
         return Ok(match size <= IMAGE_BYTES_MAX {
             true => image,
             false => unavailable("This image is too large to be shown"),
@@ -44,8 +91,8 @@ pub(super) async fn render(session: &Session, id: &str, file: &Location) -> Resu
     }
     let text = String::from_utf8_lossy(&bytes);
     let is_cut = size > bytes.len() as u64;
-    let extension = file.name().rsplit('.').next().unwrap_or_default();
-    let (content, is_shortened) = match extension.to_ascii_lowercase().as_str() {
+
+    let (content, is_shortened) = match &*extension(file) {
         "csv" => table(&text, csv_separator(&text), is_cut),
         "tsv" => table(&text, '\t', is_cut),
         _ => lines(&text),
@@ -58,11 +105,18 @@ pub(super) async fn render(session: &Session, id: &str, file: &Location) -> Resu
     })
 }
 
+fn extension(file: &str) -> String {
+    file.rsplit('.')
+        .next()
+        .unwrap_or_default()
+        .to_ascii_lowercase()
+}
+
 /// The beginning of a file, and its size.
-async fn read(session: &Session, id: &str, file: &Location) -> Result<(Bytes, u64)> {
-    let call = session.api.get(&["jobs", id, "files", "content"]);
+async fn read(session: &Session, view: &View, file: &str) -> Result<(Bytes, u64)> {
+    let call = session.api.get(&view.segments(file));
     let range = format!("bytes=0-{}", PREVIEW_BYTES_MAX - 1);
-    let response = match call.query(file).header("range", range).send().await {
+    let response = match call.header("range", range).send().await {
         Err(error) if error.is(code::RANGE_NOT_SATISFIABLE) => return Ok((Bytes::new(), 0)),
         response => response?,
     };

@@ -1,0 +1,28 @@
+//! Says what is kept of a job, and when other files are deleted.
+
+use api_types::files::kept::{KeptJob, KeptState};
+use api_types::nodes::Node;
+
+use crate::format;
+
+/// `out, report: 12 files, 3.4M`, or what is in the way.
+pub fn describe(kept: &KeptJob) -> String {
+    let state = match (&kept.message, kept.state) {
+        (Some(message), state) => format!("{}: {message}", <&str>::from(state)),
+        (None, KeptState::Pending) => "not copied yet".into(),
+        (None, _) => format!(
+            "{} {}, {}",
+            kept.files,
+            if kept.files == 1 { "file" } else { "files" },
+            format::size(kept.size_bytes)
+        ),
+    };
+    format!("{}: {state}", kept.paths.join(", "))
+}
+
+/// When these nodes delete the directory of a job, as the end of a sentence.
+pub fn deletion(nodes: &[Node]) -> String {
+    let days = nodes.iter().filter_map(|node| node.retention_days).min();
+    let time = days.map_or("some weeks".into(), |days| format!("{days} days"));
+    format!("deleted {time} after its end, or earlier if the disk is full")
+}

@@ -1,0 +1,124 @@
+//! Shares the results of a job with named users. [`Caller::find_results`] admits these guests.
+
+use api_types::files::share::{GuestsRequest, Share, ShareList};
+use model::command::{ChangeResults, ResultsChange};
+use model::files::share::{self, GUESTS_MAX};
+use model::users::UserName;
+use model::{Command, JobId};
+
+use crate::front_end::extract::{JobIdPath, Json};
+use crate::service::caller::Caller;
+use crate::service::error::Error;
+
+/// List the jobs that the caller shares, and those that others share with the caller.
+#[utoipa::path(get, path = "/shares", tag = "files", responses((status = 200, body = ShareList)))]
+pub(crate) async fn list_shares(caller: Caller) -> Result<Json<ShareList>, Error> {
+    caller.require_reading()?;
+    let _permit = caller.permit(&caller.service.admission.overviews)?;
+    let state = caller.service.linearizable_snapshot().await?.data;
+    let shares = state.shares().filter(|(owner, _, share)| {
+        *owner == caller.name() || share.guests.contains(caller.name())
+    });
+    let mut items =
+        Vec::from_iter(shares.map(|(owner, job, share)| to_api(&caller, owner, job, share)));
+    items.sort_by_key(|share| std::cmp::Reverse(share.job));
+    Ok(Json(ShareList { items }))
+}
+
+/// Share a job and its repairs with users, or take that back.
+///
+/// Guests see its state, its logs and the files that it has written. They see neither its request,
+/// nor its script, nor its uploads, and they can change nothing.
+#[utoipa::path(
+    post, path = "/jobs/{id}/guests", tag = "files",
+    params(("id" = String, Path, description = "Job (`42`)")),
+    request_body = GuestsRequest,
+    responses((status = 200, body = Share)),
+)]
+pub(crate) async fn change_guests(
+    caller: Caller,
+    JobIdPath(id): JobIdPath,
+    Json(request): Json<GuestsRequest>,
+) -> Result<Json<Share>, Error> {
+    if request.add.len() + request.remove.len() > GUESTS_MAX {
+        return Err(Error::invalid(
+            "add",
+            format!("at most {GUESTS_MAX} users"),
+            "use a project that shares its jobs",
+        ));
+    }
+    let snapshot = caller.service.linearizable_snapshot().await?;
+    let mut state = snapshot.data.clone();
+    let job = state.original_of(id.job);
+    let mut share = state
+        .share_of(caller.name(), job)
+        .cloned()
+        .unwrap_or_default();
+    // Guests can also be removed from a job that the history no longer has.
+    if !request.add.is_empty() || share.guests.is_empty() {
+        let records = caller.own_results(&snapshot, id, "share").await?;
+        let spec = records
+            .get(&job)
+            .ok_or_else(|| caller.job_not_found(job))?
+            .spec();
+        if job.0 <= state.meta().last_job_of_version_2 && !spec.attachments().files.is_empty() {
+            return Err(Error::conflict(
+                format!(
+                    "job {job} is from an earlier release, which did not tell uploads from results"
+                ),
+                "run it again, and share the new job",
+            ));
+        }
+        share.name.clone_from(&spec.name);
+    }
+    if let Some(name) = request.add.iter().find(|name| state.user(name).is_none()) {
+        return Err(Error::unknown("user", name)
+            .with_hint("check the name; a user must have logged in once"));
+    }
+    // A mistyped name must not look like access that was taken back.
+    if let Some(name) = request
+        .remove
+        .iter()
+        .find(|name| !share.guests.contains(&UserName((*name).clone())))
+    {
+        return Err(Error::conflict(
+            format!("job {job} is not shared with `{name:.80}`"),
+            "`goctl share` lists its guests",
+        ));
+    }
+    let added = request.add.into_iter().map(|guest| ResultsChange::Share {
+        guest: UserName(guest),
+        name: share.name.clone(),
+    });
+    let removed = request
+        .remove
+        .into_iter()
+        .map(|guest| ResultsChange::Unshare(UserName(guest)));
+    for change in Vec::from_iter(added.chain(removed)) {
+        state = caller
+            .apply_and_read(Command::ChangeResults(Box::new(ChangeResults {
+                user: caller.name().clone(),
+                job,
+                change,
+            })))
+            .await?;
+    }
+    share.guests = state
+        .share_of(caller.name(), job)
+        .map(|now| now.guests.clone())
+        .unwrap_or_default();
+    Ok(Json(to_api(&caller, caller.name(), job, &share)))
+}
+
+fn to_api(caller: &Caller, owner: &UserName, job: JobId, share: &share::Share) -> Share {
+    let guests = share
+        .guests
+        .iter()
+        .filter(|guest| owner == caller.name() || *guest == caller.name());
+    Share {
+        job: job.0,
+        name: share.name.clone(),
+        owner: owner.0.clone(),
+        guests: guests.map(|guest| guest.0.clone()).collect(),
+    }
+}

@@ -1,0 +1,278 @@
+//! What a job has written: on its overview, and for an array one file across all its samples.
+
+pub(super) mod access;
+mod written;
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use api_types::files::ArchiveQuery;
+use api_types::files::record::FileRecord;
+use api_types::jobs::{Job, JobRef, JobState};
+use axum::Router;
+use axum::extract::Path;
+use axum::response::Response;
+use axum::routing::get;
+use maud::{Markup, Render, html};
+use notation::format;
+use serde::Deserialize;
+use tokio::time::timeout;
+
+use self::written::Task;
+use super::files::Location;
+use super::{NODE_TIMEOUT, Tab, frame, job_link, load};
+use crate::api::with_query;
+use crate::error::Result;
+use crate::form::Query;
+use crate::page::Page;
+use crate::pages::preview::{View, is_image};
+use crate::session::Session;
+use crate::ui;
+
+/// Files and figures on the overview.
+const FILES_MAX: usize = 15;
+const FIGURES_MAX: usize = 4;
+/// Tasks on one page of a gallery.
+const GALLERY_TASKS: usize = 60;
+const WORK: &str = "work";
+
+#[derive(Deserialize)]
+struct GalleryQuery {
+    path: String,
+    from: Option<u32>,
+}
+
+pub(super) fn routes() -> Router {
+    access::routes()
+        .route("/jobs/{id}/gallery", get(gallery))
+        .route("/jobs/{id}/results", get(archive))
+}
+
+/// The files that a finished job has written. For an array, those of one task stand for all.
+pub(super) async fn card(session: &Session, job: &Job) -> Markup {
+    if !job.state.is_finished() || job.started_at.is_none() {
+        return html! {};
+    }
+    let lineage = job.lineage.clone().unwrap_or_default();
+    let kept = lineage.kept.iter().flat_map(|kept| {
+        kept.paths
+            .iter()
+            .filter(|path| *path != "." && !kept.empty_paths.contains(path))
+    });
+    let mut tops = Vec::from_iter(kept.map(|path| format!("{WORK}/{path}")));
+    let mut sections = Vec::new();
+    match example(session, job, WORK).await {
+        Ok(None) => return html! {},
+        Ok(Some(task)) => {
+            sections.push(files(session, job, task).await);
+            tops.insert(0, WORK.into());
+        }
+        Err(reason) => {
+            for top in &tops {
+                match example(session, job, top).await {
+                    Ok(Some(task)) => sections.push(files(session, job, task).await),
+                    Ok(None) => {}
+                    Err(_) => break,
+                }
+            }
+            let what = if sections.is_empty() {
+                "Its files"
+            } else {
+                "Files that are not kept"
+            };
+            sections.push(html! { p .muted { (what) " are not available: " (reason) } });
+        }
+    }
+    let is_partial = job.array.is_some() && job.state != JobState::Succeeded;
+    let downloads = tops
+        .iter()
+        .filter(|_| job.array.is_some() || job.state == JobState::Succeeded);
+    let base = format!("/jobs/{}/results", job.reference());
+    html! {
+        section #results .card {
+            div .row.spread {
+                h2 { "Results" }
+                div .row { @for top in downloads {
+                    a .button href=(with_query(&base, &[("path", &**top), ("format", "zip")])) {
+                        "Download " (top.strip_prefix("work/").unwrap_or("all"))
+                    }
+                } }
+            }
+            @if let Some(repair) = lineage.repaired_by.last() {
+                p { "Job " (job_link(*repair)) " is a repair. Downloads have the newest success." }
+            }
+            @if is_partial {
+                p .alert.warn { "A download names the tasks without success in god.left-out." }
+            } @else if job.state != JobState::Succeeded {
+                p .alert.warn { "It did not succeed, so its files may be incomplete or wrong." }
+            }
+            @for section in sections { (section) }
+        }
+    }
+}
+
+/// The job, or the first successful task of an array that has files. Fails with a reason.
+async fn example(session: &Session, job: &Job, path: &str) -> Result<Option<Task>, String> {
+    let is_example =
+        |task: &Task| !task.files.is_empty() && (job.array.is_none() || task.state.is_none());
+    let read = written::read(session, job, path, 0, |tasks| {
+        tasks.last().is_some_and(is_example)
+    });
+    let read = timeout(NODE_TIMEOUT, Box::pin(read))
+        .await
+        .map_err(|_| "a node does not respond")?;
+    let (mut tasks, _) = read.map_err(|error| error.0.detail.clone())?;
+    match tasks.pop_if(|task| is_example(task)) {
+        None => tasks
+            .into_iter()
+            .find_map(|task| task.problem)
+            .map_or(Ok(None), Err),
+        found => Ok(found),
+    }
+}
+
+async fn files(session: &Session, job: &Job, mut task: Task) -> Markup {
+    // A report comes before the many files that it loads.
+    task.files
+        .sort_by_key(|file| (file.path.contains("/."), file.path.matches('/').count()));
+    let link = |file: &FileRecord| match job.array {
+        Some(_) => gallery_url(job.id, &file.path),
+        None => file_url(task.id, file),
+    };
+    let shown = &task.files[..task.files.len().min(FILES_MAX)];
+    let rows = html! {
+        @for file in shown { tr {
+            td .file-name { a href=(link(file)) { (name(&file.path)) } }
+            td .number { (format::size(file.size_bytes)) }
+        } }
+    };
+    let figures = Vec::from_iter(
+        shown
+            .iter()
+            .filter(|file| is_image(&file.path, file.size_bytes))
+            .take(FIGURES_MAX),
+    );
+    html! {
+        @if job.array.is_some() {
+            p .muted { "The files of " (label(&task)) ". Choose one to see it for all samples." }
+        }
+        @if !figures.is_empty() {
+            @if let Ok(view) = View::of_job(session, task.id, None).await {
+                div .gallery { @for file in figures {
+                    a href=(link(file)) { img src=(view.url(&file.path)) alt=(name(&file.path)); }
+                } }
+            }
+        }
+        (ui::table("Written files", &["Name", "#Size"], &rows, ""))
+        @if shown.len() < task.files.len() || !task.is_complete {
+            p { a href={ "/jobs/" (task.id) "/files" } { "Show all files" } }
+        }
+    }
+}
+
+async fn gallery(
+    session: Session,
+    Path(id): Path<String>,
+    Query(query): Query<GalleryQuery>,
+) -> Result<Page> {
+    let job = load(&session, &id).await?;
+    let (path, is_full) = (&query.path, |tasks: &[Task]| tasks.len() == GALLERY_TASKS);
+    let (tasks, next) = Box::pin(written::read(
+        &session,
+        &job,
+        path,
+        query.from.unwrap_or(0),
+        is_full,
+    ))
+    .await?;
+    let mut views = BTreeMap::new();
+    for task in &tasks {
+        if let Entry::Vacant(place) = views.entry(task.id.job) {
+            place.insert(View::of_job(&session, task.id.job.into(), None).await?);
+        }
+    }
+    let zip = with_query(
+        &format!("/jobs/{}/results", job.id),
+        &[("path", &**path), ("format", "zip")],
+    );
+    let body = html! {
+        div .row.spread { h2 { (name(path)) } a .button href=(zip) { "Download for all samples" } }
+        div .gallery { @for task in &tasks {
+            figure { (tile(task, &views[&task.id.job])) figcaption { (label(task)) } }
+        } }
+        @if let Some(next) = next {
+            p { a .button href={ (gallery_url(job.id, path)) "&from=" (next) } { "Next" } }
+        }
+    };
+    Ok(frame(&session, &job, Tab::Overview, body).await.command([
+        "files",
+        "get",
+        &job.id.to_string(),
+        path,
+    ]))
+}
+
+/// The file of a task, or its first image if the gallery is that of a folder.
+fn tile(task: &Task, view: &View) -> Markup {
+    let image = task
+        .files
+        .iter()
+        .find(|file| is_image(&file.path, file.size_bytes));
+    let Some(file) = image
+        .or(task.files.first())
+        .filter(|_| task.state.is_none())
+    else {
+        let reason = task
+            .state
+            .or(task.problem.as_deref())
+            .unwrap_or("not written");
+        return html! { p .empty { (reason) } };
+    };
+    let index = task
+        .id
+        .task
+        .map(|index| format!("{index}/"))
+        .unwrap_or_default();
+    html! {
+        a href=(file_url(task.id, file)) {
+            @if image.is_some() {
+                img src=(view.url(&(index + &file.path))) loading="lazy" alt=(name(&file.path));
+            } @else {
+                (name(&file.path)) " (" (format::size(file.size_bytes)) ")"
+            }
+        }
+    }
+}
+
+async fn archive(
+    session: Session,
+    Path(id): Path<String>,
+    Query(query): Query<ArchiveQuery>,
+) -> Result<Response> {
+    session
+        .api
+        .get(&["jobs", &id, "tasks", "archive"])
+        .query(&query)
+        .send()
+        .await
+}
+
+fn gallery_url(job: u64, path: &str) -> String {
+    with_query(&format!("/jobs/{job}/gallery"), &[("path", path)])
+}
+
+fn file_url(task: JobRef, file: &FileRecord) -> String {
+    Location {
+        path: file.path.clone(),
+        attempt: None,
+    }
+    .url(&task.to_string(), Some("view"))
+}
+
+fn label(task: &Task) -> impl Render {
+    html! { (job_link(task.id)) @if let Some(sample) = &task.sample { " " (ui::line(sample)) } }
+}
+
+fn name(path: &str) -> &str {
+    path.strip_prefix("work/").unwrap_or(path)
+}

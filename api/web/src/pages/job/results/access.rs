@@ -1,0 +1,104 @@
+//! Keeps the results of a job, and shares them.
+
+use api_types::files::kept::KeepRequest;
+use api_types::files::share::GuestsRequest;
+use api_types::jobs::Job;
+use axum::Router;
+use axum::extract::Path;
+use axum::routing::post;
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use crate::api::path;
+use crate::error::Result;
+use crate::form::{Form, Redirect};
+use crate::session::Session;
+use crate::ui::{self, field};
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Fields {
+    paths: String,
+    add: String,
+    remove: Vec<String>,
+}
+
+pub(super) fn routes() -> Router {
+    Router::new()
+        .route("/jobs/{id}/keep", post(keep))
+        .route("/jobs/{id}/unkeep", post(release))
+        .route("/jobs/{id}/share", post(share))
+}
+
+/// The dialogs for the owner of a whole job.
+pub(in crate::pages::job) fn dialogs(job: &Job) -> Markup {
+    let keep = html! {
+        p { "Kept results stay until you remove them, with the logs, code and environment." }
+        (field::text("Files or folders", "paths").rows(2).value(".")
+            .hint("One per line. A dot is all that the job has written."))
+    };
+    let share = html! {
+        p { "Guests see its logs and what it has written, but no script, variables or uploads." }
+        (field::text("Add users", "add").hint("Their names, separated by commas."))
+        @for guest in job.lineage.iter().flat_map(|lineage| &lineage.guests) {
+            (field::checkbox(&format!("Remove {guest}"), "remove", guest, false))
+        }
+    };
+    let dialog = |action, label, submit, fields| {
+        let form = ui::form(&format!("/jobs/{}/{action}", job.id), submit, fields);
+        let dialog = ui::dialog(action, label, &format!("{label}: job {}", job.id), form);
+        html! { div id={ (action) "-action" } { (dialog) } }
+    };
+    html! {
+        (dialog("keep", "Keep", "Keep results", keep))
+        (dialog("share", "Share", "Change guests", share))
+    }
+}
+
+async fn keep(
+    session: Session,
+    Path(id): Path<String>,
+    Form(form): Form<Fields>,
+) -> Result<Redirect> {
+    let request = KeepRequest {
+        paths: split(&form.paths, &['\n']),
+    };
+    session
+        .api
+        .post(&["jobs", &id, "kept"])
+        .body(&request)
+        .send()
+        .await?;
+    Ok(Redirect::to("/storage"))
+}
+
+async fn release(session: Session, Path(id): Path<String>) -> Result<Redirect> {
+    session.api.delete(&["jobs", &id, "kept"]).send().await?;
+    Ok(Redirect::to("/storage").notice(format!("Job {id} is no longer kept.")))
+}
+
+async fn share(
+    session: Session,
+    Path(id): Path<String>,
+    Form(form): Form<Fields>,
+) -> Result<Redirect> {
+    let request = GuestsRequest {
+        add: split(&form.add, &[',', ' ']),
+        remove: form.remove,
+    };
+    session
+        .api
+        .post(&["jobs", &id, "guests"])
+        .body(&request)
+        .send()
+        .await?;
+    Ok(Redirect::to(path(&["jobs", &id])).notice("Saved. Guests find the job under Storage."))
+}
+
+fn split(text: &str, separators: &[char]) -> Vec<String> {
+    text.split(separators)
+        .map(str::trim)
+        .filter(|word| !word.is_empty())
+        .map(String::from)
+        .collect()
+}

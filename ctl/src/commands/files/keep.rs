@@ -1,0 +1,183 @@
+//! `keep`: store the results of jobs beyond their nodes, list them, and remove them.
+
+use api_types::files::kept::{KeepRequest, KeptJob, KeptList, KeptQuery, KeptState};
+use api_types::jobs::{Job, JobRef};
+use notation::kept::describe;
+use reqwest::Method;
+
+use crate::args::files::Keep;
+use crate::client::{Client, Request};
+use crate::commands::jobs::wait::or_interrupt;
+use crate::error::{CliError, ErrorKind};
+use crate::limits::{POLL_INTERVAL_MAX, POLL_INTERVAL_MIN};
+use crate::output::table::{Column, ColumnPriority};
+use crate::output::{format, print_stderr};
+use crate::resolve;
+use crate::session::Session;
+
+/// `goctl keep`.
+///
+/// # Errors
+/// Returns an error unless all that was named of a finished job is stored.
+pub async fn run(session: &Session, args: Keep) -> Result<(), CliError> {
+    let client = session.client()?;
+    let Some(job) = &args.job else {
+        return list(session, args.user).await;
+    };
+    let id = resolve::one(client, job).await?;
+    if args.remove {
+        client
+            .execute(&Request::new(Method::DELETE, format!("/jobs/{id}/kept")))
+            .await?;
+        session
+            .output
+            .status(&format!("job {id} is no longer kept"));
+        return Ok(());
+    }
+    let mut settled = Vec::new();
+    for kept in request(client, id, &args.paths).await?.items {
+        settled.push(until_settled(client, kept.job).await?);
+    }
+    session.output.list(&settled, &columns())?;
+    check(&settled, &args.paths)
+}
+
+/// Asks the cluster to keep paths of a job and of its repairs.
+pub(in crate::commands) async fn request(
+    client: &Client,
+    id: JobRef,
+    paths: &[String],
+) -> Result<KeptList, CliError> {
+    let request = Request::new(Method::POST, format!("/jobs/{id}/kept"));
+    client
+        .request_json(
+            &request
+                .body(&KeepRequest {
+                    paths: paths.into(),
+                })?
+                .idempotent(),
+        )
+        .await
+}
+
+/// Waits until the paths of `--keep` of a finished job are stored. Fails if they are not.
+pub(in crate::commands) async fn confirm(session: &Session, job: &Job) -> Result<(), CliError> {
+    if job.lineage.iter().all(|lineage| lineage.kept.is_none()) {
+        return Ok(());
+    }
+    let kept = until_settled(session.client()?, job.id).await?;
+    check(
+        std::slice::from_ref(&kept),
+        job.full_request().map_or(&[], |request| &request.keep),
+    )?;
+    session
+        .output
+        .status(&format!("kept {}", format::sanitize(&describe(&kept))));
+    Ok(())
+}
+
+/// Waits for the copy of a job, but not for the job.
+async fn until_settled(client: &Client, id: u64) -> Result<KeptJob, CliError> {
+    let poll = async {
+        let started = tokio::time::Instant::now();
+        loop {
+            let job: Job = client
+                .request_json_retrying(&Request::get(format!("/jobs/{id}")))
+                .await?;
+            let kept = job
+                .lineage
+                .and_then(|lineage| lineage.kept)
+                .ok_or_else(|| CliError::failed(format!("job {id} is no longer kept")))?;
+            if kept.state != KeptState::Pending || !job.state.is_finished() {
+                return Ok(kept);
+            }
+            tokio::time::sleep((started.elapsed() / 8).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX))
+                .await;
+        }
+    };
+    let interrupted = || {
+        CliError::new(
+            ErrorKind::Interrupted,
+            format!("the cluster goes on copying job {id}"),
+        )
+        .hint("goctl keep shows when it is done")
+    };
+    Box::pin(or_interrupt(client.with_timeout(poll), interrupted)).await
+}
+
+/// Fails if one of the jobs lacks something, or none has a file at one of the paths.
+fn check(jobs: &[KeptJob], paths: &[String]) -> Result<(), CliError> {
+    if let Some(problem) = jobs.iter().find_map(problem) {
+        return Err(CliError::failed(problem));
+    }
+    let plain = paths
+        .iter()
+        .map(|path| path.trim_end_matches('/').trim_start_matches("./"));
+    let mut empty = plain.filter(|path| {
+        *path != "."
+            && jobs
+                .iter()
+                .all(|job| job.empty_paths.iter().any(|empty| empty == path))
+    });
+    empty.next().map_or(Ok(()), |path| {
+        Err(CliError::new(
+            ErrorKind::NotFound,
+            format!("nothing is kept at {path}, because the job has written no file there"),
+        )
+        .hint("name the path as for --download, without work/"))
+    })
+}
+
+fn problem(kept: &KeptJob) -> Option<String> {
+    let extent = if kept.kept_at.is_some() {
+        "only partly"
+    } else {
+        "not yet"
+    };
+    Some(format!(
+        "job {} is {extent} kept: {}",
+        kept.job,
+        format::sanitize(kept.message.as_ref()?)
+    ))
+}
+
+async fn list(session: &Session, user: Option<String>) -> Result<(), CliError> {
+    let list: KeptList = session
+        .client()?
+        .request_json(&Request::get("/kept").query(&KeptQuery { user })?)
+        .await?;
+    session.output.list(&list.items, &columns())?;
+    for problem in list.items.iter().filter_map(problem) {
+        print_stderr(&format!("warning: {problem}"));
+    }
+    session.output.status(&format!(
+        "{} of {} used",
+        format::size(list.usage_bytes),
+        format::size(list.quota_bytes)
+    ));
+    Ok(())
+}
+
+fn columns() -> [Column<KeptJob>; 6] {
+    [
+        Column::right("job", ColumnPriority::Always, |kept, _| {
+            kept.job.to_string()
+        }),
+        Column::left("name", ColumnPriority::Normal, |kept, _| {
+            format::sanitize(&kept.name)
+        }),
+        Column::left("state", ColumnPriority::Always, |kept, _| {
+            <&str>::from(kept.state).into()
+        }),
+        Column::right("files", ColumnPriority::Normal, |kept, _| {
+            kept.files.to_string()
+        }),
+        Column::right("size", ColumnPriority::Always, |kept: &KeptJob, _| {
+            format::size(kept.size_bytes)
+        })
+        .csv("size_bytes", |kept, _| kept.size_bytes.to_string()),
+        Column::left("paths", ColumnPriority::Always, |kept, _| {
+            format::sanitize(&kept.paths.join(", "))
+        }),
+    ]
+}

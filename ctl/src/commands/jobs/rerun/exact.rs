@@ -1,0 +1,109 @@
+//! `rerun --exact`, and the warnings of other reruns whose image is no longer the same.
+
+use api_types::jobs::Job;
+use api_types::jobs::lineage::JobImage;
+use api_types::jobs::request::JobRequest;
+
+use crate::args::job::Rerun;
+use crate::client::{Client, Request};
+use crate::error::{CliError, ErrorKind};
+use crate::job_request::producer;
+use crate::output::{format, warn_once};
+use crate::resolve;
+
+/// The fields that decide what a job computes.
+const FIXED: &str = "image uploads environment entries rows results_of allow_missing_results \
+    inputs volumes mounts env entrypoint workdir stdin init_steps";
+
+/// Warns if the tag of the job's image has moved. With `--exact`, fails unless nothing else differs.
+pub(super) async fn check(
+    client: &Client,
+    args: &Rerun,
+    job: &Job,
+    request: &mut JobRequest,
+) -> Result<(), CliError> {
+    if !args.exact {
+        if !args.options.has("image") {
+            warn_of_moved_tag(client, job).await;
+        }
+        return Ok(());
+    }
+    let refused = |cause: String| {
+        CliError::new(
+            ErrorKind::Conflict,
+            format!("job {} cannot run again exactly: {cause}", job.id),
+        )
+        .hint("rerun it without --exact")
+    };
+    if let Some(field) = FIXED
+        .split_whitespace()
+        .find(|field| args.options.touches(field))
+    {
+        return Err(refused(format!("an option changes its {field}")));
+    }
+    if request.inputs.iter().any(|input| input.content.is_none()) {
+        return Err(refused(
+            "the sources of its --input may have changed".into(),
+        ));
+    }
+    for (id, _) in request.results_of.iter().filter_map(|text| producer(text)) {
+        let repairs = resolve::job(client, id.into())
+            .await?
+            .lineage
+            .unwrap_or_default()
+            .repaired_by;
+        if let Some(repair) = repairs.last().filter(|repair| **repair > job.id) {
+            return Err(refused(format!(
+                "job {repair} has since repaired the results of job {id}"
+            )));
+        }
+    }
+    // Earlier heads lack this route, and would ignore the parameter of the submission.
+    let image = image_of(client, job.id).await?;
+    let is_anywhere = image.moved_on.is_empty() || image.ids.len() > 1;
+    if !is_anywhere && request.only_nodes.is_empty() && request.nodes.is_none() {
+        request.only_nodes = image.present_on;
+    }
+    if job.image.is_empty() {
+        warn_once("the job has no image, so it uses the programs that its node has now");
+    }
+    if !request.volumes.is_empty() {
+        warn_once("the job reads its volumes as they are now");
+    }
+    Ok(())
+}
+
+pub(super) async fn warn_of_moved_tag(client: &Client, job: &Job) {
+    if !job.image.is_empty()
+        && let Ok(image) = image_of(client, job.id).await
+        && !image.moved_on.is_empty()
+    {
+        warn_once(&moved(job));
+    }
+}
+
+/// A node that pulls the image learns only then that its tag has moved.
+pub(super) async fn compare_after_run(client: &Client, job: &Job, rerun: u64) {
+    if !job.image.is_empty()
+        && let (Ok(before), Ok(now)) =
+            tokio::join!(image_of(client, job.id), image_of(client, rerun))
+        && !before.ids.is_empty()
+        && now.ids.iter().any(|id| !before.ids.contains(id))
+    {
+        warn_once(&moved(job));
+    }
+}
+
+fn moved(job: &Job) -> String {
+    format!(
+        "{} now names another image than job {} has run with; --exact uses the earlier one",
+        format::sanitize(&job.image),
+        job.id
+    )
+}
+
+async fn image_of(client: &Client, job: u64) -> Result<JobImage, CliError> {
+    client
+        .request_json(&Request::get(format!("/jobs/{job}/image")).slow())
+        .await
+}

@@ -1,0 +1,327 @@
+//! Records which jobs are kept or shared, and the progress of their copies.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use crate::apply::{ApplyContext, invalid, limit_exceeded};
+use crate::command::{ChangeResults, CopyStep, Rejection, Reply, ResultsChange};
+use crate::files::kept::{
+    CopyLocation, KEPT_JOBS_PER_USER_MAX, KeepRequest, KeepStatus, KeptCopy, KeptJob, paths_error,
+};
+use crate::files::share::{GUESTS_MAX, SHARED_JOBS_PER_USER_MAX};
+use crate::files::upload::{Blob, Content, Part, Upload};
+use crate::id::{JobId, LogIndex};
+use crate::jobs::spec::JobSpec;
+use crate::limits::PARTS_MAX;
+use crate::table::RecordKey;
+use crate::text::truncated;
+use crate::users::UserName;
+
+impl ApplyContext<'_> {
+    pub(in crate::apply) fn change_results(
+        &mut self,
+        command: ChangeResults,
+    ) -> Result<Reply, Rejection> {
+        let ChangeResults { user, job, change } = command;
+        self.user(&user)?;
+        let owner = self.state.job(job).map(|job| &job.owner).or(self
+            .state
+            .kept
+            .record(job)
+            .map(|kept| &kept.owner));
+        if !self.state.was_issued(job) || owner.is_some_and(|owner| *owner != user) {
+            return Err(invalid("id", format!("{user} has no job {job}")));
+        }
+        match change {
+            ResultsChange::Keep(mut request) => {
+                request.paths = self.with_kept_paths(Some(job), &request.paths)?;
+                if self.state.kept.record(job).is_none() {
+                    self.check_kept_count(&user, 1)?;
+                }
+                self.keep(job, &user, request);
+            }
+            ResultsChange::Release => {
+                if let Some(mut kept) = self.state.kept.take(job) {
+                    for location in [
+                        kept.draft.take(),
+                        kept.copy.take().map(|copy| copy.location),
+                    ] {
+                        self.discard(job, &mut kept, location);
+                    }
+                    kept.request = KeepRequest::default();
+                    kept.status = KeepStatus::Removed;
+                    self.put_kept(job, kept);
+                }
+            }
+            ResultsChange::Share { guest, name } => {
+                self.share((user, self.state.original_of(job)), guest, name)?
+            }
+            ResultsChange::Unshare(guest) => {
+                let key = (user, self.state.original_of(job));
+                if let Some(share) = self.state.shares.get_mut(&key) {
+                    share.guests.remove(&guest);
+                    if share.guests.is_empty() {
+                        self.state.shares.remove_mut(&key);
+                    }
+                    self.mark_dirty(RecordKey::Share(key.0, key.1));
+                }
+            }
+        }
+        Ok(Reply::Done)
+    }
+
+    pub(in crate::apply) fn record_copy(
+        &mut self,
+        job: JobId,
+        step: CopyStep,
+    ) -> Result<Reply, Rejection> {
+        let outdated = || Rejection::Conflict {
+            what: format!("this copy of job {job} is no longer wanted"),
+        };
+        let mut kept = self.state.kept.record(job).ok_or_else(outdated)?.clone();
+        let current = kept.draft;
+        let draft = |id: LogIndex| current.filter(|draft| draft.id == id).ok_or_else(outdated);
+        match step {
+            CopyStep::Begin { is_in_bucket } => {
+                if !kept.needs_nodes() || self.state.job(job).is_some() {
+                    return Err(outdated());
+                }
+                self.end_draft(job, &mut kept, KeepStatus::Pending);
+                kept.draft = Some(CopyLocation {
+                    id: self.at.index,
+                    is_in_bucket,
+                    batches: 0,
+                });
+            }
+            CopyStep::Batch(id, blobs) => {
+                kept.draft = Some(self.add_batch(job, &kept.owner, draft(id)?, blobs)?)
+            }
+            CopyStep::Finish(id, summary, nodes) => {
+                let location = draft(id)?;
+                let room = self.state.room_to_keep(&kept);
+                if summary.size > room {
+                    self.end_draft(job, &mut kept, KeepStatus::OverQuota(room));
+                } else {
+                    self.complete_last_batch(job, &kept.owner, location);
+                    let older = kept.copy.replace(KeptCopy {
+                        location,
+                        at: self.now(),
+                        summary,
+                    });
+                    self.discard(job, &mut kept, older.map(|copy| copy.location));
+                    kept.draft = None;
+                    kept.status = if nodes.is_empty() {
+                        KeepStatus::Done
+                    } else {
+                        KeepStatus::AwaitsNodes(nodes)
+                    };
+                }
+            }
+            CopyStep::OverQuota(id, room) => {
+                draft(id)?;
+                self.end_draft(job, &mut kept, KeepStatus::OverQuota(room));
+            }
+            CopyStep::Fail(id, reason) => {
+                draft(id)?;
+                self.end_draft(job, &mut kept, KeepStatus::Failed(truncated(reason)));
+            }
+            CopyStep::Deleted(id) => kept.discarded.retain(|other| *other != id),
+        }
+        self.put_kept(job, kept);
+        Ok(Reply::Done)
+    }
+
+    /// Fails unless a user may keep those of these new jobs that ask for it.
+    pub(super) fn check_new_kept(
+        &self,
+        user: &UserName,
+        specs: &[JobSpec],
+    ) -> Result<(), Rejection> {
+        let mut count = 0;
+        for lineage in specs.iter().flat_map(|spec| &spec.attachments().lineage) {
+            count += usize::from(
+                !self
+                    .with_kept_paths(lineage.repairs, &lineage.keep)?
+                    .is_empty(),
+            );
+        }
+        self.check_kept_count(user, count)
+    }
+
+    /// Keeps what a new job names, and for a repair what is kept of its original.
+    pub(super) fn keep_new(&mut self, job: JobId, owner: &UserName, spec: &JobSpec) {
+        let lineage = spec.attachments().lineage();
+        let paths = self
+            .with_kept_paths(lineage.repairs, &lineage.keep)
+            .unwrap_or_default();
+        if !paths.is_empty() {
+            let uploads = spec.attachments().ids().collect();
+            self.keep(
+                job,
+                owner,
+                KeepRequest {
+                    name: spec.name.clone(),
+                    paths,
+                    uploads,
+                },
+            );
+        }
+    }
+
+    pub(super) fn put_kept(&mut self, job: JobId, kept: KeptJob) {
+        if kept.status == KeepStatus::Removed && kept.discarded.is_empty() {
+            self.state.kept.take(job);
+        } else {
+            self.state.kept.put(job, kept);
+        }
+        self.mark_dirty(RecordKey::Kept(job));
+    }
+
+    fn with_kept_paths(
+        &self,
+        job: Option<JobId>,
+        paths: &[String],
+    ) -> Result<Vec<String>, Rejection> {
+        let kept = job.and_then(|job| self.state.kept_job(job));
+        let mut all = Vec::from_iter(
+            kept.iter()
+                .flat_map(|kept| &kept.request.paths)
+                .chain(paths)
+                .cloned(),
+        );
+        all.sort_unstable();
+        all.dedup();
+        paths_error(&all).map_or(Ok(all), |message| Err(invalid("keep", message)))
+    }
+
+    fn check_kept_count(&self, user: &UserName, more: usize) -> Result<(), Rejection> {
+        if more > 0 && self.state.kept.count_of(user) + more > KEPT_JOBS_PER_USER_MAX {
+            return Err(limit_exceeded(
+                "kept jobs of one user",
+                KEPT_JOBS_PER_USER_MAX,
+            ));
+        }
+        Ok(())
+    }
+
+    fn keep(&mut self, job: JobId, owner: &UserName, request: KeepRequest) {
+        let is_lost = self.state.is_copy_lost(job);
+        let mut kept = self.state.kept.take(job).unwrap_or_default();
+        let needs_copy = match kept.status {
+            KeepStatus::Pending => false,
+            KeepStatus::Done => is_lost || kept.copy.iter().any(|copy| copy.summary.gap.is_some()),
+            KeepStatus::AwaitsNodes(_)
+            | KeepStatus::OverQuota(_)
+            | KeepStatus::Failed(_)
+            | KeepStatus::Removed => true,
+        };
+        if needs_copy || kept.request.paths != request.paths {
+            self.end_draft(job, &mut kept, KeepStatus::Pending);
+        }
+        self.put_kept(
+            job,
+            KeptJob {
+                owner: owner.clone(),
+                request,
+                ..kept
+            },
+        );
+    }
+
+    fn add_batch(
+        &mut self,
+        job: JobId,
+        owner: &UserName,
+        draft: CopyLocation,
+        blobs: Vec<Blob>,
+    ) -> Result<CopyLocation, Rejection> {
+        if self.state.uploads.kept_weight() + blobs.len() > PARTS_MAX {
+            return Err(limit_exceeded(
+                "blobs of kept results on the heads",
+                PARTS_MAX,
+            ));
+        }
+        self.complete_last_batch(job, owner, draft);
+        let upload = Upload {
+            name: format!("kept results of job {job}"),
+            content: Content::Results,
+            parts: Arc::new(
+                blobs
+                    .into_iter()
+                    .map(|blob| Part { blob, entries: 0 })
+                    .collect(),
+            ),
+            is_complete: false,
+            used_at: self.now(),
+            lost_at: None,
+        };
+        let id = draft.batch_id(job, draft.batches);
+        self.state.uploads.put(owner, id, upload);
+        self.mark_dirty(RecordKey::Upload(owner.clone(), id));
+        Ok(CopyLocation {
+            batches: draft.batches + 1,
+            ..draft
+        })
+    }
+
+    fn complete_last_batch(&mut self, job: JobId, owner: &UserName, draft: CopyLocation) {
+        if let Some(id) = draft
+            .batches
+            .checked_sub(1)
+            .map(|last| draft.batch_id(job, last))
+            && let Some(upload) = self.state.uploads.get_mut(owner, id)
+        {
+            upload.is_complete = true;
+            self.mark_dirty(RecordKey::Upload(owner.clone(), id));
+        }
+    }
+
+    fn end_draft(&mut self, job: JobId, kept: &mut KeptJob, status: KeepStatus) {
+        let draft = kept.draft.take();
+        self.discard(job, kept, draft);
+        kept.status = status;
+    }
+
+    fn discard(&mut self, job: JobId, kept: &mut KeptJob, location: Option<CopyLocation>) {
+        let Some(location) = location else { return };
+        kept.discarded
+            .extend(location.is_in_bucket.then_some(location.id));
+        for batch in 0..location.batches {
+            self.remove_upload(kept.owner.clone(), location.batch_id(job, batch));
+        }
+    }
+
+    fn share(
+        &mut self,
+        key: (UserName, JobId),
+        guest: UserName,
+        name: String,
+    ) -> Result<(), Rejection> {
+        self.user(&guest)?;
+        let (owner, job) = key.clone();
+        let mut share = self.state.shares.get(&key).cloned().unwrap_or_default();
+        let own = self
+            .state
+            .shares
+            .range((owner.clone(), JobId(0))..=(owner.clone(), JobId(u64::MAX)));
+        if share.guests.is_empty() && own.count() >= SHARED_JOBS_PER_USER_MAX {
+            return Err(limit_exceeded(
+                "shared jobs of one user",
+                SHARED_JOBS_PER_USER_MAX,
+            ));
+        }
+        share.name = name;
+        share.guests.insert(guest);
+        if share.guests.len() > GUESTS_MAX {
+            return Err(limit_exceeded(
+                "users with whom one job is shared",
+                GUESTS_MAX,
+            ));
+        }
+        self.state.shares.insert_mut(key, share);
+        self.mark_dirty(RecordKey::Share(owner, job));
+        Ok(())
+    }
+}

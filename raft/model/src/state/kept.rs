@@ -1,0 +1,148 @@
+//! Kept and shared jobs, and what their owners use of the quota.
+
+use rpds::RedBlackTreeMapSync as Map;
+
+use super::job_indexes::remove_from;
+use super::{JobIdBitmap, State, entry};
+use crate::files::kept::{DEFAULT_QUOTA, KeepStatus, KeptJob};
+use crate::files::share::Share;
+use crate::files::upload::Digest;
+use crate::id::{JobId, NodeId};
+use crate::nodes::NodeStatus;
+use crate::unit::Bytes;
+use crate::users::UserName;
+
+/// The kept jobs of all users, with their indexes.
+#[derive(Clone, Default)]
+pub(crate) struct KeptJobs {
+    pub(super) by_id: Map<JobId, KeptJob>,
+    pub(super) by_upload: Map<(UserName, Digest), JobIdBitmap>,
+    by_owner: Map<UserName, JobIdBitmap>,
+    usage: Map<UserName, u64>,
+    /// Those for which the leader has something to do, now or later.
+    unsettled: JobIdBitmap,
+}
+
+impl KeptJobs {
+    pub(crate) fn put(&mut self, id: JobId, kept: KeptJob) {
+        self.take(id);
+        for upload in &kept.request.uploads {
+            entry(&mut self.by_upload, &(kept.owner.clone(), *upload)).insert(id);
+        }
+        entry(&mut self.by_owner, &kept.owner).insert(id);
+        *entry(&mut self.usage, &kept.owner) += kept.size().0;
+        if kept.needs_nodes() || !kept.discarded.is_empty() {
+            self.unsettled.insert(id);
+        }
+        self.by_id.insert_mut(id, kept);
+    }
+
+    pub(crate) fn take(&mut self, id: JobId) -> Option<KeptJob> {
+        let kept = self.by_id.get(&id)?.clone();
+        for upload in &kept.request.uploads {
+            remove_from(&mut self.by_upload, &(kept.owner.clone(), *upload), id);
+        }
+        remove_from(&mut self.by_owner, &kept.owner, id);
+        *entry(&mut self.usage, &kept.owner) -= kept.size().0;
+        self.unsettled.remove(id);
+        self.by_id.remove_mut(&id);
+        Some(kept)
+    }
+
+    /// Also returns a record that has been removed, and still has objects in the bucket.
+    pub(crate) fn record(&self, id: JobId) -> Option<&KeptJob> {
+        self.by_id.get(&id)
+    }
+
+    pub(crate) fn count_of(&self, user: &UserName) -> usize {
+        self.by_owner.get(user).map_or(0, JobIdBitmap::len)
+    }
+}
+
+impl State {
+    /// Returns a job that is kept, or is to be kept.
+    pub fn kept_job(&self, id: JobId) -> Option<&KeptJob> {
+        self.kept
+            .record(id)
+            .filter(|kept| kept.status != KeepStatus::Removed)
+    }
+
+    /// The kept jobs of a user, the oldest first.
+    pub fn kept_jobs_of(
+        &self,
+        user: &UserName,
+    ) -> impl Iterator<Item = (JobId, &KeptJob)> + use<'_> {
+        let ids = self
+            .kept
+            .by_owner
+            .get(user)
+            .into_iter()
+            .flat_map(JobIdBitmap::iter);
+        ids.filter_map(|id| Some((id, self.kept_job(id)?)))
+    }
+
+    /// The records for which the leader has something to do, now or later.
+    pub fn unsettled_kept_jobs(&self) -> impl Iterator<Item = (JobId, &KeptJob)> {
+        self.kept
+            .unsettled
+            .iter()
+            .filter_map(|id| Some((id, self.kept.record(id)?)))
+    }
+
+    /// The size of the kept results of a user.
+    pub fn kept_usage(&self, user: &UserName) -> Bytes {
+        Bytes(self.kept.usage.get(user).copied().unwrap_or(0))
+    }
+
+    /// The size of the results that each user may keep.
+    pub fn keep_quota(&self) -> Bytes {
+        self.policy.software.keep_quota.unwrap_or(DEFAULT_QUOTA)
+    }
+
+    /// The size that a new copy of a job may have.
+    pub fn room_to_keep(&self, kept: &KeptJob) -> Bytes {
+        let others = self.kept_usage(&kept.owner).0.saturating_sub(kept.size().0);
+        Bytes(self.keep_quota().0.saturating_sub(others))
+    }
+
+    /// True if a job has finished, and a new copy may get further than the last one.
+    pub fn is_copy_due(&self, id: JobId, kept: &KeptJob) -> bool {
+        let is_settled = |node: &NodeId| {
+            self.node(*node)
+                .is_none_or(|node| node.status == NodeStatus::Ready)
+        };
+        self.job(id).is_none()
+            && match &kept.status {
+                KeepStatus::Pending | KeepStatus::Failed(_) => true,
+                KeepStatus::AwaitsNodes(nodes) => nodes.iter().any(is_settled),
+                KeepStatus::OverQuota(room) => self.room_to_keep(kept) > *room,
+                KeepStatus::Done | KeepStatus::Removed => false,
+            }
+    }
+
+    /// True if no head has some blob of the copy of a job.
+    pub fn is_copy_lost(&self, id: JobId) -> bool {
+        self.kept_job(id).is_some_and(|kept| {
+            let location = kept
+                .copy
+                .as_ref()
+                .map(|copy| copy.location)
+                .unwrap_or_default();
+            (0..location.batches)
+                .filter_map(|batch| self.uploads.get(&kept.owner, location.batch_id(id, batch)))
+                .any(|upload| upload.lost_at.is_some())
+        })
+    }
+
+    /// The guests of a job of this owner, which are those of its original.
+    pub fn share_of(&self, owner: &UserName, job: JobId) -> Option<&Share> {
+        self.shares.get(&(owner.clone(), self.original_of(job)))
+    }
+
+    /// The shared jobs of all owners.
+    pub fn shares(&self) -> impl Iterator<Item = (&UserName, JobId, &Share)> {
+        self.shares
+            .iter()
+            .map(|((owner, job), share)| (owner, *job, share))
+    }
+}
