@@ -72,7 +72,7 @@ align_and_kill() {
 merge_lanes() {
     wait "$aligning" || fail "the alignment did not succeed"
     show submit --timeout "${JOB_SECONDS}s" --results-of "$ALIGN_JOB:aligned" --download all.bam \
-        merge.sh || fail "the merge did not succeed"
+        --keep all.bam merge.sh || fail "the merge did not succeed"
     show origin all.bam
 }
 

@@ -15,6 +15,7 @@ use crate::slapd::{READER_PASSWORD, Slapd};
 
 /// The pages whose examples need a cluster of their own.
 const PIPELINES: &str = "user/pipelines.md";
+const KEEP: &str = "user/keep.md";
 const MULTI_NODE: &str = "user/multi-node.md";
 
 /// Returns the text of all pages in a directory of the book, in the order of its table of contents.
@@ -23,7 +24,7 @@ fn guide(dir: &str) -> anyhow::Result<String> {
     let links = contents.split("](").skip(1);
     let links = links.filter_map(|link| link.split(')').next());
     let pages =
-        links.filter(|link| link.starts_with(dir) && ![MULTI_NODE, PIPELINES].contains(link));
+        links.filter(|link| link.starts_with(dir) && ![MULTI_NODE, PIPELINES, KEEP].contains(link));
     let pages: anyhow::Result<Vec<String>> = pages
         .filter(|link| *link != PLUGINS)
         .map(|link| page(&format!("docs/src/{link}")))
@@ -163,6 +164,13 @@ fn multi_node_examples_work_as_shown() -> anyhow::Result<()> {
 #[test]
 fn pipeline_examples_work_as_shown() -> anyhow::Result<()> {
     run_page(&start(1, 2, "process", &[])?, PIPELINES)
+}
+
+#[test]
+fn keep_examples_work_as_shown() -> anyhow::Result<()> {
+    let cluster = start(1, 1, "process", &[])?;
+    cluster.goctl(&["admin", "user", "create", "bob"])?;
+    run_page(&cluster, KEEP)
 }
 
 fn run_page(cluster: &Cluster, name: &str) -> anyhow::Result<()> {
