@@ -56,6 +56,7 @@ pub(crate) struct FileTarget {
     /// The disk quotas that limit uploads.
     pub(crate) disk_quotas: Vec<RemainingQuota>,
     pub(crate) is_for_guest: bool,
+    is_finished: bool,
 }
 
 /// The node with the files, for errors.
@@ -141,10 +142,13 @@ impl Caller {
             let detail = format!("only {owner} can change the files of job {id}");
             return Err(Error::forbidden(detail, "ask the owner, or copy the files"));
         }
-        let requested = record.attempt(number)?.ok_or_else(|| {
-            let hint = "see `goctl show` for the reason; files exist once the job has started";
-            Error::not_found(format!("file of job {id}: it has not started")).with_hint(hint)
-        })?;
+        let requested = record
+            .attempt(number)?
+            .filter(|attempt| record.shows_files_of(attempt))
+            .ok_or_else(|| {
+                let hint = "see `goctl show` for the reason; files exist once the job has started";
+                Error::not_found(format!("file of job {id}: it has not started")).with_hint(hint)
+            })?;
         if access == Access::Write
             && !requested.finished
             && self.is_unrelated_job(&snapshot.data, id.job, record.spec())
@@ -179,6 +183,7 @@ impl Caller {
             },
             permits,
             is_for_guest: record.is_for_guest,
+            is_finished: requested.finished,
             disk_quotas: disk_quotas(&snapshot.data, &record, &requested),
         })
     }

@@ -46,6 +46,8 @@ pub(crate) struct JobEntry {
     pub(crate) environment: Option<String>,
     pub(crate) packages: Vec<String>,
     pub(crate) results_of: Vec<String>,
+    /// True if its owner had changed some of its files in the cluster.
+    pub(crate) was_edited: bool,
 }
 
 /// A task of a job.

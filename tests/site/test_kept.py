@@ -113,6 +113,8 @@ def test_full_quota_loses_nothing(study):
     first = study.submit("--wait", *write)
     assert "quota of 1M" in study.run(*write, code=125).stderr
     second = study.last()
+    assert "waits for room" in study.run(*write, code=125).stderr
+    assert "yet to be copied" in study.goctl("files", "rm", second, "work/out", code=9).stderr
     site.stop("process1")
     site.start("process1", GODOCKER_STORAGE__RETENTION_DAYS="0")
     wait_until(lambda: not (site.root / f"process1/attempts/{first}-0-1").exists(), "expiry", 60)
@@ -121,11 +123,33 @@ def test_full_quota_loses_nothing(study):
     assert kept(site, second)["files"] == 1
 
 
+def test_copy_names_what_it_lacks_and_never_shrinks(study):
+    script = "mkdir -p out/a big; echo 1 > out/a/x; seq 999999 > big/y; ln -s ../../big/y out/a"
+    assert "keep big/y too" in study.run("--keep", "out/a", "--wrap", script, code=125).stderr
+    site, job = study.site, study.last()
+    study.goctl("keep", job, "big", "typo", code=3)
+    assert "big, out/a\n" in study.goctl("keep", "--remove", job, "typo").stdout
+    assert "would then lack" in study.goctl("files", "rm", job, "work/out/a/x", code=9).stderr
+
+    consumer = study.submit("--wait", "--results-of", f"{job}:big", "--", "true")
+    study.goctl("files", "put", job, "one.sh", "work/late")
+    assert "changed since" in study.goctl("rerun", "--exact", consumer, code=9).stderr
+
+    study.goctl("files", "rm", job, "work/big")
+    for blob in (site.root / "head1/uploads").glob("*/*-4194304"):
+        blob.unlink()
+    restart_head(site)
+    wait_until(lambda: kept(site, job)["state"] == "incomplete", "the loss is known", 90)
+    assert "cannot be read" in study.goctl("keep", job, code=1).stderr
+    assert kept(site, job)["files"] == 2
+
+
 def test_repaired_study_is_restored_from_the_backups(study):
     site, backups = study.site, study.site.root / "backups"
     job = study.submit("--keep", "out", *study.sheet("liver,1 lung,0"), "--upload", ".", "one.sh")
     study.goctl("wait", job, code=1)
     study.goctl("rerun", "--failed", "--wait", *study.sheet("liver,1 lung,2"), job)
+    assert "no failed tasks" in study.goctl("rerun", "--missing", job, code=9).stderr
     assert f"for kept job {job}" in study.goctl("uploads").stdout
     site.stop("process1")
     backups.mkdir()
@@ -178,7 +202,10 @@ def test_kept_job_outlives_the_history_and_a_head(study):
         site.join(head)
     options = ["--wait", *study.sheet("liver,1 lung,2"), "--upload", ".", "one.sh"]
     job, other = study.submit("--keep", "out", *options), study.submit(*options)
-    site.admin("policy", "set", "--history-max-age", "1h", "--upload-retention", "1h")
+    site.admin("policy", "set", "--history-max-size", "16M", "--upload-retention", "1h")
+    for _ in range(120):
+        filler = site.api("alice", "POST", "/jobs", {"hold": True, "script": "true\n" * 40_000})
+        study.goctl("cancel", filler["id"])
     wait_until(lambda: site.admin("raft", "status").count("voter") >= 3, "three voters", 60)
     for name in list(site.nodes):
         site.stop(name)
@@ -189,7 +216,7 @@ def test_kept_job_outlives_the_history_and_a_head(study):
         site.start(name, needs_quorum=False)
 
     def is_purged():
-        return site.request("head2", "alice", "GET", f"/jobs/{other}")[0] == 410
+        return "purged" in str(site.request("head2", "alice", "GET", f"/jobs/{other}"))
 
     wait_until(is_purged, "the history is purged", 180)
     merged = study.run("--results-of", f"{job}:out", "--wrap", "cat out/*/n.txt")

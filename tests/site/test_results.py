@@ -82,7 +82,7 @@ def test_file_that_the_job_has_not_written_is_no_result(study, has_layer):
         assert (study.folder / "fig.txt").read_text() == f"{text}\n"
     study.run(*options, "true", code=125)
     (study.folder / "fig.txt").write_text("mine")
-    assert "has not written it" in study.run(*options, "true", code=125).stderr
+    assert "has not written it" in study.run(*options, "chmod +x *", code=125).stderr
     study.site.admin("quota", "clear", "alice")
 
 

@@ -256,7 +256,8 @@ fn check_image_id(spec: &model::jobs::spec::JobSpec, found: &str) -> Result<(), 
         Some(id) if id != found => Err(RuntimeError::Image {
             image: spec.image.clone(),
             reason: format!(
-                "this node cannot get {id:.19}, which --exact requires: load that image, or rerun without --exact"
+                "this node cannot get {id:.19}, which --exact requires: load that image, or \
+                 rerun without --exact"
             ),
         }),
         Some(_) | None => Ok(()),

@@ -51,8 +51,8 @@ impl Refusal {
                 format!("the environment of job {id} was built again, and its versions may differ")
             }
             Refusal::NoRequest => format!(
-                "the response contains no job request: a confined job sees that of job {id} only \
-                 if it has submitted it, and a guest never"
+                "the request of job {id} is hidden: a guest never sees it, and a confined job only \
+                 if it has submitted it"
             ),
             Refusal::PartOfGang => format!("the tasks of job {id} run only together"),
             Refusal::IndicesAndStates => "--failed and --cancelled apply to a whole job".into(),

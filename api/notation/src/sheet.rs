@@ -112,6 +112,17 @@ pub fn read(
         })
 }
 
+/// The cells of a CSV or TSV file as they are, with titles and comments. `None` if it is neither.
+pub fn cells(bytes: &[u8]) -> Option<Vec<Vec<String>>> {
+    let mut budget = Budget {
+        bytes_max: bytes.len() * EXPANSION_MAX,
+        text_bytes: 0,
+        cells: 0,
+    };
+    let grid = delimited::read(bytes, &SheetOptions::default(), &mut budget).ok()?;
+    Some(grid.rows.into_iter().map(|row| row.cells).collect())
+}
+
 impl Grid {
     /// What a user calls a row of this file.
     fn unit(&self) -> &'static str {

@@ -12,12 +12,13 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
-use model::JobRef;
+use model::command::{ChangeResults, ResultsChange};
 use model::files::disk_usage::RemainingQuota;
 use model::projects::quota::QuotaSubject;
+use model::{Command, JobRef};
 use tokio::time::{Instant, timeout};
 
-use super::{Access, node_error};
+use super::{Access, FileTarget, node_error};
 use crate::admission::requests::content_length;
 use crate::backend::BackendError;
 use crate::backend::files::FileError;
@@ -91,11 +92,45 @@ pub(crate) async fn remove_file(
 }
 
 impl Caller {
+    /// Lets receipts and exact reruns know that results are no longer as their job has left them.
+    async fn record_edit(&self, target: &FileTarget) -> Result<(), Error> {
+        let (state, job) = (self.service.state(), target.file.attempt.task.job);
+        let is_known = state
+            .relatives_of(job)
+            .is_some_and(|own| own.edited_before.as_ref() > own.consumers.last());
+        if target.is_finished
+            && target.file.path.starts_with("work")
+            && !is_known
+            && state.meta().version >= 3
+        {
+            let change = ChangeResults {
+                user: self.name().clone(),
+                job,
+                change: ResultsChange::Edit,
+            };
+            self.service
+                .propose_internal(Command::ChangeResults(change.into()))
+                .await?;
+        }
+        Ok(())
+    }
+
     /// Removes a file, or a directory with its content. Requires the permissions of the job's user.
     pub(crate) async fn remove_file(&self, id: JobRef, query: FileQuery) -> Result<(), Error> {
         let target = self
             .find_file(id, query.attempt, query.path, Access::Write)
             .await?;
+        let state = self.service.state();
+        if let Some(kept) = state.kept_job(id.job).filter(|_| target.is_finished) {
+            super::kept::check_removal(kept, &target.file.path)?;
+        }
+        if state
+            .relatives_of(id.job)
+            .is_some_and(|own| !own.consumers.is_empty())
+        {
+            self.record_edit(&target).await?;
+        }
+        drop(state);
         let result = self.service.backend().files().remove(target.file).await;
         result.map_err(|error| node_error(error, &target.node))?;
         drop(target.permits);
@@ -138,6 +173,7 @@ async fn write_file<E: Display + Send + 'static>(
     if limit.bytes == 0 || size.is_some_and(|bytes| bytes > limit.bytes) {
         return Err(limit.exceeded().into());
     }
+    caller.record_edit(&target).await?;
     let bytes_max = limit.bytes;
     let files = caller.service.backend().files();
     let content = Box::pin(limit_file(content, limit));

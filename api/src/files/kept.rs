@@ -7,6 +7,8 @@ pub(crate) mod runner;
 pub(crate) mod status;
 mod writer;
 
+use std::path::PathBuf;
+
 use api_types::files::kept::{self as api, KeptList, KeptQuery};
 use axum::http::StatusCode;
 use model::command::{ChangeResults, ResultsChange};
@@ -60,7 +62,8 @@ pub(crate) async fn keep_job(
     let state = &snapshot.data;
     let records = caller.own_results(&snapshot, id, "keep").await?;
     let mut paths = Vec::from_iter(request.paths.iter().map(|path| plain_path(path)));
-    if paths.is_empty() {
+    let is_removal = request.remove;
+    if paths.is_empty() && !is_removal {
         paths = state.kept_job(id.job).map_or_else(
             || vec![WHOLE_DIRECTORY.into()],
             |kept| kept.request.paths.clone(),
@@ -83,7 +86,11 @@ pub(crate) async fn keep_job(
         let change = ChangeResults {
             user: caller.name().clone(),
             job: *job,
-            change: ResultsChange::Keep(request),
+            change: if is_removal {
+                ResultsChange::Withdraw(request.paths)
+            } else {
+                ResultsChange::Keep(request)
+            },
         };
         newest = caller
             .apply_and_read(Command::ChangeResults(change.into()))
@@ -114,8 +121,19 @@ pub(crate) async fn release_job(
     let state = caller.service.linearizable_snapshot().await?.data;
     let mut status =
         Err(Error::not_found(format!("kept job {job}")).with_hint("`goctl keep` lists yours"));
+    let original = state.original_of(job);
+    if original != job
+        && state
+            .kept_job(original)
+            .is_some_and(|kept| kept.owner == *caller.name() || caller.has_role(Role::Admin))
+    {
+        return Err(Error::conflict(
+            format!("job {job} is a part of the kept results of job {original}"),
+            "remove that job, which removes its repairs too",
+        ));
+    }
     // A repair alone must not take the results of its original with it.
-    let jobs = if state.original_of(job) == job {
+    let jobs = if original == job {
         state.result_sources(job, None)
     } else {
         vec![job]
@@ -143,6 +161,34 @@ pub(super) fn covers(kept: &KeptJob, path: &str) -> bool {
         .paths
         .iter()
         .any(|top| notation::result_paths::unescape(path).starts_with(copier::record_path(top)))
+}
+
+/// Fails if the removal of a path from its node would lose what is to be kept, or would leave a
+/// folder there that lacks kept files.
+pub(super) fn check_removal(kept: &KeptJob, path: &str) -> Result<(), Error> {
+    let removed = notation::result_paths::unescape(path);
+    let mut tops = kept
+        .request
+        .paths
+        .iter()
+        .map(|top| PathBuf::from(copier::record_path(top)));
+    if !covers(kept, path) && !tops.any(|top| top.starts_with(&removed)) {
+        return Ok(());
+    }
+    if kept.needs_nodes() {
+        return Err(Error::conflict(
+            format!("{path} is yet to be copied from its node"),
+            "see goctl keep, or give it up with goctl keep --remove JOB",
+        ));
+    }
+    let folder = PathBuf::from_iter(removed.iter().take(2));
+    if folder == removed || covers(kept, &folder.to_string_lossy()) {
+        return Ok(());
+    }
+    Err(Error::conflict(
+        format!("{} would then lack files that are kept", folder.display()),
+        "remove or keep that whole folder",
+    ))
 }
 
 fn list(state: &State, user: &UserName, jobs: impl Iterator<Item = JobId>) -> KeptList {

@@ -151,11 +151,7 @@ fn zip_name(path: &Path) -> String {
     let mut name = String::new();
     for chunk in path.as_os_str().as_encoded_bytes().utf8_chunks() {
         for letter in chunk.valid().chars() {
-            if letter == '%'
-                || letter == '\\'
-                || letter.is_ascii_control()
-                || letter == ':' && name.len() == 1
-            {
+            if letter == '\\' || letter.is_ascii_control() || letter == ':' && name.len() == 1 {
                 name += &format!("%{:02X}", u32::from(letter));
             } else {
                 name.push(letter);

@@ -3,10 +3,12 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::Duration;
 
 use api_types::files::record::{FileRecord, FileRecordKind};
 use model::files::record::{Extent, Position, RecordQuery};
 use notation::result_paths::unescape;
+use tokio::time::timeout;
 
 use super::FileTarget;
 use super::kept::reader::CopyReader;
@@ -15,6 +17,9 @@ use crate::BackendError;
 use crate::backend::files::{FileEntry, FileError, FileKind, FileList, FileRef, OpenFile};
 use crate::jobs::record::AttemptInfo;
 use crate::service::caller::Caller;
+
+/// How long the list of a kept directory waits for the uploads in it, which only its node has.
+const INPUTS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Opens a file.
 pub(super) async fn open(caller: &Caller, target: &FileTarget) -> Result<OpenFile, BackendError> {
@@ -25,6 +30,16 @@ pub(super) async fn open(caller: &Caller, target: &FileTarget) -> Result<OpenFil
         Err(error @ BackendError::File(FileError::Retry, _)) => Some(error),
         Err(error) => return Err(error),
     };
+    if kept_paths(caller, file)
+        .await
+        .iter()
+        .any(|top| top.starts_with(&format!("{}/", file.path)))
+    {
+        return Err(BackendError::File(
+            FileError::IsDirectory,
+            format!("{} is a directory", file.path),
+        ));
+    }
     if target.is_for_guest {
         Box::pin(first_record(caller, file)).await?;
     }
@@ -60,15 +75,24 @@ pub(super) async fn list(
     limit: u32,
 ) -> Result<FileList, BackendError> {
     let file = &target.file;
-    let listed = if target.is_for_guest || is_kept(caller, file).await {
-        Box::pin(list_written(caller, file, after.as_deref(), limit)).await
-    } else {
+    let of_node = || {
         caller
             .service
             .backend()
             .files()
             .list(file.clone(), after.clone(), limit)
-            .await
+    };
+    let listed = if target.is_for_guest {
+        Box::pin(list_written(caller, file, after.as_deref(), limit)).await
+    } else if is_kept(caller, file).await {
+        let kept = Box::pin(list_written(caller, file, after.as_deref(), limit)).await;
+        match (kept, timeout(INPUTS_TIMEOUT, of_node()).await) {
+            (Ok(kept), Ok(Ok(with_inputs))) => Ok(merge(kept, with_inputs, limit as usize)),
+            (_, Ok(Ok(listed))) => Ok(listed),
+            (kept, _) => kept,
+        }
+    } else {
+        of_node().await
     };
     if !listed.as_ref().is_err_and(is_gone) {
         return listed;
@@ -217,6 +241,15 @@ async fn request_names<'a>(
     let mut nodes = Nodes::new(caller, file.owner.clone(), file.path.clone(), query);
     nodes.request(&[&attempt], true).await;
     (nodes, attempt)
+}
+
+fn merge(kept: FileList, of_node: FileList, limit: usize) -> FileList {
+    let all = kept.entries.into_iter().chain(of_node.entries);
+    let all = BTreeMap::from_iter(all.map(|entry| (unescape(&entry.name), entry)));
+    FileList {
+        more: kept.more || of_node.more || all.len() > limit,
+        entries: all.into_values().take(limit).collect(),
+    }
 }
 
 fn to_entry(record: FileRecord) -> FileEntry {

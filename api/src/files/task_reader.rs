@@ -206,9 +206,11 @@ impl<'a> TaskReader<'a> {
         let job = record
             .is_unsuccessful()
             .then(|| record.to_api_as(&self.snapshot.data, now, View::Minimal));
-        let attempt = record
-            .attempt(self.attempt)
-            .map(|found| found.filter(|attempt| is_read && (attempt.started || attempt.finished)));
+        let attempt = record.attempt(self.attempt).map(|found| {
+            found.filter(|attempt| {
+                is_read && record.shows_files_of(attempt) && (attempt.started || attempt.finished)
+            })
+        });
         let found = attempt.iter().flatten().next();
         let mut header = FileRecord {
             task: record.array().map(|_| index),

@@ -185,6 +185,7 @@ async fn find(
         let probe = from_node(caller.service.backend().files().open(top.clone())).await;
         if !matches!(probe, Err(BackendError::File(FileError::NoDirectory, _))) {
             return Ok(FileTarget {
+                is_finished: false,
                 file: FileRef {
                     path: query.path.clone().unwrap_or_default(),
                     ..top

@@ -45,6 +45,12 @@ struct Archive {
 
 /// The archive, without its end if a node fails or no longer has the files.
 pub(super) fn body(caller: &Caller, request: Request) -> Result<Body, Error> {
+    if caller.service.state().meta().version < 3 {
+        return Err(Error::conflict(
+            "this archive needs cluster version 3",
+            "use goctl files get",
+        ));
+    }
     let permits = (
         caller.stream_permit()?,
         caller.permit(&caller.service.admission.task_reads)?,
@@ -165,7 +171,10 @@ impl Archive {
         }
         // A node packs what is in the directory of an attempt, without the name of the directory.
         let is_single = below == Path::new("") && record.kind != FileRecordKind::Directory;
-        let name = self.from.file_name().filter(|_| self.wants_successes || is_single);
+        let name = self
+            .from
+            .file_name()
+            .filter(|_| self.wants_successes || is_single);
         let name = Path::new(name.unwrap_or_default());
         let (top, rest) = place(name, self.label.as_deref(), record, below.into());
         let path = PathBuf::from_iter(top.iter().chain(&rest));

@@ -225,6 +225,11 @@ impl JobRecord<'_> {
         }
     }
 
+    /// Before the start, a node cannot yet tell the inputs of an attempt from its results.
+    pub(crate) fn shows_files_of(&self, attempt: &AttemptInfo) -> bool {
+        attempt.started || !self.is_for_guest
+    }
+
     fn submitted_at(&self) -> Timestamp {
         match &self.job {
             StoredJob::Active(job) => job.submitted_at,
@@ -235,10 +240,18 @@ impl JobRecord<'_> {
     /// Makes it the record of a task of its array. `finished` is what the history has of that task.
     pub(crate) fn select_task(&mut self, index: u32, finished: Option<FinishedTask>) {
         self.id.task = Some(index);
+        let has_copy = || {
+            self.service
+                .state()
+                .kept_job(self.id.job)
+                .is_some_and(|kept| kept.copy.is_some())
+        };
         self.is_purged = finished.is_none()
             && self.is_finished()
             && self.submitted_at() < self.service.state().meta().purged.jobs.time
-            && self.array().is_some_and(|array| may_have_run(array, index));
+            && self
+                .array()
+                .is_some_and(|array| may_have_run(array, index, has_copy()));
         self.finished_task = finished;
     }
 
@@ -352,6 +365,10 @@ impl JobRecord<'_> {
                 .map(|job| job.0)
                 .collect(),
             consumers: relatives.consumers.iter().map(|job| job.0).collect(),
+            edited_before: state
+                .relatives_of(id)
+                .and_then(|own| own.edited_before)
+                .map(|job| job.0),
             sheet: own.sheet.clone(),
             script: own.script.clone(),
             kept: state
@@ -435,9 +452,13 @@ impl JobRecord<'_> {
 }
 
 /// False if the outcome of a finished task says that it never had an attempt.
-fn may_have_run(array: &Array, index: u32) -> bool {
+fn may_have_run(array: &Array, index: u32, has_copy: bool) -> bool {
     let outcome = array.outcome_of(index);
-    !matches!(outcome, Outcome::DependencyFailed | Outcome::QuotaExceeded)
+    // A kept copy has the records of all cancelled tasks that have run.
+    !matches!(
+        (outcome, has_copy),
+        (Outcome::DependencyFailed | Outcome::QuotaExceeded, _) | (Outcome::Cancelled, true)
+    )
 }
 
 /// The error for a request that needs the record of a purged job.

@@ -426,6 +426,8 @@ fn default_name(request: &JobRequest) -> String {
     let word = line.and_then(|line| line.split_whitespace().next());
     let word = word.map(|word| match word {
         "for" | "while" | "until" | "if" | "case" => "script",
+        // The value of a variable may be secret, and guests and receipts have the name.
+        assignment if assignment.contains('=') => "script",
         program => program,
     });
     let word = word.or(request.argv.first().map(String::as_str));

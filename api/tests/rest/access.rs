@@ -568,7 +568,7 @@ pub(crate) async fn prepare() -> TestHead {
     let head = TestHead::new().await;
     head.join("n2", NodeRole::Worker).await;
     head.join("n3", NodeRole::Worker).await;
-    head.apply(model::Command::SetClusterVersion(2)).await;
+    head.apply(model::Command::SetClusterVersion(3)).await;
     head.request("admin", "PUT", "/projects/secret", "{}")
         .await
         .expect(201);

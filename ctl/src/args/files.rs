@@ -152,8 +152,8 @@ pub struct Keep {
     /// Files or folders in its working directory. Without any: those kept so far, or else all
     /// that it has written
     pub paths: Vec<String>,
-    /// Delete what is kept of the job
-    #[arg(long, requires = "job", conflicts_with = "paths")]
+    /// Delete what is kept of the job and its repairs, or only these paths
+    #[arg(long, requires = "job")]
     pub remove: bool,
     /// List the kept jobs of this user (administrators only)
     #[arg(long, conflicts_with = "job")]

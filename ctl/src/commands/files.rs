@@ -162,13 +162,25 @@ async fn get(session: &Session, mut args: Get) -> Result<(), CliError> {
         Selector::Tasks(job, indices) => ((*job).into(), Some(indices.clone())),
         selector => (resolve::one(client, selector).await?, None),
     };
-    if args.path.starts_with("work")
+    let is_result = args.path.starts_with("work");
+    let fetched = Box::pin(get_path(session, job, tasks, args)).await;
+    if is_result
+        && fetched.is_ok()
         && let Some(newer) = Box::pin(repair_of(client, job)).await
     {
         print_stderr(&format!(
             "warning: the newest result of {job} is that of {newer}"
         ));
     }
+    fetched
+}
+
+async fn get_path(
+    session: &Session,
+    job: JobRef,
+    tasks: Option<String>,
+    args: Get,
+) -> Result<(), CliError> {
     let name = args.path.rsplit('/').next().unwrap_or_default();
     let to = match &args.to {
         Some(dir) if dir.is_dir() && !dir.ends_with(name) => dir.join(name),

@@ -102,7 +102,8 @@ fn download_does_not_overwrite_files() {
 #[test]
 fn interrupted_download_resumes() {
     let cluster = running();
-    let output = cluster.intercept(GET, |_, earlier| match earlier {
+    let output = cluster.intercept(GET, |request, earlier| match earlier {
+        _ if !request.ends_with("/content") => Fault::None,
         0 => CUT,
         1 => {
             fail(&cluster, BackendError::Unreachable("no session".into()));
@@ -117,7 +118,11 @@ fn interrupted_download_resumes() {
     assert_eq!(cluster.read("out"), "0123456789");
     assert_eq!(left(&cluster), ["out"]);
     let rest = Some("bytes=5-");
-    assert_eq!(output.headers("Range"), [None, rest, rest, rest]);
+    // The last two ask for its receipt and for repairs.
+    assert_eq!(
+        output.headers("Range"),
+        [None, rest, rest, rest, None, None]
+    );
 }
 
 /// Presses Ctrl-C in the middle of a download, and returns the name of the partial file.
@@ -152,9 +157,9 @@ fn partial_download_that_is_too_long_is_discarded() {
 #[test]
 fn versions_of_a_file_are_never_mixed() {
     let cluster = running();
-    let output = cluster.intercept(GET, |_, earlier| {
-        store(&cluster, ["0123456789", "new version"][earlier]);
-        CUT.only_if(earlier == 0)
+    let output = cluster.intercept(GET, |request, earlier| {
+        store(&cluster, ["0123456789", "new version"][earlier.min(1)]);
+        CUT.only_if(earlier == 0 && request.ends_with("/content"))
     });
     output.success();
     assert_eq!(cluster.read("out"), "new version", "versions are mixed");

@@ -66,6 +66,7 @@ assumed-time       1d
 placement          pack
 upload-quota       20G
 upload-retention   7d
+keep-quota         50G
 env-retention      180d
 build-network      none
 package-indexes    https://pypi.org/simple

@@ -6,7 +6,7 @@
 use std::fs::{self, File, Metadata};
 use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use agent_core::attempt_dir::AttemptDir;
@@ -19,6 +19,10 @@ use super::attempt_dirs::AttemptDirs;
 pub(super) const EXTENSION: &str = "given";
 /// Entries of a directory that one scan keeps.
 const LISTED_MAX: usize = 100_000;
+
+/// Bytes that are compared of two files with equal paths, sizes and times.
+const COMPARED_BYTES_MAX: u64 = 256 << 20;
+const BLOCK_BYTES: usize = 64 << 10;
 
 type Identity = [u8; 8];
 
@@ -64,15 +68,43 @@ impl AttemptDirs {
 
 impl Given {
     /// `path` is below the job directory. Blocks.
-    pub(crate) fn contains(&self, path: &Path, file: &Metadata) -> bool {
-        let own = identity(path, file);
-        self.copied.as_chunks().0.binary_search(&own).is_ok()
-            || self
+    pub(crate) fn contains(&self, path: &Path, file: &File, metadata: &Metadata) -> bool {
+        let is_in_layer = || {
+            let given = self
                 .layer
-                .as_ref()
-                .and_then(|layer| identity_in(layer, path.strip_prefix("work").ok()?, path))
-                == Some(own)
+                .as_ref()?
+                .open_file(path.strip_prefix("work").ok()?)
+                .ok()?
+                .file;
+            let old = given.metadata().ok()?;
+            let is_alike =
+                old.size() == metadata.size() && old.modified().ok() == metadata.modified().ok();
+            // An overlay gives a file another inode when only its mode changes.
+            Some(is_alike && (old.ino() == metadata.ino() || begins_alike(&given, file)))
+        };
+        self.copied
+            .as_chunks()
+            .0
+            .binary_search(&identity(path, metadata))
+            .is_ok()
+            || is_in_layer() == Some(true)
     }
+}
+
+fn begins_alike(one: &File, other: &File) -> bool {
+    let blocks = |file: &File, offset| {
+        let mut block = vec![0; BLOCK_BYTES];
+        let count = file
+            .read_at(&mut block, offset)
+            .ok()
+            .filter(|count| *count > 0)?;
+        block.truncate(count);
+        Some(block)
+    };
+    let offsets = || (0..COMPARED_BYTES_MAX).step_by(BLOCK_BYTES);
+    offsets()
+        .map_while(|at| blocks(one, at))
+        .eq(offsets().map_while(|at| blocks(other, at)))
 }
 
 fn identities(root: &Root) -> Result<Vec<Identity>, PathError> {
@@ -87,7 +119,7 @@ fn identities(root: &Root) -> Result<Vec<Identity>, PathError> {
             let path = dir.join(&entry.name);
             match entry.kind {
                 Kind::Directory => unread.push((path, None)),
-                _ => all.extend(identity_in(root, &path, &path)),
+                _ => all.extend(identity_in(root, &path)),
             }
         }
         if page.more {
@@ -97,10 +129,10 @@ fn identities(root: &Root) -> Result<Vec<Identity>, PathError> {
     Ok(all)
 }
 
-fn identity_in(root: &Root, below_root: &Path, path: &Path) -> Option<Identity> {
+fn identity_in(root: &Root, path: &Path) -> Option<Identity> {
     Some(identity(
         path,
-        &root.open_file(below_root).ok()?.file.metadata().ok()?,
+        &root.open_file(path).ok()?.file.metadata().ok()?,
     ))
 }
 

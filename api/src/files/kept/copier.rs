@@ -1,7 +1,7 @@
 //! Copies one finished job. What an earlier copy has is taken from there, and the rest from nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Component, Path};
 
 use api_types::files::record::{FileRecord, FileRecordKind};
 use model::command::CopyStep;
@@ -11,11 +11,12 @@ use model::files::record::{RecordQuery, log_name};
 use model::nodes::NodeStatus;
 use model::users::FileRoot;
 use model::{JobId, NodeId};
+use notation::result_paths::unescape;
 
 use super::reader::{CopyReader, Walk};
 use super::writer::{Abort, CopyWriter, Tree};
-use crate::backend::LogStream;
 use crate::backend::files::FileRef;
+use crate::backend::{BackendError, LogStream};
 use crate::files::records::NodeRecords;
 use crate::jobs::record::{AttemptInfo, StoredJob};
 use crate::jobs::tasks::{Selection, Tasks};
@@ -30,8 +31,10 @@ struct Copier<'a> {
     caller: &'a Caller,
     writer: CopyWriter<'a>,
     earlier: Option<Box<CopyReader>>,
-    /// True if blobs of the earlier copy are gone. Otherwise, nothing of it may be dropped.
-    is_earlier_lost: bool,
+    /// Why a part of the earlier copy could not be read. The nodes must then replace all of it.
+    damage: Option<BackendError>,
+    /// The kept paths, as in records.
+    tops: Vec<String>,
     /// The nodes that have failed, and how. They are not asked again.
     failed: BTreeMap<NodeId, String>,
     /// The nodes that may deliver more later.
@@ -48,6 +51,8 @@ struct Task {
     entry: TaskEntry,
     gap: Option<String>,
     awaits_node: bool,
+    /// The current path from the earlier copy, while its node is asked for a more complete one.
+    fallback: Option<Tree>,
 }
 
 /// Writes a draft, and returns the step that ends it.
@@ -88,15 +93,18 @@ async fn write(
     let StoredJob::Finished(record) = &tasks.record.job else {
         return Err(Abort::Failed("the job has not finished".into()));
     };
-    let is_earlier_lost = snapshot.data.is_copy_lost(job);
+    let earlier = CopyReader::open(service, job).await;
     let mut copier = Copier {
         caller,
         writer: CopyWriter::new(service, (**record).clone(), draft, room),
-        earlier: match CopyReader::open(service, job).await {
-            Err(_) if is_earlier_lost => None,
-            opened => opened?,
-        },
-        is_earlier_lost,
+        damage: earlier.as_ref().err().cloned(),
+        earlier: earlier.unwrap_or_default(),
+        tops: kept
+            .request
+            .paths
+            .iter()
+            .map(|path| record_path(path))
+            .collect(),
         failed: BTreeMap::new(),
         awaited: BTreeSet::new(),
         empty: kept
@@ -129,6 +137,7 @@ async fn write(
                 attempt,
                 gap: None,
                 awaits_node: false,
+                fallback: None,
             }),
             Ok(None) => {}
             Err(error) => copier.add_gap(error.detail.clone()),
@@ -141,6 +150,11 @@ async fn write(
     }
     copier.copy_batch(batch, &paths).await?;
     let (count, first) = copier.gaps;
+    if let Some((damage, old)) = copier.damage.zip(kept.copy.as_ref())
+        && (copier.files < old.summary.files || count > 0 && old.summary.gap.is_none())
+    {
+        return Err(Abort::Unreadable(damage));
+    }
     let summary = CopySummary {
         manifest: copier.writer.finish().await?,
         size: model::Bytes(copier.writer.usage),
@@ -166,16 +180,13 @@ impl Copier<'_> {
             let mut by_node = BTreeMap::<_, Vec<_>>::new();
             for task in batch.iter_mut().filter(|task| task.attempt.started) {
                 let is_copied = match self.copy_earlier(task, path).await {
-                    Err(Abort::Unreadable(_)) if self.is_earlier_lost => false,
+                    Err(Abort::Unreadable(error)) => {
+                        self.damage = Some(error);
+                        false
+                    }
                     copied => copied?,
                 };
-                if !is_copied
-                    && !task
-                        .entry
-                        .trees
-                        .iter()
-                        .any(|(top, _)| Path::new(path).starts_with(top))
-                {
+                if !is_copied && !task.has(path) {
                     by_node.entry(task.attempt.node).or_default().push(task);
                 }
             }
@@ -204,7 +215,8 @@ impl Copier<'_> {
             .await
             .map_err(Abort::Unreadable)?
             .iter()
-            .find(|(top, _)| top == path)
+            .filter(|(top, _)| top == path || !task.has(path) && Path::new(path).starts_with(top))
+            .max_by_key(|(top, _)| top.len())
         else {
             return Ok(false);
         };
@@ -213,7 +225,12 @@ impl Copier<'_> {
             earlier.next(&mut walk).await.map_err(Abort::Unreadable)?
         {
             note_file(&mut self.empty, &record);
+            tree.loose_link = tree.loose_link.or_else(|| loose_link(&self.tops, &record));
             self.writer.put(&mut tree, record, &content).await?;
+        }
+        if tree.unreadable.is_some() && !task.has(path) {
+            task.fallback = Some(tree);
+            return Ok(false);
         }
         self.end_tree(task, path, tree).await.map(|()| true)
     }
@@ -264,6 +281,8 @@ impl Copier<'_> {
                         task.awaits_node |=
                             record.kind == FileRecordKind::Unavailable && record.path.is_empty();
                         note_file(&mut self.empty, &record);
+                        tree.loose_link =
+                            tree.loose_link.or_else(|| loose_link(&self.tops, &record));
                         self.writer.put(&mut tree, record, &content).await?;
                     }
                     Ok(None) => break,
@@ -275,7 +294,11 @@ impl Copier<'_> {
                 task.awaits_node |= known.is_some();
                 tree.failure = Some(reason.clone());
             }
-            self.end_tree(task, path, tree).await?;
+            let fallback = task
+                .fallback
+                .take()
+                .filter(|earlier| tree.failure.is_some() || tree.files < earlier.files);
+            self.end_tree(task, path, fallback.unwrap_or(tree)).await?;
         }
         Ok(())
     }
@@ -285,15 +308,12 @@ impl Copier<'_> {
             .gap
             .take()
             .or(tree.failure.clone())
-            .or(tree.unreadable.clone());
+            .or(tree.unreadable.clone())
+            .or(tree.loose_link.clone());
         if tree.failure.is_some() {
             return Ok(());
         }
-        let is_inside_another = task
-            .entry
-            .trees
-            .iter()
-            .any(|(top, _)| Path::new(path).starts_with(top));
+        let is_inside_another = task.has(path);
         task.entry.trees.push((path.into(), tree.number));
         if Path::new(path).starts_with("work") {
             self.files += if is_inside_another { 0 } else { tree.files };
@@ -315,6 +335,32 @@ impl Copier<'_> {
         }
         self.gaps.0 += 1;
     }
+}
+
+impl Task {
+    /// True if the draft has this path, or one above it.
+    fn has(&self, path: &str) -> bool {
+        self.entry
+            .trees
+            .iter()
+            .any(|(top, _)| Path::new(path).starts_with(top))
+    }
+}
+
+/// Describes a link to a place in the working directory that is not kept.
+fn loose_link(tops: &[String], record: &FileRecord) -> Option<String> {
+    let target = unescape(record.target.as_ref()?);
+    let mut path = unescape(&record.path).parent()?.to_owned();
+    for part in target.components() {
+        match part {
+            Component::ParentDir => drop(path.pop()),
+            Component::CurDir => {}
+            _ => path.push(part),
+        }
+    }
+    let name = path.strip_prefix("work").ok()?.display();
+    let is_kept = tops.iter().any(|top| path.starts_with(top));
+    (!is_kept).then(|| format!("{} is only a link: keep {name} too", record.path))
 }
 
 fn note_file(empty: &mut BTreeMap<String, String>, record: &FileRecord) {

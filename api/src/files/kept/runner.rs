@@ -9,7 +9,7 @@ use model::JobId;
 use model::command::CopyStep;
 use model::files::kept::KeepStatus;
 use model::users::UserName;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::copier::copy;
@@ -61,13 +61,10 @@ pub(crate) async fn run(service: &Service) {
         drop(state);
         sleep(CHECK_INTERVAL).await;
         if running.is_empty() {
-            let longest = if is_leader {
-                RETRY_INTERVAL_MIN
-            } else {
-                RETRY_INTERVAL_MAX
-            };
-            // A timeout is expected.
-            let _ = timeout(longest, store.wait_applied(snapshot.index)).await;
+            tokio::select! {
+                _ = store.wait_applied(snapshot.index) => {}
+                () = sleep(RETRY_INTERVAL_MIN), if is_leader => {}
+            }
         }
     }
 }

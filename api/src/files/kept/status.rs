@@ -27,8 +27,8 @@ pub(crate) fn to_api(state: &State, job: JobId, kept: &KeptJob) -> api::KeptJob 
         (KeepStatus::OverQuota(room), _) => (
             KeptState::Blocked,
             Some(format!(
-                "it needs more than the {} that are left of the quota of {}. Its nodes keep the files \
-             until there is room: use goctl keep --remove JOB, or ask an administrator",
+                "it needs more than the {} that are left of the quota of {}. Its nodes keep the \
+                 files until there is room: use goctl keep --remove JOB, or ask an administrator",
                 size(room.0),
                 size(state.keep_quota().0)
             )),

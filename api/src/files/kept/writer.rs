@@ -27,6 +27,9 @@ const PAGE_BYTES: usize = 128 << 10;
 /// Blobs that one entry of the log announces, and that are written at once.
 const BATCH_BLOBS: usize = 4;
 
+/// Bytes of the paths in a manifest, which every reader holds.
+const MANIFEST_PATH_BYTES_MAX: usize = 1 << 20;
+
 /// Why a draft is given up.
 pub(super) enum Abort {
     OverQuota,
@@ -48,6 +51,7 @@ pub(super) struct CopyWriter<'a> {
     tasks: (Vec<TaskEntry>, usize),
     batch: Vec<(Blob, Bytes)>,
     trees: u64,
+    manifest_path_bytes: usize,
 }
 
 /// One path of one task, while its records arrive.
@@ -57,6 +61,8 @@ pub(super) struct Tree {
     pub(super) files: u64,
     /// The first path in it that could not be read, with the reason.
     pub(super) unreadable: Option<String>,
+    /// The first link in it whose target is not kept.
+    pub(super) loose_link: Option<String>,
     /// Why it cannot be used.
     pub(super) failure: Option<String>,
     last: PathBuf,
@@ -99,6 +105,7 @@ impl<'a> CopyWriter<'a> {
             tasks: Default::default(),
             batch: Vec::new(),
             trees: 0,
+            manifest_path_bytes: 0,
         }
     }
 
@@ -212,6 +219,12 @@ impl<'a> CopyWriter<'a> {
     async fn end_pages(&mut self, bytes_min: usize) -> Result<(), Abort> {
         if self.entries.1 >= bytes_min {
             let (page, _) = take(&mut self.entries);
+            self.manifest_path_bytes += page[0].path.len();
+            if self.manifest_path_bytes > MANIFEST_PATH_BYTES_MAX {
+                return Err(Abort::Failed(
+                    "it has too many or too long paths: keep an archive instead".into(),
+                ));
+            }
             let blob = self.add_blob(encode(&page)).await?;
             self.manifest
                 .entries

@@ -11,6 +11,9 @@ pub struct KeepRequest {
     /// either, all that the job has written.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub paths: Vec<String>,
+    /// Delete these paths from the copy instead.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub remove: bool,
 }
 
 /// Query parameters of `GET /kept`.

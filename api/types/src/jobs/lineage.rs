@@ -38,6 +38,8 @@ pub struct Lineage {
     pub sheet: Option<String>,
     /// The name of the file with its script.
     pub script: Option<String>,
+    /// Set if its owner has changed files of finished tasks: the first job ID after that.
+    pub edited_before: Option<u64>,
     /// What is kept of it.
     pub kept: Option<crate::files::kept::KeptJob>,
     /// For its owner: the users with whom it is shared.

@@ -7,7 +7,7 @@ use axum::body::to_bytes;
 use axum::http::header;
 use bytes::Bytes;
 use maud::{Markup, html};
-use notation::format;
+use notation::{format, sheet};
 
 use crate::api::path;
 use crate::error::{Result, interrupted};
@@ -86,16 +86,17 @@ pub(super) async fn render(session: &Session, view: &View, file: &str) -> Result
             false => unavailable("This image is too large to be shown"),
         });
     }
-    if bytes.contains(&0) {
-        return Ok(unavailable("This file is not text"));
-    }
-    let text = String::from_utf8_lossy(&bytes);
     let is_cut = size > bytes.len() as u64;
-
-    let (content, is_shortened) = match &*extension(file) {
-        "csv" => table(&text, csv_separator(&text), is_cut),
-        "tsv" => table(&text, '\t', is_cut),
-        _ => lines(&text),
+    let last_line = bytes
+        .iter()
+        .rposition(|byte| *byte == b'\n')
+        .filter(|_| is_cut);
+    let is_table = matches!(&*extension(file), "csv" | "tsv");
+    let rows = is_table.then(|| sheet::cells(&bytes[..last_line.unwrap_or(bytes.len())]));
+    let (content, is_shortened) = match rows.flatten() {
+        Some(rows) => table(&rows),
+        None if bytes.contains(&0) => return Ok(unavailable("This file is not text")),
+        None => lines(&String::from_utf8_lossy(&bytes)),
     };
     Ok(html! {
         @if is_cut || is_shortened {
@@ -143,21 +144,8 @@ fn lines(text: &str) -> (Markup, bool) {
     (content, shown.len() < text.len())
 }
 
-/// Spreadsheets write semicolons in countries where numbers have commas.
-fn csv_separator(text: &str) -> char {
-    let header = text.lines().next().unwrap_or_default();
-    match header.matches(';').count() > header.matches(',').count() {
-        true => ';',
-        false => ',',
-    }
-}
-
-/// The first rows and columns, and whether there are more. `is_cut`: the last row is incomplete.
-fn table(text: &str, separator: char, is_cut: bool) -> (Markup, bool) {
-    let mut rows = parse_rows(text, separator);
-    if is_cut && rows.len() > 1 {
-        rows.pop();
-    }
+/// The first rows and columns, and whether there are more.
+fn table(rows: &[Vec<String>]) -> (Markup, bool) {
     let is_shortened = rows.len() > ROWS_MAX || rows.iter().any(|row| row.len() > COLUMNS_MAX);
     let mut rows = rows.iter().take(ROWS_MAX);
     let header = rows.next().into_iter().flatten().take(COLUMNS_MAX);
@@ -174,32 +162,4 @@ fn table(text: &str, separator: char, is_cut: bool) -> (Markup, bool) {
         }
     };
     (content, is_shortened)
-}
-
-/// Splits text into rows and fields. Fields of CSV may be quoted (RFC 4180); those of TSV are not.
-fn parse_rows(text: &str, separator: char) -> Vec<Vec<String>> {
-    let (mut rows, mut row, mut field) = (Vec::new(), Vec::new(), String::new());
-    let (mut characters, mut is_quoted) = (text.chars().peekable(), false);
-    while let Some(character) = characters.next() {
-        match character {
-            '"' if is_quoted => match characters.next_if_eq(&'"') {
-                Some(quote) => field.push(quote),
-                None => is_quoted = false,
-            },
-            '"' if field.is_empty() && separator != '\t' => is_quoted = true,
-            _ if is_quoted => field.push(character),
-            '\r' => {}
-            '\n' => {
-                row.push(std::mem::take(&mut field));
-                rows.push(std::mem::take(&mut row));
-            }
-            _ if character == separator => row.push(std::mem::take(&mut field)),
-            _ => field.push(character),
-        }
-    }
-    if !row.is_empty() || !field.is_empty() {
-        row.push(field);
-        rows.push(row);
-    }
-    rows
 }

@@ -25,28 +25,29 @@ pub async fn run(session: &Session, args: Keep) -> Result<(), CliError> {
         return list(session, args.user).await;
     };
     let id = resolve::one(client, job).await?;
-    if args.remove {
+    if args.remove && args.paths.is_empty() {
         client
             .execute(&Request::new(Method::DELETE, format!("/jobs/{id}/kept")))
             .await?;
         session
             .output
-            .status(&format!("job {id} is no longer kept"));
+            .status(&format!("job {id} and its repairs are no longer kept"));
         return Ok(());
     }
     let mut settled = Vec::new();
-    for kept in request(client, id, &args.paths).await?.items {
+    for kept in request(client, id, &args.paths, args.remove).await?.items {
         settled.push(until_settled(client, kept.job).await?);
     }
     session.output.list(&settled, &columns())?;
-    check(&settled, &args.paths)
+    check(&settled, if args.remove { &[] } else { &args.paths })
 }
 
-/// Asks the cluster to keep paths of a job and of its repairs.
+/// Asks the cluster to keep paths of a job and of its repairs, or no longer.
 pub(in crate::commands) async fn request(
     client: &Client,
     id: JobRef,
     paths: &[String],
+    remove: bool,
 ) -> Result<KeptList, CliError> {
     let request = Request::new(Method::POST, format!("/jobs/{id}/kept"));
     client
@@ -54,6 +55,7 @@ pub(in crate::commands) async fn request(
             &request
                 .body(&KeepRequest {
                     paths: paths.into(),
+                    remove,
                 })?
                 .idempotent(),
         )
@@ -108,7 +110,7 @@ async fn until_settled(client: &Client, id: u64) -> Result<KeptJob, CliError> {
 /// Fails if one of the jobs lacks something, or none has a file at one of the paths.
 fn check(jobs: &[KeptJob], paths: &[String]) -> Result<(), CliError> {
     if let Some(problem) = jobs.iter().find_map(problem) {
-        return Err(CliError::failed(problem));
+        return Err(CliError::failed(problem).hint("goctl keep --remove JOB PATH withdraws a path"));
     }
     let plain = paths
         .iter()
@@ -124,7 +126,7 @@ fn check(jobs: &[KeptJob], paths: &[String]) -> Result<(), CliError> {
             ErrorKind::NotFound,
             format!("nothing is kept at {path}, because the job has written no file there"),
         )
-        .hint("name the path as for --download, without work/"))
+        .hint("name the path as for --download, without work/; --remove JOB PATH withdraws it"))
     })
 }
 

@@ -106,6 +106,11 @@ fn describe(origin: &Origin<'_>) -> String {
                 job.name, job.owner, task.state
             ))),
         ),
+        (
+            "warning",
+            job.was_edited
+                .then(|| "its owner has changed some files of the job after its end".into()),
+        ),
         ("submitted", Some(format::sanitize(&job.submitted_at))),
         ("repairs", job.repairs.map(|id| format!("job {id}"))),
         ("sample", text(&task.sample)),

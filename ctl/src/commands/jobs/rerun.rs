@@ -103,7 +103,7 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
         ("each-row", "rows", !request.columns.is_empty()),
     ];
     for (option, what, exists) in kept {
-        if exists && !options.has(option) {
+        if exists && !args.exact && !options.has(option) {
             session.output.status(&format!(
                 "the {what} stay as they were; to correct them, add --{option}"
             ));
@@ -140,7 +140,14 @@ async fn submit_all(
     mut request: JobRequest,
 ) -> Result<u8, CliError> {
     let client = session.client()?;
-    let is_repair = args.missing || rerun::link(job, selection).repair == Some(true);
+    // An exact rerun has the old inputs, and must not undo a correction.
+    let is_outdated = args.exact
+        && resolve::job(client, job.id.into())
+            .await?
+            .lineage
+            .is_some_and(|own| !own.repaired_by.is_empty());
+    let is_repair =
+        args.missing || !is_outdated && rerun::link(job, selection).repair == Some(true);
     let link = SubmitQuery {
         rerun_of: Some(job.id),
         repair: Some(is_repair),
@@ -160,7 +167,7 @@ async fn submit_all(
     let mut submitted = submit::send_linked(client, &with_key(""), &request, &link, waits).await?;
     let own = submitted.id;
     if is_repair && args.options.has("keep") && !request.keep.is_empty() {
-        keep::request(client, own.into(), &request.keep).await?;
+        keep::request(client, own.into(), &request.keep, false).await?;
     }
     let mut successors = BTreeMap::from([(consumers::original(job), submitted.id)]);
     for consumer in consumers {

@@ -11,7 +11,7 @@ use anyhow::Context;
 use super::NOTICE;
 
 /// The files that contain the types.
-const SOURCES: [&str; 5] = [
+const SOURCES: [&str; 6] = [
     "agent/src/config.rs",
     "agent/worker/src/hooks.rs",
     "agent/head/src/image_cache/config.rs",

@@ -38,6 +38,10 @@ pub enum ResultsChange {
     },
     /// Removes a guest.
     Unshare(UserName),
+    /// Takes these paths out of the copy.
+    Withdraw(Vec<String>),
+    /// Records that its owner changes files of a finished attempt.
+    Edit,
 }
 
 /// See [`super::Command::RecordCopy`]. The index in a step is that of the entry with its `Begin`.

@@ -76,6 +76,8 @@ pub struct Relatives {
     pub repairs: Vec<JobId>,
     /// The jobs that take its results, the oldest first.
     pub consumers: Vec<JobId>,
+    /// The id of the first job that was submitted after the last edit of its results.
+    pub edited_before: Option<JobId>,
 }
 
 /// What a head sends to a node for one [`ResultInput`].

@@ -18,6 +18,7 @@ pub(crate) struct KeptJobs {
     pub(super) by_id: Map<JobId, KeptJob>,
     pub(super) by_upload: Map<(UserName, Digest), JobIdBitmap>,
     by_owner: Map<UserName, JobIdBitmap>,
+    over_quota: Map<UserName, JobIdBitmap>,
     usage: Map<UserName, u64>,
     /// Those for which the leader has something to do, now or later.
     unsettled: JobIdBitmap,
@@ -34,6 +35,9 @@ impl KeptJobs {
         if kept.needs_nodes() || !kept.discarded.is_empty() {
             self.unsettled.insert(id);
         }
+        if matches!(kept.status, KeepStatus::OverQuota(_)) {
+            entry(&mut self.over_quota, &kept.owner).insert(id);
+        }
         self.by_id.insert_mut(id, kept);
     }
 
@@ -44,6 +48,7 @@ impl KeptJobs {
         }
         remove_from(&mut self.by_owner, &kept.owner, id);
         *entry(&mut self.usage, &kept.owner) -= kept.size().0;
+        remove_from(&mut self.over_quota, &kept.owner, id);
         self.unsettled.remove(id);
         self.by_id.remove_mut(&id);
         Some(kept)
@@ -52,6 +57,10 @@ impl KeptJobs {
     /// Also returns a record that has been removed, and still has objects in the bucket.
     pub(crate) fn record(&self, id: JobId) -> Option<&KeptJob> {
         self.by_id.get(&id)
+    }
+
+    pub(crate) fn first_over_quota(&self, user: &UserName) -> Option<JobId> {
+        self.over_quota.get(user)?.first()
     }
 
     pub(crate) fn count_of(&self, user: &UserName) -> usize {

@@ -41,9 +41,10 @@ impl Command {
             }
             Command::ChangeSchedule(change) => own(Scope::Jobs, &change.user),
             Command::ChangeResults(results) => match results.change {
-                ResultsChange::Keep(_) | ResultsChange::Share { .. } => {
-                    own(Scope::Jobs, &results.user)
-                }
+                ResultsChange::Keep(_)
+                | ResultsChange::Share { .. }
+                | ResultsChange::Withdraw(_)
+                | ResultsChange::Edit => own(Scope::Jobs, &results.user),
                 ResultsChange::Release | ResultsChange::Unshare(_) => {
                     managed(Scope::Jobs, &results.user)
                 }

@@ -45,6 +45,8 @@ pub(crate) fn commands() -> Vec<Command> {
             name: "qc".into(),
         },
         ResultsChange::Unshare("bob".into()),
+        ResultsChange::Withdraw(vec!["out".into()]),
+        ResultsChange::Edit,
     ];
     let changes = changes.map(|change| {
         Command::ChangeResults(Box::new(ChangeResults {

@@ -117,6 +117,7 @@ pub(crate) fn lineage(samples: &mut Samples, name: &str) {
         original: Some(JobId(7)),
         repairs: vec![JobId(300)],
         consumers: vec![JobId(301)],
+        edited_before: Some(JobId(302)),
     };
     samples.put(name, &relatives, &form());
     let lineage = Lineage {

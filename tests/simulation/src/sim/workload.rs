@@ -262,7 +262,7 @@ impl World {
             let parents: Vec<_> = parents.collect();
             spec.dependency = Some(random_tasks::dependency(&mut self.rng, &spec, &parents));
         }
-        if has_workflows
+        if (has_workflows || self.users.has_saved && number % 8 == 5)
             && self.log.state().meta().version >= 3
             && spec.dependency.is_none()
             && spec.attachments.is_none()

@@ -270,7 +270,7 @@ impl Writer {
                 .given
                 .as_ref()
                 .zip(file.metadata().ok())
-                .is_none_or(|(given, metadata)| given.contains(&path, &metadata))
+                .is_none_or(|(given, metadata)| given.contains(&path, file, &metadata))
     }
 
     fn keep_alive(&mut self) -> Result<(), Closed> {
@@ -286,7 +286,7 @@ impl Writer {
         {
             let details = Details {
                 mode: Some(metadata.mode() & allowed).filter(|mode| mode & 0o004 == 0),
-                is_input: given.contains(path, &metadata),
+                is_input: given.contains(path, file, &metadata),
             };
             if details != Details::default() {
                 self.push(Path::new(""), RecordKind::Details(details))?;

@@ -80,7 +80,7 @@ pub(super) async fn card(session: &Session, job: &Job) -> Markup {
             } else {
                 "Files that are not kept"
             };
-            sections.push(html! { p .muted { (what) " are not available: " (reason) } });
+            sections.push(html! { p .muted { (what) " cannot be listed here: " (reason) } });
         }
     }
     let is_partial = job.array.is_some() && job.state != JobState::Succeeded;

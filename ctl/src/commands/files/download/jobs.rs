@@ -88,6 +88,7 @@ async fn describe(client: &Client, job: &Job, path: &str) -> Arc<JobEntry> {
         owner: job.owner.clone(),
         submitted_at: job.submitted_at.clone(),
         path: path.into(),
+        was_edited: lineage.edited_before.is_some(),
         rerun_of: lineage.rerun_of,
         repairs: lineage.repairs,
         sheet: lineage.sheet,

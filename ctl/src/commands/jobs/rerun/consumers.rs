@@ -5,10 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_types::jobs::lineage::SubmitQuery;
 use api_types::jobs::request::JobRequest;
 use api_types::jobs::{Job, JobState};
-use notation::parse::indices::task_indices;
-use notation::parse::selector::ALL_INDICES;
 use notation::rerun::{self, Selection};
 
+use super::missing::{indices, to_ranges};
 use super::refused;
 use crate::client::{Client, Request};
 use crate::error::{CliError, ErrorKind};
@@ -82,18 +81,15 @@ pub(super) async fn plan(
         if is_outdated {
             changed.insert(id);
         } else {
-            let lacking = Vec::from_iter(without_success(client, &first).await?);
+            let lacking = without_success(client, &first).await?;
             if lacking.is_empty() {
                 continue;
             }
-            let runs = lacking.chunk_by(|one, next| one + 1 == *next);
-            let ranges =
-                Vec::from_iter(runs.map(|run| format!("{}-{}", run[0], run[run.len() - 1])));
             request.only_tasks = first
                 .array
                 .iter()
                 .any(|array| !array.is_gang)
-                .then(|| ranges.join(","));
+                .then(|| to_ranges(lacking));
         }
         if let Some(environment) = &request.environment {
             let upload = client
@@ -156,9 +152,7 @@ async fn without_success(client: &Client, job: &Job) -> Result<BTreeSet<u32>, Cl
 }
 
 fn tasks(job: &Job, have_succeeded: bool) -> BTreeSet<u32> {
-    let is_wanted = |state| (state == JobState::Succeeded) == have_succeeded;
-    match job.array {
-        Some(_) => BTreeSet::from_iter(task_indices(job, ALL_INDICES, is_wanted)),
-        None => BTreeSet::from_iter(is_wanted(job.state).then_some(0)),
-    }
+    indices(job, |state| {
+        (state == JobState::Succeeded) == have_succeeded
+    })
 }

@@ -15,7 +15,7 @@ use crate::resolve;
 const FIXED: &str = "image uploads environment entries rows results_of allow_missing_results \
     inputs volumes mounts env entrypoint workdir stdin init_steps";
 
-/// Warns if the tag of the job's image has moved. With `--exact`, fails unless nothing else differs.
+/// Warns if the tag of the job's image has moved. With `--exact`, fails if anything else differs.
 pub(super) async fn check(
     client: &Client,
     args: &Rerun,
@@ -47,12 +47,18 @@ pub(super) async fn check(
         ));
     }
     for (id, _) in request.results_of.iter().filter_map(|text| producer(text)) {
-        let repairs = resolve::job(client, id.into())
+        let lineage = resolve::job(client, id.into())
             .await?
             .lineage
-            .unwrap_or_default()
-            .repaired_by;
-        if let Some(repair) = repairs.last().filter(|repair| **repair > job.id) {
+            .unwrap_or_default();
+        if lineage.edited_before > Some(job.id) {
+            return Err(refused(format!("files of job {id} were changed since")));
+        }
+        if let Some(repair) = lineage
+            .repaired_by
+            .last()
+            .filter(|repair| **repair > job.id)
+        {
             return Err(refused(format!(
                 "job {repair} has since repaired the results of job {id}"
             )));

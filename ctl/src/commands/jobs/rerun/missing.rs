@@ -1,16 +1,19 @@
 //! `rerun --missing`: finds the tasks of a job that have no result.
 
-use std::ops::RangeInclusive;
+use std::collections::BTreeSet;
 
 use api_types::files::record::{FileRecordKind, TaskFilesQuery};
 use api_types::jobs::{Job, JobState};
 use notation::outcome::{count_tasks, has_failed};
+use notation::parse::indices::task_indices;
+use notation::parse::selector::ALL_INDICES;
 use notation::rerun::Selection;
 
 use crate::client::Client;
 use crate::client::records::RecordStream;
 use crate::error::{CliError, ErrorKind};
 use crate::output::{format, print_stderr};
+use crate::resolve;
 use crate::session::Session;
 
 /// Selects the failed tasks, the succeeded ones without output, and on request the cancelled ones.
@@ -21,12 +24,16 @@ pub(super) async fn select(
 ) -> Result<Selection, CliError> {
     let id = job.id;
     let is_selected = |state| has_failed(state) || with_cancelled && state == JobState::Cancelled;
-    let by_state = count_tasks(job, is_selected);
-    let ranges = without_output(session.client()?, id).await?;
-    let lost: u64 = ranges
-        .iter()
-        .map(|range| u64::from(range.end() - range.start()) + 1)
-        .sum();
+    let client = session.client()?;
+    let (mut failed, mut gone) = (indices(job, is_selected), without_output(client, id).await?);
+    for repair in job.lineage.iter().flat_map(|lineage| &lineage.repaired_by) {
+        let succeeded = indices(&resolve::job(client, (*repair).into()).await?, |state| {
+            state == JobState::Succeeded
+        });
+        let repaired = &succeeded - &without_output(client, *repair).await?;
+        (failed, gone) = (&failed - &repaired, &gone - &repaired);
+    }
+    let (by_state, lost) = (failed.len() as u64, gone.len() as u64);
     let unknown = count_tasks(job, |state| state == JobState::Unknown);
     if unknown > 0 {
         print_stderr(&format!(
@@ -54,13 +61,7 @@ pub(super) async fn select(
         .array
         .as_ref()
         .filter(|array| !array.is_gang)
-        .map(|array| {
-            let groups = array.states.iter().filter(|group| is_selected(group.state));
-            let lost = ranges
-                .iter()
-                .map(|range| format!("{}-{}", range.start(), range.end()));
-            Vec::from_iter(groups.filter_map(|group| group.indices.clone()).chain(lost)).join(",")
-        });
+        .map(|_| to_ranges(&failed | &gone));
     Ok(Selection {
         tasks,
         ..Selection::default()
@@ -68,7 +69,7 @@ pub(super) async fn select(
 }
 
 /// The succeeded tasks that `logs` would name as missing.
-async fn without_output(client: &Client, job: u64) -> Result<Vec<RangeInclusive<u32>>, CliError> {
+async fn without_output(client: &Client, job: u64) -> Result<BTreeSet<u32>, CliError> {
     let query = TaskFilesQuery {
         state: Some(JobState::Succeeded.as_str().into()),
         logs: Some("stdout".into()),
@@ -76,21 +77,27 @@ async fn without_output(client: &Client, job: u64) -> Result<Vec<RangeInclusive<
         ..TaskFilesQuery::default()
     };
     let mut stream = RecordStream::open(client, format!("/jobs/{job}/tasks/files"), &query).await?;
-    let mut ranges: Vec<RangeInclusive<u32>> = Vec::new();
-    let mut index = 0;
+    let (mut gone, mut index) = (BTreeSet::new(), 0);
     while let Some((record, _)) = stream.next().await? {
-        match (record.kind, ranges.last_mut()) {
-            (FileRecordKind::Task, _) => index = record.task.unwrap_or(0),
-            (FileRecordKind::Unavailable | FileRecordKind::Removed, Some(last))
-                if index.saturating_sub(1) <= *last.end() =>
-            {
-                *last = *last.start()..=index.max(*last.end())
-            }
-            (FileRecordKind::Unavailable | FileRecordKind::Removed, _) => {
-                ranges.push(index..=index)
-            }
+        match record.kind {
+            FileRecordKind::Task => index = record.task.unwrap_or(0),
+            FileRecordKind::Unavailable | FileRecordKind::Removed => gone.extend([index]),
             _ => {}
         }
     }
-    Ok(ranges)
+    Ok(gone)
+}
+
+pub(super) fn indices(job: &Job, is_wanted: impl Fn(JobState) -> bool) -> BTreeSet<u32> {
+    match job.array {
+        Some(_) => BTreeSet::from_iter(task_indices(job, ALL_INDICES, is_wanted)),
+        None => BTreeSet::from_iter(is_wanted(job.state).then_some(0)),
+    }
+}
+
+/// `1-3,7-7`.
+pub(super) fn to_ranges(indices: BTreeSet<u32>) -> String {
+    let indices = Vec::from_iter(indices);
+    let runs = indices.chunk_by(|one, next| one + 1 == *next);
+    Vec::from_iter(runs.map(|run| format!("{}-{}", run[0], run[run.len() - 1]))).join(",")
 }

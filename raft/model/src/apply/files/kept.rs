@@ -39,8 +39,28 @@ impl ApplyContext<'_> {
                 request.paths = self.with_kept_paths(Some(job), &request.paths)?;
                 if self.state.kept.record(job).is_none() {
                     self.check_kept_count(&user, 1)?;
+                    self.check_keep_quota(&user)?;
                 }
                 self.keep(job, &user, request);
+            }
+            ResultsChange::Withdraw(paths) => {
+                let kept = self.state.kept_job(job).map(|kept| kept.request.clone());
+                let mut request =
+                    kept.ok_or_else(|| invalid("id", format!("job {job} is not kept")))?;
+                if let Some(path) = paths.iter().find(|path| !request.paths.contains(path)) {
+                    return Err(invalid(
+                        "path",
+                        format!("`{path:.80}` is not among its kept paths"),
+                    ));
+                }
+                request.paths.retain(|path| !paths.contains(path));
+                self.keep(job, &user, request);
+            }
+            ResultsChange::Edit => {
+                let next = JobId(self.state.meta.next_job);
+                self.change_relatives(self.state.original_of(job), |own| {
+                    own.edited_before = Some(next)
+                });
             }
             ResultsChange::Release => {
                 if let Some(mut kept) = self.state.kept.take(job) {
@@ -141,6 +161,9 @@ impl ApplyContext<'_> {
     ) -> Result<(), Rejection> {
         let mut count = 0;
         for lineage in specs.iter().flat_map(|spec| &spec.attachments().lineage) {
+            if lineage.repairs.is_none() && !lineage.keep.is_empty() {
+                self.check_keep_quota(user)?;
+            }
             count += usize::from(
                 !self
                     .with_kept_paths(lineage.repairs, &lineage.keep)?
@@ -196,6 +219,19 @@ impl ApplyContext<'_> {
         paths_error(&all).map_or(Ok(all), |message| Err(invalid("keep", message)))
     }
 
+    /// Jobs beyond the quota stay on their nodes, so their number must not grow.
+    fn check_keep_quota(&self, user: &UserName) -> Result<(), Rejection> {
+        self.state
+            .kept
+            .first_over_quota(user)
+            .map_or(Ok(()), |job| {
+                Err(Rejection::QuotaExceeded {
+                    field: "keep".into(),
+                    message: format!("job {job} waits for room in the quota: see goctl keep"),
+                })
+            })
+    }
+
     fn check_kept_count(&self, user: &UserName, more: usize) -> Result<(), Rejection> {
         if more > 0 && self.state.kept.count_of(user) + more > KEPT_JOBS_PER_USER_MAX {
             return Err(limit_exceeded(
@@ -211,7 +247,14 @@ impl ApplyContext<'_> {
         let mut kept = self.state.kept.take(job).unwrap_or_default();
         let needs_copy = match kept.status {
             KeepStatus::Pending => false,
-            KeepStatus::Done => is_lost || kept.copy.iter().any(|copy| copy.summary.gap.is_some()),
+            // Only a new copy shows whether the bucket still has all objects.
+            KeepStatus::Done => {
+                is_lost
+                    || kept
+                        .copy
+                        .iter()
+                        .any(|copy| copy.summary.gap.is_some() || copy.location.is_in_bucket)
+            }
             KeepStatus::AwaitsNodes(_)
             | KeepStatus::OverQuota(_)
             | KeepStatus::Failed(_)

@@ -139,7 +139,7 @@ impl ApplyContext<'_> {
         Ok(self.state.original_of(job))
     }
 
-    fn change_relatives(&mut self, job: JobId, change: impl FnOnce(&mut Relatives)) {
+    pub(super) fn change_relatives(&mut self, job: JobId, change: impl FnOnce(&mut Relatives)) {
         let mut own = self.state.own_relatives(job).cloned().unwrap_or_default();
         let all = &mut self.state.relatives;
         change(&mut own);

@@ -62,6 +62,7 @@ async fn keep(
 ) -> Result<Redirect> {
     let request = KeepRequest {
         paths: split(&form.paths, &['\n']),
+        remove: false,
     };
     session
         .api

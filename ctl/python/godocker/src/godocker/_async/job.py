@@ -63,6 +63,7 @@ class AsyncJob:
         Raises:
             TimeoutError: after `timeout` seconds, rounded up; the job continues
             JobFailedError: with `check`, unless it has succeeded
+            Error: with `check`, if a path in `keep` could not be kept
         """
         deadline = monotonic() + timeout
         while True:
@@ -74,7 +75,20 @@ class AsyncJob:
                 raise TimeoutError(f"job {self} is still {status.state} after {timeout} s")
         if check and status.state != "succeeded":
             raise JobFailedError(status)
+        if check and status.lineage and status.lineage.kept and self.task is None:
+            await self._confirm_kept(deadline)
         return status
+
+    async def _confirm_kept(self, deadline: float) -> None:
+        while (lineage := (await self.status()).lineage) and (kept := lineage.kept):
+            if kept.state != "pending":
+                empty = ", ".join(path for path in kept.empty_paths or [] if path != ".")
+                if problem := kept.message or (empty and f"it has written no file at {empty}"):
+                    raise Error(f"job {self} is not wholly kept: {problem}")
+                return
+            if monotonic() >= deadline:
+                raise TimeoutError(f"job {self} is still being copied")
+            await sleep(0.2)
 
     async def cancel(self, *, reason: str | None = None) -> None:
         """Cancels the job unless it has finished. Does not wait until it has stopped."""
