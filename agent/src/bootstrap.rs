@@ -352,6 +352,7 @@ pub fn node_info(config: &Config, role: NodeRole) -> NodeInfo {
         },
         ssh_addr: ssh.map(|ssh| addr(ssh.port())).unwrap_or_default(),
         address: host,
+        architecture: model::files::stored_image::architecture(std::env::consts::ARCH).into(),
         retention_days: Some(config.storage.retention_days),
         shared_dir: config.storage.shared_dir.to_string_lossy().into_owned(),
         ..NodeInfo::default()

@@ -4,6 +4,7 @@
 pub(crate) mod changes;
 pub(crate) mod download;
 pub(crate) mod environments;
+pub(crate) mod image_draft;
 pub(crate) mod kept;
 pub(crate) mod logs;
 pub(crate) mod own_sample;
@@ -15,6 +16,7 @@ pub(crate) mod shares;
 pub(crate) mod sheet_index;
 pub(crate) mod sheets;
 mod source;
+pub(crate) mod stored_images;
 pub(crate) mod stream;
 mod task_reader;
 pub(crate) mod tasks;

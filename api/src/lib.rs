@@ -49,6 +49,7 @@ pub use admission::pages::{PageMemory, PageMemoryFull, PagePermit};
 pub use admission::rate::RateLimit;
 pub use backend::{Backend, BackendError};
 pub use error::ServeError;
+pub use files::image_draft::NewImage;
 pub use files::result_archive::ResultRequest;
 pub use job_server::JobConnection;
 pub use jobs::schedules::runner::run_due_schedules;

@@ -19,8 +19,8 @@ use crate::app::AppState;
 use crate::apps::{access, definitions};
 use crate::cluster::{self, ca, health, policy, raft, snapshots, software, upgrade, web};
 use crate::files::{
-    self, changes, download, kept, logs, results, shares, tasks, uploads, views, volume_files,
-    volumes,
+    self, changes, download, kept, logs, results, shares, stored_images, tasks, uploads, views,
+    volume_files, volumes,
 };
 use crate::front_end::auth;
 use crate::history::{audit, import, usage};
@@ -171,6 +171,12 @@ fn job_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(uploads::list_uploads, uploads::create_upload))
         .routes(routes!(uploads::show_upload, uploads::remove_upload))
         .routes(routes!(uploads::put_upload_part))
+        .routes(routes!(
+            stored_images::list_stored_images,
+            stored_images::push_image,
+            stored_images::remove_stored_image
+        ))
+        .routes(routes!(stored_images::share_image))
         .routes(routes!(kept::list_kept))
         .routes(routes!(kept::keep_job, kept::release_job))
         .routes(routes!(shares::list_shares))

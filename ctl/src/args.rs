@@ -6,6 +6,7 @@ pub mod account;
 pub mod admin;
 pub mod app;
 pub mod files;
+pub mod images;
 pub mod interactive;
 pub mod job;
 pub mod jobs;
@@ -285,8 +286,8 @@ pub enum Command {
     Share(files::Share),
     /// List volumes that jobs can mount
     Volumes,
-    /// List the container images that nodes have
-    Images,
+    /// List container images; push, share and remove your own
+    Images(images::Images),
     /// Print or follow cluster events
     Events(jobs::Events),
     /// List your projects; operators see all

@@ -100,7 +100,7 @@ pub async fn run(session: &Session, command: Command) -> Result<u8, CliError> {
         Command::Secret(args) => users::secret::run(session, args.action).await,
         Command::Template(args) => jobs::template::run(session, args.action).await,
         Command::Schedule(args) => Box::pin(jobs::schedule::run(session, args.action)).await,
-        Command::Images => nodes::images::list(session).await,
+        Command::Images(args) => Box::pin(nodes::images::run(session, args.action)).await,
         Command::Context(args) => context::context(session, args),
         Command::Config(args) => context::config(session, &args),
         Command::Simulate(args) => Box::pin(scheduling::simulate::simulate(session, &args)).await,

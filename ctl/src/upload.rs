@@ -4,6 +4,8 @@ pub mod archive;
 pub mod environment;
 pub mod folder;
 mod git;
+pub mod image;
+mod local_engine;
 mod messages;
 pub mod results;
 mod rules;
@@ -62,6 +64,7 @@ pub async fn attach(
     request: &mut JobRequest,
     downloads: &[String],
 ) -> Result<(), CliError> {
+    Box::pin(image::attach(session, request, false)).await?;
     attach_with_limit(session, request, downloads, INLINE_ENTRIES_BYTES_MAX).await
 }
 
@@ -73,6 +76,7 @@ pub async fn attach_to_template(
     session: &Session,
     request: &mut JobRequest,
 ) -> Result<(), CliError> {
+    Box::pin(image::attach(session, request, true)).await?;
     let fits = serde_json::to_vec(request).is_ok_and(|json| json.len() <= TEMPLATE_BYTES_MAX / 2);
     attach_with_limit(session, request, &[], if fits { usize::MAX } else { 0 }).await
 }
@@ -158,6 +162,11 @@ async fn warn_of_copies(session: &Session, request: &JobRequest, bytes: u64) -> 
 pub fn omit_local(request: &mut JobRequest) -> Result<(), CliError> {
     request.uploads.retain(|path| !is_local(path));
     request.environment.take_if(|file| is_local(file));
+    if let Some(file) = request.image.as_ref().filter(|name| image::is_path(name)) {
+        return Err(CliError::usage("an image in a file cannot be checked")
+            .field("--image")
+            .hint(format!("use the name that goctl images push {file} prints")));
+    }
     if !long_entries(request, INLINE_ENTRIES_BYTES_MAX)?.is_empty() {
         let count = request.entries.len() + request.rows.len();
         request
@@ -339,29 +348,40 @@ async fn send(
         if missing.is_empty() {
             return Ok(Sent { id, bytes });
         }
-        let mut missing = BTreeSet::from_iter(missing);
-        let parts = Vec::from_iter(
-            upload
-                .parts
-                .iter()
-                .enumerate()
-                .filter(|(_, part)| missing.remove(&part.digest)),
-        );
-        let total = parts
-            .iter()
-            .map(|(_, part)| u64::from(part.size_bytes))
-            .sum::<u64>();
-        let mut progress = Progress::new(Some(bytes + total)).only_if(!session.output.quiet);
-        let sends =
-            stream::iter(parts).map(|(index, part)| send_part(client, source.clone(), index, part));
-        let mut sends = sends.buffer_unordered(PARTS_AT_ONCE);
-        while let Some(size) = sends.try_next().await? {
-            bytes += u64::from(size);
-            progress.show(bytes);
-        }
+        bytes += send_missing(session, &upload.parts, missing, &source).await?;
     }
     Err(CliError::failed("the heads do not keep the upload")
         .hint("ask an administrator to run goctl admin health"))
+}
+
+/// Sends the parts with these digests, and returns their size.
+async fn send_missing(
+    session: &Session,
+    parts: &[UploadPart],
+    missing: Vec<String>,
+    source: &Source,
+) -> Result<u64, CliError> {
+    let (client, mut bytes) = (session.client()?, 0);
+    let mut missing = BTreeSet::from_iter(missing);
+    let parts = Vec::from_iter(
+        parts
+            .iter()
+            .enumerate()
+            .filter(|(_, part)| missing.remove(&part.digest)),
+    );
+    let total = parts
+        .iter()
+        .map(|(_, part)| u64::from(part.size_bytes))
+        .sum::<u64>();
+    let mut progress = Progress::new(Some(total)).only_if(!session.output.quiet);
+    let sends =
+        stream::iter(parts).map(|(index, part)| send_part(client, source.clone(), index, part));
+    let mut sends = sends.buffer_unordered(PARTS_AT_ONCE);
+    while let Some(size) = sends.try_next().await? {
+        bytes += u64::from(size);
+        progress.show(bytes);
+    }
+    Ok(bytes)
 }
 
 async fn send_part(

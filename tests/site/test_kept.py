@@ -135,7 +135,7 @@ def test_copy_names_what_it_lacks_and_never_shrinks(study):
     study.goctl("files", "put", job, "one.sh", "work/late")
     assert "changed since" in study.goctl("rerun", "--exact", consumer, code=9).stderr
 
-    study.goctl("files", "rm", job, "work/big")
+    shutil.rmtree(site.root / f"process1/attempts/{job}-0-1/work/big")
     for blob in (site.root / "head1/uploads").glob("*/*-4194304"):
         blob.unlink()
     restart_head(site)

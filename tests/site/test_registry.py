@@ -79,13 +79,20 @@ def test_rerun_names_a_moved_tag_and_exact_uses_the_earlier_image(lab):
     assert "exactly" in lab.goctl("alice", "rerun", "--exact", "--wait", "-e", "A=1", job, code=125)
 
 
+def test_job_names_the_earlier_copy_of_a_tag(lab):
+    image, pushed = "127.0.0.1:5000/copied:1", push("copied")
+    for pull, is_copy in ("missing", False), ("missing", True), ("always", False):
+        shown = lab.goctl("alice", "show", lab.submit("--wait", "--pull", pull, image=image))
+        assert (pushed in shown, "pulled earlier" in shown) == (True, is_copy)
+
+
 def test_exact_rerun_fails_without_the_earlier_image(lab):
     image = import_image("127.0.0.1:5000/local:1", {"first": b""}, CMD=["/bin/sh", "-c", ":"])
     job = lab.submit("--wait", "--fresh", "--", "/bin/sh", "-c", ":", image=image)
     wait_until(lambda: not docker("ps", "-aq", "-f", f"ancestor={image}"), "its container is gone")
     docker("rmi", image)
     import_image(image, {"second": b""})
-    assert "--exact requires" in lab.goctl("alice", "rerun", "--exact", "--wait", job, code=125)
+    assert "another build" in lab.goctl("alice", "rerun", "--exact", "--wait", job, code=125)
 
 
 def test_layer_that_the_engine_has_in_another_compression(lab):

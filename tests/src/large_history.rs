@@ -240,6 +240,7 @@ async fn run(raft: &RaftNode, result: &AttemptResult, tasks: Vec<TaskId>) -> any
                 container: format!("godocker-0123456789ab-{task}-1"),
                 image_digest: format!("sha256:{}", "0123456789abcdef".repeat(4)),
                 reuse: None,
+                pin: None,
             }),
             exited_at: now,
             outcome: result.outcome,

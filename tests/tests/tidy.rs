@@ -56,10 +56,13 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 30] = [
         ],
     ),
     (&["rustix"], &["safepath", "shim", "runtime", "ctl"]),
-    (&["tar"], &["safepath", "ctl", "api"]),
+    (&["tar"], &["safepath", "ctl", "api", "image-archive"]),
     (&["zip"], &["api", "safepath", "ctl", "notation"]),
     // In `web` only its build script.
-    (&["flate2"], &["api", "safepath", "web", "ctl"]),
+    (
+        &["flate2"],
+        &["api", "safepath", "web", "ctl", "image-archive"],
+    ),
     (&["clap"], &["ctl", "notation", "agent"]),
     (&["clap_complete", "clap_mangen"], &["ctl", "agent"]),
     (&["rpassword"], &["ctl"]),

@@ -112,3 +112,16 @@ test("a report of MultiQC draws its plots", async ({ page, user, cluster }) => {
   await report.getByRole("button", { name: "Percentages" }).click();
   await expect(plot).toContainText("100%");
 });
+
+test("a stored image is offered in the form, and removed @short", async ({ page, user, cluster }) => {
+  const archive = `${cluster.dir}/${user.name}.tar`;
+  execFileSync("docker", ["save", "--output", archive, "godocker/busybox:1"]);
+  await user.goctl("images", "push", archive, "tool");
+  const name = `godocker.internal/${user.name}/tool`;
+  await page.goto("/submit");
+  await expect(page.locator(`option[value="${name}"]`)).toHaveCount(1);
+  await page.goto("/storage");
+  await checkPage(page);
+  await confirm(page, "Remove");
+  await expect(page.getByText("You have stored no image.")).toBeVisible();
+});

@@ -69,6 +69,12 @@ impl AttemptOutcome {
 /// Returns the outcome if an error of create or start is permanent; `None` if it may be retried.
 pub fn terminal_error(error: &RuntimeError) -> Option<AttemptOutcome> {
     let (outcome, code) = match error {
+        RuntimeError::LacksImage { .. } => {
+            return Some(AttemptOutcome::unstarted(
+                NotStarted::LacksImage,
+                error.to_string(),
+            ));
+        }
         RuntimeError::Image { .. } => (Outcome::ImagePullFailed, None),
         RuntimeError::StartFailed { code, .. } => (Outcome::StartFailed, Some(*code)),
         RuntimeError::InvalidRequest { .. } | RuntimeError::Secret { .. } => {

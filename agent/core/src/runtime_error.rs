@@ -14,6 +14,14 @@ pub enum RuntimeError {
         /// The engine's message.
         reason: String,
     },
+    /// Other nodes may have the image that the job has pinned, but this one cannot get it.
+    #[error("this node cannot get the version of {image} that the job has pinned: {reason}")]
+    LacksImage {
+        /// The image that the job names.
+        image: String,
+        /// What the node has found instead.
+        reason: String,
+    },
     /// The program cannot be executed. Do not retry.
     #[error("cannot start: {reason}")]
     StartFailed {

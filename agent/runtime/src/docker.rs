@@ -21,6 +21,7 @@ mod image_container;
 mod image_gc;
 mod image_inspections;
 mod image_list;
+mod image_pin;
 mod inspect;
 mod lifecycle;
 mod mount_points;
@@ -39,6 +40,7 @@ mod responses;
 mod start_limit;
 pub(crate) mod stats;
 mod status;
+mod stored_image;
 mod warm;
 pub(crate) mod writable_layer;
 
@@ -52,6 +54,7 @@ use agent_core::container::{ContainerStatus, Signal};
 use agent_core::cpu_set::CpuSet;
 use agent_core::runtime_error::RuntimeError;
 use model::JobId;
+use model::files::image_pin::ImagePin;
 use model::jobs::assignment::{Assignment, AttemptRef};
 use model::jobs::attempt::{ExitStatus, StartInfo, Usage};
 use model::nodes::RuntimeKind;
@@ -207,6 +210,43 @@ impl Runtime for DockerRuntime {
             Some(_) => Ok(()),
             None => self.create_attempt(assignment, attempt_dir).await,
         }
+    }
+
+    async fn resolve_image(
+        &self,
+        assignment: &Assignment,
+    ) -> Result<Option<ImagePin>, RuntimeError> {
+        self.find_pin(assignment).await.map(Some)
+    }
+
+    async fn lacks_stored_image(&self, assignment: &Assignment) -> Result<bool, RuntimeError> {
+        Ok(self.stored_image(assignment).await?.is_none())
+    }
+
+    async fn pull_stored_image(
+        &self,
+        assignment: &Assignment,
+        source: Arc<dyn ImageSource>,
+    ) -> Result<(), RuntimeError> {
+        self.pull_stored(assignment, &source).await
+    }
+
+    async fn export_container(
+        &self,
+        attempt_dir: &AttemptDir,
+        archive: &mut (dyn std::io::Write + Send),
+    ) -> Result<serde_json::Value, RuntimeError> {
+        self.export(attempt_dir, archive).await
+    }
+
+    async fn export_files(
+        &self,
+        attempt_dir: &AttemptDir,
+        archive: &mut (dyn std::io::Write + Send),
+    ) -> Result<(), RuntimeError> {
+        self.engine
+            .export_files(&self.container_name(attempt_dir), archive)
+            .await
     }
 
     async fn start(&self, attempt_dir: &AttemptDir) -> Result<StartInfo, RuntimeError> {

@@ -22,4 +22,12 @@ pub trait ImageSource: Send + Sync {
         registry: &str,
         request: ImageRequest,
     ) -> BoxFuture<'static, Result<(Descriptor, ImageContent), ImageError>>;
+
+    /// Runs after the pull, and before the image gets its name.
+    ///
+    /// # Errors
+    /// If the image must not be used.
+    fn verify(&self) -> BoxFuture<'_, Result<(), ImageError>> {
+        Box::pin(async { Ok(()) })
+    }
 }

@@ -32,12 +32,14 @@ pub mod systemd;
 pub mod usage;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::container::{ContainerState, ContainerStatus, Signal};
 use agent_core::cpu_set::CpuSet;
 use agent_core::runtime_error::RuntimeError;
 use model::Bytes;
+use model::files::image_pin::ImagePin;
 use model::jobs::assignment::Assignment;
 use model::jobs::attempt::{ExitStatus, StartInfo, Usage};
 use model::nodes::RuntimeKind;
@@ -80,6 +82,44 @@ pub trait Runtime: Send + Sync {
     /// The process that mounts job directories into containers, if that is known.
     async fn mounting_process(&self) -> Option<u32> {
         None
+    }
+
+    /// Provides the image of a job that has no pin, as the pull policy says, and identifies it.
+    async fn resolve_image(&self, _: &Assignment) -> Result<Option<ImagePin>, RuntimeError> {
+        Ok(None)
+    }
+
+    /// True if the job has a stored image, which is not on this node yet.
+    async fn lacks_stored_image(&self, _: &Assignment) -> Result<bool, RuntimeError> {
+        Ok(false)
+    }
+
+    /// Pulls the stored image of a job.
+    async fn pull_stored_image(
+        &self,
+        _: &Assignment,
+        _: Arc<dyn ImageSource>,
+    ) -> Result<(), RuntimeError> {
+        Err(needs_docker())
+    }
+
+    /// Writes the container of an exited attempt as the archive of an image. Returns the settings
+    /// of the image that it was created from, in the form of the OCI specification.
+    async fn export_container(
+        &self,
+        _: &AttemptDir,
+        _archive: &mut (dyn std::io::Write + Send),
+    ) -> Result<serde_json::Value, RuntimeError> {
+        Err(needs_docker())
+    }
+
+    /// Writes all files of that container as one tar archive.
+    async fn export_files(
+        &self,
+        _: &AttemptDir,
+        _archive: &mut (dyn std::io::Write + Send),
+    ) -> Result<(), RuntimeError> {
+        Err(needs_docker())
     }
 
     /// Pulls the image as the pull policy says and creates the container under the attempt's name.
@@ -250,16 +290,9 @@ pub fn names_of_work_dir(work: &std::path::Path) -> [PathBuf; 3] {
     ]
 }
 
-/// Fails if the job is an exact rerun of one with another image than this.
-fn check_image_id(spec: &model::jobs::spec::JobSpec, found: &str) -> Result<(), RuntimeError> {
-    match &spec.attachments().lineage().image_id {
-        Some(id) if id != found => Err(RuntimeError::Image {
-            image: spec.image.clone(),
-            reason: format!(
-                "this node cannot get {id:.19}, which --exact requires: load that image, or \
-                 rerun without --exact"
-            ),
-        }),
-        Some(_) | None => Ok(()),
+/// The error of a runtime without images of the heads.
+fn needs_docker() -> RuntimeError {
+    RuntimeError::InvalidRequest {
+        reason: "only nodes with Docker run and save stored images".into(),
     }
 }

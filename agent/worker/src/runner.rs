@@ -5,6 +5,7 @@
 
 mod attempt;
 mod exit_groups;
+mod image;
 mod job_sockets;
 mod prestart;
 mod reconcile;

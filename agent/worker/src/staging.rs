@@ -207,6 +207,17 @@ impl Transfer {
             .map_err(about("environment"))
     }
 
+    /// Sends the container to the heads as an image.
+    pub(crate) fn save_image(
+        &self,
+        cache: Option<&Arc<UploadCache>>,
+        runtime: &dyn runtime::Runtime,
+    ) -> Result<(), TransferError> {
+        self.uploads(cache)?
+            .save_image(runtime, &self.attempt_dir)
+            .map_err(|error| format!("the image was not saved: {error}").into())
+    }
+
     fn uploads(&self, cache: Option<&Arc<UploadCache>>) -> Result<AttemptUploads, TransferError> {
         Ok(AttemptUploads {
             cache: cache.ok_or("this node cannot fetch uploads")?.clone(),

@@ -1,8 +1,11 @@
 //! Reads the uploads of attempts from the heads, and keeps blobs and environments for later ones.
 
 mod environment;
+mod image_source;
+mod saved_image;
+mod spool;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -13,6 +16,7 @@ use blobs::{Client, Response, Store};
 use bytes::{Buf, Bytes};
 use futures_util::{StreamExt, stream};
 use model::LogIndex;
+use model::files::image_pin::ImagePin;
 use model::files::upload::{Blob, Digest, Upload};
 use model::jobs::assignment::{Assignment, AttemptRef};
 use model::users::UserName;
@@ -32,6 +36,8 @@ const BLOB_RETENTION: Duration = Duration::from_secs(3_600);
 /// How long a request is repeated while connected heads cannot serve it.
 const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(300);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// How often missing blobs are sent. Each further round follows the loss of a head.
+const ROUNDS_MAX: usize = 5;
 /// Blobs of one attempt that are fetched at once.
 const FETCHES_MAX: usize = 2;
 
@@ -109,12 +115,27 @@ impl UploadCache {
         self.store
             .retain(|_, _, unused| !is_full && unused < BLOB_RETENTION);
         self.gc_environments(environment_age, active);
+        self.gc_verified_layers();
     }
 
     /// Requests the entry of a task whose array has its entries in an upload.
     pub(crate) async fn entry(&self, assignment: &Assignment) -> Result<String, UploadError> {
         let response = self.call(assignment, UploadOperation::Entry, &[]).await?;
         Ok(String::from_utf8_lossy(&response.content).into_owned())
+    }
+
+    /// The pin of the image of a job, which becomes `found` unless it has one.
+    pub(crate) async fn pin_image(
+        &self,
+        assignment: &Assignment,
+        found: Option<ImagePin>,
+    ) -> Result<Option<ImagePin>, UploadError> {
+        let operation =
+            UploadOperation::PinImage(assignment.spec.image.clone(), found.map(Box::new));
+        match self.call(assignment, operation, &[]).await?.message {
+            UploadResponse::Pin(pin) => Ok(pin),
+            _ => Err(UploadError::unavailable("unexpected response from a head")),
+        }
     }
 
     /// Sends a request to one head after the other. Waits as long as none is connected.
@@ -266,6 +287,30 @@ impl AttemptUploads {
                     .await;
         }
         Ok(content)
+    }
+
+    /// Repeats an offer, and sends the blobs that the heads lack, until they lack none. Blocks.
+    fn send_missing(
+        &self,
+        offer: &UploadOperation,
+        blobs: &[Blob],
+        mut read: impl FnMut(usize) -> io::Result<Vec<u8>>,
+    ) -> io::Result<()> {
+        for _ in 0..ROUNDS_MAX {
+            let UploadResponse::Missing(missing) = self.call(offer.clone(), &[])? else {
+                break;
+            };
+            if missing.is_empty() {
+                return Ok(());
+            }
+            let mut missing = BTreeSet::from_iter(missing);
+            for (index, blob) in blobs.iter().enumerate() {
+                if missing.remove(blob) {
+                    self.call(UploadOperation::Write(*blob), &read(index)?)?;
+                }
+            }
+        }
+        Err(io::Error::other("the heads do not keep it"))
     }
 
     fn call(&self, operation: UploadOperation, content: &[u8]) -> io::Result<UploadResponse> {

@@ -8,6 +8,7 @@ pub mod declaration;
 pub mod efficiency;
 pub mod failures;
 pub mod format;
+pub mod image;
 pub mod job;
 pub mod kept;
 pub mod life;

@@ -272,9 +272,16 @@ fn id_of(
 ) -> Digest {
     let policy = &state.policy().software;
     let digest = |key: &serde_json::Value| Digest(Sha256::digest(key.to_string()).into());
+    // Each version of a stored image gets an environment of its own.
+    let image = request.image.as_deref().map(image::normalize);
+    let image = image.map(|name| {
+        state
+            .stored_image(&name)
+            .map_or(name.clone(), |(id, _)| format!("{name} {id}"))
+    });
     let key = serde_json::json!([
         recipe.files,
-        request.image.as_deref().map(image::normalize),
+        image,
         BTreeSet::from_iter(&request.constraints),
         request.gpus,
         policy.package_indexes,

@@ -64,10 +64,13 @@ pub(crate) async fn keep_job(
     let mut paths = Vec::from_iter(request.paths.iter().map(|path| plain_path(path)));
     let is_removal = request.remove;
     if paths.is_empty() && !is_removal {
-        paths = state.kept_job(id.job).map_or_else(
-            || vec![WHOLE_DIRECTORY.into()],
-            |kept| kept.request.paths.clone(),
-        );
+        paths = state
+            .kept_job(id.job)
+            .filter(|kept| !kept.request.paths.is_empty())
+            .map_or_else(
+                || vec![WHOLE_DIRECTORY.into()],
+                |kept| kept.request.paths.clone(),
+            );
     }
     if let Some(message) = paths_error(&paths) {
         return Err(Error::invalid(
@@ -81,7 +84,7 @@ pub(crate) async fn keep_job(
         let request = KeepRequest {
             name: record.spec().name.clone(),
             paths: paths.clone(),
-            uploads: record.spec().attachments().ids().collect(),
+            uploads: record.spec().attachments().kept_ids(caller.name()),
         };
         let change = ChangeResults {
             user: caller.name().clone(),
@@ -181,13 +184,12 @@ pub(super) fn check_removal(kept: &KeptJob, path: &str) -> Result<(), Error> {
             "see goctl keep, or give it up with goctl keep --remove JOB",
         ));
     }
-    let folder = PathBuf::from_iter(removed.iter().take(2));
-    if folder == removed || covers(kept, &folder.to_string_lossy()) {
+    if covers(kept, "work") {
         return Ok(());
     }
     Err(Error::conflict(
-        format!("{} would then lack files that are kept", folder.display()),
-        "remove or keep that whole folder",
+        format!("the folders above {path} would then lack files that are kept"),
+        "remove what you do not need, keep all the rest with goctl keep JOB . and then remove it",
     ))
 }
 

@@ -19,7 +19,7 @@ use crate::service::caller::Caller;
 use crate::service::error::Error;
 
 /// Bytes of a request with the most parts.
-const REQUEST_BYTES_MAX: usize = UPLOAD_PARTS_MAX * 160;
+pub(super) const REQUEST_BYTES_MAX: usize = UPLOAD_PARTS_MAX * 160;
 /// Hexadecimal digits by which a path can name an upload.
 const PREFIX_DIGITS_MIN: usize = 8;
 
@@ -241,7 +241,7 @@ fn summary(caller: &Caller, state: &State, id: Digest, upload: &Upload) -> api::
         id: id.to_string(),
         name: upload.name.clone(),
         kind: match upload.content {
-            Content::Files | Content::Results => UploadKind::Files,
+            Content::Files | Content::Results | Content::Image(_) => UploadKind::Files,
             Content::Entries => UploadKind::Entries,
             Content::Environment(_) => UploadKind::Environment,
         },
@@ -261,7 +261,7 @@ fn summary(caller: &Caller, state: &State, id: Digest, upload: &Upload) -> api::
     }
 }
 
-fn part_from_api(part: &api::UploadPart) -> Result<Part, Error> {
+pub(super) fn part_from_api(part: &api::UploadPart) -> Result<Part, Error> {
     let digest = Digest::parse(&part.digest);
     let digest = digest.ok_or_else(|| {
         Error::invalid(

@@ -407,12 +407,12 @@ mod tests {
     }
 
     #[test]
-    fn only_two_options_are_denied() {
+    fn only_three_options_are_denied() {
         let document = document();
         let fields = &document["components"]["schemas"]["JobRequest"]["properties"];
         let fields = fields.as_object().unwrap();
         let denied = Vec::from_iter(fields.keys().filter(|name| !is_listed(name)));
-        assert_eq!(denied, ["full_api", "web_port"]);
-        assert_eq!(OPTIONS.split_whitespace().count() + 2, fields.len());
+        assert_eq!(denied, ["full_api", "save_image", "web_port"]);
+        assert_eq!(OPTIONS.split_whitespace().count() + 3, fields.len());
     }
 }

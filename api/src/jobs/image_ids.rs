@@ -34,19 +34,23 @@ pub(crate) async fn job_image(
     caller.require_reading()?;
     let _permit = caller.permit(&caller.service.admission.task_reads)?;
     let snapshot = caller.service.linearizable_snapshot().await?;
-    let reference = caller.find_job(&snapshot, id).await?.spec().image.clone();
+    let record = caller.find_job(&snapshot, id).await?;
+    let reference = &record.spec().image;
     let mut image = JobImage {
         ids: used_by(&caller, &snapshot, id, None).await?,
         ..JobImage::default()
     };
-    let Some(first) = image
-        .ids
-        .first()
-        .filter(|_| snapshot.data.meta().version >= 3)
-    else {
+    if let Some((current, _)) = snapshot.data.stored_image(reference) {
+        let pinned = record.spec().image_pin().and_then(|pin| pin.digest);
+        image
+            .moved_on
+            .extend((pinned != Some(current)).then(|| "heads".into()));
         return Ok(Json(image));
-    };
-    let (names, backend) = (&[reference, first.clone()], caller.service.backend());
+    }
+    if image.ids.is_empty() || snapshot.data.meta().version < 3 {
+        return Ok(Json(image));
+    }
+    let (names, backend) = (std::slice::from_ref(reference), caller.service.backend());
     let nodes = snapshot.data.nodes().filter(|node| {
         node.status == NodeStatus::Ready
             && node.info.capacity.is_some()
@@ -60,14 +64,13 @@ pub(crate) async fn job_image(
     }));
     let mut responses = stream::iter(requests).buffered(NODES_MAX);
     while let Some((node, response)) = responses.next().await {
-        if let [tagged, earlier] = &response.unwrap_or_default()[..] {
+        if let [tagged] = &response.unwrap_or_default()[..] {
             image.moved_on.extend(
                 tagged
                     .iter()
                     .any(|id| !image.ids.contains(id))
-                    .then(|| node.clone()),
+                    .then_some(node),
             );
-            image.present_on.extend(earlier.is_some().then_some(node));
         }
     }
     Ok(Json(image))
@@ -90,7 +93,7 @@ pub(super) async fn used_by(
         },
     )
     .await?;
-    let mut ids = Vec::from_iter(tasks.record.spec().attachments().lineage().image_id.clone());
+    let mut ids = Vec::new();
     while ids.len() < IDS_MAX
         && !tasks.record.spec().image.is_empty()
         && tasks.advance().await?.is_some()

@@ -10,6 +10,7 @@ use model::jobs::image::{familiar, normalize};
 use model::nodes::{NodeStatus, RuntimeKind};
 use tokio::time::timeout;
 
+use crate::files::stored_images::visible_to;
 use crate::front_end::extract::Json;
 use crate::jobs::submit::default_image;
 use crate::service::caller::Caller;
@@ -22,7 +23,7 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Images in one response.
 const IMAGES_MAX: usize = 10_000;
 
-/// List the tagged images that nodes have, and the default image.
+/// List the tagged images that nodes have, the caller's stored ones, and the default image.
 ///
 /// Omits images that were pulled with credentials, and those that the policy denies. Asks at most
 /// 128 nodes for 2,000 images each, and returns at most 10,000.
@@ -50,6 +51,13 @@ pub(crate) async fn list_images(caller: Caller) -> Result<Json<NodeImageList>, E
     let mut images: BTreeMap<String, NodeImage> = BTreeMap::new();
     if let Some(name) = default_image(&state) {
         images.entry(normalize(&name)).or_default().default = true;
+    }
+    for own in visible_to(&state, caller.name())
+        .into_iter()
+        .filter(|own| own.state == "ready")
+    {
+        let image = images.entry(normalize(&own.name)).or_default();
+        (image.stored, image.size_bytes) = (true, Some(own.size_bytes));
     }
     let mut responses = stream::iter(asked).buffer_unordered(CONCURRENT_NODES_MAX);
     while let Some(response) = responses.next().await {

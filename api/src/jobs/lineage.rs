@@ -5,8 +5,11 @@ use std::sync::Arc;
 
 use api_types::jobs::lineage::SubmitQuery;
 use api_types::jobs::request::JobRequest;
+use model::files::image_pin::ImagePin;
 use model::files::lineage::{Lineage, RESULT_INPUTS_MAX, ResultInput, ResultTasks};
+use model::files::upload::Digest;
 use model::jobs::confinement::refusal;
+use model::jobs::image::normalize;
 use model::jobs::spec::JobSpec;
 use model::limits::PATH_BYTES_MAX;
 use model::{JobId, JobRef};
@@ -43,7 +46,7 @@ impl Caller {
             let snapshot = self.service.linearizable_snapshot().await?;
             let earlier = self.find_job(&snapshot, id.into()).await?;
             if query.exact == Some(true) {
-                own.image_id = self.exact_image(&snapshot, (id, &earlier), spec).await?;
+                spec.images_mut().pins = self.exact_images(&snapshot, (id, &earlier), spec).await?;
             }
             if earlier.owner() == self.name() && !earlier.shows_only_status {
                 let old = earlier.spec().attachments().lineage();
@@ -66,13 +69,13 @@ impl Caller {
         Ok(())
     }
 
-    /// The ID of the image with which the tasks of a rerun have run before, if they had one.
-    async fn exact_image(
+    /// The images with which the tasks of a rerun have run before.
+    async fn exact_images(
         &self,
         snapshot: &Snapshot,
         (id, earlier): (JobId, &JobRecord<'_>),
         spec: &JobSpec,
-    ) -> Result<Option<String>, Error> {
+    ) -> Result<BTreeMap<String, ImagePin>, Error> {
         let refused = |cause: &str| {
             Error::conflict(
                 format!("job {id} cannot run again exactly: {cause}"),
@@ -82,7 +85,19 @@ impl Caller {
         if earlier.owner() != self.name() || earlier.shows_only_status {
             return Err(refused("it is not yours"));
         }
-        if earlier.spec().image != spec.image
+        let pins = &earlier.spec().images().pins;
+        if spec
+            .references()
+            .all(|name| pins.contains_key(&normalize(name)))
+        {
+            let mut pins = pins.clone();
+            pins.retain(|name, _| spec.references().any(|own| normalize(own) == *name));
+            pins.values_mut()
+                .for_each(|pin| pin.is_earlier_copy = false);
+            return Ok(pins);
+        }
+        // A job of an earlier release has only the IDs in its attempts.
+        if earlier.spec().image != normalize(&spec.image)
             || spec.step_images().any(|image| *image != spec.image)
         {
             return Err(refused("the new job or its init steps name another image"));
@@ -97,7 +112,15 @@ impl Caller {
             0 if !spec.image.is_empty() => {
                 Err(refused("it has never started, so its image is not known"))
             }
-            0 | 1 => Ok(ids.pop()),
+            0 | 1 => Ok(BTreeMap::from_iter(ids.pop().map(|id| {
+                (
+                    normalize(&spec.image),
+                    ImagePin {
+                        id: Digest::parse(&id),
+                        ..ImagePin::default()
+                    },
+                )
+            }))),
             2.. => Err(refused("its tasks have run with different images")
                 .with_hint("rerun single tasks, or omit --exact")),
         }

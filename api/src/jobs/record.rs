@@ -355,6 +355,7 @@ impl JobRecord<'_> {
         let share = state
             .share_of(self.owner(), id)
             .filter(|_| self.is_own && self.id.task.is_none());
+        let pin = self.spec().image_pin().unwrap_or_default();
         let lineage = api::lineage::Lineage {
             rerun_of: own.rerun_of.map(|job| job.0),
             repairs: own.repairs.map(|job| job.0),
@@ -369,6 +370,16 @@ impl JobRecord<'_> {
                 .relatives_of(id)
                 .and_then(|own| own.edited_before)
                 .map(|job| job.0),
+            pinned_image: pin.digest.or(pin.id).map(|digest| digest.to_string()),
+            image_is_earlier_copy: pin.is_earlier_copy,
+            nodes_without_image: self
+                .spec()
+                .placement()
+                .nodes_without_image
+                .iter()
+                .filter(|_| self.id.task.is_none())
+                .cloned()
+                .collect(),
             sheet: own.sheet.clone(),
             script: own.script.clone(),
             kept: state

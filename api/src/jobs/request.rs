@@ -610,6 +610,7 @@ fn placement_from_api(request: &JobRequest) -> Result<Option<Arc<PlacementSpec>>
         only_nodes: request.only_nodes.iter().cloned().collect(),
         excluded_nodes: request.excluded_nodes.iter().cloned().collect(),
         resources: named_resources(request)?,
+        nodes_without_image: Default::default(),
         gpu_memory: Bytes(request.gpu_memory_bytes.unwrap_or(0)),
     };
     Ok((placement != PlacementSpec::default()).then(|| Arc::new(placement)))

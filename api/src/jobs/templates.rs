@@ -4,6 +4,7 @@ use api_types::jobs::request::JobRequest;
 use api_types::jobs::template::{Template, TemplateList};
 use axum::http::StatusCode;
 use model::command::{Command, RemoveTemplate};
+use model::files::stored_image::owner_of;
 use model::files::upload::Digest;
 use model::jobs::template;
 use model::limits::TEMPLATE_BYTES_MAX;
@@ -53,9 +54,15 @@ pub(crate) async fn put_template(
     PathName(name): PathName,
     Json(request): Json<JobRequest>,
 ) -> Result<Stored<Template>, Error> {
+    let image = request
+        .image
+        .as_deref()
+        .filter(|name| name.contains('@') && owner_of(name).as_ref() == Some(caller.name()));
+    let image = image.and_then(|name| Some(caller.service.state().stored_image(name)?.0));
     let uploads = request
         .upload_ids()
         .filter_map(|id| Digest::parse(id))
+        .chain(image)
         .collect();
     let request = serde_json::to_string(&request);
     let request = request.map_err(|error| Error::internal(error.to_string()))?;

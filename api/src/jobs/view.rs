@@ -725,6 +725,7 @@ pub(crate) fn reason_code(state: &State, job: &Job, reason: &PendingReason) -> R
         PendingReason::WrongRuntime { .. }
         | PendingReason::MissingLabel(_)
         | PendingReason::NoListedNode
+        | PendingReason::MissingImage
         | PendingReason::MissingResource(_)
         | PendingReason::MissingGpus { .. }
         | PendingReason::TooFewNodes { .. } => no_node_code(state, job, &job.spec.resources),

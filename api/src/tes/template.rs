@@ -83,6 +83,7 @@ pub(super) fn defaults(template: JobRequest) -> JobRequest {
         rows: none.rows,
         entries_upload: none.entries_upload,
         results_of: none.results_of,
+        save_image: none.save_image,
         allow_missing_results: none.allow_missing_results,
         keep: none.keep,
         only_tasks: none.only_tasks,

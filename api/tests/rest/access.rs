@@ -465,6 +465,14 @@ const ROWS: &[Row] = &[
     ("GET", "/kept", "/kept", "", Users),
     ("GET", "/kept", "/kept?user=bob", "", Admins),
     ("GET", "/shares", "/shares", "", Users),
+    ("GET", "/stored-images", "/stored-images", "", Users),
+    (
+        "GET",
+        "/stored-images",
+        "/stored-images?user=bob",
+        "",
+        Admins,
+    ),
     ("GET", "/secrets", "/secrets", "", Users),
     (
         "PUT",
@@ -534,7 +542,10 @@ const TIMEOUTS: &str = concat!(
 );
 
 /// Operations that succeed only once or need other setup. They are tested elsewhere.
-const ONCE: [(&str, &str); 27] = [
+const ONCE: [(&str, &str); 30] = [
+    ("POST", "/stored-images"),
+    ("DELETE", "/stored-images"),
+    ("POST", "/stored-images:share"),
     ("POST", "/jobs/{id}/kept"),
     ("DELETE", "/jobs/{id}/kept"),
     ("POST", "/jobs/{id}/guests"),

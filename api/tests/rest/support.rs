@@ -359,6 +359,7 @@ impl TestHead {
             container: "c1".into(),
             image_digest: "sha256:1".into(),
             reuse: None,
+            pin: None,
         };
         self.report(job, AttemptEvent::Running(started)).await;
     }

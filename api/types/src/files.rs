@@ -9,6 +9,7 @@ pub mod results;
 pub mod share;
 pub mod sheet;
 pub mod staging;
+pub mod stored_image;
 pub mod upload;
 pub mod volume;
 

@@ -204,6 +204,7 @@ impl Cluster {
             container: "c1".into(),
             image_digest: "sha256:1".into(),
             reuse: None,
+            pin: None,
         };
         self.report(task, AttemptEvent::Running(started));
     }

@@ -156,6 +156,8 @@ impl ApplyContext<'_> {
             Command::ChangeUpload(change) => self.change_upload(*change),
             Command::SetSoftwarePolicy(policy) => self.set_software_policy(*policy),
             Command::ChangeResults(change) => self.change_results(*change),
+            Command::ChangeImage(change) => self.change_image(*change),
+            Command::PinImage(job, pin) => Ok(self.pin_image(job, &pin.0, pin.1)),
             Command::RecordCopy(job, step) => self.record_copy(job, *step),
             Command::SetDefaultProject(user, project) => self.set_default_project(user, project),
             Command::SetWebPolicy(policy) => self.set_web_policy(*policy),

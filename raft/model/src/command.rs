@@ -3,6 +3,7 @@
 //! `apply` is total: it answers an invalid command with a [`Rejection`] and never panics.
 
 mod audit;
+mod image;
 mod jobs;
 mod reply;
 mod results;
@@ -18,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use versioned::NeedsVersion;
 
 pub use audit::{AuditedAction, AuditedCommand, Precondition};
+pub use image::{ChangeImage, ImageChange};
 pub use jobs::{
     CancelJobs, CommitPlan, ControlAction, ControlJobs, IdempotencyKey, MarkJobLost, Placement,
     Preemption, SubmitJobs, UpdateAttempts, UpdateJobs,
@@ -211,6 +213,13 @@ pub enum Command {
         #[serde(with = "versioned::VariantSince::<3>")] UserName,
         String,
     ),
+    /// Stores, shares or removes an image.
+    ChangeImage(#[serde(with = "versioned::VariantSince::<3>")] Box<ChangeImage>),
+    /// Records what a reference of a job stands for, unless that is recorded.
+    PinImage(
+        #[serde(with = "versioned::VariantSince::<3>")] crate::JobId,
+        Box<(String, crate::files::image_pin::ImagePin)>,
+    ),
 }
 
 impl Command {
@@ -219,6 +228,9 @@ impl Command {
     pub fn is_submission(&self) -> bool {
         if let Command::Audited(audited) = self {
             return audited.command.is_submission();
+        }
+        if let Command::ChangeImage(image) = self {
+            return matches!(image.change, ImageChange::Create(..));
         }
         if let Command::ChangeUpload(upload) = self {
             return matches!(

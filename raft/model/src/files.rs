@@ -1,7 +1,9 @@
 //! The files of jobs: inputs and outputs, mounts, results, and the space that they use.
 
 pub mod census;
+mod digest;
 pub mod disk_usage;
+pub mod image_pin;
 pub mod kept;
 pub mod lineage;
 pub mod mount;
@@ -9,6 +11,7 @@ pub mod record;
 pub mod results;
 pub mod share;
 pub mod staging;
+pub mod stored_image;
 pub mod upload;
 
 use alloc::string::String;

@@ -67,6 +67,9 @@ pub struct NodeInfo {
     /// The days for which it keeps the directories of finished attempts.
     #[serde(default, with = "versioned::OptionalSince::<3>")]
     pub retention_days: Option<u64>,
+    /// Its processor architecture, as images name it.
+    #[serde(default, with = "versioned::OptionalSince::<3>")]
+    pub architecture: String,
 }
 
 /// A node of the cluster.
@@ -134,6 +137,18 @@ pub enum Mismatch<'a> {
     Gpus,
     /// It has too few CPUs, or too little memory or scratch space.
     Size,
+    /// It could run the job, but cannot get its image.
+    Image,
+}
+
+impl Mismatch<'_> {
+    /// Why a job does not accept the node with this name.
+    pub fn of_name(spec: &JobSpec, name: &str) -> Option<Mismatch<'static>> {
+        if spec.placement().nodes_without_image.contains(name) {
+            return Some(Mismatch::Image);
+        }
+        (!spec.placement().allows_node(name)).then_some(Mismatch::Name)
+    }
 }
 
 /// Attempts of one user that a node has failed in a row.
@@ -172,6 +187,7 @@ impl NodeInfo {
             return Some(("gpus", format!("at most {max}, valid and distinct")));
         }
         let texts = [
+            ("architecture", &self.architecture, limits::NAME_BYTES_MAX),
             ("version", &self.version, limits::NAME_BYTES_MAX),
             ("peer_addr", &self.peer_addr, limits::ADDR_BYTES_MAX),
             ("api_addr", &self.api_addr, limits::ADDR_BYTES_MAX),
@@ -206,7 +222,10 @@ impl Node {
     /// True if the node's runtime can start this job: containers need an image, plain processes
     /// must not have one.
     pub fn supports(&self, spec: &JobSpec) -> bool {
+        let needs_docker =
+            || spec.images().save_as.is_some() || spec.images().stored().next().is_some();
         self.info.runtime.supports(!spec.image.is_empty())
+            && !(self.info.runtime == RuntimeKind::Plugin && needs_docker())
     }
 
     /// True if both nodes run jobs, and the same kinds of them.
@@ -239,10 +258,7 @@ impl Node {
 
     /// The first reason why the node could not run such a task even if it were idle.
     pub fn mismatch<'a>(&self, spec: &'a JobSpec, requested: &Resources) -> Option<Mismatch<'a>> {
-        if !spec.placement().allows_node(&self.name) {
-            return Some(Mismatch::Name);
-        }
-        self.mismatch_of_kind(spec, requested)
+        Mismatch::of_name(spec, &self.name).or_else(|| self.mismatch_of_kind(spec, requested))
     }
 
     /// Like [`Node::mismatch`], for all nodes that differ from this one only in their names.

@@ -28,6 +28,7 @@ mod schedules;
 mod scheduling;
 mod secrets;
 mod staging;
+mod stored_images;
 mod templates;
 mod uploads;
 
@@ -143,6 +144,8 @@ pub struct State {
     pub(crate) volume_jobs: Map<String, JobIdBitmap>,
     /// Unfinished jobs by upload. No set is empty.
     pub(crate) upload_jobs: Map<(UserName, Digest), JobIdBitmap>,
+    /// The unfinished jobs that will save each image.
+    pub(crate) saving_jobs: Map<String, JobIdBitmap>,
     /// Unfinished jobs by the job whose results they take. No set is empty.
     pub(crate) consumer_jobs: Map<JobId, JobIdBitmap>,
     /// The built-in project and queue, used until an administrator changes them.

@@ -424,6 +424,9 @@ pub const MEMORY_RERUNS_MAX: usize = 4;
 /// How long the container of a failed task is kept for `--debug`.
 pub const DEBUG_TIME: Millis = Millis::seconds(600);
 
+/// Layers of a stored image. Docker mounts no more.
+pub const IMAGE_LAYERS_MAX: usize = 125;
+
 #[cfg(test)]
 mod tests {
     use super::*;

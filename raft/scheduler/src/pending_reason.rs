@@ -69,6 +69,8 @@ pub enum PendingReason {
     MissingLabel(String),
     /// Its lists of nodes allow no schedulable node.
     NoListedNode,
+    /// No schedulable node can get the image that it has pinned.
+    MissingImage,
     /// No schedulable node has enough of the named resource.
     MissingResource(String),
     /// No schedulable node has this many GPUs of the model.
@@ -315,6 +317,7 @@ fn mismatch_reason(state: &State, request: &Request<'_>) -> PendingReason {
             image: !spec.image.is_empty(),
         },
         Some(Mismatch::Label(selector)) => PendingReason::MissingLabel(selector.to_string()),
+        Some(Mismatch::Image) => PendingReason::MissingImage,
         Some(Mismatch::Name) => PendingReason::NoListedNode,
         Some(Mismatch::Resource(name)) => PendingReason::MissingResource(name.into()),
         Some(Mismatch::Gpus) => PendingReason::MissingGpus {
@@ -359,6 +362,9 @@ impl fmt::Display for PendingReason {
             }
             PendingReason::MissingLabel(selector) => {
                 write!(f, "no ready node matches the constraint {selector}")
+            }
+            PendingReason::MissingImage => {
+                f.write_str("no ready node can get the image that it has pinned")
             }
             PendingReason::NoListedNode => {
                 f.write_str("its lists of nodes leave no node that is ready")

@@ -60,6 +60,7 @@ fn usage_record(number: u64) -> UsageRecord {
                 container: format!("godocker-{number}-0-1-0123456789abcdef"),
                 image_digest: "sha256:".to_owned() + &"0123456789abcdef".repeat(4),
                 reuse: None,
+                pin: None,
             }),
             finished_at: at,
             suspended_for: Default::default(),

@@ -42,6 +42,7 @@ pub const FIRST: u8 = 1;
 /// | | gangs that wait for a node that is down; automatic memory without reruns, or by default |
 /// | | time and user of a drain; the usage that a shim records at an exit |
 /// | | why an attempt was not started; whether its outputs were copied |
+/// | | repairs and consumers; kept and shared jobs; stored and pinned images |
 pub const NEWEST: u8 = 3;
 
 /// A value needs this version, which its reader does not support.

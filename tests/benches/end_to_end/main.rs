@@ -27,6 +27,7 @@ mod everyday;
 mod failover;
 mod history;
 mod host;
+mod images;
 mod job_throughput;
 mod memory;
 mod plan;
@@ -45,7 +46,7 @@ use tests::cluster::{Cluster, Layout};
 use tokio::runtime::Runtime;
 
 /// The benchmarks, in order.
-const PARTS: [&str; 19] = [
+const PARTS: [&str; 20] = [
     "plan",
     "start",
     "throughput",
@@ -63,6 +64,7 @@ const PARTS: [&str; 19] = [
     "transfers",
     "reads",
     "results",
+    "images",
     "workers",
     "sizing",
 ];
@@ -132,6 +134,9 @@ fn main() -> anyhow::Result<()> {
     }
     if is_selected("reads") {
         array_reads::measure(&mut bench.report)?;
+    }
+    if is_selected("images") {
+        images::measure(&mut bench.report)?;
     }
     if is_selected("results") {
         results::measure(&mut bench.report)?;

@@ -345,6 +345,7 @@ impl CommandGenerator {
             container: "c".into(),
             image_digest: String::new(),
             reuse: None,
+            pin: None,
         };
         let event = if self.rng.chance(40) {
             match self.rng.below(3) {
@@ -406,6 +407,7 @@ impl CommandGenerator {
             container: "c".into(),
             image_digest: String::new(),
             reuse: None,
+            pin: None,
         };
         let ran = self.rng.chance(60).then_some(start);
         let ran = attempt.started().cloned().or(ran);

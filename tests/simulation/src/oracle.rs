@@ -347,9 +347,11 @@ impl Oracle {
         ensure!(!requeued || !is_cancelled, "a cancelled task was requeued");
         // The tasks of a gang are also stopped for each other.
         let is_gang = self.job_model(attempt.task.job)?.is_gang;
+        let is_returned =
+            usage.result.started.is_none() && usage.result.message.contains("has pinned");
         let was_stopped = usage.result.outcome == Outcome::Requeued && !is_gang;
         ensure!(
-            !was_stopped || requeued && is_requested,
+            !was_stopped || requeued && (is_requested || is_returned),
             "nobody has requeued the task"
         );
         Ok(())

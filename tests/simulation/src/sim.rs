@@ -19,6 +19,7 @@ mod blobs;
 mod engine;
 mod ground_truth;
 mod heads;
+mod images;
 mod kept;
 mod leader_tasks;
 mod membership;

@@ -38,6 +38,7 @@ const COVERAGE_MARKS: &[&str] = &[
     "a head had no room for a blob",
     "an upload was lost",
     "a kept job was copied",
+    "a node lacked the image of a job",
     "the last head with a blob was not removed",
     "a schedule submitted a job",
     "a second run of a schedule was rejected",

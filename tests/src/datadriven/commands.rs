@@ -223,6 +223,7 @@ pub(super) fn node_info(args: &mut Args) -> Result<NodeInfo> {
         api_addr,
         ssh_addr: String::new(),
         retention_days: None,
+        architecture: String::new(),
         shared_dir: String::new(),
         // Fixed, so that the digests in the traces are the same in every release.
         cluster_versions: model::format::ClusterVersions::up_to(1),

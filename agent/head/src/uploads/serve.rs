@@ -7,6 +7,8 @@ use std::time::Duration;
 use blobs::{REQUEST_TIMEOUT, Response};
 use bytes::Bytes;
 use model::command::{ChangeUpload, UploadChange};
+use model::files::image_pin::ImagePin;
+use model::files::stored_image::ImageDraft;
 use model::files::upload::{Digest, Installed, Part, Upload, entries_in};
 use model::jobs::Job;
 use model::jobs::assignment::AttemptRef;
@@ -129,27 +131,34 @@ impl Uploads {
         if !attachments.is_build {
             check_uploads(&state, job)?;
         }
+        let uploads = || {
+            attachments
+                .needed(&job.owner)
+                .filter_map(|(owner, id)| Some((state.uploads().get(&owner, id)?, owner, id)))
+        };
         let upload = |id: Option<Digest>| {
-            let id = id.filter(|id| attachments.ids().any(|own| own == *id));
-            id.and_then(|id| state.uploads().get(&job.owner, id))
+            uploads()
+                .find_map(|(upload, _, own)| (Some(own) == id).then_some(upload))
                 .ok_or_else(denied)
         };
-        let require_blob = |blob| {
-            let mut uploads = attachments.ids().flat_map(|id| upload(Some(id)));
-            let is_own = uploads.any(|upload| upload.blobs().any(|own| own == blob));
-            // This head may not have applied the parts of a new environment yet.
-            is_own
-                .then_some(())
-                .ok_or_else(|| UploadError::unavailable("the job has no such blob"))
+        // This head may not have applied the parts of a new environment or image yet.
+        let unknown = || UploadError::unavailable("the job has no such blob");
+        let owner_of = |blob| {
+            uploads()
+                .find_map(|(upload, owner, _)| {
+                    upload.blobs().any(|own| own == blob).then_some(owner)
+                })
+                .ok_or_else(unknown)
         };
         Ok(match operation {
             UploadOperation::Describe(id) => {
                 UploadResponse::Upload(upload(Some(id))?.clone()).into()
             }
-            UploadOperation::Read(blob) => {
-                require_blob(blob)?;
-                self.read_local(&job.owner, blob).await?.into()
+            UploadOperation::Read(blob) => self.read_local(&owner_of(blob)?, blob).await?.into(),
+            UploadOperation::PinImage(reference, found) => {
+                self.pin_image(job, reference, found).await?.into()
             }
+            UploadOperation::SaveImage(draft) => self.save_image(&state, job, draft).await?.into(),
             UploadOperation::Entry => self
                 .entry(
                     job,
@@ -158,8 +167,12 @@ impl Uploads {
                 )
                 .await?
                 .into(),
-            UploadOperation::Write(blob) if attachments.is_build => {
-                require_blob(blob)?;
+            UploadOperation::Write(blob)
+                if attachments.is_build || attachments.images().save_as.is_some() =>
+            {
+                if !state.uploads().has_blob(&job.owner, blob) {
+                    return Err(unknown());
+                }
                 self.write_majority(&job.owner, blob, content).await?;
                 UploadResponse::Done.into()
             }
@@ -221,16 +234,69 @@ impl Uploads {
             id,
             change,
         }));
+        self.commit(command).await
+    }
+
+    async fn pin_image(
+        &self,
+        job: &Job,
+        reference: String,
+        found: Option<Box<ImagePin>>,
+    ) -> Result<UploadResponse, UploadError> {
+        if !job.spec.references().any(|own| *own == reference) {
+            return Err(denied());
+        }
+        if let Some(pin) = found.filter(|_| !job.spec.images().pins.contains_key(&reference)) {
+            self.commit(Command::PinImage(job.id, (reference.clone(), *pin).into()))
+                .await?;
+        }
+        let state = self.raft.read();
+        Ok(UploadResponse::Pin(
+            state
+                .job(job.id)
+                .ok_or_else(denied)?
+                .spec
+                .images()
+                .pins
+                .get(&reference)
+                .copied(),
+        ))
+    }
+
+    async fn save_image(
+        &self,
+        state: &State,
+        job: &Job,
+        draft: ImageDraft,
+    ) -> Result<UploadResponse, UploadError> {
+        let name = job
+            .spec
+            .images()
+            .save_as
+            .as_ref()
+            .filter(|_| job.cancel.is_none())
+            .ok_or_else(denied)?;
+        let image = api::NewImage::new(state, &job.owner, name, draft).map_err(rejected)?;
+        if let Some(create) = image.create {
+            self.commit(create).await?;
+        }
+        let (blob, config) = image.config;
+        self.write_majority(&job.owner, blob, config).await?;
+        let missing = self.missing_on_majority(&job.owner, image.id).await?;
+        if missing.is_empty() {
+            self.commit(image.complete).await?;
+        }
+        Ok(UploadResponse::Missing(missing))
+    }
+
+    async fn commit(&self, command: Command) -> Result<(), UploadError> {
         let committed = self
             .raft
             .propose(command)
             .await
             .map_err(UploadError::unavailable)?;
         match committed.reply {
-            Reply::Rejected(
-                Rejection::Invalid { message, .. } | Rejection::QuotaExceeded { message, .. },
-            ) => Err(UploadError::Rejected(message)),
-            Reply::Rejected(other) => Err(UploadError::Rejected(format!("{other:?}"))),
+            Reply::Rejected(rejection) => Err(rejected(rejection)),
             _ => self.wait_applied(committed.index).await,
         }
     }
@@ -262,6 +328,15 @@ fn check_uploads(state: &State, job: &Job) -> Result<(), UploadError> {
         }
     }
     Ok(())
+}
+
+fn rejected(rejection: Rejection) -> UploadError {
+    UploadError::Rejected(match rejection {
+        Rejection::Invalid { message, .. }
+        | Rejection::QuotaExceeded { message, .. }
+        | Rejection::Forbidden { what: message } => message,
+        other => format!("{other:?}"),
+    })
 }
 
 fn denied() -> UploadError {

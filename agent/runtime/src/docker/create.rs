@@ -46,7 +46,7 @@ impl DockerRuntime {
         if self.created(attempt_dir).is_some() || self.launched(attempt_dir)?.is_some() {
             return Ok(());
         }
-        let image = self.ensure_image(assignment, key).await?;
+        let image = self.ensure_image(assignment).await?;
         image.check_config()?;
         let argv = image.config().program(&assignment.spec)?;
         let reuse = self

@@ -253,6 +253,69 @@ impl Engine {
         }
     }
 
+    /// What the configuration of an image says about its program.
+    pub(super) async fn image_settings(
+        &self,
+        name: &str,
+    ) -> Result<serde_json::Value, RuntimeError> {
+        let request = Box::pin(compatibility::inspect_image(&self.docker, name));
+        let image = with_timeout("inspect image", self.timeouts.call, request).await;
+        Ok(serde_json::json!(
+            image
+                .map_err(|error| error.into_runtime_error("inspect image"))?
+                .config
+        ))
+    }
+
+    /// Commits a container as the image `name`, and writes the archive of that.
+    pub(super) async fn export(
+        &self,
+        container: &str,
+        name: &str,
+        archive: &mut (dyn std::io::Write + Send),
+    ) -> Result<(), RuntimeError> {
+        let (repo, tag) = name.rsplit_once(':').unwrap_or((name, ""));
+        let options = query::CommitContainerOptionsBuilder::new()
+            .container(container)
+            .repo(repo)
+            .tag(tag);
+        let settings = bollard::models::ContainerConfig {
+            labels: Some([(model::files::stored_image::LABEL.into(), name.into())].into()),
+            ..Default::default()
+        };
+        let export = async {
+            self.docker
+                .commit_container(options.build(), settings)
+                .await?;
+            let mut chunks = Box::pin(
+                self.docker
+                    .export_image(name, None::<query::ExportImageOptions>),
+            );
+            while let Some(chunk) = chunks.try_next().await? {
+                archive.write_all(&chunk)?;
+            }
+            Ok(())
+        };
+        with_timeout("save", self.timeouts.pull, Box::pin(export))
+            .await
+            .map_err(|error| error.into_runtime_error("save"))
+    }
+
+    /// Writes the files of a container, without those of its mounts.
+    pub(super) async fn export_files(
+        &self,
+        container: &str,
+        archive: &mut (dyn std::io::Write + Send),
+    ) -> Result<(), RuntimeError> {
+        let chunks = self.docker.export_container(container);
+        let export = chunks.try_for_each(|chunk| {
+            std::future::ready(archive.write_all(&chunk).map_err(Into::into))
+        });
+        with_timeout("save", self.timeouts.pull, Box::pin(export))
+            .await
+            .map_err(|error| error.into_runtime_error("save"))
+    }
+
     /// All images on this node.
     pub(super) async fn images(&self) -> Result<Vec<ImageSummary>, RuntimeError> {
         let request = self.docker.list_images(None::<query::ListImagesOptions>);

@@ -3,12 +3,11 @@
 //! The engine only gets full references, never the user's text, which could be the id of an image
 //! that no policy and no registry has allowed.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agent_core::runtime_error::RuntimeError;
 use model::JobId;
-use model::jobs::assignment::{Assignment, AttemptRef};
+use model::jobs::assignment::Assignment;
 use model::jobs::image::{Reference, normalize};
 use model::jobs::spec::PullPolicy;
 
@@ -47,66 +46,36 @@ enum ImageAccess {
 }
 
 impl DockerRuntime {
-    /// Provides the job's image on this node. For an exact rerun, that is the earlier one.
-    pub(super) async fn ensure_image(
+    /// Provides the image with this reference for a job, as the pull policy says.
+    pub(super) async fn ensure_reference(
         &self,
         assignment: &Assignment,
-        attempt_ref: AttemptRef,
+        image: &str,
+        pull: PullPolicy,
     ) -> Result<Image, RuntimeError> {
-        // This also checks that the user may still use the repository.
-        let current = self.ensure_reference(assignment, attempt_ref).await?;
-        let Err(error) = crate::check_image_id(&assignment.spec, &current.id) else {
-            return Ok(current);
-        };
-        // A head has taken the ID from an attempt of the same user with the same reference.
-        let id = assignment
-            .spec
-            .attachments()
-            .lineage()
-            .image_id
-            .as_deref()
-            .unwrap_or_default();
-        if let Some(earlier) = self.engine.image(id).await? {
-            return Ok(earlier);
-        }
-        // With the image store of containerd, the ID is the digest in the registry.
-        let mut by_digest = assignment.clone();
-        Arc::make_mut(&mut by_digest.spec).image =
-            format!("{}@{id}", repository(&assignment.spec.image));
-        let pulled = Box::pin(self.ensure_reference(&by_digest, attempt_ref)).await;
-        pulled.ok().filter(|image| image.id == id).ok_or(error)
-    }
-
-    /// Provides the image with the job's reference, as the pull policy says.
-    async fn ensure_reference(
-        &self,
-        assignment: &Assignment,
-        attempt_ref: AttemptRef,
-    ) -> Result<Image, RuntimeError> {
-        let image = &assignment.spec.image;
         let parsed = Reference::parse(image).map_err(|reason| RuntimeError::Image {
-            image: image.clone(),
+            image: image.into(),
             reason: reason.into(),
         })?;
         let reference = self
             .local_name(&parsed)
             .map_err(|reason| RuntimeError::Image {
-                image: image.clone(),
+                image: image.into(),
                 reason,
             })?;
         let unavailable = |reason: &str| {
             Err(RuntimeError::Image {
-                image: image.clone(),
+                image: image.into(),
                 reason: reason.into(),
             })
         };
-        let local_image = self.inspect_image(&reference, assignment).await?;
+        let local_image = self.inspect_image(&reference, assignment, pull).await?;
         let previous_id = local_image.as_ref().map(|image| image.id.clone());
         let access = match &local_image {
             Some(local_image) => self.access(local_image, &parsed)?,
             None => ImageAccess::AskRegistry,
         };
-        match (assignment.spec.pull, local_image, access) {
+        match (pull, local_image, access) {
             (PullPolicy::Missing | PullPolicy::Never, Some(local_image), ImageAccess::Public) => {
                 self.pulled.mark_used(&reference)?;
                 return Ok(local_image);
@@ -123,7 +92,7 @@ impl DockerRuntime {
             }
         }
         let previous = previous_id.as_deref();
-        let fetched = self.fetch(assignment, &parsed, &reference, attempt_ref, previous);
+        let fetched = self.fetch(assignment, &parsed, &reference, pull, previous);
         if let Err(reason) = fetched.await? {
             return unavailable(&reason);
         }
@@ -149,13 +118,14 @@ impl DockerRuntime {
     }
 
     /// The image that has this reference on the node.
-    async fn inspect_image(
+    pub(super) async fn inspect_image(
         &self,
         reference: &str,
         assignment: &Assignment,
+        pull: PullPolicy,
     ) -> Result<Option<Image>, RuntimeError> {
         let job = assignment.attempt.task.job;
-        if assignment.spec.pull != PullPolicy::Always
+        if pull != PullPolicy::Always
             && let Some(image) = self.image_inspections.get(reference, job)
         {
             return Ok(Some(image));
@@ -164,7 +134,16 @@ impl DockerRuntime {
         Ok(image.inspect(|image| self.image_inspections.insert(reference, job, image)))
     }
 
+    /// True if a job gets this image without a request to its registry.
+    pub(super) fn is_public(&self, image: &Image, reference: &str) -> bool {
+        Reference::parse(reference)
+            .is_ok_and(|parsed| matches!(self.access(image, &parsed), Ok(ImageAccess::Public)))
+    }
+
     fn access(&self, image: &Image, parsed: &Reference) -> Result<ImageAccess, RuntimeError> {
+        if image.is_stored {
+            return Ok(ImageAccess::WrongRepository);
+        }
         let names: Vec<String> = image.names.iter().map(|name| normalize(name)).collect();
         let reference = parsed.to_string();
         let requested = repository(&reference);
@@ -191,10 +170,10 @@ impl DockerRuntime {
         assignment: &Assignment,
         parsed: &Reference,
         reference: &str,
-        attempt_ref: AttemptRef,
+        pull: PullPolicy,
         previous: Option<&str>,
     ) -> Result<Result<(), String>, RuntimeError> {
-        let step = assignment.spec.main_step();
+        let (attempt_ref, step) = (assignment.attempt_ref(), assignment.spec.main_step());
         let credentials = match &self.credentials {
             Some(provider) => provider.credentials(attempt_ref, step).await?,
             None => None,
@@ -209,7 +188,7 @@ impl DockerRuntime {
             .map_or("", |credentials| &credentials.credential_id);
         let key = format!("{reference} {credential_id}");
         let grant = (assignment.attempt.task.job, key.clone());
-        let is_wanted = previous.is_none() || assignment.spec.pull == PullPolicy::Always;
+        let is_wanted = previous.is_none() || pull == PullPolicy::Always;
         if !is_wanted && self.is_granted(&grant) {
             return Ok(Ok(()));
         }

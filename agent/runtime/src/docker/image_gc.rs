@@ -130,7 +130,7 @@ impl PulledImages {
         Ok(unused)
     }
 
-    fn is_recorded(&self, reference: &str) -> bool {
+    pub(super) fn is_recorded(&self, reference: &str) -> bool {
         self.path(reference).exists()
     }
 

@@ -1,6 +1,7 @@
 //! Lists the images that every user may run.
 
 use agent_core::runtime_error::RuntimeError;
+use model::files::stored_image::{LABEL, is_stored};
 use model::jobs::image::{Reference, normalize};
 
 use super::private_images::AccessCheck;
@@ -15,6 +16,8 @@ impl DockerRuntime {
             let names = image.repo_tags.iter().chain(&image.repo_digests);
             let names = Vec::from_iter(names.map(|name| normalize(name)));
             if self.private.access_check(&image.id, &names, "")? != AccessCheck::None
+                || image.labels.contains_key(LABEL)
+                || names.iter().any(|name| is_stored(name))
                 || names.iter().any(|name| is_private_pull_of_other(name, ""))
             {
                 continue;

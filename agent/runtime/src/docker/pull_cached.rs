@@ -85,7 +85,11 @@ impl DockerRuntime {
             attempt,
             step,
             credential_id: credentials.map(|used| used.credential_id.clone()),
-            object: ImageObject::Root,
+            // A head knows only the reference of the job, whose tag may have moved.
+            object: image
+                .digest()
+                .and_then(Digest::parse)
+                .map_or(ImageObject::Root, ImageObject::Manifest),
             offset: None,
         };
         let (registry, timeouts) = (image.domain(), self.config.timeouts);
@@ -100,12 +104,15 @@ impl DockerRuntime {
         let temporary = format!("{}@{digest}", endpoint.repository());
         // If the pull is interrupted, the image garbage collection removes this name.
         self.pulled.add(&temporary)?;
-        let pulled = tokio::select! {
+        let mut pulled = tokio::select! {
             // The error of the cache is the cause of the engine's.
             biased;
             error = endpoint.serve() => Err(error.map_or_else(Into::into, Into::into)),
             pulled = pull_once(&self.engine, timeouts, &temporary, None) => pulled,
         };
+        if pulled.is_ok() {
+            pulled = source.verify().await.map_err(Into::into);
+        }
         if pulled.is_ok() {
             self.engine.tag_image(&temporary, local_name).await?;
         }

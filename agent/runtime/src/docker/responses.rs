@@ -54,6 +54,8 @@ pub(super) struct Image {
     pub(super) identity: Option<String>,
     /// Its references on this node, with tag or digest.
     pub(super) names: Vec<String>,
+    /// True if a user has stored it on the heads.
+    pub(super) is_stored: bool,
     /// Prepended to the job's arguments.
     pub(super) entrypoint: Vec<String>,
     /// The default arguments.
@@ -79,6 +81,9 @@ impl From<ImageInspect> for Image {
         Image {
             id: response.id.unwrap_or_default(),
             identity,
+            is_stored: config
+                .labels
+                .is_some_and(|labels| labels.contains_key(model::files::stored_image::LABEL)),
             names: tags
                 .chain(response.repo_digests.unwrap_or_default())
                 .collect(),

@@ -8,7 +8,9 @@ use std::time::Duration;
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::runtime_error::RuntimeError;
 use model::cluster::policy::Network;
+use model::files::image_pin::ImagePin;
 use model::files::mount::ENGINE_MOUNT_PATHS;
+use model::files::upload::Digest;
 use model::jobs::assignment::Assignment;
 use model::jobs::attempt::{ContainerUse, StartInfo};
 use model::jobs::image::Reference;
@@ -49,8 +51,7 @@ impl PluginRuntime {
         if self.status(attempt_dir.attempt_ref()).await?.is_some() {
             return Ok(());
         }
-        let image = self.ensure_image(&assignment.spec).await?;
-        crate::check_image_id(&assignment.spec, &image.digest)?;
+        let image = self.pinned_image(&assignment.spec).await?;
         let argv = image.config().program(&assignment.spec)?;
         let mut spec = LaunchSpec::in_container(assignment, argv, JOB_DIR.into());
         image.config().configure(&assignment.spec, &mut spec.launch);
@@ -79,9 +80,47 @@ impl PluginRuntime {
         Ok(())
     }
 
+    /// See [`crate::Runtime::resolve_image`]. `None` if the plugin reports no digest.
+    pub(super) async fn find_pin(&self, spec: &JobSpec) -> Result<Option<ImagePin>, RuntimeError> {
+        Ok(pin_of(&self.ensure_image(spec, spec.pull).await?))
+    }
+
+    async fn pinned_image(&self, spec: &JobSpec) -> Result<Image, RuntimeError> {
+        let Some(pin) = spec.image_pin() else {
+            return self.ensure_image(spec, spec.pull).await;
+        };
+        let mut cause = String::from("it has another build");
+        let is_rerun = spec.attachments().lineage().rerun_of.is_some();
+        for pull in [PullPolicy::Never, spec.pull] {
+            match self.ensure_image(spec, pull).await {
+                // The digest is optional in the protocol. A rerun may be exact, and needs it.
+                Ok(image) if image.digest.is_empty() && pull == spec.pull && !is_rerun => {
+                    return Ok(image);
+                }
+                Ok(image)
+                    if pin_of(&image)
+                        .is_some_and(|own| pin.matches(&own) || pin.id == own.digest) =>
+                {
+                    return Ok(image);
+                }
+                Ok(_) => {}
+                Err(RuntimeError::Image { reason, .. }) => cause = reason,
+                Err(error) => return Err(error),
+            }
+        }
+        Err(RuntimeError::LacksImage {
+            image: spec.image.clone(),
+            reason: cause,
+        })
+    }
+
     /// Provides the job's image, as the pull policy says. The plugin gets the full reference, never
     /// the user's text, which could be the id of an image that no policy has allowed.
-    async fn ensure_image(&self, spec: &JobSpec) -> Result<Image, RuntimeError> {
+    async fn ensure_image(
+        &self,
+        spec: &JobSpec,
+        policy: PullPolicy,
+    ) -> Result<Image, RuntimeError> {
         let image_error = |reason| RuntimeError::Image {
             image: spec.image.clone(),
             reason,
@@ -89,9 +128,9 @@ impl PluginRuntime {
         let parsed = Reference::parse(&spec.image).map_err(|reason| image_error(reason.into()))?;
         let reference = &parsed.to_string();
         let request = |pull| InspectImage { reference, pull };
-        if spec.pull != PullPolicy::Always {
+        if policy != PullPolicy::Always {
             match self.call(&request(false)).await {
-                Err(RuntimeError::Image { .. }) if spec.pull == PullPolicy::Missing => {}
+                Err(RuntimeError::Image { .. }) if policy == PullPolicy::Missing => {}
                 result => return result,
             }
         }
@@ -172,4 +211,16 @@ fn paths_without_links(mounts: &[Mount]) -> Result<Vec<String>, RuntimeError> {
         }
     }
     Ok(paths.iter().map(|it| it.display().to_string()).collect())
+}
+
+/// The digest of a plugin may be that in the registry, or an ID.
+fn pin_of(image: &Image) -> Option<ImagePin> {
+    let digest = Some(Digest::parse(&image.digest)?);
+    Some(ImagePin {
+        digest,
+        id: Digest::parse(&image.id)
+            .or(Digest::from_hex(&image.id))
+            .or(digest),
+        ..ImagePin::default()
+    })
 }

@@ -29,6 +29,13 @@ impl Runtime for PluginRuntime {
         RuntimeKind::Plugin
     }
 
+    async fn resolve_image(
+        &self,
+        assignment: &Assignment,
+    ) -> Result<Option<model::files::image_pin::ImagePin>, RuntimeError> {
+        self.find_pin(&assignment.spec).await
+    }
+
     async fn create(
         &self,
         assignment: &Assignment,

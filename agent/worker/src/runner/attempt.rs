@@ -87,6 +87,7 @@ pub(super) struct AttemptRunner {
     has_dirs: bool,
     /// The secrets are mounted for the runtime.
     secrets_mounted: bool,
+    pins: super::image::Pins,
     usage: Usage,
     /// When it started, by the clock of its usage series.
     start_since_boot: Option<model::Millis>,
@@ -154,6 +155,7 @@ impl AttemptRunner {
             inputs: None,
             has_dirs: false,
             secrets_mounted: false,
+            pins: Default::default(),
             usage: Usage::default(),
             start_since_boot: None,
             ports_reported,
@@ -373,6 +375,8 @@ impl AttemptRunner {
                 let mounted = ask_heads(&shared, attempt_dir.attempt_ref(), mounted).await?;
                 let mounted = mount_secrets(shared.clone(), dir(), mounted).await?;
                 self.secrets_mounted = true;
+                let (job, pins) = (&self.assignment.spec, &mut self.pins);
+                let mounted = Box::pin(super::image::settle(&shared, job, mounted, pins)).await?;
                 shared.runtime.create(&mounted, &attempt_dir).await
             } => result,
             // Cancels a long image pull. The next inspect shows how far the creation got.
@@ -473,9 +477,10 @@ impl AttemptRunner {
     /// `requested_at`: when the call began that has launched the attempt, if that is known.
     async fn record_started(
         &mut self,
-        started: StartInfo,
+        mut started: StartInfo,
         requested_at: Option<Instant>,
     ) -> Result<(), StateDbError> {
+        started.pin.clone_from(&self.pins.found);
         self.failures = 0;
         if let AttemptProgress::Running(running) = &mut self.persisted.progress {
             running.steps.phase = InitStepPhase::Started;

@@ -4,10 +4,9 @@
 //! The directory of an environment has its files, and an empty file for each attempt that uses it.
 //! So a restart of `goagent` cannot make it look unused.
 
-use std::collections::BTreeSet;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Seek, Write};
-use std::os::unix::fs::{DirBuilderExt, chown};
+use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -17,22 +16,13 @@ use model::files::upload::{BUILD_DIRECTORY, ENVIRONMENT_PATH, Installed, PACKAGE
 use model::jobs::assignment::{Assignment, Mount};
 use model::limits::{PACKAGES_BYTES_MAX, PART_BYTES_MAX, UPLOAD_PARTS_MAX};
 use safepath::{CopyOptions, Credentials, Format, PathError, Root};
-use transport::message::{UploadOperation, UploadResponse};
+use transport::message::UploadOperation;
 
+use super::spool::{Spool, check_space, create_private};
 use super::{AttemptUploads, UploadCache};
-
-/// How often the missing blobs of an environment are sent. Each further round follows the loss of
-/// a head.
-const ROUNDS_MAX: usize = 5;
 
 const FILES: &str = "files";
 const USERS: &str = "attempts";
-
-/// Writes an archive until the disk is short of space.
-struct Spool<'a> {
-    file: &'a File,
-    min_free: u64,
-}
 
 impl UploadCache {
     /// The mount of an attempt's environment, if it has one.
@@ -185,20 +175,14 @@ impl AttemptUploads {
     }
 
     fn pack(&self, environment: &Root) -> Result<File, PathError> {
-        let dir = &self.cache.dir;
-        let file = create_private(dir)
-            .and_then(|()| tempfile::tempfile_in(dir))
+        let mut spool = Spool::create(&self.cache.dir, self.cache.store.min_free())
             .map_err(PathError::Reader)?;
-        let spool = Spool {
-            file: &file,
-            min_free: self.cache.store.min_free(),
-        };
-        let mut writer = BufWriter::with_capacity(PART_BYTES_MAX, spool);
+        let mut writer = BufWriter::with_capacity(PART_BYTES_MAX, &mut spool);
         let limit = (UPLOAD_PARTS_MAX * PART_BYTES_MAX) as u64;
         environment.archive(Path::new(""), Format::Tar, &mut writer, limit)?;
         writer.flush().map_err(PathError::Reader)?;
         drop(writer);
-        Ok(file)
+        Ok(spool.file)
     }
 
     fn send_archive(&self, mut archive: &File, installed: &Installed) -> io::Result<()> {
@@ -219,45 +203,11 @@ impl AttemptUploads {
                 entries: 0,
             });
         }
-        for _ in 0..ROUNDS_MAX {
-            let built = UploadOperation::Built(installed.clone(), parts.clone());
-            let UploadResponse::Missing(missing) = self.call(built, &[])? else {
-                break;
-            };
-            if missing.is_empty() {
-                return Ok(());
-            }
-            let mut missing = BTreeSet::from_iter(missing);
-            for (index, part) in parts.iter().enumerate() {
-                if missing.remove(&part.blob) {
-                    self.call(UploadOperation::Write(part.blob), &read_part(index)?)?;
-                }
-            }
-        }
-        Err(io::Error::other("the heads do not keep it"))
+        let blobs = Vec::from_iter(parts.iter().map(|part| part.blob));
+        self.send_missing(
+            &UploadOperation::Built(installed.clone(), parts),
+            &blobs,
+            read_part,
+        )
     }
-}
-
-impl Write for Spool<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        check_space(self.file, self.min_free)?;
-        self.file.write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-/// Uses a descriptor, because the thread of a user cannot reach the cache by its path.
-fn check_space(file: &File, min_free: u64) -> io::Result<()> {
-    let disk = nix::sys::statvfs::fstatvfs(file)?;
-    if disk.blocks_available().saturating_mul(disk.fragment_size()) < min_free {
-        return Err(io::Error::other("it does not fit on the disk of the node"));
-    }
-    Ok(())
-}
-
-fn create_private(dir: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }

@@ -162,6 +162,7 @@ fn node(dir: &Path, identity: &Identity, head: String) -> (Arc<Runner>, Arc<Head
             api_addr: String::new(),
             ssh_addr: String::new(),
             retention_days: None,
+            architecture: String::new(),
             shared_dir: String::new(),
             cluster_versions: Default::default(),
             address: String::new(),

@@ -63,7 +63,7 @@ const OPTIONS: &[Declaration] = &[
         .field(MAIN, 1, "Name")
         .or("from the script"),
     option("image", "image", Name)
-        .help("Container image, for example debian:12")
+        .help("Container image, for example debian:12, or ./Dockerfile to build it here")
         .short('i')
         .value_name("IMAGE")
         .field(MAIN, 2, "Image")
@@ -72,6 +72,11 @@ const OPTIONS: &[Declaration] = &[
         .help("Pull the image before running: missing, always, never")
         .value_name("WHEN")
         .field(CONTAINER, 1, "Pull the image"),
+    option("save-image", "save_image", Name)
+        .help("If the job succeeds, store its container as your image NAME; needs --root")
+        .value_name("NAME")
+        .clearable()
+        .field(CONTAINER, 16, "Save the container as image"),
     option("cpu", "cpu", Cpus)
         .help("Number of CPUs, for example 2 or 0.5 [default: 1]")
         .aliases(&["cpus", "cpus-per-task"])

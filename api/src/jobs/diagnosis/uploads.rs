@@ -29,7 +29,7 @@ impl Contents {
                 .content
             {
                 Content::Environment(built) => Some(built.installed.packages.clone()),
-                Content::Files | Content::Entries | Content::Results => None,
+                Content::Files | Content::Entries | Content::Results | Content::Image(_) => None,
             }
         });
         let archives = [

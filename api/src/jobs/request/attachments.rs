@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use api_types::jobs::request::{INCOMPLETE, JobRequest};
 use api_types::problem::FieldError;
+use model::files::image_pin::JobImages;
 use model::files::lineage::Lineage;
 use model::files::upload::{Attachments, Digest};
 use model::jobs::dependency::Condition;
@@ -79,6 +80,13 @@ pub(super) fn take(request: &mut JobRequest) -> Result<Option<Arc<Attachments>>,
             .collect::<Result<_, _>>()?,
         entries: optional("entries_upload", &request.entries_upload)?,
         environment: optional("environment", &request.environment)?,
+        images: request.save_image.take().map(|name| {
+            JobImages {
+                save_as: Some(name),
+                ..JobImages::default()
+            }
+            .into()
+        }),
         columns: mem::take(&mut request.columns),
         ..Attachments::default()
     };
@@ -108,6 +116,11 @@ pub(super) fn add_to(mut request: JobRequest, spec: &JobSpec) -> JobRequest {
     request.results_of = lineage.inputs.iter().map(ToString::to_string).collect();
     request.allow_missing_results = lineage.allows_missing;
     request.keep.clone_from(&lineage.keep);
+    request.save_image = spec
+        .images()
+        .save_as
+        .as_deref()
+        .map(model::jobs::image::familiar);
     if spec.array.is_some() {
         request.entries_upload = attachments.entries.map(|id| id.to_string());
         request.columns.clone_from(&attachments.columns);

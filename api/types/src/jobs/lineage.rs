@@ -40,6 +40,14 @@ pub struct Lineage {
     pub script: Option<String>,
     /// Set if its owner has changed files of finished tasks: the first job ID after that.
     pub edited_before: Option<u64>,
+    /// The digest or else the ID of the image that all its attempts run.
+    pub pinned_image: Option<String>,
+    /// True if that is a copy of the tag which a node had from before.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub image_is_earlier_copy: bool,
+    /// The nodes that cannot get that image.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub nodes_without_image: Vec<String>,
     /// What is kept of it.
     pub kept: Option<crate::files::kept::KeptJob>,
     /// For its owner: the users with whom it is shared.
@@ -55,8 +63,6 @@ pub struct Lineage {
 pub struct JobImage {
     /// The IDs of the images with which its tasks have run; at most 8.
     pub ids: Vec<String>,
-    /// The nodes on which its tag now names none of these images.
+    /// The nodes on which its tag now names none of these images; `heads` for a stored image.
     pub moved_on: Vec<String>,
-    /// The nodes that still have the first of these images.
-    pub present_on: Vec<String>,
 }

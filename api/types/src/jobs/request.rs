@@ -274,6 +274,10 @@ pub struct JobRequest {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(write_only)]
     pub keep: Vec<String>,
+    /// If the job succeeds, store its container as an image with this name. Needs `run_as_root`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(write_only)]
+    pub save_image: Option<String>,
 }
 
 impl JobRequest {
@@ -315,6 +319,10 @@ impl JobRequest {
         self.full_api = false;
         self.allow_missing_results = false;
         self.keep.clear();
+        if self.save_image.take().is_some() {
+            self.annotations
+                .insert(INCOMPLETE.into(), "it lacks `save_image`".into());
+        }
         if !std::mem::take(&mut self.results_of).is_empty() {
             self.annotations
                 .insert(INCOMPLETE.into(), "it lacks `results_of`".into());

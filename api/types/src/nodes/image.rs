@@ -15,6 +15,9 @@ pub struct NodeImage {
     pub nodes: u32,
     /// True for the image of jobs that name none.
     pub default: bool,
+    /// True if a user has stored it on the heads. It then has its size there, and counts no nodes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stored: bool,
 }
 
 /// Response of `GET /images`.

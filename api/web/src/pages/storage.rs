@@ -1,13 +1,14 @@
-//! What outlasts a job: kept results, shared jobs, and the files of volumes.
+//! What outlasts a job: kept results, images, shared jobs, and the files of volumes.
 
 use api_types::files::kept::{KeptList, KeptState};
 use api_types::files::record::VolumeFilesQuery;
 use api_types::files::share::ShareList;
+use api_types::files::stored_image::{StoredImageList, StoredImageQuery};
 use api_types::files::volume::VolumeList;
 use api_types::files::{FileKind, FilePage};
 use axum::Router;
 use axum::extract::Path;
-use axum::routing::get;
+use axum::routing::{get, post};
 use maud::{Markup, Render, html};
 use notation::format;
 use serde::Deserialize;
@@ -15,7 +16,7 @@ use serde::Deserialize;
 use super::preview::{self, View};
 use crate::api::{path, with_query};
 use crate::error::Result;
-use crate::form::Query;
+use crate::form::{Query, Redirect};
 use crate::limits::ROWS_PER_PAGE;
 use crate::page::Page;
 use crate::session::Session;
@@ -27,7 +28,7 @@ const PARENTS_MAX: usize = 8;
 
 #[derive(Deserialize)]
 struct Position {
-    /// The newer jobs that both lists leave out.
+    /// The rows that all lists leave out.
     #[serde(default)]
     skip: usize,
 }
@@ -35,6 +36,7 @@ struct Position {
 pub(super) fn routes() -> Router {
     Router::new()
         .route("/storage", get(show))
+        .route("/images/remove", post(remove_image))
         .route("/storage/{volume}", get(list))
         .route("/storage/{volume}/view", get(view))
 }
@@ -42,6 +44,7 @@ pub(super) fn routes() -> Router {
 async fn show(session: Session, Query(Position { skip }): Query<Position>) -> Result<Page> {
     let kept: KeptList = session.api.get(&["kept"]).json().await?;
     let shares: ShareList = session.api.get(&["shares"]).json().await?;
+    let images: StoredImageList = session.api.get(&["stored-images"]).json().await?;
     let volumes: VolumeList = session.api.get(&["volumes"]).json().await?;
     let volumes = html! {
         @for volume in &volumes.items { tr {
@@ -73,15 +76,49 @@ async fn show(session: Session, Query(Position { skip }): Query<Position>) -> Re
     let body = html! {
         (ui::card("Volumes", volumes))
         (ui::card("Kept results", kept_table(&kept, skip)))
+        (ui::card("Images", image_table(&images, session.name(), skip)))
         (ui::card("Shared jobs", shared))
-        @if kept.items.len().max(shares.items.len()) > next {
-            p { a .button href={ "/storage?skip=" (next) } { "Older jobs" } }
+        @if kept.items.len().max(shares.items.len()).max(images.items.len()) > next {
+            p { a .button href={ "/storage?skip=" (next) } { "More" } }
         }
     };
     Ok(Page::new("Storage", body)
         .command(["volumes"])
         .command(["keep"])
+        .command(["images", "stored"])
         .command(["share"]))
+}
+
+fn image_table(list: &StoredImageList, user: &str, skip: usize) -> Markup {
+    let consequence = html! { p { "No job can then use it." } };
+    let rows = html! {
+        @for image in list.items.iter().skip(skip).take(ROWS) { tr {
+            td .file-name { (image.name) }
+            td { (image.state) }
+            td .number { (format::size(image.size_bytes)) }
+            td .clip { (image.projects.join(", ")) }
+            td { @if image.owner == user {
+                @let action = with_query("/images/remove", &[("name", &image.name)]);
+                (ui::confirmation(&action, "Remove", &image.name, consequence.clone()))
+            } }
+        } }
+    };
+    ui::table(
+        "Images",
+        &["Name", "State", "#Size", "Projects", "Actions"],
+        &rows,
+        "You have stored no image.",
+    )
+}
+
+async fn remove_image(session: Session, Query(query): Query<StoredImageQuery>) -> Result<Redirect> {
+    session
+        .api
+        .delete(&["stored-images"])
+        .query(&query)
+        .send()
+        .await?;
+    Ok(Redirect::to("/storage").notice("The image is removed."))
 }
 
 fn kept_table(list: &KeptList, skip: usize) -> Markup {

@@ -37,6 +37,10 @@ type Field = (&'static str, Option<String>);
 /// the user has seen the output of the build.
 pub async fn report(session: &Session, job: &Job, has_printed_output: bool) {
     let output = &session.output;
+    // The output of such a job does not show that it has failed.
+    if output.quiet && job.state == JobState::OutputFailed {
+        crate::output::print_stderr(&outcome::describe(job));
+    }
     let Some(client) = session.client().ok().filter(|_| !output.quiet) else {
         return;
     };

@@ -127,7 +127,7 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     for warning in warnings {
         warn_once(&warning);
     }
-    Box::pin(exact::check(client, &args, &job, &mut request)).await?;
+    Box::pin(exact::check(client, &args, &job, &request)).await?;
     Box::pin(submit_all(session, &args, &job, &selection, request)).await
 }
 

@@ -236,6 +236,7 @@ fn job_fields(job: &Job, usage_error: Option<&str>, view: &View) -> Vec<Field> {
         ("queue", text(&job.queue)),
         ("tags", text(&job.tags.join(", "))),
         ("image", text(&job.image)),
+        ("digest", notation::image::describe(job)),
         ("container", container(job)),
         ("command", spec.map(command)),
         ("options", spec.and_then(options)),

@@ -112,6 +112,9 @@ async fn finish(
     has_printed_output: bool,
 ) -> Result<u8, CliError> {
     Box::pin(super::failures::report(session, job, has_printed_output)).await;
+    for note in notation::image::notes(job) {
+        session.output.status(&note);
+    }
     let exit_code = outcome::exit_code(job, session.environment.cli_error_code());
     let downloaded = match Box::pin(download::results(session, job.reference(), results)).await {
         Ok(()) => Box::pin(crate::commands::files::keep::confirm(session, job)).await,

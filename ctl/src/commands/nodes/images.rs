@@ -1,7 +1,13 @@
-//! `images`: list the container images that nodes have.
+//! `images`: list the container images that jobs can use, and manage the stored ones.
 
+use api_types::files::kept::KeptQuery;
+use api_types::files::stored_image::{
+    ShareImageRequest, StoredImage, StoredImageList, StoredImageQuery,
+};
 use api_types::nodes::image::{NodeImage, NodeImageList};
+use reqwest::Method;
 
+use crate::args::images::ImageAction;
 use crate::client::Request;
 use crate::error::CliError;
 use crate::output::format;
@@ -12,7 +18,86 @@ use crate::session::Session;
 ///
 /// # Errors
 /// Returns the error of the server.
-pub async fn list(session: &Session) -> Result<(), CliError> {
+pub async fn run(session: &Session, action: Option<ImageAction>) -> Result<(), CliError> {
+    let client = session.client()?;
+    match action {
+        None => list(session).await?,
+        Some(ImageAction::Stored { user }) => list_stored(session, user).await?,
+        Some(ImageAction::Push { source, name }) => {
+            let pushed = Box::pin(crate::upload::image::push(session, &source, |own, _| {
+                name.unwrap_or(own)
+            }))
+            .await?;
+            session
+                .output
+                .print_one(&pushed, |_| format!("{}\n", pushed.name))?;
+        }
+        Some(ImageAction::Share {
+            name,
+            project,
+            remove,
+        }) => {
+            let done = format!(
+                "{name} is {} with project {project}",
+                if remove { "no longer shared" } else { "shared" }
+            );
+            let request = Request::new(Method::POST, "/stored-images:share");
+            client
+                .execute(&request.body(&ShareImageRequest {
+                    name,
+                    project,
+                    remove,
+                })?)
+                .await?;
+            session.output.status(&done);
+        }
+        Some(ImageAction::Rm { names }) => {
+            for name in names {
+                let query = StoredImageQuery { name };
+                client
+                    .execute(&Request::new(Method::DELETE, "/stored-images").query(&query)?)
+                    .await?;
+                session.output.status(&format!("{} removed", query.name));
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn list_stored(session: &Session, user: Option<String>) -> Result<(), CliError> {
+    let request = Request::get("/stored-images").query(&KeptQuery { user })?;
+    let list: StoredImageList = session.client()?.request_json(&request).await?;
+    let columns: [Column<StoredImage>; 5] = [
+        Column::left("image", ColumnPriority::Always, |image, _| {
+            image.name.clone()
+        }),
+        Column::left("state", ColumnPriority::Always, |image, _| {
+            image.state.clone()
+        }),
+        Column::right("size", ColumnPriority::Normal, |image: &StoredImage, _| {
+            format::size(image.size_bytes)
+        })
+        .csv("size_bytes", |image, _| image.size_bytes.to_string()),
+        Column::left(
+            "digest",
+            ColumnPriority::Normal,
+            |image: &StoredImage, _| format!("{:.19}", image.digest),
+        )
+        .csv("digest", |image, _| image.digest.clone()),
+        Column::left("projects", ColumnPriority::Normal, |image, _| {
+            image.projects.join(", ")
+        }),
+    ];
+    session.output.list(&list.items, &columns)?;
+    session.output.status(&format!(
+        "{} of {} used, with kept results",
+        format::size(list.usage_bytes),
+        format::size(list.quota_bytes)
+    ));
+    Ok(())
+}
+
+async fn list(session: &Session) -> Result<(), CliError> {
     let request = Request::get("/images").long_poll();
     let list: NodeImageList = session.client()?.request_json(&request).await?;
     session.output.list(&list.items, &columns())?;
@@ -36,9 +121,14 @@ fn columns() -> [Column<NodeImage>; 4] {
             format::or_empty(image.size_bytes.map(format::size))
         })
         .csv("size_bytes", |image, _| format::or_empty(image.size_bytes)),
-        Column::right("nodes", ColumnPriority::Always, |image, _| {
-            image.nodes.to_string()
-        }),
+        Column::right("nodes", ColumnPriority::Always, |image: &NodeImage, _| {
+            if image.stored {
+                "stored".into()
+            } else {
+                image.nodes.to_string()
+            }
+        })
+        .csv("nodes", |image, _| image.nodes.to_string()),
         Column::left("default", ColumnPriority::Always, |image: &NodeImage, _| {
             format::or_empty(image.default.then_some("yes"))
         })

@@ -96,6 +96,9 @@ impl<'a> Attachment<'a> {
         match result {
             Ok(End::AttemptEnded(job)) if job.state.is_finished() => {
                 session.output.status(&outcome::describe(&job));
+                for note in notation::image::notes(&job) {
+                    session.output.status(&note);
+                }
                 let cli_error = session.environment.cli_error_code();
                 Ok(outcome::exit_code(&job, cli_error))
             }

@@ -172,7 +172,7 @@ impl Site {
 /// Converts the notation of pyxis, `[docker://][REGISTRY#]IMAGE[:TAG]`.
 fn image_reference(text: &str) -> Result<String, CliError> {
     if text.starts_with(['/', '.']) || text.ends_with(".sqsh") {
-        return Err(refused("an image in a file", "push it to a registry"));
+        return Err(refused("an image in a file", "use goctl images push"));
     }
     let text = text.strip_prefix("docker://").unwrap_or(text);
     Ok(text.replacen('#', "/", 1))

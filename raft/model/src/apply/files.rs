@@ -1,7 +1,9 @@
 //! Records the disk usage of finished attempts.
 
+mod image_pin;
 mod kept;
 mod lineage;
+mod stored_image;
 mod upload;
 
 use super::ApplyContext;

@@ -94,6 +94,7 @@ impl ApplyContext<'_> {
     /// Removes a project from all access lists, so that a later project of the same name has no
     /// access.
     fn remove_from_access_lists(&mut self, project: &str) {
+        self.unshare_images(project);
         let queues = self.state.queues.values();
         let queues = queues.filter(|queue| queue.access.projects.contains(project));
         for mut queue in queues.cloned().collect::<Vec<_>>() {

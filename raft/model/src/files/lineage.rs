@@ -39,8 +39,6 @@ pub struct Lineage {
     pub allows_missing: bool,
     /// The paths in its working directory that are kept once it has finished.
     pub keep: Vec<String>,
-    /// For an exact rerun: the ID of the image with which the earlier job has run.
-    pub image_id: Option<String>,
 }
 
 /// The results of a job as an input: `12:out`, `12_3:out` or `12_{task}:out:qc`.
@@ -109,7 +107,6 @@ impl Lineage {
         inputs: Vec::new(),
         allows_missing: false,
         keep: Vec::new(),
-        image_id: None,
     };
 
     /// The jobs whose results it takes, as far as they have ids.
@@ -126,7 +123,6 @@ impl Lineage {
             .chain(&self.sheet)
             .chain(&self.script)
             .chain(&self.keep)
-            .chain(&self.image_id)
     }
 }
 

@@ -6,10 +6,12 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::fmt;
 use serde::{Deserialize, Serialize};
 
+pub use super::digest::{Blob, Digest};
+use super::image_pin::JobImages;
 use super::lineage::Lineage;
+use super::stored_image::{Layer, StoredImage};
 use crate::id::JobId;
 use crate::unit::{Bytes, Millis, Timestamp};
 use crate::users::UserName;
@@ -21,28 +23,11 @@ pub const BUILD_DIRECTORY: &str = "environment";
 /// The file in which a build job lists the installed packages, one on each line.
 pub const PACKAGES_FILE: &str = "packages.txt";
 
-/// Prefix of a digest as text.
-const ALGORITHM: &str = "sha256:";
-/// The least that a blob counts against the quota: one block of a file system.
-const BLOCK_BYTES: u64 = 4 << 10;
 const DAY_SECONDS: u64 = 86_400;
 /// Uploads that one message names.
 const NAMED_MAX: usize = 5;
 /// Characters of each name in it.
 const NAME_CHARS_MAX: usize = 40;
-
-/// A SHA-256 digest.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub struct Digest(pub [u8; 32]);
-
-/// Immutable bytes of one user. Equal parts of that user's uploads are one blob.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub struct Blob {
-    /// The digest of the bytes.
-    pub digest: Digest,
-    /// Their number.
-    pub size: u32,
-}
 
 /// A section of the content of an upload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -83,6 +68,8 @@ pub enum Content {
     /// A batch of the blobs of a [kept job](super::kept). It does not expire.
     #[serde(with = "versioned::UnitVariantSince::<3>")]
     Results,
+    /// An image. It does not expire while it has a tag.
+    Image(#[serde(with = "versioned::VariantSince::<3>")] Box<StoredImage>),
 }
 
 /// Software that a build job installs.
@@ -123,6 +110,9 @@ pub struct Attachments {
     /// Absent if it equals [`Lineage::NONE`].
     #[serde(default, with = "versioned::Since::<3>")]
     pub lineage: Option<Box<Lineage>>,
+    /// Absent if it equals [`JobImages::NONE`].
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub images: Option<Box<JobImages>>,
 }
 
 /// The cluster-wide policy for what users bring: uploads, environments and images.
@@ -165,38 +155,6 @@ impl Default for SoftwarePolicy {
     }
 }
 
-impl Digest {
-    /// Parses `sha256:` and 64 hexadecimal digits.
-    pub fn parse(text: &str) -> Option<Digest> {
-        Digest::from_hex(text.strip_prefix(ALGORITHM)?)
-    }
-
-    /// Parses 64 hexadecimal digits.
-    pub fn from_hex(text: &str) -> Option<Digest> {
-        let mut bytes = [0; 32];
-        hex::decode_to_slice(text, &mut bytes).ok()?;
-        Some(Digest(bytes))
-    }
-
-    /// The 64 hexadecimal digits.
-    pub fn hex(&self) -> String {
-        hex::encode(self.0)
-    }
-}
-
-impl fmt::Display for Digest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{ALGORITHM}{}", self.hex())
-    }
-}
-
-impl Blob {
-    /// What it counts against the quota.
-    pub fn usage(self) -> u64 {
-        u64::from(self.size).max(BLOCK_BYTES)
-    }
-}
-
 impl Upload {
     /// The blob of each part.
     pub fn blobs(&self) -> impl Iterator<Item = Blob> {
@@ -228,14 +186,30 @@ impl Upload {
     pub fn environment(&self) -> Option<&Environment> {
         match &self.content {
             Content::Environment(environment) => Some(environment),
-            Content::Files | Content::Entries | Content::Results => None,
+            Content::Files | Content::Entries | Content::Results | Content::Image(_) => None,
         }
+    }
+
+    /// The image that it contains.
+    pub fn image(&self) -> Option<&StoredImage> {
+        let Content::Image(image) = &self.content else {
+            return None;
+        };
+        Some(image)
+    }
+
+    /// The layers of that image, with their parts.
+    pub fn layers(&self) -> impl Iterator<Item = (Layer, &[Part])> {
+        let mut rest = self.parts.get(1..).unwrap_or_default();
+        let layers = self.image().into_iter().flat_map(|image| &image.layers);
+        layers.map_while(move |layer| Some((*layer, rest.split_off(..layer.parts)?)))
     }
 
     /// If it is lost: the cause and the remedy, for its owner.
     pub fn loss_message(&self) -> Option<String> {
         let remedy = match self.content {
             Content::Files | Content::Entries => "submit the same files again",
+            Content::Image(_) => "push or save the image again",
             Content::Results => "keep the job again, while its nodes have the files",
             Content::Environment(_) => "submit with its file again, which builds it anew",
         };
@@ -253,7 +227,9 @@ impl Upload {
     pub fn expires_at(&self, policy: &SoftwarePolicy) -> Timestamp {
         self.used_at.plus(match self.content {
             Content::Environment(_) => policy.environment_retention,
-            Content::Files | Content::Entries | Content::Results => policy.upload_retention,
+            Content::Files | Content::Entries | Content::Results | Content::Image(_) => {
+                policy.upload_retention
+            }
         })
     }
 }
@@ -295,6 +271,7 @@ impl Attachments {
         build: None,
         is_build: false,
         lineage: None,
+        images: None,
     };
 
     /// How the job relates to earlier ones.
@@ -302,7 +279,26 @@ impl Attachments {
         self.lineage.as_deref().unwrap_or(Lineage::NONE)
     }
 
-    /// The ids of all its uploads.
+    /// Its images.
+    pub fn images(&self) -> &JobImages {
+        self.images.as_deref().unwrap_or(JobImages::NONE)
+    }
+
+    /// The owner and the id of all that a job of this user reads from the heads.
+    pub fn needed(&self, owner: &UserName) -> impl Iterator<Item = (UserName, Digest)> {
+        self.ids()
+            .map(|id| (owner.clone(), id))
+            .chain(self.images().stored())
+    }
+
+    /// Those of them that stay while the job is kept.
+    pub fn kept_ids(&self, owner: &UserName) -> Vec<Digest> {
+        self.needed(owner)
+            .filter_map(|(user, id)| (user == *owner).then_some(id))
+            .collect()
+    }
+
+    /// The ids of its uploads, without images.
     pub fn ids(&self) -> impl Iterator<Item = Digest> {
         self.files
             .iter()

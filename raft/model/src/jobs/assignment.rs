@@ -290,6 +290,8 @@ pub enum NotStarted {
     PrologFailed,
     /// The node or its engine has failed.
     NodeFault,
+    /// The node cannot get the image that the job has pinned.
+    LacksImage,
 }
 
 impl ExitReport {

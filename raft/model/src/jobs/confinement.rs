@@ -131,6 +131,7 @@ impl State {
         let has_urls = child.staging.as_ref().is_some_and(|files| files.has_urls());
         let lacks = [
             (child.execution().full_api, "--full-api"),
+            (child.images().save_as.is_some(), "--save-image"),
             (child.run_as_root && !own.run_as_root, "--root"),
             (
                 child.image.is_empty() && !own.image.is_empty(),

@@ -121,7 +121,7 @@ impl Reference {
     }
 
     /// Registry and path.
-    fn name(&self) -> String {
+    pub fn name(&self) -> String {
         format!("{}/{}", self.domain, self.path)
     }
 

@@ -48,7 +48,7 @@ pub struct Stages {
     pub barrier: bool,
     /// Its container is kept if the program fails.
     pub debug_hold: bool,
-    /// It copies outputs, or stores the environment that it has built.
+    /// It copies outputs, or stores the environment or the image that it has built.
     pub outputs: bool,
 }
 
@@ -111,13 +111,15 @@ impl AttemptPlan {
         let PlacementSpec {
             exclusive, nodes, resources: named, first_node_only,
             required: _, preferred: _, strategy: _, only_nodes: _, excluded_nodes: _, gpu_memory: _,
+            nodes_without_image: _,
         } = spec.placement();
         let Execution {
             mounts, init_steps, debug,
             paths: _, append_output: _, shared_streams: _, no_api: _, web_port: _, full_api: _,
         } = spec.execution();
-        let Attachments { files, build, is_build, entries: _, columns: _, environment: _, lineage }
-            = spec.attachments();
+        let Attachments {
+            files, build, is_build, lineage, images, entries: _, columns: _, environment: _,
+        } = spec.attachments();
         let takes_results = lineage.iter().any(|lineage| !lineage.inputs.is_empty());
         let limits_failures = array.as_deref().is_some_and(|array| {
             let ArraySpec { max_failures, indices: _, only: _, max_running: _, entries: _ } = array;
@@ -162,7 +164,8 @@ impl AttemptPlan {
                     || staging.iter().any(|staging| !staging.inputs.is_empty()),
                 barrier: nodes.is_some(),
                 debug_hold: *debug,
-                outputs: *is_build || staging.iter().any(|staging| !staging.outputs.is_empty()),
+                outputs: *is_build || images.iter().any(|images| images.save_as.is_some())
+                    || staging.iter().any(|staging| !staging.outputs.is_empty()),
             },
             ranks: Ranks {
                 first_node_only: *first_node_only,

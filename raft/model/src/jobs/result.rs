@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
 
 use super::life::{Life, LifeRecord, OmittedAttempts};
+use crate::files::image_pin::ImagePin;
 use crate::files::results::Results;
 use crate::id::{FencingToken, NodeId};
 use crate::limits;
@@ -25,6 +26,9 @@ pub struct StartInfo {
     pub image_digest: String,
     /// Whether it shares its container; `None` if the job did not ask for that.
     pub reuse: Option<ContainerUse>,
+    /// The image that the first attempt of a plain job has found. `apply` moves it into the spec.
+    #[serde(default, with = "versioned::OptionalSince::<3>")]
+    pub pin: Option<Box<ImagePin>>,
 }
 
 /// The kind of container of an attempt that was allowed to share one, see

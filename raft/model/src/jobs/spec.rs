@@ -20,6 +20,7 @@ use super::retry::{self, Retry};
 use super::signal::WarningSignal;
 use super::sizing::{AutoMemory, Sizing};
 use super::submitter::Submitter;
+use crate::files::image_pin::{ImagePin, JobImages};
 use crate::files::mount;
 use crate::files::staging::Staging;
 use crate::files::upload::Attachments;
@@ -209,7 +210,11 @@ impl JobSpec {
             self.estimated_runtime(),
         );
         let subjects = (&self.project, &self.queue);
-        let images = (&self.image, self.step_images().collect::<Vec<_>>());
+        let images = (
+            &self.image,
+            self.step_images().collect::<Vec<_>>(),
+            self.images().save_as.is_some(),
+        );
         let permissions = (images, self.network, self.run_as_root, &self.ports);
         let volumes = self.volumes.iter().map(|volume| &volume.name);
         let staging = self.staging.as_deref();
@@ -239,6 +244,28 @@ impl JobSpec {
     /// Its uploads and the columns of its entries.
     pub fn attachments(&self) -> &Attachments {
         self.attachments.as_deref().unwrap_or(Attachments::NONE)
+    }
+
+    /// What its image references stand for.
+    pub fn images(&self) -> &JobImages {
+        self.attachments().images()
+    }
+
+    /// The same, to change it.
+    pub fn images_mut(&mut self) -> &mut JobImages {
+        Arc::make_mut(self.attachments.get_or_insert_default())
+            .images
+            .get_or_insert_default()
+    }
+
+    /// The pin of [`JobSpec::image`].
+    pub fn image_pin(&self) -> Option<ImagePin> {
+        self.images().pins.get(&self.image).copied()
+    }
+
+    /// The image references of all its steps.
+    pub fn references(&self) -> impl Iterator<Item = &String> {
+        self.step_images().chain([&self.image])
     }
 
     /// Its placement options.
@@ -456,6 +483,7 @@ impl JobSpec {
         let strings = strings.chain(self.placement().texts());
         let strings = strings.chain(&self.attachments().columns);
         let strings = strings.chain(self.attachments().lineage().texts());
+        let strings = strings.chain(self.images().pins.keys().chain(&self.images().save_as));
         let strings = strings.chain(self.execution().texts());
         let strings = strings.chain(Some(&self.gpu_model).filter(|model| !model.is_empty()));
         let strings = strings.chain(env).chain(volumes).chain(secrets);

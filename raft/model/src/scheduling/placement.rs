@@ -41,6 +41,9 @@ pub struct PlacementSpec {
     /// ends with that task.
     #[serde(default, with = "versioned::Since::<2>")]
     pub first_node_only: bool,
+    /// The names of the nodes that have reported that they cannot get its image.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub nodes_without_image: BTreeSet<String>,
 }
 
 impl PlacementSpec {
@@ -56,17 +59,21 @@ impl PlacementSpec {
         resources: NamedResources::new(),
         gpu_memory: Bytes(0),
         first_node_only: false,
+        nodes_without_image: BTreeSet::new(),
     };
 
     /// True if it tells nodes apart by their names.
     pub fn names_nodes(&self) -> bool {
-        !self.only_nodes.is_empty() || !self.excluded_nodes.is_empty()
+        !self.only_nodes.is_empty()
+            || !self.excluded_nodes.is_empty()
+            || !self.nodes_without_image.is_empty()
     }
 
     /// True if its lists allow the node with this name.
     pub fn allows_node(&self, name: &str) -> bool {
         (self.only_nodes.is_empty() || self.only_nodes.contains(name))
             && !self.excluded_nodes.contains(name)
+            && !self.nodes_without_image.contains(name)
     }
 
     /// The first required selector that a node with these labels does not match.
@@ -81,6 +88,7 @@ impl PlacementSpec {
             .flat_map(LabelSelector::texts)
             .chain(&self.only_nodes)
             .chain(&self.excluded_nodes)
+            .chain(&self.nodes_without_image)
             .chain(self.resources.keys())
     }
 }

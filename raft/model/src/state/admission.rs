@@ -51,19 +51,24 @@ impl State {
             .filter(|project| project.can_submit(user))
     }
 
+    pub(super) fn check_image_rules(&self, image: &str) -> Result<(), Rejection> {
+        let Err(denied) = self.policy.jobs.allows_image(image) else {
+            return Ok(());
+        };
+        let reason = match denied {
+            Some(rule) => format!("denied by rule `{}`", rule.pattern),
+            None => String::from("not allowed by any rule"),
+        };
+        let image = image::familiar(image);
+        forbidden(format!("image {image}: {reason}"))
+    }
+
     /// Checks image, published ports, network and root.
     pub(crate) fn check_container(&self, by: &UserName, spec: &JobSpec) -> Result<(), Rejection> {
         let policy = &self.policy.jobs;
-        for image in spec.step_images().chain([&spec.image]) {
-            let Err(denied) = policy.allows_image(image) else {
-                continue;
-            };
-            let reason = match denied {
-                Some(rule) => format!("denied by rule `{}`", rule.pattern),
-                None => String::from("not allowed by any rule"),
-            };
-            let image = image::familiar(image);
-            return forbidden(format!("image {image}: {reason}"));
+        for image in spec.references() {
+            self.check_image_rules(image)?;
+            self.check_image_access(by, image)?;
         }
         if !spec.ports.is_empty() && !policy.publish_access.allows(by, &spec.project) {
             let what = "publishing ports is not allowed: ask an administrator for access";

@@ -54,8 +54,11 @@ impl State {
         index.spec_bytes += bytes;
         self.spec_bytes += bytes;
         *entry(&mut self.queue_sizes, &job.spec.queue) += 1;
-        for upload in job.spec.attachments().ids() {
-            entry(&mut self.upload_jobs, &(job.owner.clone(), upload)).insert(job.id);
+        for upload in job.spec.attachments().needed(&job.owner) {
+            entry(&mut self.upload_jobs, &upload).insert(job.id);
+        }
+        if let Some(name) = &job.spec.images().save_as {
+            entry(&mut self.saving_jobs, name).insert(job.id);
         }
         for producer in job.spec.attachments().lineage().producers() {
             entry(&mut self.consumer_jobs, &producer).insert(job.id);
@@ -118,8 +121,11 @@ impl State {
         if *queue_size == 0 {
             self.queue_sizes.remove_mut(&spec.queue);
         }
-        for upload in spec.attachments().ids() {
-            remove_from(&mut self.upload_jobs, &(job.owner.clone(), upload), id);
+        for upload in spec.attachments().needed(&job.owner) {
+            remove_from(&mut self.upload_jobs, &upload, id);
+        }
+        if let Some(name) = &spec.images().save_as {
+            remove_from(&mut self.saving_jobs, name, id);
         }
         for producer in spec.attachments().lineage().producers() {
             remove_from(&mut self.consumer_jobs, &producer, id);

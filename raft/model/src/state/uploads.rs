@@ -5,7 +5,9 @@ use alloc::string::String;
 use rpds::RedBlackTreeMapSync as Map;
 
 use super::{State, entry};
+use crate::files::stored_image::{IMAGES_PER_USER_MAX, NAMES_MAX, StoredImage};
 use crate::files::upload::{Blob, Content, Digest, Upload};
+use crate::limits::{PARTS_MAX, UPLOADS_PER_USER_MAX, per_user_limit};
 use crate::unit::{Bytes, Millis, Timestamp};
 use crate::users::UserName;
 
@@ -24,6 +26,10 @@ pub struct Uploads {
     sent: Group,
     /// The batches of kept jobs, which have a quota and limits of their own.
     kept: Group,
+    /// Images, which count against the same quota.
+    images: Group,
+    /// Each image under `NAME`, and under `NAME:TAG` for each of its tags.
+    image_names: rpds::RedBlackTreeSetSync<(String, Digest)>,
 }
 
 #[derive(Clone, Default)]
@@ -45,12 +51,12 @@ struct UserUploads {
 impl Uploads {
     /// Returns an upload.
     pub fn get(&self, user: &UserName, id: Digest) -> Option<&Upload> {
-        [&self.sent, &self.kept]
+        [&self.sent, &self.kept, &self.images]
             .into_iter()
             .find_map(|group| group.get(user, id))
     }
 
-    /// The uploads of one user by id, without the batches of kept jobs.
+    /// The uploads of one user by id, without images and the batches of kept jobs.
     pub fn of(&self, user: &UserName) -> impl Iterator<Item = (Digest, &Upload)> + use<'_> {
         let uploads = self
             .sent
@@ -61,9 +67,41 @@ impl Uploads {
         uploads.map(|(id, upload)| (*id, upload))
     }
 
+    /// The images of one user.
+    pub fn images_of(
+        &self,
+        user: &UserName,
+    ) -> impl Iterator<Item = (Digest, &Upload, &StoredImage)> + use<'_> {
+        let uploads = self
+            .images
+            .users
+            .get(user)
+            .into_iter()
+            .flat_map(|own| &own.by_id);
+        uploads.filter_map(|(id, upload)| Some((*id, upload, upload.image()?)))
+    }
+
+    /// The users who have images.
+    pub fn image_owners(&self) -> impl Iterator<Item = &UserName> {
+        self.images.users.keys()
+    }
+
+    pub(crate) fn image_usage(&self, user: &UserName) -> u64 {
+        self.images.users.get(user).map_or(0, |own| own.usage)
+    }
+
+    pub(crate) fn has_too_many_images(&self, user: &UserName) -> bool {
+        self.images.has_too_many(user, IMAGES_PER_USER_MAX)
+    }
+
     /// The uploads of all users.
     pub fn all(&self) -> impl Iterator<Item = (&UserName, Digest, &Upload)> {
-        let users = self.sent.users.iter().chain(&self.kept.users);
+        let users = self
+            .sent
+            .users
+            .iter()
+            .chain(&self.kept.users)
+            .chain(&self.images.users);
         users.flat_map(|(user, own)| {
             own.by_id
                 .iter()
@@ -97,12 +135,14 @@ impl Uploads {
 
     /// True if an upload of the user has this blob.
     pub fn has_blob(&self, user: &UserName, blob: Blob) -> bool {
-        self.sent.has_blob(user, blob) || self.kept.has_blob(user, blob)
+        self.sent.has_blob(user, blob)
+            || self.kept.has_blob(user, blob)
+            || self.images.has_blob(user, blob)
     }
 
-    /// True if only kept jobs have this blob.
+    /// True if only kept jobs and images have this blob.
     pub fn is_only_kept(&self, user: &UserName, blob: Blob) -> bool {
-        self.kept.has_blob(user, blob) && !self.sent.has_blob(user, blob)
+        self.has_blob(user, blob) && !self.sent.has_blob(user, blob)
     }
 
     /// What counts against the quota of a user.
@@ -112,16 +152,14 @@ impl Uploads {
 
     /// True if nothing has changed since `earlier` was cloned.
     pub fn is_same(&self, earlier: &Uploads) -> bool {
-        self.sent.users.ptr_eq(&earlier.sent.users) && self.kept.users.ptr_eq(&earlier.kept.users)
+        self.sent.users.ptr_eq(&earlier.sent.users)
+            && self.kept.users.ptr_eq(&earlier.kept.users)
+            && self.images.users.ptr_eq(&earlier.images.users)
     }
 
     /// True if a user has more uploads or parts than the memory of heads allows.
     pub(crate) fn has_too_many(&self, user: &UserName) -> bool {
-        use crate::limits::{PARTS_MAX, UPLOADS_PER_USER_MAX, per_user_limit};
-        self.sent.users.get(user).is_some_and(|own| {
-            own.by_id.size() > UPLOADS_PER_USER_MAX
-                || own.weight > per_user_limit(PARTS_MAX, self.sent.weight - own.weight)
-        })
+        self.sent.has_too_many(user, UPLOADS_PER_USER_MAX)
     }
 
     /// What kept jobs count against [`crate::limits::PARTS_MAX`].
@@ -130,12 +168,58 @@ impl Uploads {
     }
 
     pub(crate) fn put(&mut self, user: &UserName, id: Digest, upload: Upload) {
+        self.index_image(user, id, false);
         let group = if upload.content == Content::Results {
             &mut self.kept
+        } else if upload.image().is_some() {
+            &mut self.images
         } else {
             &mut self.sent
         };
         group.put(user, id, upload);
+        self.index_image(user, id, true);
+    }
+
+    /// The version with this `NAME:TAG`, or any with this `NAME`.
+    pub(crate) fn image_named(&self, name: &str) -> Option<Digest> {
+        let (found, id) = self
+            .image_names
+            .range((String::from(name), Digest([0; 32]))..)
+            .next()?;
+        (found == name).then_some(*id)
+    }
+
+    /// Changes the tags or the projects of an image.
+    pub(crate) fn edit_image(
+        &mut self,
+        user: &UserName,
+        id: Digest,
+        edit: impl FnOnce(&mut StoredImage) -> bool,
+    ) {
+        self.index_image(user, id, false);
+        if let Some(Content::Image(image)) =
+            self.get_mut(user, id).map(|upload| &mut upload.content)
+        {
+            edit(image);
+        }
+        self.index_image(user, id, true);
+    }
+
+    fn index_image(&mut self, user: &UserName, id: Digest, is_added: bool) {
+        let Some(upload) = self.images.get(user, id) else {
+            return;
+        };
+        let tags = upload.image().into_iter().flat_map(|image| &image.tags);
+        for name in tags
+            .map(|tag| format!("{}:{tag}", upload.name))
+            .chain([upload.name.clone()])
+        {
+            if is_added {
+                self.image_names.insert_mut((name, id));
+            } else {
+                self.image_names.remove_mut(&(name, id));
+            }
+        }
     }
 
     /// Returns an upload, whose parts and content must stay as they are.
@@ -148,12 +232,15 @@ impl Uploads {
     }
 
     pub(crate) fn remove(&mut self, user: &UserName, id: Digest) {
+        self.index_image(user, id, false);
         self.group_with(user, id).remove(user, id);
     }
 
     fn group_with(&mut self, user: &UserName, id: Digest) -> &mut Group {
         if self.kept.get(user, id).is_some() {
             &mut self.kept
+        } else if self.images.get(user, id).is_some() {
+            &mut self.images
         } else {
             &mut self.sent
         }
@@ -161,6 +248,13 @@ impl Uploads {
 }
 
 impl Group {
+    fn has_too_many(&self, user: &UserName, count_max: usize) -> bool {
+        self.users.get(user).is_some_and(|own| {
+            own.by_id.size() > count_max
+                || own.weight > per_user_limit(PARTS_MAX, self.weight - own.weight)
+        })
+    }
+
     fn get(&self, user: &UserName, id: Digest) -> Option<&Upload> {
         self.users.get(user)?.by_id.get(&id)
     }
@@ -214,7 +308,11 @@ fn weight(upload: &Upload) -> usize {
         .environment()
         .map_or(0, |built| built.installed.packages.len());
     let bytes = RECORD_MEMORY_BYTES + upload.name.len() + packages;
-    upload.parts.len() + bytes.div_ceil(PART_MEMORY_BYTES)
+    upload.parts.len()
+        + upload
+            .image()
+            .map_or(0, |image| image.layers.len() + NAMES_MAX)
+        + bytes.div_ceil(PART_MEMORY_BYTES)
 }
 
 impl State {
@@ -242,9 +340,17 @@ impl State {
         &self,
         now: Timestamp,
     ) -> impl Iterator<Item = (UserName, Digest)> {
-        self.uploads.sent.users.keys().flat_map(move |user| {
-            self.uploads
-                .of(user)
+        let users = self
+            .uploads
+            .sent
+            .users
+            .iter()
+            .chain(&self.uploads.images.users);
+        users.flat_map(move |(user, own)| {
+            own.by_id
+                .iter()
+                .map(|(id, upload)| (*id, upload))
+                .filter(|(_, upload)| upload.image().is_none_or(|image| image.tags.is_empty()))
                 .filter(move |(_, upload)| upload.expires_at(&self.policy.software) <= now)
                 .filter(|(id, _)| self.upload_needed_by(user, *id).is_none())
                 .map(|(id, _)| (user.clone(), id))

@@ -2,7 +2,7 @@
 //! committed.
 
 use super::{Role, Scope, UserName};
-use crate::command::{Command, ResultsChange};
+use crate::command::{Command, ImageChange, ResultsChange};
 
 /// The permission that a command requires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,6 +35,10 @@ impl Command {
             Command::CancelJobs(cancel) => own(Scope::Jobs, &cancel.by),
             Command::UpdateJobs(update) => own(Scope::Jobs, &update.by),
             Command::ControlJobs(control) => own(Scope::Jobs, &control.by),
+            Command::ChangeImage(image) if image.change == ImageChange::Remove => {
+                managed(Scope::Jobs, &image.user)
+            }
+            Command::ChangeImage(image) => own(Scope::Jobs, &image.user),
             Command::ChangeUpload(change) => own(Scope::Jobs, &change.user),
             Command::ChangeSchedule(change) if change.change.is_stop() => {
                 managed(Scope::Jobs, &change.user)
@@ -110,6 +114,7 @@ impl Command {
             | Command::SetAlarm(_)
             | Command::RecordBackup(_)
             | Command::RecordCopy(..)
+            | Command::PinImage(..)
             | Command::Recover(_)
             | Command::PurgeHistory(_)
             | Command::ClearPreviousLeases(_)

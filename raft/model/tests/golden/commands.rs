@@ -45,7 +45,7 @@ pub(crate) fn commands(samples: &mut Samples) {
         ChangeCa, ReportCertificate,
         AuthorizeBackup, RecordBackup, Recover, ImportJobs, ChangeUpload, SetSoftwarePolicy,
         ChangeSchedule, AdvanceSchedule, SetWebPolicy, SetApp, RebindUser, ExpireBy, ChangeResults,
-        RecordCopy, SetDefaultProject);
+        RecordCopy, SetDefaultProject, ChangeImage, PinImage);
     samples.put_all(all, &values(), &form());
 }
 
@@ -58,6 +58,7 @@ pub(crate) fn values() -> Vec<Command> {
         crate::schedule_fixtures::commands(),
         crate::web_fixtures::commands(),
         crate::result_fixtures::commands(),
+        crate::image_fixtures::commands(),
         accounts(),
         projects_and_identities(),
         requests(),

@@ -103,6 +103,7 @@ pub(crate) fn node_info() -> NodeInfo {
         api_addr: "head1:8444".into(),
         ssh_addr: "head1:2222".into(),
         retention_days: None,
+        architecture: String::new(),
         shared_dir: "/srv/godocker".into(),
         address: "head1".into(),
         cluster_versions: model::format::ClusterVersions {
@@ -343,6 +344,7 @@ pub(crate) fn start_info() -> StartInfo {
         container: "gd-300-0-2".into(),
         image_digest: "sha256:ab".into(),
         reuse: Some(ContainerUse::Warm),
+        pin: None,
     }
 }
 

@@ -7,6 +7,7 @@ mod confinement;
 mod enums;
 mod fixtures;
 mod harness;
+mod image_fixtures;
 mod notification_fixtures;
 mod origins;
 mod permissions;

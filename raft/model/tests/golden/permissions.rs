@@ -22,6 +22,8 @@ const TABLE: &str = "
     ChangeResults jobs user
     SetDefaultProject account user
     RecordCopy - -
+    ChangeImage jobs user
+    PinImage - -
     ChangeSchedule jobs user
     AdvanceSchedule - -
     RemoveTemplate jobs user

@@ -102,6 +102,7 @@ pub(crate) fn records(samples: &mut Samples, name: &str) {
             build: Some(JobId(300)),
             is_build: true,
             lineage: None,
+            images: None,
         }
         .into(),
     );
@@ -130,11 +131,11 @@ pub(crate) fn lineage(samples: &mut Samples, name: &str) {
             .into(),
         allows_missing: true,
         keep: vec!["out".into()],
-        image_id: Some("sha256:ab".into()),
     };
     let attachments = Attachments {
         lineage: Some(lineage.into()),
         ..Attachments::default()
     };
     samples.put("attachments.lineage", &attachments, &form());
+    crate::image_fixtures::records(samples);
 }

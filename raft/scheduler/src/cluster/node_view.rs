@@ -142,8 +142,8 @@ impl NodeView {
         needed: &Resources,
         now: Timestamp,
     ) -> Result<Option<Timestamp>, Obstacle<'static>> {
-        if !self.is_allowed_for(request) {
-            return Err(Obstacle::Mismatch(Mismatch::Name));
+        if let Some(mismatch) = Mismatch::of_name(&request.job.spec, &self.name) {
+            return Err(Obstacle::Mismatch(mismatch));
         }
         let (free, gpus) = (self.timeline.free(), request.job.spec.gpu_filter());
         if needed.gpus > 0 && gpu::select(&self.free_gpus, needed.gpus, gpus).is_none() {

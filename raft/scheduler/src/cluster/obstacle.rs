@@ -31,7 +31,7 @@ impl Obstacle<'_> {
         match self {
             Obstacle::Unavailable => "unavailable",
             Obstacle::Drained => "drained",
-            Obstacle::Mismatch(Mismatch::Runtime) => "runtime",
+            Obstacle::Mismatch(Mismatch::Runtime | Mismatch::Image) => "runtime",
             Obstacle::Mismatch(Mismatch::Label(_) | Mismatch::Name) => "label",
             Obstacle::Mismatch(Mismatch::Gpus | Mismatch::Resource(_) | Mismatch::Size) => {
                 "too_small"
@@ -56,6 +56,7 @@ impl fmt::Display for Obstacle<'_> {
             Obstacle::Unavailable => "not ready",
             Obstacle::Drained => "drained",
             Obstacle::Mismatch(Mismatch::Runtime) => "another runtime",
+            Obstacle::Mismatch(Mismatch::Image) => "cannot get the image that the job has pinned",
             Obstacle::Mismatch(Mismatch::Name) => "not among the nodes of the job",
             Obstacle::Mismatch(Mismatch::Resource(name)) => {
                 return write!(f, "too few of the resource {name}");

@@ -152,6 +152,7 @@ fn is_permanent(reason: &PendingReason) -> bool {
                 | PendingReason::WrongRuntime { .. }
                 | PendingReason::MissingLabel(_)
                 | PendingReason::NoListedNode
+                | PendingReason::MissingImage
                 | PendingReason::MissingResource(_)
                 | PendingReason::MissingGpus { .. }
                 | PendingReason::TooFewNodes { .. }

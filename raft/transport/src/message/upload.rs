@@ -4,6 +4,8 @@
 //! follows both: the content of a blob or an entry, or nothing.
 
 use model::LogIndex;
+use model::files::image_pin::ImagePin;
+use model::files::stored_image::ImageDraft;
 use model::files::upload::{Blob, Digest, Installed, Part, Upload};
 use model::jobs::assignment::AttemptRef;
 use model::users::UserName;
@@ -43,6 +45,13 @@ pub enum UploadOperation {
     /// List those of these blobs that are not on the disk of this head. It needs no state for that,
     /// so it also responds after it has left the Raft group.
     Find(#[serde(with = "versioned::VariantSince::<3>")] Vec<Blob>),
+    /// Send the pin of this reference in the attempt's job. If it has none, record this one first.
+    PinImage(
+        #[serde(with = "versioned::VariantSince::<3>")] String,
+        Option<Box<ImagePin>>,
+    ),
+    /// Like [`UploadOperation::Built`], for the image that the attempt saves.
+    SaveImage(#[serde(with = "versioned::VariantSince::<3>")] ImageDraft),
 }
 
 /// The response to an [`UploadRequest`].
@@ -59,6 +68,8 @@ pub enum UploadResponse {
         usize,
         #[serde(default, with = "versioned::OptionalSince::<3>")] bool,
     ),
+    /// The pin of an image.
+    Pin(#[serde(with = "versioned::VariantSince::<3>")] Option<ImagePin>),
 }
 
 /// Why a request has failed.

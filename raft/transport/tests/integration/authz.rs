@@ -246,6 +246,7 @@ fn node_info() -> NodeInfo {
         api_addr: String::new(),
         ssh_addr: String::new(),
         retention_days: None,
+        architecture: String::new(),
         shared_dir: String::new(),
         cluster_versions: Default::default(),
         address: String::new(),

@@ -167,6 +167,7 @@ fn succeeded(assignment: &Assignment) -> StatusUpdate {
         container: String::new(),
         image_digest: String::new(),
         reuse: None,
+        pin: None,
     };
     StatusUpdate {
         attempt: assignment.attempt,

@@ -1,10 +1,12 @@
 //! Commands about what users save: uploads, templates, schedules and apps.
 
 use model::command::{
-    AdvanceSchedule, ChangeResults, ChangeSchedule, ChangeUpload, CopyStep, RemoveTemplate,
-    ResultsChange, RunAction, ScheduleChange, SetApp, UploadChange,
+    AdvanceSchedule, ChangeImage, ChangeResults, ChangeSchedule, ChangeUpload, CopyStep,
+    ImageChange, RemoveTemplate, ResultsChange, RunAction, ScheduleChange, SetApp, UploadChange,
 };
+use model::files::image_pin::ImagePin;
 use model::files::kept::{CopySummary, KeepRequest};
+use model::files::stored_image::full_name;
 use model::files::upload::Digest;
 use model::jobs::schedule::{NextRun, ScheduleSpec};
 use model::users::UserName;
@@ -21,7 +23,8 @@ impl CommandGenerator {
             due_at: self.now.plus(Millis(60_000)),
             computed_at: self.now,
         };
-        match (self.rng.below(16), state.schedule(&user, &name)) {
+        match (self.rng.below(22), state.schedule(&user, &name)) {
+            (19.., _) => self.image_command(state, user),
             (12.., _) => self.results_command(state, user),
             (0..4, _) => Command::ChangeUpload(Box::new(ChangeUpload {
                 user,
@@ -65,8 +68,29 @@ impl CommandGenerator {
         }
     }
 
+    fn image_command(&mut self, state: &State, user: UserName) -> Command {
+        let id = Digest([self.rng.choose([1, 3, 4]); 32]);
+        let change = match self.rng.below(9) {
+            0..3 => ImageChange::Create(id, Default::default(), vec![samples::part(1).blob]),
+            3..5 => ImageChange::Complete(id),
+            5 => ImageChange::Remove,
+            6 => ImageChange::Share("default".into(), self.rng.chance(70)),
+            _ => {
+                let job = state.jobs().last().cloned().unwrap_or_default();
+                let pin = ImagePin {
+                    id: Some(id),
+                    ..ImagePin::default()
+                };
+                return Command::PinImage(job.id, (job.spec.image.clone(), pin).into());
+            }
+        };
+        let name = full_name(&user, self.rng.choose(["tool", "tool:2", "Tool"]));
+        Command::ChangeImage(Box::new(ChangeImage { user, name, change }))
+    }
+
     fn results_command(&mut self, state: &State, user: UserName) -> Command {
-        let job = JobId(1 + self.rng.below(2));
+        let unsettled = state.unsettled_kept_jobs().next().map(|(job, _)| job);
+        let job = unsettled.unwrap_or(JobId(1 + self.rng.below(2)));
         let kept = state.kept_job(job);
         let draft = kept.and_then(|kept| kept.draft).unwrap_or_default().id;
         let change = |change| {

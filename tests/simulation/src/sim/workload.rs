@@ -43,6 +43,10 @@ pub(super) struct Workload {
     pub(super) has_chains: bool,
     /// Whether there are uploads and a schedule, as for another quarter.
     pub(super) has_saved: bool,
+    /// Whether the nodes have different builds of the image, as for an eighth of the seeds.
+    pub(super) has_builds: bool,
+    /// The build with which each array has first run.
+    pub(super) builds: std::collections::BTreeMap<model::JobId, model::files::image_pin::ImagePin>,
     /// Whether the nodes have a prolog and an epilog.
     pub(super) has_hooks: bool,
     /// Two of five clusters begin with an earlier version, and are upgraded on the way.
@@ -58,6 +62,7 @@ impl Workload {
             has_preemption: seed % 4 == 3,
             has_chains: seed % 8 == 2,
             has_saved: seed % 8 == 6,
+            has_builds: seed % 8 == 1,
             has_hooks: !seed.is_multiple_of(4) && !seed.is_multiple_of(3),
             first_version: match seed % 5 {
                 0 => 1,

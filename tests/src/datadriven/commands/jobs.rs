@@ -356,6 +356,7 @@ fn started(world: &World, args: &mut Args) -> Result<StartInfo> {
         container,
         image_digest: String::new(),
         reuse: None,
+        pin: None,
     })
 }
 
@@ -421,6 +422,7 @@ fn exit_report(world: &World, args: &mut Args) -> Result<ExitReport> {
         container,
         image_digest: String::new(),
         reuse: None,
+        pin: None,
     });
     let usage = Usage {
         cpu_micros,

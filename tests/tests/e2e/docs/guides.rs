@@ -15,6 +15,7 @@ use crate::slapd::{READER_PASSWORD, Slapd};
 
 /// The pages whose examples need a cluster of their own.
 const PIPELINES: &str = "user/pipelines.md";
+const IMAGES: &str = "user/images.md";
 const KEEP: &str = "user/keep.md";
 const MULTI_NODE: &str = "user/multi-node.md";
 
@@ -23,8 +24,9 @@ fn guide(dir: &str) -> anyhow::Result<String> {
     let contents = page("docs/src/SUMMARY.md")?;
     let links = contents.split("](").skip(1);
     let links = links.filter_map(|link| link.split(')').next());
-    let pages =
-        links.filter(|link| link.starts_with(dir) && ![MULTI_NODE, PIPELINES, KEEP].contains(link));
+    let pages = links.filter(|link| {
+        link.starts_with(dir) && ![MULTI_NODE, PIPELINES, KEEP, IMAGES].contains(link)
+    });
     let pages: anyhow::Result<Vec<String>> = pages
         .filter(|link| *link != PLUGINS)
         .map(|link| page(&format!("docs/src/{link}")))
@@ -173,11 +175,23 @@ fn keep_examples_work_as_shown() -> anyhow::Result<()> {
     run_page(&cluster, KEEP)
 }
 
+#[test]
+fn image_examples_work_as_shown() -> anyhow::Result<()> {
+    let engine = shared_engine()?;
+    provide_image(&engine, "debian:12")?;
+    let cluster = start(1, 1, "docker", &["--docker-socket", &engine])?;
+    cluster.goctl(&["admin", "policy", "set", "--root-everyone"])?;
+    run_page(&cluster, IMAGES)
+}
+
 fn run_page(cluster: &Cluster, name: &str) -> anyhow::Result<()> {
     let dir = tempfile::tempdir()?;
     let mut session = ConsoleSession::new(dir.path());
     let config = cluster.path().join("goctl.toml").display().to_string();
-    session.variables = vec![("GOCTL_CONFIG".into(), config)];
+    session.variables = vec![
+        ("GOCTL_CONFIG".into(), config),
+        ("DOCKER_HOST".into(), shared_engine()?),
+    ];
     let steps = blocks(&page(&format!("docs/src/{name}"))?).concat();
     ensure!(steps.len() > 5, "{} commands were found", steps.len());
     steps.iter().try_for_each(|step| session.run_step(step))

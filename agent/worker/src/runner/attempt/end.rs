@@ -154,10 +154,18 @@ impl AttemptRunner {
         let at = self.exit.at.unwrap_or_else(clock::now);
         let mut report = exit_report(result, &self.persisted.progress, at, self.usage);
         report.results.clone_from(&self.exit.results);
+        if let Some(started) = &mut report.start_info {
+            started.pin = started.pin.take().or(self.pins.found.clone());
+        }
         // Until then, the node can be downgraded to a release that could not read its database.
         if self.shared.cluster_version.load(Ordering::Relaxed) < 3 {
-            report.not_started = None;
-        } else if self.exit.outputs_copied.is_some() && !self.assignment.spec.attachments().is_build
+            // Only version 3 has pins, but a restarted node does not know the version yet.
+            report
+                .not_started
+                .take_if(|cause| *cause != model::jobs::assignment::NotStarted::LacksImage);
+        } else if self.exit.outputs_copied.is_some()
+            && self.assignment.spec.staging.is_some()
+            && !self.assignment.spec.attachments().is_build
         {
             report.results.get_or_insert_default().outputs_copied = self.exit.outputs_copied;
         }

@@ -191,7 +191,12 @@ impl AttemptRunner {
         }
         // A requeue would repeat the earlier steps.
         if result.outcome == Outcome::NotStarted {
-            result.outcome = Outcome::SystemError;
+            result.outcome =
+                if result.not_started == Some(model::jobs::assignment::NotStarted::LacksImage) {
+                    Outcome::ImagePullFailed
+                } else {
+                    Outcome::SystemError
+                };
         }
         let started = result.started.get_or_insert(running.started.clone());
         started.at = running.started.at;

@@ -173,9 +173,20 @@ impl AttemptRunner {
         self.finalize(result).await
     }
 
-    /// Copies the outputs. Returns early on a stop request.
+    /// Copies the outputs, and saves the image. Returns early on a stop request.
     pub(super) async fn copy_outputs(&mut self, outcome: Outcome) {
-        if let Some(copied) = self.transfer_outputs(outcome).await {
+        let mut copied = self.transfer_outputs(outcome).await;
+        if outcome == Outcome::Succeeded
+            && self.assignment.spec.images().save_as.is_some()
+            && matches!(copied, Some(Ok(())))
+        {
+            let shared = self.shared.clone();
+            let save = move |transfer: &Transfer| {
+                transfer.save_image(shared.options.uploads.as_ref(), &*shared.runtime)
+            };
+            copied = self.transfer(TRANSFER_TIMEOUT, save).await;
+        }
+        if let Some(copied) = copied {
             self.exit.outputs_copied = Some(copied.is_ok());
             self.exit.at = Some(agent_core::clock::now());
             self.run.on_outputs(copied.map_err(|error| error.message));
@@ -190,6 +201,9 @@ impl AttemptRunner {
             let uploads = self.shared.options.uploads.clone();
             let store = move |transfer: &Transfer| transfer.store_environment(uploads.as_ref());
             return self.transfer(TRANSFER_TIMEOUT, store).await;
+        }
+        if self.staging().is_none() {
+            return Some(Ok(()));
         }
         let deadline = self.time_limit_deadline(self.assignment.spec.grace_period);
         let remaining = deadline.map_or(TRANSFER_TIMEOUT, |deadline| deadline - Instant::now());

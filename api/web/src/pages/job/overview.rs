@@ -118,6 +118,10 @@ fn details(job: &Job) -> Markup {
         ("Queue", filter("queue", &job.queue)),
         ("Image", text(&job.image)),
         (
+            "Image digest",
+            text(&notation::image::describe(job).unwrap_or_default()),
+        ),
+        (
             "Node",
             job.node.as_deref().map(node_link).unwrap_or_default(),
         ),

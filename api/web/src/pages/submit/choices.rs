@@ -80,7 +80,18 @@ impl Choices {
             .into_iter()
             .filter(has_run)
             .map(|job| job.image);
-        let images = BTreeSet::from_iter(used.chain(named).filter(|it| !it.is_empty()));
+        let stored = or_empty::<api_types::files::stored_image::StoredImageList>(
+            api.get(&["stored-images"]),
+        )
+        .await
+        .items;
+        let stored = stored
+            .into_iter()
+            .filter(|image| image.state == "ready")
+            .map(|image| image.name)
+            .take(LISTED_MAX);
+        let images =
+            BTreeSet::from_iter(used.chain(named).chain(stored).filter(|it| !it.is_empty()));
 
         let secrets = secrets.into_iter().filter(|it| it.registry.is_none());
         let (webhooks, files): (Vec<_>, Vec<_>) = secrets.partition(|it| it.webhook.is_some());

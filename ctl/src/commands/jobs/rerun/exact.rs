@@ -20,7 +20,7 @@ pub(super) async fn check(
     client: &Client,
     args: &Rerun,
     job: &Job,
-    request: &mut JobRequest,
+    request: &JobRequest,
 ) -> Result<(), CliError> {
     if !args.exact {
         if !args.options.has("image") {
@@ -65,11 +65,7 @@ pub(super) async fn check(
         }
     }
     // Earlier heads lack this route, and would ignore the parameter of the submission.
-    let image = image_of(client, job.id).await?;
-    let is_anywhere = image.moved_on.is_empty() || image.ids.len() > 1;
-    if !is_anywhere && request.only_nodes.is_empty() && request.nodes.is_none() {
-        request.only_nodes = image.present_on;
-    }
+    image_of(client, job.id).await?;
     if job.image.is_empty() {
         warn_once("the job has no image, so it uses the programs that its node has now");
     }
@@ -90,7 +86,13 @@ pub(super) async fn warn_of_moved_tag(client: &Client, job: &Job) {
 
 /// A node that pulls the image learns only then that its tag has moved.
 pub(super) async fn compare_after_run(client: &Client, job: &Job, rerun: u64) {
+    // The two image stores of Docker have different IDs for one image.
+    let pin = |job: &Job| job.lineage.as_ref()?.pinned_image.clone();
     if !job.image.is_empty()
+        && (pin(job).is_none()
+            || resolve::job(client, rerun.into())
+                .await
+                .is_ok_and(|new| pin(&new) != pin(job)))
         && let (Ok(before), Ok(now)) =
             tokio::join!(image_of(client, job.id), image_of(client, rerun))
         && !before.ids.is_empty()

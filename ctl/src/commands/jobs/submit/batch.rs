@@ -24,10 +24,16 @@ pub(super) async fn submit(session: &Session, path: &Path, args: &Submit) -> Res
     }
     // Jobs with the same paths share one upload, for which the files are read once.
     let mut sent = std::collections::BTreeMap::new();
+    let mut pushed = std::collections::BTreeMap::new();
     for job in &mut batch.jobs {
+        let image = job.image.clone();
+        job.image.clone_from(pushed.get(&image).unwrap_or(&image));
         let paths = job.uploads.clone();
         job.uploads = sent.get(&paths).unwrap_or(&paths).clone();
         crate::upload::attach(session, job, &[]).await?;
+        if image.as_deref().is_some_and(crate::upload::image::is_path) {
+            pushed.insert(image, job.image.clone());
+        }
         sent.insert(paths, job.uploads.clone());
     }
     let request = Request::new(reqwest::Method::POST, "/jobs:batch");

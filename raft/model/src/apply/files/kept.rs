@@ -180,7 +180,7 @@ impl ApplyContext<'_> {
             .with_kept_paths(lineage.repairs, &lineage.keep)
             .unwrap_or_default();
         if !paths.is_empty() {
-            let uploads = spec.attachments().ids().collect();
+            let uploads = spec.attachments().kept_ids(owner);
             self.keep(
                 job,
                 owner,

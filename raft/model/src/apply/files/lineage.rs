@@ -24,6 +24,7 @@ impl ApplyContext<'_> {
         by: &UserName,
         specs: &mut [JobSpec],
     ) -> Result<(), Rejection> {
+        self.check_images_are_saved(specs)?;
         let mut conditions = 0;
         for spec in specs
             .iter_mut()

@@ -431,7 +431,7 @@ impl ApplyContext<'_> {
     }
 }
 
-fn check_parts(content: &Content, parts: &[Part]) -> Result<(), Rejection> {
+pub(super) fn check_parts(content: &Content, parts: &[Part]) -> Result<(), Rejection> {
     if parts.len() > limits::UPLOAD_PARTS_MAX {
         return Err(limit_exceeded(
             "parts of an upload",
@@ -440,6 +440,7 @@ fn check_parts(content: &Content, parts: &[Part]) -> Result<(), Rejection> {
     }
     let max = match content {
         Content::Results => return Err(invalid("kind", "only the leader stores results")),
+        Content::Image(_) => return Err(invalid("kind", "an image has commands of its own")),
         Content::Entries => limits::ENTRIES_PART_BYTES_MAX,
         Content::Files | Content::Environment(_) => limits::PART_BYTES_MAX,
     };

@@ -63,6 +63,7 @@ impl ApplyContext<'_> {
         self.check_queue(by, spec)?;
         check_warning_signal(spec, self.has_version_3())?;
         self.resolve_container(by, spec)?;
+        self.resolve_images(by, spec)?;
         self.resolve_attachments(by, spec)?;
         self.check_recipients(by, spec)?;
         self.state.check_staging(by, spec)?;

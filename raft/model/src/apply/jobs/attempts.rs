@@ -92,7 +92,7 @@ impl ApplyContext<'_> {
         Ok(Reply::Done)
     }
 
-    fn apply_update(&mut self, node: NodeId, update: StatusUpdate) {
+    fn apply_update(&mut self, node: NodeId, mut update: StatusUpdate) {
         if !self.state.is_new_status(node, &update) {
             return;
         }
@@ -103,6 +103,7 @@ impl ApplyContext<'_> {
         }
         self.split_chain(node, update.attempt_ref());
         let id = update.attempt.task;
+        self.learn_image(id.job, node, &mut update.event);
         match update.event {
             AttemptEvent::Running(started) => self.record_running(id, started, Vec::new()),
             AttemptEvent::PortsBound(started, ports) => self.record_running(id, started, ports),
@@ -171,6 +172,11 @@ impl ApplyContext<'_> {
         };
         self.state.correct_outcome(job, task, &mut report);
         let cause = report.why_not_started();
+        if self.state.is_free_return(job, task, cause) {
+            report.outcome = job
+                .cancel_of(task)
+                .map_or(Outcome::Requeued, |_| Outcome::Cancelled);
+        }
         let mut task = task.clone();
         if report.start_info.is_some() {
             task.started_at.get_or_insert(self.now());

@@ -155,8 +155,8 @@ impl ApplyContext<'_> {
         let Some(job) = self.state.remove_job(id) else {
             return;
         };
-        for upload in job.spec.attachments().ids() {
-            self.use_upload(&job.owner, upload);
+        for (owner, upload) in job.spec.attachments().needed(&job.owner) {
+            self.use_upload(&owner, upload);
         }
         let tasks = job.tasks.values().map(|task| RecordKey::Task(task.id));
         self.changes

@@ -166,11 +166,23 @@ impl State {
         }
     }
 
-    /// True if a failed prolog has ended the attempt, for which the other ranks still wait.
+    /// True if a node has returned a task for a cause that costs no retry, and is no fault.
+    pub(super) fn is_free_return(&self, job: &Job, task: &Task, cause: Option<NotStarted>) -> bool {
+        cause == Some(NotStarted::LacksImage)
+            && task
+                .attempt()
+                .is_some_and(|attempt| attempt.started().is_none())
+            && (!job.is_gang() || job.spec.requeue || self.is_before_barrier(job, cause))
+    }
+
+    /// True if the attempt has ended at a stage for which the other ranks still wait.
     fn is_before_barrier(&self, job: &Job, cause: Option<NotStarted>) -> bool {
         let mut attempts = job.tasks.values().filter_map(Task::attempt);
         self.meta().version >= 2
-            && cause == Some(NotStarted::PrologFailed)
+            && matches!(
+                cause,
+                Some(NotStarted::PrologFailed | NotStarted::LacksImage)
+            )
             && attempts.all(|attempt| {
                 // The barrier does not wait for a node that was down for a while.
                 let has_passed = self.meta().version >= 3 && attempt.started().is_some();

@@ -113,7 +113,9 @@ impl ApplyContext<'_> {
         let requested = job.resources_of(requeued);
         match node.mismatch(spec, &requested) {
             Some(Mismatch::Runtime) => return Err(PlacementError::WrongRuntime),
-            Some(Mismatch::Label(_) | Mismatch::Name) => return Err(PlacementError::MissingLabel),
+            Some(Mismatch::Label(_) | Mismatch::Name | Mismatch::Image) => {
+                return Err(PlacementError::MissingLabel);
+            }
             Some(Mismatch::Gpus | Mismatch::Resource(_) | Mismatch::Size) | None => {}
         }
         let whole_node = spec.placement().exclusive.then(|| node.whole(&requested));

@@ -44,9 +44,14 @@ pub(super) fn put(samples: &mut Samples) {
         UploadOperation::Missing(digest),
         UploadOperation::Backlog,
         UploadOperation::Find(vec![blob]),
+        UploadOperation::PinImage("tool".into(), None),
+        UploadOperation::SaveImage(model::files::stored_image::ImageDraft {
+            config: "{}".into(),
+            layers: vec![(blob.digest, 9, vec![blob])],
+        }),
     ];
     let names = variants!(UploadOperation: Describe, Read, Write, Entry, Built, Missing,
-        Backlog, Find);
+        Backlog, Find, PinImage, SaveImage);
     samples.put_all(names, &operations, &framed());
     let request = UploadRequest {
         user: "alice".into(),
@@ -69,9 +74,10 @@ pub(super) fn put(samples: &mut Samples) {
         UploadResponse::Missing(vec![blob]),
         UploadResponse::Backlog(300, false),
         UploadResponse::Backlog(300, true),
+        UploadResponse::Pin(None),
     ];
     samples.put_all(
-        variants!(UploadResponse: Done, Upload, Missing, Backlog),
+        variants!(UploadResponse: Done, Upload, Missing, Backlog, Pin),
         &responses,
         &framed(),
     );

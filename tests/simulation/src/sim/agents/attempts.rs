@@ -172,7 +172,13 @@ impl World {
         let Some(run) = self.run(agent, attempt) else {
             return Ok(());
         };
-        let fencing_token = run.handle.assignment.fencing_token;
+        let assignment = run.handle.assignment.clone();
+        match self.settle_image(agent, &assignment)? {
+            Some(Ok(())) => {}
+            Some(lacks) => return self.after_call(agent, attempt, lacks),
+            None => return self.back_off(agent, attempt),
+        }
+        let fencing_token = assignment.fencing_token;
         let done = self.agents[agent]
             .engine
             .prepare(now, fault, attempt, fencing_token);

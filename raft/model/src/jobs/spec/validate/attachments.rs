@@ -47,6 +47,26 @@ impl JobSpec {
         ))
     }
 
+    fn save_error(&self) -> Option<(&'static str, &'static str)> {
+        if self.image.is_empty() {
+            Some(("the job has no container", "add --image"))
+        } else if !self.run_as_root {
+            Some(("only root can install into an image", "add --root"))
+        } else if self.array.is_some() || self.width() > 1 || self.main_step() > 0 {
+            Some((
+                "the job has several containers",
+                "use no array, --nodes or init steps",
+            ))
+        } else {
+            self.attachments().environment.map(|_| {
+                (
+                    "the image would lack the environment",
+                    "name --environment in later jobs",
+                )
+            })
+        }
+    }
+
     pub(super) fn attachment_error(&self) -> Option<FieldError> {
         let attachments = self.attachments.as_deref()?;
         if attachments.files.len() > JOB_UPLOADS_MAX {
@@ -66,6 +86,14 @@ impl JobSpec {
                 message,
                 "name a file or folder, as for --download",
             ));
+        }
+        if let Some((message, hint)) = attachments
+            .images()
+            .save_as
+            .as_ref()
+            .and_then(|_| self.save_error())
+        {
+            return Some(field_error("save_image", message.into(), hint));
         }
         let mounts_environment = attachments.environment.is_some() && !attachments.is_build;
         if mounts_environment && let Some(target) = self.target_overlapping(ENVIRONMENT_PATH) {

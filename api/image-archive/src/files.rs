@@ -1,0 +1,109 @@
+//! The files of a tar archive, by their paths.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom};
+
+use sha2::{Digest, Sha256};
+use tar::EntryType;
+
+/// An archive with more entries is no image.
+const ENTRIES_MAX: usize = 100_000;
+const JSON_BYTES_MAX: u64 = 8 << 20;
+
+pub(crate) struct Files {
+    file: File,
+    /// The offset and the size of each.
+    places: BTreeMap<String, (u64, u64)>,
+    /// Docker stores a repeated layer as a link.
+    links: BTreeMap<String, String>,
+}
+
+impl Files {
+    pub(crate) fn read(mut file: File) -> io::Result<Files> {
+        file.rewind()?;
+        let (mut places, mut links) = (BTreeMap::new(), BTreeMap::new());
+        let length = file.metadata()?.len();
+        for entry in tar::Archive::new(&file)
+            .entries_with_seek()?
+            .take(ENTRIES_MAX)
+        {
+            let entry = entry.map_err(|_| damaged("it is no complete tar archive"))?;
+            let path = plain(&String::from_utf8_lossy(&entry.path_bytes()));
+            let target =
+                String::from_utf8_lossy(&entry.link_name_bytes().unwrap_or_default()).into_owned();
+            if entry.raw_file_position().saturating_add(entry.size()) > length {
+                return Err(damaged("its end is missing"));
+            }
+            match entry.header().entry_type() {
+                EntryType::Regular => {
+                    places.extend([(path, (entry.raw_file_position(), entry.size()))])
+                }
+                EntryType::Link => links.extend([(path, plain(&target))]),
+                EntryType::Symlink => {
+                    links.extend([(path.clone(), plain(&format!("{path}/../{target}")))])
+                }
+                _ => {}
+            }
+        }
+        Ok(Files {
+            file,
+            places,
+            links,
+        })
+    }
+
+    pub(crate) fn has(&self, path: &str) -> bool {
+        self.place(path).is_some()
+    }
+
+    /// Only one file can be read at a time.
+    pub(crate) fn open(&self, path: &str) -> io::Result<io::Take<&File>> {
+        let (offset, size) = self
+            .place(path)
+            .ok_or_else(|| damaged(format!("it lacks {path:.100}")))?;
+        (&self.file).seek(SeekFrom::Start(offset))?;
+        Ok((&self.file).take(size))
+    }
+
+    /// Verifies a file that is named by its digest.
+    pub(crate) fn json(&self, path: &str) -> io::Result<serde_json::Value> {
+        let mut bytes = Vec::new();
+        self.open(path)?
+            .take(JSON_BYTES_MAX)
+            .read_to_end(&mut bytes)?;
+        let name = path
+            .trim_end_matches(".json")
+            .rsplit(['/', ':'])
+            .next()
+            .unwrap_or_default();
+        if name.len() == 64 && name != hex::encode(Sha256::digest(&bytes)) {
+            return Err(damaged(format!("{path:.100} does not match its digest")));
+        }
+        serde_json::from_slice(&bytes).map_err(|error| damaged(format!("{path:.100}: {error}")))
+    }
+
+    fn place(&self, path: &str) -> Option<(u64, u64)> {
+        let path = plain(path);
+        self.places
+            .get(self.links.get(&path).unwrap_or(&path))
+            .copied()
+    }
+}
+
+pub(crate) fn damaged(cause: impl Display) -> io::Error {
+    io::Error::other(format!("it is damaged ({cause}): save or copy it again"))
+}
+
+fn plain(path: &str) -> String {
+    let mut names = Vec::new();
+    for name in path.split('/').filter(|name| !matches!(*name, "" | ".")) {
+        if name == ".." {
+            names.pop();
+        } else {
+            names.push(name);
+        }
+    }
+    names.join("/")
+}

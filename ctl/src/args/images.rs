@@ -1,0 +1,46 @@
+//! Arguments of `goctl images`.
+
+use clap::{Args, Subcommand};
+
+/// `goctl images`.
+#[derive(Args, Debug)]
+pub struct Images {
+    /// Default: list the images that jobs can use.
+    #[command(subcommand)]
+    pub action: Option<ImageAction>,
+}
+
+/// See [`Images::action`].
+#[derive(Subcommand, Debug)]
+pub enum ImageAction {
+    /// Store an image in the cluster, and print its name for --image
+    Push {
+        /// An image of your Docker or Podman, an archive of one, or a Dockerfile
+        #[arg(value_name = "IMAGE|FILE")]
+        source: String,
+        /// NAME or NAME:TAG in the cluster [default: the last part of its own name]
+        name: Option<String>,
+    },
+    /// List your stored images with their versions, and those that are shared with you
+    Stored {
+        /// Those of this user (administrators only)
+        #[arg(long)]
+        user: Option<String>,
+    },
+    /// Let the members of a project run all tags of your image
+    Share {
+        /// The image
+        name: String,
+        /// One of your projects
+        project: String,
+        /// Take it back
+        #[arg(long)]
+        remove: bool,
+    },
+    /// Remove stored images
+    Rm {
+        /// The images
+        #[arg(required = true)]
+        names: Vec<String>,
+    },
+}
