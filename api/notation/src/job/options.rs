@@ -302,7 +302,7 @@ const OPTIONS: &[Declaration] = &[
         .field(ENVIRONMENT, 3, "Tags")
         .hint("One per line, to find the job later"),
     option("project", "project", Name)
-        .help("Project to charge the job to [default: see goctl project default]")
+        .help("Project to charge the job to [default: your default project, else default]")
         .field(MAIN, 3, "Project"),
     option("queue", "queue", Name)
         .help("Queue to submit to [default: default]")
