@@ -208,6 +208,9 @@ def test_image_is_private_until_it_is_shared(site, tmp_path):
     for node in NODES:
         assert "invalid response" in bob(claim, "--only-nodes", node, code=125)
 
+    site.api("alice", "PUT", "/templates/own", {"image": pushed["pinned_name"]})
+    assert "template own needs" in site.goctl("alice", "images", "rm", "own", code=9)
+
     site.api("admin", "PUT", "/projects/lab", {"members": ["alice", "bob"]})
     site.goctl("alice", "images", "share", "own", "lab")
     assert bob(pushed["name"]) == "private"

@@ -35,7 +35,8 @@ impl AttemptUploads {
         let layers = ImageArchive::open(exported.file, &[architecture.into()])
             .and_then(|archive| archive.pack(&known, &mut packed));
         // With the store of containerd, the archive lacks layers that came from another image.
-        let layers = layers.or_else(|_| {
+        let layers = layers.or_else(|error| {
+            tracing::info!(%error, "the container is saved as a single layer");
             let mut files = spool()?;
             packed = spool()?;
             self.block_on(runtime.export_files(dir, &mut files))?

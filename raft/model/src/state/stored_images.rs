@@ -74,7 +74,7 @@ impl State {
         Err(Rejection::Forbidden { what })
     }
 
-    /// Names an unfinished or a kept job of its owner that needs an image.
+    /// Names an unfinished job, a kept job or a template of its owner that needs an image.
     pub(crate) fn own_job_with_image(&self, owner: &UserName, id: Digest) -> Option<String> {
         let key = (owner.clone(), id);
         let mut jobs = self
@@ -84,10 +84,7 @@ impl State {
             .flat_map(|jobs| jobs.iter());
         match jobs.find(|job| self.job(*job).is_some_and(|job| job.owner == *owner)) {
             Some(job) => Some(format!("job {job}")),
-            None => Some(format!(
-                "kept job {}",
-                self.kept.by_upload.get(&key)?.first()?
-            )),
+            None => self.upload_kept_by(owner, id),
         }
     }
 }

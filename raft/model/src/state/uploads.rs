@@ -326,6 +326,11 @@ impl State {
         if let Some(jobs) = self.upload_jobs.get(&(user.clone(), id)) {
             return jobs.first().map(|job| format!("job {job}"));
         }
+        self.upload_kept_by(user, id)
+    }
+
+    /// Names a kept job or a template that needs an upload.
+    pub(super) fn upload_kept_by(&self, user: &UserName, id: Digest) -> Option<String> {
         if let Some(jobs) = self.kept.by_upload.get(&(user.clone(), id)) {
             return jobs.first().map(|job| format!("kept job {job}"));
         }

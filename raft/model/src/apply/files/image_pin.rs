@@ -50,7 +50,7 @@ impl ApplyContext<'_> {
                 return Err(invalid(
                     "image",
                     cause.unwrap_or(format!(
-                        "the heads lack this version of {name}: see goctl images"
+                        "this version of {name} does not exist: see goctl images"
                     )),
                 ));
             };
