@@ -107,8 +107,9 @@ pub struct RuntimeConfig {
     pub cpuset: String,
     /// Mebibytes of memory offered to jobs; 0: 90 % of the machine.
     pub memory_mib: u64,
-    /// GPUs offered to jobs: `auto` (those that `nvidia-smi` lists), `none`, or indices or UUIDs
-    /// with their models and optionally their memory, as in `0:a100,1:a100:80G`.
+    /// GPUs offered to jobs: `auto` (those that `nvidia-smi` lists), `indices` (the same, named by
+    /// index), `none`, or indices or UUIDs with their models and optionally their memory, as in
+    /// `0:a100,1:a100:80G`.
     pub gpus: String,
     /// The kind of CDI devices by which Docker knows the GPUs, such as `amd.com/gpu`. Empty: the
     /// kind that the engine lists them under, or else its `nvidia` driver.

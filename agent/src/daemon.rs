@@ -17,7 +17,7 @@ mod supervision;
 mod worker_setup;
 mod worker_task;
 
-pub(crate) use worker_setup::{machine_memory, scratch};
+pub(crate) use worker_setup::scratch;
 
 use std::future::Future;
 use std::pin::pin;

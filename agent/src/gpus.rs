@@ -1,5 +1,6 @@
 //! The GPUs that this node offers: those in `runtime.gpus`, or those that `nvidia-smi` lists.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use agent_core::runtime_error::first_line;
@@ -11,21 +12,30 @@ use model::nodes::gpu::{self, Gpu};
 /// Interval at which a failed discovery is repeated.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Parses `runtime.gpus`; `None` for `auto`.
+/// Parses `runtime.gpus`; `None` if the GPUs are discovered.
 ///
 /// # Errors
 /// Says which values are allowed.
 pub(crate) fn parse(setting: &str) -> Result<Option<Vec<Gpu>>, String> {
     match setting {
-        "auto" => Ok(None),
+        "auto" | "indices" => Ok(None),
+        list if list.split(',').any(names_instance_by_index) => {
+            Err("name a MIG instance by the UUID that nvidia-smi -L shows, or use `auto`".into())
+        }
         "none" => Ok(Some(Vec::new())),
         list => parse_list(list.split(','), ':').map(Some).ok_or_else(|| {
             format!(
-                "use `auto`, `none`, or up to {GPUS_MAX} distinct indices or UUIDs with their \
-                 models, as in `0:a100,1:a100`"
+                "use `auto`, `indices`, `none`, or up to {GPUS_MAX} distinct indices or UUIDs with \
+                 their models, as in `0:a100,1:a100`"
             )
         }),
     }
+}
+
+/// True for NVIDIA's `0:1:a100`, but not for `0:4090:24G`.
+fn names_instance_by_index(item: &str) -> bool {
+    let is_index = |text: &str| text.parse::<u8>().is_ok_and(|index| index < 8);
+    matches!(Vec::from_iter(item.split(':'))[..], [_, second, _, ..] if is_index(second))
 }
 
 /// Returns the GPUs for a valid `runtime.gpus`, or why they are not known.
@@ -35,7 +45,7 @@ pub(crate) async fn offered(setting: &str) -> Result<Vec<Gpu>, String> {
     }
     let failed =
         |error: String| format!("no GPUs, because nvidia-smi fails: {}", first_line(&error));
-    discover().await.map_err(failed)
+    discover(setting == "indices").await.map_err(failed)
 }
 
 /// Waits until a node that offers no GPUs has some, as when its driver was loaded late.
@@ -53,21 +63,80 @@ pub(crate) async fn wait_for_driver(setting: &str, offered_now: &NodeInfo) {
     std::future::pending().await
 }
 
-async fn discover() -> Result<Vec<Gpu>, String> {
+async fn discover(uses_indices: bool) -> Result<Vec<Gpu>, String> {
     let text = runtime::usage::gpus::query("uuid,name").await?;
-    let mut gpus =
+    let cards =
         parse_list(text.lines(), ',').ok_or_else(|| format!("invalid output: {}", text.trim()))?;
-    for (id, mib) in property("memory.total").await {
-        if let Some((gpu, mib)) = gpus
-            .iter_mut()
-            .find(|gpu| gpu.id == id)
-            .zip(mib.parse::<u32>().ok())
-        {
-            // Cards report a little less than the size by which users know them.
-            gpu.memory = Bytes(u64::from(mib.div_ceil(1 << 10)) << 30);
+    // A driver rejects a whole query if it does not know one of its fields.
+    let sizes = BTreeMap::from_iter(property("memory.total").await);
+    let modes = BTreeMap::from_iter(property("mig.mode.current").await);
+    let indices = BTreeMap::from_iter(if uses_indices {
+        property("index").await
+    } else {
+        Vec::new()
+    });
+    let mut gpus = Vec::new();
+    for mut card in cards {
+        if modes.get(&card.id).is_some_and(|mode| mode == "Enabled") {
+            gpus.extend(instances(&card, &runtime::usage::gpus::run(&["-L"]).await?));
+            continue;
         }
+        card.memory = match sizes.get(&card.id).map(String::as_str) {
+            // It shares the memory of the host.
+            Some("[N/A]") => Bytes(crate::machine::memory().next_multiple_of(1 << 30)),
+            size => size
+                .and_then(|mib| mib.parse().ok())
+                .map(nominal_size)
+                .unwrap_or_default(),
+        };
+        if uses_indices {
+            card.id = indices.get(&card.id).ok_or("it lists no indices")?.clone();
+        }
+        gpus.push(card);
     }
-    Ok(gpus)
+    gpu::are_valid(&gpus)
+        .then_some(gpus)
+        .ok_or_else(|| "its MIG instances are too many, or have no UUIDs: set runtime.gpus".into())
+}
+
+/// The size by which users know a card. Each reports a little less, and one that keeps its error
+/// correction in the same memory a sixteenth less.
+fn nominal_size(reported_mib: u32) -> Bytes {
+    let mib = u64::from(reported_mib);
+    let with_correction = mib * 16 / 15;
+    let round = with_correction.next_multiple_of(4 << 10);
+    Bytes::mebi(if round - with_correction <= 32 {
+        round
+    } else {
+        mib.next_multiple_of(1 << 10)
+    })
+}
+
+/// The MIG instances that `nvidia-smi -L` lists below a card.
+fn instances(card: &Gpu, list: &str) -> Vec<Gpu> {
+    let heading = format!("(UUID: {})", card.id);
+    let lines = list
+        .lines()
+        .skip_while(|line| !line.contains(&heading))
+        .skip(1);
+    let instance = |line: &str| {
+        let ["MIG", profile, .., id] = Vec::from_iter(line.split_whitespace())[..] else {
+            return None;
+        };
+        let number = |unit| {
+            profile
+                .split(['.', '+', '-'])
+                .find_map(|word| word.strip_suffix(unit)?.parse::<u16>().ok().map(u64::from))
+        };
+        // `1c.3g.40gb` has a third of `3g.40gb`, whose memory it shares with the others.
+        let (own, all) = number("c").zip(number("g")).unwrap_or((1, 1));
+        Some(Gpu {
+            id: id.trim_end_matches(')').into(),
+            model: gpu::normalize_model(&format!("{} mig {profile}", card.model)),
+            memory: Bytes((number("gb").unwrap_or(0) * own / all.max(1)) << 30),
+        })
+    };
+    lines.map_while(instance).collect()
 }
 
 /// A field of `nvidia-smi` for the index and for the UUID of each GPU. Empty if that fails.
@@ -113,10 +182,30 @@ mod tests {
     use super::*;
 
     #[test]
+    fn cards_have_the_size_on_their_box() {
+        let reported = [
+            8_192, 11_264, 15_360, 16_376, 23_034, 46_068, 81_559, 95_830, 143_771,
+        ];
+        assert_eq!(
+            reported.map(|mib| nominal_size(mib).0 >> 30),
+            [8, 11, 16, 16, 24, 48, 80, 94, 141]
+        );
+    }
+
+    #[test]
     fn invalid_lists_are_rejected() {
-        for setting in ["", "2", "all:a100", "0:a100,0:a100", "0:", "0:a100,"] {
+        for setting in [
+            "",
+            "2",
+            "all:a100",
+            "0:a100,0:a100",
+            "0:",
+            "0:a100,",
+            "0:1:a100",
+        ] {
             assert!(parse(setting).is_err(), "{setting}");
         }
+        assert!(parse("0:4090:24G").is_ok());
         let gpus = parse("0:A100, GPU-1f:Tesla T4").unwrap().unwrap();
         assert_eq!((&*gpus[1].id, &*gpus[1].model), ("GPU-1f", "tesla-t4"));
     }

@@ -14,6 +14,7 @@ mod error;
 mod failpoint;
 mod gpus;
 pub mod identity;
+mod machine;
 pub mod package;
 pub mod recovery;
 pub mod systemd;

@@ -215,7 +215,7 @@ fn capacity(config: &RuntimeConfig, gpus: usize) -> Resources {
         configured
     };
     let memory = match config.memory_mib {
-        0 => machine_memory() / 10 * 9,
+        0 => crate::machine::memory() / 10 * 9,
         mebi => mebi.saturating_mul(1 << 20),
     };
     Resources {
@@ -224,12 +224,4 @@ fn capacity(config: &RuntimeConfig, gpus: usize) -> Resources {
         gpus: u32::try_from(gpus).unwrap_or(u32::MAX),
         ..Resources::default()
     }
-}
-
-/// Total memory in bytes; 0 if the kernel does not report it.
-pub(crate) fn machine_memory() -> u64 {
-    let text = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"));
-    let kibi = total.and_then(|rest| rest.trim().split(' ').next()?.parse::<u64>().ok());
-    kibi.unwrap_or(0) << 10
 }

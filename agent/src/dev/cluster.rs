@@ -329,7 +329,7 @@ fn configure(node: &mut Node, args: &DevArgs) {
         } else {
             args.workers
         };
-        let share = crate::daemon::machine_memory() / 10 * 8 / u64::from(nodes);
+        let share = crate::machine::memory() / 10 * 8 / u64::from(nodes);
         config.runtime.memory_mib = share >> 20;
     }
     config.runtime.usage_interval_ms = 250;

@@ -117,7 +117,11 @@ fn checked_spec(mut request: JobRequest) -> Result<JobSpec, Vec<FieldError>> {
             scratch: Bytes(request.scratch_bytes.unwrap_or(0)),
             ..Resources::default()
         },
-        gpu_model: request.gpu_model.unwrap_or_default().to_ascii_lowercase(),
+        gpu_model: request
+            .gpu_model
+            .unwrap_or_default()
+            .to_ascii_lowercase()
+            .replace('.', "-"),
         licenses: request.licenses,
         time_limit: request.time_limit_seconds.map(Millis::seconds),
         grace_period: Millis::seconds(

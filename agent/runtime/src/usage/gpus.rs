@@ -24,9 +24,20 @@ const STALE_AFTER: Duration = Duration::from_secs(10);
 /// # Errors
 /// Says how the program failed.
 pub async fn query(fields: &str) -> Result<String, String> {
+    run(&[
+        &format!("--query-gpu={fields}"),
+        "--format=csv,noheader,nounits",
+    ])
+    .await
+}
+
+/// Like [`query`], with any arguments.
+///
+/// # Errors
+/// Says how the program failed.
+pub async fn run(args: &[&str]) -> Result<String, String> {
     let mut command = Command::new("nvidia-smi");
-    command.arg(format!("--query-gpu={fields}"));
-    command.arg("--format=csv,noheader,nounits");
+    command.args(args);
     let output = timeout(QUERY_TIMEOUT, command.kill_on_drop(true).output());
     let output = match output.await.map_err(|error| error.to_string())? {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(String::new()),

@@ -67,6 +67,56 @@ fn process_jobs_get_discovered_gpus_once_they_are_approved() -> anyhow::Result<(
     Ok(())
 }
 
+/// A partitioned card, one without instances, one with error correction, and unified memory.
+const MIXED_CARDS: &str = r#"#!/bin/sh
+each() { i=0; for value; do echo "$i, GPU-$i, $value"; i=$((i + 1)); done; }
+case $1 in
+*=uuid,name) each A100 A30 L40S GB10 | cut -d, -f2- ;;
+*,index) each 0 1 2 3 ;;
+*,memory.total) each 81920 24576 46068 '[N/A]' ;;
+*,mig.mode.current) each Enabled Enabled '[N/A]' '[N/A]' ;;
+-L) echo 'GPU 0: A100 (UUID: GPU-0)
+  MIG 1c.4g.40gb  Device  0: (UUID: MIG-a)
+  MIG 2g.20gb     Device  1: (UUID: MIG-b)
+GPU 1: A30 (UUID: GPU-1)' ;;
+esac
+"#;
+
+#[test]
+fn jobs_get_instances_and_cards_by_their_sizes() -> anyhow::Result<()> {
+    let (mut live, dir) = (LiveCluster::process()?, tempfile::tempdir()?);
+    let program = dir.path().join("nvidia-smi");
+    std::fs::write(&program, MIXED_CARDS)?;
+    std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755))?;
+    let path = format!("{}:{}", dir.path().display(), std::env::var("PATH")?);
+    live.cluster.kill("worker-1")?;
+    live.cluster.restart_with(
+        "worker-1",
+        &[("PATH", &path), ("GODOCKER_RUNTIME__GPUS", "indices")],
+    )?;
+    let goctl = |line: &str| live.cluster.goctl(&words(line));
+    eventually("the node offers GPUs", || {
+        Ok(goctl("nodes worker-1")?.contains(" gpu; to").then_some(()))
+    })?;
+    goctl("admin node undrain worker-1")?;
+    for (request, expected) in [
+        ("4", "MIG-a,MIG-b,2,3"),
+        ("1 --gpu-mem 20G", "MIG-b"),
+        ("1:2g.20gb", "MIG-b"),
+        ("1 --gpu-mem 48G", "2"),
+        ("1:gb10 --gpu-mem 1G", "3"),
+    ] {
+        let devices = goctl(&format!(
+            "run -q --gpus {request} -- printenv CUDA_VISIBLE_DEVICES"
+        ))?;
+        ensure!(
+            devices.trim() == expected,
+            "wrong devices for {request}: {devices}"
+        );
+    }
+    Ok(())
+}
+
 /// An engine without the NVIDIA toolkit creates the container, and fails to start it.
 #[test]
 fn engine_receives_a_device_request_for_configured_gpus() -> anyhow::Result<()> {
