@@ -180,6 +180,28 @@ def test_task_runs_where_its_sample_is_and_matches_it_in_any_spelling(study):
         assert [study.site.job(f"{second}_{index}")["node"] for index in (0, 1)] == [node] * 2
         assert study.goctl("logs", f"{second}_1").stdout == "n\u00e4s 1\n"
 
+    def nodes(job):
+        return [study.site.job(f"{job}_{index}")["node"] for index in (0, 1)]
+
+    spread = ["--wait", "--exclusive"]
+    first = study.submit(*spread, *study.sheet("a,1 b,2"), "one.sh")
+    assert len(set(nodes(first))) == 2
+    own = ["--results-of", f"{first}_{{task}}:out", "--", "true"]
+    for rows, step in ("a,9 b,9", 1), ("b,9 a,9", -1):
+        assert nodes(study.submit(*spread, *study.sheet(rows), *own)) == nodes(first)[::step]
+
+    # While the node of the first sample is busy, the second task goes first.
+    def running(*jobs):
+        return [job for job in jobs if study.site.job(job)["state"] == "running"]
+
+    sleep = ["--exclusive", "--", "sleep", "600"]
+    busy = study.submit("--only-nodes", nodes(first)[0], *sleep)
+    wait_until(lambda: running(busy), "the node is busy")
+    job = study.submit(*study.sheet("a,9 b,9"), *own[:2], *sleep)
+    started = wait_until(lambda: running(f"{job}_0", f"{job}_1"), "a task runs")
+    study.goctl("cancel", job, busy)
+    assert started == [f"{job}_1"]
+
 
 def test_single_file_has_an_origin_and_names_its_repair(study):
     job = study.submit("--env", "n=0", "one.sh")

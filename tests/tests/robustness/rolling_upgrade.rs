@@ -101,6 +101,8 @@ fn heads_of_two_releases_lead_and_repair_each_other() -> anyhow::Result<()> {
         }
         catch_up_from_snapshot(&mut env, single)?;
     }
+    // The heads must list equal jobs, and the newer release shows more fields of an attempt.
+    replace(&mut env, single, &new)?;
     env.validate(Tolerance::default())
 }
 
@@ -116,7 +118,10 @@ fn transfer(env: &NetnsEnv, to: u8) -> anyhow::Result<()> {
 fn diverge(env: &NetnsEnv, host: u8) -> anyhow::Result<Option<()>> {
     transfer(env, host)?;
     let others = Vec::from_iter(HEADS.into_iter().filter(|other| *other != host));
-    env.cluster.net.partition(host, &others, Partition::Full)?;
+    // In this order: a leader whose last batch is not acknowledged appends no other.
+    for direction in [Partition::Outbound, Partition::Inbound] {
+        env.cluster.net.partition(host, &others, direction)?;
+    }
     // Read before an election: the others cannot have more of this leader's entries.
     let replicated = env
         .raft_status(others[0])?
