@@ -105,6 +105,9 @@ pub(crate) fn run(
         // The running task may be the cause. In its turn, it is set up again.
         Err(_) if turn.is_some() => return Ok((FAILED, None)),
         Err(failure) => {
+            // After the record, the cgroup is removed or given to the next task.
+            kernel::kill_job();
+            while kernel::reap(WaitOptions::empty()).is_some() {}
             status::append(&status, &failure)?;
             return Ok(match failure {
                 Record::StartFailed { code, .. } => (code, None),
