@@ -156,7 +156,11 @@ impl Peak {
             self.bytes = self.bytes.max(by_kernel.min(by_time));
         }
         self.bytes = self.bytes.max(current.in_use);
-        self.growth = current.in_use.saturating_sub(last.in_use);
+        self.growth = match current.in_use.saturating_sub(last.in_use) {
+            // On a busy node, a job may hardly have run between two samples.
+            1..GROWTH_BYTES_MIN if self.growth >= GROWTH_BYTES_MIN => GROWTH_BYTES_MIN,
+            growth => growth,
+        };
         self.last = current;
     }
 }
@@ -220,6 +224,8 @@ mod tests {
     fn growth_after_the_last_sample_counts() {
         let frees_then_writes = [[20, 30, 0, 30], [40, 0, 5, 50], [60, 0, 90, 90]];
         assert_eq!(peak(&frees_then_writes), 50);
+        let slowed = [[20, 30, 0, 30], [40, 31, 0, 31], [60, 0, 5, 50]];
+        assert_eq!(peak(&slowed), 50);
         let after_a_large_file = [[20, 30, 0, 9_000], [40, 0, 0, 9_000]];
         assert_eq!(peak(&after_a_large_file), 70);
     }
