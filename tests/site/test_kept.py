@@ -164,9 +164,14 @@ def test_repaired_study_is_restored_from_the_backups(study):
     restore = ["restore", "--passphrase-file", passphrase]
     alone = site.goagent("head1", *restore, "--check", shutil.copy(backup, site.root))
     assert f"kept results of job {job}" in alone.wait(check=False).stderr
+    verify = ["admin", "snapshot", "verify"]
+    study.goctl(*verify, backup)
+    assert "lacks kept results" in study.goctl(*verify, site.root / backup.name, code=1).stderr
     shutil.rmtree(site.root / "head1")
     site.goagent("head1", *restore, "--yes", backup).wait()
     site.start("head1")
+    next(file for file in beside.iterdir() if not file.suffix).unlink()
+    assert "lacks kept results" in study.goctl(*verify, backup, code=1).stderr
     study.goctl("files", "get", job, "work/out")
     assert study.files() == {"0_liver/n.txt": "liver 1", "1_lung/n.txt": "lung 2"}
 

@@ -201,6 +201,7 @@ fn copy(
         history_bytes: export.history_bytes,
         missing_segments: export.missing_segments,
         missing_uploads: None,
+        kept_list: None,
     };
     Ok((manifest, keys, export))
 }

@@ -26,6 +26,15 @@ impl KeptDir {
         KeptDir(backups.join(format!("godocker-{cluster:.8}-kept")))
     }
 
+    /// The list of a backup, relative to the directory of the backups.
+    pub(super) fn list_path(&self, taken_at: Timestamp) -> String {
+        format!(
+            "{}/{}{LIST_SUFFIX}",
+            self.0.file_name().unwrap_or_default().display(),
+            taken_at.0
+        )
+    }
+
     /// Adds the blobs that it lacks. `writer` tells the temporary files of heads apart.
     pub(super) fn save(
         &self,

@@ -177,6 +177,7 @@ impl Backups {
             KeptDir::new(dir, &prepared.manifest.cluster),
             File::open(dir).await?,
         );
+        prepared.manifest.kept_list = Some(kept.list_path(taken_at));
         let (cipher, node) = (cluster_cipher(&prepared.keys)?, self.raft.status().node);
         let (uploads, runtime) = (self.uploads.clone(), tokio::runtime::Handle::current());
         spawn_blocking(move || {

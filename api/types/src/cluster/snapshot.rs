@@ -71,6 +71,10 @@ pub struct Manifest {
     /// up to 0.2.0 did not count them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing_uploads: Option<u64>,
+    /// The file that lists its kept results and images, if these are in a folder beside the backup.
+    /// The path is relative to the directory of the backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept_list: Option<String>,
 }
 
 impl Manifest {

@@ -123,7 +123,26 @@ fn open(path: &Path) -> io::Result<Reader<BufReader<File>>> {
 }
 
 fn verify(path: &Path) -> Result<Manifest, CliError> {
-    open(path).and_then(Reader::verify).map_err(failed(path))
+    let manifest = open(path).and_then(Reader::verify).map_err(failed(path))?;
+    if let Some(list) = &manifest.kept_list {
+        let list = path.with_file_name(format::sanitize(list));
+        let lacks = |file: &Path, error| {
+            let message = format!(
+                "{} lacks kept results or images: {}: {error}",
+                path.display(),
+                file.display()
+            );
+            CliError::failed(message).hint("copy that folder together with the backup")
+        };
+        for name in fs::read_to_string(&list)
+            .map_err(|error| lacks(&list, error))?
+            .lines()
+        {
+            let file = list.with_file_name(name);
+            File::open(&file).map_err(|error| lacks(&file, error))?;
+        }
+    }
+    Ok(manifest)
 }
 
 fn failed(path: &Path) -> impl FnOnce(io::Error) -> CliError {
