@@ -87,6 +87,8 @@ pub struct RuntimeConfig {
     /// `exec:PATH` runs containers with a plugin. `mock` simulates jobs and is not included in
     /// released packages.
     pub kind: RuntimeChoice,
+    /// With a plugin: refuse an image of which it reports no digest, unless the job names one.
+    pub require_digests: bool,
     /// Socket of the Docker engine.
     pub docker_socket: String,
     /// Docker network of jobs with network access. The default `godocker` is created by the node
@@ -224,6 +226,7 @@ impl Default for RuntimeConfig {
     fn default() -> Self {
         RuntimeConfig {
             kind: RuntimeChoice::Auto,
+            require_digests: false,
             docker_socket: "unix:///var/run/docker.sock".into(),
             docker_network: "godocker".into(),
             docker_port_range: String::new(),

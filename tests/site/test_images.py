@@ -255,6 +255,10 @@ def test_job_runs_one_image_although_its_nodes_have_two_builds(site, old_engine)
     wait_until(lambda: site.job(job)["state"] == "running", "it runs")
     node = site.job(job)["node"]
     site.admin("node", "drain", node)
+    # Neither of them knows the pin from memory.
+    for name in NODES:
+        site.stop(name)
+        site.start(name)
     site.goctl("alice", "requeue", job)
     wait_until(lambda: "cannot get the image" in site.goctl("alice", "why", job), "why says so")
     site.goctl("alice", "cancel", job)

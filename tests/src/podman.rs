@@ -61,7 +61,7 @@ impl Podman {
         format!("exec:{}", self.dir.path().join("plugin").display())
     }
 
-    /// Kills the plugin. From now on, it runs these shell commands before the example.
+    /// Kills the plugin. From now on, it runs these shell commands before the program `$example`.
     ///
     /// # Errors
     /// If the program cannot be written.
@@ -70,8 +70,10 @@ impl Podman {
         let example = repository().join("docs/examples/podman.py");
         let (new, pid_file) = (dir.join("new"), dir.join("pid"));
         let (example, pid) = (example.display(), pid_file.display());
-        let script =
-            format!("#!/bin/sh\n{commands}\necho $$ >'{pid}'\n{name}={value} exec '{example}'\n");
+        let script = format!(
+            "#!/bin/sh\nexample='{example}'\n{commands}\necho $$ >'{pid}'\n\
+             {name}={value} exec python3 \"$example\"\n"
+        );
         fs::write(&new, script)?;
         fs::set_permissions(&new, Permissions::from_mode(0o755))?;
         fs::rename(new, dir.join("plugin"))?;

@@ -57,6 +57,8 @@ pub struct PluginConfig {
     pub default_ids: (u32, u32),
     /// Directory of the shims, see [`Shims`].
     pub shims: PathBuf,
+    /// Refuses an image that is named by a tag, if the program reports no digest of it.
+    pub requires_digests: bool,
 }
 
 /// Runs attempts with a plugin.

@@ -254,6 +254,7 @@ pub(crate) fn plugin(
 ) -> Result<PluginRuntime, AgentError> {
     let options = PluginConfig {
         program: program.into(),
+        requires_digests: config.runtime.require_digests,
         cluster: owner.cluster,
         node: owner.node,
         default_ids: (config.runtime.default_uid, config.runtime.default_gid),

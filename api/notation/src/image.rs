@@ -6,6 +6,10 @@ const EARLIER_COPY: &str = "a copy that its node had pulled earlier; --pull alwa
 
 /// The digest of its image, where that came from, and the nodes that lack it.
 pub fn describe(job: &Job) -> Option<String> {
+    let last = job.attempts.last().filter(|last| last.started_at.is_some());
+    if !job.image.is_empty() && last.is_some_and(|last| last.image_digest.is_none()) {
+        return Some("not known: the runtime of its node reports none".into());
+    }
     let lineage = job.lineage.as_ref()?;
     let mut text = lineage.pinned_image.clone()?;
     if lineage.image_is_earlier_copy {

@@ -125,12 +125,21 @@ impl Image {
     pub(super) fn variables(&self, assignment: &Assignment) -> BTreeMap<String, String> {
         let mut variables =
             crate::environment::variables(assignment, crate::container::JOB_DIR, &self.env);
-        if let Some(identity) = &self.identity {
+        let spec = &assignment.spec;
+        // If the engine hides the layers, a tag is identified by what another node has seen of this
+        // image, or else by its ID. Any other reference already names the content.
+        let is_tag = !spec.image.contains('@') && !self.is_stored;
+        let identity = self
+            .identity
+            .clone()
+            .or_else(|| Some(spec.image_pin()?.identity?.to_string()))
+            .or_else(|| is_tag.then(|| self.id.clone()));
+        if let Some(identity) = identity {
             variables.insert(
                 "GO_IMAGE".into(),
                 model::jobs::image::normalize(&assignment.spec.image),
             );
-            variables.insert("GO_IMAGE_ID".into(), identity.clone());
+            variables.insert("GO_IMAGE_ID".into(), identity);
         }
         variables
     }

@@ -38,6 +38,9 @@ pub(super) struct CreatedAttempt {
     pub(super) cpus: tokio::sync::watch::Sender<agent_core::cpu_set::CpuSet>,
 }
 
+const NO_DIGEST: &str =
+    "the runtime of the node cannot tell its builds apart: name the image by its digest";
+
 impl PluginRuntime {
     /// Creates the attempt with this fencing token; removes one with an older token.
     pub(super) async fn create_attempt(
@@ -86,16 +89,27 @@ impl PluginRuntime {
     }
 
     async fn pinned_image(&self, spec: &JobSpec) -> Result<Image, RuntimeError> {
+        let is_tag = !spec.image.contains('@');
         let Some(pin) = spec.image_pin() else {
-            return self.ensure_image(spec, spec.pull).await;
+            let image = self.ensure_image(spec, spec.pull).await?;
+            if is_tag && self.config.requires_digests && pin_of(&image).is_none() {
+                return Err(RuntimeError::Image {
+                    image: spec.image.clone(),
+                    reason: NO_DIGEST.into(),
+                });
+            }
+            return Ok(image);
         };
         let mut cause = String::from("it has another build");
         let is_rerun = spec.attachments().lineage().rerun_of.is_some();
         for pull in [PullPolicy::Never, spec.pull] {
             match self.ensure_image(spec, pull).await {
                 // The digest is optional in the protocol. A rerun may be exact, and needs it.
-                Ok(image) if image.digest.is_empty() && pull == spec.pull && !is_rerun => {
-                    return Ok(image);
+                Ok(image) if pin_of(&image).is_none() && pull == spec.pull => {
+                    if !is_tag || !(is_rerun || self.config.requires_digests) {
+                        return Ok(image);
+                    }
+                    cause = NO_DIGEST.into();
                 }
                 Ok(image)
                     if pin_of(&image)

@@ -172,6 +172,22 @@ fn check_broken_plugin(live: &mut LiveCluster, podman: &Podman) -> anyhow::Resul
     })
 }
 
+fn check_without_digests(live: &mut LiveCluster, podman: &Podman) -> anyhow::Result<()> {
+    podman.wrap_plugin(r#"sed 's/"digest": [^,]*,//' "$example" >"$0.py"; example=$0.py"#)?;
+    let (job, _) = run(live, &[], "true")?;
+    let shown = goctl(live, &format!("show {}", job["id"]))?;
+    ensure!(shown.contains("its node reports none"), "{shown}");
+    live.cluster.kill("worker-1")?;
+    live.cluster
+        .restart_with("worker-1", &[("GODOCKER_RUNTIME__REQUIRE_DIGESTS", "true")])?;
+    let job = live.wait_finished(submit(live, &[], "true")?)?;
+    ensure!(
+        job.to_string().contains("cannot tell its builds apart"),
+        "{job:#}"
+    );
+    Ok(())
+}
+
 #[test]
 fn podman_plugin_runs_jobs_like_docker() -> anyhow::Result<()> {
     let podman = Podman::isolated()?;
@@ -201,5 +217,6 @@ fn podman_plugin_runs_jobs_like_docker() -> anyhow::Result<()> {
     let label = format!("--label=godocker.directory={}", shims.display());
     podman.run(&["create", "--name=gd-stale", &label, IMAGE])?;
     control::suspended_task_stands_still(&mut live)?;
-    check_broken_plugin(&mut live, &podman)
+    check_broken_plugin(&mut live, &podman)?;
+    check_without_digests(&mut live, &podman)
 }

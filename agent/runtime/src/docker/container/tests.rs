@@ -299,3 +299,14 @@ fn labels_of_an_image_identify_no_container() {
     assert!(forged.keys().all(|label| replaced.contains_key(label)));
     assert_eq!(replaced[LABEL_ATTEMPT], "");
 }
+
+/// The check of an environment needs it.
+#[test]
+fn image_whose_layers_are_hidden_is_identified_by_its_id() {
+    let image = crate::docker::responses::Image {
+        id: "sha256:1".into(),
+        ..Default::default()
+    };
+    let variables = image.variables(&assignment(Program::Exec(Vec::new())));
+    assert_eq!(variables["GO_IMAGE_ID"], "sha256:1");
+}
