@@ -211,11 +211,41 @@ def test_single_file_has_an_origin_and_names_its_repair(study):
     assert f'{job} "one" of alice, failed' in study.goctl("origin", "n.txt").stdout
 
 
-def test_guest_sees_results_and_no_secret_until_that_is_taken_back(study):
-    site, secret = study.site, "made-up-secret"
+def add_guest(site):
     site.api("admin", "PUT", "/users/bob", {"uid": 4400, "gid": 4400})
     site.api("admin", "PUT", "/users/bob/password", {"password": PASSWORD})
     site.login("bob")
+
+
+@pytest.mark.parametrize("options", [[], ["--keep", "."]])
+def test_guest_gets_no_upload_that_the_job_has_moved_or_touched(study, options):
+    site, folder = study.site, study.folder / "in"
+    add_guest(site)
+    (folder / "patients/smith").mkdir(parents=True)
+    (folder / "smith.lnk").symlink_to("patients")
+    for name in "moved", "touched", "patients/smith/scan":
+        (folder / name).write_text(f"made-up-secret {name}" * 10**5)
+    script = "cd in; touch touched; mv moved there; cp there copy; tr a-z A-Z <copy >result"
+    job = study.submit("--wait", *options, "--upload", "in", "--wrap", script)
+    study.goctl("share", job, "bob")
+
+    def get(user, path):
+        return str(site.request("head1", user, "GET", f"/jobs/{job}/{path}")[1])
+
+    for name in "there", "touched", "copy":
+        assert "made-up-secret" in get("alice", f"files/content?path=work/in/{name}")
+        assert "content of an upload" in get("bob", f"files/content?path=work/in/{name}")
+    for path in "tasks/files", "files/archive?format=tar", "files?path=work/in":
+        sent = get("bob", path)
+        found = [word for word in ("result", "made-up-secret", "smith", "patients") if word in sent]
+        assert found == ["result"], path
+    assert "MADE-UP" in get("bob", "files/content?path=work/in/result")
+    site.goctl("bob", "run", "--results-of", f"{job}:in", "--", "true", code=125)
+
+
+def test_guest_sees_results_and_no_secret_until_that_is_taken_back(study):
+    site, secret = study.site, "made-up-secret"
+    add_guest(site)
     (study.folder / "key").write_text(secret)
     (study.folder / "own.sh").write_text(f"echo 7 > out; echo said # {secret}")
     job = study.submit("--wait", "--upload", "key", "--env", f"KEY={secret}", "own.sh", secret)

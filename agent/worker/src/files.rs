@@ -19,6 +19,7 @@ pub(crate) mod results;
 pub(crate) mod retention;
 pub(crate) mod shared;
 pub(crate) mod summary;
+pub(crate) mod uploaded;
 
 use std::fs::{DirBuilder, OpenOptions};
 use std::io::{self, Write};

@@ -152,6 +152,11 @@ impl Transfer {
                 None => uploads.unpack(&self.work()?, true, &mut options),
             };
             unpacked.map_err(about("upload"))?;
+            if layer_owner.is_none() {
+                storage
+                    .record_uploaded(&self.attempt_dir, &self.ids)
+                    .map_err(about("upload"))?;
+            }
         }
         let attachments = self.assignment.spec.attachments();
         let takes_results = !attachments.lineage().inputs.is_empty();

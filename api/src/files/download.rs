@@ -111,9 +111,13 @@ pub(crate) async fn archive_files(
     let attempt = target.file.attempt;
     let failed = |error| node_error(error, &target.node);
     let body = if target.is_for_guest || source::is_kept(&caller, &target.file).await {
-        Box::pin(source::first_record(&caller, &target.file))
-            .await
-            .map_err(failed)?;
+        Box::pin(source::first_record(
+            &caller,
+            &target.file,
+            target.is_for_guest,
+        ))
+        .await
+        .map_err(failed)?;
         let id = JobRef {
             task: Some(attempt.task.index),
             ..id

@@ -29,11 +29,7 @@ pub(crate) async fn list_kept(
     caller: Caller,
     Query(query): Query<KeptQuery>,
 ) -> Result<Json<KeptList>, Error> {
-    caller.require_reading()?;
-    let user = query.user.map_or_else(|| caller.name().clone(), UserName);
-    if user != *caller.name() {
-        caller.require(Scope::Admin, Role::Admin)?;
-    }
+    let user = listed_user(&caller, query)?;
     let _permit = caller.permit(&caller.service.admission.overviews)?;
     let state = caller.service.linearizable_snapshot().await?.data;
     Ok(Json(list(
@@ -41,6 +37,16 @@ pub(crate) async fn list_kept(
         &user,
         state.kept_jobs_of(&user).map(|(job, _)| job),
     )))
+}
+
+/// The user whose storage is asked for. Only an administrator may name another.
+pub(super) fn listed_user(caller: &Caller, query: KeptQuery) -> Result<UserName, Error> {
+    caller.require_reading()?;
+    let user = query.user.map_or_else(|| caller.name().clone(), UserName);
+    if user != *caller.name() {
+        caller.require(Scope::Admin, Role::Admin)?;
+    }
+    Ok(user)
 }
 
 /// Keep results of a job and of its repairs, with their logs, uploads and environment.

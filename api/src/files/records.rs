@@ -38,6 +38,8 @@ const FAILED_INTERVAL: Duration = Duration::from_secs(30);
 pub(super) struct NodeRecords {
     frames: Content,
     frame: Bytes,
+    /// True within the sections of an uploaded file. Details precede only the first.
+    is_in_uploaded: bool,
 }
 
 /// Reads the attempts of one job from their nodes or from kept copies, a batch at a time.
@@ -96,18 +98,24 @@ impl NodeRecords {
         Ok(NodeRecords {
             frames,
             frame: Bytes::new(),
+            is_in_uploaded: false,
         })
     }
 
     /// The next record with its bytes; `None` at the end of an attempt.
     pub(super) async fn next(&mut self) -> Result<Option<(FileRecord, Bytes)>, BackendError> {
         let (mut record, mut content) = self.decode().await?;
-        let mut details = Details::default();
+        let mut details = Details {
+            is_uploaded: self.is_in_uploaded && matches!(record.kind, RecordKind::File(_)),
+            ..Details::default()
+        };
         if let RecordKind::Details(sent) = record.kind {
             details = sent;
             (record, content) = self.decode().await?;
         }
-        Ok(to_api(record, details).map(|record| (record, content)))
+        let record = to_api(record, details);
+        self.is_in_uploaded = details.is_uploaded && record.as_ref().is_some_and(is_continued);
+        Ok(record.map(|record| (record, content)))
     }
 
     async fn decode(&mut self) -> Result<(Record, Bytes), BackendError> {
@@ -218,10 +226,30 @@ impl<'a> Nodes<'a> {
     }
 
     /// The next record of an attempt; `None` at its end. Fails with a message for users.
+    /// If the query marks uploads, these are withheld.
     pub(super) async fn next(
         &mut self,
         attempt: &AttemptInfo,
     ) -> Result<Option<(FileRecord, Bytes)>, String> {
+        loop {
+            let record = match self.read(attempt).await? {
+                Some((record, _)) if record.is_uploaded && self.query.marks_uploads => record,
+                next => return Ok(next),
+            };
+            // The job has put this file there, so it must not be missing silently.
+            if record.kind == FileRecordKind::File && !is_continued(&record) {
+                let reason =
+                    "it has the content of an upload, which only the owner of the job gets";
+                let withheld = FileRecord {
+                    path: record.path,
+                    ..failure(FileRecordKind::Unavailable, reason.into())
+                };
+                return Ok(Some((withheld, Bytes::new())));
+            }
+        }
+    }
+
+    async fn read(&mut self, attempt: &AttemptInfo) -> Result<Option<(FileRecord, Bytes)>, String> {
         let job = attempt.id.task.job;
         if let (Some(walks), Some(Ok(Some(copy)))) =
             (self.walks.get_mut(&attempt.id), self.copies.get_mut(&job))
@@ -365,6 +393,10 @@ pub(super) fn failure(kind: FileRecordKind, message: String) -> FileRecord {
     }
 }
 
+fn is_continued(record: &FileRecord) -> bool {
+    record.length > 0 && record.offset.saturating_add(record.length as u64) < record.size_bytes
+}
+
 fn to_api(record: Record, details: Details) -> Option<FileRecord> {
     let converted = match record.kind {
         RecordKind::File(section) => FileRecord {
@@ -393,6 +425,7 @@ fn to_api(record: Record, details: Details) -> Option<FileRecord> {
     };
     Some(FileRecord {
         path: record.path,
+        is_uploaded: details.is_uploaded,
         ..converted
     })
 }

@@ -24,25 +24,25 @@ const INPUTS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Opens a file.
 pub(super) async fn open(caller: &Caller, target: &FileTarget) -> Result<OpenFile, BackendError> {
     let file = &target.file;
-    let failure = match open_kept(caller, file.attempt, &file.path).await {
-        Ok(Some(opened)) => return Ok(opened),
-        Ok(None) => None,
-        Err(error @ BackendError::File(FileError::Retry, _)) => Some(error),
-        Err(error) => return Err(error),
-    };
-    if kept_paths(caller, file)
+    let is_above_kept = kept_paths(caller, file)
         .await
         .iter()
-        .any(|top| top.starts_with(&format!("{}/", file.path)))
-    {
+        .any(|top| top.starts_with(&format!("{}/", file.path)));
+    if is_above_kept {
         return Err(BackendError::File(
             FileError::IsDirectory,
             format!("{} is a directory", file.path),
         ));
     }
     if target.is_for_guest {
-        Box::pin(first_record(caller, file)).await?;
+        Box::pin(first_record(caller, file, true)).await?;
     }
+    let failure = match open_kept(caller, file.attempt, &file.path).await {
+        Ok(Some(opened)) => return Ok(opened),
+        Ok(None) => None,
+        Err(error @ BackendError::File(FileError::Retry, _)) => Some(error),
+        Err(error) => return Err(error),
+    };
     match (
         caller.service.backend().files().open(file.clone()).await,
         failure,
@@ -83,9 +83,9 @@ pub(super) async fn list(
             .list(file.clone(), after.clone(), limit)
     };
     let listed = if target.is_for_guest {
-        Box::pin(list_written(caller, file, after.as_deref(), limit)).await
+        Box::pin(list_written(caller, target, after.as_deref(), limit)).await
     } else if is_kept(caller, file).await {
-        let kept = Box::pin(list_written(caller, file, after.as_deref(), limit)).await;
+        let kept = Box::pin(list_written(caller, target, after.as_deref(), limit)).await;
         match (kept, timeout(INPUTS_TIMEOUT, of_node()).await) {
             (Ok(kept), Ok(Ok(with_inputs))) => Ok(merge(kept, with_inputs, limit as usize)),
             (_, Ok(Ok(listed))) => Ok(listed),
@@ -112,6 +112,7 @@ pub(super) async fn list(
                 path: path.clone(),
                 ..file.clone()
             },
+            target.is_for_guest,
         ))
         .await
         {
@@ -146,8 +147,9 @@ pub(super) async fn is_kept(caller: &Caller, file: &FileRef) -> bool {
 pub(super) async fn first_record(
     caller: &Caller,
     file: &FileRef,
+    is_for_guest: bool,
 ) -> Result<FileRecord, BackendError> {
-    let (mut nodes, attempt) = request_names(caller, file, None).await;
+    let (mut nodes, attempt) = request_names(caller, file, None, is_for_guest).await;
     let (record, _) = nodes
         .next(&attempt)
         .await
@@ -179,11 +181,12 @@ async fn kept_paths(caller: &Caller, file: &FileRef) -> Vec<String> {
 
 async fn list_written(
     caller: &Caller,
-    file: &FileRef,
+    target: &FileTarget,
     after: Option<&str>,
     limit: u32,
 ) -> Result<FileList, BackendError> {
-    if first_record(caller, file).await?.kind != FileRecordKind::Directory {
+    let file = &target.file;
+    if first_record(caller, file, target.is_for_guest).await?.kind != FileRecordKind::Directory {
         return Err(BackendError::File(
             FileError::NotDirectory,
             format!("{} is not a directory", file.path),
@@ -196,7 +199,7 @@ async fn list_written(
             .into_owned()
     });
     let listed = unescape(last.as_ref().unwrap_or(&file.path));
-    let (mut nodes, attempt) = request_names(caller, file, last).await;
+    let (mut nodes, attempt) = request_names(caller, file, last, target.is_for_guest).await;
     let mut entries = Vec::new();
     while let Some((record, _)) = nodes
         .next(&attempt)
@@ -224,9 +227,11 @@ async fn request_names<'a>(
     caller: &'a Caller,
     file: &FileRef,
     from: Option<String>,
+    is_for_guest: bool,
 ) -> (Nodes<'a>, AttemptInfo) {
     let query = RecordQuery {
         only_written: true,
+        marks_uploads: is_for_guest,
         extent: Extent::Children,
         resume: from.map(|path| Position { path, offset: 0 }),
         ..RecordQuery::default()

@@ -11,7 +11,7 @@ use model::command::{ChangeImage, ImageChange};
 use model::files::stored_image::{ImageDraft, full_name, owner_of};
 use model::files::upload::{Digest, Upload};
 use model::jobs::image::familiar;
-use model::users::{Role, Scope, UserName};
+use model::users::UserName;
 use model::{Command, State};
 
 use super::image_draft::{NewImage, architectures};
@@ -32,11 +32,7 @@ pub(crate) async fn list_stored_images(
     caller: Caller,
     Query(query): Query<KeptQuery>,
 ) -> Result<Json<StoredImageList>, Error> {
-    caller.require_reading()?;
-    let user = query.user.map_or_else(|| caller.name().clone(), UserName);
-    if user != *caller.name() {
-        caller.require(Scope::Admin, Role::Admin)?;
-    }
+    let user = super::kept::listed_user(&caller, query)?;
     let _permit = caller.permit(&caller.service.admission.overviews)?;
     let state = caller.service.linearizable_snapshot().await?.data;
     let complete = state

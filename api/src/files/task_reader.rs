@@ -141,11 +141,12 @@ impl<'a> TaskReader<'a> {
         mut query: RecordQuery,
         sink: &mut impl Sink,
     ) -> Result<(), Error> {
-        query.only_written |= self.tasks.record.is_for_guest
+        query.marks_uploads = self.tasks.record.is_for_guest
             || self
                 .sources
                 .iter()
                 .any(|source| source.tasks.record.is_for_guest);
+        query.only_written |= query.marks_uploads;
         let mut nodes = Nodes::new(self.caller, self.tasks.record.owner().clone(), path, query);
         let repeated = self.repeated().await.ok();
         loop {

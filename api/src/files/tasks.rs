@@ -176,6 +176,7 @@ fn node_query(query: &TaskFilesQuery) -> Result<RecordQuery, Error> {
         further: Vec::new(),
         with_details: false,
         only_written: query.only_written == Some(true),
+        marks_uploads: false,
         extent: if query.only_names == Some(true) && logs.is_empty() {
             Extent::Names
         } else {

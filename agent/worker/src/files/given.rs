@@ -4,27 +4,22 @@
 //! `ATTEMPT.given` has recorded after the copy. That file is a sorted list of short digests.
 
 use std::fs::{self, File, Metadata};
-use std::io::{self, Write};
+use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, MetadataExt};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use agent_core::attempt_dir::AttemptDir;
 use model::AttemptId;
-use safepath::{Credentials, Kind, PathError, Root, as_user};
+use safepath::{Credentials, PathError, Root, as_user};
 use sha2::{Digest, Sha256};
 
 use super::attempt_dirs::AttemptDirs;
+use super::uploaded::{
+    self, BLOCK_BYTES, COMPARED_BYTES_MAX, Key, Uploaded, all_below, key_of, write_keys,
+};
 
 pub(super) const EXTENSION: &str = "given";
-/// Entries of a directory that one scan keeps.
-const LISTED_MAX: usize = 100_000;
-
-/// Bytes that are compared of two files with equal paths, sizes and times.
-const COMPARED_BYTES_MAX: u64 = 256 << 20;
-const BLOCK_BYTES: usize = 64 << 10;
-
-type Identity = [u8; 8];
 
 /// The files that one attempt was given.
 #[derive(Default)]
@@ -41,14 +36,39 @@ impl AttemptDirs {
         ids: &Credentials,
     ) -> Result<(), PathError> {
         let root = Root::open_uncovered(&dir.dir, ids.clone())?;
-        let mut all = as_user(ids, || identities(&root))??;
-        all.sort_unstable();
-        let write = || {
-            let mut file = File::create(self.local_dir(dir.attempt).with_extension(EXTENSION))?;
-            file.write_all(all.as_flattened())?;
-            file.sync_data()
-        };
-        write().map_err(PathError::Reader)
+        let mut all = Vec::new();
+        as_user(ids, || {
+            all_below(&root, "work".as_ref(), |path, _| {
+                all.extend(identity_in(&root, path));
+                Ok(true)
+            })
+        })??;
+        write_keys(&self.local_dir(dir.attempt).with_extension(EXTENSION), all)
+            .map_err(PathError::Reader)
+    }
+
+    /// Records the uploads that were copied into a working directory. Blocks.
+    pub(crate) fn record_uploaded(
+        &self,
+        dir: &AttemptDir,
+        ids: &Credentials,
+    ) -> Result<(), PathError> {
+        let list = self
+            .local_dir(dir.attempt)
+            .with_extension(uploaded::EXTENSION);
+        Uploaded::record(&Root::open(&dir.work(), ids.clone())?, &list)
+    }
+
+    /// Blocks.
+    pub(crate) fn uploaded(&self, attempt: AttemptId) -> Result<Option<Uploaded>, PathError> {
+        let dir = self.local_dir(attempt);
+        let list = self
+            .layers
+            .of(&dir)
+            .map_or(dir.with_extension(uploaded::EXTENSION), |layer| {
+                layer.list()
+            });
+        Uploaded::open(&list).map_err(PathError::Reader)
     }
 
     /// Blocks.
@@ -107,36 +127,14 @@ fn begins_alike(one: &File, other: &File) -> bool {
         .eq(offsets().map_while(|at| blocks(other, at)))
 }
 
-fn identities(root: &Root) -> Result<Vec<Identity>, PathError> {
-    let (mut all, mut unread) = (Vec::new(), vec![(PathBuf::from("work"), None)]);
-    while let Some((dir, after)) = unread.pop() {
-        let mut page = root.list_many(
-            &dir,
-            Option::<std::ffi::OsString>::as_deref(&after),
-            LISTED_MAX,
-        )?;
-        for entry in &page.entries {
-            let path = dir.join(&entry.name);
-            match entry.kind {
-                Kind::Directory => unread.push((path, None)),
-                _ => all.extend(identity_in(root, &path)),
-            }
-        }
-        if page.more {
-            unread.push((dir, page.entries.pop().map(|last| last.name)));
-        }
-    }
-    Ok(all)
-}
-
-fn identity_in(root: &Root, path: &Path) -> Option<Identity> {
+fn identity_in(root: &Root, path: &Path) -> Option<Key> {
     Some(identity(
         path,
         &root.open_file(path).ok()?.file.metadata().ok()?,
     ))
 }
 
-fn identity(path: &Path, file: &Metadata) -> Identity {
+fn identity(path: &Path, file: &Metadata) -> Key {
     let numbers = [
         file.ino(),
         file.size(),
@@ -144,7 +142,6 @@ fn identity(path: &Path, file: &Metadata) -> Identity {
         file.mtime_nsec().cast_unsigned(),
     ];
     let digest = Sha256::new_with_prefix(numbers.map(u64::to_le_bytes).as_flattened())
-        .chain_update(path.as_os_str().as_bytes())
-        .finalize();
-    digest.first_chunk().copied().unwrap_or_default()
+        .chain_update(path.as_os_str().as_bytes());
+    key_of(digest)
 }

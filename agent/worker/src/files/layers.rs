@@ -16,6 +16,7 @@ use runtime::attempt_meta::AttemptMeta;
 use safepath::{Credentials, Overlay, PathError, Root};
 
 use super::measured_usage::measured_usage;
+use super::uploaded::{self, Uploaded};
 use super::{create_work_dir, make_private};
 
 /// The directory of the layers, in that of the attempts, and the extension of the links to them.
@@ -295,6 +296,11 @@ impl Layer {
         Root::open(&self.0.join(FILES).join("work"), ids)
     }
 
+    /// The file of its [`Uploaded`].
+    pub(super) fn list(&self) -> PathBuf {
+        self.0.join(uploaded::EXTENSION)
+    }
+
     /// Its owner and its size on the disk.
     pub(crate) fn meta(&self) -> Option<AttemptMeta> {
         AttemptMeta::read(&self.0.join(META)).ok()?
@@ -318,6 +324,7 @@ impl Layer {
             if !root.sync_singly()? {
                 nix::unistd::syncfs(disk).map_err(|errno| PathError::Reader(errno.into()))?;
             }
+            Uploaded::record(&Root::open(&work, meta.ids()?)?, &self.list())?;
             let bytes = Some(measured_usage(&root)?.bytes);
             self.complete(
                 &unfinished,

@@ -256,6 +256,7 @@ impl Copier<'_> {
                 .filter(|log| log_name(*log) == path)
                 .collect(),
             only_written: true,
+            marks_uploads: true,
             ..RecordQuery::default()
         };
         let known = self

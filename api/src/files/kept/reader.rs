@@ -409,6 +409,7 @@ impl<T: DeserializeOwned> Page<T> {
 
 fn to_record(entry: &Entry) -> FileRecord {
     let named = FileRecord {
+        is_uploaded: entry.is_uploaded,
         path: entry.path.clone(),
         ..FileRecord::default()
     };

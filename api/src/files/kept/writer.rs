@@ -164,6 +164,7 @@ impl<'a> CopyWriter<'a> {
             }
         };
         let entry = Entry {
+            is_uploaded: record.is_uploaded,
             tree: tree.number,
             path: record.path,
             kind,

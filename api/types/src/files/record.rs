@@ -109,6 +109,9 @@ pub struct FileRecord {
     /// earlier job, and has not changed it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub input: bool,
+    /// Within a head: true if guests must not get it.
+    #[serde(skip)]
+    pub is_uploaded: bool,
     /// For `link`: its target.
     pub target: Option<String>,
     /// For `unavailable`, `removed` and `purged`: the reason.

@@ -34,6 +34,9 @@ pub struct RecordQuery {
     /// How much of the path is sent.
     #[serde(default, with = "versioned::Since::<3>")]
     pub extent: Extent,
+    /// Asks for [`Details::is_uploaded`].
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub marks_uploads: bool,
 }
 
 /// See [`RecordQuery::extent`].
@@ -92,7 +95,7 @@ pub enum RecordKind {
     Unreadable(String),
     /// The end of one attempt.
     End,
-    /// Precedes a file if it differs from the default. It is sent only on request.
+    /// Precedes a file, link or directory if it differs from the default, and is asked for.
     Details(#[serde(with = "versioned::VariantSince::<3>")] Details),
 }
 
@@ -103,6 +106,9 @@ pub struct Details {
     pub mode: Option<u32>,
     /// True if the task has got it with an upload or from an earlier job, and has not changed it.
     pub is_input: bool,
+    /// True for a file with the content of an uploaded one, for an uploaded link, and for an
+    /// uploaded directory without any result. Guests get none of these.
+    pub is_uploaded: bool,
 }
 
 /// Consecutive bytes of a file.

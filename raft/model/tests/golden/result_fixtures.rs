@@ -167,6 +167,7 @@ pub(crate) fn kept(samples: &mut Samples, name: &str) {
     samples.put(
         "kept.entries",
         &Vec::from(kinds.map(|kind| Entry {
+            is_uploaded: true,
             tree: 1,
             path: "work/a".into(),
             kind,

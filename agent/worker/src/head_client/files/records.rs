@@ -15,7 +15,7 @@ use model::files::record::{
 };
 use model::users::FileRoot;
 use safepath::limits::PAGE_MAX;
-use safepath::{Kind, PathError, Root, as_user, escape};
+use safepath::{Entry, Kind, PathError, Root, as_user, escape};
 use tokio::sync::mpsc;
 use transport::limits::FILE_FRAME_MAX;
 use transport::message::{FileError, FilesRequest, FilesResponse, LogStream};
@@ -26,6 +26,7 @@ use super::target::{locate, no_directory, open_root, parse_path, requested_path}
 use crate::files::arrays::is_written_by_job;
 use crate::files::given::Given;
 use crate::files::log_options;
+use crate::files::uploaded::{Uploaded, all_below};
 use crate::head_client::credit_sender::CreditSender;
 use crate::runner::Runner;
 
@@ -46,6 +47,8 @@ struct Writer {
     resume: Option<(PathBuf, u64)>,
     /// Set if details are wanted: the inputs of the current attempt.
     given: Option<Given>,
+    /// Set if they are to be marked: the uploads of the current attempt.
+    uploaded: Option<Uploaded>,
     only_written: bool,
     extent: Extent,
 }
@@ -72,6 +75,7 @@ pub(super) async fn send(
             flushed_at: Instant::now(),
             resume,
             given: query.with_details.then(Given::default),
+            uploaded: None,
             only_written: query.only_written,
             extent: query.extent,
         };
@@ -139,6 +143,9 @@ impl Writer {
         let root = open_root(runner.options(), &request.root, &dir, ids)?;
         if query.with_details && request.root == FileRoot::Attempt {
             self.given = Some(runner.options().storage.given(attempt, root.ids())?);
+            if query.marks_uploads {
+                self.uploaded = runner.options().storage.uploaded(attempt)?;
+            }
         } else if query.only_written {
             let reason = "only its node knows which files the job has written, and that is down";
             return Ok(self.push(Path::new(""), RecordKind::Unreadable(reason.into())));
@@ -225,6 +232,13 @@ impl Writer {
                 {
                     continue;
                 }
+                if self.is_only_uploaded(root, &path, entry) {
+                    let details = Details {
+                        is_uploaded: true,
+                        ..Details::default()
+                    };
+                    self.push(Path::new(""), RecordKind::Details(details))?;
+                }
                 match (entry.kind, &entry.target) {
                     (Kind::Directory, _) if self.extent == Extent::Children => {
                         self.push(&path, RecordKind::Directory)?
@@ -252,6 +266,20 @@ impl Writer {
             self.flush()?;
             after = page.entries.pop().map(|last| last.name).or(after);
         }
+    }
+
+    /// True for an uploaded link, and for an uploaded directory without any result.
+    fn is_only_uploaded(&self, root: &Root, path: &Path, entry: &Entry) -> bool {
+        let Some(uploaded) = &self.uploaded else {
+            return false;
+        };
+        let is_given = |path: &Path, entry: &Entry| match entry.kind {
+            Kind::File => Ok(self.omits(path, &root.open_file(path)?.file)),
+            _ => Ok(uploaded.has_entry(path, entry)),
+        };
+        entry.kind != Kind::File
+            && uploaded.has_entry(path, entry)
+            && (entry.kind != Kind::Directory || all_below(root, path, is_given).unwrap_or(false))
     }
 
     /// True if only what the job has written is wanted, and this is something else.
@@ -287,6 +315,11 @@ impl Writer {
             let details = Details {
                 mode: Some(metadata.mode() & allowed).filter(|mode| mode & 0o004 == 0),
                 is_input: given.contains(path, file, &metadata),
+                is_uploaded: path.starts_with("work")
+                    && self
+                        .uploaded
+                        .as_ref()
+                        .is_some_and(|uploaded| uploaded.has_content(file, metadata.len())),
             };
             if details != Details::default() {
                 self.push(Path::new(""), RecordKind::Details(details))?;

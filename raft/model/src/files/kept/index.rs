@@ -48,6 +48,8 @@ pub struct Entry {
     pub path: String,
     /// What is there.
     pub kind: EntryKind,
+    /// See [`Details::is_uploaded`](crate::files::record::Details::is_uploaded).
+    pub is_uploaded: bool,
 }
 
 /// See [`Entry::kind`].

@@ -14,6 +14,7 @@ pub(super) fn record_query() -> RecordQuery {
     RecordQuery {
         with_details: false,
         only_written: false,
+        marks_uploads: false,
         extent: Default::default(),
         further: vec![fixtures::attempt_id()],
         logs: vec![LogStream::Stderr],
@@ -127,6 +128,7 @@ fn put_records(samples: &mut Samples) {
         RecordKind::Details(model::files::record::Details {
             mode: Some(0o600),
             is_input: true,
+            is_uploaded: true,
         }),
     ];
     let names =
@@ -137,6 +139,7 @@ fn put_records(samples: &mut Samples) {
         &RecordQuery {
             with_details: true,
             only_written: true,
+            marks_uploads: true,
             extent: model::files::record::Extent::Children,
             ..record_query()
         },
