@@ -31,6 +31,8 @@ struct Group<C> {
     starting: usize,
     /// The last task has used up a new container, so the running ones probably do too.
     needs_spares: bool,
+    /// A spare container is being started.
+    awaits_spare: bool,
 }
 
 /// A container and how much it was used.
@@ -67,12 +69,16 @@ impl<K: Clone + Eq + Hash, C> Pool<K, C> {
             busy: 0,
             starting: 0,
             needs_spares: false,
+            awaits_spare: false,
         });
         if let Some((pooled, _)) = group.idle.pop() {
             group.busy += 1;
             return Acquired::Idle(pooled);
         }
-        if group.starting >= group.busy.max(FIRST_STARTS_MAX) {
+        // A spare container that is being started is ready sooner than a new one.
+        if group.starting >= group.busy.max(FIRST_STARTS_MAX)
+            || group.awaits_spare && group.busy == 0
+        {
             return Acquired::Wait;
         }
         group.starting += 1;
@@ -120,12 +126,14 @@ impl<K: Clone + Eq + Hash, C> Pool<K, C> {
             .filter(|(_, group)| group.idle.len() < group.busy.min(SPARES_MAX))
             .min_by_key(|(_, group)| group.idle.len())?;
         group.starting += 1;
+        group.awaits_spare = true;
         Some(key.clone())
     }
 
     /// Ends the start of a spare container. A failed one is not repeated before a task has ended.
     pub(super) fn on_spare_started(&mut self, key: &K, container: Option<C>, now: Instant) {
         if let Some(group) = self.groups.get_mut(key) {
+            group.awaits_spare = false;
             group.starting -= 1;
             group.needs_spares &= container.is_some();
             let spare = container.map(|it| (Pooled::new(it, now), now));
