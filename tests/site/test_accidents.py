@@ -74,7 +74,10 @@ def test_wrong_clock_of_the_only_head_deletes_no_token(site):
     job = run_job(site)
     restart(site, "head1", **site.shifted_clock(40 * DAY))
     wait_until(lambda: "do not confirm the clock" in site.nodes["head1"].stderr, "", 60)
+    site.login("admin")
     restart(site, "head1")
+    # The cluster has the time of that login until its next entry.
+    wait_until(lambda: site.request("head1", "alice", "GET", "/whoami")[0] == 200, "a token", 60)
     run_job(site)
     assert site.goctl("alice", "logs", job) == "result"
 
