@@ -170,7 +170,7 @@ def test_repaired_study_is_restored_from_the_backups(study):
     shutil.rmtree(site.root / "head1")
     site.goagent("head1", *restore, "--yes", backup).wait()
     site.start("head1")
-    next(file for file in beside.iterdir() if not file.suffix).unlink()
+    next(file for file in beside.iterdir() if not file.suffix).write_text("cut" * 20)
     assert "lacks kept results" in study.goctl(*verify, backup, code=1).stderr
     study.goctl("files", "get", job, "work/out")
     assert study.files() == {"0_liver/n.txt": "liver 1", "1_lung/n.txt": "lung 2"}

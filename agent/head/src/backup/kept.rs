@@ -2,6 +2,7 @@
 //!
 //! A file has one blob, encrypted with the cluster's key, which each backup contains. `TIME.list`
 //! names the files of a backup. It is written before them, because heads may share the directory.
+//! Each file ends with the SHA-256 of the rest, which `goctl` verifies without the key.
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
@@ -67,10 +68,9 @@ impl KeptDir {
                 .is_ok_and(|file| file.len() > blob.size.into())
             {
                 let encrypted = cipher.encrypt_for(&name, &read(user, *blob)?);
-                write(
-                    &name,
-                    &encrypted.ok_or_else(|| io::Error::other("encryption failed"))?,
-                )?;
+                let mut content = encrypted.ok_or_else(|| io::Error::other("encryption failed"))?;
+                content.extend(blobs::blob_of(&content).digest.0);
+                write(&name, &content)?;
             }
         }
         File::open(&self.0)?.sync_all()
@@ -79,7 +79,13 @@ impl KeptDir {
     /// `None` if its file is missing or damaged.
     pub(super) fn read(&self, blob: Blob, cipher: &SecretCipher) -> Option<Vec<u8>> {
         let name = name_of(blob);
-        cipher.decrypt_for(&name, &fs::read(self.0.join(&name)).ok()?)
+        cipher.decrypt_for(
+            &name,
+            fs::read(self.0.join(&name))
+                .ok()?
+                .split_last_chunk::<32>()?
+                .0,
+        )
     }
 
     /// Removes what only backups before this time have needed.

@@ -8,6 +8,7 @@ use std::process::Command;
 use api_types::cluster::snapshot::{Manifest, Reader, SnapshotRequest, parse_passphrase};
 use api_types::problem::code;
 use reqwest::{Method, Response};
+use sha2::{Digest, Sha256};
 
 use crate::args::admin::Snapshot;
 use crate::client::{Request, response_interrupted};
@@ -139,7 +140,13 @@ fn verify(path: &Path) -> Result<Manifest, CliError> {
             .lines()
         {
             let file = list.with_file_name(name);
-            File::open(&file).map_err(|error| lacks(&file, error))?;
+            let content = fs::read(&file).map_err(|error| lacks(&file, error))?;
+            if content
+                .split_last_chunk::<32>()
+                .is_none_or(|(rest, sum)| Sha256::digest(rest)[..] != sum[..])
+            {
+                return Err(lacks(&file, io::Error::other("it is damaged")));
+            }
         }
     }
     Ok(manifest)
