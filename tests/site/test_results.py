@@ -239,6 +239,10 @@ def test_guest_gets_no_upload_that_the_job_has_moved_or_touched(study, options):
         sent = get("bob", path)
         found = [word for word in ("result", "made-up-secret", "smith", "patients") if word in sent]
         assert found == ["result"], path
+    assert "patients" not in get("bob", "files/content?path=work/in/smith.lnk")
+    assert "written nothing" in get("bob", "files?path=work/in/patients")
+    for name in f"{job}.zip", f"{job}.tar.gz":
+        assert "incomplete" in site.goctl("bob", "files", "archive", job, "--to", name, code=1)
     assert "MADE-UP" in get("bob", "files/content?path=work/in/result")
     site.goctl("bob", "run", "--results-of", f"{job}:in", "--", "true", code=125)
 

@@ -13,6 +13,7 @@ use futures_util::{StreamExt, stream};
 use model::files::record::{Details, Record, RecordKind, RecordQuery};
 use model::users::{FileRoot, UserName};
 use model::{AttemptId, JobId, NodeId};
+use notation::result_paths::unescape;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
@@ -232,20 +233,26 @@ impl<'a> Nodes<'a> {
         attempt: &AttemptInfo,
     ) -> Result<Option<(FileRecord, Bytes)>, String> {
         loop {
-            let record = match self.read(attempt).await? {
-                Some((record, _)) if record.is_uploaded && self.query.marks_uploads => record,
-                next => return Ok(next),
+            let next = self.read(attempt).await?;
+            let Some((record, _)) = next.as_ref().filter(|_| self.query.marks_uploads) else {
+                return Ok(next);
             };
-            // The job has put this file there, so it must not be missing silently.
-            if record.kind == FileRecordKind::File && !is_continued(&record) {
-                let reason =
-                    "it has the content of an upload, which only the owner of the job gets";
-                let withheld = FileRecord {
-                    path: record.path,
-                    ..failure(FileRecordKind::Unavailable, reason.into())
-                };
-                return Ok(Some((withheld, Bytes::new())));
-            }
+            let path = record.path.clone();
+            let is_top = !path.is_empty() && unescape(&path) == unescape(&self.path);
+            let refused = |reason| failure(FileRecordKind::Unavailable, format!("{path} {reason}"));
+            let instead = match record.kind {
+                // The message would have the target of a link.
+                FileRecordKind::Unavailable if is_top => refused("is a link, or cannot be read"),
+                _ if !record.is_uploaded => return Ok(next),
+                FileRecordKind::File if is_continued(record) => continue,
+                // The job has put this file there, so it must not be missing silently.
+                FileRecordKind::File => {
+                    refused("has the content of an upload, which guests do not get")
+                }
+                _ if is_top => of_kind(FileRecordKind::Absent),
+                _ => continue,
+            };
+            return Ok(Some((FileRecord { path, ..instead }, Bytes::new())));
         }
     }
 

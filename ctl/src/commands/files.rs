@@ -315,7 +315,40 @@ async fn archive(session: &Session, args: Archive) -> Result<(), CliError> {
         }
     };
     print_size(session, &target, downloaded);
+    if let Target::File(to) = &target
+        && resolve::job(client, job)
+            .await
+            .is_ok_and(|job| job.is_for_guest())
+        && lacks_files(to, target.format()?).unwrap_or(false)
+    {
+        return Err(CliError::failed(format!("{} is incomplete", to.display()))
+            .hint("its file god.left-out says what it lacks"));
+    }
     Ok(())
+}
+
+/// True if an archive ends with the list of what it lacks.
+fn lacks_files(path: &std::path::Path, format: &str) -> std::io::Result<bool> {
+    use std::io::{Read, Seek, SeekFrom};
+    const NAME: &[u8] = b"god.left-out";
+    let mut file = std::fs::File::open(path)?;
+    let tar: Box<dyn Read> = match format {
+        "zip" => {
+            // The last entry of its directory is in these bytes.
+            let mut end = Vec::new();
+            file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(256)))?;
+            file.read_to_end(&mut end)?;
+            return Ok(end.windows(NAME.len()).any(|bytes| bytes == NAME));
+        }
+        "tar" => Box::new(file),
+        _ => Box::new(flate2::read::MultiGzDecoder::new(file)),
+    };
+    let mut archive = tar::Archive::new(tar);
+    Ok(archive
+        .entries()?
+        .last()
+        .transpose()?
+        .is_some_and(|last| *last.path_bytes() == *NAME))
 }
 
 /// The error for an interrupted download.

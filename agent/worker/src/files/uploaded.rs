@@ -3,6 +3,7 @@
 //! They are listed right after they are unpacked, as sorted short digests: of the size and of the
 //! content of each file, and of the path of each directory and link.
 
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
@@ -36,7 +37,10 @@ impl Uploaded {
         as_user(root.ids(), || {
             all_below(root, "".as_ref(), |path, entry| {
                 if entry.kind == Kind::Directory || entry.target.is_some() {
-                    keys.push(of_entry(&Path::new("work").join(path), entry));
+                    keys.push(of_entry(
+                        &Path::new("work").join(path),
+                        entry.target.as_deref(),
+                    ));
                 } else if entry.size > 0 {
                     let file = root.open_file(path)?.file;
                     keys.extend([
@@ -66,8 +70,8 @@ impl Uploaded {
     }
 
     /// True if this directory or link was uploaded.
-    pub(crate) fn has_entry(&self, path: &Path, entry: &Entry) -> bool {
-        self.has(of_entry(path, entry))
+    pub(crate) fn has_entry(&self, path: &Path, target: Option<&OsStr>) -> bool {
+        self.has(of_entry(path, target))
     }
 
     /// Searches the file itself, which all tasks of an array may share.
@@ -131,13 +135,9 @@ pub(super) fn key_of(digest: Sha256) -> Key {
     digest.finalize().first_chunk().copied().unwrap_or_default()
 }
 
-fn of_entry(path: &Path, entry: &Entry) -> Key {
+fn of_entry(path: &Path, target: Option<&OsStr>) -> Key {
     let path = PathBuf::from_iter(path.components());
-    let target = entry
-        .target
-        .as_deref()
-        .map(Path::new)
-        .unwrap_or("".as_ref());
+    let target = Path::new(target.unwrap_or_default());
     key_of(Sha256::new_with_prefix(
         [&*path, target]
             .map(|it| it.as_os_str().as_bytes())

@@ -1,5 +1,6 @@
 //! Sends the logs or files of many attempts, or those of a volume, as records in one stream.
 
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
@@ -159,7 +160,10 @@ impl Writer {
         Ok(as_user(root.ids(), || match root.open_file(&path) {
             Ok(opened) if self.omits(&path, &opened.file) => self.push(&path, RecordKind::Absent),
             Ok(opened) => self.file(&path, &opened.file, ALL_PERMISSIONS),
-            Err(PathError::Directory(_)) => self.directory(&root, &path, &work, ALL_PERMISSIONS),
+            Err(PathError::Directory(_)) => {
+                self.mark_if_uploaded(&root, &path, None)?;
+                self.directory(&root, &path, &work, ALL_PERMISSIONS)
+            }
             Err(PathError::Missing(_)) => self.push(&path, RecordKind::Absent),
             Err(error) => self.unreadable(&path, &error),
         })?)
@@ -232,12 +236,8 @@ impl Writer {
                 {
                     continue;
                 }
-                if self.is_only_uploaded(root, &path, entry) {
-                    let details = Details {
-                        is_uploaded: true,
-                        ..Details::default()
-                    };
-                    self.push(Path::new(""), RecordKind::Details(details))?;
+                if entry.kind != Kind::File {
+                    self.mark_if_uploaded(root, &path, entry.target.as_deref())?;
                 }
                 match (entry.kind, &entry.target) {
                     (Kind::Directory, _) if self.extent == Extent::Children => {
@@ -268,18 +268,38 @@ impl Writer {
         }
     }
 
-    /// True for an uploaded link, and for an uploaded directory without any result.
-    fn is_only_uploaded(&self, root: &Root, path: &Path, entry: &Entry) -> bool {
-        let Some(uploaded) = &self.uploaded else {
-            return false;
+    /// Marks an uploaded link, and an uploaded directory without any result.
+    fn mark_if_uploaded(
+        &mut self,
+        root: &Root,
+        path: &Path,
+        target: Option<&OsStr>,
+    ) -> Result<(), Closed> {
+        let is_listed = |own: &Self, path: &Path, target: Option<&OsStr>| {
+            own.uploaded
+                .as_ref()
+                .is_some_and(|all| all.has_entry(path, target))
         };
-        let is_given = |path: &Path, entry: &Entry| match entry.kind {
-            Kind::File => Ok(self.omits(path, &root.open_file(path)?.file)),
-            _ => Ok(uploaded.has_entry(path, entry)),
+        if !is_listed(self, path, target) {
+            return Ok(());
+        }
+        let is_given = |path: &Path, entry: &Entry| {
+            Ok(self.keep_alive().is_ok()
+                && match entry.kind == Kind::File {
+                    true => self.omits(path, &root.open_file(path)?.file),
+                    false => is_listed(self, path, entry.target.as_deref()),
+                })
         };
-        entry.kind != Kind::File
-            && uploaded.has_entry(path, entry)
-            && (entry.kind != Kind::Directory || all_below(root, path, is_given).unwrap_or(false))
+        if target.is_none() && !all_below(root, path, is_given).unwrap_or(false) {
+            return Ok(());
+        }
+        self.push(
+            Path::new(""),
+            RecordKind::Details(Details {
+                is_uploaded: true,
+                ..Details::default()
+            }),
+        )
     }
 
     /// True if only what the job has written is wanted, and this is something else.
