@@ -163,6 +163,13 @@ fn has_released_variables(spec: &JobSpec) -> bool {
         && !code.any(|line| RANK_VARIABLES.iter().any(|name| line.contains(name)))
 }
 
+/// Docker names the bridge of a network `br-` and its ID. A site may have a `br-lan` of its own.
+fn is_bridge_of_engine(name: &str) -> bool {
+    let is_id = |id: &str| id.len() == 12 && id.bytes().all(|digit| digit.is_ascii_hexdigit());
+    name.strip_prefix("br-").is_some_and(is_id)
+        || BRIDGES.iter().any(|bridge| name.starts_with(bridge))
+}
+
 /// Selects the network on which the nodes reach each other.
 fn network(assignment: &Assignment) -> Defaults {
     let own = assignment
@@ -184,7 +191,7 @@ fn network(assignment: &Assignment) -> Defaults {
         let name = interface.interface_name;
         if own == Some(address.into()) {
             defaults.extend([("HYDRA_IFACE", name.clone()), ("GLOO_SOCKET_IFNAME", name)]);
-        } else if BRIDGES.iter().any(|bridge| name.starts_with(bridge)) {
+        } else if is_bridge_of_engine(&name) {
             bridges.push(name);
             excluded.push(format!(
                 "{}/{}",
@@ -192,6 +199,19 @@ fn network(assignment: &Assignment) -> Defaults {
                 mask.to_bits().count_ones()
             ));
         }
+    }
+    if !bridges.is_empty() && !own.is_some_and(|own| own.is_loopback()) {
+        // NCCL prefers InfiniBand by itself, but not once it has a list.
+        let has_infiniband = getifaddrs()
+            .into_iter()
+            .flatten()
+            .any(|it| it.interface_name.starts_with("ib"));
+        defaults.extend((!has_infiniband).then(|| {
+            (
+                "NCCL_SOCKET_IFNAME",
+                format!("^lo,veth,{}", bridges.join(",")),
+            )
+        }));
     }
     let mut names = assignment.spec.env.iter().map(|(name, _)| name);
     let has_own_list = names.any(|name| name.ends_with("_if_include"));
