@@ -100,6 +100,7 @@ has_aiosmtpd               | python3-aiosmtpd
 has_venv                   | python3-venv
 has_command haproxy        | haproxy
 has_command docker-registry | docker-registry
+has_command bindfs         | bindfs
 has_command openssl        | openssl
 has_command patchelf       | patchelf
 has_command mpirun.openmpi | openmpi-bin

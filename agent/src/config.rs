@@ -109,10 +109,19 @@ pub struct RuntimeConfig {
     pub cpuset: String,
     /// Mebibytes of memory offered to jobs; 0: 90 % of the machine.
     pub memory_mib: u64,
+    /// People also work on this node directly: jobs do not get the CPUs and memory that they use.
+    pub shared: bool,
+    /// With `shared`: the CPUs that other processes may use before jobs get fewer.
+    pub system_cpus: f64,
+    /// With `shared`: the mebibytes that other processes may use before jobs get less.
+    pub system_memory_mib: u32,
     /// GPUs offered to jobs: `auto` (those that `nvidia-smi` lists), `indices` (the same, named by
     /// index), `none`, or indices or UUIDs with their models and optionally their memory, as in
     /// `0:a100,1:a100:80G`.
     pub gpus: String,
+    /// A GPU is used outside once other processes compute on it with this many mebibytes. 0: GPUs
+    /// are given out even if they are used outside or faulty.
+    pub gpu_busy_mib: u32,
     /// The kind of CDI devices by which Docker knows the GPUs, such as `amd.com/gpu`. Empty: the
     /// kind that the engine lists them under, or else its `nvidia` driver.
     pub gpu_cdi_kind: String,
@@ -236,7 +245,11 @@ impl Default for RuntimeConfig {
             cpus: 0.0,
             cpuset: "auto".into(),
             memory_mib: 0,
+            shared: false,
+            system_cpus: 0.5,
+            system_memory_mib: 2_048,
             gpus: "auto".into(),
+            gpu_busy_mib: 256,
             gpu_cdi_kind: String::new(),
             rdma_devices: Vec::new(),
             default_uid: 65_534,
@@ -373,6 +386,9 @@ impl Config {
                 "runtime.cpus",
                 "must be a number of CPUs, or 0 for all".into(),
             );
+        }
+        if !(0.0..1e6).contains(&self.runtime.system_cpus) {
+            return invalid("runtime.system_cpus", "must be a number of CPUs".into());
         }
         if !crate::topology::is_valid(&self.runtime.cpuset) {
             return invalid(

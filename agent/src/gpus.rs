@@ -1,6 +1,7 @@
 //! The GPUs that this node offers: those in `runtime.gpus`, or those that `nvidia-smi` lists.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use agent_core::runtime_error::first_line;
@@ -11,6 +12,8 @@ use model::nodes::gpu::{self, Gpu};
 
 /// Interval at which a failed discovery is repeated.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(10);
+/// Mebibytes by which shares may exceed a card, so that four of 6G fit on one of 24,564 MiB.
+const SHARE_TOLERANCE_MIB: u64 = 32;
 
 /// Parses `runtime.gpus`; `None` if the GPUs are discovered.
 ///
@@ -48,6 +51,25 @@ pub(crate) async fn offered(setting: &str) -> Result<Vec<Gpu>, String> {
     discover(setting == "indices").await.map_err(failed)
 }
 
+/// Like [`offered`], but falls back on what an earlier start has left in `file`. One lost card can
+/// fail the discovery of all, and the watcher then withholds just that one.
+pub(crate) async fn offered_or_remembered(setting: &str, file: &Path) -> Result<Vec<Gpu>, String> {
+    let found = offered(setting).await;
+    if let Ok(gpus) = &found {
+        if !gpus.is_empty()
+            && let Err(error) = std::fs::write(file, serde_json::json!([setting, gpus]).to_string())
+        {
+            tracing::warn!(%error, "cannot remember the GPUs");
+        }
+    } else if let Ok((earlier, gpus)) =
+        serde_json::from_slice::<(String, Vec<Gpu>)>(&std::fs::read(file).unwrap_or_default())
+        && earlier == setting
+    {
+        return Ok(gpus);
+    }
+    found
+}
+
 /// Waits until a node that offers no GPUs has some, as when its driver was loaded late.
 pub(crate) async fn wait_for_driver(setting: &str, offered_now: &NodeInfo) {
     if offered_now.capacity.is_some() && offered_now.gpus.is_empty() {
@@ -65,8 +87,9 @@ pub(crate) async fn wait_for_driver(setting: &str, offered_now: &NodeInfo) {
 
 async fn discover(uses_indices: bool) -> Result<Vec<Gpu>, String> {
     let text = runtime::usage::gpus::query("uuid,name").await?;
-    let cards =
-        parse_list(text.lines(), ',').ok_or_else(|| format!("invalid output: {}", text.trim()))?;
+    let cards = parse_list(text.lines(), ',')
+        .filter(|_| !text.contains(", ["))
+        .ok_or_else(|| format!("invalid output: {}", text.trim()))?;
     // A driver rejects a whole query if it does not know one of its fields.
     let sizes = BTreeMap::from_iter(property("memory.total").await);
     let modes = BTreeMap::from_iter(property("mig.mode.current").await);
@@ -89,6 +112,12 @@ async fn discover(uses_indices: bool) -> Result<Vec<Gpu>, String> {
                 .map(nominal_size)
                 .unwrap_or_default(),
         };
+        if let Some(mib) = sizes.get(&card.id).and_then(|mib| mib.parse::<u32>().ok()) {
+            card.overhead.0 = card
+                .memory
+                .0
+                .saturating_sub((u64::from(mib) + SHARE_TOLERANCE_MIB) << 20);
+        }
         if uses_indices {
             card.id = indices.get(&card.id).ok_or("it lists no indices")?.clone();
         }
@@ -130,10 +159,13 @@ fn instances(card: &Gpu, list: &str) -> Vec<Gpu> {
         };
         // `1c.3g.40gb` has a third of `3g.40gb`, whose memory it shares with the others.
         let (own, all) = number("c").zip(number("g")).unwrap_or((1, 1));
+        let memory = Bytes((number("gb").unwrap_or(0) * own / all.max(1)) << 30);
         Some(Gpu {
             id: id.trim_end_matches(')').into(),
             model: gpu::normalize_model(&format!("{} mig {profile}", card.model)),
-            memory: Bytes((number("gb").unwrap_or(0) * own / all.max(1)) << 30),
+            memory,
+            // The most that is known: `1g.18gb` has 16 GiB.
+            overhead: Bytes(memory.0 / 9),
         })
     };
     lines.map_while(instance).collect()
@@ -157,6 +189,7 @@ fn configured_memory(model: &str) -> Option<Bytes> {
         .trim()
         .rsplit_once(':')?
         .1
+        .trim_end_matches(['B', 'i'])
         .strip_suffix('G')?
         .parse()
         .ok()?;
@@ -171,6 +204,7 @@ fn parse_list<'a>(items: impl Iterator<Item = &'a str>, separator: char) -> Opti
             id: id.trim().into(),
             model: gpu::normalize_model(model),
             memory: configured_memory(model).unwrap_or_default(),
+            overhead: Bytes(0),
         })
     });
     let gpus: Vec<Gpu> = gpus.collect::<Option<_>>()?;

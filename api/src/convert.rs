@@ -59,7 +59,7 @@ pub(crate) fn amount(resources: &Resources) -> api::Amount {
     api::Amount {
         cpu: cpu(resources.cpu),
         memory_bytes: resources.memory.0,
-        gpus: resources.gpus,
+        gpus: resources.rounded_gpus(),
         scratch_bytes: Some(resources.scratch.0).filter(|bytes| *bytes > 0),
     }
 }

@@ -5,21 +5,23 @@ pub(crate) mod join_tokens;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::cluster::raft::RemovalQuery;
-use api_types::nodes::{self as api, DrainRequest, LabelRequest, NodeList};
+use api_types::jobs::JobRef;
+use api_types::nodes::{self as api, DrainRequest, GpuDrainRequest, LabelRequest, NodeList};
 use axum::http::StatusCode;
 use model::command::{Command, DrainNode, LabelNode, RemoveNode};
 use model::files::upload::describe;
 use model::limits::{LABELS_MAX, NAME_BYTES_MAX};
+use model::nodes::availability::GpuCondition;
 use model::nodes::label::is_valid_label;
 use model::nodes::{DesiredRaftRole, Node, NodeRole};
 use model::users::{Role, Scope};
 use model::{NodeId, State};
 
 use crate::convert::{self, amount, time};
-use crate::front_end::extract::{Json, OptionalJson, PathName, Query};
+use crate::front_end::extract::{Json, OptionalJson, PathName, PathNames, Query};
+use crate::service::Snapshot;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
-use crate::service::{Service, Snapshot};
 
 /// List all nodes, and the alarms of the cluster.
 #[utoipa::path(
@@ -38,7 +40,7 @@ pub(crate) async fn list_nodes(caller: Caller) -> Result<Snapshot<NodeList>, Err
     let nodes = snapshot
         .data
         .nodes()
-        .map(|node| node_to_api(&caller.service, &snapshot.data, node, leader));
+        .map(|node| node_to_api(&caller, &snapshot.data, node, leader));
     let list = NodeList {
         items: nodes.collect(),
         alarms: alarms_to_api(&snapshot.data, caller.can_view_all()),
@@ -58,7 +60,7 @@ pub(crate) async fn show_node(
 ) -> Result<Json<api::Node>, Error> {
     let state = caller.read()?;
     let id = find_node(&state, &name)?.id;
-    Ok(Json(caller.service.node(&state, id)?))
+    Ok(Json(caller.node(&state, id)?))
 }
 
 /// Set and remove labels of a node. Running jobs continue. For operators.
@@ -77,7 +79,7 @@ pub(crate) async fn label_node(
     let node = find_node(&caller.service.state(), &name)?.id;
     let command = Command::LabelNode(LabelNode { node, labels });
     let state = caller.apply_and_read(command).await?;
-    Ok(Json(caller.service.node(&state, node)?))
+    Ok(Json(caller.node(&state, node)?))
 }
 
 /// Drain a node: schedule no new jobs on it. For operators.
@@ -109,6 +111,46 @@ pub(crate) async fn resume_node(
     PathName(name): PathName,
 ) -> Result<Json<api::Node>, Error> {
     Ok(Json(set_drain(&caller, &name, None).await?))
+}
+
+/// Drain one GPU: give it to no new jobs. For operators.
+#[utoipa::path(
+    post, path = "/nodes/{node}/gpus/{gpu}/drain", tag = "nodes",
+    params(
+        ("node" = String, Path, description = "Node name or ID"),
+        ("gpu" = String, Path, description = "ID of the GPU"),
+    ),
+    request_body = GpuDrainRequest,
+    responses((status = 200, body = api::Node)),
+)]
+pub(crate) async fn drain_gpu(
+    caller: Caller,
+    PathNames(name, gpu): PathNames,
+    OptionalJson(request): OptionalJson<GpuDrainRequest>,
+) -> Result<Json<api::Node>, Error> {
+    set_gpu_drain(
+        &caller,
+        &name,
+        gpu,
+        Some(drain_reason(&caller, &request.reason)?),
+    )
+    .await
+}
+
+/// Resume a drained GPU. For operators.
+#[utoipa::path(
+    delete, path = "/nodes/{node}/gpus/{gpu}/drain", tag = "nodes",
+    params(
+        ("node" = String, Path, description = "Node name or ID"),
+        ("gpu" = String, Path, description = "ID of the GPU"),
+    ),
+    responses((status = 200, body = api::Node)),
+)]
+pub(crate) async fn resume_gpu(
+    caller: Caller,
+    PathNames(name, gpu): PathNames,
+) -> Result<Json<api::Node>, Error> {
+    set_gpu_drain(&caller, &name, gpu, None).await
 }
 
 /// Remove a node that has no jobs. Its certificate is rejected from then on. For administrators.
@@ -191,13 +233,18 @@ pub(crate) async fn check_uploads_stay(
     Err(Error::conflict(detail, hint))
 }
 
-impl Service {
+impl Caller {
     /// Returns the node with this ID.
     pub(crate) fn node(&self, state: &State, id: NodeId) -> Result<api::Node, Error> {
         let node = state
             .node(id)
             .ok_or_else(|| Error::not_found(format!("node {id}")))?;
-        Ok(node_to_api(self, state, node, self.store().leader()))
+        Ok(node_to_api(
+            self,
+            state,
+            node,
+            self.service.store().leader(),
+        ))
     }
 }
 
@@ -207,11 +254,10 @@ pub(crate) fn drain_command(
     name: &str,
     request: Option<DrainRequest>,
 ) -> Result<DrainNode, Error> {
-    let reason = match request.as_ref().map(|request| request.reason.trim()) {
-        None => None,
-        Some("") => Some(format!("drained by {}", caller.name())),
-        Some(reason) => Some(convert::checked_reason(reason.into())?),
-    };
+    let reason = request
+        .as_ref()
+        .map(|request| drain_reason(caller, &request.reason))
+        .transpose()?;
     let deadline = request
         .and_then(|request| request.deadline)
         .map(|text| convert::parse_time("deadline", &text))
@@ -223,6 +269,26 @@ pub(crate) fn drain_command(
     })
 }
 
+fn drain_reason(caller: &Caller, given: &str) -> Result<String, Error> {
+    match given.trim() {
+        "" => Ok(format!("drained by {}", caller.name())),
+        reason => convert::checked_reason(reason.into()),
+    }
+}
+
+async fn set_gpu_drain(
+    caller: &Caller,
+    name: &str,
+    gpu: String,
+    reason: Option<String>,
+) -> Result<Json<api::Node>, Error> {
+    let node = find_node(&caller.service.state(), name)?.id;
+    let state = caller
+        .apply_and_read(Command::DrainGpu(node, gpu, reason))
+        .await?;
+    Ok(Json(caller.node(&state, node)?))
+}
+
 async fn set_drain(
     caller: &Caller,
     name: &str,
@@ -231,7 +297,7 @@ async fn set_drain(
     let drain = drain_command(caller, name, request)?;
     let node = drain.node;
     let state = caller.apply_and_read(Command::DrainNode(drain)).await?;
-    caller.service.node(&state, node)
+    caller.node(&state, node)
 }
 
 /// The new values by key; `None` removes a label.
@@ -275,7 +341,7 @@ pub(crate) fn find_node<'a>(state: &'a State, text: &str) -> Result<&'a Node, Er
 }
 
 /// Converts a node, with the resources allocated to its jobs.
-fn node_to_api(service: &Service, state: &State, node: &Node, leader: Option<NodeId>) -> api::Node {
+fn node_to_api(caller: &Caller, state: &State, node: &Node, leader: Option<NodeId>) -> api::Node {
     api::Node {
         retention_days: node.info.capacity.and(node.info.retention_days),
         id: node.id.0,
@@ -291,7 +357,7 @@ fn node_to_api(service: &Service, state: &State, node: &Node, leader: Option<Nod
         drained_by: (node.drained.as_ref()).and_then(|drain| Some(drain.by.as_ref()?.0.clone())),
         copies_uploads: node.info.capacity.is_some()
             && (!node.info.shared_dir.is_empty()
-                || service.backend().lacks_overlays(node.id)
+                || caller.service.backend().lacks_overlays(node.id)
                 || node.info.runtime == model::nodes::RuntimeKind::Plugin),
         labels: node.labels.clone(),
         raft_role: node.raft_role,
@@ -304,8 +370,12 @@ fn node_to_api(service: &Service, state: &State, node: &Node, leader: Option<Nod
             .filter(|_| node.has_grown())
             .as_ref()
             .map(amount),
-        allocated: amount(&state.allocated(node.id)),
-        gpus: gpus(state, node),
+        allocated: amount(&state.occupied(node.id)),
+        used_outside: Some(node.capacity().minus(&node.usable()))
+            .filter(|used| *used != model::Resources::ZERO)
+            .as_ref()
+            .map(amount),
+        gpus: gpus(caller, state, node),
         jobs: state.tasks_on(node.id).count() as u64,
         version: node.info.version.clone(),
         peer_addr: node.info.peer_addr.clone(),
@@ -324,12 +394,38 @@ pub(crate) fn alarms_to_api(state: &State, show_messages: bool) -> Vec<api::Alar
     alarms.collect()
 }
 
-fn gpus(state: &State, node: &Node) -> Vec<api::Gpu> {
-    let gpus = node.gpus().map(|gpu| api::Gpu {
-        id: gpu.id.clone(),
-        model: gpu.model.clone(),
-        memory_bytes: Some(gpu.memory.0).filter(|bytes| *bytes > 0),
-        allocated: !state.free_gpus(node).any(|free| free.id == gpu.id),
+fn gpus(caller: &Caller, state: &State, node: &Node) -> Vec<api::Gpu> {
+    let users = Vec::from_iter(state.gpu_users(node.id));
+    let gpus = node.gpus().map(|gpu| {
+        let jobs = Vec::from_iter(users.iter().filter(|(id, ..)| *id == gpu.id).map(
+            |(_, job, task)| {
+                let is_visible =
+                    caller.can_view_job(state, &job.owner, &job.spec.project, job.submitted_at);
+                let id = JobRef {
+                    job: job.id.0,
+                    task: job.array.as_ref().map(|_| task.index),
+                };
+                api::GpuJob {
+                    job: is_visible.then(|| id.to_string()),
+                    owner: is_visible.then(|| job.owner.0.clone()),
+                    share_bytes: job.spec.gpu_share().map(|share| share.0),
+                }
+            },
+        ));
+        let (condition, detail) = node.gpu_condition(&gpu.id).unzip();
+        let is_public = condition != Some(GpuCondition::UsedOutside);
+        api::Gpu {
+            id: gpu.id.clone(),
+            model: gpu.model.clone(),
+            memory_bytes: Some(gpu.memory.0).filter(|bytes| *bytes > 0),
+            allocated: !jobs.is_empty()
+                || condition.is_none() && state.free_gpus(node).all(|free| free.id != gpu.id),
+            condition: condition.map(|condition| condition.as_str().replace(' ', "_")),
+            detail: detail
+                .filter(|text| !text.is_empty() && (is_public || caller.can_view_all()))
+                .map(Into::into),
+            jobs,
+        }
     });
     gpus.collect()
 }

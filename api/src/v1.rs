@@ -167,6 +167,7 @@ fn job_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(nodes::list_nodes))
         .routes(routes!(nodes::show_node, nodes::remove_node))
         .routes(routes!(nodes::drain_node, nodes::resume_node))
+        .routes(routes!(nodes::drain_gpu, nodes::resume_gpu))
         .routes(routes!(nodes::label_node))
         .routes(routes!(uploads::list_uploads, uploads::create_upload))
         .routes(routes!(uploads::show_upload, uploads::remove_upload))
@@ -186,6 +187,7 @@ fn job_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(files::environments::check_environment))
         .routes(routes!(files::sheets::read_sheet))
         .routes(routes!(volumes::list_volumes))
+        .routes(routes!(volumes::rescan_volume))
         .routes(routes!(
             volumes::show_volume,
             volumes::put_volume,

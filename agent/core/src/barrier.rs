@@ -103,6 +103,7 @@ mod tests {
                 control: None,
                 gpus: Vec::new(),
                 whole_node: None,
+                gpu_parts: 0,
                 deadline: None,
                 chain: None,
             };

@@ -250,6 +250,7 @@ fn outcome_of(cause: StopCause) -> Outcome {
         StopCause::LeaseExpired => Outcome::NodeFailed,
         StopCause::OutputLimit => Outcome::OutputLimitExceeded,
         StopCause::Memory => Outcome::OutOfMemory,
+        StopCause::GpuShare => Outcome::Failed,
         StopCause::DiskLimit => Outcome::DiskLimitExceeded,
     }
 }
@@ -263,6 +264,7 @@ fn stop_message(cause: StopCause) -> &'static str {
         StopCause::Orphaned => "stopped: no longer assigned to this node",
         StopCause::OutputLimit => "stopped: output limit exceeded",
         StopCause::Memory => "stopped: its node or a quota has no room for more memory",
+        StopCause::GpuShare => "stopped: it has used more memory of its GPU than its --gpu-share",
         StopCause::DiskLimit => "stopped: disk limit exceeded",
     }
 }

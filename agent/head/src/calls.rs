@@ -1,5 +1,6 @@
 //! Serves the calls of nodes: the connections of jobs to the API and to their other ranks, the
-//! common start of a gang, results as inputs, and drains after a failed hook (ADR 48).
+//! common start of a gang, results as inputs, drains after a failed hook (ADR 48), and what nodes
+//! observe (ADR 62).
 
 mod relay;
 
@@ -12,11 +13,14 @@ use api::{JobConnection, JobPeer};
 use bytes::Bytes;
 use model::command::DrainNode;
 use model::files::lineage::ResultPart;
+use model::files::volume_view::VolumeOrder;
 use model::jobs::Job;
 use model::jobs::assignment::AttemptRef;
+use model::nodes::availability::Observation;
 use model::store::ReplicatedStore;
 use model::text::truncated;
-use model::{Command, JobId, NodeId, State};
+use model::users::UserName;
+use model::{Command, JobId, Millis, NodeId, State};
 use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -36,6 +40,10 @@ const API_CONNECTIONS_PER_USER_MAX: usize = 256;
 const STEPS_MAX: usize = 2_048;
 /// Enough for one step on the largest gang.
 const STEPS_PER_USER_MAX: usize = 1_024;
+const OBSERVATIONS_MAX: usize = 64;
+const OBSERVATIONS_PER_NODE_MAX: usize = 4;
+/// Volumes that all nodes together are told in a second.
+const VOLUME_ORDERS_PER_SECOND: usize = 500;
 /// Job ids in one frame.
 const LISTED_JOBS_MAX: usize = 256;
 /// Timeout for receiving a request.
@@ -55,6 +63,8 @@ pub struct Calls {
     barriers: Barriers,
     /// One proposal at a time.
     draining: tokio::sync::Mutex<()>,
+    /// The nodes of which an observation is being committed.
+    observing: ConcurrencyLimit,
 }
 
 /// What the stream of a successful call is connected to.
@@ -64,6 +74,7 @@ enum Target {
     Step(Box<Stream>, Permit),
     Results(mpsc::Receiver<ResultPart<Bytes>>),
     Jobs(Vec<JobId>),
+    Volumes,
 }
 
 impl Calls {
@@ -85,6 +96,11 @@ impl Calls {
             step_limit: ConcurrencyLimit::new("steps", STEPS_MAX, STEPS_PER_USER_MAX),
             barriers: Barriers::default(),
             draining: Default::default(),
+            observing: ConcurrencyLimit::new(
+                "observations",
+                OBSERVATIONS_MAX,
+                OBSERVATIONS_PER_NODE_MAX,
+            ),
         };
         (Arc::new(calls), connections)
     }
@@ -131,6 +147,8 @@ impl Calls {
             CallRequest::Results(attempt, position) => {
                 self.request_results(node, attempt, position)
             }
+            CallRequest::Observe(observation) => self.observe(node, observation).await,
+            CallRequest::Volumes => self.require_leader().map(|()| Target::Volumes),
             CallRequest::NeededResults => self.needed_results(),
             CallRequest::Drain(reason) => self.drain(node, reason).await,
         };
@@ -146,6 +164,9 @@ impl Calls {
                 }
                 stream.sender.finish().ok()?;
             }
+            Ok(Target::Volumes) => timeout(REQUEST_TIMEOUT, self.send_volumes(node, stream))
+                .await
+                .ok()??,
             Ok(Target::Nothing) | Err(_) => stream.sender.finish().ok()?,
         }
         Some(())
@@ -159,9 +180,7 @@ impl Calls {
                 "this job may not call the cluster".into(),
             ));
         }
-        if self.raft.leader().is_none() {
-            return Err(CallError::unavailable("the cluster has no leader"));
-        }
+        self.require_leader()?;
         let permit = self
             .api_limit
             .acquire_share(&job.owner)
@@ -193,9 +212,7 @@ impl Calls {
     }
 
     fn needed_results(&self) -> Result<Target, CallError> {
-        self.raft
-            .leader()
-            .ok_or_else(|| CallError::unavailable("the cluster has no leader"))?;
+        self.require_leader()?;
         Ok(Target::Jobs(self.raft.read().needed_results().collect()))
     }
 
@@ -235,6 +252,57 @@ impl Calls {
         matches!(opened.await, Ok(Ok(_)))
             .then_some(Target::Nothing)
             .ok_or_else(|| CallError::unavailable("other ranks are not ready"))
+    }
+
+    /// A head without a leader may be far behind.
+    fn require_leader(&self) -> Result<(), CallError> {
+        self.raft
+            .leader()
+            .map(drop)
+            .ok_or_else(|| CallError::unavailable("the cluster has no leader"))
+    }
+
+    async fn observe(
+        &self,
+        node: NodeId,
+        observation: Box<Observation>,
+    ) -> Result<Target, CallError> {
+        self.require_leader()?;
+        if let Observation::Withheld(withheld) = &*observation
+            && self
+                .raft
+                .read()
+                .node(node)
+                .is_some_and(|node| node.availability.withheld == *withheld)
+        {
+            return Ok(Target::Nothing);
+        }
+        let _permit = self
+            .observing
+            .acquire_share(&UserName(node.to_string()))
+            .map_err(CallError::Unavailable)?;
+        self.raft
+            .propose(Command::Observe(node, observation))
+            .await
+            .map_err(CallError::unavailable)?;
+        Ok(Target::Nothing)
+    }
+
+    async fn send_volumes(&self, node: NodeId, mut stream: Stream) -> Option<()> {
+        let state = self.raft.read();
+        let (node, volumes) = (state.node(node)?, Vec::from_iter(state.volumes()));
+        let orders = state.nodes().size_hint().0 * (volumes.len() + 1);
+        let pause = Millis::seconds((orders / VOLUME_ORDERS_PER_SECOND).clamp(1, 60) as u64);
+        stream.sender.send(&pause).await.ok()?;
+        for volume in volumes {
+            stream
+                .sender
+                .send(&Some(state.volume_order(node, volume)))
+                .await
+                .ok()?;
+        }
+        stream.sender.send(&None::<VolumeOrder>).await.ok()?;
+        stream.sender.finish().ok()
     }
 
     /// Keeps the reason and the deadline of an earlier drain.

@@ -115,6 +115,18 @@ pub(crate) fn variables(
     }
     set("NVIDIA_VISIBLE_DEVICES", &visible_devices(&assignment.gpus));
     set("GO_GPUS", &assignment.gpus.len().to_string());
+    if let Some(share) = assignment.spec.gpu_share() {
+        set("GO_GPU_SHARE", &share.0.to_string());
+        // JAX and TensorFlow would take most of the card at their start.
+        for (name, value) in [
+            ("XLA_PYTHON_CLIENT_PREALLOCATE", "false"),
+            ("TF_FORCE_GPU_ALLOW_GROWTH", "true"),
+        ] {
+            if assignment.spec.env.iter().all(|(own, _)| own != name) {
+                set(name, value);
+            }
+        }
+    }
     if let Some(array) = &assignment.array {
         vars.extend(array_variables(task.index, array));
     }

@@ -133,6 +133,7 @@ impl CgroupPaths {
             memory_peak: memory,
             processes,
             processes_peak,
+            gpu_percent: None,
             io_read: Bytes(io_read),
             io_written: Bytes(io_written.saturating_add(stat.dirty)),
         };

@@ -24,6 +24,9 @@ pub use resolve::{ResolvedDir, resolve};
 
 mod kernel;
 mod mountinfo;
+pub use mountinfo::FileSystem;
+mod configured_dir;
+pub use configured_dir::ConfiguredDir;
 mod mounts;
 pub use mounts::{BindMounts, MountOptions};
 mod overlay;

@@ -5,12 +5,73 @@
 
 use std::fs::File;
 use std::io::Read;
+use std::os::unix::ffi::OsStringExt;
+use std::path::PathBuf;
 
 use crate::error::PathError;
 use crate::limits::MOUNTINFO_BYTES_MAX;
 
+/// A mounted file system.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct FileSystem {
+    /// Where it is mounted.
+    pub point: PathBuf,
+    /// Its directory that is seen there.
+    pub root: PathBuf,
+    /// Its type, such as `ext4`.
+    pub kind: String,
+    /// Its device or server.
+    pub source: String,
+}
+
+impl FileSystem {
+    /// Those that the current thread sees, in the order in which they were mounted.
+    ///
+    /// # Errors
+    /// If `/proc` cannot be read.
+    pub fn mounted() -> Result<Vec<FileSystem>, PathError> {
+        read_lines(|line| {
+            let mut fields = line.split(|byte| *byte == b' ');
+            let (root, point) = (to_path(fields.nth(3)?), to_path(fields.next()?));
+            let mut rest = fields
+                .skip_while(|field| *field != b"-")
+                .map(String::from_utf8_lossy);
+            Some(FileSystem {
+                point,
+                root,
+                kind: rest.nth(1)?.into(),
+                source: rest.next()?.into(),
+            })
+        })
+    }
+
+    /// The mount points that `/etc/fstab` has mounted at each boot.
+    pub fn expected_points() -> Vec<PathBuf> {
+        let table = std::fs::read_to_string("/etc/fstab").unwrap_or_default();
+        let points = table.lines().filter_map(|line| {
+            let mut fields = line.split_whitespace();
+            let (source, point, options) = (
+                fields.next()?,
+                fields.next()?,
+                fields.nth(1).unwrap_or_default(),
+            );
+            (!source.starts_with('#') && options.split(',').all(|option| option != "noauto"))
+                .then(|| to_path(point.as_bytes()))
+        });
+        points.collect()
+    }
+}
+
+fn to_path(field: &[u8]) -> PathBuf {
+    std::ffi::OsString::from_vec(unescape(field)).into()
+}
+
 /// Reads the mount points that the current thread sees.
 pub(crate) fn mount_points() -> Result<Vec<Vec<u8>>, PathError> {
+    read_lines(parse_line)
+}
+
+fn read_lines<T>(parse: fn(&[u8]) -> Option<T>) -> Result<Vec<T>, PathError> {
     let path = "/proc/thread-self/mountinfo".to_owned();
     let mut text = Vec::new();
     let read =
@@ -18,7 +79,7 @@ pub(crate) fn mount_points() -> Result<Vec<Vec<u8>>, PathError> {
     match read {
         Ok(_) => Ok(text
             .split(|byte| *byte == b'\n')
-            .filter_map(parse_line)
+            .filter_map(parse)
             .collect()),
         Err(source) => Err(PathError::System {
             what: "read",

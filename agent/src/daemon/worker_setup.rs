@@ -66,6 +66,13 @@ pub(super) async fn start(
         endpoint.clone(),
         secrets_client.clone(),
     ));
+    options.watcher = options
+        .calls
+        .clone()
+        .filter(|_| info.capacity.is_some() && info.runtime != RuntimeKind::Mock)
+        .map(|calls| {
+            worker::Watcher::new(watch_config(&config.runtime, &info), runtime.clone(), calls)
+        });
     options.hooks = runtime.shims().map(|_| config.hooks.clone());
     if runtime.shims().is_some()
         && let Some(topology) = crate::topology::read(&config.runtime.cpuset, &info).await
@@ -120,7 +127,14 @@ async fn node_info(
         false => NodeRole::Worker,
     };
     let gpus = match runtime {
-        Some(_) => gpus::offered(&config.runtime.gpus).await,
+        Some(_) if config.runtime.gpu_busy_mib == 0 => gpus::offered(&config.runtime.gpus).await,
+        Some(_) => {
+            gpus::offered_or_remembered(
+                &config.runtime.gpus,
+                &config.node.data_dir.join("gpus.json"),
+            )
+            .await
+        }
         None => Ok(Vec::new()),
     };
     let name = &config.node.name;
@@ -170,6 +184,7 @@ fn options(
         cores: None,
         scratch: scratch(config, dir),
         calls: None,
+        watcher: None,
         hooks: None,
     })
 }
@@ -199,23 +214,50 @@ fn persist_head_addrs(file: NodeRecord, dir: DataDir) -> PersistHeads {
     })
 }
 
+#[allow(
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    reason = "validated as finite and not negative when the configuration was read"
+)]
+fn millicpus(cpus: f64) -> u64 {
+    (cpus * 1000.0) as u64
+}
+
+/// See [`worker::WatchConfig::margin`].
+fn margin(config: &RuntimeConfig) -> Option<Resources> {
+    config.shared.then(|| Resources {
+        cpu: MilliCpus(millicpus(config.system_cpus)),
+        memory: Bytes::mebi(config.system_memory_mib.into()),
+        ..Resources::ZERO
+    })
+}
+
+fn watch_config(config: &RuntimeConfig, info: &NodeInfo) -> worker::WatchConfig {
+    let is_nvidia = config.gpu_cdi_kind.is_empty() || config.gpu_cdi_kind.contains("nvidia");
+    worker::WatchConfig {
+        info: info.clone(),
+        gpu_busy: Some(Bytes::mebi(config.gpu_busy_mib.into()))
+            .filter(|busy| busy.0 > 0 && is_nvidia),
+        margin: margin(config),
+        usage_interval: Duration::from_millis(config.usage_interval_ms),
+    }
+}
+
 /// Resources that the node offers to jobs: as configured, else those of the machine.
 fn capacity(config: &RuntimeConfig, gpus: usize) -> Resources {
     let cpus = std::thread::available_parallelism().map_or(1, |count| count.get() as u64);
     let cpus = agent_core::cpu_set::parse(&config.cpuset).map_or(cpus, |set| set.len() as u64);
-    #[allow(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "validated as finite and not negative when the configuration was read"
-    )]
-    let configured = (config.cpus * 1000.0) as u64;
+    let configured = millicpus(config.cpus);
     let cpu = if configured == 0 {
         cpus * 1000
     } else {
         configured
     };
     let memory = match config.memory_mib {
-        0 => crate::machine::memory() / 10 * 9,
+        0 => {
+            let total = crate::machine::memory();
+            (total / 10 * 9).min(total.saturating_sub(margin(config).unwrap_or_default().memory.0))
+        }
         mebi => mebi.saturating_mul(1 << 20),
     };
     Resources {

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::select_ok;
+use model::files::volume_view::VolumeOrder;
 use model::jobs::assignment::AttemptRef;
-use model::{JobId, NodeId};
+use model::{JobId, Millis, NodeId};
 use tokio::time::{Instant, sleep, timeout};
 use transport::message::{CallError, CallRequest};
 use transport::{ConnectionPool, Endpoint, Protocol, Stream, TransportError};
@@ -102,6 +103,19 @@ impl CallClient {
             }
             jobs.extend(list);
         }
+    }
+
+    /// The volumes, and the time until they are to be requested again; `None` if no head responds.
+    pub(crate) async fn volumes(&self) -> Option<(Millis, Vec<VolumeOrder>)> {
+        let mut stream = self.call(&CallRequest::Volumes, 0).await.ok()?;
+        let receive = async {
+            let (pause, mut orders) = (stream.receiver.receive().await.ok()??, Vec::new());
+            while let Some(order) = stream.receiver.receive().await.ok()?? {
+                orders.push(order);
+            }
+            Some((pause, orders))
+        };
+        timeout(RESPONSE_TIMEOUT, receive).await.ok()?
     }
 
     async fn call_head(

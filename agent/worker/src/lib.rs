@@ -3,6 +3,7 @@
 //! [`HeadClient`] keeps a session with every head and passes commands to the [`Runner`], which runs
 //! attempts with a [`runtime::Runtime`] and persists their progress in the [`StateDb`].
 
+mod availability;
 mod calls;
 mod cores;
 mod files;
@@ -11,6 +12,7 @@ mod health;
 mod hooks;
 mod images;
 mod lease;
+mod memory;
 mod runner;
 mod scratch;
 mod secrets;
@@ -20,6 +22,7 @@ mod uploads;
 mod usage;
 mod volumes;
 
+pub use availability::{WatchConfig, Watcher};
 pub use calls::CallClient;
 pub use cores::Cores;
 pub use files::attempt_dirs::AttemptDirs;
@@ -29,6 +32,7 @@ pub use head_client::{HeadClient, HeadClientConfig, PersistHeads, ReadDiagnostic
 pub use hooks::Hooks;
 pub use images::ImageClient;
 pub use lease::Lease;
+pub use memory::host_memory;
 pub use runner::{Runner, RunnerOptions};
 pub use scratch::Scratch;
 pub use secrets::SecretsClient;

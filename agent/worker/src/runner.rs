@@ -307,7 +307,12 @@ impl Runner {
                 hooks.check_health(options.calls.as_deref()).await;
             }
         };
-        tokio::join!(health.run(&**runtime, &options.storage), hook);
+        let watcher = async {
+            if let Some(watcher) = &options.watcher {
+                Box::pin(watcher.run()).await;
+            }
+        };
+        tokio::join!(health.run(&**runtime, &options.storage), hook, watcher);
     }
 
     /// Starts containers that later attempts will need, until dropped.
@@ -434,6 +439,9 @@ impl Runner {
             tokio::spawn(async move { shared.probe_overlays().await });
         }
         storage.arrays.set_cluster_version(version);
+        if let Some(watcher) = &self.shared.options.watcher {
+            watcher.may_report.send_replace(Some(version >= 3));
+        }
         if let Some(shims) = self.shared.runtime.shims() {
             shims.set_cluster_version(version);
         }

@@ -30,6 +30,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
 use transport::message::SecretFile;
 
+use crate::availability::Watcher;
 use crate::calls::CallClient;
 use crate::files::attempt_dirs::AttemptDirs;
 use crate::files::disk_usage::QuotaReservation;
@@ -74,6 +75,7 @@ pub(crate) struct Transfer {
     assignment: Arc<Assignment>,
     attempt_dir: AttemptDir,
     ids: Credentials,
+    watcher: Option<Arc<Watcher>>,
     /// Set to the reason if the transfer must end.
     abort: watch::Receiver<Option<String>>,
 }
@@ -81,6 +83,7 @@ pub(crate) struct Transfer {
 /// Runs `work` on a new thread for at most `limit`. Returns `None` if `stopped` completes first.
 pub(crate) async fn run<T: Send + 'static>(
     (assignment, attempt_dir, ids): (Arc<Assignment>, AttemptDir, Credentials),
+    watcher: Option<Arc<Watcher>>,
     limit: Duration,
     stopped: impl Future<Output = ()>,
     work: impl FnOnce(&Transfer) -> Result<T, TransferError> + Send + 'static,
@@ -91,6 +94,7 @@ pub(crate) async fn run<T: Send + 'static>(
         assignment,
         attempt_dir,
         ids,
+        watcher,
         abort,
     };
     let thread = std::thread::Builder::new().name("staging".into());
@@ -346,6 +350,9 @@ impl Transfer {
         let volume = self.access()?.volumes.get(name);
         let volume = volume.filter(|volume| volume.writable || !is_written);
         let volume = volume.ok_or_else(|| format!("access to volume {name} was revoked"))?;
+        if let Some(watcher) = &self.watcher {
+            watcher.check_transfer(name, &volume.host_path)?;
+        }
         let path = Path::new(&volume.host_path);
         Root::open_configured(path, self.ids.clone()).map_err(|error| TransferError {
             // The error would reveal the path on the node.

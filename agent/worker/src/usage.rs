@@ -16,7 +16,6 @@ use model::jobs::idle::IdlePolicy;
 use model::jobs::spec::JobSpec;
 use model::jobs::usage_series::UsagePoint;
 use model::{AttemptId, FencingToken, Millis};
-use runtime::usage::gpus::GpuSampler;
 use tokio::sync::watch;
 
 /// Shorter attempts have no series.
@@ -31,7 +30,6 @@ const STORE_INTERVAL_MAX: Millis = Millis::seconds(300);
 /// The usage of the attempts that are being sampled.
 pub(crate) struct UsageTable {
     entries: Mutex<HashMap<AttemptId, Entry>>,
-    pub(crate) gpus: GpuSampler,
     /// The policy and the timeout of apps that the leader has sent last; `None` before that.
     pub(crate) idle_policy: watch::Sender<Option<(IdlePolicy, Millis)>>,
 }
@@ -52,7 +50,7 @@ impl UsageTable {
     pub(crate) fn new() -> UsageTable {
         UsageTable {
             entries: Mutex::default(),
-            gpus: GpuSampler::default(),
+
             idle_policy: watch::Sender::new(None),
         }
     }
@@ -125,7 +123,8 @@ impl UsageTable {
     }
 
     /// Adds the last reading of an attempt, stores its series if due, and removes its entry.
-    pub(crate) async fn finish(&self, dir: &AttemptDir, reading: &Reading) {
+    /// Returns the mean utilisation of its GPUs.
+    pub(crate) async fn finish(&self, dir: &AttemptDir, reading: &Reading) -> Option<u8> {
         if reading.at >= STORE_AFTER {
             // It may have exited while `goagent` was not running.
             self.open(dir, reading.at, false).await;
@@ -141,7 +140,11 @@ impl UsageTable {
             // The task logs its errors.
             let _ = file::write(dir, recorder, writing.lock_owned().await).await;
         }
-        self.entries().remove(&dir.attempt);
+        self.entries()
+            .remove(&dir.attempt)?
+            .recorder
+            .series
+            .gpu_percent()
     }
 
     /// Reads an attempt's entry for a user, who then expects to find the series later too.

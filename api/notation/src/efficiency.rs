@@ -48,6 +48,9 @@ pub struct Efficiency {
     /// For an array: the number of tasks that were measured.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tasks: Option<u32>,
+    /// Mean utilisation of its GPUs, if that was measured.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gpu_used_ratio: Option<f64>,
 }
 
 /// Sums over the tasks of an array, and the needs of the most demanding ones.
@@ -59,6 +62,9 @@ pub struct ArrayUsage {
     busy_seconds: f64,
     memory_gib_hours_unused: f64,
     cpu_ratio_max: f64,
+    /// Of the tasks whose GPUs were measured: the run times, and the busy part of them.
+    gpu_seconds: f64,
+    gpu_busy_seconds: f64,
     memory_peak_bytes: f64,
     /// The highest limit, which retries may have raised.
     memory_bytes: u64,
@@ -73,6 +79,10 @@ impl ArrayUsage {
             return;
         };
         self.tasks += 1;
+        if let Some(ratio) = used.gpu_used_ratio {
+            self.gpu_seconds += used.elapsed_seconds;
+            self.gpu_busy_seconds += used.elapsed_seconds * ratio;
+        }
         self.seconds += used.elapsed_seconds;
         self.busy_seconds += used.elapsed_seconds * used.cpu_used_ratio;
         self.memory_gib_hours_unused += used.memory_gib_hours_unused;
@@ -103,6 +113,8 @@ impl ArrayUsage {
             owner: array.owner.clone(),
             memory_gib_hours_unused: self.memory_gib_hours_unused,
             tasks: Some(self.tasks),
+            gpu_used_ratio: (self.gpu_seconds > 0.0)
+                .then(|| self.gpu_busy_seconds / self.gpu_seconds),
         };
         let state = if self.timed_out {
             JobState::TimedOut
@@ -163,6 +175,7 @@ pub fn efficiency_of(job: &Job) -> Option<Efficiency> {
         owner: job.owner.clone(),
         memory_gib_hours_unused: number(unused_bytes) * elapsed_seconds / GIB_HOUR,
         tasks: None,
+        gpu_used_ratio: usage.gpu_percent.map(|percent| f64::from(percent) / 100.0),
     };
     row.suggested = suggested(job, &row);
     Some(row)

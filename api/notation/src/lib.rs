@@ -1,6 +1,7 @@
 //! How people write and read values. `goctl` and the web UI share it, so that both accept and show
 //! the same text. It does no I/O.
 
+pub mod availability;
 mod client;
 pub mod counts;
 pub mod cron;

@@ -104,6 +104,15 @@ pub fn unused_memory(row: &UsageRow) -> Option<String> {
     ))
 }
 
+/// Formats the unused GPU-hours with their share: `9.90 (99%)`.
+pub fn unused_gpus(row: &UsageRow) -> Option<String> {
+    let hours = row.gpu_hours_unused.filter(|_| row.gpu_hours > 0.0)?;
+    Some(format!(
+        "{hours:.2} ({})",
+        percent(hours / row.gpu_hours * 100.0)
+    ))
+}
+
 /// Formats the bytes of a point as a rate.
 pub fn byte_rate(point: &UsagePoint, bytes: u64) -> String {
     rate(per_second(point, bytes))

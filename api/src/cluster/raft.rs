@@ -66,7 +66,7 @@ pub(crate) async fn put_raft_member(
     let state = caller
         .apply_and_read(Command::SetRaftRole(SetRaftRole { node, raft_role }))
         .await?;
-    Ok(Json(caller.service.node(&state, node)?))
+    Ok(Json(caller.node(&state, node)?))
 }
 
 /// Transfer leadership to another head. Send this request to the leader. For administrators.

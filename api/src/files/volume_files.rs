@@ -6,10 +6,12 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
 use model::files::record::{Position, RecordQuery};
-use model::nodes::NodeStatus;
+use model::files::volume_view::VolumeLack;
+use model::nodes::{Node, NodeStatus};
 use model::projects::DEFAULT;
 use model::users::{FileRoot, Role, Scope};
 use model::{JobId, State};
+use tokio::time::{Duration, Instant, sleep};
 
 use super::changes::{limit_rate, record_response};
 use super::download::OpenFile;
@@ -25,6 +27,9 @@ use crate::service::error::{Code, Error};
 
 /// Nodes that are asked whether they have the directory of a volume.
 const PROBED_NODES_MAX: usize = 16;
+/// How long a request waits for the nodes to examine a new volume, and how often it checks.
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(5);
+const COMPARISON_INTERVAL: Duration = Duration::from_millis(100);
 
 /// List a directory of a volume.
 #[utoipa::path(
@@ -162,16 +167,12 @@ async fn find(
     let state = caller.service.linearizable_snapshot().await?.data;
     let root = root(caller, &state, name, query.project.as_deref(), access)?;
     require_version(caller)?;
-    let nodes = state
-        .nodes()
-        .filter(|node| node.status == NodeStatus::Ready && node.info.capacity.is_some())
-        .filter(|node| {
-            query
-                .node
-                .as_ref()
-                .is_none_or(|wanted| *wanted == node.name)
-        });
-    for node in Vec::from_iter(nodes.take(PROBED_NODES_MAX)) {
+    let (mut state, deadline) = (state, Instant::now() + COMPARISON_TIMEOUT);
+    while is_being_compared(&state, name, query.node.as_deref()) && Instant::now() < deadline {
+        sleep(COMPARISON_INTERVAL).await;
+        state = caller.service.local_snapshot().data;
+    }
+    for node in candidates(&state, name, query.node.as_deref())? {
         let node_permit = caller.node_permit(node.id)?;
         let top = FileRef {
             requester: caller.name().clone(),
@@ -200,12 +201,77 @@ async fn find(
             });
         }
     }
-    let detail = format!("no ready node was found that has the directory of volume {name}");
+    let named = if query.node.is_some() {
+        " of this name"
+    } else {
+        ""
+    };
+    let detail = format!("no ready node{named} was found that has the directory of volume {name}");
     Err(Error::new(
         Code::NotFound,
         detail,
         "name a node that has it, or ask an administrator to create it",
     ))
+}
+
+fn ready_nodes(state: &State) -> impl Iterator<Item = &Node> {
+    state
+        .nodes()
+        .filter(|node| node.status == NodeStatus::Ready && node.info.capacity.is_some())
+}
+
+fn is_being_compared(state: &State, name: &str, named: Option<&str>) -> bool {
+    if let Some(named) = named {
+        return state
+            .nodes_without_view(name)
+            .any(|node| node.name == named);
+    }
+    let is_open = state
+        .nodes_without_view(name)
+        .any(|node| node.status == NodeStatus::Ready)
+        || state.volume(name).is_some_and(|it| it.nodes.needs_probe);
+    is_open && !candidates(state, name, None).is_ok_and(|nodes| !nodes.is_empty())
+}
+
+/// The nodes whose files are those of the volume, or the one that the caller has named.
+fn candidates<'a>(
+    state: &'a State,
+    name: &str,
+    named: Option<&str>,
+) -> Result<Vec<&'a Node>, Error> {
+    if let Some(named) = named {
+        return Ok(ready_nodes(state)
+            .filter(|node| node.name == named)
+            .collect());
+    }
+    let lack = |node: &Node| node.availability.lacks.get(name).copied();
+    let is_known = state.volume_views(name).next().is_some()
+        || state.nodes_without_view(name).next().is_some();
+    let suitable = ready_nodes(state).filter(|node| {
+        lack(node).is_none() && node.availability.volumes.contains_key(name) == is_known
+    });
+    let nodes = Vec::from_iter(suitable.take(PROBED_NODES_MAX));
+    match ready_nodes(state)
+        .filter_map(lack)
+        .filter(|lack| nodes.is_empty() && *lack != VolumeLack::Missing)
+        .min()
+    {
+        Some(VolumeLack::OtherFiles) => {
+            let home = state
+                .volume(name)
+                .and_then(|volume| volume.nodes.home.clone())
+                .unwrap_or_default();
+            Err(Error::conflict(
+                format!("the files of volume {name} are on {home}, which cannot provide them now"),
+                "`goctl nodes` and `goctl volumes` show its state",
+            ))
+        }
+        Some(lack) => Err(Error::conflict(
+            lack.describe(name),
+            "ask an administrator, or choose the copy of one node with --node",
+        )),
+        None => Ok(nodes),
+    }
 }
 
 fn root(

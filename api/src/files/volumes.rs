@@ -2,8 +2,10 @@
 
 use api_types::files::volume::{Volume, VolumeList, VolumeRequest};
 use axum::http::StatusCode;
+use model::State;
 use model::cluster::policy;
 use model::command::Command;
+use model::files::volume_view::{Sharing, VolumeNodes};
 use model::projects::AccessList;
 use model::users::Role;
 
@@ -12,6 +14,9 @@ use crate::front_end::extract::{Json, PathName};
 use crate::service::Stored;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
+
+/// Entries of each list of nodes in a volume.
+const NAMED_NODES_MAX: usize = 100;
 
 /// List the volumes that the caller may mount. Administrators see all volumes.
 #[utoipa::path(
@@ -36,7 +41,7 @@ pub(crate) async fn show_volume(
     let visible = |volume: &&policy::Volume| admin || caller.is_listed(&state, &volume.access);
     let volume = state.volume(&name).filter(visible);
     let volume = volume.ok_or_else(|| Error::unknown("volume", &name))?;
-    Ok(Json(volume_to_api(volume, admin)))
+    Ok(Json(volume_to_api(&state, volume, admin)))
 }
 
 /// Create or update a volume. For administrators.
@@ -51,20 +56,47 @@ pub(crate) async fn put_volume(
     PathName(name): PathName,
     Json(request): Json<VolumeRequest>,
 ) -> Result<Stored<Volume>, Error> {
-    let is_new = caller.service.state().volume(&name).is_none();
+    let old = caller
+        .service
+        .state()
+        .volume(&name)
+        .map(|old| old.nodes.clone());
+    let (is_new, old) = (old.is_none(), old.unwrap_or_default());
     let volume = policy::Volume {
         name,
         host_path: request.host_path,
         mount_path: request.mount_path,
         writable: request.writable,
+        nodes: VolumeNodes {
+            home: request.node.or(old.home).filter(|name| !name.is_empty()),
+            is_assumed_shared: request.assume_shared.unwrap_or(old.is_assumed_shared),
+            creates_dirs: request.create_dirs.unwrap_or(old.creates_dirs),
+            ..VolumeNodes::default()
+        },
         access: match request.access {
             Some(who) => access_list_from_api(who),
             None => AccessList::everyone(),
         },
     };
-    let object = volume_to_api(&volume, true);
-    caller.apply(Command::PutVolume(volume)).await?;
+    let state = caller
+        .apply_and_read(Command::PutVolume(volume.clone()))
+        .await?;
+    let object = volume_to_api(&state, state.volume(&volume.name).unwrap_or(&volume), true);
     Ok(Stored { object, is_new })
+}
+
+/// Forget what the nodes have found of a volume, so that they look again. For administrators.
+#[utoipa::path(
+    post, path = "/volumes/{name}/rescan", tag = "volumes",
+    params(("name" = String, Path, description = "Volume name")),
+    responses((status = 204)),
+)]
+pub(crate) async fn rescan_volume(
+    caller: Caller,
+    PathName(name): PathName,
+) -> Result<StatusCode, Error> {
+    caller.apply(Command::RescanVolume(name)).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// Delete a volume that no active job uses. For administrators.
@@ -90,7 +122,7 @@ impl Caller {
         let volumes = state
             .volumes()
             .filter(visible)
-            .map(|volume| volume_to_api(volume, admin));
+            .map(|volume| volume_to_api(&state, volume, admin));
         Ok(VolumeList {
             items: volumes.collect(),
         })
@@ -98,8 +130,33 @@ impl Caller {
 }
 
 /// Converts a volume. Only administrators may see its host path and access list.
-fn volume_to_api(volume: &policy::Volume, is_admin: bool) -> Volume {
+fn volume_to_api(state: &State, volume: &policy::Volume, is_admin: bool) -> Volume {
+    let (found, missing): (Vec<_>, Vec<_>) = state
+        .volume_views(&volume.name)
+        .partition(|(_, view)| view.missing.is_none());
+    let reasons = missing.iter().filter_map(|(node, view)| {
+        Some(format!(
+            "{}: {}",
+            node.name,
+            view.missing.as_ref().filter(|_| is_admin)?
+        ))
+    });
+    let silent = state.nodes_without_view(&volume.name).filter(|_| is_admin);
+    let reasons = reasons.chain(silent.map(|node| format!("{}: has not looked yet", node.name)));
+    let sharing = volume.nodes.sharing;
     Volume {
+        node: volume.nodes.home.clone(),
+        assume_shared: volume.nodes.is_assumed_shared,
+        create_dirs: volume.nodes.creates_dirs,
+        shared: (sharing != Sharing::Unknown && !found.is_empty())
+            .then_some(sharing == Sharing::Same),
+        node_count: (found.len() + missing.len() > 0).then_some(found.len() as u64),
+        nodes: found
+            .iter()
+            .take(NAMED_NODES_MAX)
+            .map(|(node, _)| node.name.clone())
+            .collect(),
+        missing: reasons.take(NAMED_NODES_MAX).collect(),
         name: volume.name.clone(),
         host_path: is_admin.then(|| volume.host_path.clone()),
         access: is_admin.then(|| access_list(&volume.access)),

@@ -281,6 +281,7 @@ pub(crate) fn row(by: UsageBy, key: &str, sum: &UsageTotals) -> UsageRow {
         core_hours,
         memory_gib_hours: gib_hours,
         gpu_hours: hours(sum.gpu_time.0),
+        gpu_hours_unused: (sum.gpu_unused.0 > 0).then(|| hours(sum.gpu_unused.0)),
         core_hours_used: std::time::Duration::from_micros(sum.cpu_micros).as_secs_f64() / 3600.0,
         memory_peak_bytes: sum.memory_peak.0,
         io_read_bytes: sum.io_read.0,

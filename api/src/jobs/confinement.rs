@@ -114,7 +114,8 @@ const OPTIONS: &str = "
     name tags annotations compat project queue nice hold dependency begin_at begin_delay_seconds
     image pull script args argv entrypoint env workdir stdin stdout stderr append_output mounts
     init_steps terminal debug container_reuse no_api
-    cpu memory_bytes auto_memory auto_time gpus gpu_model gpu_memory_bytes scratch_bytes resources
+    cpu memory_bytes auto_memory auto_time gpus gpu_model gpu_memory_bytes gpu_share_bytes
+    scratch_bytes resources
     licenses time_limit_seconds grace_period_seconds signal output_limit_bytes disk_limit_bytes
     constraints preferences only_nodes excluded_nodes exclusive placement nodes first_node_only
     requeue retry retry_delay_seconds retry_memory_factor retry_memory_max_bytes

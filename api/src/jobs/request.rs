@@ -113,7 +113,12 @@ fn checked_spec(mut request: JobRequest) -> Result<JobSpec, Vec<FieldError>> {
         resources: Resources {
             cpu: millicores.unwrap_or(limits::CPU_MIN),
             memory: Bytes(request.memory_bytes.unwrap_or(DEFAULT_MEMORY_BYTES)),
-            gpus: request.gpus.unwrap_or_default(),
+            // A share takes the place of one GPU.
+            gpus: request
+                .gpus
+                .unwrap_or_default()
+                .saturating_sub((request.gpu_share_bytes > Some(0)).into()),
+            gpu_parts: (request.gpu_share_bytes > Some(0)).into(),
             scratch: Bytes(request.scratch_bytes.unwrap_or(0)),
             ..Resources::default()
         },
@@ -320,7 +325,7 @@ pub(crate) fn spec_to_api(spec: &JobSpec) -> JobRequest {
         env: spec.env.iter().cloned().collect(),
         cpu: Some(cpu(spec.resources.cpu)),
         memory_bytes: Some(spec.resources.memory.0),
-        gpus: Some(spec.resources.gpus).filter(|gpus| *gpus > 0),
+        gpus: Some(spec.gpu_count()).filter(|gpus| *gpus > 0),
         gpu_model: Some(spec.gpu_model.clone()).filter(|model| !model.is_empty()),
         licenses: spec.licenses.clone(),
         scratch_bytes: Some(spec.resources.scratch.0).filter(|bytes| *bytes > 0),
@@ -409,6 +414,7 @@ fn placement_to_api(placement: &PlacementSpec) -> JobRequest {
             .iter()
             .map(|(name, count)| (name.clone(), (*count).into()))
             .collect(),
+        gpu_share_bytes: Some(placement.gpu_share.0).filter(|bytes| *bytes > 0),
         gpu_memory_bytes: Some(placement.gpu_memory.0).filter(|bytes| *bytes > 0),
         ..JobRequest::default()
     }
@@ -615,6 +621,7 @@ fn placement_from_api(request: &JobRequest) -> Result<Option<Arc<PlacementSpec>>
         excluded_nodes: request.excluded_nodes.iter().cloned().collect(),
         resources: named_resources(request)?,
         nodes_without_image: Default::default(),
+        gpu_share: Bytes(request.gpu_share_bytes.unwrap_or(0)),
         gpu_memory: Bytes(request.gpu_memory_bytes.unwrap_or(0)),
     };
     Ok((placement != PlacementSpec::default()).then(|| Arc::new(placement)))

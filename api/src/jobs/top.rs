@@ -251,7 +251,7 @@ fn rank(sort: TopSort, resources: &Resources) -> Reverse<u64> {
     Reverse(match sort {
         TopSort::Cpu => resources.cpu.0,
         TopSort::Memory => resources.memory.0,
-        TopSort::Gpu => resources.gpus.into(),
+        TopSort::Gpu => resources.all_gpu_parts(),
         TopSort::Time | TopSort::Id => 0,
     })
 }

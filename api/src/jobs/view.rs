@@ -100,7 +100,7 @@ pub(crate) fn from_active(
     let resources = job.resources_of(Some(task));
     converted.cpu = cpu(resources.cpu);
     converted.memory_bytes = resources.memory.0;
-    converted.gpus = Some(resources.gpus).filter(|gpus| *gpus > 0);
+    converted.gpus = Some(resources.rounded_gpus()).filter(|gpus| *gpus > 0);
     let current = task
         .attempt()
         .map(|attempt| current_attempt(state, &job.spec, task.id, attempt, &converted, now));
@@ -396,7 +396,7 @@ fn from_spec(
         workdir: spec.execution().paths.workdir.clone(),
         cpu: cpu(spec.resources.cpu),
         memory_bytes: spec.resources.memory.0,
-        gpus: Some(spec.resources.gpus).filter(|gpus| *gpus > 0),
+        gpus: Some(spec.gpu_count()).filter(|gpus| *gpus > 0),
         time_limit_seconds: spec.time_limit.map(|limit| limit.0.div_ceil(1000)),
         submitted_at: time(submitted_at),
         started_at: None,
@@ -522,7 +522,11 @@ fn finished_attempt(spec: &JobSpec, task: TaskId, result: &AttemptResult) -> api
         warm: started.is_some_and(|started| started.reuse == Some(ContainerUse::Warm)),
         fresh_reason: started.and_then(|started| non_empty(started.fresh_reason()?)),
         ports: Vec::new(),
-        gpus: Vec::new(),
+        gpus: result
+            .record
+            .as_ref()
+            .map(|record| record.gpus.clone())
+            .unwrap_or_default(),
         steps: step_results(result.results.as_ref().map_or(&[], |it| &it.steps)),
         outputs_copied: result
             .results
@@ -564,6 +568,7 @@ pub(crate) fn usage_to_api(usage: &Usage) -> api::Usage {
         memory_peak_bytes: usage.memory_peak.0,
         processes: usage.processes,
         processes_peak: usage.processes_peak,
+        gpu_percent: usage.gpu_percent,
         io_read_bytes: usage.io_read.0,
         io_written_bytes: usage.io_written.0,
     }
@@ -726,6 +731,7 @@ pub(crate) fn reason_code(state: &State, job: &Job, reason: &PendingReason) -> R
         | PendingReason::MissingLabel(_)
         | PendingReason::NoListedNode
         | PendingReason::MissingImage
+        | PendingReason::MissingVolume(_)
         | PendingReason::MissingResource(_)
         | PendingReason::MissingGpus { .. }
         | PendingReason::TooFewNodes { .. } => no_node_code(state, job, &job.spec.resources),

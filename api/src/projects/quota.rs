@@ -184,7 +184,7 @@ fn usage_to_api(current: &QuotaUsage, used: &ResourceTime, disk: Bytes) -> api::
     api::QuotaUsage {
         cpu: cpu(current.allocated.cpu),
         memory_bytes: current.allocated.memory.0,
-        gpus: current.allocated.gpus,
+        gpus: current.allocated.rounded_gpus(),
         licenses: current.licenses.try_into().unwrap_or(u32::MAX),
         running_jobs: current.running,
         pending_jobs: current.pending.try_into().unwrap_or(u32::MAX),

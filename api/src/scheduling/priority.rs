@@ -161,8 +161,7 @@ fn user_row(state: &State, shares: &FairShare<'_>, user: &UserName, project: &st
     let standing = shares.standing(user, project);
     let running = state.association(user, project);
     let running = running.map(|it| it.usage.allocated()).unwrap_or_default();
-    #[allow(clippy::cast_precision_loss, reason = "the amounts are for display")]
-    let running = running.amounts().map(|amount| amount as f64);
+    let running = scheduler::fair_share::fractional_amounts(&running);
     let resources = |[millicpus, memory_bytes, gpus]: [f64; 3]| FairShareResources {
         cpu: millicpus / 1000.0,
         memory_bytes: memory_bytes.round(),

@@ -217,7 +217,7 @@ fn suggestion(job: &Job, suggestion: Suggestion) -> api::Suggestion {
             new.gpus = Some(gpus);
             new.gpu_model = Some(job.spec.gpu_model.clone()).filter(|model| !model.is_empty());
         }
-        Change::AnyGpuModel => new.gpus = Some(job.spec.resources.gpus),
+        Change::AnyGpuModel => new.gpus = Some(job.spec.gpu_count()),
         Change::Nodes(nodes) => new.nodes = Some(nodes),
         Change::WithoutConstraint(selector) => new.without_constraint = Some(selector),
         Change::NotExclusive => new.exclusive = Some(false),

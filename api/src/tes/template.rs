@@ -34,6 +34,7 @@ pub(super) fn defaults(template: JobRequest) -> JobRequest {
         excluded_nodes: template.excluded_nodes,
         exclusive: template.exclusive,
         gpu_memory_bytes: template.gpu_memory_bytes,
+        gpu_share_bytes: template.gpu_share_bytes,
         licenses: template.licenses,
         resources: template.resources,
         nice: template.nice,

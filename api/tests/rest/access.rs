@@ -199,6 +199,20 @@ const ROWS: &[Row] = &[
     ),
     (
         "POST",
+        "/nodes/{node}/gpus/{gpu}/drain",
+        "/nodes/gpu/gpus/0/drain",
+        "",
+        Operators,
+    ),
+    (
+        "DELETE",
+        "/nodes/{node}/gpus/{gpu}/drain",
+        "/nodes/gpu/gpus/0/drain",
+        "",
+        Operators,
+    ),
+    (
+        "POST",
         "/nodes/{node}/labels",
         "/nodes/n1/labels",
         "{}",
@@ -251,6 +265,13 @@ const ROWS: &[Row] = &[
         "/volumes/v/files/content?path=a",
         "tar",
         Users,
+    ),
+    (
+        "POST",
+        "/volumes/{name}/rescan",
+        "/volumes/v/rescan",
+        "",
+        Admins,
     ),
     ("DELETE", "/volumes/{name}", "/volumes/v", "", Admins),
     ("GET", "/users", "/users", "", Admins),
@@ -593,6 +614,31 @@ pub(crate) async fn prepare() -> TestHead {
     let lost = head.submit("bob").await;
     head.start(lost).await;
     head.mark_node_down().await;
+    head.join("gpu", NodeRole::Worker).await;
+    let gpu = model::nodes::gpu::Gpu {
+        id: "0".into(),
+        model: "t4".into(),
+        memory: Default::default(),
+        overhead: Default::default(),
+    };
+    let info = model::nodes::NodeInfo {
+        capacity: Some(model::Resources {
+            gpus: 1,
+            ..Default::default()
+        }),
+        gpus: vec![gpu],
+        runtime: model::nodes::RuntimeKind::Mock,
+        ..Default::default()
+    };
+    let node = model::store::ReplicatedStore::read(&*head.store)
+        .node_named("gpu")
+        .unwrap()
+        .id;
+    head.apply(model::Command::RegisterNode(model::command::RegisterNode {
+        node,
+        info,
+    }))
+    .await;
     head
 }
 

@@ -130,6 +130,7 @@ async fn prepare(head: &TestHead) {
         mount_path: "/data".into(),
         writable: false,
         access: AccessList::everyone(),
+        nodes: Default::default(),
     };
     head.apply(Command::PutVolume(volume)).await;
     let token = head.token("alice").await;

@@ -372,6 +372,9 @@ pub struct Usage {
     pub io_read_bytes: u64,
     /// Bytes written to block devices.
     pub io_written_bytes: u64,
+    /// Mean utilisation of the GPUs of a finished attempt, in percent, if it was measured.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gpu_percent: Option<u8>,
 }
 
 /// Response of `GET /jobs/{id}/usage`.

@@ -55,6 +55,8 @@ pub struct Node {
     pub offered: Option<Amount>,
     /// Resources allocated to jobs.
     pub allocated: Amount,
+    /// On a shared node: the CPUs and the memory of `capacity` that other processes use, if any.
+    pub used_outside: Option<Amount>,
     /// The GPUs that `capacity` counts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gpus: Vec<Gpu>,
@@ -86,6 +88,35 @@ pub struct Gpu {
     pub memory_bytes: Option<u64>,
     /// True if an attempt has it.
     pub allocated: bool,
+    /// Why it is not given out: `used_outside`, `faulty` or `drained`. Absent if it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub condition: Option<String>,
+    /// The fault, the reason of the drain, or for operators the accounts that use it outside.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub detail: Option<String>,
+    /// The jobs that have it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub jobs: Vec<GpuJob>,
+}
+
+/// A job that has a GPU.
+#[serde_with_macros::skip_serializing_none]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
+pub struct GpuJob {
+    /// The job or task, such as `12` or `12_3`, if the caller may see it.
+    pub job: Option<String>,
+    /// Its owner, if the caller may see it.
+    pub owner: Option<String>,
+    /// Its share of the memory. Absent if it has the whole GPU.
+    pub share_bytes: Option<u64>,
+}
+
+/// Request body of `POST /nodes/{node}/gpus/{gpu}/drain`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct GpuDrainRequest {
+    /// Reason, visible to all users.
+    pub reason: String,
 }
 
 /// An amount of CPU, memory and GPUs.

@@ -64,6 +64,7 @@ impl Cluster {
                             id: id.to_string(),
                             model: model.clone(),
                             memory: Bytes(0),
+                            overhead: Default::default(),
                         })
                         .collect();
                 }

@@ -199,6 +199,7 @@ impl Cluster {
                 id: gpu.id.clone(),
                 model: gpu.model.clone(),
                 memory: Default::default(),
+                overhead: Default::default(),
             });
             let info = NodeInfo {
                 capacity: Some(resources(amount.cpu, amount.memory_bytes, amount.gpus)),

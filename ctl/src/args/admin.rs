@@ -191,6 +191,9 @@ pub enum Node {
             hide_default_value = true
         )]
         reason: String,
+        /// Drain only the GPU with this ID
+        #[arg(long, value_name = "ID", conflicts_with_all = ["deadline", "preview"])]
+        gpu: Option<String>,
         /// Preempt the jobs that still run at this time, for example now, 2h or 2027-03-01T08:00
         #[arg(long, value_name = "TIME")]
         deadline: Option<String>,
@@ -203,6 +206,9 @@ pub enum Node {
     Undrain {
         /// Name or ID of the node
         node: String,
+        /// Undrain only the GPU with this ID
+        #[arg(long, value_name = "ID", conflicts_with = "preview")]
+        gpu: Option<String>,
         /// Only show which jobs this would affect
         #[arg(long)]
         preview: bool,
@@ -336,6 +342,11 @@ pub enum Volume {
         /// Properties to set.
         #[command(flatten)]
         changes: Changes<VolumeTable>,
+    },
+    /// Let the nodes examine a volume anew, after its files were moved
+    Rescan {
+        /// Name of the volume
+        name: String,
     },
     /// Delete a volume that no unfinished job uses
     #[command(visible_alias = "rm")]

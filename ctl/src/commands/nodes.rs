@@ -5,6 +5,7 @@ pub mod images;
 pub mod join_token;
 
 use api_types::nodes::{Alarm, Amount, DesiredRaftRole, Node, NodeList, NodeRole, NodeStatus};
+use notation::availability::{gpu_details, gpu_state, withheld};
 
 use crate::args::jobs::Nodes;
 use crate::client::{Request, percent_encode};
@@ -71,7 +72,7 @@ pub fn alarm(alarm: &Alarm, view: &View) -> String {
 }
 
 /// Columns that are shown by default only if a node has a value for them.
-fn optional_columns(nodes: &[Node]) -> [Column<Node>; 2] {
+fn optional_columns(nodes: &[Node]) -> [Column<Node>; 3] {
     let priority = |has_value: fn(&Node) -> bool| match nodes.iter().any(has_value) {
         true => ColumnPriority::Normal,
         false => ColumnPriority::Wide,
@@ -85,6 +86,11 @@ fn optional_columns(nodes: &[Node]) -> [Column<Node>; 2] {
         })
         .csv_name("drain_deadline"),
         Column::left("labels", labelled, |node, _| labels(node)),
+        Column::left(
+            "withheld",
+            priority(|node| !withheld(node).is_empty()),
+            |node, _| format::sanitize(&withheld(node)),
+        ),
     ]
 }
 
@@ -205,7 +211,7 @@ fn role(node: &Node) -> String {
 /// One line for each GPU.
 fn gpus(node: &Node) -> Option<String> {
     let lines = node.gpus.iter().map(|gpu| {
-        let state = if gpu.allocated { "allocated" } else { "free" };
+        let state = gpu_state(gpu);
         let memory = format::or_empty(
             gpu.memory_bytes
                 .map(|bytes| format!(" {}", format::size(bytes))),
@@ -213,6 +219,18 @@ fn gpus(node: &Node) -> Option<String> {
         format::sanitize(&format!("{} {}{memory}, {state}", gpu.id, gpu.model))
     });
     (!node.gpus.is_empty()).then(|| lines.collect::<Vec<_>>().join("\n"))
+}
+
+/// One line for each GPU that has jobs or a condition.
+fn gpu_users(node: &Node) -> Option<String> {
+    let details = node
+        .gpus
+        .iter()
+        .map(|gpu| (&gpu.id, gpu_details(gpu)))
+        .filter(|(_, text)| !text.is_empty());
+    let lines =
+        Vec::from_iter(details.map(|(id, text)| format::sanitize(&format!("{id}: {text}"))));
+    (!lines.is_empty()).then(|| lines.join("\n"))
 }
 
 fn scratch(node: &Node) -> Option<String> {
@@ -279,6 +297,8 @@ fn page(node: &Node, view: &View) -> String {
         ("role", Some(role(node))),
         ("jobs", capacity.or(Some("runs no jobs".into()))),
         ("gpus", gpus(node)),
+        ("on gpus", gpu_users(node)),
+        ("withheld", some(&withheld(node))),
         ("scratch", scratch(node)),
         ("offers", offered),
         ("version", some(&node.version)),

@@ -22,9 +22,10 @@ fn report_total_is_omitted_in_csv() {
     assert_contains(&table, "50%");
     let expected = "\
 group,attempts,failed,core_hours,core_hours_used,memory_gib_hours,gpu_hours,memory_peak_bytes,\
-wait_hours,elapsed_hours,io_read_bytes,io_written_bytes,core_hours_unused,memory_gib_hours_unused
-lab,1,0,2,1,2,0,268435456,0.25,1,1048576,10,1,1.75
-default,1,1,1,1,2,0,268435456,0.25,1,1048576,10,0,1.75
+wait_hours,elapsed_hours,io_read_bytes,io_written_bytes,core_hours_unused,memory_gib_hours_unused,\
+gpu_hours_unused
+lab,1,0,2,1,2,0,268435456,0.25,1,1048576,10,1,1.75,
+default,1,1,1,1,2,0,268435456,0.25,1,1048576,10,0,1.75,
 ";
     assert_eq!(report("-o csv"), expected);
     assert_eq!(report("--project lab -o name"), "lab\n");

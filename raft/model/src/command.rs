@@ -220,6 +220,19 @@ pub enum Command {
         #[serde(with = "versioned::VariantSince::<3>")] crate::JobId,
         Box<(String, crate::files::image_pin::ImagePin)>,
     ),
+    /// Records what a node has observed of its GPUs, its other users or a volume.
+    Observe(
+        #[serde(with = "versioned::VariantSince::<3>")] NodeId,
+        Box<crate::nodes::availability::Observation>,
+    ),
+    /// Drains the GPU with this id for this reason, or resumes it.
+    DrainGpu(
+        #[serde(with = "versioned::VariantSince::<3>")] NodeId,
+        String,
+        Option<String>,
+    ),
+    /// Forgets what the nodes have found of a volume, so that they look again.
+    RescanVolume(#[serde(with = "versioned::VariantSince::<3>")] String),
 }
 
 impl Command {

@@ -13,6 +13,8 @@ pub mod share;
 pub mod staging;
 pub mod stored_image;
 pub mod upload;
+pub(crate) mod volume_nodes;
+pub mod volume_view;
 
 use alloc::string::String;
 

@@ -237,6 +237,9 @@ impl Job {
         let mut resources = self.spec.resources;
         let grown = task.and_then(|task| task.grown_memory);
         resources.memory = grown.unwrap_or(resources.memory);
+        resources.gpu_parts = task
+            .and_then(Task::attempt)
+            .map_or(resources.gpu_parts, |attempt| attempt.gpu_parts);
         resources
     }
 

@@ -1,7 +1,9 @@
 //! Nodes of the cluster: role, capacity, status and join tokens.
 
 pub mod allocation;
+pub mod availability;
 pub mod gpu;
+pub mod gpu_selection;
 pub mod label;
 pub mod named;
 
@@ -16,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use self::gpu::Gpu;
 use self::label::{LabelSelector, Labels};
 use crate::cluster::certificate::NodeCertificate;
+use crate::files::volume_view::VolumeLack;
 use crate::format::ClusterVersions;
 use crate::id::{LogIndex, NodeId};
 use crate::jobs::spec::JobSpec;
@@ -111,6 +114,9 @@ pub struct Node {
     /// Who has set `drain_reason`, and when; `None` if that was before cluster version 3.
     #[serde(default, with = "versioned::Since::<3>")]
     pub drained: Option<Drain>,
+    /// What jobs cannot have of it now.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub availability: Arc<availability::Availability>,
 }
 
 /// See [`Node::drained`].
@@ -139,6 +145,8 @@ pub enum Mismatch<'a> {
     Size,
     /// It could run the job, but cannot get its image.
     Image,
+    /// It could run the job, but cannot use the volume with this name.
+    Volume(VolumeLack, &'a str),
 }
 
 impl Mismatch<'_> {
@@ -248,12 +256,19 @@ impl Node {
 
     /// True if the node has as many GPUs of the right model as the job requests.
     pub fn has_gpus_for(&self, spec: &JobSpec) -> bool {
-        gpu::select(self.gpus(), spec.resources.gpus, spec.gpu_filter()).is_some()
+        gpu_selection::are_enough(self.gpus(), spec)
     }
 
     /// True if a task of the job with these resources could start on the node if it were idle.
+    /// A volume that may yet appear there is no hindrance.
     pub fn can_run(&self, spec: &JobSpec, requested: &Resources) -> bool {
-        self.mismatch(spec, requested).is_none()
+        matches!(
+            self.mismatch(spec, requested),
+            None | Some(Mismatch::Volume(
+                VolumeLack::Missing | VolumeLack::NotCompared,
+                _
+            ))
+        )
     }
 
     /// The first reason why the node could not run such a task even if it were idle.
@@ -276,10 +291,14 @@ impl Node {
         if let Some(name) = named::missing(&self.labels, &spec.placement().resources, |_| 0) {
             return Some(Mismatch::Resource(name));
         }
-        if spec.resources.gpus > 0 && !self.has_gpus_for(spec) {
+        if spec.gpu_count() > 0 && !self.has_gpus_for(spec) {
             return Some(Mismatch::Gpus);
         }
-        (!self.capacity().fits(requested)).then_some(Mismatch::Size)
+        if !self.capacity().fits(requested) {
+            return Some(Mismatch::Size);
+        }
+        self.lacking_volume(spec)
+            .map(|(lack, name)| Mismatch::Volume(lack, name))
     }
 
     /// What an exclusive task with this request gets: all CPUs and all memory.
@@ -290,6 +309,19 @@ impl Node {
             memory: capacity.memory.min(limits::MEMORY_MAX),
             ..*requested
         }
+    }
+
+    /// The most that a task is charged here, if that depends on the node.
+    pub fn charged(&self, spec: &JobSpec, requested: &Resources) -> Option<Resources> {
+        if spec.placement().exclusive {
+            return Some(self.whole(requested));
+        }
+        let share = spec.gpu_share()?;
+        let accepted = self.gpus().filter(|gpu| spec.gpu_filter().accepts(gpu));
+        Some(Resources {
+            gpu_parts: accepted.map(|gpu| gpu.parts_of(share)).max()?,
+            ..*requested
+        })
     }
 
     /// True if the node offers more than was accepted. An operator accepts it by resuming the node.

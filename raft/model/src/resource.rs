@@ -17,11 +17,18 @@ pub struct Resources {
     /// Scratch space on the node's own disk. Jobs can request it from cluster version 2.
     #[serde(default, with = "versioned::OptionalSince::<2>")]
     pub scratch: Bytes,
+    /// Shares of GPUs, of which [`GPU_PARTS`] are one GPU. They count for quotas and charges, and
+    /// not against a capacity. A spec with a share has 1, because its GPU is not yet known.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub gpu_parts: u32,
     /// Only in the scheduler's view of one node: its [`crate::nodes::named`] resources, in the
     /// order of their names.
     #[serde(skip)]
     pub named: NamedCounts,
 }
+
+/// See [`Resources::gpu_parts`].
+pub const GPU_PARTS: u32 = 1_000;
 
 /// See [`Resources::named`].
 pub type NamedCounts = [u16; crate::limits::NAMED_RESOURCES_MAX];
@@ -33,6 +40,7 @@ impl Resources {
         memory: Bytes(0),
         gpus: 0,
         scratch: Bytes(0),
+        gpu_parts: 0,
         named: [0; _],
     };
 
@@ -41,12 +49,23 @@ impl Resources {
         [self.cpu.0, self.memory.0, self.gpus.into()]
     }
 
+    /// Its GPUs and its shares, in parts.
+    pub fn all_gpu_parts(&self) -> u64 {
+        u64::from(self.gpus) * u64::from(GPU_PARTS) + u64::from(self.gpu_parts)
+    }
+
+    /// Its GPUs and its shares, rounded up.
+    pub fn rounded_gpus(&self) -> u32 {
+        self.gpus.saturating_add(self.gpu_parts.div_ceil(GPU_PARTS))
+    }
+
     /// The saturating product with a count.
     pub fn times(&self, count: u32) -> Resources {
         Resources {
             cpu: MilliCpus(self.cpu.0.saturating_mul(count.into())),
             memory: Bytes(self.memory.0.saturating_mul(count.into())),
             gpus: self.gpus.saturating_mul(count),
+            gpu_parts: self.gpu_parts.saturating_mul(count),
             scratch: Bytes(self.scratch.0.saturating_mul(count.into())),
             named: self
                 .named
@@ -69,6 +88,7 @@ impl Resources {
             cpu: self.cpu.min(other.cpu),
             memory: self.memory.min(other.memory),
             gpus: self.gpus.min(other.gpus),
+            gpu_parts: self.gpu_parts.min(other.gpu_parts),
             scratch: self.scratch.min(other.scratch),
             named: self.combine_named(other, u16::min),
         }
@@ -80,6 +100,7 @@ impl Resources {
             cpu: self.cpu.max(other.cpu),
             memory: self.memory.max(other.memory),
             gpus: self.gpus.max(other.gpus),
+            gpu_parts: self.gpu_parts.max(other.gpu_parts),
             scratch: self.scratch.max(other.scratch),
             named: self.combine_named(other, u16::max),
         }
@@ -91,6 +112,7 @@ impl Resources {
             cpu: MilliCpus(self.cpu.0.saturating_add(other.cpu.0)),
             memory: Bytes(self.memory.0.saturating_add(other.memory.0)),
             gpus: self.gpus.saturating_add(other.gpus),
+            gpu_parts: self.gpu_parts.saturating_add(other.gpu_parts),
             scratch: Bytes(self.scratch.0.saturating_add(other.scratch.0)),
             named: self.combine_named(other, u16::saturating_add),
         }
@@ -102,6 +124,7 @@ impl Resources {
             cpu: MilliCpus(self.cpu.0.saturating_sub(other.cpu.0)),
             memory: Bytes(self.memory.0.saturating_sub(other.memory.0)),
             gpus: self.gpus.saturating_sub(other.gpus),
+            gpu_parts: self.gpu_parts.saturating_sub(other.gpu_parts),
             scratch: Bytes(self.scratch.0.saturating_sub(other.scratch.0)),
             named: self.combine_named(other, u16::saturating_sub),
         }
@@ -122,6 +145,7 @@ impl fmt::Display for Resources {
             write!(f, ", {} scratch", self.scratch)?;
         }
         match self.gpus {
+            0 if self.gpu_parts > 0 => f.write_str(", a share of a gpu"),
             0 => Ok(()),
             gpus => write!(f, ", {gpus} gpu"),
         }
@@ -150,7 +174,7 @@ impl ResourceTime {
         ResourceTime {
             cpu: multiply(resources.cpu.0, 1000),
             memory: multiply(resources.memory.0, 1 << 20),
-            gpus: multiply(resources.gpus.into(), 1),
+            gpus: multiply(resources.all_gpu_parts(), GPU_PARTS.into()),
         }
     }
 

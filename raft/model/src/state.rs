@@ -31,6 +31,7 @@ mod staging;
 mod stored_images;
 mod templates;
 mod uploads;
+mod volume_views;
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -304,7 +305,7 @@ impl State {
     /// Resources available for new attempts; zero if the node is not schedulable.
     pub fn available(&self, node: &Node) -> Resources {
         if node.is_schedulable() {
-            let free = node.capacity().minus(&self.allocated(node.id));
+            let free = node.usable().minus(&self.allocated(node.id));
             free.minus(&self.controls.awaited_on(node.id))
         } else {
             Resources::default()

@@ -120,7 +120,10 @@ impl Mirror {
 /// The resources that a program may place on a node.
 pub(crate) fn free(state: &State, node: &Node) -> Resources {
     match node.is_schedulable() {
-        true => state.available(node),
+        true => Resources {
+            gpus: state.free_gpus(node).map(|_| 1).sum(),
+            ..state.available(node)
+        },
         false => Resources::default(),
     }
 }

@@ -8,6 +8,7 @@ mod free_index;
 mod group;
 mod lower_bounds;
 mod misses;
+mod node_gpus;
 mod node_view;
 mod obstacle;
 mod preempt;
@@ -162,6 +163,18 @@ impl Cluster {
         }
     }
 
+    /// False if a task waits for what nodes withhold, which the end of no attempt frees.
+    pub(crate) fn fits_when_idle(&self, request: &Request<'_>, matches: &[Match]) -> bool {
+        let mut nodes = matches.iter().flat_map(|Match { group, needed }| {
+            let group = &self.groups[group];
+            let needed = group.needed_later(request, *needed);
+            group.nodes.values().filter(move |node| {
+                node.is_allowed_for(request) && node.timeline.has_room(&Resources::ZERO, &needed)
+            })
+        });
+        nodes.nth(request.width() - 1).is_some()
+    }
+
     /// Checks that a task can start on one node now.
     pub(crate) fn check<'a>(
         &'a self,
@@ -185,17 +198,18 @@ impl Cluster {
         Ok(Slot {
             node: node.id,
             resources,
-            deadline: group.nodes[&node.id].check(request, &resources, self.now)?,
+            deadline: group.nodes[&node.id]
+                .check(request, &resources, self.now)
+                .map_err(|obstacle| obstacle.explained(node, &request.job.spec))?,
         })
     }
 
     /// Starts a task in the view.
     pub(crate) fn allocate(&mut self, request: &Request<'_>, slot: &Slot) {
-        let (gpus, end) = (
-            request.job.spec.gpu_filter(),
-            self.expected_end(request, self.now),
-        );
-        self.change(slot.node, |node| node.allocate(&slot.resources, gpus, end));
+        let end = self.expected_end(request, self.now);
+        self.change(slot.node, |node| {
+            node.allocate(request, &slot.resources, end)
+        });
     }
 
     /// The end to plan with for a task that starts at `start`.

@@ -154,7 +154,7 @@ impl<'a> FairShare<'a> {
 
     /// The largest part of the cluster that these resources are in any dimension.
     pub fn dominant_share(&self, resources: &Resources) -> f64 {
-        self.dominant(resources.amounts().map(|amount| amount as f64))
+        self.dominant(fractional_amounts(resources))
     }
 
     /// Adds a placement of the current pass.
@@ -250,4 +250,10 @@ impl<'a> FairShare<'a> {
 
 fn shares_of(state: &State, project: &str) -> f64 {
     state.project(project).map_or(1, |it| it.shares).into()
+}
+
+/// Like [`Resources::amounts`], with the shares among the GPUs.
+pub fn fractional_amounts(resources: &Resources) -> [f64; 3] {
+    let gpus = resources.all_gpu_parts() as f64 / f64::from(model::resource::GPU_PARTS);
+    [resources.cpu.0 as f64, resources.memory.0 as f64, gpus]
 }

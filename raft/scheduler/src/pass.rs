@@ -390,7 +390,10 @@ impl<'a> Pass<'a> {
         };
         let request = Request::new(job, index);
         let blocked = self.quotas.blocked_by(job, request.resources);
-        blocked.iter().all(BlockedReason::is_transient) && !self.idle_matches(&request).is_empty()
+        blocked.iter().all(BlockedReason::is_transient)
+            && self
+                .cluster
+                .fits_when_idle(&request, &self.idle_matches(&request))
     }
 
     /// The groups on which a request could run if nothing else did.

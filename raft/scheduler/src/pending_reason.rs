@@ -2,6 +2,7 @@
 //! one; [`crate::why`] reports all.
 
 use alloc::collections::BTreeSet;
+use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
@@ -12,6 +13,7 @@ use model::jobs::Job;
 use model::jobs::attempt::Outcome;
 use model::jobs::dependency::{After, Condition, Parent};
 use model::jobs::query::ActiveState;
+use model::jobs::spec::JobSpec;
 use model::jobs::task::{Task, TaskState};
 use model::limits::REQUEUED_TASKS_MAX;
 use model::nodes::{Mismatch, Node};
@@ -26,6 +28,8 @@ use crate::request::Request;
 
 /// Conditions of a dependency among the reasons of one job.
 const NAMED_CONDITIONS_MAX: usize = 20;
+/// Entries of [`BusyNodes::withheld`].
+const NAMED_WITHHELD_MAX: usize = 3;
 
 const NODES_TOO_LARGE: &str = "a whole node would exceed a quota or a limit of the queue";
 
@@ -71,6 +75,8 @@ pub enum PendingReason {
     NoListedNode,
     /// No schedulable node can get the image that it has pinned.
     MissingImage,
+    /// No schedulable node can use one of its volumes, for this reason.
+    MissingVolume(String),
     /// No schedulable node has enough of the named resource.
     MissingResource(String),
     /// No schedulable node has this many GPUs of the model.
@@ -122,6 +128,8 @@ pub struct BusyNodes {
     pub needed: usize,
     /// Number of nodes that are large enough.
     pub large_enough: usize,
+    /// The first things that these nodes withhold from the job, for people.
+    pub withheld: Vec<String>,
 }
 
 /// Explains why a task is pending, or without an index the next task of a job; `None` if it is not.
@@ -240,7 +248,7 @@ pub(crate) fn node_reason(state: &State, request: &Request<'_>, now: Timestamp) 
     let (job, requested, needed) = (request.job, request.resources, request.width());
     let schedulable = state.nodes().filter(|node| node.is_schedulable());
     let mut nodes: Vec<&Node> =
-        (schedulable.filter(|it| it.can_run(&job.spec, &requested))).collect();
+        (schedulable.filter(|it| it.mismatch(&job.spec, &requested).is_none())).collect();
     let large_enough = nodes.len();
     if large_enough == 0 {
         return mismatch_reason(state, request);
@@ -251,13 +259,7 @@ pub(crate) fn node_reason(state: &State, request: &Request<'_>, now: Timestamp) 
         };
     }
     let is_exclusive = job.spec.placement().exclusive;
-    let size = |node: &Node| {
-        if is_exclusive {
-            node.whole(&requested)
-        } else {
-            requested
-        }
-    };
+    let size = |node: &Node| node.charged(&job.spec, &requested).unwrap_or(requested);
     let mut quotas = QuotaTracker::of(state, now);
     if is_exclusive && quotas.blocked_by(job, requested).is_empty() {
         nodes.retain(|node| quotas.ever_allows_whole_node(job, size(node)));
@@ -266,6 +268,16 @@ pub(crate) fn node_reason(state: &State, request: &Request<'_>, now: Timestamp) 
         if nodes.len() < needed {
             return PendingReason::NodesTooLarge(is_permanent);
         }
+    }
+    if job.spec.gpu_share().is_some()
+        && quotas.blocked_by(job, requested).is_empty()
+        && let Some(least) = nodes
+            .iter()
+            .map(|node| size(node))
+            .min_by_key(|size| size.gpu_parts)
+        && let Some(blocked) = quotas.blocked_by(job, least).into_iter().next()
+    {
+        return PendingReason::Blocked(blocked);
     }
     let (period, mut reservation) = ((now, request.latest_end(now)), None);
     nodes.retain(|node| {
@@ -279,18 +291,39 @@ pub(crate) fn node_reason(state: &State, request: &Request<'_>, now: Timestamp) 
     }
     let has_room = |node: &&Node| {
         state.available(node).fits(&size(node))
-            && state.select_gpus(node, &job.spec).is_some()
+            && state.select_gpus(node, &job.spec, None).is_some()
             && state.busy_resource(node, &job.spec).is_none()
     };
-    match nodes.into_iter().filter(has_room).nth(needed - 1) {
+    match nodes.iter().copied().filter(has_room).nth(needed - 1) {
         Some(_) => PendingReason::Priority,
         None => PendingReason::Resources(BusyNodes {
             requested: (!is_exclusive).then_some(requested),
             named: job.spec.placement().resources.clone(),
             needed,
             large_enough,
+            withheld: nodes
+                .iter()
+                .flat_map(|node| withheld(node, &job.spec))
+                .take(NAMED_WITHHELD_MAX)
+                .collect(),
         }),
     }
+}
+
+fn withheld(node: &Node, spec: &JobSpec) -> impl Iterator<Item = String> {
+    let (name, taken) = (&node.name, &node.availability.withheld);
+    let accepted = node
+        .gpus()
+        .filter(|gpu| spec.gpu_count() > 0 && spec.gpu_filter().accepts(gpu));
+    let gpus = accepted.filter_map(move |gpu| {
+        Some(format!(
+            "GPU {} of {name} is {}",
+            gpu.id,
+            node.gpu_condition(&gpu.id)?.0.as_str()
+        ))
+    });
+    gpus.chain((taken.cpu.0 > 0).then(|| format!("{} cpu of {name} used outside", taken.cpu)))
+        .chain((taken.memory.0 > 0).then(|| format!("{} of {name} used outside", taken.memory)))
 }
 
 /// Why no schedulable node can run a task: the mismatch of the nodes that come closest.
@@ -318,12 +351,13 @@ fn mismatch_reason(state: &State, request: &Request<'_>) -> PendingReason {
         },
         Some(Mismatch::Label(selector)) => PendingReason::MissingLabel(selector.to_string()),
         Some(Mismatch::Image) => PendingReason::MissingImage,
+        Some(Mismatch::Volume(lack, name)) => PendingReason::MissingVolume(lack.describe(name)),
         Some(Mismatch::Name) => PendingReason::NoListedNode,
         Some(Mismatch::Resource(name)) => PendingReason::MissingResource(name.into()),
         Some(Mismatch::Gpus) => PendingReason::MissingGpus {
-            count: requested.gpus,
+            count: spec.gpu_count(),
             model: spec.gpu_model.clone(),
-            memory: spec.placement().gpu_memory,
+            memory: spec.gpu_filter().memory,
         },
         Some(Mismatch::Size) => PendingReason::Unsatisfiable { requested, largest },
     }
@@ -366,6 +400,7 @@ impl fmt::Display for PendingReason {
             PendingReason::MissingImage => {
                 f.write_str("no ready node can get the image that it has pinned")
             }
+            PendingReason::MissingVolume(why) => write!(f, "no ready node can run it: {why}"),
             PendingReason::NoListedNode => {
                 f.write_str("its lists of nodes leave no node that is ready")
             }
@@ -427,6 +462,9 @@ impl fmt::Display for BusyNodes {
             (1, 1) => f.write_str("the only node that is large enough"),
             (1, count) => write!(f, "one of {count} nodes"),
             (needed, count) => write!(f, "{needed} of {count} nodes"),
-        }
+        }?;
+        self.withheld
+            .iter()
+            .try_for_each(|text| write!(f, "; {text}"))
     }
 }

@@ -77,7 +77,10 @@ pub fn reconcile(state: &State, node: NodeId, running: &BTreeSet<AttemptRef>) ->
             }
             let spec = specs.entry(job.id).or_insert_with(|| job.spec.for_task());
             let mut spec = Arc::clone(spec);
-            let resources = job.resources_of(Some(task));
+            let resources = model::Resources {
+                gpu_parts: spec.resources.gpu_parts,
+                ..job.resources_of(Some(task))
+            };
             if resources != spec.resources {
                 let spec = Arc::make_mut(&mut spec);
                 // The node would reject a maximum for retries below the memory of a whole node.

@@ -11,7 +11,7 @@ pub(crate) struct Request<'a> {
     pub(crate) index: u32,
     /// The resources on each node. An exclusive task needs a node that has at least these.
     pub(crate) resources: Resources,
-    requeued: Option<&'a Task>,
+    pub(crate) requeued: Option<&'a Task>,
     /// True if backfill relies on the estimate of its runtime.
     trusts_estimate: bool,
 }

@@ -16,6 +16,7 @@ pub(crate) fn random_gpus(rng: &mut Rng) -> Vec<Gpu> {
         id: index.to_string(),
         model: rng.choose(["a100", "a10"]).into(),
         memory: Default::default(),
+        overhead: Default::default(),
     });
     gpus.collect()
 }
@@ -30,6 +31,14 @@ pub(crate) fn add_random_requests(rng: &mut Rng, state: &State, spec: &mut JobSp
     spec.licenses = names.map(|name| (name.clone(), 1)).collect();
 }
 
+/// Lets a spec request a share of a GPU.
+pub fn request_share(spec: &mut JobSpec, gibibytes: u64) {
+    spec.resources.gpu_parts = 1;
+    std::sync::Arc::make_mut(spec.placement.get_or_insert_default())
+        .gpu_share
+        .0 = gibibytes << 30;
+}
+
 /// Checks the placements of one entry.
 pub(crate) fn check(state: &State, changes: &ChangeSet) -> Result<()> {
     for event in &changes.events {
@@ -37,13 +46,18 @@ pub(crate) fn check(state: &State, changes: &ChangeSet) -> Result<()> {
             continue;
         };
         let (job, task) = state.task(attempt.task).context("the task is missing")?;
-        let offered = &state.node(*node).context("the node is missing")?.info.gpus;
+        let node = state.node(*node).context("the node is missing")?;
+        let (offered, known) = (&node.info.gpus, &node.availability);
         for id in task.attempt().iter().flat_map(|attempt| &attempt.gpus) {
             let gpu = offered.iter().find(|gpu| gpu.id == *id);
             let is_right = gpu.is_some_and(|gpu| {
                 let mut words = gpu.model.split('-').chain([""]);
                 words.any(|word| word == job.spec.gpu_model)
             });
+            ensure!(
+                !known.withheld.gpus.contains_key(id) && !known.drained_gpus.contains_key(id),
+                "{attempt} has the withheld GPU {id}"
+            );
             ensure!(is_right, "{attempt} has the wrong GPU {id}");
         }
         for name in job.spec.licenses.keys() {

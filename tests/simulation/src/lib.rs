@@ -5,7 +5,7 @@
 
 mod account_oracle;
 pub mod generator;
-mod gpu_and_license_oracle;
+pub mod gpu_and_license_oracle;
 pub mod invariants;
 pub mod oracle;
 mod placement_oracle;

@@ -226,7 +226,11 @@ impl Oracle {
             let unused = !self.finished.contains(&id) && !self.jobs.contains_key(&id);
             ensure!(unused && id.0 > 0, "the job id {id} was used before");
             let tracked = JobModel {
-                requested: spec.resources,
+                // All GPUs that are shared here have 16 GiB.
+                requested: Resources {
+                    gpu_parts: u32::try_from(spec.placement().gpu_share.0 >> 30)? * 1_000 / 16,
+                    ..spec.resources
+                },
                 requeueable: spec.requeue,
                 exclusive: spec.placement().exclusive,
                 is_gang: spec.placement().nodes.is_some(),
@@ -347,8 +351,10 @@ impl Oracle {
         ensure!(!requeued || !is_cancelled, "a cancelled task was requeued");
         // The tasks of a gang are also stopped for each other.
         let is_gang = self.job_model(attempt.task.job)?.is_gang;
-        let is_returned =
-            usage.result.started.is_none() && usage.result.message.contains("has pinned");
+        let is_returned = usage.result.started.is_none()
+            && ["has pinned", "GPU"]
+                .iter()
+                .any(|cause| usage.result.message.contains(cause));
         let was_stopped = usage.result.outcome == Outcome::Requeued && !is_gang;
         ensure!(
             !was_stopped || requeued && (is_requested || is_returned),

@@ -39,6 +39,7 @@ const COVERAGE_MARKS: &[&str] = &[
     "an upload was lost",
     "a kept job was copied",
     "a node lacked the image of a job",
+    "a node gave an attempt back for its GPU",
     "the last head with a blob was not removed",
     "a schedule submitted a job",
     "a second run of a schedule was rejected",

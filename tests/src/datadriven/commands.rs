@@ -182,6 +182,7 @@ fn account(world: &World, name: &str, args: &mut Args) -> Result<Option<Command>
                     some => projects::access_list(some),
                 },
                 name,
+                nodes: Default::default(),
             })
         }
         "remove-volume" => Command::RemoveVolume(args.next("name")?),
@@ -198,6 +199,7 @@ pub(super) fn node_info(args: &mut Args) -> Result<NodeInfo> {
             id,
             model,
             memory: Default::default(),
+            overhead: Default::default(),
         })
         .collect();
     let capacity = if args.flag("no-jobs") {

@@ -188,6 +188,7 @@ fn commands(world: &World, args: &mut Args) -> Result<String> {
             StopCause::Orphaned => "orphaned",
             StopCause::OutputLimit => "output limit",
             StopCause::Memory => "memory",
+            StopCause::GpuShare => "gpu-share",
             StopCause::DiskLimit => "disk limit",
             StopCause::Requeue => "requeued",
         };

@@ -1,10 +1,13 @@
 //! Raises alarms for what only the sessions show: wrong clocks, copies of nodes, and nodes that do
 //! not work as configured.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use model::cluster::alarm::{NODE_CLOCK, NODE_DEGRADED, NODE_DUPLICATE};
 use model::command::SetAlarm;
+use model::files::volume_view::VolumeLack;
+use model::nodes::availability::GpuCondition;
 use model::nodes::{Node, NodeStatus};
 use model::store::ReplicatedStore;
 use model::{Command, State};
@@ -15,11 +18,14 @@ use super::context::LeaderContext;
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Nodes that one alarm names.
 const NAMED_MAX: usize = 3;
+/// Checks after which a volume whose nodes cannot be compared raises an alarm.
+const UNCOMPARED_CHECKS_MAX: u32 = 60;
 
 pub(super) async fn run(ctx: LeaderContext) {
+    let mut uncompared = BTreeMap::new();
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        let commands = changes(&ctx, &ctx.raft.read());
+        let commands = changes(&ctx, &ctx.raft.read(), &mut uncompared);
         for command in commands {
             ctx.propose(command).await;
         }
@@ -49,7 +55,12 @@ pub(super) async fn is_clock_confirmed(ctx: &LeaderContext) -> bool {
     rest.is_empty() || agreeing.len() >= rest.iter().filter(is_up).count().max(1)
 }
 
-fn changes(ctx: &LeaderContext, state: &State) -> Vec<Command> {
+/// `uncompared`: at how many checks in a row each volume has waited for a comparison.
+fn changes(
+    ctx: &LeaderContext,
+    state: &State,
+    uncompared: &mut BTreeMap<String, u32>,
+) -> Vec<Command> {
     let (mut clocks, mut degraded) = (Vec::new(), Vec::new());
     for node in state.nodes() {
         let warnings = ctx
@@ -66,8 +77,28 @@ fn changes(ctx: &LeaderContext, state: &State) -> Vec<Command> {
             ));
         }
         let reason = warnings.degraded.or_else(|| unapproved_gpus(node));
-        degraded.extend(reason.map(|reason| format!("{name}: {reason}")));
+        degraded.extend(
+            reason
+                .into_iter()
+                .chain(faults(node))
+                .map(|reason| format!("{name}: {reason}")),
+        );
     }
+    let waiting = state
+        .volumes()
+        .filter(|it| it.nodes.needs_probe && it.nodes.home.is_none());
+    *uncompared = waiting
+        .map(|it| {
+            (
+                it.name.clone(),
+                uncompared.get(&it.name).map_or(0, |checks| checks + 1),
+            )
+        })
+        .collect();
+    let overdue = uncompared
+        .iter()
+        .filter(|(_, checks)| **checks > UNCOMPARED_CHECKS_MAX);
+    degraded.extend(overdue.map(|(name, _)| VolumeLack::NotCompared.describe(name)));
     let duplicates = ctx.sessions.duplicates.recent().clone().into_iter();
     let duplicates = duplicates.filter_map(|(node, copy)| {
         Some(format!(
@@ -93,6 +124,20 @@ fn rounded(seconds: u64) -> String {
         7_200..172_800 => format!("{} hours", (seconds + 1_800) / 3_600),
         172_800.. => format!("{} days", (seconds + 43_200) / 86_400),
     }
+}
+
+/// Its faulty GPUs that nobody has drained, and the volumes that it has lost.
+fn faults(node: &Node) -> impl Iterator<Item = String> {
+    let gpus = node.gpus().filter_map(|gpu| {
+        let (condition, detail) = node.gpu_condition(&gpu.id)?;
+        (condition == GpuCondition::Faulty).then(|| format!("GPU {} is faulty: {detail}", gpu.id))
+    });
+    let volumes = node.availability.volumes.iter().filter_map(|(name, view)| {
+        view.directory.as_ref()?;
+        Some(format!("volume {name}: {}", view.missing.as_ref()?))
+    });
+    gpus.chain(volumes)
+        .filter(|_| node.status != NodeStatus::Down)
 }
 
 fn unapproved_gpus(node: &Node) -> Option<String> {

@@ -1,22 +1,49 @@
-//! The GPUs of this node, as `nvidia-smi` reports them.
-//!
-//! One query serves all attempts. It runs in the background, and only while an attempt with GPUs is
-//! sampled, so that a slow or broken GPU delays no sample.
+//! Runs `nvidia-smi`, and reads the state of the cards from it.
 
+pub mod processes;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::process::Stdio;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use agent_core::runtime_error::first_line;
+use futures_util::future::join_all;
 use model::Bytes;
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
 use tokio::process::Command;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 /// Timeout of `nvidia-smi`, which can hang if a GPU is broken.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(20);
-/// Pause after a failed query.
-const FAILURE_PAUSE: Duration = Duration::from_secs(60);
-/// Values are unknown once they are this much older than the interval.
-const STALE_AFTER: Duration = Duration::from_secs(10);
+/// A query that has timed out fails at once until its process has exited, and for this long then.
+const TIMEOUT_PAUSE: Duration = Duration::from_secs(60);
+const NO_ANSWER: &str = "nvidia-smi does not answer";
+const CSV: &str = "--format=csv,noheader,nounits";
+const USAGE: &str = "--query-gpu=index,uuid,utilization.gpu,memory.used";
+/// What a sound card answers in place of a value that it does not have.
+const NO_VALUES: [&str; 4] = [
+    "[N/A]",
+    "N/A",
+    "[Not Supported]",
+    "[Insufficient Permissions]",
+];
+
+/// The arguments of the queries that have timed out. Their processes may be impossible to kill.
+static STUCK: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
+/// One card.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Card {
+    /// Its UUID.
+    pub uuid: String,
+    /// Its utilisation. A partitioned card reports none.
+    pub percent: Option<u8>,
+    /// Its memory in use. A card that shares the memory of the host reports none.
+    pub memory: Bytes,
+}
 
 /// Runs `nvidia-smi`, and returns a line with these comma-separated fields for each GPU. Without
 /// that program, there are no lines.
@@ -24,11 +51,7 @@ const STALE_AFTER: Duration = Duration::from_secs(10);
 /// # Errors
 /// Says how the program failed.
 pub async fn query(fields: &str) -> Result<String, String> {
-    run(&[
-        &format!("--query-gpu={fields}"),
-        "--format=csv,noheader,nounits",
-    ])
-    .await
+    run(&[&format!("--query-gpu={fields}"), CSV]).await
 }
 
 /// Like [`query`], with any arguments.
@@ -36,97 +59,153 @@ pub async fn query(fields: &str) -> Result<String, String> {
 /// # Errors
 /// Says how the program failed.
 pub async fn run(args: &[&str]) -> Result<String, String> {
+    let (key, stuck) = (args.join(" "), || {
+        STUCK.lock().unwrap_or_else(PoisonError::into_inner)
+    });
+    if stuck().contains(&key) {
+        return Err(NO_ANSWER.into());
+    }
     let mut command = Command::new("nvidia-smi");
-    command.args(args);
-    let output = timeout(QUERY_TIMEOUT, command.kill_on_drop(true).output());
-    let output = match output.await.map_err(|error| error.to_string())? {
+    command
+        .args(args)
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let child = match command.process_group(0).kill_on_drop(true).spawn() {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(String::new()),
         other => other.map_err(|error| error.to_string())?,
     };
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    let group = child.id().map(|pid| Pid::from_raw(pid.cast_signed()));
+    let mut exit = Box::pin(child.wait_with_output());
+    let Ok(output) = timeout(QUERY_TIMEOUT, &mut exit).await else {
+        // It may have exited just now.
+        let _ = group.map(|group| killpg(group, Signal::SIGKILL));
+        stuck().insert(key.clone());
+        tokio::spawn(async move {
+            drop(exit.await);
+            sleep(TIMEOUT_PAUSE).await;
+            stuck().remove(&key);
+        });
+        return Err(NO_ANSWER.into());
+    };
+    let output = output.map_err(|error| error.to_string())?;
+    let [text, errors] =
+        [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
     match output.status.success() {
-        true => Ok(text),
-        false => Err(format!("{}: {}", output.status, text.trim())),
+        true => Ok(text.into()),
+        false => Err(format!(
+            "{}: {}",
+            output.status,
+            format!("{text}{errors}").trim()
+        )),
     }
 }
 
-/// The usage of one GPU.
-#[derive(Debug)]
-struct GpuSample {
-    /// Its index and its UUID; a node offers it under one of them.
-    ids: [String; 2],
-    percent: u8,
-    memory: Bytes,
-}
-
-#[derive(Debug, Default)]
-struct State {
-    /// The result of the last query, and when it arrived.
-    samples: Option<(Vec<GpuSample>, Instant)>,
-    /// True from the start of a query until the next may start.
-    is_busy: bool,
-}
-
-/// Samples the usage of the node's GPUs.
-#[derive(Debug, Default)]
-pub struct GpuSampler(Arc<Mutex<State>>);
-
-impl GpuSampler {
-    /// The latest mean utilisation of these GPUs in percent, and their memory in use; `None` if
-    /// that is unknown for one of them. Starts the next query, at most one per interval.
-    pub fn read(&self, ids: &[String], interval: Duration) -> Option<(u8, Bytes)> {
-        if ids.is_empty() {
-            return None;
+/// The output of a query for each card. One lost card can fail the query of all, so each is then
+/// asked for alone.
+async fn ask_each<'a>(
+    cards: &'a [String],
+    args: &[&str],
+) -> Vec<(&'a String, Result<String, String>)> {
+    let all = &run(args).await;
+    let each = cards.iter().map(|id| async move {
+        match all {
+            Err(_) if cards.len() > 1 => (id, run(&[args, &["-i", id]].concat()).await),
+            Err(_) | Ok(_) => (id, all.clone()),
         }
-        let mut state = lock(&self.0);
-        if !std::mem::replace(&mut state.is_busy, true) {
-            tokio::spawn(refresh(self.0.clone(), interval));
-        }
-        let (samples, at) = state.samples.as_ref()?;
-        sum(samples, ids).filter(|_| at.elapsed() < interval + STALE_AFTER)
-    }
-}
-
-async fn refresh(state: Arc<Mutex<State>>, interval: Duration) {
-    // A little early, so that an attempt that reads at this interval starts a query each time.
-    let mut pause = sleep(interval - interval / 10);
-    match query("index,uuid,utilization.gpu,memory.used").await {
-        Ok(text) => lock(&state).samples = Some((parse(&text), Instant::now())),
-        Err(error) => {
-            tracing::warn!(error, "nvidia-smi failed, the usage of GPUs is unknown");
-            pause = sleep(FAILURE_PAUSE);
-        }
-    }
-    pause.await;
-    lock(&state).is_busy = false;
-}
-
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Omits GPUs that do not report their utilisation, such as partitioned ones.
-fn parse(text: &str) -> Vec<GpuSample> {
-    let samples = text.lines().filter_map(|line| {
-        let mut fields = line.split(',').map(str::trim);
-        Some(GpuSample {
-            ids: [fields.next()?.into(), fields.next()?.into()],
-            percent: fields.next()?.parse::<u8>().ok()?.min(100),
-            // GPUs that share the memory of the host report none.
-            memory: Bytes::mebi(fields.next()?.parse::<u32>().unwrap_or(0).into()),
-        })
     });
-    samples.collect()
+    join_all(each).await
 }
 
-fn sum(samples: &[GpuSample], ids: &[String]) -> Option<(u8, Bytes)> {
-    let (mut percent, mut memory) = (0, 0);
-    for id in ids {
-        let sample = samples.iter().find(|sample| sample.ids.contains(id))?;
-        percent += usize::from(sample.percent);
-        memory += sample.memory.0;
+/// The cards with these indices or UUIDs, or what is wrong with each. Without `nvidia-smi`, nothing
+/// is known of them.
+pub async fn cards(ids: &[String]) -> BTreeMap<String, Result<Card, String>> {
+    let each = ask_each(ids, &[USAGE, CSV])
+        .await
+        .into_iter()
+        .filter_map(|(id, text)| {
+            let card = match text {
+                Ok(text) => parse_card(&text, id)?,
+                Err(error) => Err(first_line(&error)),
+            };
+            Some((id.clone(), card))
+        });
+    each.collect()
+}
+
+/// The faults of cards that still answer: the driver asks for a recovery, or one that is too old
+/// for that has counted errors of the memory. Omits a card of which nothing is known.
+pub async fn damages(ids: &[String]) -> BTreeMap<String, Option<String>> {
+    let actions = values(ids, "gpu_recovery_action").await;
+    let others = Vec::from_iter(ids.iter().filter(|id| !actions.contains_key(*id)).cloned());
+    let errors = values(&others, "ecc.errors.uncorrected.volatile.total").await;
+    let errors = errors.into_iter().map(|(id, count)| {
+        (
+            id,
+            count
+                .parse()
+                .ok()
+                .filter(|count| *count > 0)
+                .map(|count: u64| format!("{count} uncorrected errors of its memory")),
+        )
+    });
+    let actions = actions.into_iter().map(|(id, action)| {
+        (
+            id,
+            (action != "None").then(|| format!("its driver asks for: {action}")),
+        )
+    });
+    actions.chain(errors).collect()
+}
+
+/// An optional field. It has a query of its own, which a driver that does not know it rejects.
+async fn values(ids: &[String], field: &str) -> BTreeMap<String, String> {
+    if ids.is_empty() {
+        return BTreeMap::new();
     }
-    Some((percent.div_ceil(ids.len()).try_into().ok()?, Bytes(memory)))
+    let text = run(&[
+        &format!("--query-gpu=index,uuid,{field}"),
+        CSV,
+        "-i",
+        &ids.join(","),
+    ])
+    .await
+    .unwrap_or_default();
+    let each = ids.iter().filter_map(|id| {
+        let [.., value] = rows::<3>(&text).find(|row| is_card(row, id))?;
+        (value != "N/A" && !value.starts_with('[')).then(|| (id.clone(), value.into()))
+    });
+    each.collect()
+}
+
+/// The lines with this many fields.
+fn rows<const N: usize>(text: &str) -> impl Iterator<Item = [&str; N]> {
+    text.lines().filter_map(|line| {
+        Vec::from_iter(line.split(',').map(str::trim))
+            .try_into()
+            .ok()
+    })
+}
+
+/// The row begins with an index and a UUID. CUDA also accepts the beginning of a UUID.
+fn is_card(row: &[&str], id: &str) -> bool {
+    row[0] == id || row[1].starts_with(id)
+}
+
+fn parse_card(text: &str, id: &str) -> Option<Result<Card, String>> {
+    rows::<4>(text).next()?;
+    let Some([_, uuid, percent, memory]) = rows(text).find(|row| is_card(row, id)) else {
+        return Some(Err("nvidia-smi no longer lists it".into()));
+    };
+    let is_error = |value: &&str| value.parse::<u32>().is_err() && !NO_VALUES.contains(value);
+    Some(match [percent, memory].into_iter().find(is_error) {
+        Some(error) => Err(format!("nvidia-smi reports {error}")),
+        None => Ok(Card {
+            uuid: uuid.into(),
+            percent: percent.parse().ok().map(|percent: u8| percent.min(100)),
+            memory: Bytes::mebi(memory.parse::<u32>().unwrap_or(0).into()),
+        }),
+    })
 }
 
 #[cfg(test)]
@@ -134,10 +213,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gpus_are_found_by_index_or_uuid() {
-        let samples = parse("0, GPU-a, 90, 1000\n1, GPU-b, 10, 24\n2, GPU-c, [N/A], 5\nerror\n");
-        let usage = |ids: [&str; 2]| sum(&samples, &ids.map(String::from));
-        assert_eq!(usage(["0", "GPU-b"]), Some((50, Bytes(1 << 30))));
-        assert_eq!(usage(["0", "2"]), None);
+    fn missing_values_are_no_faults_but_errors_are() {
+        let text = "0, GPU-a, 7, 2\n1, GPU-b, [N/A], [N/A]\n2, GPU-c, [GPU is lost], 0\n";
+        let usage = |id| parse_card(text, id).map(|card| card.map(|it| (it.percent, it.memory.0)));
+        assert_eq!(usage("0"), Some(Ok((Some(7), 2 << 20))));
+        assert_eq!(usage("GPU-b"), Some(Ok((None, 0))));
+        assert_eq!(
+            usage("2"),
+            Some(Err("nvidia-smi reports [GPU is lost]".into()))
+        );
+        assert_eq!(
+            usage("3"),
+            Some(Err("nvidia-smi no longer lists it".into()))
+        );
+        assert_eq!(parse_card("", "0"), None);
     }
 }

@@ -39,6 +39,7 @@ pub fn merge(previous: Usage, current: Usage) -> Usage {
             .processes_peak
             .max(current.processes_peak)
             .max(current.processes),
+        gpu_percent: current.gpu_percent.or(previous.gpu_percent),
         io_read: previous.io_read.max(current.io_read),
         io_written: previous.io_written.max(current.io_written),
     }

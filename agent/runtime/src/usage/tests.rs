@@ -54,6 +54,7 @@ fn v1_usage_is_read_per_controller() {
         processes_peak: 9,
         io_read: Bytes(4097),
         io_written: Bytes(8192),
+        gpu_percent: None,
     };
     let expected = UsageSample {
         usage: expected,
@@ -97,6 +98,7 @@ fn v2_usage_is_read_from_one_directory() {
         processes_peak: 2,
         io_read: Bytes(111),
         io_written: Bytes(22),
+        gpu_percent: None,
     };
     let expected = UsageSample {
         usage: expected,

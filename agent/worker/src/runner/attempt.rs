@@ -3,6 +3,7 @@
 //! An error or timeout of the engine says nothing about the attempt: the call is repeated. Only an
 //! attempt that has never started is given up, after a limited number of tries.
 
+mod availability;
 mod control;
 mod cpus;
 mod deadlines;
@@ -88,6 +89,8 @@ pub(super) struct AttemptRunner {
     /// The secrets are mounted for the runtime.
     secrets_mounted: bool,
     pins: super::image::Pins,
+    /// Set while it may have processes that the node must not take for those of others.
+    registration: Option<crate::availability::Registration>,
     usage: Usage,
     /// When it started, by the clock of its usage series.
     start_since_boot: Option<model::Millis>,
@@ -134,7 +137,13 @@ impl AttemptRunner {
             storage.without_directory(attempt_ref.attempt, attempt_ref.fencing_token)
         };
         let ports_reported = assignment.spec.ports.is_empty();
+        let watcher = shared
+            .options
+            .watcher
+            .as_ref()
+            .filter(|_| persisted.progress.running().is_some());
         AttemptRunner {
+            registration: watcher.and_then(|watcher| watcher.register(&assignment, &attempt_dir)),
             sync_failures: storage.sync_failures(),
             shared,
             assignment,
@@ -221,6 +230,15 @@ impl AttemptRunner {
 
     /// Returns the next action.
     async fn run_action(&mut self, action: Action) -> Result<Action, StateDbError> {
+        if self.needs_check(&action) {
+            let checked = Box::pin(self.check_availability(&action)).await;
+            if !matches!(checked, Some(Ok(()))) {
+                if let Some(Err(result)) = checked {
+                    Box::pin(self.finalize(result)).await?;
+                }
+                return self.decide(None).await;
+            }
+        }
         let mut inspected = None;
         match action {
             Action::Inspect => {
@@ -251,7 +269,10 @@ impl AttemptRunner {
             Action::CopyOutputs(outcome) => Box::pin(self.copy_outputs(outcome)).await,
             Action::Epilog(result) => self.run_epilog(&result).await,
             Action::SyncFiles(result) => self.sync_files(result).await,
-            Action::Report(result) => self.report_exit(result).await?,
+            Action::Report(result) => {
+                self.registration = None;
+                self.report_exit(result).await?;
+            }
             Action::CleanUp => {}
         }
         self.decide(inspected).await

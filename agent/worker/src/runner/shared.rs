@@ -72,6 +72,8 @@ pub struct RunnerOptions {
     pub hooks: Option<crate::hooks::Hooks>,
     /// Without it, jobs can call neither the API nor their other ranks.
     pub calls: Option<Arc<crate::calls::CallClient>>,
+    /// `None` on a node that starts no processes.
+    pub watcher: Option<Arc<crate::availability::Watcher>>,
     /// Scratch space of jobs.
     pub scratch: crate::scratch::Scratch,
     /// Fetches uploads and environments. Without it, jobs that have any fail.

@@ -236,6 +236,7 @@ fn start(dir: &Path) -> Runner {
     let runtime = MockRuntime::new(&dir.join("mock"), Some(dir.join("trace"))).unwrap();
     let (state_db, recovered) = StateDb::open(&dir.join("state_db")).unwrap();
     let options = RunnerOptions {
+        watcher: None,
         uploads: None,
         storage: AttemptDirs::new(dir.join("attempts"), ClusterId([1; 16])),
         default_ids: (65_534, 65_534),

@@ -129,6 +129,7 @@ fn node(dir: &Path, identity: &Identity, head: String) -> (Arc<Runner>, Arc<Head
     let (state_db, recovered) = StateDb::open(&dir.join("state_db")).unwrap();
     let secrets_client = worker::SecretsClient::new();
     let options = RunnerOptions {
+        watcher: None,
         uploads: None,
         storage: AttemptDirs::new(dir.join("attempts"), ClusterId([1; 16])),
         default_ids: (65_534, 65_534),

@@ -124,6 +124,7 @@ fn start_with(dir: &Path, db_path: &Path, hangs: bool) -> (Runner, Arc<FaultyRun
     });
     let (state_db, recovered) = StateDb::open(db_path).unwrap();
     let options = RunnerOptions {
+        watcher: None,
         uploads: None,
         storage: AttemptDirs::new(dir.join("attempts"), ClusterId([1; 16])),
         default_ids: (

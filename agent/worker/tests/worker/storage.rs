@@ -120,6 +120,7 @@ impl Fixture {
         let inner = MockRuntime::new(&self.node.path().join("mock"), None).unwrap();
         let (state_db, recovered) = StateDb::open(&self.node.path().join("state_db")).unwrap();
         let options = RunnerOptions {
+            watcher: None,
             uploads: None,
             storage,
             default_ids: (65_534, 65_534),

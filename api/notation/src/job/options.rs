@@ -107,6 +107,11 @@ const OPTIONS: &[Declaration] = &[
         .clearable()
         .field(NODES, 7, "Memory of each GPU")
         .hint("At least; for example 40G"),
+    option("gpu-share", "gpu_share_bytes", Size)
+        .help("Take this much memory of one GPU, and share it with such jobs, for example 6G")
+        .clearable()
+        .field(NODES, 7, "Share of one GPU")
+        .hint("Its memory; for example 6G"),
     option("scratch", "scratch_bytes", Size)
         .help("Reserve this much of the node's disk at $TMPDIR, for example 200G")
         .clearable()
@@ -664,6 +669,9 @@ fn gpus(text: &str) -> Parsed {
 }
 
 fn merge_gpus(merge: &mut Merge<'_>) -> Merged {
+    if merge.value()["count"] == 0 {
+        merge.object["gpu_share_bytes"] = serde_json::Value::Null;
+    }
     merge.object["gpu_model"] = merge.value()["model"].clone();
     merge.set(merge.value()["count"].clone())
 }

@@ -242,6 +242,19 @@ const VOLUME: &[Declaration] = &[
     option("ro", "writable", Off)
         .help("Mount the volume read-only (the default for a new volume)")
         .conflicts(&["rw"]),
+    option("node", "node", Text)
+        .help("Node whose files inputs, outputs and cp use if nodes differ; '' for none")
+        .value_name("NODE")
+        .field(PATHS, 4, "Node of inputs and outputs")
+        .hint("Only needed if nodes have different files."),
+    option("assume-shared", "assume_shared", YesNo)
+        .help("Take all nodes to see the same files, whatever the cluster finds")
+        .clap(yes_if_bare)
+        .field(PATHS, 5, "Assume that all nodes see the same files"),
+    option("create-dirs", "create_dirs", YesNo)
+        .help("Let nodes create the directory of each user, for a path with $USER or $UID")
+        .clap(yes_if_bare)
+        .field(PATHS, 6, "Create the directory of each user"),
     access("", "access", MOUNTERS),
 ];
 

@@ -117,7 +117,7 @@ impl Run {
             (Subject::Entrypoint, list(spec.entrypoint.iter().flatten())),
             (
                 Subject::Gpus,
-                format!("{} {}", spec.resources.gpus, spec.gpu_model)
+                format!("{} {}", spec.gpu_count(), spec.gpu_model)
                     .trim()
                     .into(),
             ),

@@ -11,6 +11,8 @@ use crate::convert::cpu;
 use crate::limits::NODE_METRICS_MAX;
 use crate::metrics::{Family, Labels, Values};
 
+const OUTSIDE: &str = "The part of that which other processes use, on a shared node.";
+const GPU_INFO: &str = "1, with the state of a GPU and who uses it as labels.";
 const ALLOCATED: &str = "The part that is allocated to jobs on the node.";
 
 pub(super) fn health(backend: &dyn Backend, has_quorum: bool) -> Family {
@@ -35,7 +37,7 @@ pub(super) fn oldest_pending(state: &State) -> Family {
     )
 }
 
-pub(super) fn each_node(state: &State) -> [Family; 11] {
+pub(super) fn each_node(state: &State) -> [Family; 14] {
     let nodes: Vec<&Node> = state.nodes().take(NODE_METRICS_MAX).collect();
     let family = |name, help, unit, value: &dyn Fn(&Node) -> f64| {
         let values = (nodes.iter()).map(|node| (label("node", &node.name), value(node)));
@@ -55,7 +57,7 @@ pub(super) fn each_node(state: &State) -> [Family; 11] {
     };
     let cores = || Some(Unit::Other("cores".into()));
     let bytes = || Some(Unit::Bytes);
-    let used = |node: &Node| state.allocated(node.id);
+    let used = |node: &Node| state.occupied(node.id);
     let info_help = "1, with the status and the version of the node as labels.";
     [
         labelled("node_info", info_help, None, info.collect()),
@@ -83,9 +85,57 @@ pub(super) fn each_node(state: &State) -> [Family; 11] {
         family("node_gpus_allocated", ALLOCATED, None, &|node| {
             f64::from(used(node).gpus)
         }),
+        family("node_cpu_used_outside", OUTSIDE, cores(), &|node| {
+            cpu(node.availability.withheld.cpu)
+        }),
+        family("node_memory_used_outside", OUTSIDE, bytes(), &|node| {
+            node.availability.withheld.memory.0 as f64
+        }),
+        labelled(
+            "gpu_info",
+            GPU_INFO,
+            None,
+            nodes
+                .iter()
+                .flat_map(|node| gpu_info(state, node))
+                .collect(),
+        ),
         gpus("gpus", "GPUs of all nodes.", &|node| node.capacity()),
         gpus("gpus_allocated", "GPUs allocated to jobs.", &used),
     ]
+}
+
+fn gpu_info(state: &State, node: &Node) -> impl Iterator<Item = (Labels, f64)> {
+    let all = Vec::from_iter(state.gpu_users(node.id));
+    node.gpus().map(move |gpu| {
+        let owners = all
+            .iter()
+            .filter(|(id, ..)| *id == gpu.id)
+            .map(|(_, job, _)| job.owner.0.as_str());
+        let mut users = std::collections::BTreeSet::from_iter(owners);
+        let mut name = if users.is_empty() {
+            "free"
+        } else {
+            "allocated"
+        };
+        if let Some((condition, detail)) = node.gpu_condition(&gpu.id) {
+            name = condition.as_str();
+            users.extend(
+                detail
+                    .split_terminator(", ")
+                    .filter(|_| condition == model::nodes::availability::GpuCondition::UsedOutside),
+            );
+        }
+        (
+            vec![
+                ("node", node.name.clone()),
+                ("gpu", gpu.id.clone()),
+                ("state", name.replace(' ', "_")),
+                ("users", Vec::from_iter(users).join(",")),
+            ],
+            1.0,
+        )
+    })
 }
 
 pub(super) fn process(usage: &ProcessUsage) -> [Family; 4] {

@@ -20,6 +20,24 @@ pub struct Volume {
     pub mount_path: String,
     /// True if jobs may write to the volume.
     pub writable: bool,
+    /// The node whose files inputs, outputs and `cp` use, if nodes have different ones.
+    pub node: Option<String>,
+    /// True if all nodes are taken to see the same files, whatever the cluster finds.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub assume_shared: bool,
+    /// True if nodes create the directory of each user.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub create_dirs: bool,
+    /// Whether its nodes see the same files. Absent if that is not known.
+    pub shared: Option<bool>,
+    /// The number of nodes that have its directory. Absent until a node has looked for it.
+    pub node_count: Option<u64>,
+    /// The first 100 of them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub nodes: Vec<String>,
+    /// For administrators: the first 100 nodes that lack it, each as `NODE: REASON`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<String>,
 }
 
 /// Response of `GET /volumes`.
@@ -44,4 +62,16 @@ pub struct VolumeRequest {
     /// Who may mount the volume. Default: all users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<AccessList>,
+    /// The node whose files inputs, outputs and `cp` use, if nodes have different ones.
+    /// Empty: none. Default: unchanged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
+    /// True if all nodes are taken to see the same files, whatever the cluster finds.
+    /// Default: unchanged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub assume_shared: Option<bool>,
+    /// True if nodes create the directory of each user.
+    /// Default: unchanged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub create_dirs: Option<bool>,
 }

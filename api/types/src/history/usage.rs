@@ -79,4 +79,7 @@ pub struct UsageRow {
     /// Absent if no memory was measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_gib_hours_unused: Option<f64>,
+    /// The part of `gpu_hours` in which the GPUs were measured to be idle. Absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gpu_hours_unused: Option<f64>,
 }

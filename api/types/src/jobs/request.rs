@@ -93,6 +93,9 @@ pub struct JobRequest {
     /// Least memory of each GPU, in bytes. Default: any.
     #[schema(write_only)]
     pub gpu_memory_bytes: Option<u64>,
+    /// Takes only this much memory of one GPU, in bytes, and shares it with other such jobs.
+    #[schema(write_only)]
+    pub gpu_share_bytes: Option<u64>,
     /// Scratch space on the disk of the node, at `$TMPDIR`, in bytes. Default: none.
     #[schema(write_only)]
     pub scratch_bytes: Option<u64>,
@@ -319,6 +322,10 @@ impl JobRequest {
         self.full_api = false;
         self.allow_missing_results = false;
         self.keep.clear();
+        if self.gpu_share_bytes.take().is_some() {
+            self.annotations
+                .insert(INCOMPLETE.into(), "it lacks `gpu_share_bytes`".into());
+        }
         if self.save_image.take().is_some() {
             self.annotations
                 .insert(INCOMPLETE.into(), "it lacks `save_image`".into());
@@ -347,7 +354,7 @@ impl JobRequest {
             queue: self.queue.clone(),
             constraints: self.constraints.clone(),
             memory_bytes: self.memory_bytes,
-            gpus: self.gpus.is_some_and(|count| count > 0),
+            gpus: self.gpus.is_some_and(|count| count > 0) || self.gpu_share_bytes.is_some(),
             ..EnvironmentRequest::default()
         }
     }

@@ -54,6 +54,8 @@ async function updateOnce() {
 on("changed", update);
 // The session may have ended. If so, the update leads to the login page.
 on("refused", update);
+// No event tells of use from outside the cluster.
+setInterval(() => isConnected() && document.querySelector(".gpus") && update(), 10_000);
 
 // Clocks
 

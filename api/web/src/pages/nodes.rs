@@ -1,5 +1,6 @@
 //! The nodes of the cluster as a table or a map, its reservations and its licenses.
 
+mod gpus;
 mod map;
 mod node;
 mod reservations;
@@ -43,6 +44,7 @@ pub(super) fn routes() -> Router {
 #[serde(rename_all = "snake_case")]
 enum View {
     Map,
+    Gpus,
     Reservations,
     Licenses,
 }
@@ -128,6 +130,7 @@ async fn show(session: Session, Query(filter): Query<Filter>) -> Result<Page> {
     let (tab, page) = match filter.view {
         None => ("Table", list(&session, &filter).await?),
         Some(View::Map) => ("Map", list(&session, &filter).await?),
+        Some(View::Gpus) => ("GPUs", list(&session, &filter).await?),
         Some(View::Reservations) => {
             let page = reservations::list(&session, filter.page).await?;
             ("Reservations", page)
@@ -137,6 +140,7 @@ async fn show(session: Session, Query(filter): Query<Filter>) -> Result<Page> {
     let tabs = [
         ("Table", filter.url(None)),
         ("Map", filter.url(Some(View::Map))),
+        ("GPUs", filter.url(Some(View::Gpus))),
         ("Reservations", reservations::EDITOR.list.into()),
         ("Licenses", Filter::default().url(Some(View::Licenses))),
     ];
@@ -165,6 +169,8 @@ fn content(all: &NodeList, filter: &Filter) -> Markup {
             div .card { (summary(&nodes, filter)) }
             @if filter.view == Some(View::Map) {
                 (map::map(&nodes, filter))
+            } @else if filter.view == Some(View::Gpus) {
+                (gpus::picture(&nodes, filter))
             } @else {
                 (table(&nodes, filter))
             }
@@ -193,6 +199,7 @@ fn filter_form(filter: &Filter) -> Markup {
                 (field::hidden("view", "map"))
                 (map::fill_field(filter.fill.unwrap_or_default()))
             }
+            @if filter.view == Some(View::Gpus) { (field::hidden("view", "gpus")) }
             button { "Show" }
         }
     }

@@ -177,12 +177,13 @@ async fn volumes(session: Session, Query(query): Query<PageNumber>) -> Result<Pa
                 td .wrap { code { (volume.mount_path) } }
                 td { @if volume.writable { "read and write" } @else { "read" } }
                 td .clip { (volume.access.as_ref().map(resources::access).unwrap_or_default()) }
+                td .wrap { (notation::availability::volume_nodes(volume)) }
                 td { (VOLUMES.edit_link(&volume.name)) }
             }
         }
     };
     let mut columns = vec!["Volume", "On the nodes", "In the container", "Jobs may"];
-    columns.extend(["Open to", "Action"]);
+    columns.extend(["Open to", "Nodes", "Action"]);
     let empty = "There are no volumes. A volume lets jobs use a directory of the nodes.";
     let body = html! { (tabs("Volumes")) (ui::table("Volumes", &columns, &rows, empty)) (pager) };
     Ok(Page::new("Policy", body)

@@ -10,7 +10,7 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 use maud::{Markup, html};
 use notation::format;
-use notation::usage::{cpu_used, unused_core_hours, unused_memory};
+use notation::usage::{cpu_used, unused_core_hours, unused_gpus, unused_memory};
 use serde::{Deserialize, Serialize};
 
 use self::period::Period;
@@ -191,6 +191,7 @@ fn totals(total: &UsageRow) -> Markup {
         ("GiB-hours of memory", format::hours(total.memory_gib_hours)),
         ("Unused GiB-hours", format::or_empty(unused_memory(total))),
         ("GPU-hours", format::or_empty(gpu_hours)),
+        ("Unused GPU-hours", format::or_empty(unused_gpus(total))),
         ("Average wait", mean_wait(total)),
     ];
     ui::facts(facts.map(|(name, value)| (name, html! { (value) })))
@@ -212,6 +213,7 @@ fn table(report: &UsageReport, filter: &Filter) -> Markup {
                 td .number { (format!("{:.2}", row.memory_gib_hours)) }
                 td .number { (format::or_empty(unused_memory(row))) }
                 @if has_gpus { td .number { (format!("{:.2}", row.gpu_hours)) } }
+                @if has_gpus { td .number { (format::or_empty(unused_gpus(row))) } }
                 td .number { (format::size(row.memory_peak_bytes)) }
                 td .number { (row.attempts) }
                 td .number { (row.failed) }
@@ -223,6 +225,7 @@ fn table(report: &UsageReport, filter: &Filter) -> Markup {
     let mut columns = vec![group, "Core-hours", "#CPU time used"];
     columns.extend(["#Unused core-hours", "#GiB-hours", "#Unused GiB-hours"]);
     columns.extend(has_gpus.then_some("#GPU-hours"));
+    columns.extend(has_gpus.then_some("#Unused GPU-hours"));
     columns.extend(["#Peak memory", "#Attempts", "#Failed", "#Average wait"]);
     html! { (ui::table("Usage", &columns, &rows, "")) (pager) }
 }
@@ -259,6 +262,10 @@ fn csv(rows: &[UsageRow]) -> String {
             (
                 "memory_gib_hours_unused",
                 format::or_empty(row.memory_gib_hours_unused.map(format::number)),
+            ),
+            (
+                "gpu_hours_unused",
+                format::or_empty(row.gpu_hours_unused.map(format::number)),
             ),
         ]
     };

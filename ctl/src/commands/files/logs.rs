@@ -427,6 +427,13 @@ impl<'a> Reader<'a> {
             let next = job.attempts.iter().find(later).filter(|_| !self.only);
             if let Some(next) = next {
                 if self.stream != Stream::Err {
+                    let unstarted = job
+                        .attempts
+                        .iter()
+                        .find(|it| Some(it.number) == self.attempt && it.started_at.is_none());
+                    if let Some(cause) = unstarted.and_then(|it| it.message.as_deref()) {
+                        print_stderr(&crate::output::format::sanitize(cause));
+                    }
                     print_stderr(&format!("job {} was requeued to {}", self.job, next.node));
                 }
                 let read = job

@@ -21,6 +21,16 @@ pub async fn run(session: &Session, args: Volume) -> Result<(), CliError> {
     match args {
         Volume::List => volumes::list(session).await,
         Volume::Set { name, changes } => set(session, &name, changes).await,
+        Volume::Rescan { name } => {
+            let request = Request::new(
+                Method::POST,
+                format!("/volumes/{}/rescan", percent_encode(&name)),
+            );
+            session.client()?.execute(&request.idempotent()).await?;
+            session
+                .output
+                .stdout("the nodes examine it anew; goctl volumes shows what they find\n")
+        }
         Volume::Remove { name, yes } => {
             let prompt = format!("Delete volume {} for new jobs?", format::sanitize(&name));
             session.confirm(&prompt, yes)?;

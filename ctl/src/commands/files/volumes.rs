@@ -42,10 +42,22 @@ pub async fn list(session: &Session) -> Result<(), CliError> {
                 .as_ref()
                 .map_or_else(String::new, format::access)
         }),
+        Column::left(
+            "nodes",
+            if list.items.iter().any(|it| it.node_count.is_some()) {
+                ColumnPriority::Normal
+            } else {
+                ColumnPriority::Wide
+            },
+            |volume, _| format::sanitize(&notation::availability::volume_nodes(volume)),
+        ),
+        Column::left("missing", ColumnPriority::Wide, |volume: &Volume, _| {
+            format::sanitize(&volume.missing.join("; "))
+        }),
     ];
-    // Only administrators see the last two.
+    // Only administrators see the path and the access.
     if list.items.iter().all(|volume| volume.host_path.is_none()) {
-        for column in columns.iter_mut().skip(3) {
+        for column in columns.iter_mut().skip(3).take(2) {
             column.priority = ColumnPriority::Wide;
         }
     }

@@ -186,7 +186,7 @@ pub(in crate::commands) fn period(
     Ok((parse("--since", since)?, parse("--until", until)?))
 }
 
-fn columns(gpu: ColumnPriority) -> [Column<UsageRow>; 13] {
+fn columns(gpu: ColumnPriority) -> [Column<UsageRow>; 14] {
     [
         Column::left("group", ColumnPriority::Always, |row, _| {
             format::sanitize(&row.group)
@@ -251,6 +251,12 @@ fn columns(gpu: ColumnPriority) -> [Column<UsageRow>; 13] {
         )
         .csv("memory_gib_hours_unused", |row, _| {
             format::or_empty(row.memory_gib_hours_unused.map(format::number))
+        }),
+        Column::right("unused-gpu-h", gpu, |row: &UsageRow, _| {
+            notation::usage::unused_gpus(row).unwrap_or_else(|| "-".into())
+        })
+        .csv("gpu_hours_unused", |row, _| {
+            format::or_empty(row.gpu_hours_unused.map(format::number))
         }),
     ]
 }

@@ -56,6 +56,17 @@ pub async fn efficiency(session: &Session, args: &Eff) -> Result<(), CliError> {
     // Programs find the released fields in their places; people find the long text last.
     let at = columns.len() - usize::from(output.format != Format::Csv);
     columns.splice(at..at, owner_columns(has_owners));
+    if rows.iter().any(|row| row.gpu_used_ratio.is_some()) {
+        let gpu = Column::right("gpu-used", ColumnPriority::Always, |row: &Efficiency, _| {
+            row.gpu_used_ratio.map_or("-".into(), percent)
+        });
+        columns.insert(
+            at + 2,
+            gpu.csv("gpu_used_ratio", |row, _| {
+                format::or_empty(row.gpu_used_ratio.map(format::number))
+            }),
+        );
+    }
     output.list(&rows, &columns)?;
     if rows.len() < count {
         output.status(&format!(

@@ -418,7 +418,14 @@ fn gpus(job: &Job) -> Option<String> {
     let mut text = job.gpus?.to_string();
     let model = job.spec.as_ref().and_then(|spec| spec.gpu_model.as_ref());
     text.extend(model.map(|model| format!(":{model}")));
-    let attempt = job.attempts.last().filter(|last| !last.gpus.is_empty());
+    let share = job
+        .full_request()
+        .and_then(|request| request.gpu_share_bytes);
+    text.extend(share.map(|bytes| format!(", a share of {}", format::size(bytes))));
+    let attempt = job
+        .attempts
+        .last()
+        .filter(|last| !last.gpus.is_empty() && last.state == job.state);
     text.extend(attempt.map(|attempt| format!(", devices {}", attempt.gpus.join(", "))));
     Some(format::sanitize(&text))
 }

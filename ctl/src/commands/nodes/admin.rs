@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use api_types::cluster::raft::RemovalQuery;
 use api_types::nodes::{
-    DesiredRaftRole, DrainRequest, LabelRequest, Node, NodeList, NodeRole, NodeStatus,
-    RaftMemberRequest,
+    DesiredRaftRole, DrainRequest, GpuDrainRequest, LabelRequest, Node, NodeList, NodeRole,
+    NodeStatus, RaftMemberRequest,
 };
 use api_types::scheduling::preview::PreviewKind;
 use jiff::Timestamp;
@@ -94,10 +94,32 @@ pub async fn node(session: &Session, args: NodeArgs) -> Result<(), CliError> {
     let client = session.client()?;
     let path = |name: &str| format!("/nodes/{}", percent_encode(name));
     let drain = |name: &str| format!("{}/drain", path(name));
+    let of_gpu =
+        |name: &str, gpu: &str| format!("{}/gpus/{}/drain", path(name), percent_encode(gpu));
     let (request, result) = match args {
         NodeArgs::Label { node, labels } => return label(session, &path(&node), labels).await,
         NodeArgs::Drain {
             node,
+            gpu: Some(gpu),
+            reason,
+            ..
+        } => (
+            Request::new(Method::POST, of_gpu(&node, &gpu))
+                .body(&GpuDrainRequest { reason })?
+                .idempotent(),
+            "gives that GPU to no new jobs",
+        ),
+        NodeArgs::Undrain {
+            node,
+            gpu: Some(gpu),
+            ..
+        } => (
+            Request::new(Method::DELETE, of_gpu(&node, &gpu)),
+            "has that GPU undrained",
+        ),
+        NodeArgs::Drain {
+            node,
+            gpu: None,
             reason,
             deadline,
             preview,
@@ -118,7 +140,11 @@ pub async fn node(session: &Session, args: NodeArgs) -> Result<(), CliError> {
                 .body(&DrainRequest { reason, deadline })?;
             (request.idempotent(), "drained")
         }
-        NodeArgs::Undrain { node, preview } => {
+        NodeArgs::Undrain {
+            node,
+            preview,
+            gpu: None,
+        } => {
             if preview {
                 return preview::print(session, PreviewKind::Drain, node, None).await;
             }

@@ -2,6 +2,7 @@
 //! timeouts.
 
 pub(super) mod auto_drain;
+mod availability;
 pub(super) mod join;
 
 use alloc::collections::BTreeMap;
@@ -141,6 +142,7 @@ impl ApplyContext<'_> {
             approved_capacity: None,
             failures: BTreeMap::new(),
             drained: None,
+            availability: Arc::default(),
         });
         id
     }
@@ -332,12 +334,24 @@ impl ApplyContext<'_> {
             );
             return Err(Rejection::Conflict { what });
         }
+        if let Some(volume) = self
+            .state
+            .volumes()
+            .find(|it| it.nodes.home.as_ref() == Some(&node.name))
+        {
+            let (node, volume) = (&node.name, &volume.name);
+            let what = format!("{node} has the files of volume {volume}: change its --node first");
+            return Err(Rejection::Conflict { what });
+        }
         if self.state.node_conditions.remove_mut(&node.id) {
             self.mark_dirty(RecordKey::NodeCondition(node.id));
         }
         self.set_disk_usage(node.id, DiskUsage::default());
         self.update_reservations(|it| it.nodes.as_mut().is_some_and(|all| all.remove(&node.id)));
         self.state.remove_node(node.id);
+        for name in Vec::from_iter(self.state.volumes.keys().cloned()) {
+            self.settle_volume(&name);
+        }
         self.mark_dirty(RecordKey::Node(node.id));
         self.emit(Event::NodeRemoved {
             node: node.id,

@@ -88,6 +88,9 @@ pub struct Volume {
     pub writable: bool,
     /// Who may use it.
     pub access: AccessList,
+    /// Where its files are.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub nodes: crate::files::volume_nodes::VolumeNodes,
 }
 
 /// Variables allowed in a volume's host path.

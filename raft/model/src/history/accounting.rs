@@ -171,6 +171,9 @@ pub struct UsageTotals {
     /// [`UsageSum`], the highest peak of its attempts counts.
     #[serde(skip)]
     pub memory_unused: u64,
+    /// The part of `gpu_time` in which the GPUs were measured to be idle.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub gpu_unused: Millis,
 }
 
 impl UsageSum {
@@ -300,6 +303,10 @@ impl UsageTotals {
         self.failed += u64::from(is_failure);
         self.charged = self.charged.plus(&record.charged);
         self.gpu_time = self.gpu_time.plus(record.gpu_time);
+        let idle_percent = 100_u8.saturating_sub(usage.gpu_percent.unwrap_or(100));
+        self.gpu_unused = self.gpu_unused.plus(Millis(
+            record.gpu_time.0.saturating_mul(idle_percent.into()) / 100,
+        ));
         self.cpu_micros = self.cpu_micros.saturating_add(usage.cpu_micros);
         self.memory_peak = self.memory_peak.max(usage.memory_peak);
         self.io_read = Bytes(self.io_read.0.saturating_add(usage.io_read.0));
@@ -319,6 +326,7 @@ impl UsageTotals {
             failed: self.failed + other.failed,
             charged: self.charged.plus(&other.charged),
             gpu_time: self.gpu_time.plus(other.gpu_time),
+            gpu_unused: self.gpu_unused.plus(other.gpu_unused),
             cpu_micros: self.cpu_micros.saturating_add(other.cpu_micros),
             memory_peak: self.memory_peak.max(other.memory_peak),
             io_read: Bytes(self.io_read.0.saturating_add(other.io_read.0)),

@@ -107,7 +107,7 @@ impl Assignment {
                 return Some(format!("host path of volume {name}: {reason}"));
             }
         }
-        let requested = self.spec.resources.gpus as usize;
+        let requested = self.spec.gpu_count() as usize;
         if self.gpus.len() != requested || !self.gpus.iter().all(|id| gpu::is_valid_id(id)) {
             return Some(format!("requires {requested} valid ids of GPUs"));
         }
@@ -202,6 +202,9 @@ pub enum StopCause {
     /// Needs more than its automatic memory, and cannot get it in place.
     #[serde(with = "versioned::UnitVariantSince::<2>")]
     Memory,
+    /// Uses more memory of its GPU than its share.
+    #[serde(with = "versioned::UnitVariantSince::<3>")]
+    GpuShare,
 }
 
 /// What a node reports about an attempt. Repeated until acknowledged, which happens after commit.
@@ -292,6 +295,8 @@ pub enum NotStarted {
     NodeFault,
     /// The node cannot get the image that the job has pinned.
     LacksImage,
+    /// Its GPU, its memory or a volume is not available on the node now.
+    Withheld,
 }
 
 impl ExitReport {

@@ -45,6 +45,9 @@ pub struct Attempt {
     /// Set if it was prefetched, or tasks were prefetched behind it.
     #[serde(default, with = "versioned::Since::<2>")]
     pub chain: Option<Box<Chain>>,
+    /// Its [`Resources::gpu_parts`].
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub gpu_parts: u32,
 }
 
 /// The phase of an attempt, as its node reported it.

@@ -36,6 +36,8 @@ pub struct LifeRecord {
     pub suspensions: Vec<Period>,
     /// Only the last result of a task has them.
     pub omitted: Option<OmittedAttempts>,
+    /// The ids of its GPUs.
+    pub gpus: Vec<alloc::string::String>,
 }
 
 /// The sums of the requeued attempts that the record of a task no longer has.

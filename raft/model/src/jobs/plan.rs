@@ -107,11 +107,11 @@ impl AttemptPlan {
             name: _, tags: _, annotations: _, submitter: _, notify: _, queue: _, nice: _, hold: _,
             dependency: _, begin_at: _, gpu_model: _, requeue: _, retry: _,
         } = spec;
-        let Resources { gpus, scratch, cpu: _, memory: _, named: _ } = *resources;
+        let Resources { gpus, gpu_parts, scratch, cpu: _, memory: _, named: _ } = *resources;
         let PlacementSpec {
             exclusive, nodes, resources: named, first_node_only,
             required: _, preferred: _, strategy: _, only_nodes: _, excluded_nodes: _, gpu_memory: _,
-            nodes_without_image: _,
+            nodes_without_image: _, gpu_share: _,
         } = spec.placement();
         let Execution {
             mounts, init_steps, debug,
@@ -130,7 +130,7 @@ impl AttemptPlan {
 
         let obstacles = [
             (*run_as_root,                    WARM | SILENT,     "the job runs as root"),
-            (gpus > 0,                        WARM | PREFETCH,   "the job has GPUs"),
+            (gpus > 0 || gpu_parts > 0,       WARM | PREFETCH,   "the job has GPUs"),
             (!ports.is_empty(),               WARM | PREFETCH,   "the job publishes ports"),
             (scratch.0 > 0,                   WARM | PREFETCH,   "the job has scratch space"),
             (!init_steps.is_empty(),   WARM | PREFETCH | SILENT, "the job has init steps"),

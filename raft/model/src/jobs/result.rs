@@ -140,6 +140,9 @@ pub struct Usage {
     pub io_read: Bytes,
     /// Bytes written to block devices.
     pub io_written: Bytes,
+    /// Mean utilisation of its GPUs, once it has ended; `None` if that was not measured.
+    #[serde(default, with = "versioned::OptionalSince::<3>")]
+    pub gpu_percent: Option<u8>,
 }
 
 impl Usage {
@@ -158,6 +161,7 @@ impl Usage {
             memory_peak: self.memory_peak.min(memory),
             processes: self.processes.min(limits::PROCESSES_MAX),
             processes_peak: self.processes_peak.min(limits::PROCESSES_MAX),
+            gpu_percent: self.gpu_percent.map(|percent| percent.min(100)),
             io_read: self.io_read.min(io),
             io_written: self.io_written.min(io),
         }

@@ -318,11 +318,21 @@ impl JobSpec {
         }
     }
 
+    /// The memory that it takes of a shared GPU.
+    pub fn gpu_share(&self) -> Option<Bytes> {
+        Some(self.placement().gpu_share).filter(|share| share.0 > 0)
+    }
+
+    /// The number of GPUs that a task sees, also if it has only a share.
+    pub fn gpu_count(&self) -> u32 {
+        self.resources.rounded_gpus()
+    }
+
     /// Which GPUs it accepts.
     pub fn gpu_filter(&self) -> GpuFilter<'_> {
         GpuFilter {
             model: &self.gpu_model,
-            memory: self.placement().gpu_memory,
+            memory: self.placement().gpu_memory.max(self.placement().gpu_share),
         }
     }
 

@@ -120,6 +120,21 @@ impl UsageSeries {
         self.step
     }
 
+    /// The mean utilisation of the GPUs while it was known, rounded up.
+    pub fn gpu_percent(&self) -> Option<u8> {
+        let known = self
+            .points
+            .iter()
+            .filter_map(|point| Some((point.gpu?.busy, point.length)));
+        let (busy, length) = known.reduce(|sum, next| (sum.0.plus(next.0), sum.1.plus(next.1)))?;
+        busy.0
+            .saturating_mul(100)
+            .div_ceil(length.0.max(1))
+            .min(100)
+            .try_into()
+            .ok()
+    }
+
     /// The points, oldest first.
     pub fn points(&self) -> &[UsagePoint] {
         &self.points

@@ -3,7 +3,7 @@
 
 use alloc::string::String;
 use alloc::sync::Arc;
-use rpds::{RedBlackTreeMapSync as Map, RedBlackTreeSetSync as Set};
+use rpds::RedBlackTreeMapSync as Map;
 
 use crate::id::TaskId;
 use crate::jobs::Job;
@@ -20,8 +20,8 @@ pub struct NodeAllocation {
     pub allocated: Resources,
     /// Its attempts, by task.
     pub tasks: Map<TaskId, Allocation>,
-    /// The ids of their GPUs.
-    pub gpus: Set<String>,
+    /// The ids of their GPUs, with the sum of their shares; 0 for one that is not shared.
+    pub gpus: Map<String, crate::Bytes>,
 }
 
 /// The allocation of one attempt.

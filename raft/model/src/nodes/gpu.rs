@@ -1,4 +1,4 @@
-//! GPUs of nodes, and their selection for an attempt.
+//! GPUs of nodes, and which of them a job accepts.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 use crate::Bytes;
 use crate::limits::GPUS_MAX;
 use crate::name::is_valid_name;
+use crate::resource::GPU_PARTS;
 
-/// A GPU of a node. At most one attempt has it.
+/// A GPU of a node. One attempt has it, or several that each have a share.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Gpu {
     /// How the driver names it: see [`is_valid_id`].
@@ -18,6 +19,19 @@ pub struct Gpu {
     /// Its memory; 0 if that is not known.
     #[serde(default, with = "versioned::OptionalSince::<2>")]
     pub memory: Bytes,
+    /// The part of that which programs cannot get, so that shares do not either.
+    #[serde(default, with = "versioned::OptionalSince::<3>")]
+    pub overhead: Bytes,
+}
+
+impl Gpu {
+    /// A share of its memory as [`crate::Resources::gpu_parts`].
+    pub fn parts_of(&self, share: Bytes) -> u32 {
+        let parts = share.0.saturating_mul(GPU_PARTS.into()) / self.memory.0.max(1);
+        u32::try_from(parts)
+            .unwrap_or(GPU_PARTS)
+            .clamp(1, GPU_PARTS)
+    }
 }
 
 /// Which GPUs a job accepts. The default accepts all.
@@ -71,16 +85,4 @@ pub fn is_model(model: &str, wanted: &str) -> bool {
             let rest = model[start..].strip_prefix(wanted);
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
         })
-}
-
-/// Selects the first `count` accepted GPUs; `None` if there are fewer. The scheduler and `apply`
-/// both use it, so they agree on which GPUs are left.
-pub fn select<'a>(
-    gpus: impl IntoIterator<Item = &'a Gpu>,
-    count: u32,
-    filter: GpuFilter<'_>,
-) -> Option<Vec<&'a Gpu>> {
-    let matching = gpus.into_iter().filter(|gpu| filter.accepts(gpu));
-    let selected: Vec<&Gpu> = matching.take(count as usize).collect();
-    (selected.len() == count as usize).then_some(selected)
 }

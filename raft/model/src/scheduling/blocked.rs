@@ -146,14 +146,14 @@ impl QuotaResource {
         match self {
             QuotaResource::Cpu => Some(resources.cpu.0),
             QuotaResource::Memory => Some(resources.memory.0),
-            QuotaResource::Gpus => Some(resources.gpus.into()),
+            QuotaResource::Gpus => Some(resources.rounded_gpus().into()),
             QuotaResource::Licenses => Some(license_count(spec)),
             QuotaResource::Running => Some(1),
             // Without a disk limit a job needs at least some space.
             QuotaResource::Disk => Some(spec.disk_limit.map_or(1, |max| max.0)),
             QuotaResource::CpuTime => Some(max_cost(spec, resources)?.cpu),
             QuotaResource::MemoryTime => Some(max_cost(spec, resources)?.memory),
-            QuotaResource::GpuTime if resources.gpus == 0 => Some(0),
+            QuotaResource::GpuTime if resources.rounded_gpus() == 0 => Some(0),
             QuotaResource::GpuTime => Some(max_cost(spec, resources)?.gpus),
         }
     }

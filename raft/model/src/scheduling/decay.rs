@@ -46,7 +46,9 @@ impl DecayedUsage {
             self.allocated.amounts(),
         );
         core::array::from_fn(|index| {
-            let allocated = u128::from(allocated[index]) << FRACTION_BITS;
+            let parts = u128::from([0, 0, self.allocated.gpu_parts][index]) << FRACTION_BITS;
+            let allocated = (u128::from(allocated[index]) << FRACTION_BITS)
+                + parts / u128::from(crate::resource::GPU_PARTS);
             multiply(self.average[index], factor) + multiply(allocated, ONE - factor)
         })
     }

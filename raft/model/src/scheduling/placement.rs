@@ -44,6 +44,9 @@ pub struct PlacementSpec {
     /// The names of the nodes that have reported that they cannot get its image.
     #[serde(default, with = "versioned::Since::<3>")]
     pub nodes_without_image: BTreeSet<String>,
+    /// The memory that it takes of a GPU, which it shares with other such jobs; 0: none.
+    #[serde(default, with = "versioned::Since::<3>")]
+    pub gpu_share: Bytes,
 }
 
 impl PlacementSpec {
@@ -58,6 +61,7 @@ impl PlacementSpec {
         excluded_nodes: BTreeSet::new(),
         resources: NamedResources::new(),
         gpu_memory: Bytes(0),
+        gpu_share: Bytes(0),
         first_node_only: false,
         nodes_without_image: BTreeSet::new(),
     };

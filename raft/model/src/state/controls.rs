@@ -113,7 +113,7 @@ impl State {
         self.controls.tasks.get(&id).is_none_or(|indexed| {
             let capacity = self
                 .node(indexed.node)
-                .map_or(0, |node| node.capacity().cpu.0);
+                .map_or(0, |node| node.usable().cpu.0);
             let (allocated, released) = (self.allocated(indexed.node).cpu.0, indexed.cpus.released);
             released == 0 || allocated == 0 || allocated + released <= capacity
         })

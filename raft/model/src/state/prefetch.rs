@@ -59,8 +59,8 @@ impl State {
             || job.cancel.is_some()
             || job.has_too_many_requeued()
             || !node.is_schedulable()
-            || !node.can_run(spec, &spec.resources)
-            || !node.capacity().fits(&self.allocated(node.id))
+            || node.mismatch(spec, &spec.resources).is_some()
+            || !node.usable().fits(&self.allocated(node.id))
             || self
                 .reservations_against(job, node.id, period)
                 .next()

@@ -107,7 +107,13 @@ impl State {
         exceeded(quota, &subject, request, |resource| match resource {
             QuotaResource::Cpu => usage.allocated.cpu.0,
             QuotaResource::Memory => usage.allocated.memory.0,
-            QuotaResource::Gpus => usage.allocated.gpus.into(),
+            // Shares are added up before they are rounded.
+            QuotaResource::Gpus => usage
+                .allocated
+                .plus(&request.1)
+                .rounded_gpus()
+                .saturating_sub(request.1.rounded_gpus())
+                .into(),
             QuotaResource::Licenses => usage.licenses,
             QuotaResource::Running => usage.running.into(),
             QuotaResource::Disk => self.disk_usage_by(&subject).0.saturating_add(usage.disk.0),

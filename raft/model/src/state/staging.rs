@@ -9,6 +9,7 @@ use super::State;
 use crate::cluster::policy::{Network, RootVolumes};
 use crate::command::{ObjectKind, Rejection};
 use crate::files::staging::{StagingAccess, VolumeAccess};
+use crate::files::volume_view::{Sharing, VolumeLack};
 use crate::id::NodeId;
 use crate::jobs::Job;
 use crate::jobs::spec::JobSpec;
@@ -64,6 +65,27 @@ impl State {
             return Err(forbidden(what.into()));
         }
         Ok(())
+    }
+
+    /// Rejects inputs and outputs whose files would depend on the node that the job gets.
+    pub(crate) fn check_volume_homes(&self, spec: &JobSpec) -> Result<(), Rejection> {
+        let lacks_home = |name| {
+            self.volume(name).is_some_and(|volume| {
+                volume.writable
+                    && volume.nodes.sharing == Sharing::Different
+                    && volume.nodes.home.is_none()
+            })
+        };
+        match spec
+            .volume_uses()
+            .find(|(name, is_transfer)| *is_transfer && lacks_home(name))
+        {
+            Some((name, _)) => Err(Rejection::Invalid {
+                field: "inputs, outputs".into(),
+                message: VolumeLack::NoHome.describe(name),
+            }),
+            None => Ok(()),
+        }
     }
 
     fn volume_access(

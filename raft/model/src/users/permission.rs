@@ -58,6 +58,7 @@ impl Command {
             Command::RemoveTemplate(remove) => own(Scope::Jobs, &remove.user),
             Command::MarkJobLost(mark) => as_role(Role::Operator, Subject::Caller(&mark.by)),
             Command::DrainNode(_)
+            | Command::DrainGpu(..)
             | Command::LabelNode(_)
             | Command::PutReservation(_)
             | Command::RemoveReservation(_) => as_role(Role::Operator, Subject::Any),
@@ -81,6 +82,7 @@ impl Command {
             | Command::PutUser(_)
             | Command::PutVolume(_)
             | Command::RemoveVolume(_)
+            | Command::RescanVolume(_)
             | Command::SetTimeouts(_)
             | Command::SetRetention(_)
             | Command::SetAnnouncement(_)
@@ -115,6 +117,7 @@ impl Command {
             | Command::RecordBackup(_)
             | Command::RecordCopy(..)
             | Command::PinImage(..)
+            | Command::Observe(..)
             | Command::Recover(_)
             | Command::PurgeHistory(_)
             | Command::ClearPreviousLeases(_)

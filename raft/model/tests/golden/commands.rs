@@ -45,7 +45,7 @@ pub(crate) fn commands(samples: &mut Samples) {
         ChangeCa, ReportCertificate,
         AuthorizeBackup, RecordBackup, Recover, ImportJobs, ChangeUpload, SetSoftwarePolicy,
         ChangeSchedule, AdvanceSchedule, SetWebPolicy, SetApp, RebindUser, ExpireBy, ChangeResults,
-        RecordCopy, SetDefaultProject, ChangeImage, PinImage);
+        RecordCopy, SetDefaultProject, ChangeImage, PinImage, Observe, DrainGpu, RescanVolume);
     samples.put_all(all, &values(), &form());
 }
 
@@ -59,6 +59,7 @@ pub(crate) fn values() -> Vec<Command> {
         crate::web_fixtures::commands(),
         crate::result_fixtures::commands(),
         crate::image_fixtures::commands(),
+        crate::availability_fixtures::commands(),
         accounts(),
         projects_and_identities(),
         requests(),

@@ -91,7 +91,7 @@ fn job_enums(samples: &mut Samples) {
     let fresh = ContainerUse::Fresh("it has GPUs".into());
     samples.put_all(all, &[ContainerUse::Warm, fresh], &form());
     let all = variants!(StopCause: Cancel, TimeLimit, LeaseExpired, Orphaned, OutputLimit,
-        DiskLimit, Requeue, Memory);
+        DiskLimit, Requeue, Memory, GpuShare);
     let causes = [
         StopCause::Cancel,
         StopCause::TimeLimit,
@@ -101,6 +101,7 @@ fn job_enums(samples: &mut Samples) {
         StopCause::DiskLimit,
         StopCause::Requeue,
         StopCause::Memory,
+        StopCause::GpuShare,
     ];
     samples.put_all(all, &causes, &form());
 }

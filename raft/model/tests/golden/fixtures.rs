@@ -114,6 +114,7 @@ pub(crate) fn node_info() -> NodeInfo {
             id: "GPU-1f".into(),
             model: "a100".into(),
             memory: Default::default(),
+            overhead: Default::default(),
         }],
     }
 }
@@ -355,6 +356,7 @@ pub(crate) fn usage() -> Usage {
         memory_peak: Bytes(80_002),
         processes: 3,
         processes_peak: 4,
+        gpu_percent: None,
         io_read: Bytes(500_005),
         io_written: Bytes(600_006),
     }
@@ -404,6 +406,7 @@ pub(crate) fn attempt() -> Attempt {
         gpus: vec!["GPU-1f".into()],
         control: Some(Box::new(control())),
         whole_node: Some(resources()),
+        gpu_parts: 0,
         deadline: Some(Timestamp(1_700_000_900_000)),
     }
 }

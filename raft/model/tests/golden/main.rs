@@ -1,6 +1,7 @@
 //! Golden tests of everything that this package encodes: see `raft/model/golden/README.md`.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod availability_fixtures;
 mod certificate_fixtures;
 mod commands;
 mod confinement;

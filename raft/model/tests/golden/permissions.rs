@@ -24,6 +24,9 @@ const TABLE: &str = "
     RecordCopy - -
     ChangeImage jobs user
     PinImage - -
+    Observe - -
+    DrainGpu admin operator
+    RescanVolume admin admin
     ChangeSchedule jobs user
     AdvanceSchedule - -
     RemoveTemplate jobs user

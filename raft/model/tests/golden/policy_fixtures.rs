@@ -155,6 +155,7 @@ pub(crate) fn volume() -> Volume {
         mount_path: "/data/genomes".into(),
         writable: true,
         access: access_list(),
+        nodes: Default::default(),
     }
 }
 

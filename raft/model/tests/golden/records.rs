@@ -71,6 +71,7 @@ pub(crate) fn node() -> Node {
         approved_capacity: node_info().capacity,
         failures: [("alice".into(), failures)].into(),
         drained: None,
+        availability: Default::default(),
     }
 }
 

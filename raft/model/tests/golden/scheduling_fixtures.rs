@@ -113,6 +113,7 @@ pub(crate) fn enums(samples: &mut Samples) {
         NotStarted::GivenBack,
         NotStarted::PrologFailed,
         NotStarted::NodeFault,
+        NotStarted::Withheld,
     ] {
         let mut report = crate::fixtures::exit_report();
         report.not_started = Some(cause);
@@ -147,6 +148,7 @@ fn put_lives(samples: &mut Samples) {
         time_limit: Some(Millis(13)),
         suspensions: suspensions.clone(),
         omitted: Some(omitted),
+        gpus: Vec::new(),
     }));
     samples.put("AttemptResult/life", &result, &form());
     let mut attempt = crate::fixtures::attempt();

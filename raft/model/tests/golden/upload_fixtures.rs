@@ -138,4 +138,5 @@ pub(crate) fn lineage(samples: &mut Samples, name: &str) {
     };
     samples.put("attachments.lineage", &attachments, &form());
     crate::image_fixtures::records(samples);
+    crate::availability_fixtures::records(samples);
 }

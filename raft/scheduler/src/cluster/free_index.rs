@@ -55,6 +55,7 @@ impl FreeIndex {
                 memory,
                 gpus,
                 scratch: Bytes(u64::MAX),
+                gpu_parts: 0,
                 named: [u16::MAX; _],
             };
             if !self.may_fit(&free) {

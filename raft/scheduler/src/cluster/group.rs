@@ -7,7 +7,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 use model::Bytes;
-use model::nodes::named;
+use model::files::volume_view::VolumeLack;
+use model::nodes::{gpu_selection, named};
 
 use model::nodes::Node;
 use model::nodes::label::Labels;
@@ -27,8 +28,9 @@ pub(super) struct GroupKey<'a> {
     capacity: [u64; 3],
     runtime: u8,
     scratch: Bytes,
-    /// With their memory.
-    gpu_models: Vec<(String, Bytes)>,
+    /// With their memory, and whether they are usable.
+    gpu_models: Vec<(String, Bytes, bool)>,
+    lacks: Cow<'a, BTreeMap<String, VolumeLack>>,
     labels: Cow<'a, Labels>,
     reservations: Vec<String>,
 }
@@ -81,9 +83,16 @@ impl<'a> GroupKey<'a> {
             scratch: node.capacity().scratch,
             gpu_models: node
                 .gpus()
-                .map(|gpu| (gpu.model.clone(), gpu.memory))
+                .map(|gpu| {
+                    (
+                        gpu.model.clone(),
+                        gpu.memory,
+                        node.gpu_condition(&gpu.id).is_none(),
+                    )
+                })
                 .collect(),
             labels: Cow::Borrowed(&node.labels),
+            lacks: Cow::Borrowed(&node.availability.lacks),
             reservations: reservations.map(|it| it.name.clone()).collect(),
         }
     }
@@ -94,6 +103,7 @@ impl<'a> GroupKey<'a> {
             runtime: self.runtime,
             scratch: self.scratch,
             gpu_models: self.gpu_models,
+            lacks: Cow::Owned(self.lacks.into_owned()),
             labels: Cow::Owned(self.labels.into_owned()),
             reservations: self.reservations,
         }
@@ -192,21 +202,27 @@ impl NodeGroup {
             named: named::counts(&self.sample.labels, &spec.placement().resources),
             ..request.resources
         };
-        if !spec.placement().exclusive {
-            return Ok(requested);
+        match self.sample.charged(spec, &requested) {
+            None => Ok(requested),
+            Some(charged) if allows(charged) => Ok(charged),
+            Some(_) if spec.gpu_share().is_some() => Err(Obstacle::ShareTooLarge),
+            Some(_) => Err(Obstacle::TooLarge),
         }
-        let whole = self.sample.whole(&requested);
-        allows(whole).then_some(whole).ok_or(Obstacle::TooLarge)
     }
 
     /// What to free for a task in the future. Timelines count GPUs without their models, so on
-    /// nodes with several models a task that names one waits for all GPUs.
+    /// nodes with several models a task that names one waits for all GPUs. A share waits for a
+    /// whole one.
     pub(super) fn needed_later(&self, request: &Request<'_>, needed: Resources) -> Resources {
-        let models = &self.key.gpu_models;
-        let is_mixed = || models.iter().any(|model| *model != models[0]);
-        let gpus = match !request.job.spec.gpu_filter().accepts_all() && is_mixed() {
-            true => self.sample.capacity().gpus,
-            false => needed.gpus,
+        let (spec, usable) = (&request.job.spec, || self.sample.usable_gpus());
+        let filter = spec.gpu_filter();
+        let gpus = if filter.accepts_all() || usable().all(|gpu| filter.accepts(gpu)) {
+            needed.rounded_gpus()
+        } else if gpu_selection::are_enough(usable(), spec) {
+            usable().map(|_| 1).sum()
+        } else {
+            // More than its timelines have: nobody knows when the others return.
+            self.sample.capacity().gpus
         };
         Resources { gpus, ..needed }
     }

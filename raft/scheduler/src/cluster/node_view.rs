@@ -4,20 +4,23 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
-use model::nodes::gpu::GpuFilter;
 use model::nodes::{Mismatch, named};
 
 use model::nodes::Node;
 use model::nodes::allocation::Allocation;
-use model::nodes::gpu::{self, Gpu};
 use model::{AttemptId, Millis, NodeId, Resources, State, Timestamp};
 
+use super::node_gpus::NodeGpus;
 use super::obstacle::Obstacle;
 use super::timeline::Timeline;
 use crate::request::Request;
 
 /// How much longer an attempt is expected to run when it has just passed its latest end.
 const OVERRUN_TIME: Millis = Millis::seconds(60);
+const ONE_GPU: Resources = Resources {
+    gpus: 1,
+    ..Resources::ZERO
+};
 
 /// A schedulable node.
 #[derive(Clone)]
@@ -30,7 +33,7 @@ pub(super) struct NodeView {
     pub(super) stops_end: Timestamp,
     /// The attempts in preemptible queues, in the order in which they are preempted.
     pub(super) victims: Vec<Victim>,
-    free_gpus: Vec<Gpu>,
+    gpus: NodeGpus,
     /// Start, expected end and resources of the attempts whose end is not known.
     unlimited: Vec<(Timestamp, Timestamp, Resources)>,
 }
@@ -60,9 +63,17 @@ impl NodeView {
         let assumed = state.policy().scheduler.assumed_time_limit;
         let (mut ends, mut victims, mut stops_end) = (Vec::new(), Vec::new(), Timestamp(0));
         let mut unlimited = Vec::new();
+        let expected = state
+            .allocations_on(node.id)
+            .map(|(task, own)| (task, expected_end(own, assumed, now)));
+        let (gpus, held) = NodeGpus::read(state, node, expected);
         for (task, allocation) in state.allocations_on(node.id) {
             let (spec, end) = (&allocation.spec, expected_end(allocation, assumed, now));
-            let resources = Resources {
+            let held = held
+                .as_ref()
+                .map(|all| all.get(&task).copied().unwrap_or_default());
+            let mut resources = Resources {
+                gpus: held.map_or(allocation.resources.gpus, |held| held.count),
                 named: named::counts(&node.labels, &spec.placement().resources),
                 ..allocation.resources
             };
@@ -81,6 +92,9 @@ impl NodeView {
             } else if has_preemption
                 && let Some(queue) = state.queue(&spec.queue).filter(|it| it.preemptible)
             {
+                if held.is_some_and(|held| !held.is_reclaimable) {
+                    resources.gpus = 0;
+                }
                 victims.push(Victim {
                     attempt: task.attempt(allocation.number),
                     cost: VictimCost {
@@ -95,22 +109,21 @@ impl NodeView {
             }
         }
         victims.sort_unstable_by_key(|victim| (victim.cost, Reverse(victim.attempt)));
-        let has_gpus = !node.info.gpus.is_empty();
-        let free_gpus = has_gpus.then(|| state.free_gpus(node).cloned().collect());
         NodeView {
             id: node.id,
             name: node.name.as_str().into(),
             timeline: Timeline::new(
                 Resources {
                     named: named::capacity(&node.labels),
-                    ..node.capacity()
+                    gpus: node.usable_gpus().map(|_| 1).sum(),
+                    ..node.usable()
                 },
                 ends,
             ),
             images: Arc::clone(&node.images),
             stops_end,
             victims,
-            free_gpus: free_gpus.unwrap_or_default(),
+            gpus,
             unlimited,
         }
     }
@@ -145,9 +158,16 @@ impl NodeView {
         if let Some(mismatch) = Mismatch::of_name(&request.job.spec, &self.name) {
             return Err(Obstacle::Mismatch(mismatch));
         }
-        let (free, gpus) = (self.timeline.free(), request.job.spec.gpu_filter());
-        if needed.gpus > 0 && gpu::select(&self.free_gpus, needed.gpus, gpus).is_none() {
-            return Err(Obstacle::BusyGpus);
+        let (free, end) = (self.timeline.free(), request.planned_end(now));
+        if needed.rounded_gpus() > 0 {
+            let free_at = self
+                .gpus
+                .free_at(self.id, request)
+                .ok_or(Obstacle::BusyGpus)?;
+            // New shares could otherwise keep a GPU for ever from a job that needs all of it.
+            if needed.gpu_parts > 0 && !self.timeline.is_free_during(&ONE_GPU, (free_at, end)) {
+                return Err(Obstacle::Planned);
+            }
         }
         if !free.fits(needed) {
             return Err(match (free.cpu < needed.cpu, free.memory < needed.memory) {
@@ -159,7 +179,6 @@ impl NodeView {
                 (false, false) => Obstacle::BusyNamed,
             });
         }
-        let end = request.planned_end(now);
         match self.timeline.planned_from(needed) {
             Some(start) if start < end => Err(Obstacle::Planned),
             // Later tasks are planned as if it ends on time, even where it could run on.
@@ -168,14 +187,21 @@ impl NodeView {
     }
 
     /// Adds an attempt for which [`NodeView::check`] has succeeded.
-    pub(super) fn allocate(&mut self, resources: &Resources, gpus: GpuFilter<'_>, end: Timestamp) {
+    pub(super) fn allocate(
+        &mut self,
+        request: &Request<'_>,
+        resources: &Resources,
+        end: Timestamp,
+    ) {
         self.timeline.allocate(resources, (Timestamp(0), end));
-        let mut left = resources.gpus;
-        self.free_gpus.retain(|gpu| {
-            let is_taken = left > 0 && gpus.accepts(gpu);
-            left -= u32::from(is_taken);
-            !is_taken
-        });
+        if resources.gpu_parts > 0
+            && let Some(free_at) = self.gpus.free_at(self.id, request)
+        {
+            self.timeline.allocate(&ONE_GPU, (free_at, end));
+        }
+        if resources.rounded_gpus() > 0 {
+            self.gpus.allocate(self.id, request, end);
+        }
     }
 }
 

@@ -2,7 +2,9 @@
 
 use core::fmt;
 
-use model::nodes::Mismatch;
+use model::jobs::spec::JobSpec;
+use model::nodes::availability::GpuCondition;
+use model::nodes::{Mismatch, Node};
 
 /// The first thing that keeps a task from a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -13,6 +15,12 @@ pub(crate) enum Obstacle<'a> {
     Mismatch(Mismatch<'a>),
     /// The task is exclusive, and the whole node exceeds a limit of its queue or a quota.
     TooLarge,
+    /// Its part of a GPU of this node exceeds a quota.
+    ShareTooLarge,
+    /// Too few GPUs are free, and one that it accepts has this condition.
+    Gpu(GpuCondition),
+    /// Too few CPUs or too little memory is free, and other processes use some.
+    UsedOutside,
     /// The task would run into the reservation with this name.
     Reserved(&'a str),
     BusyCpu,
@@ -26,22 +34,43 @@ pub(crate) enum Obstacle<'a> {
 }
 
 impl Obstacle<'_> {
+    /// Names what the node withholds, if the task lacks resources of that kind.
+    pub(crate) fn explained(self, node: &Node, spec: &JobSpec) -> Self {
+        let withheld = &node.availability.withheld;
+        if self == Obstacle::BusyGpus {
+            let accepted = node.gpus().filter(|gpu| spec.gpu_filter().accepts(gpu));
+            let first = accepted.filter_map(|gpu| node.gpu_condition(&gpu.id)).min();
+            return first.map_or(self, |(condition, _)| Obstacle::Gpu(condition));
+        }
+        let lacks = |kind| self == kind || self == Obstacle::BusyCpuAndMemory;
+        if lacks(Obstacle::BusyCpu) && withheld.cpu.0 > 0
+            || lacks(Obstacle::BusyMemory) && withheld.memory.0 > 0
+        {
+            return Obstacle::UsedOutside;
+        }
+        self
+    }
+
     /// The name in the API.
     pub(crate) fn as_str(&self) -> &'static str {
         match self {
             Obstacle::Unavailable => "unavailable",
             Obstacle::Drained => "drained",
             Obstacle::Mismatch(Mismatch::Runtime | Mismatch::Image) => "runtime",
-            Obstacle::Mismatch(Mismatch::Label(_) | Mismatch::Name) => "label",
+            Obstacle::Mismatch(Mismatch::Label(_) | Mismatch::Name | Mismatch::Volume(..)) => {
+                "label"
+            }
             Obstacle::Mismatch(Mismatch::Gpus | Mismatch::Resource(_) | Mismatch::Size) => {
                 "too_small"
             }
-            Obstacle::TooLarge => "too_large",
+            Obstacle::TooLarge | Obstacle::ShareTooLarge => "too_large",
             Obstacle::Reserved(_) => "reserved",
             Obstacle::BusyCpu
             | Obstacle::BusyMemory
             | Obstacle::BusyCpuAndMemory
             | Obstacle::BusyGpus
+            | Obstacle::Gpu(_)
+            | Obstacle::UsedOutside
             | Obstacle::BusyScratch
             | Obstacle::BusyNamed => "busy",
             Obstacle::Planned => "planned",
@@ -70,6 +99,14 @@ impl fmt::Display for Obstacle<'_> {
             Obstacle::Reserved(name) => {
                 return write!(f, "the job would run into reservation {name}");
             }
+            Obstacle::Mismatch(Mismatch::Volume(lack, name)) => {
+                return f.write_str(&lack.describe(name));
+            }
+            Obstacle::ShareTooLarge => "its share of a GPU exceeds a quota",
+            Obstacle::Gpu(condition) => {
+                return write!(f, "not enough free GPUs; some are {}", condition.as_str());
+            }
+            Obstacle::UsedOutside => "not enough free CPUs or memory; some is used outside",
             Obstacle::BusyCpu => "not enough free CPUs",
             Obstacle::BusyMemory => "not enough free memory",
             Obstacle::BusyCpuAndMemory => "not enough free CPUs and memory",

@@ -56,6 +56,18 @@ impl Timeline {
         self.capacity.minus(used).fits(needed)
     }
 
+    /// True if the resources are free for all of a period, which may be empty.
+    pub(super) fn is_free_during(
+        &self,
+        needed: &Resources,
+        (start, end): (Timestamp, Timestamp),
+    ) -> bool {
+        let mut steps = self.steps[self.step_at(start)..]
+            .iter()
+            .take_while(|(time, _)| start.max(*time) < end);
+        steps.all(|(_, used)| self.has_room(used, needed))
+    }
+
     pub(super) fn used_at(&self, time: Timestamp) -> Resources {
         self.steps[self.step_at(time)].1
     }

@@ -153,6 +153,7 @@ fn is_permanent(reason: &PendingReason) -> bool {
                 | PendingReason::MissingLabel(_)
                 | PendingReason::NoListedNode
                 | PendingReason::MissingImage
+                | PendingReason::MissingVolume(_)
                 | PendingReason::MissingResource(_)
                 | PendingReason::MissingGpus { .. }
                 | PendingReason::TooFewNodes { .. }

@@ -27,6 +27,15 @@ pub enum CallRequest {
     /// the last is empty.
     #[serde(with = "versioned::UnitVariantSince::<3>")]
     NeededResults,
+    /// Records what the calling node has observed.
+    Observe(
+        #[serde(with = "versioned::VariantSince::<3>")]
+        Box<model::nodes::availability::Observation>,
+    ),
+    /// Requests the volumes. The time until the next request follows, then a
+    /// [`model::files::volume_view::VolumeOrder`] for each in `Some`, and then `None`.
+    #[serde(with = "versioned::UnitVariantSince::<3>")]
+    Volumes,
 }
 
 /// Why a call has failed, for people.

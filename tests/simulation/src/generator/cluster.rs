@@ -8,6 +8,8 @@ use model::command::{
     SetPassword, SetRaftRole, SyncUser, UpdateNodeStatus,
 };
 use model::files::disk_usage::DiskUsage;
+use model::files::volume_view::{Directory, VolumeView};
+use model::nodes::availability::{GpuCondition, Observation, Withheld};
 use model::nodes::{DesiredRaftRole, NodeInfo, NodeRole, NodeStatus, RuntimeKind};
 use model::projects::AccessList;
 use model::users::{
@@ -60,6 +62,7 @@ impl CommandGenerator {
         let node = self.node(state);
         match self.rng.below(18) {
             0..4 => self.register(node),
+            16..18 if state.meta().version >= 3 => self.availability(state, node),
             15..18 => self.disk_usage(node),
             4..8 => {
                 let status = |generator: &mut CommandGenerator| {
@@ -101,6 +104,53 @@ impl CommandGenerator {
                 Command::SetRaftRole(SetRaftRole { node, raft_role })
             }
         }
+    }
+
+    fn availability(&mut self, state: &State, node: NodeId) -> Command {
+        let Volume {
+            name, host_path, ..
+        } = state.volumes().next().cloned().unwrap_or_default();
+        if name.is_empty() {
+            return Command::PutVolume(Volume {
+                name: self.volume(),
+                host_path: "/srv/v".into(),
+                mount_path: "/v".into(),
+                writable: true,
+                ..Volume::default()
+            });
+        }
+        let (storage, is_set) = (self.rng.below(3), self.rng.chance(30));
+        let observation = match self.rng.below(6) {
+            0 => return Command::DrainGpu(node, "0".into(), is_set.then(String::new)),
+            1 => return Command::RescanVolume(name),
+            2 => Observation::Withheld(Withheld {
+                gpus: [(storage.to_string(), (GpuCondition::Faulty, String::new()))].into(),
+                ..Withheld::default()
+            }),
+            3 => Observation::Probe {
+                name,
+                probe: storage,
+                is_seen: is_set,
+            },
+            _ => {
+                let directory = Some(Directory {
+                    storage,
+                    ..Directory::default()
+                });
+                let view = VolumeView {
+                    missing: is_set.then(String::new),
+                    directory,
+                    probe: Some(storage),
+                    ..VolumeView::default()
+                };
+                Observation::Volume {
+                    name,
+                    host_path,
+                    view,
+                }
+            }
+        };
+        Command::Observe(node, observation.into())
     }
 
     fn disk_usage(&mut self, node: NodeId) -> Command {
@@ -162,6 +212,7 @@ impl CommandGenerator {
                 mount_path: "/data".into(),
                 writable: self.rng.chance(50),
                 access: AccessList::everyone(),
+                nodes: Default::default(),
             }),
             12 => Command::RemoveVolume(self.volume()),
             13 => {

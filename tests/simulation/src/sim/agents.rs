@@ -22,6 +22,7 @@ use crate::rng::Rng;
 
 mod attempts;
 mod control;
+mod gpus;
 mod stages;
 
 pub(super) use stages::StagesDone;

@@ -53,9 +53,10 @@ impl World {
                 capacity: Some(Resources {
                     cpu: MilliCpus(4_000),
                     memory: Bytes::mebi(4_096),
-                    gpus: 0,
+                    gpus: world.gpus().len().try_into()?,
                     ..Resources::default()
                 }),
+                gpus: world.gpus(),
                 runtime: RuntimeKind::Mock,
                 ..NodeInfo::default()
             };
@@ -105,6 +106,7 @@ impl World {
             mount_path: "/data".into(),
             writable: true,
             access: AccessList::everyone(),
+            nodes: Default::default(),
         }))?;
         for name in ["ada", "bob"] {
             self.append_command(Command::PutUser(PutUser {

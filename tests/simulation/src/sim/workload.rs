@@ -45,6 +45,10 @@ pub(super) struct Workload {
     pub(super) has_saved: bool,
     /// Whether the nodes have different builds of the image, as for an eighth of the seeds.
     pub(super) has_builds: bool,
+    /// Whether the nodes have GPUs, which others use too.
+    pub(super) has_gpus: bool,
+    /// What each agent knows of that.
+    pub(super) withheld: std::collections::BTreeMap<usize, model::nodes::availability::Withheld>,
     /// The build with which each array has first run.
     pub(super) builds: std::collections::BTreeMap<model::JobId, model::files::image_pin::ImagePin>,
     /// Whether the nodes have a prolog and an epilog.
@@ -63,6 +67,7 @@ impl Workload {
             has_chains: seed % 8 == 2,
             has_saved: seed % 8 == 6,
             has_builds: seed % 8 == 1,
+            has_gpus: seed % 8 == 4 && seed % 5 > 1,
             has_hooks: !seed.is_multiple_of(4) && !seed.is_multiple_of(3),
             first_version: match seed % 5 {
                 0 => 1,
@@ -100,6 +105,7 @@ impl World {
             self.call(&Command::SetClusterVersion(CLUSTER_VERSION), Waiter::None);
         }
         self.cancel_kept_task();
+        self.use_gpus_outside();
         if self.users.has_workflows && self.rng.chance(25) {
             self.change_job();
             self.resume_idle_array();
@@ -231,6 +237,7 @@ impl World {
             spec = with_random_retry(&mut self.rng, spec);
         }
         self.add_placement(&mut spec);
+        self.request_gpus(&mut spec);
         if has_workflows {
             self.add_stages(&mut spec);
         }

@@ -121,6 +121,7 @@ impl Cluster {
             id: index.to_string(),
             model: (*model).into(),
             memory: self.since_version_2(Bytes::mebi(1 << index)),
+            overhead: Default::default(),
         });
         let gpus: Vec<Gpu> = gpus.collect();
         let info = NodeInfo {

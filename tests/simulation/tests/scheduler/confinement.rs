@@ -42,6 +42,7 @@ fn cluster(rng: &mut Rng) -> Cluster {
             mount_path: format!("/mnt/{name}"),
             writable,
             access: AccessList::everyone(),
+            nodes: Default::default(),
         }));
     }
     for name in ["a", "b"] {

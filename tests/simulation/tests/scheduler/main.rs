@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod attempt_plan;
+mod availability;
 mod backfill;
 mod cluster;
 mod confinement;

@@ -173,7 +173,8 @@ fn usage_of_processes_and_their_gpus_is_recorded() -> anyhow::Result<()> {
     check_idle(&live, idle_gpu, busy_gpu)?;
     let queries = fs::read(dir.path().join("nvidia-smi.log"))?.len() as f64;
     ensure!(
-        queries <= started.elapsed().as_secs_f64() / 0.9,
+        // The start of the agent and of each job ask once more.
+        queries <= 5.0 + started.elapsed().as_secs_f64() / 0.9,
         "{queries}"
     );
     check_series(&mut live, busy, &env)

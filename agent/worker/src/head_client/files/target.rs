@@ -149,6 +149,16 @@ pub(super) fn locate(
         ),
     };
     let ids = runtime::attempt_meta::file_ids(ids.as_ref(), options.default_ids);
+    if let (FileRoot::Volume { host_path, .. }, Some(watcher)) = (&request.root, &options.watcher)
+        && !watcher
+            .provide_path(host_path, &request.owner, &ids)
+            .map_err(|message| FileErrorResponse {
+                code: FileError::Failed,
+                message,
+            })?
+    {
+        return Err(no_directory());
+    }
     Ok((
         dir.ok_or_else(no_directory)?,
         Credentials::new(ids.uid, ids.gid, ids.groups)?,

@@ -159,6 +159,7 @@ impl AttemptRunner {
         }
         // Until then, the node can be downgraded to a release that could not read its database.
         if self.shared.cluster_version.load(Ordering::Relaxed) < 3 {
+            report.usage.gpu_percent = None;
             // Only version 3 has pins, but a restarted node does not know the version yet.
             report
                 .not_started

@@ -6,16 +6,13 @@
 
 use std::time::Duration;
 
-use agent_core::attempt_dir::AttemptDir;
+use crate::memory::{make_first_victim, memory_in_use};
 use model::Bytes;
-use runtime::Runtime;
 use tokio::time::sleep;
 
 use super::AttemptRunner;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// The highest `oom_score_adj`. Once root has set it, the job cannot lower it.
-const FIRST_VICTIM: &str = "1000";
 
 impl AttemptRunner {
     /// Requests more memory whenever the attempt needs it. Returns when the leader has refused.
@@ -59,26 +56,5 @@ impl AttemptRunner {
                 }
             }
         }
-    }
-}
-
-/// Without mapped files: the kernel can reclaim them, so no attempt is stopped for them.
-async fn memory_in_use(runtime: &dyn Runtime, dir: &AttemptDir) -> Bytes {
-    let used = runtime.usage(dir).await.unwrap_or_default().memory;
-    let mapped = runtime
-        .cgroup(dir)
-        .and_then(|cgroup| cgroup.mapped_files().ok());
-    Bytes(used.0.saturating_sub(mapped.unwrap_or_default().0))
-}
-
-/// New processes inherit the setting.
-fn make_first_victim(runtime: &dyn Runtime, dir: &AttemptDir) {
-    for pid in runtime
-        .cgroup(dir)
-        .map(|cgroup| cgroup.pids())
-        .unwrap_or_default()
-    {
-        // The process may have exited.
-        let _ = std::fs::write(format!("/proc/{pid}/oom_score_adj"), FIRST_VICTIM);
     }
 }

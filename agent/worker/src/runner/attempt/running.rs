@@ -40,6 +40,8 @@ impl AttemptRunner {
         let mut extension = std::pin::pin!(self.serve_extension());
         let mut cpus = std::pin::pin!(self.follow_cpus());
         let mut memory = std::pin::pin!(self.wait_memory_refusal());
+        self.register();
+        let mut share = std::pin::pin!(self.wait_gpu_share_exceeded());
         let mut kept = std::pin::pin!(self.wait_kept());
         let mut stops = self.stops.clone();
         loop {
@@ -59,6 +61,10 @@ impl AttemptRunner {
                 }
                 () = &mut memory, if !is_killed => {
                     self.stop_for(StopCause::Memory, Millis(0));
+                    return;
+                }
+                () = &mut share, if !is_killed => {
+                    self.stop_for(StopCause::GpuShare, Millis(0));
                     return;
                 }
                 _ = self.follow_desired_state() => {

@@ -268,6 +268,7 @@ impl AttemptRunner {
         let attempt = (self.assignment.clone(), self.attempt_dir.clone(), ids);
         staging::run(
             attempt,
+            self.shared.options.watcher.clone(),
             limit.min(TRANSFER_TIMEOUT),
             self.wait_new_stop(),
             work,

@@ -98,7 +98,7 @@ impl AttemptRunner {
             usage: self.usage,
             ..Reading::default()
         };
-        self.shared.usage.finish(&self.attempt_dir, &reading).await;
+        self.usage.gpu_percent = self.shared.usage.finish(&self.attempt_dir, &reading).await;
     }
 }
 
@@ -143,7 +143,12 @@ impl Sampler {
             at: self.age(),
             usage,
             traffic: self.traffic().await,
-            gpus: table.gpus.read(&assignment.gpus, interval),
+            gpus: self
+                .shared
+                .options
+                .watcher
+                .as_ref()
+                .and_then(|watcher| watcher.gpu_usage(assignment.attempt)),
         };
         // The lock is held while the processes are being frozen.
         let is_thawed = self.suspended.try_lock().is_ok_and(|frozen| !*frozen);

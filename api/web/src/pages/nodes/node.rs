@@ -78,6 +78,10 @@ fn facts(node: &Node) -> Markup {
             ("CPUs allocated", resources::cpus(used.cpu, all.cpu)),
             ("Memory allocated", memory),
             ("GPUs allocated", gpus),
+            (
+                "Withheld",
+                html! { (notation::availability::withheld(node)) },
+            ),
             ("Jobs", html! { (node.jobs) }),
             ("Runtime", html! { (node.runtime) }),
         ]
@@ -150,17 +154,7 @@ fn label_card(session: &Session, node: &Node) -> Markup {
 }
 
 fn gpus(node: &Node) -> Markup {
-    let rows = html! {
-        @for gpu in &node.gpus {
-            tr {
-                td { (gpu.id) }
-                td { (gpu.model) }
-                td { @if gpu.allocated { "allocated" } @else { "free" } }
-            }
-        }
-    };
-    let table = ui::table("GPUs", &["GPU", "Model", "State"], &rows, "");
-    html! { @if !node.gpus.is_empty() { (ui::card("GPUs", table)) } }
+    html! { @if !node.gpus.is_empty() { (ui::card("GPUs", super::gpus::tiles(node))) } }
 }
 
 fn actions(session: &Session, node: &Node) -> Markup {

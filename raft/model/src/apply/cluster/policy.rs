@@ -180,8 +180,18 @@ impl ApplyContext<'_> {
         if is_new && self.state.volumes.size() >= limits::VOLUMES_MAX {
             return Err(limit_exceeded("volumes", limits::VOLUMES_MAX));
         }
-        self.mark_dirty(RecordKey::Volume(volume.name.clone()));
-        self.state.volumes.insert_mut(volume.name.clone(), volume);
+        self.check_volume_nodes(&volume)?;
+        let name = volume.name.clone();
+        if self
+            .state
+            .volume(&name)
+            .is_some_and(|old| !old.has_directory_of(&volume))
+        {
+            self.forget_volume(&name);
+        }
+        self.mark_dirty(RecordKey::Volume(name.clone()));
+        self.state.volumes.insert_mut(name.clone(), volume);
+        self.settle_volume(&name);
         Ok(Reply::Done)
     }
 
@@ -196,6 +206,7 @@ impl ApplyContext<'_> {
             return Err(Rejection::Conflict { what });
         }
         self.state.volumes.remove_mut(name);
+        self.forget_volume(name);
         self.mark_dirty(RecordKey::Volume(name.into()));
         Ok(Reply::Done)
     }

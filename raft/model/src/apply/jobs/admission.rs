@@ -67,6 +67,7 @@ impl ApplyContext<'_> {
         self.resolve_attachments(by, spec)?;
         self.check_recipients(by, spec)?;
         self.state.check_staging(by, spec)?;
+        self.state.check_volume_homes(spec)?;
         if let Some(staging) = spec.staging.as_mut().map(Arc::make_mut) {
             let names = staging.secret_names().into_iter();
             let secrets = names.map(|name| SecretRef {

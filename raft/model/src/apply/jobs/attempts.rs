@@ -565,6 +565,7 @@ fn life_record(spec: &crate::jobs::spec::JobSpec, attempt: &Attempt) -> LifeReco
         time_limit: attempt.enforced_time_limit(spec),
         suspensions: suspensions.unwrap_or_default(),
         omitted: None,
+        gpus: attempt.gpus.clone(),
     }
 }
 
@@ -592,7 +593,7 @@ fn usage_record(
             ..quota_usage::cost_of(&requested, ran, suspended)
         },
         // A suspended attempt keeps its GPUs.
-        gpu_time: Millis(ran.plus(suspended).0.saturating_mul(requested.gpus.into())),
+        gpu_time: Millis(ResourceTime::of(&requested, ran.plus(suspended)).gpus),
         result: AttemptResult {
             results: None,
             record: None,

@@ -231,7 +231,7 @@ impl ApplyContext<'_> {
             .queue(&spec.queue)
             .and_then(|it| it.max_time_limit);
         // GPUs and licenses stay taken, so a suspension may at most double the time that they are.
-        let is_exclusive = spec.resources.gpus > 0 || !spec.licenses.is_empty();
+        let is_exclusive = spec.gpu_count() > 0 || !spec.licenses.is_empty();
         let of_job = spec.time_limit.filter(|_| is_exclusive);
         let max = of_queue
             .into_iter()

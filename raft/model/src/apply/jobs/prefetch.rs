@@ -104,6 +104,7 @@ impl ApplyContext<'_> {
                 control: None,
                 gpus: Vec::new(),
                 whole_node: None,
+                gpu_parts: 0,
                 deadline: None,
                 chain: Some(Box::new(chain)),
             }),

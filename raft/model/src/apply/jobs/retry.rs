@@ -168,7 +168,7 @@ impl State {
 
     /// True if a node has returned a task for a cause that costs no retry, and is no fault.
     pub(super) fn is_free_return(&self, job: &Job, task: &Task, cause: Option<NotStarted>) -> bool {
-        cause == Some(NotStarted::LacksImage)
+        matches!(cause, Some(NotStarted::LacksImage | NotStarted::Withheld))
             && task
                 .attempt()
                 .is_some_and(|attempt| attempt.started().is_none())
@@ -181,7 +181,7 @@ impl State {
         self.meta().version >= 2
             && matches!(
                 cause,
-                Some(NotStarted::PrologFailed | NotStarted::LacksImage)
+                Some(NotStarted::PrologFailed | NotStarted::LacksImage | NotStarted::Withheld)
             )
             && attempts.all(|attempt| {
                 // The barrier does not wait for a node that was down for a while.

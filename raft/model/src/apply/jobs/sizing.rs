@@ -140,7 +140,7 @@ impl State {
             (
                 Some(
                     self.node(attempt.node)
-                        .map_or(Bytes(0), |node| node.capacity().memory),
+                        .map_or(Bytes(0), |node| node.usable().memory),
                 ),
                 self.allocated(attempt.node),
             ),

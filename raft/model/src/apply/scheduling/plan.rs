@@ -113,14 +113,14 @@ impl ApplyContext<'_> {
         let requested = job.resources_of(requeued);
         match node.mismatch(spec, &requested) {
             Some(Mismatch::Runtime) => return Err(PlacementError::WrongRuntime),
-            Some(Mismatch::Label(_) | Mismatch::Name | Mismatch::Image) => {
+            Some(Mismatch::Label(_) | Mismatch::Name | Mismatch::Image | Mismatch::Volume(..)) => {
                 return Err(PlacementError::MissingLabel);
             }
             Some(Mismatch::Gpus | Mismatch::Resource(_) | Mismatch::Size) | None => {}
         }
         let whole_node = spec.placement().exclusive.then(|| node.whole(&requested));
         let needed = whole_node.map_or(requested, |whole| whole.max(&requested));
-        let gpus = self.state.select_gpus(node, spec);
+        let gpus = self.state.select_gpus(node, spec, requeued);
         let gpus = gpus.filter(|_| {
             self.state.available(node).fits(&needed)
                 && self.state.busy_resource(node, spec).is_none()
@@ -156,6 +156,10 @@ impl ApplyContext<'_> {
                 control: None,
                 gpus: gpus.iter().map(|gpu| gpu.id.clone()).collect(),
                 whole_node,
+                gpu_parts: gpus
+                    .first()
+                    .zip(spec.gpu_share())
+                    .map_or(0, |(gpu, share)| gpu.parts_of(share)),
                 deadline: placement.deadline,
                 chain: None,
             }),

@@ -494,7 +494,23 @@ impl JobSpec {
 
 impl JobSpec {
     pub(super) fn gpu_error(&self) -> Option<FieldError> {
-        let count = self.resources.gpus;
+        let (count, share) = (self.gpu_count(), self.gpu_share());
+        let is_alone = count == 1 && self.width() == 1 && !self.placement().exclusive;
+        if self.resources.gpu_parts != u32::from(share.is_some()) || share.is_some() && !is_alone {
+            let message = "is a part of one GPU, on one node that other jobs may use".into();
+            return Some(field_error(
+                "gpu_share_bytes",
+                message,
+                "for whole GPUs, remove it with --gpu-share 0",
+            ));
+        }
+        if share.is_some_and(|share| !(64 << 20..=4 << 40).contains(&share.0)) {
+            return Some(field_error(
+                "gpu_share_bytes",
+                "must be from 64M to 4T".into(),
+                "write it with a unit, as in 6G",
+            ));
+        }
         if count > GPUS_MAX {
             let message = format!("{count} GPUs, at most {GPUS_MAX}");
             return Some(field_error("gpus", message, "request fewer GPUs"));

@@ -1,5 +1,6 @@
 //! Samples of the calls of a node.
 
+use model::nodes::availability::Observation;
 use transport::message::{CallError, CallRequest};
 
 use super::fixtures::attempt_ref;
@@ -14,9 +15,12 @@ pub(super) fn put(samples: &mut Samples) {
         CallRequest::Drain("no disk".into()),
         CallRequest::Results(attempt_ref(), 2),
         CallRequest::NeededResults,
+        CallRequest::Observe(Observation::Withheld(Default::default()).into()),
+        CallRequest::Volumes,
     ];
     samples.put_all(
-        variants!(CallRequest: Api, Step, Barrier, Drain, Results, NeededResults),
+        variants!(CallRequest: Api, Step, Barrier, Drain, Results, NeededResults, Observe,
+            Volumes),
         &requests,
         &framed(),
     );

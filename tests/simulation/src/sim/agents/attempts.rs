@@ -189,6 +189,9 @@ impl World {
     }
 
     fn start(&mut self, agent: usize, attempt: AttemptId) -> anyhow::Result<()> {
+        if let Some(outcome) = self.refuse_gpus(agent, attempt)? {
+            return self.finalize_attempt(agent, attempt, outcome);
+        }
         let (now, fault) = (self.now, self.next_fault(agent));
         let execution = self.execution(agent, attempt);
         let code = execution.code;

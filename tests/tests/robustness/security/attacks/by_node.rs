@@ -379,6 +379,7 @@ fn exit_report(message: String) -> ExitReport {
             memory_peak: max,
             processes: u64::MAX,
             processes_peak: u64::MAX,
+            gpu_percent: Some(u8::MAX),
             io_read: max,
             io_written: max,
         },

@@ -36,7 +36,7 @@ impl JobSpec {
 
     pub(super) fn node_resource_error(&self) -> Option<FieldError> {
         let placement = self.placement.as_ref()?;
-        if placement.gpu_memory.0 > 0 && self.resources.gpus == 0 {
+        if placement.gpu_memory.0 > 0 && self.gpu_count() == 0 {
             return Some(field_error(
                 "gpu_memory_bytes",
                 "requires a GPU".into(),

@@ -1,0 +1,163 @@
+//! Measures the CPUs and the memory that other processes use on a shared node.
+
+use std::collections::{HashMap, VecDeque};
+use std::fs;
+use std::time::Duration;
+
+use model::{Bytes, MilliCpus};
+use nix::unistd::{SysconfVar, sysconf};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{RELEASE_DELAY, Watcher, lock};
+use crate::memory::{host_memory, make_first_victim, memory_in_use};
+
+const INTERVAL: Duration = Duration::from_secs(4);
+/// Memory is withheld in steps of this part of the machine, and CPUs whole, so that few changes
+/// enter the log.
+const MEMORY_STEPS: u64 = 64;
+const MEMORY_STEP_MIN: u64 = 256 << 20;
+/// These processes and all below them are jobs, or work for jobs.
+const OWN_TREES: [&str; 3] = ["goshim", "goagent", "kthreadd"];
+/// These work for jobs, but may also be the parents of other people's containers.
+const ENGINES: [&str; 4] = ["dockerd", "containerd", "containerd-shim", "runc"];
+/// Linux reports CPU time in hundredths of a second.
+const TICK_MS: u64 = 10;
+
+/// The readings of the last [`RELEASE_DELAY`] that may yet be the highest.
+#[derive(Default)]
+pub(super) struct RecentPeak(VecDeque<(Instant, u64)>);
+
+impl RecentPeak {
+    fn with(&mut self, value: u64) -> u64 {
+        self.0
+            .retain(|(at, old)| *old > value && at.elapsed() < RELEASE_DELAY);
+        self.0.push_back((Instant::now(), value));
+        self.0[0].1
+    }
+}
+
+impl Watcher {
+    pub(super) async fn watch_load(&self) {
+        let Some(margin) = self.config.margin else {
+            return;
+        };
+        let cores = sysconf(SysconfVar::_NPROCESSORS_ONLN)
+            .ok()
+            .flatten()
+            .unwrap_or(1)
+            .unsigned_abs();
+        let (mut last, mut peak) = (None::<(Instant, u64)>, RecentPeak::default());
+        loop {
+            let used_ms = spawn_blocking(cpu_time_of_others).await.unwrap_or(0);
+            if let Some((at, before)) = last.replace((Instant::now(), used_ms)) {
+                let elapsed_ms = u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
+                let used =
+                    (used_ms.saturating_sub(before) * 1_000 / elapsed_ms.max(1)).min(cores * 1_000);
+                let cpu = excess(
+                    used,
+                    margin.cpu.0,
+                    (self.capacity().cpu.0, cores * 1_000),
+                    1_000,
+                );
+                self.withhold(|withheld| withheld.cpu = MilliCpus(peak.with(cpu)));
+            }
+            self.read_memory().await;
+            for started in self.started() {
+                make_first_victim(&*self.runtime, &started.dir);
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+
+    /// Updates the withheld memory of a shared node.
+    pub(super) async fn read_memory(&self) -> Option<()> {
+        let margin = self.config.margin?.memory.0;
+        let of_jobs = async || {
+            let mut sum = 0;
+            for started in self.started() {
+                sum += memory_in_use(&*self.runtime, &started.dir).await.0;
+            }
+            sum
+        };
+        // Jobs are read twice, so that their growth or their end is not taken for other use.
+        let before = timeout(INTERVAL, of_jobs()).await.ok()?;
+        let (total, available) = host_memory()?;
+        let own = timeout(INTERVAL, of_jobs()).await.ok()?.max(before);
+        let step = (total / MEMORY_STEPS)
+            .next_multiple_of(MEMORY_STEP_MIN)
+            .max(MEMORY_STEP_MIN);
+        let sizes = (self.capacity().memory.0, total.saturating_sub(2 * margin));
+        let memory = excess(total.saturating_sub(available + own), margin, sizes, step);
+        self.withhold(|withheld| withheld.memory = Bytes(lock(&self.memory).with(memory)));
+        Some(())
+    }
+}
+
+/// What others take of the capacity. They first use the margin, and what the node does not offer.
+fn excess(used: u64, margin: u64, (capacity, machine): (u64, u64), step: u64) -> u64 {
+    used.saturating_sub(margin + machine.saturating_sub(capacity))
+        .next_multiple_of(step)
+        .min(capacity)
+}
+
+/// The fields of `/proc/PID/stat` that tell whose CPU time it is.
+struct Process {
+    name: String,
+    parent: u64,
+    ticks: u64,
+    /// Those of the children that it has reaped.
+    reaped_ticks: u64,
+}
+
+/// The CPU time in milliseconds of all processes that are no jobs. Blocks.
+fn cpu_time_of_others() -> u64 {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let all: HashMap<u64, Process> = entries
+        .filter_map(|entry| {
+            let pid = entry.file_name().to_str()?.parse().ok()?;
+            Some((
+                pid,
+                parse_stat(&String::from_utf8_lossy(
+                    &fs::read(entry.path().join("stat")).ok()?,
+                ))?,
+            ))
+        })
+        .collect();
+    let others = all.values().filter(|process| {
+        let line = std::iter::successors(Some(*process), |it| all.get(&it.parent));
+        !ENGINES.contains(&&*process.name)
+            && line
+                .take(all.len())
+                .all(|it| !OWN_TREES.contains(&&*it.name))
+    });
+    // The first process also reaps what has run jobs.
+    others
+        .map(|it| it.ticks + if it.parent == 0 { 0 } else { it.reaped_ticks })
+        .sum::<u64>()
+        * TICK_MS
+}
+
+fn parse_stat(text: &str) -> Option<Process> {
+    let (name, rest) = text.split_once('(')?.1.rsplit_once(") ")?;
+    let field = |at| rest.split(' ').nth(at)?.parse::<u64>().ok();
+    Some(Process {
+        name: name.into(),
+        parent: field(1)?,
+        ticks: field(11)? + field(12)?,
+        reaped_ticks: field(13)? + field(14)?,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn others_first_use_the_margin_and_what_is_not_offered() {
+        let withheld = |used, offered| super::excess(used, 5, (offered, 80), 10);
+        assert_eq!(
+            [5, 6, 15, 16, 999].map(|used| withheld(used, 80)),
+            [0, 10, 10, 20, 80]
+        );
+        assert_eq!([45, 46].map(|used| withheld(used, 40)), [0, 10]);
+    }
+}

@@ -1,0 +1,404 @@
+//! Tells the heads what this node has at the path of each volume, and checks it before each use.
+//!
+//! Each volume has a task and at most one blocked thread, so a file server that hangs delays no
+//! other volume.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::cluster::policy::Volume;
+use model::files::volume_view::{Directory, VolumeLack, VolumeOrder, VolumeView};
+use model::jobs::assignment::Assignment;
+use model::jobs::spec::JobSpec;
+use model::nodes::availability::Observation;
+use model::users::{UnixIds, User, UserName};
+use safepath::{ConfiguredDir, Credentials};
+use tokio::sync::{Mutex, Notify, watch};
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{RETRY_INTERVAL, START_DELAY_MAX, Watcher, directory};
+
+/// How often a directory is examined that is there and needs no comparison.
+const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+/// It takes a list to learn of a change and another to learn what its report means, and a head may
+/// be behind.
+const LISTS_MAX: u32 = 4;
+/// How often a start asks whether the nodes have been compared.
+const COMPARISON_INTERVAL: Duration = Duration::from_millis(200);
+/// A disk may have to spin up.
+const LOOK_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The volumes as a head has last listed them.
+#[derive(Default)]
+pub(super) struct KnownVolumes {
+    /// With the time at which they were requested.
+    list: watch::Sender<(Option<Instant>, BTreeMap<String, Known>)>,
+    /// Has them requested now.
+    wake: Notify,
+}
+
+#[derive(Clone, Default)]
+struct Known {
+    order: VolumeOrder,
+    /// Held by the thread that accesses its directory.
+    access: Arc<Mutex<()>>,
+    /// Held while it is reported.
+    progress: Arc<Mutex<Progress>>,
+}
+
+#[derive(Default)]
+struct Progress {
+    looked_at: Option<Instant>,
+    /// The probe file that this node has written.
+    probe: Option<(Volume, u64)>,
+}
+
+impl Known {
+    fn directory(&self) -> Option<&Directory> {
+        self.order.view.as_ref()?.directory.as_ref()
+    }
+
+    /// False if its directory is no longer the one that the heads know. Blocks.
+    fn is_in_place(&self) -> bool {
+        directory::look(&self.order.volume, self.directory()).is_ok_and(|found| {
+            self.directory()
+                .is_none_or(|known| known.storage == found.storage)
+        })
+    }
+
+    /// Fails for a local directory in a volume that counts as being on a file server. Blocks.
+    fn check_own_disk(&self, host_path: &str) -> Result<(), String> {
+        let is_remote = self.directory().is_some_and(|known| !known.is_local);
+        if is_remote && !self.order.allows_local && directory::is_on_own_disk(host_path.as_ref()) {
+            return Err(format!(
+                "your directory of volume {} is on the disk of one node, unlike the others: an \
+                 administrator can move it, or set --node or --assume-shared",
+                self.order.volume.name
+            ));
+        }
+        Ok(())
+    }
+
+    /// `None` if its file system does not answer.
+    async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Known) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (own, access) = (self.clone(), self.access.clone().lock_owned());
+        let done = async {
+            let access = access.await;
+            spawn_blocking(move || (work(&own), drop(access)).0)
+                .await
+                .ok()
+        };
+        timeout(LOOK_TIMEOUT, done).await.ok()?
+    }
+
+    /// The recorded view, with what is there now.
+    async fn look(&self) -> VolumeView {
+        let recorded = self.order.view.clone().unwrap_or_default();
+        let found = self
+            .blocking(|own| directory::look(&own.order.volume, own.directory()))
+            .await;
+        match found.unwrap_or(Err("its file system does not answer".into())) {
+            Ok(found) => VolumeView {
+                missing: None,
+                directory: Some(found),
+                ..recorded
+            },
+            Err(reason) => VolumeView {
+                missing: Some(model::text::truncated(reason)),
+                ..recorded
+            },
+        }
+    }
+}
+
+impl Watcher {
+    pub(super) async fn watch_volumes(self: &Arc<Self>) {
+        let mut tasks = JoinSet::new();
+        loop {
+            let (asked_at, mut pause) = (Instant::now(), RETRY_INTERVAL);
+            if let Some((interval, orders)) = self.calls.volumes().await {
+                pause = Duration::from_millis(interval.0).max(pause);
+                let mut old = self.volumes.list.borrow().1.clone();
+                let new = BTreeMap::from_iter(orders.into_iter().map(|order| {
+                    let (name, path) = (order.volume.name.clone(), &order.volume.host_path);
+                    let is_same = old
+                        .get(&name)
+                        .is_some_and(|old| old.order.volume.host_path == *path);
+                    let same = is_same.then(|| old.remove(&name)).flatten();
+                    (
+                        name,
+                        Known {
+                            order,
+                            ..same.unwrap_or_default()
+                        },
+                    )
+                }));
+                for removed in old.into_values() {
+                    tasks.spawn(async move {
+                        remove_probe(&removed, &mut *removed.progress.lock().await).await
+                    });
+                }
+                for known in new.values() {
+                    tasks.spawn(self.clone().follow_order(known.clone()));
+                }
+                self.volumes.list.send_replace((Some(asked_at), new));
+            }
+            while tasks.try_join_next().is_some() {}
+            drop(timeout(pause, self.volumes.wake.notified()).await);
+        }
+    }
+
+    /// Fails with the reason if an attempt must be given back because of a volume.
+    pub(crate) async fn check_volumes(&self, spec: &JobSpec) -> Result<(), String> {
+        if !self.knows_volumes().await {
+            return Ok(());
+        }
+        for (name, is_transfer) in Vec::from_iter(spec.volume_uses()) {
+            let (mut tries, begin) = (0, Instant::now());
+            while let Some(lack) = self
+                .lack_of(name)
+                .await
+                .filter(|lack| lack.prevents(is_transfer))
+            {
+                if tries >= LISTS_MAX {
+                    if lack != VolumeLack::NotCompared || begin.elapsed() > START_DELAY_MAX {
+                        return Err(lack.describe(name));
+                    }
+                    sleep(COMPARISON_INTERVAL).await;
+                }
+                tries += 1;
+                self.refresh_volumes().await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until a head has listed the volumes once. False if the cluster is too old for that.
+    pub(crate) async fn knows_volumes(&self) -> bool {
+        self.may_report().await
+            && self
+                .volumes
+                .list
+                .subscribe()
+                .wait_for(|(at, _)| at.is_some())
+                .await
+                .is_ok()
+    }
+
+    /// Creates the directories of the owner of an attempt, in the volumes that ask for it.
+    pub(crate) async fn create_dirs(
+        &self,
+        assignment: &Assignment,
+        ids: &UnixIds,
+    ) -> Result<(), String> {
+        let used = assignment
+            .spec
+            .volume_uses()
+            .filter_map(|(name, _)| self.known(name));
+        for known in Vec::from_iter(used.filter(|known| known.order.volume.nodes.creates_dirs)) {
+            let (owner, ids) = (assignment.owner.clone(), ids.clone());
+            known
+                .blocking(move |own| create_dir(&own.order.volume, &owner, &ids))
+                .await
+                .ok_or("a volume does not answer")??;
+        }
+        Ok(())
+    }
+
+    /// Fails if an input or an output would not use the files of its volume now. Blocks.
+    pub(crate) fn check_transfer(&self, name: &str, host_path: &str) -> Result<(), String> {
+        match self.known(name) {
+            Some(known) if known.order.lack == Some(VolumeLack::OtherFiles) => {
+                Err(VolumeLack::OtherFiles.describe(name))
+            }
+            Some(known) if !known.is_in_place() => Err(format!(
+                "the directory of volume {name} was unmounted or replaced"
+            )),
+            Some(known) => known.check_own_disk(host_path),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks, and perhaps creates, the directory of a user for `cp`. False if it is gone. Blocks.
+    pub(crate) fn provide_path(
+        &self,
+        host_path: &str,
+        user: &UserName,
+        ids: &UnixIds,
+    ) -> Result<bool, String> {
+        let (asked_at, volumes) = self.volumes.list.borrow().clone();
+        if asked_at.is_none() && *self.may_report.borrow() != Some(false) {
+            return Err("the node has just started: try again".into());
+        }
+        for known in volumes.values() {
+            let volume = &known.order.volume;
+            let is_meant = match volume.host_path.contains("$PROJECT") {
+                true => Path::new(host_path).starts_with(volume.fixed_path()),
+                false => path_of(volume, user, ids).as_deref() == Some(host_path),
+            };
+            if !is_meant {
+                continue;
+            }
+            if !known.is_in_place() {
+                return Ok(false);
+            }
+            if volume.nodes.creates_dirs {
+                create_dir(volume, user, ids)?;
+            }
+            known.check_own_disk(host_path)?;
+        }
+        Ok(true)
+    }
+
+    /// Looks at a volume, and reports a change. It counts as missing until a head confirms it.
+    async fn lack_of(&self, name: &str) -> Option<VolumeLack> {
+        let Some(known) = self.known(name) else {
+            return Some(VolumeLack::Missing);
+        };
+        let view = known.look().await;
+        if Some(&view) == known.order.view.as_ref() {
+            return known.order.lack;
+        }
+        self.report_view(&known.order.volume, view).await;
+        Some(VolumeLack::Missing)
+    }
+
+    async fn refresh_volumes(&self) {
+        let (now, mut list) = (Some(Instant::now()), self.volumes.list.subscribe());
+        self.volumes.wake.notify_one();
+        drop(
+            timeout(
+                START_DELAY_MAX,
+                list.wait_for(|(asked_at, _)| *asked_at >= now),
+            )
+            .await,
+        );
+    }
+
+    fn known(&self, name: &str) -> Option<Known> {
+        self.volumes.list.borrow().1.get(name).cloned()
+    }
+
+    async fn follow_order(self: Arc<Self>, known: Known) {
+        let Ok(mut progress) = known.progress.try_lock() else {
+            return;
+        };
+        let VolumeOrder {
+            volume,
+            view: recorded,
+            writes_probe,
+            probes,
+            ..
+        } = &known.order;
+        let is_settled = !writes_probe
+            && progress.probe.is_none()
+            && recorded
+                .as_ref()
+                .is_some_and(|view| view.missing.is_none() && view.probe.is_none());
+        if is_settled
+            && progress
+                .looked_at
+                .is_some_and(|at| at.elapsed() < LOOK_INTERVAL)
+        {
+            return;
+        }
+        let mut view = known.look().await;
+        let is_unchanged = Some(&view) == recorded.as_ref();
+        // After a restart, only the heads know of its file.
+        let earlier = progress
+            .probe
+            .as_ref()
+            .map(|(_, probe)| *probe)
+            .or(view.probe);
+        view.probe = None;
+        if *writes_probe
+            && volume.writable
+            && is_unchanged
+            && let Some(probe) = earlier.or(getrandom::u64().ok())
+        {
+            let written = known
+                .blocking(move |own| directory::write_probe(&own.order.volume, probe))
+                .await;
+            view.probe = written.and_then(Result::ok).map(|()| probe);
+        }
+        let probe = view.probe;
+        *progress = Progress {
+            looked_at: Some(Instant::now()),
+            probe: probe.or(earlier).map(|probe| (volume.clone(), probe)),
+        };
+        let is_recorded = Some(&view) == recorded.as_ref() || self.report_view(volume, view).await;
+        // Only now can no other node be told to look for it.
+        if is_recorded && probe.is_none() {
+            remove_probe(&known, &mut progress).await;
+        }
+        for probe in probes.clone().into_iter().filter(|_| is_unchanged) {
+            if let Some(Some(is_seen)) = known
+                .blocking(move |own| directory::sees_probe(&own.order.volume, probe))
+                .await
+            {
+                self.report(Observation::Probe {
+                    name: volume.name.clone(),
+                    probe,
+                    is_seen,
+                })
+                .await;
+            }
+        }
+    }
+
+    async fn report_view(&self, volume: &Volume, view: VolumeView) -> bool {
+        self.report(Observation::Volume {
+            name: volume.name.clone(),
+            host_path: volume.host_path.clone(),
+            view,
+        })
+        .await
+    }
+}
+
+async fn remove_probe(known: &Known, progress: &mut Progress) {
+    if let Some((volume, probe)) = progress.probe.take() {
+        known
+            .blocking(move |_| directory::remove_probe(&volume, probe))
+            .await;
+    }
+}
+
+fn path_of(volume: &Volume, name: &UserName, ids: &UnixIds) -> Option<String> {
+    volume.host_path_for(
+        &User {
+            name: name.clone(),
+            ids: Some(ids.clone()),
+            ..User::default()
+        },
+        "",
+    )
+}
+
+/// Blocks.
+fn create_dir(volume: &Volume, user: &UserName, ids: &UnixIds) -> Result<(), String> {
+    let (fixed, path) = (
+        volume.fixed_path(),
+        path_of(volume, user, ids).unwrap_or_default(),
+    );
+    let create = || {
+        let ids = Credentials::new(ids.uid, ids.gid, ids.groups.clone())
+            .map_err(std::io::Error::other)?;
+        let below = Path::new(&path)
+            .strip_prefix(fixed)
+            .map_err(std::io::Error::other)?;
+        ConfiguredDir::open(fixed.as_ref())?.create_for(below, &ids)
+    };
+    create().map_err(|error| {
+        format!(
+            "cannot create your directory of volume {}: {error}; ask an administrator",
+            volume.name
+        )
+    })
+}
