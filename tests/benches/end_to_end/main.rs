@@ -25,6 +25,7 @@ mod engine;
 mod etcd;
 mod everyday;
 mod failover;
+mod gpus;
 mod history;
 mod host;
 mod images;
@@ -46,7 +47,7 @@ use tests::cluster::{Cluster, Layout};
 use tokio::runtime::Runtime;
 
 /// The benchmarks, in order.
-const PARTS: [&str; 20] = [
+const PARTS: [&str; 21] = [
     "plan",
     "start",
     "throughput",
@@ -65,6 +66,7 @@ const PARTS: [&str; 20] = [
     "reads",
     "results",
     "images",
+    "gpus",
     "workers",
     "sizing",
 ];
@@ -137,6 +139,9 @@ fn main() -> anyhow::Result<()> {
     }
     if is_selected("images") {
         images::measure(&mut bench.report)?;
+    }
+    if is_selected("gpus") {
+        gpus::measure(&mut bench.report)?;
     }
     if is_selected("results") {
         results::measure(&mut bench.report)?;

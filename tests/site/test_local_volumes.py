@@ -1,0 +1,142 @@
+"""Two nodes, each with a disk of its own at the same path."""
+
+import os
+import subprocess
+
+import pytest
+
+from lab import PROGRAMS, UID, Lab
+from support.processes import wait_until
+
+NODES = ["process1", "process2"]
+
+
+class Workstations(Lab):
+    def on(self, node, script):
+        """Runs a script with the mounts of a node, in the directory of its disk."""
+        enter = ["nsenter", "-m", "-t", (self.root / f"{node}.pid").read_text().strip()]
+        return subprocess.check_output(
+            [*enter, "sh", "-ec", f"cd {self.disk}; {script}"], text=True
+        )
+
+    def volume(self, name, *options, nodes=NODES, below=""):
+        for node in nodes:
+            self.on(node, f"mkdir -p {name}" if below else f"install -d -o {UID} {name}")
+        self.admin(
+            "volume",
+            "set",
+            name,
+            "--path",
+            f"{self.disk}/{name}{below}",
+            "--mount",
+            "/mnt",
+            *options,
+        )
+
+    def wait_volume(self, name, **expected):
+        wait_until(
+            lambda: expected.items() <= self.api("alice", "GET", f"/volumes/{name}").items(),
+            str(expected),
+        )
+
+    def run(self, *args, code=0):
+        return self.goctl("alice", "run", "--mem", "64M", *args, code=code)
+
+
+@pytest.fixture(scope="module")
+def site():
+    with Workstations.create(PROGRAMS, is_isolated=True) as site:
+        site.disk = site.root / "disk"
+        site.disk.mkdir()
+        site.init()
+        for node in NODES:
+            own = site.root / f"{node}.disk"
+            own.mkdir()
+            script = f'mount --bind {own} {site.disk}; echo $$ >{site.root}/{node}.pid; exec "$@"'
+            site.launchers[node] = ["unshare", "-m", "sh", "-ec", script, "-"]
+            site.join(node)
+        site.add_alice()
+        site.wait_ready()
+        yield site
+
+
+def test_transfers_get_the_new_file_or_a_refusal(site):
+    site.volume("results", "--rw")
+    site.on("process1", "echo old >results/n")
+    write = ["--output", "n:results/", "--wrap", "echo new >n"]
+    read = ["--input", "results/n", "--", "cat", "n"]
+    assert "--node NODE" in site.goctl("alice", "cp", "results:n", "got", code=9)
+    for job in write, read:
+        assert "--node NODE" in site.run(*job, code=2)
+    site.admin("volume", "set", "results", "--node", "process2")
+    site.run(*write)
+    assert site.run(*read) == "new"
+    assert "can never start" in site.run("--only-nodes", "process1", *read, code=125)
+    assert site.run("--only-nodes", "process1", "-v", "results", "--", "cat", "/mnt/n") == "old"
+    site.goctl("alice", "cp", "results:n", "got")
+    assert (site.root / "got").read_text() == "new\n"
+    site.stop("process2")
+    site.admin("volume", "set", "results", "--node", "")
+    site.admin("volume", "rescan", "results")
+    assert "not yet known" in site.goctl("alice", "cp", "results:n", "stale", code=9)
+    site.start("process2")
+    site.admin("volume", "set", "results", "--node", "process2", "--ro")
+    assert site.run(*read) == "new"
+
+
+def test_jobs_wait_for_a_node_with_their_volume(site):
+    site.volume("images", nodes=[])
+    job = site.goctl("alice", "submit", "-q", "-v", "images", "--array", "1-20", "--", "ls", "/mnt")
+    wait_until(lambda: "images is missing" in site.goctl("alice", "why", job), "it waits")
+    site.on("process2", "mkdir -p new/cat; mv new images")
+    assert site.goctl("alice", "logs", "-f", "-q", job).split() == ["cat"] * 20
+
+
+def test_empty_mount_point_is_not_used(site):
+    mount = "mount -t tmpfs none usb; echo 7 >usb/n"
+    site.on("process1", f"mkdir usb; {mount}")
+    site.volume("usb", nodes=[])
+    site.wait_volume("usb", nodes=["process1"])
+    site.on("process1", "umount -l usb")
+    job = site.goctl("alice", "submit", "-q", "--no-requeue", "-v", "usb", "--", "ls", "/mnt")
+    site.wait_finding("node_degraded", "nothing is mounted at")
+    site.admin("volume", "set", "usb", "--path", f"{site.disk}/usb/")
+    site.goctl("alice", "files", "ls", "usb:", code=3)
+    site.on("process1", mount)
+    assert site.goctl("alice", "logs", "-f", "-q", job) == "n"
+    site.on("process1", "umount -l usb; touch usb/moved")
+    site.admin("volume", "rescan", "usb")
+    assert site.run("-v", "usb", "--", "ls", "/mnt") == "moved"
+
+
+@pytest.mark.parametrize("is_shared", [True, False])
+def test_probe_tells_an_export_from_a_copy_and_only_if_it_may_write(site, is_shared):
+    name = f"export{is_shared:d}"
+    exported = site.root / "process1.disk" / name
+    site.on("process1", f"install -d -o {UID} {name}; cp -a {name} {name}.copy")
+    site.on("process2", f"mkdir {name}; bindfs {exported}{'' if is_shared else '.copy'} {name}")
+    try:
+        before = exported.stat().st_mtime_ns
+        site.volume(name, nodes=[])
+        for node in NODES:
+            site.run("--only-nodes", node, "-v", name, "--", "true")
+        assert "(not compared)" in site.goctl("alice", "volumes")
+        assert exported.stat().st_mtime_ns == before
+        site.admin("volume", "set", name, "--rw")
+        site.wait_volume(name, shared=is_shared)
+        wait_until(lambda: not os.listdir(exported), "the probe files are removed")
+        site.run("--output", f"n:{name}/", "--", "touch", "n", code=0 if is_shared else 2)
+    finally:
+        site.admin("volume", "rm", "-y", name)
+        site.on("process2", f"umount -l {name}")
+
+
+def test_nodes_create_the_directory_of_each_user(site):
+    site.volume("cache", "--rw", "--create-dirs", below="/$USER/models")
+    site.run("--only-nodes", "process1", "-v", "cache", "--", "touch", "/mnt/n")
+    site.goctl("alice", "cp", "--node", "process2", "passphrase", "cache:")
+    for node in NODES:
+        assert site.on(node, "stat -c %u:%a cache/* cache/*/*").split() == [f"{UID}:700"] * 2
+    site.on("process1", "chmod 1777 cache; chown 7 cache/alice; chmod 777 cache/alice")
+    said = site.run("--only-nodes", "process1", "-v", "cache", "--", "true", code=126)
+    assert "another user has taken its name" in said
