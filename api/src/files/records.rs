@@ -55,6 +55,8 @@ pub(super) struct Nodes<'a> {
     copies: BTreeMap<JobId, Result<Option<Box<CopyReader>>, BackendError>>,
     /// The attempts of the current batch that these copies have.
     walks: BTreeMap<AttemptId, VecDeque<Walk>>,
+    /// The attempt of the last record, if uploads are withheld.
+    reading: Option<AttemptId>,
     /// When the failures were last forgotten.
     retried_at: Instant,
     /// How long a node may take to accept a request.
@@ -147,6 +149,7 @@ impl<'a> Nodes<'a> {
             streams: BTreeMap::new(),
             copies: BTreeMap::new(),
             walks: BTreeMap::new(),
+            reading: None,
             retried_at: Instant::now(),
             open_timeout: 2 * NODE_TIMEOUT,
         }
@@ -238,11 +241,14 @@ impl<'a> Nodes<'a> {
                 return Ok(next);
             };
             let path = record.path.clone();
+            let is_first = self.reading.replace(attempt.id) != Some(attempt.id);
             let is_top = !path.is_empty() && unescape(&path) == unescape(&self.path);
             let refused = |reason| failure(FileRecordKind::Unavailable, format!("{path} {reason}"));
             let instead = match record.kind {
-                // The message would have the target of a link.
-                FileRecordKind::Unavailable if is_top => refused("is a link, or cannot be read"),
+                // The message would tell of an uploaded file or link in the path.
+                FileRecordKind::Unavailable if is_top && is_first => {
+                    of_kind(FileRecordKind::Absent)
+                }
                 _ if !record.is_uploaded => return Ok(next),
                 FileRecordKind::File if is_continued(record) => continue,
                 // The job has put this file there, so it must not be missing silently.
