@@ -140,3 +140,26 @@ def test_nodes_create_the_directory_of_each_user(site):
     site.on("process1", "chmod 1777 cache; chown 7 cache/alice; chmod 777 cache/alice")
     said = site.run("--only-nodes", "process1", "-v", "cache", "--", "true", code=126)
     assert "another user has taken its name" in said
+
+
+def test_mount_of_fstab_below_the_path_is_required(site):
+    table = f"none {site.disk}/link/sub tmpfs nofail"
+    site.on("process1", f"mkdir -p tree/sub; ln -s tree link; echo {table} >fstab")
+    site.on("process1", "mount --bind fstab /etc/fstab")
+    site.volume("tree", nodes=[])
+    wait_until(lambda: "fstab names" in site.goctl("admin", "volumes", "-o", "wide"), "a refusal")
+    site.on("process1", "mount -t tmpfs none tree/sub")
+    site.wait_volume("tree", nodes=["process1"])
+
+
+def test_output_fails_if_its_volume_has_moved(site):
+    site.volume("old", "--rw", nodes=["process1"])
+    wait = ["--wrap", "until [ -e /mnt/go ]; do sleep 0.1; done; touch n"]
+    job = site.goctl("alice", "submit", "-q", "-v", "old", "--output", "n:old/", *wait)
+    wait_until(lambda: site.job(job)["state"] == "running", "it runs")
+    site.on("process1", "mkdir other")
+    site.admin("volume", "set", "old", "--path", site.disk / "other")
+    site.wait_volume("old", nodes=["process1"])
+    site.on("process1", "touch old/go")
+    site.goctl("alice", "wait", job, code=125)
+    assert "another path" in site.job(job)["message"]

@@ -110,8 +110,8 @@ async fn ask_each<'a>(
     let all = &run(args).await;
     let each = cards.iter().map(|id| async move {
         match all {
-            Err(_) if cards.len() > 1 => (id, run(&[args, &["-i", id]].concat()).await),
-            Err(_) | Ok(_) => (id, all.clone()),
+            Err(_) => (id, run(&[args, &["-i", id]].concat()).await),
+            Ok(_) => (id, all.clone()),
         }
     });
     join_all(each).await

@@ -46,12 +46,16 @@ pub(super) fn look(volume: &Volume, known: Option<&Directory>) -> Result<Directo
     let path = fixed.canonicalize().unwrap_or(fixed.into());
     let mounted = FileSystem::mounted().map_err(|error| error.to_string())?;
     let own = containing(&mounted, &path).cloned().unwrap_or_default();
-    let is_deeper = |point: &Path| point != own.point && point.starts_with(&own.point);
-
-    if let Some(point) = FileSystem::expected_points()
-        .iter()
-        .find(|point| path.starts_with(point) && is_deeper(point))
-    {
+    let is_bare =
+        |point: &PathBuf| point.is_absolute() && mounted.iter().all(|it| it.point != *point);
+    // Only those that are not mounted are resolved, because the server of another may hang.
+    let bare = FileSystem::expected_points().into_iter().filter(is_bare);
+    let mut bare = bare
+        .map(|point| point.canonicalize().unwrap_or(point))
+        .filter(is_bare);
+    if let Some(point) = bare.find(|point| {
+        point.starts_with(&path) || path.starts_with(point) && point.starts_with(&own.point)
+    }) {
         return Err(format!(
             "nothing is mounted at {}, which /etc/fstab names",
             point.display()

@@ -13,6 +13,8 @@ use super::{RELEASE_DELAY, Watcher, lock};
 use crate::memory::{host_memory, make_first_victim, memory_in_use};
 
 const INTERVAL: Duration = Duration::from_secs(4);
+/// A rise is measured again after this time, since the kernel may still be freeing a job.
+const CONFIRMATION_DELAY: Duration = Duration::from_millis(500);
 /// Memory is withheld in steps of this part of the machine, and CPUs whole, so that few changes
 /// enter the log.
 const MEMORY_STEPS: u64 = 64;
@@ -72,6 +74,16 @@ impl Watcher {
 
     /// Updates the withheld memory of a shared node.
     pub(super) async fn read_memory(&self) -> Option<()> {
+        let mut memory = self.measure_memory().await?;
+        if memory > self.withheld.borrow().memory.0 {
+            sleep(CONFIRMATION_DELAY).await;
+            memory = memory.min(self.measure_memory().await?);
+        }
+        self.withhold(|withheld| withheld.memory = Bytes(lock(&self.memory).with(memory)));
+        Some(())
+    }
+
+    async fn measure_memory(&self) -> Option<u64> {
         let margin = self.config.margin?.memory.0;
         let of_jobs = async || {
             let mut sum = 0;
@@ -88,9 +100,12 @@ impl Watcher {
             .next_multiple_of(MEMORY_STEP_MIN)
             .max(MEMORY_STEP_MIN);
         let sizes = (self.capacity().memory.0, total.saturating_sub(2 * margin));
-        let memory = excess(total.saturating_sub(available + own), margin, sizes, step);
-        self.withhold(|withheld| withheld.memory = Bytes(lock(&self.memory).with(memory)));
-        Some(())
+        Some(excess(
+            total.saturating_sub(available + own),
+            margin,
+            sizes,
+            step,
+        ))
     }
 }
 

@@ -11,7 +11,6 @@ use std::time::Duration;
 use model::cluster::policy::Volume;
 use model::files::volume_view::{Directory, VolumeLack, VolumeOrder, VolumeView};
 use model::jobs::assignment::Assignment;
-use model::jobs::spec::JobSpec;
 use model::nodes::availability::Observation;
 use model::users::{UnixIds, User, UserName};
 use safepath::{ConfiguredDir, Credentials};
@@ -26,7 +25,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 /// It takes a list to learn of a change and another to learn what its report means, and a head may
 /// be behind.
 const LISTS_MAX: u32 = 4;
-/// How often a start asks whether the nodes have been compared.
+/// Pause while waiting for the first list, or for a comparison of the nodes.
 const COMPARISON_INTERVAL: Duration = Duration::from_millis(200);
 /// A disk may have to spin up.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -59,6 +58,16 @@ struct Progress {
 impl Known {
     fn directory(&self) -> Option<&Directory> {
         self.order.view.as_ref()?.directory.as_ref()
+    }
+
+    /// False if its path stands for another directory, whatever its variables are.
+    fn may_be_at(&self, host_path: &str) -> bool {
+        let [own, other] =
+            [self.order.volume.host_path.as_str(), host_path].map(|path| Path::new(path).iter());
+        own.clone().count() == other.clone().count()
+            && own
+                .zip(other)
+                .all(|(own, other)| own == other || own.as_encoded_bytes().contains(&b'$'))
     }
 
     /// False if its directory is no longer the one that the heads know. Blocks.
@@ -155,11 +164,24 @@ impl Watcher {
     }
 
     /// Fails with the reason if an attempt must be given back because of a volume.
-    pub(crate) async fn check_volumes(&self, spec: &JobSpec) -> Result<(), String> {
+    pub(crate) async fn check_volumes(&self, assignment: &Assignment) -> Result<(), String> {
         if !self.knows_volumes().await {
             return Ok(());
         }
-        for (name, is_transfer) in Vec::from_iter(spec.volume_uses()) {
+        for (name, access) in assignment
+            .staging
+            .iter()
+            .flat_map(|access| &access.volumes)
+            .collect::<Vec<_>>()
+        {
+            if self
+                .known(name)
+                .is_some_and(|known| !known.may_be_at(&access.host_path))
+            {
+                self.refresh_volumes().await;
+            }
+        }
+        for (name, is_transfer) in Vec::from_iter(assignment.spec.volume_uses()) {
             let (mut tries, begin) = (0, Instant::now());
             while let Some(lack) = self
                 .lack_of(name)
@@ -217,6 +239,9 @@ impl Watcher {
             Some(known) if known.order.lack == Some(VolumeLack::OtherFiles) => {
                 Err(VolumeLack::OtherFiles.describe(name))
             }
+            Some(known) if !known.may_be_at(host_path) => {
+                Err(format!("volume {name} was given another path meanwhile"))
+            }
             Some(known) if !known.is_in_place() => Err(format!(
                 "the directory of volume {name} was unmounted or replaced"
             )),
@@ -232,14 +257,18 @@ impl Watcher {
         user: &UserName,
         ids: &UnixIds,
     ) -> Result<bool, String> {
-        let (asked_at, volumes) = self.volumes.list.borrow().clone();
-        if asked_at.is_none() && *self.may_report.borrow() != Some(false) {
-            return Err("the node has just started: try again".into());
+        let begin = Instant::now();
+        while self.volumes.list.borrow().0.is_none() && *self.may_report.borrow() != Some(false) {
+            if begin.elapsed() > START_DELAY_MAX {
+                return Err("no head has told the node of its volumes yet".into());
+            }
+            std::thread::sleep(COMPARISON_INTERVAL);
         }
+        let volumes = self.volumes.list.borrow().1.clone();
         for known in volumes.values() {
             let volume = &known.order.volume;
             let is_meant = match volume.host_path.contains("$PROJECT") {
-                true => Path::new(host_path).starts_with(volume.fixed_path()),
+                true => known.may_be_at(host_path),
                 false => path_of(volume, user, ids).as_deref() == Some(host_path),
             };
             if !is_meant {

@@ -51,7 +51,7 @@ impl AttemptRunner {
                 watcher.knows_volumes().await;
             } else if matches!(action, Action::FetchInputs | Action::Create) {
                 watcher
-                    .check_volumes(&assignment.spec)
+                    .check_volumes(assignment)
                     .await
                     .map_err(given_back)?;
                 let created = watcher
