@@ -300,15 +300,6 @@ async fn archive(session: &Session, args: Archive) -> Result<(), CliError> {
     let client = session.client()?;
     let job = resolve::one(client, &args.attempt_args.job).await?;
     let target = Target::choose(args.to, &format!("job-{job}.tar.gz"), args.force)?;
-    let is_guest = resolve::job(client, job)
-        .await
-        .is_ok_and(|job| job.is_for_guest());
-    if is_guest && !matches!(target, Target::File(_)) {
-        return Err(CliError::usage(
-            "the archive of a shared job may lack files, and must be checked",
-        )
-        .hint("write it to a file"));
-    }
     let query = ArchiveQuery {
         path: args.path.map(|path| trimmed(&path)),
         attempt: args.attempt_args.attempt,
@@ -324,6 +315,15 @@ async fn archive(session: &Session, args: Archive) -> Result<(), CliError> {
         }
     };
     print_size(session, &target, downloaded);
+    let is_guest = resolve::job(client, job)
+        .await
+        .is_ok_and(|job| job.is_for_guest());
+    if is_guest && !matches!(target, Target::File(_)) {
+        return Err(
+            CliError::failed("the archive of a shared job may lack files")
+                .hint("write it to a file, which goctl checks"),
+        );
+    }
     if let Target::File(to) = &target
         && is_guest
         && lacks_files(to, target.format()?).unwrap_or(false)
