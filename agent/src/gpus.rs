@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use agent_core::runtime_error::first_line;
+use futures_util::future::join_all;
 use model::Bytes;
 use model::limits::GPUS_MAX;
 use model::nodes::NodeInfo;
@@ -12,6 +13,8 @@ use model::nodes::gpu::{self, Gpu};
 
 /// Interval at which a failed discovery is repeated.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(10);
+/// Cards that are asked alone if the query of all fails.
+const CARDS_MAX: u8 = 16;
 /// Mebibytes by which shares may exceed a card, so that four of 6G fit on one of 24,564 MiB.
 const SHARE_TOLERANCE_MIB: u64 = 32;
 
@@ -48,26 +51,49 @@ pub(crate) async fn offered(setting: &str) -> Result<Vec<Gpu>, String> {
     }
     let failed =
         |error: String| format!("no GPUs, because nvidia-smi fails: {}", first_line(&error));
-    discover(setting == "indices").await.map_err(failed)
+    discover(setting == "indices", None).await.map_err(failed)
 }
 
-/// Like [`offered`], but falls back on what an earlier start has left in `file`. One lost card can
-/// fail the discovery of all, and the watcher then withholds just that one.
-pub(crate) async fn offered_or_remembered(setting: &str, file: &Path) -> Result<Vec<Gpu>, String> {
-    let found = offered(setting).await;
-    if let Ok(gpus) = &found {
-        if !gpus.is_empty()
-            && let Err(error) = std::fs::write(file, serde_json::json!([setting, gpus]).to_string())
-        {
-            tracing::warn!(%error, "cannot remember the GPUs");
+/// Like [`offered`], with what is wrong. One lost card can fail the discovery of all. Then it
+/// takes those that an earlier start has left in `file`, of which the watcher withholds the lost
+/// one, or else those that answer alone.
+pub(crate) async fn offered_despite_faults(
+    setting: &str,
+    file: &Path,
+) -> (Vec<Gpu>, Option<String>) {
+    let earlier =
+        serde_json::from_slice::<(String, Vec<Gpu>)>(&std::fs::read(file).unwrap_or_default());
+    let (_, earlier) = earlier
+        .ok()
+        .filter(|(old, _)| old == setting)
+        .unwrap_or_default();
+    match offered(setting).await {
+        Ok(gpus) => {
+            if gpus != earlier
+                && let Err(error) =
+                    std::fs::write(file, serde_json::json!([setting, gpus]).to_string())
+            {
+                tracing::warn!(%error, "cannot remember the GPUs");
+            }
+            let (now, before) = (gpus.len(), earlier.len());
+            let loss = format!(
+                "nvidia-smi lists {now} of {before} GPUs; if that is right, restart goagent"
+            );
+            (gpus, (now < before).then_some(loss))
         }
-    } else if let Ok((earlier, gpus)) =
-        serde_json::from_slice::<(String, Vec<Gpu>)>(&std::fs::read(file).unwrap_or_default())
-        && earlier == setting
-    {
-        return Ok(gpus);
+        Err(_) if !earlier.is_empty() => (earlier, None),
+        Err(error) => {
+            let each = (0..CARDS_MAX).map(|index| discover(setting == "indices", Some(index)));
+            let sound = Vec::from_iter(join_all(each).await.into_iter().flatten().flatten());
+            if sound.is_empty() || !gpu::are_valid(&sound) {
+                return (Vec::new(), Some(error));
+            }
+            (
+                sound,
+                Some("nvidia-smi fails for some GPUs: repair them, and restart goagent".into()),
+            )
+        }
     }
-    found
 }
 
 /// Waits until a node that offers no GPUs has some, as when its driver was loaded late.
@@ -85,16 +111,17 @@ pub(crate) async fn wait_for_driver(setting: &str, offered_now: &NodeInfo) {
     std::future::pending().await
 }
 
-async fn discover(uses_indices: bool) -> Result<Vec<Gpu>, String> {
-    let text = runtime::usage::gpus::query("uuid,name").await?;
+/// The GPUs of all cards, or of the one with the index `only`.
+async fn discover(uses_indices: bool, only: Option<u8>) -> Result<Vec<Gpu>, String> {
+    let text = runtime::usage::gpus::query("uuid,name", only).await?;
     let cards = parse_list(text.lines(), ',')
         .filter(|_| !text.contains(", ["))
         .ok_or_else(|| format!("invalid output: {}", text.trim()))?;
     // A driver rejects a whole query if it does not know one of its fields.
-    let sizes = BTreeMap::from_iter(property("memory.total").await);
-    let modes = BTreeMap::from_iter(property("mig.mode.current").await);
+    let sizes = BTreeMap::from_iter(property("memory.total", only).await);
+    let modes = BTreeMap::from_iter(property("mig.mode.current", only).await);
     let indices = BTreeMap::from_iter(if uses_indices {
-        property("index").await
+        property("index", only).await
     } else {
         Vec::new()
     });
@@ -172,8 +199,8 @@ fn instances(card: &Gpu, list: &str) -> Vec<Gpu> {
 }
 
 /// A field of `nvidia-smi` for the index and for the UUID of each GPU. Empty if that fails.
-pub(crate) async fn property(field: &str) -> Vec<(String, String)> {
-    let text = runtime::usage::gpus::query(&format!("index,uuid,{field}")).await;
+pub(crate) async fn property(field: &str, only: Option<u8>) -> Vec<(String, String)> {
+    let text = runtime::usage::gpus::query(&format!("index,uuid,{field}"), only).await;
     let mut found = Vec::new();
     for line in text.unwrap_or_default().lines() {
         if let [index, uuid, value] = Vec::from_iter(line.split(',').map(str::trim))[..] {

@@ -58,7 +58,7 @@ async fn near_gpus() -> BTreeMap<String, CpuSet> {
             )?,
         ))
     };
-    gpus::property("pci.bus_id")
+    gpus::property("pci.bus_id", None)
         .await
         .into_iter()
         .filter_map(near)

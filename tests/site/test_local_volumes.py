@@ -163,3 +163,38 @@ def test_output_fails_if_its_volume_has_moved(site):
     site.on("process1", "touch old/go")
     site.goctl("alice", "wait", job, code=125)
     assert "another path" in site.job(job)["message"]
+
+
+def test_lost_mount_below_the_path_is_noticed_under_any_path(site):
+    beneath = "mkdir -p deep/disk/sub deep/closed/own; chmod 700 deep/closed"
+    site.on("process1", f"{beneath}; for d in disk closed/own; do mount -t tmpfs x deep/$d; done")
+    site.volume("deep", nodes=[])
+    site.wait_volume("deep", nodes=["process1"])
+    site.on("process1", "umount -l deep/closed/own")
+    site.run("-v", "deep", "--", "true")
+    site.on("process1", "umount -l deep/disk")
+    for path in "deep", "deep/disk/sub", "deep":
+        site.admin("volume", "set", "deep", "--path", site.disk / path)
+        site.goctl("alice", "files", "ls", "deep:", code=3)
+    site.admin("volume", "rescan", "deep")
+    site.run("-v", "deep", "--", "true")
+
+
+def test_lost_mount_of_one_user_stops_only_that_user(site):
+    site.on("process1", "for u in alice bob; do mkdir -p own/$u; mount -t tmpfs x own/$u; done")
+    site.volume("own", nodes=[], below="/$USER")
+    site.wait_volume("own", nodes=["process1"])
+    site.on("process1", "umount -l own/bob")
+    site.run("-v", "own", "--", "true")
+    site.on("process1", "umount -l own/alice; echo old >own/alice/n")
+    for use in ["-v", "own"], ["--input", "own/n"]:
+        assert "nothing is mounted at" in site.run(*use, "--", "true", code=126)
+    assert "nothing is mounted at" in site.goctl("alice", "cp", "own:n", "beneath", code=1)
+
+
+def test_cp_notices_a_second_copy_at_once(site):
+    site.volume("twice", "--rw", nodes=["process1"])
+    site.on("process1", "echo old >twice/n")
+    site.goctl("alice", "cp", "twice:n", "first")
+    site.on("process2", "mkdir twice; echo new >twice/n")
+    site.goctl("alice", "cp", "twice:n", "second", code=9)

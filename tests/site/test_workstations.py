@@ -80,6 +80,17 @@ def test_fault_withdraws_one_gpu_and_raises_an_alarm(site):
     assert run(site, "--gpus", "1", *DEVICE) == "GPU-1"
 
 
+def test_start_with_missing_cards_raises_an_alarm_and_offers_the_others(site):
+    for name, text in ("none", "lists 0 of 2 GPUs"), ("gone0", "fails for some GPUs"):
+        site.stop("process1")
+        (site.cards / "none").unlink(missing_ok=True)
+        (site.cards / name).touch()
+        site.start("process1")
+        site.wait_finding("node_degraded", text)
+    site.admin("node", "undrain", "process1")
+    assert run(site, "--gpus", "1", "--gpu-mem", "24G", *DEVICE) == "GPU-1"
+
+
 def test_retry_and_drain_choose_the_other_gpu(site):
     run(site, "--gpus", "1", "--retry", "1", "--wrap", "[ $CUDA_VISIBLE_DEVICES = GPU-1 ]")
     for verb, expected in ("drain", "GPU-1"), ("undrain", "GPU-0"):

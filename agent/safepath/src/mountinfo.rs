@@ -22,6 +22,8 @@ pub struct FileSystem {
     pub kind: String,
     /// Its device or server.
     pub source: String,
+    /// True if another user than root has mounted it, with FUSE.
+    pub is_of_user: bool,
 }
 
 impl FileSystem {
@@ -41,6 +43,11 @@ impl FileSystem {
                 root,
                 kind: rest.nth(1)?.into(),
                 source: rest.next()?.into(),
+                is_of_user: rest
+                    .next()?
+                    .split(',')
+                    .filter_map(|option| option.strip_prefix("user_id="))
+                    .any(|uid| uid != "0"),
             })
         })
     }

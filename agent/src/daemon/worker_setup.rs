@@ -126,26 +126,30 @@ async fn node_info(
         true => NodeRole::Head,
         false => NodeRole::Worker,
     };
-    let gpus = match runtime {
-        Some(_) if config.runtime.gpu_busy_mib == 0 => gpus::offered(&config.runtime.gpus).await,
+    let (gpus, fault) = match runtime {
+        Some(_) if config.runtime.gpu_busy_mib == 0 => {
+            match gpus::offered(&config.runtime.gpus).await {
+                Ok(gpus) => (gpus, None),
+                Err(error) => (Vec::new(), Some(error)),
+            }
+        }
         Some(_) => {
-            gpus::offered_or_remembered(
+            gpus::offered_despite_faults(
                 &config.runtime.gpus,
                 &config.node.data_dir.join("gpus.json"),
             )
             .await
         }
-        None => Ok(Vec::new()),
+        None => (Vec::new(), None),
     };
     let name = &config.node.name;
     let renamed = (!name.is_empty() && *name != file.name).then(|| {
         format!("node.name `{name}` is ignored: to rename the node, remove it and join again")
     });
-    let degraded = gpus.as_ref().err().cloned().or(renamed);
+    let degraded = fault.or(renamed);
     if let Some(reason) = &degraded {
         tracing::warn!(reason, "the node does not work as configured");
     }
-    let gpus = gpus.unwrap_or_default();
     let info = NodeInfo {
         capacity: runtime.map(|_| Resources {
             scratch: Bytes(config.storage.scratch_mib.saturating_mul(1 << 20)),

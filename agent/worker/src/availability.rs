@@ -4,6 +4,7 @@
 mod directory;
 mod gpus;
 mod load;
+mod mounts;
 mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -5,13 +5,14 @@ use api_types::files::record::{FileRecord, FileRecordKind, VolumeFilesQuery};
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
+use futures_util::future::join_all;
 use model::files::record::{Position, RecordQuery};
 use model::files::volume_view::VolumeLack;
 use model::nodes::{Node, NodeStatus};
 use model::projects::DEFAULT;
 use model::users::{FileRoot, Role, Scope};
 use model::{JobId, State};
-use tokio::time::{Duration, Instant, sleep};
+use tokio::time::{Duration, Instant, sleep, timeout};
 
 use super::changes::{limit_rate, record_response};
 use super::download::OpenFile;
@@ -30,6 +31,8 @@ const PROBED_NODES_MAX: usize = 16;
 /// How long a request waits for the nodes to examine a new volume, and how often it checks.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(5);
 const COMPARISON_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a request waits for the nodes that have lacked the directory so far.
+const NEW_COPY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// List a directory of a volume.
 #[utoipa::path(
@@ -172,19 +175,42 @@ async fn find(
         sleep(COMPARISON_INTERVAL).await;
         state = caller.service.local_snapshot().data;
     }
-    for node in candidates(&state, name, query.node.as_deref())? {
+    let top_of = |node: &Node| FileRef {
+        requester: caller.name().clone(),
+        attempt: JobId(0).task().attempt(0),
+        node: node.id,
+        owner: caller.name().clone(),
+        path: String::new(),
+        root: root.clone(),
+    };
+    let nodes = candidates(&state, name, query.node.as_deref())?;
+    if query.node.is_none() && !nodes.is_empty() {
+        let answers = join_all(
+            nodes_without_copy(&state, name)
+                .map(|node| timeout(NEW_COPY_TIMEOUT, open_dir(caller, top_of(node)))),
+        );
+        if answers.await.iter().any(|answer| {
+            matches!(
+                answer,
+                Ok(Err(BackendError::File(
+                    FileError::IsDirectory | FileError::InvalidPath | FileError::NotFile,
+                    _
+                )))
+            )
+        }) {
+            return Err(Error::conflict(
+                VolumeLack::NotCompared.describe(name),
+                "another node has just got the directory: try again in a few seconds",
+            ));
+        }
+    }
+    for node in nodes {
         let node_permit = caller.node_permit(node.id)?;
-        let top = FileRef {
-            requester: caller.name().clone(),
-            attempt: JobId(0).task().attempt(0),
-            node: node.id,
-            owner: caller.name().clone(),
-            path: String::new(),
-            root: root.clone(),
-        };
-        // Opening a directory as a file fails at once, with an error that tells whether it exists.
-        let probe = from_node(caller.service.backend().files().open(top.clone())).await;
-        if !matches!(probe, Err(BackendError::File(FileError::NoDirectory, _))) {
+        let top = top_of(node);
+        if !matches!(
+            open_dir(caller, top.clone()).await,
+            Err(BackendError::File(FileError::NoDirectory, _))
+        ) {
             return Ok(FileTarget {
                 is_finished: false,
                 file: FileRef {
@@ -212,6 +238,27 @@ async fn find(
         detail,
         "name a node that has it, or ask an administrator to create it",
     ))
+}
+
+/// Opening a directory as a file fails at once, with an error that tells whether it exists.
+async fn open_dir(caller: &Caller, dir: FileRef) -> Result<(), BackendError> {
+    from_node(caller.service.backend().files().open(dir))
+        .await
+        .map(drop)
+}
+
+/// The nodes on which a copy that they have not yet reported would prevent transfers.
+fn nodes_without_copy<'a>(state: &'a State, name: &'a str) -> impl Iterator<Item = &'a Node> {
+    let needs_one_copy = state.volume(name).is_some_and(|volume| {
+        volume.writable && volume.nodes.home.is_none() && !volume.nodes.is_assumed_shared
+    });
+    state
+        .volume_views(name)
+        .filter(move |(node, view)| {
+            needs_one_copy && node.status == NodeStatus::Ready && view.directory.is_none()
+        })
+        .map(|(node, _)| node)
+        .take(PROBED_NODES_MAX)
 }
 
 fn ready_nodes(state: &State) -> impl Iterator<Item = &Node> {

@@ -343,7 +343,7 @@ pub enum Volume {
         #[command(flatten)]
         changes: Changes<VolumeTable>,
     },
-    /// Let the nodes examine a volume anew, after its files were moved
+    /// Let the nodes examine a volume again, after its files were moved
     Rescan {
         /// Name of the volume
         name: String,

@@ -45,13 +45,17 @@ pub struct Card {
     pub memory: Bytes,
 }
 
-/// Runs `nvidia-smi`, and returns a line with these comma-separated fields for each GPU. Without
-/// that program, there are no lines.
+/// Runs `nvidia-smi`, and returns a line with these comma-separated fields for each GPU, or for the
+/// one with the index `only`. Without that program, there are no lines.
 ///
 /// # Errors
 /// Says how the program failed.
-pub async fn query(fields: &str) -> Result<String, String> {
-    run(&[&format!("--query-gpu={fields}"), CSV]).await
+pub async fn query(fields: &str, only: Option<u8>) -> Result<String, String> {
+    let query = format!("--query-gpu={fields}");
+    match only {
+        Some(index) => run(&[&query, CSV, "-i", &index.to_string()]).await,
+        None => run(&[&query, CSV]).await,
+    }
 }
 
 /// Like [`query`], with any arguments.

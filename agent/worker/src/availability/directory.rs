@@ -6,37 +6,20 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use model::cluster::policy::Volume;
-use model::files::volume_view::Directory;
+use model::files::volume_view::{Directory, VolumeOrder};
 use safepath::{Credentials, FileSystem, as_user};
 use sha2::{Digest, Sha256};
 
-/// File systems that only their own machine has, unless it exports them.
-const LOCAL: [&str; 9] = [
-    "ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "tmpfs", "fuseblk",
-];
-/// File systems whose source names the same files on every machine.
-const REMOTE: [&str; 14] = [
-    "beegfs",
-    "wekafs",
-    "panfs",
-    "fuse.ceph-fuse",
-    "fuse.juicefs",
-    "nfs",
-    "nfs4",
-    "cifs",
-    "smb3",
-    "lustre",
-    "ceph",
-    "gpfs",
-    "fuse.glusterfs",
-    "fuse.sshfs",
-];
+use super::mounts::{self, LOCAL, containing, is_remote};
+
 const PROBE_PREFIX: &str = ".godocker-probe-";
 /// Directories of users or projects that are examined below the fixed path.
 const SAMPLED_MAX: usize = 32;
 
-/// Identifies the directory, or says why it cannot be used. `known`: as it was last seen.
-pub(super) fn look(volume: &Volume, known: Option<&Directory>) -> Result<Directory, String> {
+/// Identifies the directory, or says why it cannot be used.
+pub(super) fn look(order: &VolumeOrder) -> Result<Directory, String> {
+    let volume = &order.volume;
+    let known = order.view.as_ref().and_then(|view| view.directory.as_ref());
     let fixed = Path::new(volume.fixed_path());
     // The dot makes an automounter mount it. A file server may deny root what it allows users.
     let metadata = match fixed.join(".").metadata() {
@@ -46,21 +29,13 @@ pub(super) fn look(volume: &Volume, known: Option<&Directory>) -> Result<Directo
     let path = fixed.canonicalize().unwrap_or(fixed.into());
     let mounted = FileSystem::mounted().map_err(|error| error.to_string())?;
     let own = containing(&mounted, &path).cloned().unwrap_or_default();
-    let is_bare =
-        |point: &PathBuf| point.is_absolute() && mounted.iter().all(|it| it.point != *point);
-    // Only those that are not mounted are resolved, because the server of another may hang.
-    let bare = FileSystem::expected_points().into_iter().filter(is_bare);
-    let mut bare = bare
-        .map(|point| point.canonicalize().unwrap_or(point))
-        .filter(is_bare);
-    if let Some(point) = bare.find(|point| {
-        point.starts_with(&path) || path.starts_with(point) && point.starts_with(&own.point)
-    }) {
-        return Err(format!(
-            "nothing is mounted at {}, which /etc/fstab names",
-            point.display()
-        ));
-    }
+    // With variables in the path, what is missing below it concerns only some users.
+    mounts::check(
+        &path,
+        !volume.host_path.contains('$'),
+        &mounted,
+        &order.mount_points,
+    )?;
     let metadata = metadata.map_err(|error| format!("{}: {error}", fixed.display()))?;
     let inside = own
         .root
@@ -159,21 +134,6 @@ fn with_probe(
         }
         result => result,
     }
-}
-
-/// Of mounts at the same point, the last is visible.
-fn containing<'a>(mounted: &'a [FileSystem], path: &Path) -> Option<&'a FileSystem> {
-    mounted
-        .iter()
-        .filter(|it| path.starts_with(&it.point))
-        .max_by_key(|it| it.point.as_os_str().len())
-}
-
-fn is_remote(system: &FileSystem) -> bool {
-    REMOTE.contains(&&*system.kind)
-        && !["localhost", "127.0.0.", "[::1]"]
-            .iter()
-            .any(|own| system.source.contains(own))
 }
 
 /// True if the directory holds mounts of a file server, or links to them. [`is_on_own_disk`] finds

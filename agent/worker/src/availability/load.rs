@@ -2,10 +2,11 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
 use model::{Bytes, MilliCpus};
-use nix::unistd::{SysconfVar, sysconf};
+use nix::unistd::{SysconfVar, geteuid, sysconf};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -20,9 +21,11 @@ const CONFIRMATION_DELAY: Duration = Duration::from_millis(500);
 const MEMORY_STEPS: u64 = 64;
 const MEMORY_STEP_MIN: u64 = 256 << 20;
 /// These processes and all below them are jobs, or work for jobs.
-const OWN_TREES: [&str; 3] = ["goshim", "goagent", "kthreadd"];
+const OWN_TREES: [&str; 2] = ["goshim", "goagent"];
 /// These work for jobs, but may also be the parents of other people's containers.
 const ENGINES: [&str; 4] = ["dockerd", "containerd", "containerd-shim", "runc"];
+/// `PF_KTHREAD` among the flags of a process.
+const KERNEL_THREAD: u64 = 0x0020_0000;
 /// Linux reports CPU time in hundredths of a second.
 const TICK_MS: u64 = 10;
 
@@ -118,7 +121,9 @@ fn excess(used: u64, margin: u64, (capacity, machine): (u64, u64), step: u64) ->
 
 /// The fields of `/proc/PID/stat` that tell whose CPU time it is.
 struct Process {
-    name: String,
+    /// Which of [`OWN_TREES`] and [`ENGINES`] it runs.
+    program: Option<&'static str>,
+    is_kernel: bool,
     parent: u64,
     ticks: u64,
     /// Those of the children that it has reaped.
@@ -133,18 +138,21 @@ fn cpu_time_of_others() -> u64 {
             let pid = entry.file_name().to_str()?.parse().ok()?;
             Some((
                 pid,
-                parse_stat(&String::from_utf8_lossy(
-                    &fs::read(entry.path().join("stat")).ok()?,
-                ))?,
+                parse_stat(
+                    pid,
+                    &String::from_utf8_lossy(&fs::read(entry.path().join("stat")).ok()?),
+                )?,
             ))
         })
         .collect();
     let others = all.values().filter(|process| {
         let line = std::iter::successors(Some(*process), |it| all.get(&it.parent));
-        !ENGINES.contains(&&*process.name)
-            && line
+        !process.is_kernel
+            && process.program.is_none()
+            && !line
                 .take(all.len())
-                .all(|it| !OWN_TREES.contains(&&*it.name))
+                .filter_map(|above| above.program)
+                .any(|program| OWN_TREES.contains(&program))
     });
     // The first process also reaps what has run jobs.
     others
@@ -153,11 +161,28 @@ fn cpu_time_of_others() -> u64 {
         * TICK_MS
 }
 
-fn parse_stat(text: &str) -> Option<Process> {
+/// True if a process runs an installed program of this name, whatever it calls itself. Also true
+/// once it has exited, or all the time of a job would suddenly count as outside use.
+fn runs(pid: u64, program: &str) -> bool {
+    let link = format!("/proc/{pid}/exe");
+    let (Ok(path), Ok(file)) = (fs::read_link(&link), fs::metadata(&link)) else {
+        return true;
+    };
+    [0, geteuid().as_raw()].contains(&file.uid())
+        && path
+            .file_name()
+            .is_some_and(|name| name.to_string_lossy().contains(program))
+}
+
+fn parse_stat(pid: u64, text: &str) -> Option<Process> {
     let (name, rest) = text.split_once('(')?.1.rsplit_once(") ")?;
     let field = |at| rest.split(' ').nth(at)?.parse::<u64>().ok();
     Some(Process {
-        name: name.into(),
+        program: OWN_TREES
+            .into_iter()
+            .chain(ENGINES)
+            .find(|program| *program == name && runs(pid, program)),
+        is_kernel: field(6)? & KERNEL_THREAD != 0,
         parent: field(1)?,
         ticks: field(11)? + field(12)?,
         reaped_ticks: field(13)? + field(14)?,
@@ -166,6 +191,14 @@ fn parse_stat(text: &str) -> Option<Process> {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn process_that_only_has_the_name_of_a_shim_is_no_job() {
+        let stat = "7 (goshim) R 1 7 7 0 -1 0 0 0 0 0 5 6 0 0";
+        let process = super::parse_stat(std::process::id().into(), stat).unwrap();
+        assert_eq!((process.program, process.ticks), (None, 11));
+        assert!(super::runs(std::process::id().into(), "worker"));
+    }
+
     #[test]
     fn others_first_use_the_margin_and_what_is_not_offered() {
         let withheld = |used, offered| super::excess(used, 5, (offered, 80), 10);

@@ -18,7 +18,7 @@ use tokio::sync::{Mutex, Notify, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{RETRY_INTERVAL, START_DELAY_MAX, Watcher, directory};
+use super::{RETRY_INTERVAL, START_DELAY_MAX, Watcher, directory, mounts};
 
 /// How often a directory is examined that is there and needs no comparison.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
@@ -72,10 +72,29 @@ impl Known {
 
     /// False if its directory is no longer the one that the heads know. Blocks.
     fn is_in_place(&self) -> bool {
-        directory::look(&self.order.volume, self.directory()).is_ok_and(|found| {
+        directory::look(&self.order).is_ok_and(|found| {
             self.directory()
                 .is_none_or(|known| known.storage == found.storage)
         })
+    }
+
+    /// Fails if the directory of one user or project lacks a file system. Blocks.
+    fn check_mounts(&self, host_path: &str) -> Result<(), String> {
+        let volume = &self.order.volume;
+        if !volume.host_path.contains('$') {
+            return Ok(());
+        }
+        mounts::check_dir(host_path.as_ref(), &self.order.mount_points)
+            .map_err(|reason| format!("volume {}: {reason}", volume.name))
+    }
+
+    /// Checks the directory of a user, and creates it if the volume asks for that. Blocks.
+    fn provide_dir(&self, host_path: &str, user: &UserName, ids: &UnixIds) -> Result<(), String> {
+        self.check_mounts(host_path)?;
+        if self.order.volume.nodes.creates_dirs {
+            create_dir(&self.order.volume, user, ids)?;
+        }
+        Ok(())
     }
 
     /// Fails for a local directory in a volume that counts as being on a file server. Blocks.
@@ -109,9 +128,7 @@ impl Known {
     /// The recorded view, with what is there now.
     async fn look(&self) -> VolumeView {
         let recorded = self.order.view.clone().unwrap_or_default();
-        let found = self
-            .blocking(|own| directory::look(&own.order.volume, own.directory()))
-            .await;
+        let found = self.blocking(|own| directory::look(&own.order)).await;
         match found.unwrap_or(Err("its file system does not answer".into())) {
             Ok(found) => VolumeView {
                 missing: None,
@@ -213,8 +230,8 @@ impl Watcher {
                 .is_ok()
     }
 
-    /// Creates the directories of the owner of an attempt, in the volumes that ask for it.
-    pub(crate) async fn create_dirs(
+    /// Checks, and perhaps creates, the directories of the owner of an attempt.
+    pub(crate) async fn provide_dirs(
         &self,
         assignment: &Assignment,
         ids: &UnixIds,
@@ -223,10 +240,13 @@ impl Watcher {
             .spec
             .volume_uses()
             .filter_map(|(name, _)| self.known(name));
-        for known in Vec::from_iter(used.filter(|known| known.order.volume.nodes.creates_dirs)) {
+        for known in Vec::from_iter(used.filter(|known| known.order.volume.host_path.contains('$')))
+        {
             let (owner, ids) = (assignment.owner.clone(), ids.clone());
+            let path = path_of(&known.order.volume, &owner, &ids, &assignment.spec.project)
+                .unwrap_or_default();
             known
-                .blocking(move |own| create_dir(&own.order.volume, &owner, &ids))
+                .blocking(move |own| own.provide_dir(&path, &owner, &ids))
                 .await
                 .ok_or("a volume does not answer")??;
         }
@@ -245,7 +265,9 @@ impl Watcher {
             Some(known) if !known.is_in_place() => Err(format!(
                 "the directory of volume {name} was unmounted or replaced"
             )),
-            Some(known) => known.check_own_disk(host_path),
+            Some(known) => known
+                .check_mounts(host_path)
+                .and_then(|()| known.check_own_disk(host_path)),
             None => Ok(()),
         }
     }
@@ -269,7 +291,7 @@ impl Watcher {
             let volume = &known.order.volume;
             let is_meant = match volume.host_path.contains("$PROJECT") {
                 true => known.may_be_at(host_path),
-                false => path_of(volume, user, ids).as_deref() == Some(host_path),
+                false => path_of(volume, user, ids, "").as_deref() == Some(host_path),
             };
             if !is_meant {
                 continue;
@@ -277,9 +299,7 @@ impl Watcher {
             if !known.is_in_place() {
                 return Ok(false);
             }
-            if volume.nodes.creates_dirs {
-                create_dir(volume, user, ids)?;
-            }
+            known.provide_dir(host_path, user, ids)?;
             known.check_own_disk(host_path)?;
         }
         Ok(true)
@@ -290,12 +310,27 @@ impl Watcher {
         let Some(known) = self.known(name) else {
             return Some(VolumeLack::Missing);
         };
-        let view = known.look().await;
+        let view = self.look_at(&known).await;
         if Some(&view) == known.order.view.as_ref() {
             return known.order.lack;
         }
         self.report_view(&known.order.volume, view).await;
         Some(VolumeLack::Missing)
+    }
+
+    /// Like [`Known::look`], and reports the file systems that are new.
+    async fn look_at(&self, known: &Known) -> VolumeView {
+        let view = known.look().await;
+        if view.missing.is_none()
+            && let Some(Some(seen)) = known.blocking(|own| mounts::of(&own.order.volume)).await
+            && known.order.mount_points.clone().add(&seen)
+            && self
+                .report(Observation::Mounted(known.order.volume.name.clone(), seen))
+                .await
+        {
+            self.volumes.wake.notify_one();
+        }
+        view
     }
 
     async fn refresh_volumes(&self) {
@@ -337,7 +372,7 @@ impl Watcher {
         {
             return;
         }
-        let mut view = known.look().await;
+        let mut view = self.look_at(&known).await;
         let is_unchanged = Some(&view) == recorded.as_ref();
         // After a restart, only the heads know of its file.
         let earlier = progress
@@ -399,14 +434,14 @@ async fn remove_probe(known: &Known, progress: &mut Progress) {
     }
 }
 
-fn path_of(volume: &Volume, name: &UserName, ids: &UnixIds) -> Option<String> {
+fn path_of(volume: &Volume, name: &UserName, ids: &UnixIds, project: &str) -> Option<String> {
     volume.host_path_for(
         &User {
             name: name.clone(),
             ids: Some(ids.clone()),
             ..User::default()
         },
-        "",
+        project,
     )
 }
 
@@ -414,7 +449,7 @@ fn path_of(volume: &Volume, name: &UserName, ids: &UnixIds) -> Option<String> {
 fn create_dir(volume: &Volume, user: &UserName, ids: &UnixIds) -> Result<(), String> {
     let (fixed, path) = (
         volume.fixed_path(),
-        path_of(volume, user, ids).unwrap_or_default(),
+        path_of(volume, user, ids, "").unwrap_or_default(),
     );
     let create = || {
         let ids = Credentials::new(ids.uid, ids.gid, ids.groups.clone())

@@ -29,7 +29,7 @@ pub async fn run(session: &Session, args: Volume) -> Result<(), CliError> {
             session.client()?.execute(&request.idempotent()).await?;
             session
                 .output
-                .stdout("the nodes examine it anew; goctl volumes shows what they find\n")
+                .stdout("the nodes examine it again; goctl volumes shows what they find\n")
         }
         Volume::Remove { name, yes } => {
             let prompt = format!("Delete volume {} for new jobs?", format::sanitize(&name));

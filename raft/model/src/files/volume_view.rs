@@ -11,6 +11,13 @@ pub use super::volume_nodes::{Sharing, VolumeNodes};
 use crate::cluster::policy::Volume;
 use crate::jobs::spec::JobSpec;
 
+/// Total length of the [`MountPoints`] of one volume on one node.
+const MOUNT_POINTS_BYTES_MAX: usize = 32 << 10;
+
+/// Where a node has seen the file systems of a volume. They stay known when its path changes.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct MountPoints(pub BTreeSet<String>);
+
 /// What one node has found.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct VolumeView {
@@ -65,6 +72,29 @@ pub struct VolumeOrder {
     pub writes_probe: bool,
     /// The probe files of other nodes that it is to look for.
     pub probes: Vec<u64>,
+    /// What the node has reported as mounted.
+    pub mount_points: MountPoints,
+}
+
+impl MountPoints {
+    /// For people, with the remedy.
+    pub fn describe_loss(point: &str) -> String {
+        format!(
+            "nothing is mounted at {point}; if the files have moved, use goctl admin volume rescan"
+        )
+    }
+
+    /// Adds those of `seen` that fit. True if one was new.
+    pub fn add(&mut self, seen: &MountPoints) -> bool {
+        let count = self.0.len();
+        let mut bytes: usize = self.0.iter().map(String::len).sum();
+        for point in &seen.0 {
+            if bytes + point.len() <= MOUNT_POINTS_BYTES_MAX && self.0.insert(point.clone()) {
+                bytes += point.len();
+            }
+        }
+        self.0.len() > count
+    }
 }
 
 impl Directory {
@@ -82,10 +112,7 @@ impl Directory {
             Some(Directory { mount_point, .. })
                 if *mount_point != above && mount_point.starts_with(&above) =>
             {
-                Err(format!(
-                    "nothing is mounted at {mount_point}; if the files have moved, use goctl admin \
-                 volume rescan"
-                ))
+                Err(MountPoints::describe_loss(mount_point))
             }
             Some(_) | None => Ok(self),
         }

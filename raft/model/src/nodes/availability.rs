@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Node;
 use super::gpu::Gpu;
-use crate::files::volume_view::{VolumeLack, VolumeView};
+use crate::files::volume_view::{MountPoints, VolumeLack, VolumeView};
 use crate::jobs::spec::JobSpec;
 use crate::{Bytes, MilliCpus, Resources};
 
@@ -23,6 +23,8 @@ pub struct Availability {
     pub volumes: BTreeMap<String, VolumeView>,
     /// What follows from the views of all nodes, by volume.
     pub lacks: BTreeMap<String, VolumeLack>,
+    /// By volume.
+    pub mount_points: BTreeMap<String, MountPoints>,
 }
 
 /// The part of its capacity that a node keeps from jobs.
@@ -70,6 +72,8 @@ pub enum Observation {
         /// True if the file was there.
         is_seen: bool,
     },
+    /// It has seen these file systems of the volume with this name.
+    Mounted(String, MountPoints),
 }
 
 impl GpuCondition {

@@ -50,6 +50,12 @@ impl State {
                     Some(home) => *home == node.name,
                     None => !volume.writable || self.volume_views(&volume.name).nth(1).is_none(),
                 },
+            mount_points: node
+                .availability
+                .mount_points
+                .get(&volume.name)
+                .cloned()
+                .unwrap_or_default(),
             writes_probe: !others.is_empty(),
             probes: others
                 .iter()

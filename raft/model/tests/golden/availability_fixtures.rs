@@ -1,7 +1,7 @@
 //! Samples of what nodes observe of their GPUs and volumes.
 
 use model::files::volume_view::{
-    Directory, Sharing, VolumeLack, VolumeNodes, VolumeOrder, VolumeView,
+    Directory, MountPoints, Sharing, VolumeLack, VolumeNodes, VolumeOrder, VolumeView,
 };
 use model::nodes::availability::{Availability, GpuCondition, Observation, Withheld};
 use model::{Bytes, Command, MilliCpus, NodeId};
@@ -15,6 +15,10 @@ fn withheld() -> Withheld {
         memory: Bytes(3),
         gpus: [("0".into(), (GpuCondition::Faulty, "lost".into()))].into(),
     }
+}
+
+fn mount_points() -> MountPoints {
+    MountPoints(["/srv".into()].into())
 }
 
 fn view() -> VolumeView {
@@ -45,6 +49,7 @@ pub(crate) fn commands() -> Vec<Command> {
             probe: 6,
             is_seen: true,
         }),
+        observe(Observation::Mounted("v".into(), mount_points())),
         Command::DrainGpu(NodeId(2), "0".into(), Some("fan".into())),
         Command::RescanVolume("v".into()),
     ]
@@ -56,6 +61,7 @@ pub(crate) fn records(samples: &mut Samples) {
         drained_gpus: [("1".into(), "fan".into())].into(),
         volumes: [("v".into(), view())].into(),
         lacks: [("v".into(), VolumeLack::Missing)].into(),
+        mount_points: [("v".into(), mount_points())].into(),
     };
     let mut order = VolumeOrder {
         view: Some(view()),

@@ -8,7 +8,7 @@ use model::command::{
     SetPassword, SetRaftRole, SyncUser, UpdateNodeStatus,
 };
 use model::files::disk_usage::DiskUsage;
-use model::files::volume_view::{Directory, VolumeView};
+use model::files::volume_view::{Directory, MountPoints, VolumeView};
 use model::nodes::availability::{GpuCondition, Observation, Withheld};
 use model::nodes::{DesiredRaftRole, NodeInfo, NodeRole, NodeStatus, RuntimeKind};
 use model::projects::AccessList;
@@ -127,6 +127,9 @@ impl CommandGenerator {
                 gpus: [(storage.to_string(), (GpuCondition::Faulty, String::new()))].into(),
                 ..Withheld::default()
             }),
+            3 if storage == 0 && is_set => {
+                Observation::Mounted(name, MountPoints([host_path].into()))
+            }
             3 => Observation::Probe {
                 name,
                 probe: storage,

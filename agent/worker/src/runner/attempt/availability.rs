@@ -55,7 +55,7 @@ impl AttemptRunner {
                     .await
                     .map_err(given_back)?;
                 let created = watcher
-                    .create_dirs(assignment, &assignment.runs_as(options.default_ids))
+                    .provide_dirs(assignment, &assignment.runs_as(options.default_ids))
                     .await;
                 created.map_err(|reason| AttemptOutcome::new(Outcome::StartFailed, reason))?;
             } else {

@@ -187,7 +187,7 @@ impl ApplyContext<'_> {
             .volume(&name)
             .is_some_and(|old| !old.has_directory_of(&volume))
         {
-            self.forget_volume(&name);
+            self.forget_volume_views(&name);
         }
         self.mark_dirty(RecordKey::Volume(name.clone()));
         self.state.volumes.insert_mut(name.clone(), volume);

@@ -47,6 +47,14 @@ impl ApplyContext<'_> {
                     is_current.then(|| replacing(node.availability.volumes.get(&name), view));
                 (name, view)
             }
+            Observation::Mounted(name, seen) => {
+                if self.state.volume(&name).is_some() {
+                    self.change_availability(id, |own| {
+                        own.mount_points.entry(name).or_default().add(&seen);
+                    });
+                }
+                return Ok(Reply::Done);
+            }
             Observation::Probe {
                 name,
                 probe,
@@ -121,6 +129,14 @@ impl ApplyContext<'_> {
 
     /// Removes what the nodes have found of a volume.
     pub(in crate::apply) fn forget_volume(&mut self, name: &str) {
+        self.forget_volume_views(name);
+        for id in Vec::from_iter(self.state.nodes().map(|node| node.id)) {
+            self.change_availability(id, |own| drop(own.mount_points.remove(name)));
+        }
+    }
+
+    /// Keeps the mount points, since a new path may be on a file system that is missing.
+    pub(in crate::apply) fn forget_volume_views(&mut self, name: &str) {
         for id in Vec::from_iter(self.state.nodes().map(|node| node.id)) {
             self.change_availability(id, |own| {
                 own.volumes.remove(name);

@@ -1,0 +1,156 @@
+//! Finds the file systems of a volume, and those that are no longer mounted. All functions block.
+
+use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use model::cluster::policy::Volume;
+use model::files::volume_view::MountPoints;
+use safepath::FileSystem;
+
+/// File systems that only their own machine has, unless it exports them.
+pub(super) const LOCAL: [&str; 9] = [
+    "ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "tmpfs", "fuseblk",
+];
+/// File systems whose source names the same files on every machine.
+const REMOTE: [&str; 14] = [
+    "beegfs",
+    "wekafs",
+    "panfs",
+    "fuse.ceph-fuse",
+    "fuse.juicefs",
+    "nfs",
+    "nfs4",
+    "cifs",
+    "smb3",
+    "lustre",
+    "ceph",
+    "gpfs",
+    "fuse.glusterfs",
+    "fuse.sshfs",
+];
+/// File systems of containers and of `chroot` directories.
+const OF_CONTAINERS: [&str; 6] = ["overlay", "nsfs", "proc", "sysfs", "devtmpfs", "devpts"];
+
+/// The mount points of a volume: its own, those below it, and those to which the directories of
+/// users are links.
+pub(super) fn of(volume: &Volume) -> Option<MountPoints> {
+    let path = Path::new(volume.fixed_path()).canonicalize().ok()?;
+    let mounted = FileSystem::mounted().ok()?;
+    let own = containing(&mounted, &path)?;
+    let below = mounted
+        .iter()
+        .filter(|system| system.point.starts_with(&path) && is_lasting(system, &path, &mounted));
+    let has_links = volume.host_path.contains('$') && !mounts_on_demand(own);
+    let entries = has_links.then(|| path.read_dir().ok()).flatten();
+    let linked = entries.into_iter().flatten().flatten().filter_map(|entry| {
+        entry
+            .file_type()
+            .ok()
+            .filter(std::fs::FileType::is_symlink)?;
+        containing(&mounted, &path.join(entry.path().read_link().ok()?))
+    });
+    let points = below
+        .chain(linked)
+        .chain([own])
+        .filter_map(|system| system.point.to_str());
+    Some(MountPoints(
+        points
+            .filter(|point| *point != "/")
+            .map(String::from)
+            .collect(),
+    ))
+}
+
+/// Like [`check`], for the directory of one user or project, which may not exist yet.
+pub(super) fn check_dir(dir: &Path, seen: &MountPoints) -> Result<(), String> {
+    // The dot makes an automounter mount it.
+    drop(dir.join(".").metadata());
+    let path = dir.ancestors().find_map(|above| {
+        Some(
+            above
+                .canonicalize()
+                .ok()?
+                .join(dir.strip_prefix(above).ok()?),
+        )
+    });
+    let mounted = FileSystem::mounted().map_err(|error| error.to_string())?;
+    check(path.as_deref().unwrap_or(dir), true, &mounted, seen)
+}
+
+/// Fails if a resolved path shows what lies beneath a file system that is not mounted.
+pub(super) fn check(
+    path: &Path,
+    includes_below: bool,
+    mounted: &[FileSystem],
+    seen: &MountPoints,
+) -> Result<(), String> {
+    let points = BTreeSet::from_iter(mounted.iter().map(|system| &system.point));
+    let is_bare = |point: &PathBuf| point.is_absolute() && !points.contains(point);
+    let own = containing(mounted, path).cloned().unwrap_or_default();
+    let is_above = |point: &Path| path.starts_with(point) && point.starts_with(&own.point);
+    let is_below = |point: &Path| includes_below && point.starts_with(path);
+    // Only those that are not mounted are resolved, because the server of another may hang.
+    let listed = FileSystem::expected_points().into_iter().filter(is_bare);
+    let mut listed = listed
+        .map(|point| point.canonicalize().unwrap_or(point))
+        .filter(is_bare);
+    if let Some(point) = listed.find(|point| is_above(point) || is_below(point)) {
+        return Err(format!(
+            "nothing is mounted at {}, which /etc/fstab names",
+            point.display()
+        ));
+    }
+    let lost = seen
+        .0
+        .iter()
+        .map(PathBuf::from)
+        .filter(is_bare)
+        .find(|point| {
+            is_above(point)
+                || is_below(point)
+                    && !containing(mounted, point).is_some_and(mounts_on_demand)
+                    && point.exists()
+        });
+    lost.map_or(Ok(()), |point| {
+        Err(MountPoints::describe_loss(&point.to_string_lossy()))
+    })
+}
+
+/// False for what comes and goes below `top` in ordinary use: mounts of users and of automounters,
+/// snapshots, and what engines and this daemon mount in their closed directories.
+fn is_lasting(system: &FileSystem, top: &Path, mounted: &[FileSystem]) -> bool {
+    let is_snapshot = system.kind == "zfs" && system.source.contains('@');
+    let mut parents = system
+        .point
+        .ancestors()
+        .skip(1)
+        .take_while(|dir| dir.starts_with(top));
+    let is_closed = |dir: &Path| {
+        dir.metadata()
+            .is_ok_and(|found| found.uid() == 0 && found.gid() == 0 && found.mode() & 0o001 == 0)
+    };
+    !(system.is_of_user || is_snapshot || OF_CONTAINERS.contains(&&*system.kind))
+        && parents
+            .all(|dir| !containing(mounted, dir).is_some_and(mounts_on_demand) && !is_closed(dir))
+}
+
+/// The kernel mounts the exports below an export at their first use, as an automounter does.
+fn mounts_on_demand(system: &FileSystem) -> bool {
+    system.kind == "autofs" || REMOTE.contains(&&*system.kind)
+}
+
+/// Of mounts at the same point, the last is visible.
+pub(super) fn containing<'a>(mounted: &'a [FileSystem], path: &Path) -> Option<&'a FileSystem> {
+    mounted
+        .iter()
+        .filter(|it| path.starts_with(&it.point))
+        .max_by_key(|it| it.point.as_os_str().len())
+}
+
+pub(super) fn is_remote(system: &FileSystem) -> bool {
+    REMOTE.contains(&&*system.kind)
+        && !["localhost", "127.0.0.", "[::1]"]
+            .iter()
+            .any(|own| system.source.contains(own))
+}
