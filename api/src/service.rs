@@ -243,7 +243,11 @@ impl Service {
     /// The precondition that a record does not change. This is a linearizable read: with a stale
     /// record, clients would overwrite newer changes.
     pub(crate) async fn precondition(&self, key: RecordKey) -> Result<Precondition, Error> {
-        let record = self.linearizable_snapshot().await?.data.record(&key);
+        let record = self
+            .linearizable_snapshot()
+            .await?
+            .data
+            .compared_record(&key);
         Ok(Precondition { key, record })
     }
 

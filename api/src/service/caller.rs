@@ -312,7 +312,7 @@ impl Caller {
     /// Makes later changes fail if this record differs from that in `state`, from which they copy
     /// values. A precondition of the client takes precedence.
     pub(crate) fn require_as_in(&mut self, state: &State, key: RecordKey) {
-        let record = state.record(&key);
+        let record = state.compared_record(&key);
         self.precondition
             .get_or_insert(Precondition { key, record });
     }

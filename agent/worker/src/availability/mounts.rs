@@ -29,8 +29,11 @@ const REMOTE: [&str; 14] = [
     "fuse.glusterfs",
     "fuse.sshfs",
 ];
-/// File systems of containers and of `chroot` directories.
-const OF_CONTAINERS: [&str; 6] = ["overlay", "nsfs", "proc", "sysfs", "devtmpfs", "devpts"];
+/// File systems of containers, `chroot` directories, images of media and login sessions.
+const TRANSIENT: [&str; 10] = [
+    "overlay", "nsfs", "proc", "sysfs", "devtmpfs", "devpts", "iso9660", "udf", "squashfs",
+    "ecryptfs",
+];
 
 /// The mount points of a volume: its own, those below it, and those to which the directories of
 /// users are links.
@@ -78,7 +81,8 @@ pub(super) fn check_dir(dir: &Path, seen: &MountPoints) -> Result<(), String> {
     check(path.as_deref().unwrap_or(dir), true, &mounted, seen)
 }
 
-/// Fails if a resolved path shows what lies beneath a file system that is not mounted.
+/// Fails if a resolved path shows what lies beneath a file system that is not mounted. Without
+/// `includes_below`, only `/etc/fstab` counts below the path.
 pub(super) fn check(
     path: &Path,
     includes_below: bool,
@@ -95,7 +99,7 @@ pub(super) fn check(
     let mut listed = listed
         .map(|point| point.canonicalize().unwrap_or(point))
         .filter(is_bare);
-    if let Some(point) = listed.find(|point| is_above(point) || is_below(point)) {
+    if let Some(point) = listed.find(|point| is_above(point) || point.starts_with(path)) {
         return Err(format!(
             "nothing is mounted at {}, which /etc/fstab names",
             point.display()
@@ -128,9 +132,9 @@ fn is_lasting(system: &FileSystem, top: &Path, mounted: &[FileSystem]) -> bool {
         .take_while(|dir| dir.starts_with(top));
     let is_closed = |dir: &Path| {
         dir.metadata()
-            .is_ok_and(|found| found.uid() == 0 && found.gid() == 0 && found.mode() & 0o001 == 0)
+            .is_ok_and(|found| found.uid() == 0 && found.mode() & 0o044 == 0)
     };
-    !(system.is_of_user || is_snapshot || OF_CONTAINERS.contains(&&*system.kind))
+    !(system.is_of_user || is_snapshot || TRANSIENT.contains(&&*system.kind))
         && parents
             .all(|dir| !containing(mounted, dir).is_some_and(mounts_on_demand) && !is_closed(dir))
 }

@@ -44,6 +44,8 @@ struct Known {
     order: VolumeOrder,
     /// Held by the thread that accesses its directory.
     access: Arc<Mutex<()>>,
+    /// The same for the directory of each user or project, which may be on another server.
+    access_by_path: Arc<Mutex<BTreeMap<String, Arc<Mutex<()>>>>>,
     /// Held while it is reported.
     progress: Arc<Mutex<Progress>>,
 }
@@ -245,7 +247,14 @@ impl Watcher {
             let (owner, ids) = (assignment.owner.clone(), ids.clone());
             let path = path_of(&known.order.volume, &owner, &ids, &assignment.spec.project)
                 .unwrap_or_default();
-            known
+            let access = known
+                .access_by_path
+                .lock()
+                .await
+                .entry(path.clone())
+                .or_default()
+                .clone();
+            Known { access, ..known }
                 .blocking(move |own| own.provide_dir(&path, &owner, &ids))
                 .await
                 .ok_or("a volume does not answer")??;

@@ -15,6 +15,16 @@ use crate::table::{RecordKey, Table};
 type Keys<'a> = Box<dyn Iterator<Item = RecordKey> + 'a>;
 
 impl State {
+    /// The record as a precondition compares it: a volume without what its nodes have found.
+    pub fn compared_record(&self, key: &RecordKey) -> Option<Vec<u8>> {
+        let RecordKey::Volume(name) = key else {
+            return self.record(key);
+        };
+        let mut volume = self.volumes.get(name)?.clone();
+        (volume.nodes.sharing, volume.nodes.needs_probe) = Default::default();
+        Some(encode(&volume))
+    }
+
     /// Encodes the current record; `None` if it does not exist and must be deleted from disk.
     pub fn record(&self, key: &RecordKey) -> Option<Vec<u8>> {
         match key {

@@ -237,7 +237,14 @@ fn transfers_use_exactly_the_nodes_that_see_the_files_of_the_volume() {
                 cluster.state().volume("v").unwrap(),
             )
         };
+        let key = model::RecordKey::Volume("v".into());
+        let settings = cluster.state().compared_record(&key);
         for step in 0..80 {
+            assert_eq!(
+                cluster.state().compared_record(&key),
+                settings,
+                "findings are no change"
+            );
             let (node, files, is_local) = truth[if (4..60).contains(&step) {
                 rng.choose([0, 1, 2, 3])
             } else {

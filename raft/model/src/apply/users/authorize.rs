@@ -157,7 +157,9 @@ impl ApplyContext<'_> {
         precondition: Option<&Precondition>,
     ) -> Result<(), Rejection> {
         match precondition {
-            Some(precondition) if self.state.record(&precondition.key) != precondition.record => {
+            Some(precondition)
+                if self.state.compared_record(&precondition.key) != precondition.record =>
+            {
                 let (table, name) = (precondition.key.table().name(), precondition.key.bytes());
                 let what = format!("{table} {}", String::from_utf8_lossy(&name));
                 let what = format!("{} was modified concurrently", what.trim_end());
