@@ -51,6 +51,15 @@ check_short_jobs() {
         "$(field "$job" .usage.memory_peak_bytes)"
 }
 
+# Neither the restrictions of the unit nor the mounts of the host disturb them.
+check_ordinary_programs() {
+    local job
+    # shellcheck disable=SC2016 # expanded by the job's shell
+    job=$(submit --scratch 20M --wrap 'busybox df $TMPDIR >/dev/null && busybox linux32 uname -m')
+    wait_until has_finished "$job"
+    expect "$KIND: df of the scratch space, and linux32" i686 "$(goctl logs "$job")"
+}
+
 check_out_of_memory() {
     local job
     for _ in 1 2 3 4 5; do
@@ -209,7 +218,7 @@ has_no_units() { [ -z "$(units)" ]; }
 
 # --- Steps ---
 
-configure() { printf '[runtime]\nkind = "%s"\n' "$1" >"$CONFIG"; }
+configure() { printf '[runtime]\nkind = "%s"\n[storage]\nscratch_mib = 64\n' "$1" >"$CONFIG"; }
 
 step_install() {
     local created password ca
@@ -242,6 +251,7 @@ use_runtime() {
 step_jobs() {
     use_runtime "$1"
     check_short_jobs
+    check_ordinary_programs
     check_out_of_memory
     check_restarts
     check_finish_without_goagent

@@ -99,6 +99,12 @@ def test_cores_and_scratch_stay_taken_after_a_restart(site):
     assert site.goctl("alice", "exec", first, "--", "cat", "/run/scratch/file") == "kept"
 
 
+def test_df_finds_the_scratch_space(site):
+    job = submit(site, "busybox df $TMPDIR", "--scratch", "20M")
+    site.goctl("alice", "wait", job)
+    assert site.goctl("alice", "logs", job).endswith("/run/scratch")
+
+
 def test_scratch_is_limited_scheduled_and_deleted(site):
     first = submit(site, "touch $TMPDIR/first; echo up; sleep 600", "--scratch", "90M")
     output(site, first)

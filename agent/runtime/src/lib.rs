@@ -57,7 +57,7 @@ pub use image_source::{ImageContent, ImageSource};
 pub const SECRETS_DIR: &str = "/run/secrets";
 
 /// Path of the scratch space in the container.
-pub const SCRATCH_DIR: &str = "/run/scratch";
+pub const SCRATCH_DIR: &str = ::shim::SCRATCH_DIR;
 
 /// The file in the job directory with which a job requests more time: `$GO_EXTEND`.
 pub const EXTEND_FILE: &str = ".go-extend";

@@ -21,6 +21,8 @@ pub const VERSION: u32 = 1;
 
 /// File name of the executable.
 pub const EXECUTABLE: &str = "goshim";
+/// Where a job finds its scratch space.
+pub const SCRATCH_DIR: &str = "/run/scratch";
 /// Names of the links to the executable that run the commands of Slurm inside a job.
 pub const SLURM_COMMANDS: [&str; 10] = [
     "sacct", "sacctmgr", "salloc", "sbatch", "scancel", "scontrol", "sinfo", "squeue", "srun",

@@ -81,6 +81,21 @@ impl Attached {
     }
 }
 
+/// Detaches the mount of the scratch space that a new namespace has inherited. The job cannot
+/// reach it, and programs such as BusyBox's `df` take the first mount of a device.
+pub(crate) fn detach_host_scratch(mounts: &[Mount]) -> io::Result<()> {
+    let scratch = mounts
+        .iter()
+        .find(|mount| mount.target == Path::new(shim::SCRATCH_DIR));
+    let Some(MountSource::Host(source)) = scratch.map(|mount| &mount.source) else {
+        return Ok(());
+    };
+    Ok(unmount(
+        source.parent().unwrap_or(source),
+        UnmountFlags::DETACH,
+    )?)
+}
+
 /// Users control links in images and in volumes, and could cover any path with them.
 fn open_target(path: &Path) -> Result<OwnedFd, Errno> {
     let (flags, resolve) = (OFlags::PATH | OFlags::CLOEXEC, ResolveFlags::NO_SYMLINKS);

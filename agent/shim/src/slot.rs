@@ -250,5 +250,10 @@ fn enter_namespaces(
     }
     // Unmounts on the host still propagate into the sandbox, but nothing propagates out.
     let propagation = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
-    Ok(mount_change("/", propagation)?)
+    mount_change("/", propagation)?;
+    if sandbox.namespaces != Namespaces::Container {
+        // A job can do without.
+        let _ = crate::mounts::detach_host_scratch(&sandbox.mounts);
+    }
+    Ok(())
 }

@@ -17,7 +17,7 @@ use crate::SECRETS_DIR;
 use crate::shim::commands::HOST_MOUNT_POINT;
 
 /// Directories for temporary files.
-const TMP_DIRS: [&str; 2] = ["/tmp", "/var/tmp"];
+pub(super) const TMP_DIRS: [&str; 2] = ["/tmp", "/var/tmp"];
 /// Directory for POSIX shared memory.
 const SHARED_MEMORY: &str = "/dev/shm";
 /// Sockets of the users' systemd instances, which could start programs outside the job's cgroup.

@@ -14,7 +14,7 @@ use nix::sys::resource::{Resource, getrlimit};
 use shim::sandbox::{Namespaces, Rlimit, Sandbox};
 
 use super::config::ProcessConfig;
-use super::mounts::{GANG_DIR, HostPaths, own_mounts};
+use super::mounts::{GANG_DIR, HostPaths, TMP_DIRS, own_mounts};
 use crate::nesting::check_nesting;
 use crate::sandbox::cgroup::Cgroup;
 use crate::sandbox::{SandboxInfo, SandboxSpec};
@@ -92,6 +92,14 @@ fn check_mount(mount: &Mount) -> Result<(), RuntimeError> {
         return invalid_request(format!(
             "cannot mount a volume at `{mount_path}` without an image"
         ));
+    }
+    // The job has a temporary directory of its own, in which the mount point is created.
+    if host.is_dir()
+        && TMP_DIRS
+            .iter()
+            .any(|dir| target.parent() == Some(Path::new(dir)))
+    {
+        return Ok(());
     }
     let kind = |path: &Path| if path.is_dir() { "directory" } else { "file" };
     let needed = kind(host);
