@@ -6,6 +6,7 @@ pub mod account;
 pub mod admin;
 pub mod app;
 pub mod files;
+mod help;
 pub mod images;
 pub mod interactive;
 pub mod job;
@@ -33,94 +34,6 @@ use crate::parse;
 /// Help heading for options that every command accepts.
 const GLOBAL: &str = "Global options";
 
-/// The subcommands as `goctl help` groups them.
-const GROUPS: [(&str, &[&str]); 6] = [
-    (
-        "Jobs",
-        &[
-            "submit", "run", "ps", "show", "why", "logs", "files", "wait", "watch", "cancel",
-            "hold", "release", "suspend", "resume", "requeue", "update", "rerun", "template",
-            "schedule", "uploads", "origin", "keep", "share",
-        ],
-    ),
-    (
-        "Inside a job",
-        &["app", "shell", "exec", "attach", "port-forward", "cp"],
-    ),
-    (
-        "Projects and limits",
-        &[
-            "projects",
-            "project",
-            "queues",
-            "queue",
-            "quota",
-            "usage",
-            "fairshare",
-            "eff",
-        ],
-    ),
-    (
-        "Cluster",
-        &[
-            "overview",
-            "top",
-            "nodes",
-            "reservations",
-            "licenses",
-            "volumes",
-            "images",
-            "events",
-            "admin",
-        ],
-    ),
-    (
-        "Account",
-        &[
-            "login",
-            "logout",
-            "whoami",
-            "open",
-            "can-i",
-            "passwd",
-            "token",
-            "key",
-            "ssh-config",
-            "ssh-proxy",
-            "secret",
-            "context",
-            "config",
-        ],
-    ),
-    (
-        "Other",
-        &["slurm", "simulate", "completions", "man", "version", "help"],
-    ),
-];
-
-/// Exit codes and environment variables, a stable interface for scripts.
-const EXIT_CODES: &str = "Exit codes:
-  0    success
-  1    any other failure; can-i: not allowed
-  2    invalid command line, #GO line or job file
-  3    not found
-  4    not logged in, or the token has expired
-  5    permission denied, or a limit is reached
-  7    no head responds, or the cluster has no quorum
-  8    --timeout exceeded
-  9    conflict, for example an idempotency key already used for another job
-  10   wait for several jobs: at least one did not succeed
-  130  interrupted; jobs keep running
-run, submit --wait and wait for a single job exit with the exit code of the job: 128+N if signal N
-killed it, 124 if it reached its time limit, 126 or 127 if it could not be started. For these
-commands 125 means that goctl or the cluster failed, not the job (set GOCTL_EXIT_ERROR to use
-another number); 2, 8 and 130 keep their meaning. The same holds for shell, attach and exec; exec
-exits with 255 if its session is lost.
-
-Environment: GOCTL_CONFIG sets the path of the configuration file, GOCTL_CONTEXT the context.
-GOCTL_SERVER (comma-separated URLs of heads), GOCTL_TOKEN and GOCTL_CA_FILE override the context.
-GOCTL_FORMAT sets the output format; NO_COLOR and CLICOLOR_FORCE control colours.";
-
 /// Submit and monitor jobs on a GO-Docker cluster, and administer the cluster
 #[derive(Parser, Debug)]
 #[command(
@@ -129,7 +42,7 @@ GOCTL_FORMAT sets the output format; NO_COLOR and CLICOLOR_FORCE control colours
     args_override_self = true,
     arg_required_else_help = true
 )]
-#[command(max_term_width = 100, after_long_help = EXIT_CODES)]
+#[command(max_term_width = 100, after_long_help = help::EXIT_CODES)]
 pub struct Cli {
     /// Global options.
     #[command(flatten)]
@@ -381,24 +294,7 @@ impl Command {
 
 /// The clap definition of the whole command line, for completions and man pages.
 pub fn command() -> clap::Command {
-    let command = Cli::command();
-    let mut groups = String::new();
-    for (title, names) in GROUPS {
-        groups.push_str(&format!("{title}:\n"));
-        for name in names {
-            let about = command
-                .find_subcommand(name)
-                .and_then(|sub| sub.get_about());
-            let about = about.map_or("Show help for a command".into(), ToString::to_string);
-            groups.push_str(&format!("  {name:<12} {about}\n"));
-        }
-        groups.push('\n');
-    }
-    command.help_template(format!(
-        "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{groups}Options:\n{{options}}\n\n\
-         Run `goctl help COMMAND` for details; `goctl --help` also lists the exit codes.\n\
-         {{after-help}}"
-    ))
+    help::with_groups(Cli::command())
 }
 
 /// Parses the command line.
@@ -407,7 +303,9 @@ pub fn command() -> clap::Command {
 /// Returns clap's error, also for `--help` and `--version`.
 pub fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
     let mut command = command();
-    let matches = command.try_get_matches_from_mut(args)?;
+    let matches = command
+        .try_get_matches_from_mut(args)
+        .map_err(|error| help::short(self::command(), args).unwrap_or(error))?;
     let mut cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
     if let Command::Submit(job::Submit { job, .. })
     | Command::Run(job::Run { job, .. })
@@ -433,24 +331,6 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
     use super::*;
-
-    #[test]
-    fn help_groups_list_every_command_once() {
-        let mut command = command();
-        command.build();
-        let known = command
-            .get_subcommands()
-            .map(|sub| sub.get_name().to_owned());
-        let mut known: Vec<String> = known.collect();
-        let mut shown: Vec<&str> = GROUPS
-            .iter()
-            .flat_map(|(_, names)| *names)
-            .copied()
-            .collect();
-        known.sort();
-        shown.sort_unstable();
-        assert_eq!(known, shown);
-    }
 
     #[test]
     fn clap_definition_is_valid() {

@@ -122,14 +122,17 @@ fn interpreter_of(path: &str) -> Option<&'static str> {
 
 /// Lets a job run the uploaded copy of its script, if there is one. The script then has its own
 /// name in errors and finds the files beside it, and a rerun with a new upload runs the new one.
-/// Jobs with an upload, an environment or rows also get the interpreter that its name suggests.
+/// Any script without `#!` gets the interpreter that its name suggests.
 pub fn run_in_place(request: &mut JobRequest, path: &str, warnings: &mut Vec<String>) {
-    let is_wanted = request.upload_ids().next().is_some() || !request.columns.is_empty();
-    let Some(text) = request.script.as_deref().filter(|_| is_wanted) else {
+    let Some(text) = request.script.as_deref() else {
         return;
     };
     let first_line = text.lines().next().and_then(|line| line.strip_prefix("#!"));
-    let suggested = interpreter_of(path).filter(|_| first_line.is_none());
+    let suggested = interpreter_of(path).filter(|interpreter| {
+        // Earlier releases run these with sh, and their image may have no bash.
+        let is_plain = request.upload_ids().next().is_none() && request.columns.is_empty();
+        first_line.is_none() && !(is_plain && *interpreter == "bash")
+    });
     if suggested.is_some() {
         warnings.retain(|warning| !warning.contains(NO_INTERPRETER));
     }

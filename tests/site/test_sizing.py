@@ -100,6 +100,13 @@ def test_task_grows_in_place_or_runs_again(site):
     assert str(600 * MIB) in site.goctl("alice", "logs", job)
 
 
+def test_run_says_that_it_keeps_a_failure_and_why_shows_the_error(lab):
+    options = ["--mem", "64M", "--debug", "--time", "8s", "--wrap", "echo no index >&2; exit 3"]
+    said = lab.run_goctl("alice", "run", "--image", IMAGE, *options, code=3).stderr
+    assert "failed with exit code 3, and is kept" in said
+    assert "no index" in lab.goctl("alice", "why", "last")
+
+
 def test_failed_task_is_kept_and_stays_failed(site):
     run(site, "fine", "true", "--debug")
     job = submit(site, "broken", "echo clue >/tmp/state; exit 3", "--debug")

@@ -109,6 +109,14 @@ fn explain(state: &State, job: &Job, index: Option<u32>, now: Timestamp) -> api:
     let mut codes = explanation.blockers.iter().map(|it| it.reason_code);
     let start = match codes.find_map(required_action) {
         Some(action) => Err(action),
+        None if job
+            .spec
+            .attachments()
+            .build
+            .is_some_and(|build| state.job(build).is_some()) =>
+        {
+            Err("its packages are being installed, which usually takes minutes")
+        }
         None if job.is_prefetched(task.index) => {
             Err("it depends on the tasks before it on its node")
         }

@@ -54,6 +54,36 @@ fn every_command_and_option_has_help() {
 }
 
 #[test]
+fn short_help_begins_with_examples_and_names_only_what_exists() {
+    let home = Home::new();
+    for command in ["", "run ", "submit "] {
+        let [short, full] = ["-h", "--help"].map(|flag| home.ok(&format!("{command}{flag}")));
+        assert!(
+            short.starts_with("Examples:\n") && short.lines().count() <= 45,
+            "{short}"
+        );
+        assert!(full.lines().count() > 100, "{full}");
+        for line in short.lines().filter(|line| line.starts_with("  ")) {
+            let words = Vec::from_iter(line.split_whitespace().map(Into::into));
+            if line.starts_with("  goctl ") {
+                assert!(ctl::args::parse(&words).is_ok(), "{line}");
+            } else {
+                let name = line
+                    .trim()
+                    .split("  ")
+                    .next()
+                    .unwrap()
+                    .split('<')
+                    .next()
+                    .unwrap();
+                assert!(full.contains(&format!("  {name}")), "{line}");
+            }
+        }
+    }
+    assert!(home.ok("submit --dry-run -- ls -h").contains("-h"));
+}
+
+#[test]
 fn missing_command_prints_help_to_stderr() {
     let output = Home::new().run("");
     assert_eq!((output.code, output.stdout.as_str()), (2, ""));

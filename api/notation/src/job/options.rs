@@ -59,7 +59,7 @@ const OPTIONS: &[Declaration] = &[
         .help("Name of the job")
         .short('n')
         .aliases(&["job-name"])
-        .heading("Job options")
+        .heading("Name and image")
         .field(MAIN, 1, "Name")
         .or("from the script"),
     option("image", "image", Name)
@@ -78,6 +78,7 @@ const OPTIONS: &[Declaration] = &[
         .clearable()
         .field(CONTAINER, 16, "Save the container as image"),
     option("cpu", "cpu", Cpus)
+        .heading("Resources")
         .help("Number of CPUs, for example 2 or 0.5 [default: 1]")
         .aliases(&["cpus", "cpus-per-task"])
         .field(RESOURCES, 1, "CPUs")
@@ -127,12 +128,14 @@ const OPTIONS: &[Declaration] = &[
         .field(NODES, 8, "Resources of the node")
         .hint("One per line: fpga or fpga:2"),
     option("only-nodes", "only_nodes", List)
+        .heading("Choice of nodes")
         .help("Run only on nodes with these names")
         .field(NODES, 9, "Only these nodes"),
     option("exclude-nodes", "excluded_nodes", List)
         .help("Do not run on nodes with these names")
         .field(NODES, 10, "Not these nodes"),
     option("license", "licenses", Counts)
+        .heading("Resources")
         .help(
             "Wait for licenses that the cluster counts, for example matlab or matlab:2. \
              Repeatable",
@@ -147,6 +150,7 @@ const OPTIONS: &[Declaration] = &[
         .field(NODES, 3, "Licenses")
         .hint("One per line: matlab or matlab:2"),
     option("constraint", "constraints", Name)
+        .heading("Choice of nodes")
         .help(
             "Run only on nodes with this label: ssd, '!ssd', 'ssd|nvme', 'arch=arm64|amd64', \
              'rack!=r1'. Repeatable",
@@ -193,6 +197,7 @@ const OPTIONS: &[Declaration] = &[
         .help("With --nodes: run the program once, and let its srun or mpirun use all nodes")
         .field(NODES, 11, "Run the program only on the first node"),
     option("no-api", "no_api", Flag)
+        .heading("Container")
         .help("Keep the job from calling the cluster as you, with goctl or sbatch")
         .field(CONTAINER, 13, "Keep the job from calling the cluster"),
     option("full-api", "full_api", Flag)
@@ -206,6 +211,7 @@ const OPTIONS: &[Declaration] = &[
             "Let the job reach all your data through the cluster",
         ),
     option("time", "time_limit_seconds", PositiveSeconds)
+        .heading("Time and failures")
         .help(
             "Time limit, for example 90s, 2h or 1h30m. auto, or auto:LIMIT: also estimate the \
              runtime, to start sooner [default: that of the queue]",
@@ -279,6 +285,7 @@ const OPTIONS: &[Declaration] = &[
         .field(FAILURES, 4, "Up to")
         .hint("For example 64G"),
     option("env", "env", Text)
+        .heading("Container")
         .help("Set an environment variable; without a value, copy the current one. Repeatable")
         .short('e')
         .value_name("NAME[=VALUE]")
@@ -289,6 +296,7 @@ const OPTIONS: &[Declaration] = &[
         .field(ENVIRONMENT, 1, "Variables")
         .hint("One per line: NAME=VALUE, without quotes"),
     option("volume", "volumes", Text)
+        .heading("Files and packages")
         .help("Mount a volume or a directory in it. Repeatable, once for each volume")
         .short('v')
         .value_name("NAME[/SUB/PATH][:ro]")
@@ -300,6 +308,7 @@ const OPTIONS: &[Declaration] = &[
         .field(FILES, 3, "Directories of volumes")
         .hint("Mounted in place of the whole volume; one per line: NAME/SUB/PATH[:ro]"),
     option("tag", "tags", Name)
+        .heading("Queue and order")
         .help("Add a tag; none removes all tags. Repeatable")
         .value_name("TAG")
         .repeatable()
@@ -314,6 +323,7 @@ const OPTIONS: &[Declaration] = &[
         .aliases(&["partition"])
         .field(MAIN, 4, "Queue"),
     option("network", "network", Choice(NETWORKS))
+        .heading("Container")
         .help(
             "Connect the container to a network: none, bridge, host [default: set by the \
              administrators]",
@@ -414,6 +424,7 @@ const OPTIONS: &[Declaration] = &[
         .field(FILES, 5, "Directory size limit")
         .hint("For example 10G"),
     option("upload", "uploads", Name)
+        .heading("Files and packages")
         .help(
             "Put this file or folder of your computer into the working directory, as it is now; \
              .gitignore and .goignore apply inside folders. Repeatable",
@@ -477,6 +488,7 @@ const OPTIONS: &[Declaration] = &[
         .field(FILES, 2, "Outputs")
         .hint("Copied at the end; one per line: PATH:VOLUME/PATH"),
     option("nice", "nice", Integer(i64::MIN, i64::MAX))
+        .heading("Queue and order")
         .help(
             "Subtract 0 to 10000 points from the priority, so that other jobs start first \
              [default: 0]",
@@ -484,6 +496,7 @@ const OPTIONS: &[Declaration] = &[
         .field(START, 3, "Lower the priority by")
         .hint("0 to 10000 points"),
     option("notify", "notify", List)
+        .heading("Notifications")
         .help(
             "Send a notification at these events: begin, end, fail, time50, time80, time90 \
              (percent of the time limit), idle, all (begin and end), none",
@@ -510,6 +523,7 @@ const OPTIONS: &[Declaration] = &[
         .field(NOTIFICATIONS, 3, "Webhook")
         .hint("The name of its secret"),
     option("array", "array", Text)
+        .heading("Many tasks")
         .help(
             "Run one task per index: 0-99, 1-10:2 or 1,4,7; with %10 at the end, at most 10 at \
              once",
@@ -567,6 +581,7 @@ const OPTIONS: &[Declaration] = &[
         .field(ARRAY, 4, "Cancel after failures")
         .or("never"),
     option("dependency", "dependency", Name)
+        .heading("Queue and order")
         .help(
             "Wait for other jobs: afterok:12:13, afternotok:12, afterany:12, after:12+MINUTES, \
              aftercorr:12, singleton; join them with , (and) or ? (or). Repeatable (and)",

@@ -50,10 +50,10 @@ find_tool() {
 
 # Runs a tool that downloads, and explains a failure of the network.
 download() {
-    if "$@" 2>"$cache/messages"; then
-        cat "$cache/messages"
-        return
-    fi
+    rm -f "$cache/succeeded"
+    # Its messages show the progress.
+    { { "$@" 2>&1 >&3 && : >"$cache/succeeded"; } | tee "$cache/messages"; } 3>&1
+    [ ! -e "$cache/succeeded" ] || return 0
     cat "$cache/messages" >&2
     if grep -Eq 'No CA certificates|(peer|SSL) certificate' "$cache/messages"; then
         fail "this job lacks the CA of an index or channel" \

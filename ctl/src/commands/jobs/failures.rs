@@ -55,7 +55,7 @@ pub async fn report(session: &Session, job: &Job, has_printed_output: bool) {
 }
 
 /// The lines of `show` about the cause of a failure. Empty if nothing has failed.
-pub(super) async fn explain(client: &Client, job: &Job, view: View) -> Vec<Field> {
+pub(in crate::commands) async fn explain(client: &Client, job: &Job, view: View) -> Vec<Field> {
     match failed_build(client, job).await {
         Some(build) => of_build(client, &build).await,
         None if job.array.is_some() => of_array(client, job, view).await,

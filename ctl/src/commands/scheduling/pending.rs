@@ -1,4 +1,4 @@
-//! Explains why a job has not started yet.
+//! Explains why a job has not started yet, or is kept after its failure.
 
 use api_types::jobs::{Job, JobRef, JobState, ReasonCode};
 use api_types::scheduling::why::Explanation;
@@ -27,7 +27,29 @@ pub async fn explain(session: &Session, client: &Client, id: JobRef) -> CliError
         if let Some(error) = unsatisfiable(&job) {
             return error;
         }
+        let is_debugged = job.full_request().is_some_and(|request| request.debug);
+        let build = match job
+            .environment_build
+            .filter(|_| job.reason_code == Some(ReasonCode::Dependency))
+        {
+            Some(build) => Box::pin(resolve::job(client, build.into()))
+                .await
+                .ok()
+                .filter(|build| !build.state.is_finished()),
+            None => None,
+        };
         let cause = match job.state {
+            _ if build.is_some() => build.map(|Job { id, .. }| {
+                format!("waits for its packages; to see the progress: goctl logs -f {id}")
+            }),
+            JobState::Running if is_debugged => job.kept_tasks.and_then(|count| match job.array {
+                Some(_) => Some(format!(
+                    "keeps {count} of its tasks after a failure: goctl show {id}"
+                )),
+                None => job
+                    .reason
+                    .map(|reason| format!("{reason}; to end it: goctl cancel {id}")),
+            }),
             // A job of lower priority is briefly pending on every cluster.
             JobState::Pending | JobState::Starting if pause == PENDING_CHECK_DELAY => {
                 let reason = job
@@ -54,7 +76,11 @@ pub async fn explain(session: &Session, client: &Client, id: JobRef) -> CliError
                 session.output.status(&format!("  hint: {advice}"));
             }
         }
-        pause = (pause * 2).min(PENDING_CHECK_MAX);
+        pause = (pause * 2).min(if is_debugged {
+            2 * PENDING_CHECK_DELAY
+        } else {
+            PENDING_CHECK_MAX
+        });
     }
 }
 

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::args::why::Why;
 use crate::client::Request;
-use crate::commands::jobs::failures::has_lost_tasks;
+use crate::commands::jobs::failures::{self, has_lost_tasks};
 use crate::commands::jobs::outcome;
 use crate::error::{CliError, ErrorKind};
 use crate::output::{View, fields, format};
@@ -50,10 +50,15 @@ pub async fn why(session: &Session, args: &Why) -> Result<(), CliError> {
         }
     }
     let rerun = has_lost_tasks(&job).then(|| format!("goctl rerun --missing {id}"));
-    let failures = diagnosis
+    let mut failures = diagnosis
         .as_ref()
         .map(|diagnosis| comparison(diagnosis, rerun))
         .unwrap_or_default();
+    if !session.output.is_document() {
+        let mut cause = Box::pin(failures::explain(client, &job, session.output.view)).await;
+        cause.retain(|(name, _)| *name != "rerun" || !has_lost_tasks(&job));
+        failures += &fields::format_fields(&cause);
+    }
     let report = Report {
         explanation: &explanation,
         diagnosis,

@@ -12,7 +12,7 @@ use maud::{Markup, html};
 use notation::format;
 
 use super::overview::explanation;
-use super::{Tab, frame, load};
+use super::{Tab, frame, load, log};
 use crate::api::with_query;
 use crate::error::{Error, Result};
 use crate::form::{Query, Redirect};
@@ -78,6 +78,10 @@ async fn poll(
     headers: HeaderMap,
 ) -> Result<Response> {
     let job = load(&session, &id).await?;
+    if let Some(build) = explanation::running_build(&session, &job).await {
+        let progress = Box::pin(last_line(&session, &build)).await.or(build.reason);
+        return Ok(Fragment(poller(&job, &query, &progress.unwrap_or_default())).into_response());
+    }
     let next = enter(&session, &job, &query, &headers).await;
     Ok(
         match next.unwrap_or_else(|error| Err(error.0.detail.clone())) {
@@ -85,6 +89,18 @@ async fn poll(
             Err(reason) => Fragment(poller(&job, &query, &reason)).into_response(),
         },
     )
+}
+
+async fn last_line(session: &Session, job: &Job) -> Option<String> {
+    log::tail(
+        session,
+        job,
+        job.attempts.last()?.number,
+        log::Stream::Stdout,
+        1,
+    )
+    .await
+    .ok()
 }
 
 /// Asks once, and is replaced by the response. So no further request interrupts a redirect.

@@ -143,10 +143,32 @@ fn is_waiting(job: &Job) -> bool {
     count_tasks(job, |it| matches!(it, JobState::Pending | JobState::Held)) > 0
 }
 
+/// The unfinished job that builds the environment of a pending one.
+pub(in crate::pages::job) async fn running_build(session: &Session, job: &Job) -> Option<Job> {
+    let id = job
+        .environment_build
+        .filter(|id| *id != job.id && job.state == JobState::Pending)?;
+    let build = crate::pages::job::load(session, &id.to_string())
+        .await
+        .ok()?;
+    (!build.state.is_finished()).then_some(build)
+}
+
 /// Why the job waits, and when it is expected to start.
 pub(in crate::pages::job) async fn why(session: &Session, job: &Job) -> Markup {
     if !is_waiting(job) {
         return html! {};
+    }
+    if let Some(build) = running_build(session, job).await {
+        return ui::card(
+            "Why it waits",
+            html! {
+                p {
+                    "Its packages are being installed, which usually takes minutes. "
+                    a href={ "/jobs/" (build.id) } { "Job " (build.id) } " shows the progress."
+                }
+            },
+        );
     }
     let id = job.reference().to_string();
     let call = session.api.get(&["jobs", &id, "why"]);
