@@ -95,7 +95,7 @@ impl InitialToken {
 }
 
 /// Creates a cluster with one head in the configured data directory. `extra_commands` are proposed
-/// right after the first entry.
+/// before any other node can join.
 ///
 /// # Errors
 /// [`AgentError`]; remove a partially created directory before trying again.
@@ -155,9 +155,12 @@ pub async fn init(
         ..Queue::default_queue()
     });
     let mut commands = vec![first, queue];
+    // A cluster that skips version 2 confines its jobs.
+    commands.extend((job_api == JobApi::Full).then_some(Command::SetClusterVersion(2)));
+    commands.push(Command::SetClusterVersion(model::format::CLUSTER_VERSION));
     let first_extra = commands.len();
     commands.extend(extra_commands);
-    let mut replies = propose_initial(config, &dir, &file, commands, job_api).await?;
+    let mut replies = propose_initial(config, &dir, &file, commands).await?;
     dir.save(&file)?;
     Ok(BootstrapResult {
         cluster,
@@ -173,7 +176,6 @@ async fn propose_initial(
     dir: &DataDir,
     file: &NodeRecord,
     commands: Vec<Command>,
-    job_api: JobApi,
 ) -> Result<Vec<Reply>, AgentError> {
     let identity = dir.identity(file)?;
     let endpoint = Arc::new(transport::Endpoint::bind(
@@ -192,12 +194,6 @@ async fn propose_initial(
         }
         replies.push(reply);
     }
-    // A cluster that skips version 2 confines its jobs.
-    if job_api == JobApi::Full {
-        raft.propose(Command::SetClusterVersion(2)).await?;
-    }
-    raft.propose(Command::SetClusterVersion(model::format::CLUSTER_VERSION))
-        .await?;
     raft.shutdown().await?;
     Ok(replies)
 }

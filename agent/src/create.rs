@@ -3,6 +3,7 @@
 #![allow(clippy::print_stdout, reason = "output of the commands")]
 
 use std::iter::repeat_n;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use agent::bootstrap::{self, InitialToken, PolicyArgs};
@@ -11,17 +12,23 @@ use agent::config::Config;
 use agent::identity::DataDir;
 use agent::systemd;
 use agent_core::clock;
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use clap::Args;
+use model::Command;
 use model::cluster::policy::Timeouts;
+use model::command::{PutUser, SetPassword};
 use model::nodes::NodeRole;
 use model::unit::Millis;
+use model::users::Role;
 
 /// Validity of the join tokens that `init` prints.
 const TOKEN_LIFETIME: Millis = Millis::seconds(3_600);
 /// Maximum number of those tokens, for heads and for workers.
 const HEAD_TOKENS_MAX: i64 = 6;
 const WORKER_TOKENS_MAX: i64 = 500;
+const SETUP_USER: &str = "setup";
+/// No person has to remember this password.
+const SETUP_PASSWORD_BYTES_MIN: usize = 16;
 
 #[derive(Args)]
 pub(crate) struct InitArgs {
@@ -36,6 +43,9 @@ pub(crate) struct InitArgs {
     #[arg(long, value_name = "N", default_value_t = 0)]
     #[arg(value_parser = clap::value_parser!(u16).range(..=WORKER_TOKENS_MAX))]
     join_workers: u16,
+    /// Also create the administrator `setup`, for programs, with the password in this file
+    #[arg(long, value_name = "FILE")]
+    setup_password_file: Option<PathBuf>,
     #[command(flatten)]
     policy: PolicyArgs,
     #[command(flatten)]
@@ -56,7 +66,7 @@ pub(crate) struct InitArgs {
 
 #[derive(Args)]
 pub(crate) struct JoinArgs {
-    /// Join token, begins with GOJ1-
+    /// Join token, begins with GOJ1-; - for standard input, where other users do not see it
     token: String,
     #[command(flatten)]
     service: ServiceArgs,
@@ -120,7 +130,10 @@ pub(crate) async fn init(
         .chain(repeat_n(NodeRole::Worker, args.join_workers.into()));
     let tokens: Vec<InitialToken> = roles.map(InitialToken::generate).collect();
     let expires_at = clock::now().plus(TOKEN_LIFETIME);
-    let commands = tokens.iter().map(|it| it.command(expires_at)).collect();
+    let mut commands: Vec<_> = tokens.iter().map(|it| it.command(expires_at)).collect();
+    if let Some(file) = &args.setup_password_file {
+        commands.extend(create_setup_user(file)?);
+    }
     let job_api = args.policy.job_api;
     let created = bootstrap::init(config, args.name, timeouts, job_api, commands).await?;
     let api = bootstrap::node_info(config, NodeRole::Head).api_addr;
@@ -153,6 +166,32 @@ pub(crate) async fn init(
     Ok(ExitCode::SUCCESS)
 }
 
+fn create_setup_user(file: &Path) -> anyhow::Result<[Command; 2]> {
+    let text = std::fs::read_to_string(file).with_context(|| file.display().to_string())?;
+    let password = text.lines().next().unwrap_or_default();
+    ensure!(
+        password.len() >= SETUP_PASSWORD_BYTES_MIN,
+        "{}: its first line must be a password of at least {SETUP_PASSWORD_BYTES_MIN} bytes",
+        file.display()
+    );
+    Ok([
+        Command::PutUser(PutUser {
+            name: SETUP_USER.into(),
+            role: Role::Admin,
+            ids: None,
+            disabled: false,
+            home: String::new(),
+            mail: String::new(),
+        }),
+        Command::SetPassword(SetPassword {
+            user: SETUP_USER.into(),
+            password: api::credentials::hash_password(password)?,
+            must_change: false,
+            replaces: None,
+        }),
+    ])
+}
+
 /// `goagent join`.
 pub(crate) async fn join(
     config: &Config,
@@ -160,7 +199,15 @@ pub(crate) async fn join(
     has_service: bool,
 ) -> anyhow::Result<ExitCode> {
     args.service.check(config, has_service).await?;
-    let node = bootstrap::join(config, &args.token).await?;
+    let mut token = args.token;
+    if token == "-" {
+        token = std::io::stdin()
+            .lines()
+            .next()
+            .transpose()?
+            .unwrap_or_default();
+    }
+    let node = bootstrap::join(config, token.trim()).await?;
     let role = if node.head { "head" } else { "worker" };
     println!(
         "Joined as node {} ({}), {role} of cluster {}.",

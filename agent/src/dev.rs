@@ -7,6 +7,7 @@ mod args;
 mod cleanup;
 mod cluster;
 mod node;
+mod software;
 
 pub use args::DevArgs;
 

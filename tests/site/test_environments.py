@@ -5,24 +5,26 @@ import json
 import os
 import random
 import re
-import shlex
 import shutil
+import signal
 import subprocess
 import threading
 from pathlib import Path
 
 import pytest
 
+from everyday import type_page
 from lab import PROGRAMS, SMALL, Lab, docker
 from nodes import PASSWORD
 from package_server import CHANNEL, INDEX, PackageServer
 from support import environments
 from support.packages import installed
-from support.processes import wait_until
+from support.processes import Process, wait_until
 
 IMAGE = "godocker/python:3"
 CONDA = Path(os.environ["GODOCKER_CACHE"], "conda")
 TOOLS = {name: CONDA / name / "bin" / name for name in ("uv", "micromamba", "pixi")}
+DOCS = Path(__file__).parents[2] / "docs"
 MOUNT_POINT = Path("/mnt/environment")
 # This interpreter uses the standard library of the image.
 PYTHON = {"bin/python": Path("/usr/bin/python3").read_bytes(), "pyvenv.cfg": b"home = /usr/bin\n"}
@@ -184,35 +186,44 @@ def test_schedule_waits_for_its_environment(lab):
 
 
 def test_everyday_work_runs_as_the_manual_shows(lab, packages):
-    """Types the commands of the page. Each line below a command is among those that it prints."""
     packages.add_wheel("tabulate", "1.0")
-    script = "import os, helpers\nos.makedirs('results', exist_ok=True)\n"
-    script += "count = helpers.count(os.environ.get('fasta', 'data/liver.fa'))\n"
-    sheet = "sample;fasta\r\nliver;data/liver.fa\r\nlung;data/lung.fa\r\n"
-    for name, text in {
-        "analyse.py": script + "open('results/count', 'w').write(str(count))\n",
-        "helpers.py": "def count(path):\n    return open(path).read().count('>')\n",
-        "data/liver.fa": ">a\nAC\n",
-        "data/lung.fa": ">a\nAC\n>b\nGT\n",
-        "requirements.txt": "tabulate\n",
-        "samples.csv": sheet.replace("lung.fa", "lnug.fa"),
-        "fixed.csv": sheet,
-    }.items():
-        write(lab, f"laptop/{name}", text)
-    folder = lab.root / "laptop"
-    page = (Path(__file__).parents[2] / "docs/src/everyday.md").read_text()
-    for command, shown in re.findall(r"^\$ (.*)\n((?:[^$`].*\n)*)", page, re.M):
-        program, *args = shlex.split(command)
-        if program == "goctl":
-            done = lab.run_goctl("alice", *args, cwd=folder, code=int("lnug" in shown))
-        else:
-            done = subprocess.run(command, shell=True, cwd=folder, capture_output=True, text=True)
-        output = done.stdout + done.stderr
-        print(f"$ {command}\n{output}")
-        for line in shown.splitlines():
-            assert re.search(f"^{re.escape(line).replace('…', '.*')}$", output, re.M), line
-    counts = [(folder / "results" / task / "count").read_text() for task in ("0_liver", "1_lung")]
-    assert counts == ["1", "2"]
+    type_page(
+        DOCS, lab.root / "laptop", lab.goctl_env("alice") | {"PATH": f"{PROGRAMS}:{os.defpath}"}
+    )
+
+
+@pytest.mark.parametrize("has_r", [False, pytest.param(True, marks=pytest.mark.long)])
+def test_everyday_work_runs_on_a_development_cluster(packages, tmp_path, has_r):
+    packages.add_wheel("tabulate", "1.0")
+    real = f'#!/bin/sh\nexec {CONDA}/r-parallelly/bin/Rscript "$@"\n'
+    packages.add_conda("r-base", "4.0", files={"bin/Rscript": real.encode()})
+    shutil.copytree(packages.root / "lab", packages.root / "dev/conda-forge", dirs_exist_ok=True)
+    path = f"{PROGRAMS}:{TOOLS['uv'].parent}:{TOOLS['micromamba'].parent}:{os.defpath}"
+    env = {"PATH": path, "GOCTL_CONFIG": f"{tmp_path}/dev/goctl.toml"}
+    argv = [
+        "env",
+        f"PATH={path}",
+        "goagent",
+        "dev",
+        "--runtime",
+        "process",
+        "--dir",
+        tmp_path / "dev",
+    ]
+    dev = Process(argv, name="goagent dev", stop_signal=signal.SIGTERM)
+    try:
+        dev.wait_until(lambda: "ready;" in dev.stdout)
+        # Only because the test has no network.
+        sources = [
+            "--package-indexes",
+            INDEX,
+            "--conda-channels",
+            CHANNEL.replace("lab", "dev/conda-forge"),
+        ]
+        subprocess.run(["goctl", "admin", "policy", "set", *sources], env=env, check=True)
+        type_page(DOCS, tmp_path / "laptop", env, has_r)
+    finally:
+        dev.stop()
 
 
 def test_exported_conda_file_with_pip_list(lab):

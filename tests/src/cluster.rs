@@ -146,7 +146,7 @@ impl Cluster {
             .collect();
         let output = File::create(dir.path().join("dev.out"))?;
         let dev = Command::new(binary("goagent")?)
-            .args(["dev", "--heads", &layout.heads.to_string()])
+            .args(["dev", "--bare", "--heads", &layout.heads.to_string()])
             .args(["--workers", &layout.workers.to_string()])
             .args(["--runtime", layout.runtime])
             .arg("--dir")

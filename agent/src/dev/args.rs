@@ -44,6 +44,9 @@ pub struct DevArgs {
     /// The policy of a new cluster.
     #[command(flatten)]
     pub policy: PolicyArgs,
+    /// Do not set up environments and a default image, even if uv is in PATH
+    #[arg(long)]
+    pub bare: bool,
     /// Log filter of the nodes, which log to DIR/NAME.log
     #[arg(long, default_value = "info")]
     pub log: String,

@@ -191,6 +191,12 @@ impl Cluster {
         let (secret, token) =
             api::credentials::new_token("admin".into(), "goagent dev", expires_at);
         let mut extra_commands = vec![Command::CreateToken(token)];
+        if !self.args.bare {
+            extra_commands.extend(
+                super::software::set_up(&self.dir)
+                    .context("cannot copy uv and micromamba: use --bare to do without them")?,
+            );
+        }
         let mut tokens = Vec::new();
         for node in &self.nodes[1..] {
             let role = if node.head {

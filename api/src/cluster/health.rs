@@ -8,10 +8,12 @@ use std::collections::HashMap;
 use api_types::cluster::health::{Finding, Health, NodeDiagnostics, Severity};
 use model::State;
 use model::cluster::policy::JobApi;
-use model::nodes::NodeStatus;
+use model::nodes::{NodeStatus, RuntimeKind};
 use model::users::{Role, Scope};
 
 use self::checks::{CHECKS, Observed};
+use crate::apps::catalog;
+use crate::files::environments::can_reach_packages;
 use crate::front_end::extract::{Json, PathName};
 use crate::history::audit_buffer::Outcome;
 use crate::nodes::find_node;
@@ -51,7 +53,7 @@ pub(crate) async fn show_health(caller: Caller) -> Result<Json<Health>, Error> {
         leader: observed.is_leader(),
         summary: summary(&observed),
         findings,
-        advice: advice(&observed.state),
+        advice: [advice(&observed.state), missing_features(&observed.state)].concat(),
     }))
 }
 
@@ -88,9 +90,72 @@ fn advice(state: &State) -> Vec<Finding> {
             "unless they are one person, disable one until its provider has given it another ID",
         ),
     ];
-    let applying = all
-        .into_iter()
-        .filter(|(applies, ..)| *applies && state.meta().version >= 3);
+    to_advice(all.into_iter().filter(|_| state.meta().version >= 3))
+}
+
+/// What users cannot do until an administrator has set it up.
+fn missing_features(state: &State) -> Vec<Finding> {
+    let software = &state.policy().software;
+    let has_processes = state
+        .nodes()
+        .any(|node| node.info.runtime == RuntimeKind::Process);
+    let network = if has_processes { "host" } else { "bridge" };
+    let allow_network = format!("goctl admin policy set --build-network {network}");
+    let has_tools = software
+        .build_volume
+        .as_ref()
+        .is_some_and(|name| state.volume(name).is_some());
+    let has_notebooks = catalog::find(state, "jupyter").is_ok_and(|app| {
+        app.request.volumes.iter().any(|mount| {
+            !mount.read_only
+                && state
+                    .volume(&mount.name)
+                    .is_some_and(|volume| volume.writable)
+        })
+    });
+    let all = [
+        (
+            software.default_image.is_none() && !has_processes,
+            "default_image",
+            "users cannot run a job without --image",
+            "goctl admin policy set --default-image python:3.13",
+        ),
+        (
+            !can_reach_packages(software),
+            "build_network",
+            "users cannot use --environment, or have JupyterLab and VS Code installed",
+            &*allow_network,
+        ),
+        (
+            !has_tools,
+            "build_tools",
+            "users cannot use --environment unless their jobs have uv or micromamba",
+            "put both into /opt/build-tools on each node; goctl admin volume set build-tools \
+             --path /opt/build-tools --mount /opt/build-tools; goctl admin policy set \
+             --build-volume build-tools",
+        ),
+        (
+            !has_notebooks,
+            "notebook_storage",
+            "users cannot keep notebooks from one start to the next without --volume",
+            "create /srv/notebooks on a node; goctl admin volume set notebooks --path \
+             '/srv/notebooks/$USER' --mount /srv/notebooks --rw --create-dirs; goctl admin app \
+             set jupyter --volume notebooks",
+        ),
+        (
+            state.policy().web.app_domain.is_none(),
+            "app_domain",
+            "users cannot open apps from the web UI, only with goctl app",
+            "let *.DOMAIN lead to the heads; goctl admin policy set --url https://HEAD:8443 \
+             --app-domain DOMAIN --isolate-app-cookies yes",
+        ),
+    ];
+    to_advice(all.into_iter().filter(|_| state.meta().version >= 3))
+}
+
+/// Each item says whether it applies, and has a name, a message and a remedy.
+fn to_advice<'a>(all: impl Iterator<Item = (bool, &'a str, &'a str, &'a str)>) -> Vec<Finding> {
+    let applying = all.filter(|(applies, ..)| *applies);
     let findings = applying.map(|(_, check, message, remedy)| Finding {
         check: check.into(),
         severity: Severity::Ok,

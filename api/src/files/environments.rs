@@ -358,11 +358,16 @@ fn build_request(state: &State, request: EnvironmentRequest, recipe: Recipe) -> 
     }
 }
 
+/// True if build jobs have a network, or a source that needs none.
+pub(crate) fn can_reach_packages(policy: &SoftwarePolicy) -> bool {
+    let mut sources = policy.package_indexes.iter().chain(&policy.conda_channels);
+    policy.build_network != Network::None || sources.any(|url| url.starts_with("file:"))
+}
+
 /// Fails if the policy lets no build succeed.
 fn check_site(state: &State, caller: &Caller, project: &str) -> Result<(), Error> {
     let policy = &state.policy().software;
-    let mut sources = policy.package_indexes.iter().chain(&policy.conda_channels);
-    if policy.build_network == Network::None && !sources.any(|url| url.starts_with("file:")) {
+    if !can_reach_packages(policy) {
         return Err(Error::invalid(
             "environment",
             "jobs that build environments have no network on this cluster",

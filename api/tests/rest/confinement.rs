@@ -517,7 +517,10 @@ async fn only_a_cluster_that_had_version_2_keeps_the_full_api_and_is_advised() {
             .request("admin", "GET", "/health", "")
             .await
             .expect(200);
-        assert_eq!(health["advice"].as_array().map_or(0, Vec::len), advice);
+        assert_eq!(
+            health["advice"].to_string().matches("job_api").count(),
+            advice
+        );
         assert!(!health["findings"].to_string().contains("job_api"));
     }
 }

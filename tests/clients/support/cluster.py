@@ -237,7 +237,7 @@ class Cluster:
 
     def _start_nodes(self) -> None:
         goagent = self._programs / "goagent"
-        argv = [goagent, "dev", "--dir", self._dir, *NODE_OPTIONS.split()]
+        argv = [goagent, "dev", "--bare", "--dir", self._dir, *NODE_OPTIONS.split()]
         dev = Process(argv, name="goagent dev", stop_signal=signal.SIGTERM, env=self._node_env)
         self._cleanup.callback(dev.stop)
         dev.wait_until(lambda: "ready;" in dev.stdout, "the cluster is ready")

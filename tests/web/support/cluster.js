@@ -19,7 +19,7 @@ export class Cluster {
   static async start(...args) {
     const dir = mkdtempSync(`${tmpdir()}/godocker-web-`);
     const options = ["--dir", dir, "--runtime", "docker", "--cpus", "16", "--memory-mib", "16384"];
-    const child = spawn(program("goagent"), ["dev", ...options, ...args], {
+    const child = spawn(program("goagent"), ["dev", "--bare", ...options, ...args], {
       stdio: ["ignore", "pipe", "pipe"],
     });
     await new Promise((resolve, reject) => {
