@@ -79,9 +79,9 @@ cargo_test() {
 
 # Compiles the tests of PACKAGE TARGET, and the programs that they start.
 build_tests() {
-    if [ "$2" = e2e ]; then
+    if [[ $2 =~ ^(e2e|site|clients|web|releases|robustness)$ ]]; then
         cargo build --quiet --locked "${PROFILE[@]}" --workspace \
-            --bin goagent --bin goctl --test e2e
+            --bin goagent --bin goctl --test "$2"
     else
         cargo_test "$1" "$2" --no-run
     fi
@@ -133,7 +133,7 @@ fi
 layers=$(for name in "${names[@]}"; do
     patch_field layer "tests/mutants/$(basename "$name" .patch).patch"
 done | sort --unique)
-if grep --quiet --extended-regexp '^[^ ]+ (e2e|docker_live)' <<<"$layers"; then
+if grep --quiet --extended-regexp '^[^ ]+ (e2e|docker_live|clients|web|worker)' <<<"$layers"; then
     engine=$("$repo/packaging/docker.sh" start 9>&-)
     eval "$engine"
     export DOCKER_HOST GODOCKER_TEST_DOCKER=$DOCKER_HOST
