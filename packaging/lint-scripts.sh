@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Lints what is not Rust: all Python with ruff, and the files that unlinted.txt does not list with
-# ShellCheck, ESLint and, unless they are tests, mypy.
+# ShellCheck, ESLint and, unless they are tests, mypy. Also the playbook and the workflows.
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "$0")/.."
@@ -32,4 +32,10 @@ if [ ${#python[@]} -gt 0 ]; then
     "$tools/bin/mypy" --strict --follow-imports=silent --ignore-missing-imports \
         --cache-dir "$GODOCKER_CACHE/mypy" "${python[@]}" || status=1
 fi
+ansible=$(tests/clients/support/environments.py ansible)
+PATH=$ansible/bin:$PATH ANSIBLE_HOME=$GODOCKER_CACHE/ansible LC_ALL=C.UTF-8 \
+    PYTHONWARNINGS=ignore ansible-lint --offline --strict -q packaging/ansible </dev/null || status=1
+packaging/conda.sh actionlint
+actionlint=$GODOCKER_CACHE/conda/actionlint/bin/actionlint
+[ ! -x "$actionlint" ] || "$actionlint" .github/workflows/*.yml || status=1
 exit "$status"

@@ -11,9 +11,9 @@ cargo build --locked --workspace --bins
 engine=$(packaging/docker.sh start)
 eval "$engine"
 export DOCKER_HOST GODOCKER_BIN_DIR=$CARGO_TARGET_DIR/debug SCREENSHOTS=$GODOCKER_CACHE/screenshots
-packaging/images.sh godocker/busybox:1
+packaging/images.sh godocker/busybox:1 godocker/python:3
 tests/web/run.sh screenshots
-grep -rhoP '\(\.\./screenshots/\K[^)]+' docs/src | while read -r name; do
+grep -rhoP '/screenshots/\K[^)]+' README.md docs/src | while read -r name; do
     cp "$SCREENSHOTS/light/$name" docs/src/screenshots/
 done
 echo "screenshots: $SCREENSHOTS"

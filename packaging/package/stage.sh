@@ -5,7 +5,7 @@
 SLURM_COMMANDS='sbatch srun salloc squeue scancel sacct sinfo scontrol sacctmgr sshare'
 # Installed with the layout of the repository, because the files link to each other. The tests of
 # packaging/xtask check those links.
-DOCS='README.md CHANGELOG.md LICENSE ARCHITECTURE.md CONTRIBUTING.md docs'
+DOCS='README.md CHANGELOG.md LICENSE ARCHITECTURE.md CONTRIBUTING.md SECURITY.md docs'
 
 # Installs the file $1, or standard input for `-`, as $2.
 put() { install -D --mode=644 "${1/#-//dev/stdin}" "$2"; }
@@ -107,6 +107,8 @@ stage_client() {
     mkdir -p "$docs"
     # shellcheck disable=SC2086 # a list
     cp --recursive $DOCS "$docs"
+    mkdir "$1/usr/share/godocker-client"
+    cp --recursive --no-preserve=mode packaging/ansible "$1/usr/share/godocker-client"
 }
 
 stage_slurm() {

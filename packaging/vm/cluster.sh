@@ -3,6 +3,8 @@
 
 HEADS='head1 head2 head3'
 WORKER=node7
+# It has Debian 13 and several CPUs.
+WORKSTATION=ws1
 # The administrator's computer, on which goctl runs. It survives the loss of all heads.
 CLIENT=$WORKER
 
@@ -29,6 +31,7 @@ start_machines() {
     cp "$(packaging/images.sh tar godocker/busybox:1)" "$STATE/busybox.tar"
     for host in "$@"; do
         {
+            [ "$host" != "$WORKSTATION" ] || export SUITE=trixie CPUS=2 MEMORY_MIB=6144
             "$MACHINE" start "$host"
             put_files "$host" "$CHECKS" "$STATE/busybox.tar" \
                 packaging/vm/{prepare,expect,checks,load}.sh

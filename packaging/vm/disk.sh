@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Builds the disk of the test VM: Debian 12 with systemd, Debian's Docker package, and ssh.
+# Builds the disk of the test VM: Debian with systemd, Debian's Docker package, and ssh.
 #
-#   packaging/vm/disk.sh        prints the directory with disk.img, vmlinuz, initrd.img, key
+#   packaging/vm/disk.sh [SUITE]    prints the directory with disk.img, vmlinuz, initrd.img, key
 #
 # The directory is cached. Its name contains a digest of the scripts that build it, so the disk is
 # rebuilt only when they change. Requires root, but no virtual machine and no mounts on the host.
@@ -11,11 +11,13 @@ source "$(dirname "$0")/../env.sh"
 source "$_godocker_here/rootfs.sh"
 export PATH=$PATH:/usr/sbin:/sbin LC_ALL=C
 
+SUITE=${1:-$SUITE}
 DISKS=$GODOCKER_CACHE/vm
 DISK_SIZE=8G
-# Dependencies of GO-Docker with Docker jobs, and the tools that the checks use: jq and ssh.
+# Dependencies of GO-Docker with Docker jobs, and what the checks and Ansible use.
 PACKAGES='systemd systemd-sysv dbus udev kmod iproute2 procps util-linux ca-certificates
-    docker.io apparmor iptables busybox-static jq openssh-server linux-image-cloud-amd64'
+    docker.io apparmor iptables busybox-static jq openssh-server python3 linux-image-cloud-amd64'
+[ "$SUITE" = bookworm ] || PACKAGES+=' docker-cli e2fsprogs'
 
 log() { printf 'vm: %s\n' "$*" >&2; }
 fail() { printf 'vm: %s\n' "$@" >&2; exit 1; }
@@ -66,7 +68,7 @@ make_disk() {
 
 main() {
     local dir part began=$SECONDS
-    dir=$DISKS/disk-$(script_digest)
+    dir=$DISKS/disk-$SUITE-$(script_digest)
     mkdir -p "$DISKS"
     exec 9>"$DISKS/.lock"
     flock 9
@@ -85,7 +87,7 @@ main() {
             fail "building the disk failed: see the end of its log above" \
                 "check that the Debian mirror is reachable; behind a proxy, set http_proxy"
         fi
-        rm -rf --one-file-system "$DISKS"/disk-*/
+        rm -rf --one-file-system "$DISKS"/disk-"$SUITE"-*/
         mv "$part" "$dir"
         log "built $dir in $((SECONDS - began)) s ($(du -sh "$dir" | cut -f1))"
     fi

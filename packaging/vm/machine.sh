@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs virtual machines with Debian 12, systemd and cgroup v2, for `make test-vm` and debugging.
+# Runs virtual machines with Debian, systemd and cgroup v2, for `make test-vm` and debugging.
 #
 #   packaging/vm/machine.sh create NAME…    create a network for machines with these host names;
 #                                           destroys the previous one first
@@ -11,11 +11,13 @@
 #   packaging/vm/machine.sh reset NAME      reboot it as after a power failure
 #   packaging/vm/machine.sh stop NAME       switch it off and discard its disk
 #   packaging/vm/machine.sh list            print the names of the running machines
+#   packaging/vm/machine.sh ssh_config      print a file for `ssh -F`
 #   packaging/vm/machine.sh destroy         stop all machines and remove the network
 #
 # Uses KVM if available. Otherwise emulates the CPU, which is about ten times slower. The machines
 # reach only each other, by name. Their ssh ports are reachable only from this host, on 127.0.0.1.
 # KERNEL_ARGS is appended to the kernel command line, e.g. systemd.unified_cgroup_hierarchy=0.
+# `start` also reads SUITE (default: bookworm), CPUS and MEMORY_MIB.
 set -euo pipefail
 shopt -s inherit_errexit
 source "$(dirname "$0")/../env.sh"
@@ -29,7 +31,7 @@ FIRST_PORT=22200
 SUBNET=192.168.77
 # The machines exchange Ethernet frames in this multicast group, on the loopback interface.
 MULTICAST_GROUP=239.255.77.1
-MEMORY_MIB=2048
+MEMORY_MIB=${MEMORY_MIB:-2048}
 TRANSFER_DISK_SIZE=2G
 BOOT_SECONDS=1800
 
@@ -71,13 +73,10 @@ has_kvm() { [ -w /dev/kvm ] && grep -qwE 'vmx|svm' /proc/cpuinfo; }
 is_port_used() { (: <"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 
 create() {
-    local name number=0 port=$FIRST_PORT disk
-    disk=$("$_godocker_here/vm/disk.sh")
+    local name number=0 port=$FIRST_PORT
     command -v qemu-system-x86_64 >/dev/null || [ -d "$QEMU" ] || fetch_qemu
     destroy
     mkdir -p "$RUN"
-    ln --symbolic "$disk" "$RUN/disk"
-    install --mode=600 "$disk/key" "$RUN/key"
     for name in "$@"; do
         while is_port_used "$port"; do port=$((port + 1)); done
         echo "$name $((++number)) $((port++))"
@@ -97,21 +96,21 @@ boot() {
     # The first ssh port differs between networks that exist at the same time.
     lan=$MULTICAST_GROUP:$(awk '{ print $3; exit }' "$MACHINES")
     arguments='root=/dev/vda rw console=ttyS0 quiet mitigations=off systemd.getty_auto=no'
-    arguments+=" systemd.hostname=$NAME net.ifnames=0 ip=$SUBNET.$NUMBER:::24::eth1:off"
+    arguments+=" systemd.hostname=$NAME net.ifnames=0 ip=$SUBNET.$NUMBER:::255.255.255.0::eth1:off"
     if has_kvm; then
-        cpu=(-accel kvm -cpu host -smp 2)
+        cpu=(-accel kvm -cpu host -smp "${CPUS:-2}")
     else
         # The first two avoid a slow system call per clock read. The others prevent false alarms
         # when a busy host delays the VM's timers.
         arguments+=' tsc=reliable clocksource=tsc no5lvl nowatchdog no_timer_check panic=1'
         arguments+=' systemd.default_timeout_start_sec=900 systemd.default_device_timeout_sec=900'
-        cpu=(-accel 'tcg,tb-size=1024' -cpu 'max,la57=off' -smp 1)
+        cpu=(-accel 'tcg,tb-size=1024' -cpu 'max,la57=off' -smp "${CPUS:-1}")
     fi
     # snapshot=on writes changes to an unlinked file in TMPDIR, so they are lost when the VM stops.
     TMPDIR=$DIR qemu -machine q35 "${cpu[@]}" -m "$MEMORY_MIB" \
-        -kernel "$RUN/disk/vmlinuz" -initrd "$RUN/disk/initrd.img" \
+        -kernel "$DIR/disk/vmlinuz" -initrd "$DIR/disk/initrd.img" \
         -append "$arguments ${KERNEL_ARGS:-}" \
-        -drive "file=$RUN/disk/disk.img,if=virtio,format=raw,cache=unsafe,snapshot=on" \
+        -drive "file=$DIR/disk/disk.img,if=virtio,format=raw,cache=unsafe,snapshot=on" \
         -drive "file=$DIR/transfer.img,if=virtio,format=raw,readonly=on" \
         -netdev "user,id=ssh,restrict=on,hostfwd=tcp:127.0.0.1:$PORT-:22" \
         -device virtio-net-pci,netdev=ssh,romfile= \
@@ -124,7 +123,7 @@ boot() {
 # Keep-alive messages end a connection that a reset of the VM has interrupted.
 run_ssh() {
     is_alive || fail "$NAME is not running: run packaging/vm/machine.sh start $NAME"
-    ssh -q -i "$RUN/key" -p "$PORT" -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null \
+    ssh -q -i "$DIR/key" -p "$PORT" -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null \
         -o ConnectTimeout=60 -o ControlMaster=auto -o ControlPath="$DIR/ssh" \
         -o ServerAliveInterval=20 -o ControlPersist=600 root@127.0.0.1 "$@"
 }
@@ -155,9 +154,12 @@ hosts() {
 }
 
 start() {
-    local began=$SECONDS
+    local began=$SECONDS disk
+    disk=$("$_godocker_here/vm/disk.sh" "${SUITE:-bookworm}")
     stop
     mkdir "$DIR"
+    ln --symbolic "$disk" "$DIR/disk"
+    install --mode=600 "$disk/key" "$DIR/key"
     truncate --size="$TRANSFER_DISK_SIZE" "$DIR/transfer.img"
     boot </dev/null >"$DIR/qemu.log" 2>&1 &
     echo $! >"$DIR/pid"
@@ -204,6 +206,13 @@ list() {
     done <"$MACHINES"
 }
 
+ssh_config() {
+    awk -v run="$RUN" '{ print "Host", $1 "\nPort", $3 "\nIdentityFile", run "/" $1 "/key" }' \
+        "$MACHINES"
+    printf '%s\n' 'Host *' 'HostName 127.0.0.1' 'User root' 'StrictHostKeyChecking no' \
+        'UserKnownHostsFile /dev/null' 'LogLevel ERROR'
+}
+
 destroy() {
     local name
     for name in $(list); do
@@ -214,7 +223,7 @@ destroy() {
 }
 
 case ${1:-} in
-    create | list | destroy) "$@" ;;
+    create | list | ssh_config | destroy) "$@" ;;
     start | copy | stop | reboot | reset) select_machine "${2:-}"; "$1" "${@:3}" ;;
     run) select_machine "${2:-}"; run_ssh "${@:3}" ;;
     tty) select_machine "${2:-}"; run_ssh -tt "${@:3}" ;;

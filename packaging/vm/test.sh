@@ -4,6 +4,7 @@
 #   packaging/vm/test.sh [STAGE…]      default: all stages, in this order
 #
 #   node              one node: limits, usage, restarts, reboot, power failure (checks.sh)
+#   lab               the playbook on Debian 12 and 13, and "Everyday work" as a user (lab.sh)
 #   install           three heads and a worker on fresh machines, by the handbook (install.sh)
 #   install-previous  the same with the packages and the handbook of the previous commit
 #   upgrade           upgrade under load (maintenance.sh)
@@ -16,7 +17,7 @@
 #   restore           destroy all heads, and restore a backup on a new machine
 #   remove            remove and purge the packages (install.sh)
 #
-# The first three start fresh machines. The others continue on the cluster of an earlier stage.
+# The first four start fresh machines. The others continue on the cluster of an earlier stage.
 #
 #   KEEP=yes           leaves the machines running, for machine.sh or for a call with further stages
 #   PREVIOUS           the commit from which to upgrade; default: the last release
@@ -27,7 +28,7 @@ shopt -s inherit_errexit
 cd "$(dirname "$0")/../.."
 source packaging/env.sh
 
-ALL_STAGES='node install install-previous upgrade certificates storage head-only backup
+ALL_STAGES='node lab install install-previous upgrade certificates storage head-only backup
     replace recover restore remove'
 MACHINE=packaging/vm/machine.sh
 PACKAGES=$GODOCKER_CACHE/vm/packages
@@ -45,6 +46,7 @@ source packaging/vm/expect.sh
 source packaging/vm/guide.sh
 source packaging/vm/cluster.sh
 source packaging/vm/install.sh
+source packaging/vm/lab.sh
 source packaging/vm/maintenance.sh
 source packaging/vm/recovery.sh
 
@@ -114,7 +116,7 @@ for stage in "${stages[@]}"; do
     declare -F "stage_${stage//-/_}" >/dev/null ||
         fail "unknown stage $stage: use some of $(xargs <<<"$ALL_STAGES")"
 done
-if [[ ${stages[0]} != @(node|install|install-previous) && -z $("$MACHINE" list) ]]; then
+if [[ ${stages[0]} != @(node|lab|install|install-previous) && -z $("$MACHINE" list) ]]; then
     fail "stage ${stages[0]} needs a cluster: put the stage install before it"
 fi
 
@@ -123,7 +125,7 @@ packaging/setup.sh vm
 build_packages . current
 [[ " ${stages[*]} " != *' install-previous '* ]] || (build_previous_packages)
 
-[[ ${stages[0]} != @(node|install|install-previous) ]] || rm -rf "$STATE"
+[[ ${stages[0]} != @(node|lab|install|install-previous) ]] || rm -rf "$STATE"
 mkdir -p "$STATE"
 touch "$STATE"/{ca,examples-run}
 trap clean_up EXIT

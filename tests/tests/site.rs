@@ -25,7 +25,7 @@ fn accidents() -> anyhow::Result<()> {
 
 #[test]
 fn files_engines_and_servers() -> anyhow::Result<()> {
-    let others = ["test_accidents.py", "test_environments.py"]
+    let others = ["test_accidents.py", "test_environments.py", "test_setup.py"]
         .iter()
         .chain(&PARALLEL);
     pytest(&Vec::from_iter(others.flat_map(|file| ["--ignore", file])))
@@ -39,4 +39,9 @@ fn launchers_and_requests() -> anyhow::Result<()> {
 #[test]
 fn environments() -> anyhow::Result<()> {
     pytest(&["test_environments.py"])
+}
+
+#[test]
+fn setup() -> anyhow::Result<()> {
+    pytest(&["test_setup.py"])
 }

@@ -80,3 +80,19 @@ test("screenshots", async ({ page, context, cluster }) => {
     }
   }
 });
+
+test("screenshots of everyday work", async ({ page, context, cluster }) => {
+  const eva = await cluster.createUser("eva");
+  const previous = process.cwd();
+  process.chdir(new URL("../../docs/examples/everyday", import.meta.url).pathname);
+  const options = "-q --wait --image godocker/python:3 --upload . --each-row samples.csv analyse.py";
+  const id = await eva.goctl("submit", ...options.split(" "));
+  process.chdir(previous);
+  await logIn(context, eva);
+  await page.setViewportSize({ width: 1100, height: 560 });
+  await page.goto(`/jobs/${id}`);
+  await page.getByRole("link", { name: "results/gc.svg" }).first().click();
+  await expect(page.locator("figure img")).toHaveCount(2);
+  await page.locator("figure img").evaluateAll((all) => Promise.all(all.map((img) => img.decode())));
+  await page.screenshot({ path: `${process.env.SCREENSHOTS}/light/everyday.png` });
+});

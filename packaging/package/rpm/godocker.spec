@@ -104,6 +104,7 @@ fi
 /usr/bin/goctl
 /usr/share/bash-completion/completions/goctl
 /usr/share/fish/vendor_completions.d/goctl.fish
+/usr/share/godocker-client
 /usr/share/man/man1/goctl*
 /usr/share/zsh/site-functions/_goctl
 %doc /usr/share/doc/godocker

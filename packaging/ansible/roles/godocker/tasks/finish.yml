@@ -1,0 +1,49 @@
+---
+- name: End a run that only checks
+  when: ansible_check_mode
+  ansible.builtin.meta: end_host
+
+- name: Add the new nodes
+  when: not godocker_host.node
+  ansible.builtin.include_tasks: join.yml
+
+- name: Finish on one head
+  when: inventory_hostname == godocker_contact
+  block:
+    - name: Make the cluster ready for users
+      when: godocker_users | bool
+      ansible.builtin.include_tasks: users.yml
+
+    - name: Ask for the health of the cluster
+      ansible.builtin.command: "{{ godocker_goctl | replace('--quiet', '') }} admin health"
+      register: godocker_health
+      changed_when: false
+      failed_when: false
+
+    - name: Report
+      ansible.builtin.debug:
+        msg: "{{ godocker_health.stdout_lines + godocker_health.stderr_lines + godocker_notes }}"
+      vars:
+        godocker_notes:
+          - The cluster is at https://{{ godocker_address }}:{{ godocker_port }}.
+          - The first login is in {{ godocker_dir }}/first-login.txt on the first head.
+          - Keep a copy of /etc/godocker/backup.passphrase outside the cluster. No backup opens without it.
+
+- name: Warn of backups on the disk of the data
+  when: godocker_is_head and godocker_host.has_one_disk
+  ansible.builtin.debug:
+    msg: >-
+      WARNING: {{ godocker_settings.backup.dir }} is on the disk of the cluster's data, and would be lost with it.
+      Set godocker_backup_dir to a directory on another disk or on a file server.
+
+- name: Name the hosts that are left
+  when: inventory_hostname == godocker_contact and godocker_left | length > 0
+  ansible.builtin.fail:
+    msg: "Not reached, or failed: {{ godocker_left | join(', ') }}. All others are set up. Run the same command again to continue."
+  vars:
+    godocker_left: "{{ godocker_listed | reject('in', ansible_play_hosts) | list }}"
+
+- name: Require a cluster that runs jobs
+  when: inventory_hostname == godocker_contact and godocker_health.rc > 1
+  ansible.builtin.fail:
+    msg: The cluster cannot run jobs. Follow the report above.

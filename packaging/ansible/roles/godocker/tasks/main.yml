@@ -1,0 +1,73 @@
+---
+# Does all that restarts no node, and creates the cluster if there is none.
+
+- name: Ask who has logged in
+  become: false
+  ansible.builtin.command: id -u
+  register: godocker_uid
+  check_mode: false
+  changed_when: false
+
+- name: Do without sudo as root, since a fresh Debian has none
+  when: godocker_uid.stdout == '0' and not ansible_become | default(false)
+  ansible.builtin.set_fact:
+    ansible_become: false
+
+- name: Examine the hosts
+  ansible.builtin.import_tasks: examine.yml
+
+- name: Check the hosts
+  ansible.builtin.import_tasks: check.yml
+
+- name: Say what a real run would do
+  when: ansible_check_mode
+  ansible.builtin.debug:
+    msg: "{{ 'would join' if not godocker_host.node else 'would be updated' if godocker_is_outdated else 'is up to date' }}"
+
+- name: End a run that only checks
+  when: ansible_check_mode
+  ansible.builtin.meta: end_host
+
+- name: Create the directories of the role
+  ansible.builtin.file:
+    path: "{{ item.path }}"
+    state: directory
+    mode: "{{ item.mode }}"
+  loop:
+    - { path: "{{ godocker_dir }}", mode: "0700" }
+    - { path: "{{ godocker_tools_dir }}", mode: "0755" }
+
+# A node that does not run may lack just the corrected settings.
+- name: Install on new hosts and stopped nodes
+  when: not godocker_host.is_running
+  ansible.builtin.include_tasks: install.yml
+
+- name: Let jobs survive a restart of Docker
+  when: godocker_live_restore | bool
+  ansible.builtin.import_tasks: docker.yml
+
+- name: Provide the tools for environments
+  ansible.builtin.import_tasks: tools.yml
+
+- name: Prepare the heads
+  when: godocker_is_head
+  ansible.builtin.include_tasks: heads.yml
+
+# Without waiting, since a head needs the others.
+- name: Start stopped nodes
+  when: godocker_host.node | length > 0 and not godocker_host.is_running
+  ansible.builtin.systemd:
+    name: goagent
+    enabled: true
+    state: restarted
+    no_block: true
+
+- name: Create the cluster, and log in
+  when: inventory_hostname == godocker_contact
+  ansible.builtin.include_tasks: create.yml
+
+- name: Require that login
+  ansible.builtin.assert:
+    that: godocker_contact in ansible_play_hosts
+    fail_msg: "Nothing more can be done, because {{ godocker_contact }} has failed: see its error above."
+    quiet: true

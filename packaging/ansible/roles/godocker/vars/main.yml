@@ -1,0 +1,28 @@
+---
+# On each host: the packages, and the record of the last complete run. On heads also the password and the login of `setup`.
+godocker_dir: /var/lib/godocker-setup
+godocker_tools_dir: /opt/godocker/build-tools
+godocker_goctl: env GOCTL_CONFIG={{ godocker_dir }}/goctl.toml goctl --no-input --quiet
+godocker_secret_files: ["{{ godocker_dir }}/password", /etc/godocker/backup.passphrase]
+godocker_config_mark: "# Written by Ansible"
+
+godocker_is_head: "{{ inventory_hostname in groups.heads }}"
+godocker_settings: >-
+  {{ {'node': {'advertise': godocker_address}, 'runtime': {'shared': godocker_shared | bool}}
+     | combine({'backup': {'dir': godocker_backup_dir}} if godocker_is_head else {}, godocker_config, recursive=true) }}
+godocker_data_dir: "{{ godocker_config.node.data_dir | default('/var/lib/godocker') }}"
+godocker_port: "{{ (godocker_config.node.api_listen | default(':8443')).split(':')[-1] }}"
+
+godocker_debs: >-
+  {{ query('fileglob', godocker_package_dir ~ '/godocker-agent_*_' ~ godocker_host.architecture ~ '.deb')
+     + query('fileglob', godocker_package_dir ~ '/godocker-client_*_' ~ godocker_host.architecture ~ '.deb') }}
+godocker_package_dir: "{{ [inventory_dir, godocker_packages | expanduser] | path_join }}"
+godocker_version: "{{ (godocker_debs[0] | basename).split('_')[1] }}"
+godocker_config_text: "{{ lookup('template', 'goagent.toml.j2') }}"
+godocker_target: "{{ godocker_version }} {{ godocker_config_text | hash('sha256') }}"
+
+godocker_nodes: "{{ ansible_play_hosts | map('extract', hostvars) | selectattr('godocker_host.node') | map(attribute='inventory_hostname') | list }}"
+godocker_reached_heads: "{{ groups.heads | select('in', ansible_play_hosts) | list }}"
+godocker_is_outdated: >-
+  {{ godocker_host.applied != godocker_target or godocker_host.config != godocker_config_text
+     or godocker_host.versions != [godocker_version] * 2 }}
