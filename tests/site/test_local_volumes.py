@@ -198,3 +198,16 @@ def test_cp_notices_a_second_copy_at_once(site):
     site.goctl("alice", "cp", "twice:n", "first")
     site.on("process2", "mkdir twice; echo new >twice/n")
     site.goctl("alice", "cp", "twice:n", "second", code=9)
+
+
+@pytest.mark.parametrize("first", ["job", "cp"])
+def test_lost_mount_behind_the_link_of_a_user_is_noticed(site, first):
+    disk = f"{first}.disk"
+    site.on("process1", f"mkdir -p {first}/alice {disk}; ln -s ../../{disk} {first}/alice/data")
+    site.on("process1", f"mount -t tmpfs x {disk}")
+    site.volume(first, nodes=[], below="/$USER/data")
+    site.wait_volume(first, nodes=["process1"])
+    use = ["run", "-v", first, "--", "true"] if first == "job" else ["files", "ls", f"{first}:"]
+    site.goctl("alice", *use)
+    site.on("process1", f"umount -l {disk}")
+    assert "nothing is mounted at" in site.run("-v", first, "--", "true", code=126)

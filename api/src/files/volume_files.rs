@@ -236,7 +236,7 @@ async fn find(
     Err(Error::new(
         Code::NotFound,
         detail,
-        "name a node that has it, or ask an administrator to create it",
+        "name a node that has it, or ask an administrator to mount or create it",
     ))
 }
 

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use model::cluster::policy::Volume;
 use model::files::volume_view::MountPoints;
 use safepath::FileSystem;
 
@@ -35,16 +34,16 @@ const TRANSIENT: [&str; 10] = [
     "ecryptfs",
 ];
 
-/// The mount points of a volume: its own, those below it, and those to which the directories of
-/// users are links.
-pub(super) fn of(volume: &Volume) -> Option<MountPoints> {
-    let path = Path::new(volume.fixed_path()).canonicalize().ok()?;
+/// The mount points of a directory: its own, those below it, and with `follows_links` those to
+/// which its entries are links.
+pub(super) fn of(dir: &str, follows_links: bool) -> Option<MountPoints> {
+    let path = Path::new(dir).canonicalize().ok()?;
     let mounted = FileSystem::mounted().ok()?;
     let own = containing(&mounted, &path)?;
     let below = mounted
         .iter()
         .filter(|system| system.point.starts_with(&path) && is_lasting(system, &path, &mounted));
-    let has_links = volume.host_path.contains('$') && !mounts_on_demand(own);
+    let has_links = follows_links && !mounts_on_demand(own);
     let entries = has_links.then(|| path.read_dir().ok()).flatten();
     let linked = entries.into_iter().flatten().flatten().filter_map(|entry| {
         entry
@@ -135,8 +134,10 @@ fn is_lasting(system: &FileSystem, top: &Path, mounted: &[FileSystem]) -> bool {
             .is_ok_and(|found| found.uid() == 0 && found.mode() & 0o044 == 0)
     };
     !(system.is_of_user || is_snapshot || TRANSIENT.contains(&&*system.kind))
-        && parents
-            .all(|dir| !containing(mounted, dir).is_some_and(mounts_on_demand) && !is_closed(dir))
+        && parents.all(|dir| {
+            !containing(mounted, dir).is_some_and(mounts_on_demand)
+                && (dir == top || !is_closed(dir))
+        })
 }
 
 /// The kernel mounts the exports below an export at their first use, as an automounter does.

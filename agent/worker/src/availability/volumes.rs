@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::cluster::policy::Volume;
-use model::files::volume_view::{Directory, VolumeLack, VolumeOrder, VolumeView};
+use model::files::volume_view::{Directory, MountPoints, VolumeLack, VolumeOrder, VolumeView};
 use model::jobs::assignment::Assignment;
 use model::nodes::availability::Observation;
 use model::users::{UnixIds, User, UserName};
@@ -90,13 +90,19 @@ impl Known {
             .map_err(|reason| format!("volume {}: {reason}", volume.name))
     }
 
-    /// Checks the directory of a user, and creates it if the volume asks for that. Blocks.
-    fn provide_dir(&self, host_path: &str, user: &UserName, ids: &UnixIds) -> Result<(), String> {
+    /// Checks the directory of a user, and creates it if the volume asks for that. Returns its
+    /// mount points, to which any links may have led. Blocks.
+    fn provide_dir(
+        &self,
+        host_path: &str,
+        user: &UserName,
+        ids: &UnixIds,
+    ) -> Result<Option<MountPoints>, String> {
         self.check_mounts(host_path)?;
         if self.order.volume.nodes.creates_dirs {
             create_dir(&self.order.volume, user, ids)?;
         }
-        Ok(())
+        Ok(mounts::of(host_path, false))
     }
 
     /// Fails for a local directory in a volume that counts as being on a file server. Blocks.
@@ -254,10 +260,12 @@ impl Watcher {
                 .entry(path.clone())
                 .or_default()
                 .clone();
-            Known { access, ..known }
+            let known = Known { access, ..known };
+            let seen = known
                 .blocking(move |own| own.provide_dir(&path, &owner, &ids))
                 .await
                 .ok_or("a volume does not answer")??;
+            self.report_mounts(&known, seen).await;
         }
         Ok(())
     }
@@ -308,7 +316,12 @@ impl Watcher {
             if !known.is_in_place() {
                 return Ok(false);
             }
-            known.provide_dir(host_path, user, ids)?;
+            let seen = known.provide_dir(host_path, user, ids)?;
+            if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+                drop(runtime.block_on(async {
+                    timeout(RETRY_INTERVAL, self.report_mounts(known, seen)).await
+                }));
+            }
             known.check_own_disk(host_path)?;
         }
         Ok(true)
@@ -330,16 +343,24 @@ impl Watcher {
     /// Like [`Known::look`], and reports the file systems that are new.
     async fn look_at(&self, known: &Known) -> VolumeView {
         let view = known.look().await;
-        if view.missing.is_none()
-            && let Some(Some(seen)) = known.blocking(|own| mounts::of(&own.order.volume)).await
-            && known.order.mount_points.clone().add(&seen)
-            && self
-                .report(Observation::Mounted(known.order.volume.name.clone(), seen))
-                .await
-        {
-            self.volumes.wake.notify_one();
+        if view.missing.is_none() {
+            let seen = known.blocking(|own| {
+                let volume = &own.order.volume;
+                mounts::of(volume.fixed_path(), volume.host_path.contains('$'))
+            });
+            self.report_mounts(known, seen.await.flatten()).await;
         }
         view
+    }
+
+    async fn report_mounts(&self, known: &Known, seen: Option<MountPoints>) {
+        let name = known.order.volume.name.clone();
+        if let Some(seen) = seen
+            && known.order.mount_points.clone().add(&seen)
+            && self.report(Observation::Mounted(name, seen)).await
+        {
+            self.refresh_volumes().await;
+        }
     }
 
     async fn refresh_volumes(&self) {
