@@ -10,7 +10,7 @@
     - name: Require a head
       ansible.builtin.assert:
         that: groups.heads | default([]) | length > 0
-        fail_msg: "No head is listed: name a file with -i that has host names below [heads]."
+        fail_msg: "No head is listed: name a file with -i that has host names below [heads], saved without a byte order mark."
         quiet: true
 
 - name: Examine the hosts and prepare them

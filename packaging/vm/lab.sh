@@ -59,16 +59,16 @@ lab_create() {
 }
 
 lab_work() {
-    local password
+    local one_time
     # Only this machine gets the default image, and serves the packages.
     goctl -q admin node drain head1 >/dev/null
     cp "$(packaging/images.sh tar godocker/python:3)" "$STATE/python.tar"
     put_files "$WORKSTATION" "$CHECKS" "$STATE/python.tar" packaging/vm/user.sh \
         tests/site/{everyday,package_server}.py
     goctl -q admin policy set --package-indexes http://192.168.77.2:9100/simple >/dev/null
-    password=$(goctl -q admin user create ada --uid 1002 --gid 1002)
+    one_time=$(goctl -q admin user create ada --uid 1002 --gid 1002)
     on "$WORKSTATION" "$CHECKS/user.sh prepare"
-    printf '%s\n' "$password" "$PASSWORD" | "$MACHINE" run "$WORKSTATION" "runuser -u ada -- \
+    printf '%s\n' "$one_time" "$PASSWORD" | "$MACHINE" run "$WORKSTATION" "runuser -u ada -- \
         goctl login https://head1:8443 --ca-sha256 $(<"$STATE/ca") --password-stdin"
     on "$WORKSTATION" "runuser -u ada -- $CHECKS/user.sh work" || expect user.sh passed failed
     goctl -q admin node undrain head1 >/dev/null

@@ -1,10 +1,10 @@
 ---
-# Its output has the one-time password of admin, so only the checks are shown.
+# Its output has the one-time password of admin.
 - name: Create the cluster
   when: godocker_is_new
   ansible.builtin.shell:
     cmd: >-
-      umask 077; goagent check && goagent init --no-check --no-start --name {{ godocker_name | quote }} --job-api confined
+      umask 077; goagent init --no-check --no-start --name {{ godocker_name | quote }} --job-api confined
       --setup-password-file password >first-login.txt
     chdir: "{{ godocker_dir }}"
     creates: "{{ godocker_data_dir }}/node.json"

@@ -29,6 +29,11 @@
           - The first login is in {{ godocker_dir }}/first-login.txt on the first head.
           - Keep a copy of /etc/godocker/backup.passphrase outside the cluster. No backup opens without it.
 
+- name: Show what goagent check has found on new hosts
+  when: godocker_check is not skipped
+  ansible.builtin.debug:
+    msg: "{{ godocker_check.stdout_lines | reject('match', '√') | list }}"
+
 - name: Warn of backups on the disk of the data
   when: godocker_is_head and godocker_host.has_one_disk
   ansible.builtin.debug:

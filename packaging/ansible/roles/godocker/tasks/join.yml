@@ -14,7 +14,7 @@
       when: godocker_token.rc == 0
       throttle: 1
       ansible.builtin.command:
-        cmd: goagent join -
+        cmd: goagent join --no-check -
         stdin: "{{ godocker_token.stdout }}"
       register: godocker_join
       changed_when: true
@@ -24,7 +24,9 @@
     - name: Show why the node has not joined
       when: godocker_token.rc != 0 or godocker_join.rc != 0
       ansible.builtin.fail:
-        msg: "{{ godocker_token.stderr if godocker_token.rc != 0 else godocker_join.stdout ~ ' ' ~ godocker_join.stderr }}"
+        msg: >-
+          {{ godocker_token.stderr if godocker_token.rc != 0 else godocker_join.stderr }}.
+          If this machine replaces a node of its name, first use goctl admin node remove, or goctl admin head remove.
 
 - name: Read the name of the node
   ansible.builtin.import_tasks: examine.yml

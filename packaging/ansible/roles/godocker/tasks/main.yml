@@ -1,6 +1,22 @@
 ---
 # Does all that restarts no node, and creates the cluster if there is none.
 
+- name: Require known variables
+  ansible.builtin.assert:
+    that: godocker_unknown | length == 0
+    fail_msg: "{{ godocker_unknown | join(', ') }}: no variable of this role. See the table in admin/ansible.md."
+    quiet: true
+  vars:
+    godocker_unknown: >-
+      {{ hostvars[inventory_hostname] | select('match', 'godocker_')
+         | reject('in', lookup('file', role_path ~ '/defaults/main.yml') | from_yaml) | list }}
+
+- name: Require sections in godocker_config
+  ansible.builtin.assert:
+    that: godocker_sections is mapping and godocker_sections.values() | reject('mapping') | list == []
+    fail_msg: godocker_config must map the sections of goagent.toml to their keys. See admin/ansible.md.
+    quiet: true
+
 - name: Ask who has logged in
   become: false
   ansible.builtin.command: id -u
@@ -19,10 +35,20 @@
 - name: Check the hosts
   ansible.builtin.import_tasks: check.yml
 
+- name: Warn of hosts without a role
+  run_once: true # noqa: run-once[task]
+  when: godocker_others | length > 0
+  ansible.builtin.debug:
+    msg: "WARNING: left out, because they are neither below [heads] nor below [workers]: {{ godocker_others | join(', ') }}"
+  vars:
+    godocker_others: "{{ groups.all | reject('in', groups.heads + groups.workers | default([])) | list }}"
+
 - name: Say what a real run would do
   when: ansible_check_mode
   ansible.builtin.debug:
-    msg: "{{ 'would join' if not godocker_host.node else 'would be updated' if godocker_is_outdated else 'is up to date' }}"
+    msg: >-
+      {{ 'would join' if not godocker_host.node else 'would be started' if not godocker_host.is_running
+         else 'would be updated' if godocker_is_outdated else 'is up to date' }}
 
 - name: End a run that only checks
   when: ansible_check_mode
@@ -61,6 +87,12 @@
     enabled: true
     state: restarted
     no_block: true
+
+- name: Check the requirements of new hosts
+  when: not godocker_host.node
+  ansible.builtin.command: goagent check
+  register: godocker_check
+  changed_when: false
 
 - name: Create the cluster, and log in
   when: inventory_hostname == godocker_contact

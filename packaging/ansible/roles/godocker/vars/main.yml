@@ -6,12 +6,14 @@ godocker_goctl: env GOCTL_CONFIG={{ godocker_dir }}/goctl.toml goctl --no-input 
 godocker_secret_files: ["{{ godocker_dir }}/password", /etc/godocker/backup.passphrase]
 godocker_config_mark: "# Written by Ansible"
 
+# An inventory in the INI format leaves JSON with true or false as text.
+godocker_sections: "{{ godocker_config | from_json if godocker_config is string else godocker_config }}"
 godocker_is_head: "{{ inventory_hostname in groups.heads }}"
 godocker_settings: >-
   {{ {'node': {'advertise': godocker_address}, 'runtime': {'shared': godocker_shared | bool}}
-     | combine({'backup': {'dir': godocker_backup_dir}} if godocker_is_head else {}, godocker_config, recursive=true) }}
-godocker_data_dir: "{{ godocker_config.node.data_dir | default('/var/lib/godocker') }}"
-godocker_port: "{{ (godocker_config.node.api_listen | default(':8443')).split(':')[-1] }}"
+     | combine({'backup': {'dir': godocker_backup_dir}} if godocker_is_head else {}, godocker_sections, recursive=true) }}
+godocker_data_dir: "{{ godocker_sections.node.data_dir | default('/var/lib/godocker') }}"
+godocker_port: "{{ (godocker_sections.node.api_listen | default(':8443')).split(':')[-1] }}"
 
 godocker_debs: >-
   {{ query('fileglob', godocker_package_dir ~ '/godocker-agent_*_' ~ godocker_host.architecture ~ '.deb')
