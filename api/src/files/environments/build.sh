@@ -113,3 +113,4 @@ mkdir -p "$base"
 [ ! -d "$prefix/conda-meta" ] || finish_conda
 # The shim refuses another image under this name.
 [ -z "${GO_IMAGE_ID-}" ] || printf '%s %s' "$GO_IMAGE" "$GO_IMAGE_ID" >"$prefix/.go-image"
+echo "installed; the cluster stores the environment now"
