@@ -118,15 +118,20 @@ fn transfer(env: &NetnsEnv, to: u8) -> anyhow::Result<()> {
 fn diverge(env: &NetnsEnv, host: u8) -> anyhow::Result<Option<()>> {
     transfer(env, host)?;
     let others = Vec::from_iter(HEADS.into_iter().filter(|other| *other != host));
+    // No election may lengthen their logs before they are read.
+    env.cluster
+        .net
+        .partition(others[0], &others[1..], Partition::Full)?;
     // In this order: a leader whose last batch is not acknowledged appends no other.
     for direction in [Partition::Outbound, Partition::Inbound] {
         env.cluster.net.partition(host, &others, direction)?;
     }
-    // Read before an election: the others cannot have more of this leader's entries.
+    // The others cannot have more of this leader's entries.
     let replicated = env
         .raft_status(others[0])?
         .last_log
         .max(env.raft_status(others[1])?.last_log);
+    env.cluster.net.heal(others[0])?;
     env.recovery_time(Instant::now())?;
     let has_diverged = env.raft_status(host)?.last_log > replicated;
     env.cluster.net.heal(host)?;
