@@ -28,6 +28,7 @@ def submit(tmp_path):
     ("name", "content", "expected"),
     [
         ("a.yaml", "mem: 4G\ntime: 1h", {"memory_bytes": 4 * GIB, "time_limit_seconds": 3600}),
+        ("a.R", "print(1)", {"name": "a", "script": "#!/usr/bin/env Rscript\nprint(1)"}),
         ("a.YML", "memory_bytes: 1G\ncpu: 500m", {"memory_bytes": GIB, "cpu": 0.5}),
         (
             "a.yaml",
@@ -70,7 +71,7 @@ def test_merge_keys_json_lines_and_carriage_returns(submit):
         ("a.txt", "s1\r\ta.fq\r\n", LINES, 0, "line 1 has a carriage return inside"),
         ("a.sh", "true", "--input http://h/log-12:30.txt {}", 0, "`30.txt` names the file"),
         ("a.sh", "true", "-a 1-4 --stdout /data/all {}", 0, "each task empties /data/all"),
-        ("a.R", "print(1)", "{}", 0, "#!/usr/bin/env Rscript"),
+        ("a.bash", "true", "{}", 0, "#!/usr/bin/env bash"),
         ("a.yaml", "script: beside.sh", "{}", 0, "the file beside.sh is not sent"),
         ("a.yaml", "script: |\n #GO --mem 4G\n true", "{}", 0, "#GO lines in `script` are ignored"),
         ("a.csv", b"a\nM\xfcller\n", LINES, 2, "line 2 is not UTF-8"),
