@@ -211,3 +211,11 @@ def test_lost_mount_behind_the_link_of_a_user_is_noticed(site, first):
     site.goctl("alice", *use)
     site.on("process1", f"umount -l {disk}")
     assert "nothing is mounted at" in site.run("-v", first, "--", "true", code=126)
+
+
+def test_lost_mount_in_a_directory_that_users_cannot_list_is_noticed(site):
+    site.on("process1", "mkdir -p top/home/a; chmod 711 top/home; mount -t tmpfs x top/home/a")
+    site.volume("top", nodes=[])
+    site.run("-v", "top", "--", "true")
+    site.on("process1", "umount -l top/home/a")
+    site.goctl("alice", "files", "ls", "top:", code=3)

@@ -130,8 +130,9 @@ fn is_lasting(system: &FileSystem, top: &Path, mounted: &[FileSystem]) -> bool {
         .skip(1)
         .take_while(|dir| dir.starts_with(top));
     let is_closed = |dir: &Path| {
-        dir.metadata()
-            .is_ok_and(|found| found.uid() == 0 && found.mode() & 0o044 == 0)
+        dir.metadata().is_ok_and(|found| {
+            found.uid() == 0 && found.mode() & if found.gid() == 0 { 0o045 } else { 0o055 } == 0
+        })
     };
     !(system.is_of_user || is_snapshot || TRANSIENT.contains(&&*system.kind))
         && parents.all(|dir| {
