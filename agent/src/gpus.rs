@@ -55,8 +55,16 @@ pub(crate) async fn offered(setting: &str) -> Result<Vec<Gpu>, String> {
 }
 
 /// Like [`offered`], with what is wrong. One lost card can fail the discovery of all. Then it
-/// takes those that an earlier start has left in `file`, of which the watcher withholds the lost
-/// one, or else those that answer alone.
+/// takes those that answer alone.
+pub(crate) async fn offered_if_sound(setting: &str) -> (Vec<Gpu>, Option<String>) {
+    match offered(setting).await {
+        Ok(gpus) => (gpus, None),
+        Err(error) => discover_each(setting, error).await,
+    }
+}
+
+/// Like [`offered_if_sound`], but prefers the GPUs that an earlier start has left in `file`, of
+/// which the watcher withholds the lost one.
 pub(crate) async fn offered_despite_faults(
     setting: &str,
     file: &Path,
@@ -82,33 +90,44 @@ pub(crate) async fn offered_despite_faults(
             (gpus, (now < before).then_some(loss))
         }
         Err(_) if !earlier.is_empty() => (earlier, None),
-        Err(error) => {
-            let each = (0..CARDS_MAX).map(|index| discover(setting == "indices", Some(index)));
-            let sound = Vec::from_iter(join_all(each).await.into_iter().flatten().flatten());
-            if sound.is_empty() || !gpu::are_valid(&sound) {
-                return (Vec::new(), Some(error));
-            }
-            (
-                sound,
-                Some("nvidia-smi fails for some GPUs: repair them, and restart goagent".into()),
-            )
-        }
+        Err(error) => discover_each(setting, error).await,
     }
 }
 
 /// Waits until a node that offers no GPUs has some, as when its driver was loaded late.
 pub(crate) async fn wait_for_driver(setting: &str, offered_now: &NodeInfo) {
     if offered_now.capacity.is_some() && offered_now.gpus.is_empty() {
+        let mut last_error = None;
         loop {
             tokio::time::sleep(DISCOVERY_INTERVAL).await;
             match offered(setting).await {
                 Ok(gpus) if gpus.is_empty() => break,
                 Ok(_) => return,
+                // Asking each card takes many processes, so it is repeated only for a new error.
+                Err(error) if last_error.as_ref() != Some(&error) => {
+                    last_error = Some(error.clone());
+                    if !discover_each(setting, error).await.0.is_empty() {
+                        return;
+                    }
+                }
                 Err(_) => {}
             }
         }
     }
     std::future::pending().await
+}
+
+/// The GPUs of the cards that answer alone, and what is wrong, after the query of all has failed.
+async fn discover_each(setting: &str, error: String) -> (Vec<Gpu>, Option<String>) {
+    let each = (0..CARDS_MAX).map(|index| discover(setting == "indices", Some(index)));
+    let sound = Vec::from_iter(join_all(each).await.into_iter().flatten().flatten());
+    if sound.is_empty() || !gpu::are_valid(&sound) {
+        return (Vec::new(), Some(error));
+    }
+    (
+        sound,
+        Some("nvidia-smi fails for some GPUs: repair them, and restart goagent".into()),
+    )
 }
 
 /// The GPUs of all cards, or of the one with the index `only`.
@@ -128,7 +147,10 @@ async fn discover(uses_indices: bool, only: Option<u8>) -> Result<Vec<Gpu>, Stri
     let mut gpus = Vec::new();
     for mut card in cards {
         if modes.get(&card.id).is_some_and(|mode| mode == "Enabled") {
-            gpus.extend(instances(&card, &runtime::usage::gpus::run(&["-L"]).await?));
+            gpus.extend(instances(
+                &card,
+                &runtime::usage::gpus::list_devices().await?,
+            ));
             continue;
         }
         card.memory = match sizes.get(&card.id).map(String::as_str) {

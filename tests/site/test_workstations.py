@@ -91,6 +91,15 @@ def test_start_with_missing_cards_raises_an_alarm_and_offers_the_others(site):
     assert run(site, "--gpus", "1", "--gpu-mem", "24G", *DEVICE) == "GPU-1"
 
 
+def test_sound_card_is_offered_also_if_gpus_are_not_watched(site):
+    site.stop("process1")
+    (site.cards / "gone0").touch()
+    site.start("process1", GODOCKER_RUNTIME__GPU_BUSY_MIB="0")
+    site.wait_finding("node_degraded", "fails for some GPUs")
+    site.admin("node", "undrain", "process1")
+    assert run(site, "--gpus", "1", *DEVICE) == "GPU-1"
+
+
 def test_retry_and_drain_choose_the_other_gpu(site):
     run(site, "--gpus", "1", "--retry", "1", "--wrap", "[ $CUDA_VISIBLE_DEVICES = GPU-1 ]")
     for verb, expected in ("drain", "GPU-1"), ("undrain", "GPU-0"):

@@ -128,10 +128,7 @@ async fn node_info(
     };
     let (gpus, fault) = match runtime {
         Some(_) if config.runtime.gpu_busy_mib == 0 => {
-            match gpus::offered(&config.runtime.gpus).await {
-                Ok(gpus) => (gpus, None),
-                Err(error) => (Vec::new(), Some(error)),
-            }
+            gpus::offered_if_sound(&config.runtime.gpus).await
         }
         Some(_) => {
             gpus::offered_despite_faults(

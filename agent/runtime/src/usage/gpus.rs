@@ -63,6 +63,19 @@ pub async fn query(fields: &str, only: Option<u8>) -> Result<String, String> {
 /// # Errors
 /// Says how the program failed.
 pub async fn run(args: &[&str]) -> Result<String, String> {
+    run_accepting(args, |_| false).await
+}
+
+/// The output of `nvidia-smi -L`, which fails for a lost card but still lists the others.
+///
+/// # Errors
+/// Says how the program failed, if it has listed no card.
+pub async fn list_devices() -> Result<String, String> {
+    run_accepting(&["-L"], |text| text.contains("(UUID: ")).await
+}
+
+/// `is_usable` judges the output of a run that has failed.
+async fn run_accepting(args: &[&str], is_usable: fn(&str) -> bool) -> Result<String, String> {
     let (key, stuck) = (args.join(" "), || {
         STUCK.lock().unwrap_or_else(PoisonError::into_inner)
     });
@@ -95,7 +108,7 @@ pub async fn run(args: &[&str]) -> Result<String, String> {
     let output = output.map_err(|error| error.to_string())?;
     let [text, errors] =
         [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
-    match output.status.success() {
+    match output.status.success() || is_usable(&text) {
         true => Ok(text.into()),
         false => Err(format!(
             "{}: {}",

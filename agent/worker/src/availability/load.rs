@@ -164,6 +164,10 @@ fn cpu_time_of_others() -> u64 {
 /// True if a process runs an installed program of this name, whatever it calls itself. Also true
 /// once it has exited, or all the time of a job would suddenly count as outside use.
 fn runs(pid: u64, program: &str) -> bool {
+    // Any other daemon is outside use, such as someone's `goagent dev`.
+    if program == "goagent" {
+        return pid == u64::from(std::process::id());
+    }
     let link = format!("/proc/{pid}/exe");
     let (Ok(path), Ok(file)) = (fs::read_link(&link), fs::metadata(&link)) else {
         return true;
@@ -197,6 +201,16 @@ mod tests {
         let process = super::parse_stat(std::process::id().into(), stat).unwrap();
         assert_eq!((process.program, process.ticks), (None, 11));
         assert!(super::runs(std::process::id().into(), "worker"));
+    }
+
+    #[test]
+    fn only_this_daemon_is_the_node() {
+        let stat = "7 (goagent) R 1 7 7 0 -1 0 0 0 0 0 5 6 0 0";
+        let program = |pid: u32| super::parse_stat(pid.into(), stat).unwrap().program;
+        assert_eq!(
+            [std::process::id(), u32::MAX].map(program),
+            [Some("goagent"), None]
+        );
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use model::Bytes;
 
-use super::{CSV, ask_each, rows, run};
+use super::{CSV, ask_each, list_devices, rows, run};
 
 /// A process on one card.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -27,7 +27,7 @@ pub struct GpuProcess {
 /// Says how `nvidia-smi` failed.
 pub async fn instances() -> Result<BTreeMap<String, (String, u32)>, String> {
     let (mut found, mut card) = (BTreeMap::new(), "");
-    for line in run(&["-L"]).await?.lines() {
+    for line in list_devices().await?.lines() {
         match Vec::from_iter(line.split([' ', ':', ')']).filter(|word| !word.is_empty()))[..] {
             ["GPU", .., uuid] => card = uuid,
             ["MIG", .., number, _, uuid] => found.extend(
