@@ -165,6 +165,7 @@ def test_rerun_takes_corrected_packages(lab):
     job = re.search(r'job (\d+) ".*" submitted', failed.stderr)[1]
     fixed = write(lab, "typo.txt", "base==1.0")
     lab.goctl("alice", "rerun", "--wait", "--failed", "--environment", fixed, job)
+    assert "the packages stay as they were" in lab.run_goctl("alice", "rerun", "last").stderr
 
 
 def test_activation_scripts_run_before_the_job(lab, packages):

@@ -173,6 +173,21 @@ fn failed_task_finds_its_corrected_row() {
 }
 
 #[test]
+fn repair_with_other_code_warns_of_the_remaining_results() {
+    let cluster = with_failed_row("--each-row", "id,x a,1 b,bad");
+    let warning = "keep their results from the earlier script";
+    assert!(
+        !correct(&cluster, "--each-row", "id,x a,1 b,2")
+            .stderr
+            .contains("earlier script")
+    );
+    cluster.write("new.sh", "echo new\n");
+    cluster
+        .run("rerun --failed 1 new.sh")
+        .assert_exit(0, &[warning, "rerun all of job 1"]);
+}
+
+#[test]
 fn repeated_samples_and_lines_are_corrected_only_in_place() {
     let cluster = with_failed_row("--each-row", "id,lane a,1 a,bad");
     let sent = correct(&cluster, "--each-row", "id,lane a,1 a,2").accepted();

@@ -101,6 +101,7 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     let kept = [
         ("upload", "files", !request.uploads.is_empty()),
         ("each-row", "rows", !request.columns.is_empty()),
+        ("environment", "packages", request.environment.is_some()),
     ];
     for (option, what, exists) in kept {
         if exists && !args.exact && !options.has(option) {
@@ -164,6 +165,9 @@ async fn submit_all(
     };
     let waits = args.wait || !args.results.download.is_empty();
     upload::attach(session, &mut request, &args.results.download).await?;
+    if is_repair {
+        warn_of_older_results(job, &request);
+    }
     let mut submitted = submit::send_linked(client, &with_key(""), &request, &link, waits).await?;
     let own = submitted.id;
     if is_repair && args.options.has("keep") && !request.keep.is_empty() {
@@ -214,6 +218,32 @@ async fn submit_all(
         Box::pin(exact::compare_after_run(client, job, own)).await;
     }
     Ok(code)
+}
+
+/// The results of a repair join those of the other tasks, which may have had other code.
+fn warn_of_older_results(job: &Job, new: &JobRequest) -> Option<()> {
+    let old = job.full_request().filter(|_| new.only_tasks.is_some())?;
+    let changes = [
+        (
+            "script",
+            (&old.script, &old.args) != (&new.script, &new.args),
+        ),
+        ("files", old.uploads != new.uploads),
+        ("packages", old.environment != new.environment),
+        ("image", old.image != new.image),
+    ];
+    let changed = changes
+        .into_iter()
+        .filter_map(|(what, differs)| differs.then_some(what));
+    let (changed, first) = (Vec::from_iter(changed), consumers::original(job));
+    let has_others = first != job.id || rerun::has_tasks(job, JobState::Succeeded, ALL_INDICES);
+    (has_others && !changed.is_empty()).then(|| {
+        warn_once(&format!(
+            "the other tasks keep their results from the earlier {}; if your change affects them, \
+             rerun all of job {first}",
+            changed.join(" and ")
+        ));
+    })
 }
 
 /// The consumers that run again too. Warns of the repairs and consumers that are left out.
