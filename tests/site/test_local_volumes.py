@@ -105,7 +105,7 @@ def test_empty_mount_point_is_not_used(site):
     site.on("process1", mount)
     assert site.goctl("alice", "logs", "-f", "-q", job) == "n"
     site.on("process1", "umount -l usb; touch usb/moved")
-    site.admin("volume", "rescan", "usb")
+    site.admin("volume", "rescan", "usb", "--unmounted", site.disk / "usb")
     assert site.run("-v", "usb", "--", "ls", "/mnt") == "moved"
 
 
@@ -177,6 +177,8 @@ def test_lost_mount_below_the_path_is_noticed_under_any_path(site):
         site.admin("volume", "set", "deep", "--path", site.disk / path)
         site.goctl("alice", "files", "ls", "deep:", code=3)
     site.admin("volume", "rescan", "deep")
+    site.goctl("alice", "files", "ls", "deep:", code=3)
+    site.admin("volume", "rescan", "deep", "--unmounted", site.disk / "deep")
     site.run("-v", "deep", "--", "true")
 
 
@@ -190,6 +192,41 @@ def test_lost_mount_of_one_user_stops_only_that_user(site):
     for use in ["-v", "own"], ["--input", "own/n"]:
         assert "nothing is mounted at" in site.run(*use, "--", "true", code=126)
     assert "nothing is mounted at" in site.goctl("alice", "cp", "own:n", "beneath", code=1)
+    rescan = ["admin", "admin", "volume", "rescan", "own", "--unmounted"]
+    for wrong in [site.disk / "own/al"], [site.disk / "own/alice", "--node", "process2"]:
+        assert "remembers" in site.goctl(*rescan, *wrong, code=2)
+    site.goctl(*rescan, site.disk / "own/bob")
+    site.admin("volume", "rm", "-y", "own")
+    site.volume("own", nodes=[], below="/$USER")
+    assert "nothing is mounted at" in site.run("--input", "own/n", "--", "true", code=126)
+    site.on("process1", "mkdir own/alice/work; echo old >own/alice/work/n")
+    site.admin("volume", "set", "own", "--path", site.disk / "own/$USER/work")
+    assert "nothing is mounted at" in site.goctl("alice", "cp", "own:n", "beneath", code=1)
+    site.goctl(*rescan, site.disk / "own/alice", "--node", "process1")
+    assert site.run("--input", "own/n", "--", "cat", "n") == "old"
+
+
+def test_rescan_does_not_replace_a_lost_disk_by_another_copy(site):
+    site.on("process2", "mkdir gone; mount -t tmpfs x gone; echo new >gone/n")
+    site.volume("gone", "--rw")
+    site.on("process1", "echo old >gone/n")
+    site.wait_volume("gone", shared=False)
+    site.on("process2", "umount -l gone")
+    site.admin("volume", "rescan", "gone")
+    site.wait_volume("gone", nodes=["process1"])
+    assert "not yet known" in site.goctl("alice", "cp", "gone:n", "other", code=9)
+    site.on("process2", "rmdir gone")
+    site.admin("volume", "rescan", "gone", "--unmounted", site.disk / "gone")
+    assert site.run("--input", "gone/n", "--", "cat", "n") == "old"
+
+
+def test_job_follows_a_new_path_at_once(site):
+    site.on("process2", "mkdir only; touch only/n")
+    for _ in range(3):
+        site.volume("both")
+        site.run("-v", "both", "--", "true")
+        site.admin("volume", "set", "both", "--path", site.disk / "only")
+        assert site.run("-v", "both", "--", "ls", "/mnt") == "n"
 
 
 def test_cp_notices_a_second_copy_at_once(site):
@@ -219,3 +256,15 @@ def test_lost_mount_in_a_directory_that_users_cannot_list_is_noticed(site):
     site.run("-v", "top", "--", "true")
     site.on("process1", "umount -l top/home/a")
     site.goctl("alice", "files", "ls", "top:", code=3)
+
+
+def test_volume_with_more_mounts_than_a_node_remembers_is_refused(site):
+    deep = "/".join(["many/wide", *["d" * 250] * 12])
+    mounts = f"for n in $(seq 90); do mkdir -p {deep}/$n; mount -t tmpfs x {deep}/$n; done"
+    site.on("process1", f"mkdir -p many/wide; mount --bind many/wide many/wide; {mounts}")
+    try:
+        site.volume("many", nodes=[])
+        listed = ["admin", "volumes", "-o", "wide"]
+        wait_until(lambda: "too many file systems" in site.goctl(*listed), "a refusal")
+    finally:
+        site.on("process1", "umount -l many/wide")

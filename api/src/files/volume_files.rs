@@ -31,7 +31,9 @@ const PROBED_NODES_MAX: usize = 16;
 /// How long a request waits for the nodes to examine a new volume, and how often it checks.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(5);
 const COMPARISON_INTERVAL: Duration = Duration::from_millis(100);
-/// How long a request waits for the nodes that have lacked the directory so far.
+/// How many of the nodes that have lacked the directory so far a request asks, and how long it
+/// waits for them. The others report a new copy at their next look.
+const NEW_COPY_NODES_MAX: usize = 256;
 const NEW_COPY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// List a directory of a volume.
@@ -185,24 +187,7 @@ async fn find(
     };
     let nodes = candidates(&state, name, query.node.as_deref())?;
     if query.node.is_none() && !nodes.is_empty() {
-        let answers = join_all(
-            nodes_without_copy(&state, name)
-                .map(|node| timeout(NEW_COPY_TIMEOUT, open_dir(caller, top_of(node)))),
-        );
-        if answers.await.iter().any(|answer| {
-            matches!(
-                answer,
-                Ok(Err(BackendError::File(
-                    FileError::IsDirectory | FileError::InvalidPath | FileError::NotFile,
-                    _
-                )))
-            )
-        }) {
-            return Err(Error::conflict(
-                VolumeLack::NotCompared.describe(name),
-                "another node has just got the directory: try again in a few seconds",
-            ));
-        }
+        refuse_new_copy(caller, &state, name, top_of).await?;
     }
     for node in nodes {
         let node_permit = caller.node_permit(node.id)?;
@@ -236,8 +221,37 @@ async fn find(
     Err(Error::new(
         Code::NotFound,
         detail,
-        "name a node that has it, or ask an administrator to mount or create it",
+        "name a node that has it, or ask an administrator, to whom `goctl volumes -o wide` says why",
     ))
+}
+
+/// Fails if a node has got a second copy of the directory, which it has not yet reported.
+async fn refuse_new_copy(
+    caller: &Caller,
+    state: &State,
+    name: &str,
+    top_of: impl Fn(&Node) -> FileRef,
+) -> Result<(), Error> {
+    let answers = join_all(
+        nodes_without_copy(state, name)
+            .map(|node| timeout(NEW_COPY_TIMEOUT, open_dir(caller, top_of(node)))),
+    );
+    for answer in answers.await {
+        match answer {
+            Ok(Err(BackendError::File(
+                FileError::IsDirectory | FileError::InvalidPath | FileError::NotFile,
+                _,
+            ))) => {
+                return Err(Error::conflict(
+                    VolumeLack::NotCompared.describe(name),
+                    "another node has just got the directory: try again in a few seconds",
+                ));
+            }
+            Ok(Err(busy @ BackendError::File(FileError::Retry, _))) => return Err(busy.into()),
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 /// Opening a directory as a file fails at once, with an error that tells whether it exists.
@@ -258,7 +272,7 @@ fn nodes_without_copy<'a>(state: &'a State, name: &'a str) -> impl Iterator<Item
             needs_one_copy && node.status == NodeStatus::Ready && view.directory.is_none()
         })
         .map(|(node, _)| node)
-        .take(PROBED_NODES_MAX)
+        .take(NEW_COPY_NODES_MAX)
 }
 
 fn ready_nodes(state: &State) -> impl Iterator<Item = &Node> {

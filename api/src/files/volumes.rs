@@ -1,16 +1,16 @@
 //! Volumes: directories on the nodes that jobs can mount by name.
 
-use api_types::files::volume::{Volume, VolumeList, VolumeRequest};
+use api_types::files::volume::{RescanQuery, Volume, VolumeList, VolumeRequest};
 use axum::http::StatusCode;
 use model::State;
 use model::cluster::policy;
 use model::command::Command;
-use model::files::volume_view::{Sharing, VolumeNodes};
+use model::files::volume_view::{Sharing, Unmounted, VolumeNodes};
 use model::projects::AccessList;
 use model::users::Role;
 
 use crate::convert::{access_list, access_list_from_api};
-use crate::front_end::extract::{Json, PathName};
+use crate::front_end::extract::{Json, PathName, Query};
 use crate::service::Stored;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
@@ -86,16 +86,21 @@ pub(crate) async fn put_volume(
 }
 
 /// Forget what the nodes have found of a volume, so that they look again. For administrators.
+///
+/// They still refuse the files beneath a file system that is no longer mounted, unless `unmounted`
+/// names it.
 #[utoipa::path(
     post, path = "/volumes/{name}/rescan", tag = "volumes",
-    params(("name" = String, Path, description = "Volume name")),
+    params(("name" = String, Path, description = "Volume name"), RescanQuery),
     responses((status = 204)),
 )]
 pub(crate) async fn rescan_volume(
     caller: Caller,
     PathName(name): PathName,
+    Query(RescanQuery { unmounted, node }): Query<RescanQuery>,
 ) -> Result<StatusCode, Error> {
-    caller.apply(Command::RescanVolume(name)).await?;
+    let unmounted = unmounted.map(|path| Box::new(Unmounted { path, node }));
+    caller.apply(Command::RescanVolume(name, unmounted)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -347,6 +347,12 @@ pub enum Volume {
     Rescan {
         /// Name of the volume
         name: String,
+        /// The file systems at and below this path were unmounted on purpose: use the files beneath
+        #[arg(long, value_name = "PATH")]
+        unmounted: Option<String>,
+        /// They were unmounted only on this node
+        #[arg(long, requires = "unmounted")]
+        node: Option<String>,
     },
     /// Delete a volume that no unfinished job uses
     #[command(visible_alias = "rm")]

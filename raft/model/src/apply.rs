@@ -99,7 +99,9 @@ impl ApplyContext<'_> {
             Command::DrainNode(drain) => self.drain_node(drain),
             Command::Observe(node, observation) => self.observe(node, *observation),
             Command::DrainGpu(node, gpu, reason) => self.drain_gpu(node, gpu, reason),
-            Command::RescanVolume(name) => self.rescan_volume(&name),
+            Command::RescanVolume(name, unmounted) => {
+                self.rescan_volume(&name, unmounted.as_deref())
+            }
             Command::SetRaftRole(set) => self.set_raft_role(&set),
             Command::RemoveNode(remove) => self.remove_node(&remove),
             Command::CreateJoinToken(create) => self.create_join_token(create),

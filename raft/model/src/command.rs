@@ -231,8 +231,12 @@ pub enum Command {
         String,
         Option<String>,
     ),
-    /// Forgets what the nodes have found of a volume, so that they look again.
-    RescanVolume(#[serde(with = "versioned::VariantSince::<3>")] String),
+    /// Forgets what the nodes have found of a volume, so that they look again. Of its mount points,
+    /// only the named ones are forgotten.
+    RescanVolume(
+        #[serde(with = "versioned::VariantSince::<3>")] String,
+        Option<Box<crate::files::volume_view::Unmounted>>,
+    ),
 }
 
 impl Command {

@@ -16,8 +16,16 @@ const PROBE_PREFIX: &str = ".godocker-probe-";
 /// Directories of users or projects that are examined below the fixed path.
 const SAMPLED_MAX: usize = 32;
 
+/// Why a node cannot use the directory of a volume.
+pub(super) enum Absence {
+    /// It does not exist.
+    Missing(String),
+    /// It may exist on a file system that cannot be used now.
+    Hidden(String),
+}
+
 /// Identifies the directory, or says why it cannot be used.
-pub(super) fn look(order: &VolumeOrder) -> Result<Directory, String> {
+pub(super) fn look(order: &VolumeOrder) -> Result<Directory, Absence> {
     let volume = &order.volume;
     let known = order.view.as_ref().and_then(|view| view.directory.as_ref());
     let fixed = Path::new(volume.fixed_path());
@@ -27,7 +35,7 @@ pub(super) fn look(order: &VolumeOrder) -> Result<Directory, String> {
         found => found.map(Some),
     };
     let path = fixed.canonicalize().unwrap_or(fixed.into());
-    let mounted = FileSystem::mounted().map_err(|error| error.to_string())?;
+    let mounted = FileSystem::mounted().map_err(|error| Absence::Hidden(error.to_string()))?;
     let own = containing(&mounted, &path).cloned().unwrap_or_default();
     // With variables in the path, what is missing below it concerns only some users.
     mounts::check(
@@ -35,8 +43,15 @@ pub(super) fn look(order: &VolumeOrder) -> Result<Directory, String> {
         !volume.host_path.contains('$'),
         &mounted,
         &order.mount_points,
-    )?;
-    let metadata = metadata.map_err(|error| format!("{}: {error}", fixed.display()))?;
+    )
+    .map_err(Absence::Hidden)?;
+    let metadata = metadata.map_err(|error| {
+        let reason = format!("{}: {error}", fixed.display());
+        match error.kind() {
+            ErrorKind::NotFound | ErrorKind::NotADirectory => Absence::Missing(reason),
+            _ => Absence::Hidden(reason),
+        }
+    })?;
     let inside = own
         .root
         .join(path.strip_prefix(&own.point).unwrap_or(&path));
@@ -79,6 +94,7 @@ pub(super) fn look(order: &VolumeOrder) -> Result<Directory, String> {
         mount_point,
     }
     .following(known)
+    .map_err(Absence::Hidden)
 }
 
 /// True if a directory exists, and is on a disk of this node.

@@ -43,7 +43,7 @@ pub(super) fn of(dir: &str, follows_links: bool) -> Option<MountPoints> {
     let below = mounted
         .iter()
         .filter(|system| system.point.starts_with(&path) && is_lasting(system, &path, &mounted));
-    let has_links = follows_links && !mounts_on_demand(own);
+    let has_links = follows_links && own.kind != "autofs" && !REMOTE.contains(&&*own.kind);
     let entries = has_links.then(|| path.read_dir().ok()).flatten();
     let linked = entries.into_iter().flatten().flatten().filter_map(|entry| {
         entry
@@ -112,12 +112,19 @@ pub(super) fn check(
         .find(|point| {
             is_above(point)
                 || is_below(point)
-                    && !containing(mounted, point).is_some_and(mounts_on_demand)
+                    && containing(mounted, point).is_none_or(|parent| parent.kind != "autofs")
                     && point.exists()
+                    && !returns_at_use(point)
         });
     lost.map_or(Ok(()), |point| {
         Err(MountPoints::describe_loss(&point.to_string_lossy()))
     })
+}
+
+/// True if a file system had only expired, and is mounted now that it is used.
+fn returns_at_use(point: &Path) -> bool {
+    drop(point.join(".").metadata());
+    FileSystem::mounted().is_ok_and(|mounted| mounted.iter().any(|system| system.point == point))
 }
 
 /// False for what comes and goes below `top` in ordinary use: mounts of users and of automounters,
@@ -136,14 +143,21 @@ fn is_lasting(system: &FileSystem, top: &Path, mounted: &[FileSystem]) -> bool {
     };
     !(system.is_of_user || is_snapshot || TRANSIENT.contains(&&*system.kind))
         && parents.all(|dir| {
-            !containing(mounted, dir).is_some_and(mounts_on_demand)
+            !containing(mounted, dir).is_some_and(|parent| mounts_on_demand(parent, system))
                 && (dir == top || !is_closed(dir))
         })
 }
 
 /// The kernel mounts the exports below an export at their first use, as an automounter does.
-fn mounts_on_demand(system: &FileSystem) -> bool {
-    system.kind == "autofs" || REMOTE.contains(&&*system.kind)
+fn mounts_on_demand(parent: &FileSystem, system: &FileSystem) -> bool {
+    parent.kind == "autofs"
+        || REMOTE.contains(&&*parent.kind)
+            && (&parent.kind, server(parent)) == (&system.kind, server(system))
+}
+
+/// The host in `host:/export` or `//host/share`.
+fn server(system: &FileSystem) -> Option<&str> {
+    system.source.trim_start_matches('/').split('/').next()
 }
 
 /// Of mounts at the same point, the last is visible.
@@ -159,4 +173,29 @@ pub(super) fn is_remote(system: &FileSystem) -> bool {
         && !["localhost", "127.0.0.", "[::1]"]
             .iter()
             .any(|own| system.source.contains(own))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_exports_of_the_same_server_may_come_and_go_inside_an_export() {
+        let system = |point: &str, kind: &str, source: &str| FileSystem {
+            point: point.into(),
+            kind: kind.into(),
+            source: source.into(),
+            ..FileSystem::default()
+        };
+        let mounted = [
+            system("/lab", "nfs4", "a:/lab"),
+            system("/lab/export", "nfs4", "a:/lab/export"),
+            system("/lab/other", "nfs4", "b:/lab/other"),
+            system("/lab/disk", "ext4", "/dev/sdb"),
+        ];
+        let lasting = mounted
+            .each_ref()
+            .map(|system| is_lasting(system, "/lab".as_ref(), &mounted));
+        assert_eq!(lasting, [true, false, true, true]);
+    }
 }

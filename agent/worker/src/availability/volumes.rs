@@ -18,7 +18,8 @@ use tokio::sync::{Mutex, Notify, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{RETRY_INTERVAL, START_DELAY_MAX, Watcher, directory, mounts};
+use super::directory::{self, Absence};
+use super::{RETRY_INTERVAL, START_DELAY_MAX, Watcher, mounts};
 
 /// How often a directory is examined that is there and needs no comparison.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
@@ -29,6 +30,10 @@ const LISTS_MAX: u32 = 4;
 const COMPARISON_INTERVAL: Duration = Duration::from_millis(200);
 /// A disk may have to spin up.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a file request waits for a directory that was missing, whose server may hang.
+const MISSING_TIMEOUT: Duration = Duration::from_secs(1);
+const TOO_MANY_MOUNTS: &str = "too many file systems are or were mounted in volumes: choose a \
+    narrower path, or name old ones in goctl admin volume rescan --unmounted";
 
 /// The volumes as a head has last listed them.
 #[derive(Default)]
@@ -70,6 +75,16 @@ impl Known {
             && own
                 .zip(other)
                 .all(|(own, other)| own == other || own.as_encoded_bytes().contains(&b'$'))
+    }
+
+    /// True if this is its directory for a user, in any project.
+    fn is_at(&self, host_path: &str, user: &UserName, ids: &UnixIds) -> bool {
+        let volume = &self.order.volume;
+        if volume.host_path.contains("$PROJECT") {
+            self.may_be_at(host_path)
+        } else {
+            path_of(volume, user, ids, "").as_deref() == Some(host_path)
+        }
     }
 
     /// False if its directory is no longer the one that the heads know. Blocks.
@@ -118,6 +133,15 @@ impl Known {
         Ok(())
     }
 
+    /// The same volume, for accesses to the directory of one user or project.
+    async fn for_dir(&self, host_path: &str) -> Known {
+        let mut accesses = self.access_by_path.lock().await;
+        Known {
+            access: accesses.entry(host_path.into()).or_default().clone(),
+            ..self.clone()
+        }
+    }
+
     /// `None` if its file system does not answer.
     async fn blocking<T: Send + 'static>(
         &self,
@@ -135,19 +159,25 @@ impl Known {
 
     /// The recorded view, with what is there now.
     async fn look(&self) -> VolumeView {
-        let recorded = self.order.view.clone().unwrap_or_default();
         let found = self.blocking(|own| directory::look(&own.order)).await;
-        match found.unwrap_or(Err("its file system does not answer".into())) {
-            Ok(found) => VolumeView {
-                missing: None,
-                directory: Some(found),
-                ..recorded
-            },
-            Err(reason) => VolumeView {
-                missing: Some(model::text::truncated(reason)),
-                ..recorded
-            },
+        self.view_of(found.unwrap_or(Err(Absence::Hidden(
+            "its file system does not answer".into(),
+        ))))
+    }
+
+    fn view_of(&self, found: Result<Directory, Absence>) -> VolumeView {
+        let mut view = VolumeView {
+            missing: None,
+            is_hidden: matches!(found, Err(Absence::Hidden(_))),
+            ..self.order.view.clone().unwrap_or_default()
+        };
+        match found {
+            Ok(found) => view.directory = Some(found),
+            Err(Absence::Missing(reason) | Absence::Hidden(reason)) => {
+                view.missing = Some(model::text::truncated(reason));
+            }
         }
+        view
     }
 }
 
@@ -193,17 +223,18 @@ impl Watcher {
         if !self.knows_volumes().await {
             return Ok(());
         }
-        for (name, access) in assignment
-            .staging
-            .iter()
-            .flat_map(|access| &access.volumes)
-            .collect::<Vec<_>>()
-        {
-            if self
-                .known(name)
-                .is_some_and(|known| !known.may_be_at(&access.host_path))
-            {
+        let staged = assignment.staging.iter().flat_map(|access| &access.volumes);
+        let mounted = assignment.spec.volumes.iter().zip(&assignment.mounts);
+        let paths = staged
+            .map(|(name, access)| (name, &access.host_path))
+            .chain(mounted.map(|(wanted, mount)| (&wanted.name, &mount.host_path)));
+        for (name, path) in Vec::from_iter(paths) {
+            let has_moved = || self.known(name).is_some_and(|known| !known.may_be_at(path));
+            if has_moved() {
                 self.refresh_volumes().await;
+            }
+            if has_moved() {
+                return Err(format!("volume {name} was given another path meanwhile"));
             }
         }
         for (name, is_transfer) in Vec::from_iter(assignment.spec.volume_uses()) {
@@ -250,24 +281,30 @@ impl Watcher {
             .filter_map(|(name, _)| self.known(name));
         for known in Vec::from_iter(used.filter(|known| known.order.volume.host_path.contains('$')))
         {
-            let (owner, ids) = (assignment.owner.clone(), ids.clone());
-            let path = path_of(&known.order.volume, &owner, &ids, &assignment.spec.project)
-                .unwrap_or_default();
-            let access = known
-                .access_by_path
-                .lock()
-                .await
-                .entry(path.clone())
-                .or_default()
-                .clone();
-            let known = Known { access, ..known };
-            let seen = known
-                .blocking(move |own| own.provide_dir(&path, &owner, &ids))
-                .await
-                .ok_or("a volume does not answer")??;
-            self.report_mounts(&known, seen).await;
+            let (owner, project) = (&assignment.owner, &assignment.spec.project);
+            let path = path_of(&known.order.volume, owner, ids, project).unwrap_or_default();
+            self.provide_dir(&known, &path, owner, ids).await?;
         }
         Ok(())
+    }
+
+    /// Runs [`Known::provide_dir`], and reports the file systems that are new.
+    async fn provide_dir(
+        &self,
+        known: &Known,
+        path: &str,
+        user: &UserName,
+        ids: &UnixIds,
+    ) -> Result<(), String> {
+        let known = known.for_dir(path).await;
+        let (path, user, ids) = (path.to_owned(), user.clone(), ids.clone());
+        let seen = known
+            .blocking(move |own| own.provide_dir(&path, &user, &ids))
+            .await
+            .ok_or("a volume does not answer")??;
+        self.report_mounts(&known, seen)
+            .await
+            .map_err(|reason| format!("volume {}: {reason}", known.order.volume.name))
     }
 
     /// Fails if an input or an output would not use the files of its volume now. Blocks.
@@ -289,40 +326,51 @@ impl Watcher {
         }
     }
 
-    /// Checks, and perhaps creates, the directory of a user for `cp`. False if it is gone. Blocks.
-    pub(crate) fn provide_path(
+    /// Checks, and perhaps creates, the directory of a user for `cp`. False if it is gone.
+    pub(crate) async fn provide_path(
         &self,
         host_path: &str,
         user: &UserName,
         ids: &UnixIds,
     ) -> Result<bool, String> {
-        let begin = Instant::now();
-        while self.volumes.list.borrow().0.is_none() && *self.may_report.borrow() != Some(false) {
-            if begin.elapsed() > START_DELAY_MAX {
-                return Err("no head has told the node of its volumes yet".into());
-            }
-            std::thread::sleep(COMPARISON_INTERVAL);
+        let knows_volumes = timeout(START_DELAY_MAX, self.knows_volumes()).await;
+        if !knows_volumes.or(Err("no head has told the node of its volumes yet"))? {
+            return Ok(true);
         }
-        let volumes = self.volumes.list.borrow().1.clone();
-        for known in volumes.values() {
-            let volume = &known.order.volume;
-            let is_meant = match volume.host_path.contains("$PROJECT") {
-                true => known.may_be_at(host_path),
-                false => path_of(volume, user, ids, "").as_deref() == Some(host_path),
+        let meant = || {
+            let (_, volumes) = &*self.volumes.list.borrow();
+            Vec::from_iter(
+                volumes
+                    .values()
+                    .filter(|known| known.is_at(host_path, user, ids))
+                    .cloned(),
+            )
+        };
+        if meant().is_empty() {
+            self.refresh_volumes().await;
+        }
+        let volumes = meant();
+        if volumes.is_empty() {
+            return Err("the path of the volume has just been changed: try again".into());
+        }
+        for known in volumes {
+            let was_missing = known.order.lack == Some(VolumeLack::Missing);
+            let limit = if was_missing {
+                MISSING_TIMEOUT
+            } else {
+                LOOK_TIMEOUT
             };
-            if !is_meant {
-                continue;
-            }
-            if !known.is_in_place() {
+            if timeout(limit, known.blocking(Known::is_in_place)).await != Ok(Some(true)) {
                 return Ok(false);
             }
-            let seen = known.provide_dir(host_path, user, ids)?;
-            if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-                drop(runtime.block_on(async {
-                    timeout(RETRY_INTERVAL, self.report_mounts(known, seen)).await
-                }));
-            }
-            known.check_own_disk(host_path)?;
+            self.provide_dir(&known, host_path, user, ids).await?;
+            let path = host_path.to_owned();
+            known
+                .for_dir(host_path)
+                .await
+                .blocking(move |own| own.check_own_disk(&path))
+                .await
+                .ok_or("a volume does not answer")??;
         }
         Ok(true)
     }
@@ -343,24 +391,34 @@ impl Watcher {
     /// Like [`Known::look`], and reports the file systems that are new.
     async fn look_at(&self, known: &Known) -> VolumeView {
         let view = known.look().await;
-        if view.missing.is_none() {
-            let seen = known.blocking(|own| {
-                let volume = &own.order.volume;
-                mounts::of(volume.fixed_path(), volume.host_path.contains('$'))
-            });
-            self.report_mounts(known, seen.await.flatten()).await;
+        if view.missing.is_some() {
+            return view;
         }
-        view
+        let seen = known.blocking(|own| {
+            let volume = &own.order.volume;
+            mounts::of(volume.fixed_path(), volume.host_path.contains('$'))
+        });
+        match self.report_mounts(known, seen.await.flatten()).await {
+            Ok(()) => view,
+            Err(reason) => known.view_of(Err(Absence::Hidden(reason.into()))),
+        }
     }
 
-    async fn report_mounts(&self, known: &Known, seen: Option<MountPoints>) {
-        let name = known.order.volume.name.clone();
-        if let Some(seen) = seen
-            && known.order.mount_points.clone().add(&seen)
-            && self.report(Observation::Mounted(name, seen)).await
-        {
+    /// Fails if one cannot be remembered, since its loss would then go unnoticed.
+    async fn report_mounts(
+        &self,
+        known: &Known,
+        seen: Option<MountPoints>,
+    ) -> Result<(), &'static str> {
+        let (seen, mut all) = (seen.unwrap_or_default(), known.order.mount_points.clone());
+        let is_any_new = all.add(&seen);
+        if !all.0.is_superset(&seen.0) {
+            return Err(TOO_MANY_MOUNTS);
+        }
+        if is_any_new && self.report(Observation::Mounted(seen)).await {
             self.refresh_volumes().await;
         }
+        Ok(())
     }
 
     async fn refresh_volumes(&self) {

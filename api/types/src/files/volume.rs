@@ -1,7 +1,7 @@
 //! Volumes: directories on the nodes that jobs can mount by name.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use crate::projects::AccessList;
 
@@ -74,4 +74,16 @@ pub struct VolumeRequest {
     /// Default: unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub create_dirs: Option<bool>,
+}
+
+/// Query parameters of `POST /volumes/{name}/rescan`.
+#[serde_with_macros::skip_serializing_none]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub struct RescanQuery {
+    /// The file systems at and below this path were unmounted on purpose.
+    pub unmounted: Option<String>,
+    /// The node on which they were unmounted. Default: all.
+    pub node: Option<String>,
 }

@@ -1,6 +1,6 @@
 //! `admin volume`: manage volumes that jobs can mount.
 
-use api_types::files::volume::Volume as ApiVolume;
+use api_types::files::volume::{RescanQuery, Volume as ApiVolume};
 use notation::declaration::{Changes, Table};
 use notation::settings::VolumeTable;
 use reqwest::Method;
@@ -21,11 +21,16 @@ pub async fn run(session: &Session, args: Volume) -> Result<(), CliError> {
     match args {
         Volume::List => volumes::list(session).await,
         Volume::Set { name, changes } => set(session, &name, changes).await,
-        Volume::Rescan { name } => {
+        Volume::Rescan {
+            name,
+            unmounted,
+            node,
+        } => {
             let request = Request::new(
                 Method::POST,
                 format!("/volumes/{}/rescan", percent_encode(&name)),
-            );
+            )
+            .query(&RescanQuery { unmounted, node })?;
             session.client()?.execute(&request.idempotent()).await?;
             session
                 .output

@@ -11,18 +11,30 @@ pub use super::volume_nodes::{Sharing, VolumeNodes};
 use crate::cluster::policy::Volume;
 use crate::jobs::spec::JobSpec;
 
-/// Total length of the [`MountPoints`] of one volume on one node.
-const MOUNT_POINTS_BYTES_MAX: usize = 32 << 10;
+/// Total length of the [`MountPoints`] of one node: enough for some 10,000.
+const MOUNT_POINTS_BYTES_MAX: usize = 256 << 10;
 
-/// Where a node has seen the file systems of a volume. They stay known when its path changes.
+/// Where a node has seen file systems of volumes. They stay known when a volume is changed or
+/// removed, since another path may be on one that is missing.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct MountPoints(pub BTreeSet<String>);
+
+/// File systems that an administrator has unmounted on purpose.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Unmounted {
+    /// They were mounted at or below this path.
+    pub path: String,
+    /// The name of their node; `None` for all nodes.
+    pub node: Option<String>,
+}
 
 /// What one node has found.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct VolumeView {
     /// Why it cannot use the directory now.
     pub missing: Option<String>,
+    /// True if it may still have one, on a file system that is not mounted or does not answer.
+    pub is_hidden: bool,
     /// The directory as it was last seen. Its files still count while it is missing.
     pub directory: Option<Directory>,
     /// The number in the name of a file that it has written there for the other nodes.
@@ -80,7 +92,8 @@ impl MountPoints {
     /// For people, with the remedy.
     pub fn describe_loss(point: &str) -> String {
         format!(
-            "nothing is mounted at {point}; if the files have moved, use goctl admin volume rescan"
+            "nothing is mounted at {point}; if that is intended, name it in goctl admin volume \
+             rescan --unmounted"
         )
     }
 
@@ -94,6 +107,17 @@ impl MountPoints {
             }
         }
         self.0.len() > count
+    }
+
+    /// Removes those at or below `path`. True if there was one.
+    pub(crate) fn remove_below(&mut self, path: &str) -> bool {
+        let (count, top) = (self.0.len(), path.trim_end_matches('/'));
+        self.0.retain(|point| {
+            point
+                .strip_prefix(top)
+                .is_none_or(|rest| !rest.is_empty() && !rest.starts_with('/'))
+        });
+        self.0.len() < count
     }
 }
 

@@ -23,8 +23,8 @@ pub struct Availability {
     pub volumes: BTreeMap<String, VolumeView>,
     /// What follows from the views of all nodes, by volume.
     pub lacks: BTreeMap<String, VolumeLack>,
-    /// By volume.
-    pub mount_points: BTreeMap<String, MountPoints>,
+    /// Those of all volumes.
+    pub mount_points: MountPoints,
 }
 
 /// The part of its capacity that a node keeps from jobs.
@@ -72,8 +72,8 @@ pub enum Observation {
         /// True if the file was there.
         is_seen: bool,
     },
-    /// It has seen these file systems of the volume with this name.
-    Mounted(String, MountPoints),
+    /// It has seen these file systems of a volume.
+    Mounted(MountPoints),
 }
 
 impl GpuCondition {

@@ -31,6 +31,14 @@ impl State {
         })
     }
 
+    /// True if a node that is off, or whose disk is missing, has not shown whether it has a copy.
+    pub(crate) fn may_have_unseen_copy(&self, name: &str) -> bool {
+        self.nodes_without_view(name).next().is_some()
+            || self
+                .volume_views(name)
+                .any(|(_, view)| view.is_hidden && view.directory.is_none())
+    }
+
     pub(crate) fn storage_groups(&self, name: &str) -> StorageGroups {
         StorageGroups::new(self.volume_views(name).map(|(_, view)| view))
     }
@@ -50,12 +58,7 @@ impl State {
                     Some(home) => *home == node.name,
                     None => !volume.writable || self.volume_views(&volume.name).nth(1).is_none(),
                 },
-            mount_points: node
-                .availability
-                .mount_points
-                .get(&volume.name)
-                .cloned()
-                .unwrap_or_default(),
+            mount_points: node.availability.mount_points.clone(),
             writes_probe: !others.is_empty(),
             probes: others
                 .iter()

@@ -82,7 +82,7 @@ impl Command {
             | Command::PutUser(_)
             | Command::PutVolume(_)
             | Command::RemoveVolume(_)
-            | Command::RescanVolume(_)
+            | Command::RescanVolume(..)
             | Command::SetTimeouts(_)
             | Command::SetRetention(_)
             | Command::SetAnnouncement(_)

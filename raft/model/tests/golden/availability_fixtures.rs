@@ -1,7 +1,7 @@
 //! Samples of what nodes observe of their GPUs and volumes.
 
 use model::files::volume_view::{
-    Directory, MountPoints, Sharing, VolumeLack, VolumeNodes, VolumeOrder, VolumeView,
+    Directory, MountPoints, Sharing, Unmounted, VolumeLack, VolumeNodes, VolumeOrder, VolumeView,
 };
 use model::nodes::availability::{Availability, GpuCondition, Observation, Withheld};
 use model::{Bytes, Command, MilliCpus, NodeId};
@@ -24,6 +24,7 @@ fn mount_points() -> MountPoints {
 fn view() -> VolumeView {
     VolumeView {
         missing: Some("gone".into()),
+        is_hidden: true,
         directory: Some(Directory {
             storage: 4,
             identity: 5,
@@ -49,9 +50,18 @@ pub(crate) fn commands() -> Vec<Command> {
             probe: 6,
             is_seen: true,
         }),
-        observe(Observation::Mounted("v".into(), mount_points())),
+        observe(Observation::Mounted(mount_points())),
         Command::DrainGpu(NodeId(2), "0".into(), Some("fan".into())),
-        Command::RescanVolume("v".into()),
+        Command::RescanVolume(
+            "v".into(),
+            Some(
+                Unmounted {
+                    path: "/srv".into(),
+                    node: Some("n".into()),
+                }
+                .into(),
+            ),
+        ),
     ]
 }
 
@@ -61,7 +71,7 @@ pub(crate) fn records(samples: &mut Samples) {
         drained_gpus: [("1".into(), "fan".into())].into(),
         volumes: [("v".into(), view())].into(),
         lacks: [("v".into(), VolumeLack::Missing)].into(),
-        mount_points: [("v".into(), mount_points())].into(),
+        mount_points: mount_points(),
     };
     let mut order = VolumeOrder {
         view: Some(view()),

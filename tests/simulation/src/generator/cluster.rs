@@ -8,7 +8,7 @@ use model::command::{
     SetPassword, SetRaftRole, SyncUser, UpdateNodeStatus,
 };
 use model::files::disk_usage::DiskUsage;
-use model::files::volume_view::{Directory, MountPoints, VolumeView};
+use model::files::volume_view::{Directory, MountPoints, Unmounted, VolumeView};
 use model::nodes::availability::{GpuCondition, Observation, Withheld};
 use model::nodes::{DesiredRaftRole, NodeInfo, NodeRole, NodeStatus, RuntimeKind};
 use model::projects::AccessList;
@@ -122,14 +122,18 @@ impl CommandGenerator {
         let (storage, is_set) = (self.rng.below(3), self.rng.chance(30));
         let observation = match self.rng.below(6) {
             0 => return Command::DrainGpu(node, "0".into(), is_set.then(String::new)),
-            1 => return Command::RescanVolume(name),
+            1 => {
+                let unmounted = Unmounted {
+                    path: host_path,
+                    node: None,
+                };
+                return Command::RescanVolume(name, is_set.then(|| unmounted.into()));
+            }
             2 => Observation::Withheld(Withheld {
                 gpus: [(storage.to_string(), (GpuCondition::Faulty, String::new()))].into(),
                 ..Withheld::default()
             }),
-            3 if storage == 0 && is_set => {
-                Observation::Mounted(name, MountPoints([host_path].into()))
-            }
+            3 if storage == 0 && is_set => Observation::Mounted(MountPoints([host_path].into())),
             3 => Observation::Probe {
                 name,
                 probe: storage,
@@ -142,6 +146,7 @@ impl CommandGenerator {
                 });
                 let view = VolumeView {
                     missing: is_set.then(String::new),
+                    is_hidden: storage == 0,
                     directory,
                     probe: Some(storage),
                     ..VolumeView::default()

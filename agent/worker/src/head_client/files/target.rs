@@ -115,6 +115,7 @@ pub(super) fn open_foreign(
 }
 
 /// Finds the directory that a request addresses for an attempt, and the ids with which to use it.
+/// Blocks.
 pub(super) fn locate(
     options: &RunnerOptions,
     request: &FilesRequest,
@@ -150,8 +151,8 @@ pub(super) fn locate(
     };
     let ids = runtime::attempt_meta::file_ids(ids.as_ref(), options.default_ids);
     if let (FileRoot::Volume { host_path, .. }, Some(watcher)) = (&request.root, &options.watcher)
-        && !watcher
-            .provide_path(host_path, &request.owner, &ids)
+        && !tokio::runtime::Handle::current()
+            .block_on(watcher.provide_path(host_path, &request.owner, &ids))
             .map_err(|message| FileErrorResponse {
                 code: FileError::Failed,
                 message,

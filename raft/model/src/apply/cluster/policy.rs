@@ -206,7 +206,7 @@ impl ApplyContext<'_> {
             return Err(Rejection::Conflict { what });
         }
         self.state.volumes.remove_mut(name);
-        self.forget_volume(name);
+        self.forget_volume_views(name);
         self.mark_dirty(RecordKey::Volume(name.into()));
         Ok(Reply::Done)
     }

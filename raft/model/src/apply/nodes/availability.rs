@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use crate::apply::{ApplyContext, invalid, not_found};
 use crate::cluster::policy::Volume;
 use crate::command::{ObjectKind, Rejection, Reply};
-use crate::files::volume_view::{Sharing, StorageGroups, VolumeLack, VolumeView};
+use crate::files::volume_view::{Sharing, StorageGroups, Unmounted, VolumeLack, VolumeView};
 use crate::id::NodeId;
 use crate::nodes::Node;
 use crate::nodes::availability::{Availability, Observation};
@@ -47,12 +47,10 @@ impl ApplyContext<'_> {
                     is_current.then(|| replacing(node.availability.volumes.get(&name), view));
                 (name, view)
             }
-            Observation::Mounted(name, seen) => {
-                if self.state.volume(&name).is_some() {
-                    self.change_availability(id, |own| {
-                        own.mount_points.entry(name).or_default().add(&seen);
-                    });
-                }
+            Observation::Mounted(seen) => {
+                self.change_availability(id, |own| {
+                    own.mount_points.add(&seen);
+                });
                 return Ok(Reply::Done);
             }
             Observation::Probe {
@@ -118,24 +116,61 @@ impl ApplyContext<'_> {
         Ok(Reply::Done)
     }
 
-    pub(in crate::apply) fn rescan_volume(&mut self, name: &str) -> Result<Reply, Rejection> {
+    pub(in crate::apply) fn rescan_volume(
+        &mut self,
+        name: &str,
+        unmounted: Option<&Unmounted>,
+    ) -> Result<Reply, Rejection> {
         self.state
             .volume(name)
             .ok_or_else(|| not_found(ObjectKind::Volume, name))?;
-        self.forget_volume(name);
+        if let Some(unmounted) = unmounted {
+            self.forget_mount_points(name, unmounted)?;
+        }
+        self.forget_volume_views(name);
         self.settle_volume(name);
         Ok(Reply::Done)
     }
 
-    /// Removes what the nodes have found of a volume.
-    pub(in crate::apply) fn forget_volume(&mut self, name: &str) {
-        self.forget_volume_views(name);
-        for id in Vec::from_iter(self.state.nodes().map(|node| node.id)) {
-            self.change_availability(id, |own| drop(own.mount_points.remove(name)));
+    fn forget_mount_points(&mut self, name: &str, unmounted: &Unmounted) -> Result<(), Rejection> {
+        if !unmounted.path.starts_with('/') {
+            return Err(invalid("unmounted", "must be an absolute path"));
         }
+        if let Some(named) = &unmounted.node
+            && self.state.node_named(named).is_none()
+        {
+            return Err(invalid("node", "no node has this name: see goctl nodes"));
+        }
+        let meant = self.state.nodes().filter(|node| {
+            unmounted
+                .node
+                .as_ref()
+                .is_none_or(|named| *named == node.name)
+        });
+        let remaining = Vec::from_iter(meant.filter_map(|node| {
+            let mut points = node.availability.mount_points.clone();
+            // The rescan of another volume may have removed the point already.
+            let is_hidden = node
+                .availability
+                .volumes
+                .get(name)
+                .is_some_and(|view| view.is_hidden);
+            (points.remove_below(&unmounted.path) || is_hidden).then_some((node.id, points))
+        }));
+        if remaining.is_empty() {
+            return Err(invalid(
+                "unmounted",
+                "no such node remembers a file system there: give the path of the message \
+                 \"nothing is mounted at\"",
+            ));
+        }
+        for (id, points) in remaining {
+            self.change_availability(id, |own| own.mount_points = points);
+        }
+        Ok(())
     }
 
-    /// Keeps the mount points, since a new path may be on a file system that is missing.
+    /// Removes what the nodes have found of a volume.
     pub(in crate::apply) fn forget_volume_views(&mut self, name: &str) {
         for id in Vec::from_iter(self.state.nodes().map(|node| node.id)) {
             self.change_availability(id, |own| {
@@ -186,10 +221,7 @@ impl ApplyContext<'_> {
         let is_assumed = volume.nodes.is_assumed_shared;
         let sharing = match groups.overall() {
             _ if is_assumed => Sharing::Same,
-            // A node that is off may have another copy.
-            Sharing::Same
-                if groups.has_disk() && self.state.nodes_without_view(name).next().is_some() =>
-            {
+            Sharing::Same if groups.has_disk() && self.state.may_have_unseen_copy(name) => {
                 Sharing::Unknown
             }
             found @ (Sharing::Same | Sharing::Unknown | Sharing::Different) => found,
@@ -272,14 +304,16 @@ fn lack_of(
 fn replacing(old: Option<&VolumeView>, new: VolumeView) -> VolumeView {
     let mut view = VolumeView {
         missing: None,
+        is_hidden: false,
         probe: new.probe,
         ..old.cloned().unwrap_or_default()
     };
     let found = new
         .directory
         .filter(|_| new.missing.is_none())
-        .ok_or(new.missing.unwrap_or_default());
-    match found.and_then(|found| found.following(view.directory.as_ref())) {
+        .ok_or((new.missing.unwrap_or_default(), new.is_hidden));
+    let known = view.directory.as_ref();
+    match found.and_then(|found| found.following(known).map_err(|reason| (reason, true))) {
         Ok(mut found) => {
             found.mount_point = truncated(found.mount_point);
             if view
@@ -290,7 +324,10 @@ fn replacing(old: Option<&VolumeView>, new: VolumeView) -> VolumeView {
             }
             view.directory = Some(found);
         }
-        Err(reason) => (view.missing, view.probe) = (Some(truncated(reason)), None),
+        Err((reason, is_hidden)) => {
+            (view.missing, view.is_hidden) = (Some(truncated(reason)), is_hidden);
+            view.probe = None;
+        }
     }
     view
 }
