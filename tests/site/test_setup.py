@@ -5,12 +5,14 @@ import os
 import re
 import shlex
 import subprocess
+import tomllib
 from pathlib import Path
 
 import pytest
 
 from lab import PROGRAMS, Lab
 from support.environments import environment
+from support.processes import wait_until
 
 ROLES = Path(__file__).parents[2] / "packaging/ansible/roles"
 FRESH = {
@@ -18,6 +20,7 @@ FRESH = {
     "is_running": False,
     "has_password": False,
     "config": "#a = 1\n",
+    "applied": "",
     "architecture": "amd64",
 }
 HEAD = FRESH | {"node": {"cluster": "a", "head": True}, "is_running": True, "has_password": True}
@@ -45,11 +48,31 @@ def test_remedies_of_health_enable_what_users_lack():
         assert "advice" not in site.api("setup", "GET", "/health")
 
 
+def test_health_names_an_app_whose_volume_no_node_has():
+    with Lab.create(PROGRAMS, is_isolated=True) as site:
+        site.init()
+        site.join("process1")
+        site.wait_ready()
+        script = site.api("admin", "GET", "/apps/jupyter")["request"]["script"]
+        site.admin("volume", "set", "books", "--path", site.root / "books", "--mount", "/b", "--rw")
+        site.admin("app", "set", "jupyter", "--volume", "books")
+        assert site.api("admin", "GET", "/apps/jupyter")["request"]["script"] == script
+
+        def is_named():
+            said = site.run_goctl("admin", "admin", "health").stderr
+            return "cannot start the app jupyter, because no node has" in said
+
+        wait_until(is_named, "it is named")
+        (site.root / "books").mkdir()
+        wait_until(lambda: not is_named(), "the directory is found")
+
+
 @pytest.mark.parametrize(
     ("reached", "expected"),
     [
         ({"h1": FRESH, "h2": FRESH}, "new: True, on h1"),
         ({"h1": FRESH, "h2": HEAD}, "new: False, on h2"),
+        ({"h1": FRESH, "h2": FRESH | {"applied": "1 a"}}, "one has run on h2"),
         ({"h1": FRESH}, "there may be one on h2, h3"),
         ({"h1": HEAD, "h2": HEAD | {"node": {"cluster": "b"}}}, "different clusters"),
         ({"h1": HEAD | {"config": "[node]\nname = 'x'"}}, "has settings of its own"),
@@ -64,10 +87,36 @@ def test_playbook_creates_no_second_cluster(tmp_path, reached, expected):
         {"import_role": {"name": str(ROLES / "godocker"), "tasks_from": "check"}},
         {"debug": {"msg": "new: {{ godocker_is_new }}, on {{ godocker_contact }}"}},
     ]
-    play = {"hosts": list(reached), "connection": "local", "gather_facts": False, "tasks": tasks}
-    (tmp_path / "play.json").write_text(json.dumps([play]))
-    argv = [environment("ansible") / "bin/ansible-playbook", "-i", "hosts.json", "play.json"]
-    env = {"PATH": os.defpath, "HOME": tmp_path, "LC_ALL": "C.UTF-8"}
-    done = subprocess.run(argv, cwd=tmp_path, env=env, input="", capture_output=True, text=True)
+    done = run_playbook(tmp_path, list(reached), tasks)
     assert re.search(f'"msg": ".*{expected}', done.stdout), done.stdout + done.stderr
     assert (done.returncode == 0) == expected.startswith("new")
+
+
+def test_configuration_has_the_settings_of_all_hosts_and_of_its_own(tmp_path):
+    node = {"site_certificates": [{"chain": "/a", "key": "/b"}], "labels": {"room": "Süd 🧬"}}
+    shared = {"node": node, "storage": {"shared_dir": "/nfs"}}
+    own = {"storage": {"scratch_mib": 9}, "runtime": {"shared": False}}
+    hosts = {"h1": {"godocker_config": shared, "godocker_host_config": json.dumps(own)}}
+    (tmp_path / "hosts.json").write_text(json.dumps({"heads": {"hosts": hosts}}))
+    role = ROLES / "godocker"
+    template = {"src": str(role / "templates/goagent.toml.j2"), "dest": str(tmp_path / "toml")}
+    tasks = [
+        {"import_role": {"name": str(role), "tasks_from": "update"}, "when": False},
+        {"template": template},
+    ]
+    done = run_playbook(tmp_path, ["h1"], tasks)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert tomllib.loads((tmp_path / "toml").read_text()) == {
+        "backup": {"dir": "/var/backups/godocker"},
+        "node": node | {"advertise": "h1"},
+        "runtime": {"shared": False},
+        "storage": {"shared_dir": "/nfs", "scratch_mib": 9},
+    }
+
+
+def run_playbook(folder, hosts, tasks):
+    play = {"hosts": hosts, "connection": "local", "gather_facts": False, "tasks": tasks}
+    (folder / "play.json").write_text(json.dumps([play]))
+    argv = [environment("ansible") / "bin/ansible-playbook", "-i", "hosts.json", "play.json"]
+    env = {"PATH": os.defpath, "HOME": folder, "LC_ALL": "C.UTF-8"}
+    return subprocess.run(argv, cwd=folder, env=env, input="", capture_output=True, text=True)

@@ -12,6 +12,8 @@ use crate::service::error::Error;
 /// Unusual, so that it is free beside the servers that users start.
 const PORT: u16 = 18_888;
 const MEMORY_BYTES: u64 = 2 << 30;
+/// Stands for the built-in script in a stored app.
+const BUILT_IN_SCRIPT: &str = "\0built in";
 
 struct BuiltIn {
     name: &'static str,
@@ -21,7 +23,7 @@ struct BuiltIn {
     packages: &'static str,
 }
 
-const BUILT_IN: [BuiltIn; 2] = [
+static BUILT_IN: [BuiltIn; 2] = [
     BuiltIn {
         name: "jupyter",
         title: "JupyterLab",
@@ -42,17 +44,32 @@ pub(crate) fn names(state: &State) -> BTreeSet<&str> {
     let site = state
         .templates_of(&SITE)
         .map(|template| template.name.as_str());
-    site.chain(BUILT_IN.map(|app| app.name)).collect()
+    site.chain(BUILT_IN.iter().map(|app| app.name)).collect()
+}
+
+/// What is stored of an app. It omits the built-in script, so that later releases can correct that.
+pub(super) fn definition(state: &State, name: &str, app: &AppRequest) -> String {
+    let mut definition = serde_json::json!(app);
+    let is_built_in = |script| built_in(name).is_some_and(|app| app.script == script);
+    if state.meta().version >= 3 && app.request.script.as_deref().is_some_and(is_built_in) {
+        definition["request"]["script"] = BUILT_IN_SCRIPT.into();
+    }
+    definition.to_string()
 }
 
 pub(crate) fn find(state: &State, name: &str) -> Result<App, Error> {
     if let Some(template) = state.template(&SITE, name) {
         let AppRequest {
             title,
-            request,
+            mut request,
             packages,
         } = serde_json::from_str(&template.request)
             .map_err(|error| Error::internal(error.to_string()))?;
+        if let Some(app) = built_in(name)
+            && request.script.as_deref() == Some(BUILT_IN_SCRIPT)
+        {
+            request.script = Some(app.script.into());
+        }
         return Ok(App {
             name: name.into(),
             title,
@@ -61,15 +78,12 @@ pub(crate) fn find(state: &State, name: &str) -> Result<App, Error> {
             packages,
         });
     }
-    let app = BUILT_IN
-        .iter()
-        .find(|app| app.name == name)
-        .ok_or_else(|| {
-            Error::unknown("app", name).with_hint(format!(
-                "use one of: {}",
-                Vec::from_iter(names(state)).join(", ")
-            ))
-        })?;
+    let app = built_in(name).ok_or_else(|| {
+        Error::unknown("app", name).with_hint(format!(
+            "use one of: {}",
+            Vec::from_iter(names(state)).join(", ")
+        ))
+    })?;
     Ok(App {
         name: name.into(),
         title: app.title.into(),
@@ -85,4 +99,8 @@ pub(crate) fn find(state: &State, name: &str) -> Result<App, Error> {
             content: app.packages.into(),
         }),
     })
+}
+
+fn built_in(name: &str) -> Option<&'static BuiltIn> {
+    BUILT_IN.iter().find(|app| app.name == name)
 }

@@ -69,7 +69,8 @@ pub(crate) async fn put_app(
             "choose a short title",
         ));
     }
-    let definition = serde_json::json!(app).to_string();
+    let state = caller.service.state();
+    let definition = catalog::definition(&state, &name, &app);
     if definition.len() > TEMPLATE_BYTES_MAX {
         return Err(Error::too_large(
             "the app",
@@ -79,7 +80,6 @@ pub(crate) async fn put_app(
     }
     check_job(&app.request)?;
     caller.single_spec(app.request)?;
-    let state = caller.service.state();
     app.packages
         .iter()
         .try_for_each(|file| check_app_packages(file, &state.policy().software))?;

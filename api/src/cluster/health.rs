@@ -113,7 +113,15 @@ fn missing_features(state: &State) -> Vec<Finding> {
                     .is_some_and(|volume| volume.writable)
         })
     });
+    let absent = absent_volume(state);
     let all = [
+        (
+            absent.is_some(),
+            "absent_volume",
+            absent.as_deref().unwrap_or_default(),
+            "create or mount it on a node that runs jobs; the option -o wide of goctl volumes \
+             says what each node has found",
+        ),
         (
             software.default_image.is_none() && !has_processes,
             "default_image",
@@ -151,6 +159,30 @@ fn missing_features(state: &State) -> Vec<Finding> {
         ),
     ];
     to_advice(all.into_iter().filter(|_| state.meta().version >= 3))
+}
+
+/// Says what users cannot do because no node has a volume of the build jobs or of an app.
+fn absent_volume(state: &State) -> Option<String> {
+    let tools = state.policy().software.build_volume.iter();
+    let tools = tools.map(|name| ("use --environment".to_owned(), name.clone()));
+    let apps = catalog::names(state)
+        .into_iter()
+        .filter_map(|name| catalog::find(state, name).ok());
+    let of_apps = apps.flat_map(|app| {
+        let mounts = app.request.volumes.into_iter();
+        mounts.map(move |mount| (format!("start the app {}", app.name), mount.name))
+    });
+    let (errand, name) = tools.chain(of_apps).find(|(_, name)| {
+        let mut views = state.volume_views(name).peekable();
+        views.peek().is_some()
+            && views.all(|(_, view)| view.missing.is_some())
+            && state
+                .nodes_without_view(name)
+                .all(|node| node.status != NodeStatus::Ready)
+    })?;
+    Some(format!(
+        "users cannot {errand}, because no node has the directory of volume {name}"
+    ))
 }
 
 /// Each item says whether it applies, and has a name, a message and a remedy.

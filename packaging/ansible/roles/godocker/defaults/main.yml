@@ -5,6 +5,7 @@ godocker_name: lab
 godocker_address: "{{ inventory_hostname }}"
 godocker_shared: true
 godocker_config: {}
+godocker_host_config: {}
 godocker_live_restore: true
 godocker_backup_dir: /var/backups/godocker
 godocker_users: true

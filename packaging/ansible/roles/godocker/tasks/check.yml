@@ -37,6 +37,17 @@
     fail_msg: No cluster is created with --limit, because the other hosts may belong to one.
     quiet: true
 
+- name: Require hosts without an earlier cluster
+  when: godocker_is_new
+  ansible.builtin.assert:
+    that: godocker_used | length == 0
+    fail_msg: >-
+      No cluster is created, because one has run on {{ godocker_used | join(', ') }}. Mount its data directory, or name that as node.data_dir
+      in godocker_config. To start afresh, delete {{ godocker_dir }} there.
+    quiet: true
+  vars:
+    godocker_used: "{{ ansible_play_hosts | map('extract', hostvars) | selectattr('godocker_host.applied') | map(attribute='inventory_hostname') | list }}"
+
 - name: Require a data directory without remains
   ansible.builtin.assert:
     that: not godocker_host.has_remains | default(false)
@@ -55,6 +66,13 @@
   ansible.builtin.assert:
     that: godocker_notebook_host in groups.heads + groups.workers | default([]) + ['']
     fail_msg: "godocker_notebook_host is {{ godocker_notebook_host }}, which is neither below [heads] nor below [workers]."
+    quiet: true
+
+- name: Require a host for the notebooks that runs jobs
+  when: godocker_users | bool and inventory_hostname == godocker_notebook_host
+  ansible.builtin.assert:
+    that: godocker_sections.runtime.kind | default('') != 'none'
+    fail_msg: "{{ inventory_hostname }} runs no jobs, so no notebook could start. Set godocker_notebook_host to a host that does."
     quiet: true
 
 - name: Require the role with which the node has joined

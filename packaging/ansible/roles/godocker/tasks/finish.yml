@@ -41,6 +41,13 @@
       WARNING: {{ godocker_settings.backup.dir }} is on the disk of the cluster's data, and would be lost with it.
       Set godocker_backup_dir to a directory on another disk or on a file server.
 
+- name: Warn of a passphrase that opens only some backups # noqa: no-handler
+  when: godocker_passphrase.changed | default(false)
+  ansible.builtin.debug:
+    msg: >-
+      WARNING: /etc/godocker/backup.passphrase differs from that of {{ godocker_contact }}. Keep a copy of both,
+      or delete this one once you no longer need the backups of this head, and run this again.
+
 - name: Name the hosts that are left
   when: inventory_hostname == godocker_contact and godocker_left | length > 0
   ansible.builtin.fail:

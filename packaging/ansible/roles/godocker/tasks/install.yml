@@ -27,6 +27,6 @@
     src: goagent.toml.j2
     dest: /etc/godocker/goagent.toml
     mode: "0644"
-    backup: "{{ godocker_host.node | length > 0 }}"
+    backup: "{{ godocker_host.config is search('(?m)^ *[a-z]') }}"
     validate: goagent --config %s package cluster-versions
   register: godocker_written

@@ -13,8 +13,8 @@
 
 - name: Require sections in godocker_config
   ansible.builtin.assert:
-    that: godocker_sections is mapping and godocker_sections.values() | reject('mapping') | list == []
-    fail_msg: godocker_config must map the sections of goagent.toml to their keys. See admin/ansible.md.
+    that: godocker_configs | reject('mapping') | list == [] and godocker_sections.values() | reject('mapping') | list == []
+    fail_msg: godocker_config and godocker_host_config must map the sections of goagent.toml to their keys. See admin/ansible.md.
     quiet: true
 
 - name: Ask who has logged in

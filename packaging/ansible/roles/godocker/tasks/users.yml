@@ -10,7 +10,7 @@
 
 - name: Set what is not set
   vars:
-    godocker_lacks: "{{ (godocker_read.results[0].stdout | from_json).advice | default([]) | map(attribute='check') | list }}"
+    godocker_lacks: "{{ (godocker_read.results[0].stdout | from_json).advice | default([]) | items2dict(key_name='check', value_name='remedy') }}"
     godocker_volumes: "{{ godocker_read.results[1].stdout | from_json | map(attribute='name') | list }}"
     godocker_has_host: "{{ godocker_notebook_host in ansible_play_hosts }}"
   block:
@@ -24,7 +24,7 @@
       ansible.builtin.shell: >-
         {{ godocker_goctl }} admin volume set godocker-tools --path {{ godocker_tools_dir }} --mount {{ godocker_tools_dir }}
         && {{ godocker_goctl }} admin policy set --build-volume godocker-tools
-        {{ '--build-network bridge' if 'build_network' in godocker_lacks else '' }}
+        {{ '--build-network ' ~ godocker_lacks.build_network.split()[-1] if 'build_network' in godocker_lacks else '' }}
       changed_when: true
 
     # On one host only: with a directory on each, a notebook would be where its job last ran.

@@ -7,7 +7,10 @@ godocker_secret_files: ["{{ godocker_dir }}/password", /etc/godocker/backup.pass
 godocker_config_mark: "# Written by Ansible"
 
 # An inventory in the INI format leaves JSON with true or false as text.
-godocker_sections: "{{ godocker_config | from_json if godocker_config is string else godocker_config }}"
+godocker_configs:
+  - "{{ godocker_config | from_json if godocker_config is string else godocker_config }}"
+  - "{{ godocker_host_config | from_json if godocker_host_config is string else godocker_host_config }}"
+godocker_sections: "{{ godocker_configs | combine(recursive=true) }}"
 godocker_is_head: "{{ inventory_hostname in groups.heads }}"
 godocker_settings: >-
   {{ {'node': {'advertise': godocker_address}, 'runtime': {'shared': godocker_shared | bool}}
