@@ -194,7 +194,7 @@ def test_lost_mount_of_one_user_stops_only_that_user(site):
     assert "nothing is mounted at" in site.goctl("alice", "cp", "own:n", "beneath", code=1)
     rescan = ["admin", "admin", "volume", "rescan", "own", "--unmounted"]
     for wrong in [site.disk / "own/al"], [site.disk / "own/alice", "--node", "process2"]:
-        assert "remembers" in site.goctl(*rescan, *wrong, code=2)
+        assert "is remembered" in site.goctl(*rescan, *wrong, code=2)
     site.goctl(*rescan, site.disk / "own/bob")
     site.admin("volume", "rm", "-y", "own")
     site.volume("own", nodes=[], below="/$USER")
@@ -214,10 +214,23 @@ def test_rescan_does_not_replace_a_lost_disk_by_another_copy(site):
     site.on("process2", "umount -l gone")
     site.admin("volume", "rescan", "gone")
     site.wait_volume("gone", nodes=["process1"])
+    site.wait_finding("node_degraded", "volume gone")
+    site.goctl("admin", "admin", "volume", "rescan", "gone", "--unmounted", "/typo", code=2)
     assert "not yet known" in site.goctl("alice", "cp", "gone:n", "other", code=9)
     site.on("process2", "rmdir gone")
     site.admin("volume", "rescan", "gone", "--unmounted", site.disk / "gone")
     assert site.run("--input", "gone/n", "--", "cat", "n") == "old"
+
+
+def test_retired_disk_is_forgotten_for_all_its_volumes(site):
+    site.on("process1", "mkdir -p old1/x old1/y; mount -t tmpfs x old1; mkdir old1/x old1/y")
+    for name in "x", "y":
+        site.admin("volume", "set", name, "--path", site.disk / "old1" / name, "--mount", "/mnt")
+        site.wait_volume(name, nodes=["process1"])
+    site.on("process1", "umount -l old1; touch old1/y/moved")
+    site.goctl("alice", "files", "ls", "y:", code=3)
+    site.admin("volume", "rescan", "x", "--unmounted", site.disk / "old1")
+    assert site.run("-v", "y", "--", "ls", "/mnt") == "moved"
 
 
 def test_job_follows_a_new_path_at_once(site):
@@ -258,12 +271,16 @@ def test_lost_mount_in_a_directory_that_users_cannot_list_is_noticed(site):
     site.goctl("alice", "files", "ls", "top:", code=3)
 
 
-def test_volume_with_more_mounts_than_a_node_remembers_is_refused(site):
+def test_node_remembers_many_mounts_and_refuses_more(site):
     deep = "/".join(["many/wide", *["d" * 250] * 12])
-    mounts = f"for n in $(seq 90); do mkdir -p {deep}/$n; mount -t tmpfs x {deep}/$n; done"
-    site.on("process1", f"mkdir -p many/wide; mount --bind many/wide many/wide; {mounts}")
+    mount = f"for n in $(seq %s); do mkdir -p {deep}/$n; mount -t tmpfs x {deep}/$n; done"
+    site.on("process1", f"mkdir -p many/wide; mount --bind many/wide many/wide; {mount % 40}")
     try:
         site.volume("many", nodes=[])
+        site.run("-v", "many", "--", "true")
+        site.on("process1", f"umount -l {deep}/9")
+        site.goctl("alice", "files", "ls", "many:", code=3)
+        site.on("process1", mount % 9 + "; " + mount % "41 90")
         listed = ["admin", "volumes", "-o", "wide"]
         wait_until(lambda: "too many file systems" in site.goctl(*listed), "a refusal")
     finally:

@@ -13,7 +13,7 @@ use api::{JobConnection, JobPeer};
 use bytes::Bytes;
 use model::command::DrainNode;
 use model::files::lineage::ResultPart;
-use model::files::volume_view::VolumeOrder;
+use model::files::volume_view::{MountPoints, VolumeOrder};
 use model::jobs::Job;
 use model::jobs::assignment::AttemptRef;
 use model::nodes::availability::Observation;
@@ -302,6 +302,10 @@ impl Calls {
                 .ok()?;
         }
         stream.sender.send(&None::<VolumeOrder>).await.ok()?;
+        let parts = node.availability.mount_points.parts();
+        for part in parts.iter().chain([&MountPoints::default()]) {
+            stream.sender.send(part).await.ok()?;
+        }
         stream.sender.finish().ok()
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::select_ok;
-use model::files::volume_view::VolumeOrder;
+use model::files::volume_view::{MountPoints, VolumeOrder};
 use model::jobs::assignment::AttemptRef;
 use model::{JobId, Millis, NodeId};
 use tokio::time::{Instant, sleep, timeout};
@@ -105,15 +105,23 @@ impl CallClient {
         }
     }
 
-    /// The volumes, and the time until they are to be requested again; `None` if no head responds.
-    pub(crate) async fn volumes(&self) -> Option<(Millis, Vec<VolumeOrder>)> {
+    /// The time until the volumes are to be requested again, the volumes, and the mount points that
+    /// this node has seen; `None` if no head responds.
+    pub(crate) async fn volumes(&self) -> Option<(Millis, Vec<VolumeOrder>, MountPoints)> {
         let mut stream = self.call(&CallRequest::Volumes, 0).await.ok()?;
         let receive = async {
             let (pause, mut orders) = (stream.receiver.receive().await.ok()??, Vec::new());
             while let Some(order) = stream.receiver.receive().await.ok()?? {
                 orders.push(order);
             }
-            Some((pause, orders))
+            let mut points = MountPoints::default();
+            loop {
+                let part: MountPoints = stream.receiver.receive().await.ok()??;
+                if part.0.is_empty() {
+                    return Some((pause, orders, points));
+                }
+                points.0.extend(part.0);
+            }
         };
         timeout(RESPONSE_TIMEOUT, receive).await.ok()?
     }

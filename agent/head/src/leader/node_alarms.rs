@@ -133,8 +133,8 @@ fn faults(node: &Node) -> impl Iterator<Item = String> {
         (condition == GpuCondition::Faulty).then(|| format!("GPU {} is faulty: {detail}", gpu.id))
     });
     let volumes = node.availability.volumes.iter().filter_map(|(name, view)| {
-        view.directory.as_ref()?;
-        Some(format!("volume {name}: {}", view.missing.as_ref()?))
+        let reason = view.missing.as_ref()?;
+        (view.directory.is_some() || view.is_hidden).then(|| format!("volume {name}: {reason}"))
     });
     gpus.chain(volumes)
         .filter(|_| node.status != NodeStatus::Down)

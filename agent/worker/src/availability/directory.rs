@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use model::cluster::policy::Volume;
-use model::files::volume_view::{Directory, VolumeOrder};
+use model::files::volume_view::{Directory, MountPoints, VolumeOrder};
 use safepath::{Credentials, FileSystem, as_user};
 use sha2::{Digest, Sha256};
 
@@ -25,7 +25,7 @@ pub(super) enum Absence {
 }
 
 /// Identifies the directory, or says why it cannot be used.
-pub(super) fn look(order: &VolumeOrder) -> Result<Directory, Absence> {
+pub(super) fn look(order: &VolumeOrder, seen: &MountPoints) -> Result<Directory, Absence> {
     let volume = &order.volume;
     let known = order.view.as_ref().and_then(|view| view.directory.as_ref());
     let fixed = Path::new(volume.fixed_path());
@@ -38,13 +38,8 @@ pub(super) fn look(order: &VolumeOrder) -> Result<Directory, Absence> {
     let mounted = FileSystem::mounted().map_err(|error| Absence::Hidden(error.to_string()))?;
     let own = containing(&mounted, &path).cloned().unwrap_or_default();
     // With variables in the path, what is missing below it concerns only some users.
-    mounts::check(
-        &path,
-        !volume.host_path.contains('$'),
-        &mounted,
-        &order.mount_points,
-    )
-    .map_err(Absence::Hidden)?;
+    mounts::check(&path, !volume.host_path.contains('$'), &mounted, seen)
+        .map_err(Absence::Hidden)?;
     let metadata = metadata.map_err(|error| {
         let reason = format!("{}: {error}", fixed.display());
         match error.kind() {

@@ -47,6 +47,8 @@ pub(super) struct KnownVolumes {
 #[derive(Clone, Default)]
 struct Known {
     order: VolumeOrder,
+    /// Those of all volumes, as the heads know them.
+    mount_points: Arc<MountPoints>,
     /// Held by the thread that accesses its directory.
     access: Arc<Mutex<()>>,
     /// The same for the directory of each user or project, which may be on another server.
@@ -89,7 +91,7 @@ impl Known {
 
     /// False if its directory is no longer the one that the heads know. Blocks.
     fn is_in_place(&self) -> bool {
-        directory::look(&self.order).is_ok_and(|found| {
+        directory::look(&self.order, &self.mount_points).is_ok_and(|found| {
             self.directory()
                 .is_none_or(|known| known.storage == found.storage)
         })
@@ -101,7 +103,7 @@ impl Known {
         if !volume.host_path.contains('$') {
             return Ok(());
         }
-        mounts::check_dir(host_path.as_ref(), &self.order.mount_points)
+        mounts::check_dir(host_path.as_ref(), &self.mount_points)
             .map_err(|reason| format!("volume {}: {reason}", volume.name))
     }
 
@@ -159,7 +161,9 @@ impl Known {
 
     /// The recorded view, with what is there now.
     async fn look(&self) -> VolumeView {
-        let found = self.blocking(|own| directory::look(&own.order)).await;
+        let found = self
+            .blocking(|own| directory::look(&own.order, &own.mount_points))
+            .await;
         self.view_of(found.unwrap_or(Err(Absence::Hidden(
             "its file system does not answer".into(),
         ))))
@@ -186,7 +190,8 @@ impl Watcher {
         let mut tasks = JoinSet::new();
         loop {
             let (asked_at, mut pause) = (Instant::now(), RETRY_INTERVAL);
-            if let Some((interval, orders)) = self.calls.volumes().await {
+            if let Some((interval, orders, mount_points)) = self.calls.volumes().await {
+                let mount_points = Arc::new(mount_points);
                 pause = Duration::from_millis(interval.0).max(pause);
                 let mut old = self.volumes.list.borrow().1.clone();
                 let new = BTreeMap::from_iter(orders.into_iter().map(|order| {
@@ -199,6 +204,7 @@ impl Watcher {
                         name,
                         Known {
                             order,
+                            mount_points: mount_points.clone(),
                             ..same.unwrap_or_default()
                         },
                     )
@@ -410,14 +416,21 @@ impl Watcher {
         known: &Known,
         seen: Option<MountPoints>,
     ) -> Result<(), &'static str> {
-        let (seen, mut all) = (seen.unwrap_or_default(), known.order.mount_points.clone());
-        let is_any_new = all.add(&seen);
-        if !all.0.is_superset(&seen.0) {
+        let mut new = seen.unwrap_or_default();
+        new.0.retain(|point| !known.mount_points.0.contains(point));
+        if new.0.is_empty() {
+            return Ok(());
+        }
+        if !MountPoints::clone(&known.mount_points).add(&new) {
             return Err(TOO_MANY_MOUNTS);
         }
-        if is_any_new && self.report(Observation::Mounted(seen)).await {
-            self.refresh_volumes().await;
+        for part in new.parts() {
+            // The next look reports them again.
+            if !self.report(Observation::Mounted(part)).await {
+                return Ok(());
+            }
         }
+        self.refresh_volumes().await;
         Ok(())
     }
 

@@ -13,6 +13,10 @@ use crate::jobs::spec::JobSpec;
 
 /// Total length of the [`MountPoints`] of one node: enough for some 10,000.
 const MOUNT_POINTS_BYTES_MAX: usize = 256 << 10;
+/// Length from which a message has no further mount point. With one more, it fits into a frame.
+const MESSAGE_BYTES: usize = 8 << 10;
+/// The longest path on Linux.
+const POINT_BYTES_MAX: usize = 4_096;
 
 /// Where a node has seen file systems of volumes. They stay known when a volume is changed or
 /// removed, since another path may be on one that is missing.
@@ -84,8 +88,6 @@ pub struct VolumeOrder {
     pub writes_probe: bool,
     /// The probe files of other nodes that it is to look for.
     pub probes: Vec<u64>,
-    /// What the node has reported as mounted.
-    pub mount_points: MountPoints,
 }
 
 impl MountPoints {
@@ -97,27 +99,41 @@ impl MountPoints {
         )
     }
 
-    /// Adds those of `seen` that fit. True if one was new.
+    /// Adds those of `seen` that fit. True if all do.
     pub fn add(&mut self, seen: &MountPoints) -> bool {
-        let count = self.0.len();
         let mut bytes: usize = self.0.iter().map(String::len).sum();
         for point in &seen.0 {
-            if bytes + point.len() <= MOUNT_POINTS_BYTES_MAX && self.0.insert(point.clone()) {
+            let fits =
+                point.len() <= POINT_BYTES_MAX && bytes + point.len() <= MOUNT_POINTS_BYTES_MAX;
+            if fits && self.0.insert(point.clone()) {
                 bytes += point.len();
             }
         }
-        self.0.len() > count
+        self.0.is_superset(&seen.0)
     }
 
-    /// Removes those at or below `path`. True if there was one.
-    pub(crate) fn remove_below(&mut self, path: &str) -> bool {
-        let (count, top) = (self.0.len(), path.trim_end_matches('/'));
-        self.0.retain(|point| {
-            point
-                .strip_prefix(top)
-                .is_none_or(|rest| !rest.is_empty() && !rest.starts_with('/'))
-        });
-        self.0.len() < count
+    /// Divides them into parts that fit into a message. None is empty.
+    pub fn parts(&self) -> Vec<MountPoints> {
+        let (mut parts, mut part, mut bytes) = (Vec::new(), MountPoints::default(), 0);
+        for point in &self.0 {
+            part.0.insert(point.clone());
+            bytes += point.len() + 1;
+            if bytes >= MESSAGE_BYTES {
+                parts.push(core::mem::take(&mut part));
+                bytes = 0;
+            }
+        }
+        parts.extend((bytes > 0).then_some(part));
+        parts
+    }
+}
+
+impl Unmounted {
+    /// True if this mount point is meant.
+    pub(crate) fn includes(&self, point: &str) -> bool {
+        point
+            .strip_prefix(self.path.trim_end_matches('/'))
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 }
 
@@ -162,7 +178,8 @@ impl VolumeLack {
             VolumeLack::Missing => format!("the directory of volume {name} is missing"),
             VolumeLack::NotCompared => format!(
                 "it is not yet known whether nodes see the same files in volume {name}; if that \
-                 lasts, goctl admin volume set has --node and --assume-shared"
+                 lasts, see goctl volumes -o wide for a node that is off or lacks its disk, or \
+                 else give goctl admin volume set --node or --assume-shared"
             ),
         }
     }

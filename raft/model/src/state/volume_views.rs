@@ -58,7 +58,6 @@ impl State {
                     Some(home) => *home == node.name,
                     None => !volume.writable || self.volume_views(&volume.name).nth(1).is_none(),
                 },
-            mount_points: node.availability.mount_points.clone(),
             writes_probe: !others.is_empty(),
             probes: others
                 .iter()

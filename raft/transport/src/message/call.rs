@@ -33,7 +33,8 @@ pub enum CallRequest {
         Box<model::nodes::availability::Observation>,
     ),
     /// Requests the volumes. The time until the next request follows, then a
-    /// [`model::files::volume_view::VolumeOrder`] for each in `Some`, and then `None`.
+    /// [`model::files::volume_view::VolumeOrder`] for each in `Some`, and then `None`. Then follow
+    /// the node's [`model::files::volume_view::MountPoints`] in parts, and an empty part.
     #[serde(with = "versioned::UnitVariantSince::<3>")]
     Volumes,
 }

@@ -39,12 +39,11 @@
   no_log: true
   diff: false
 
-- name: Compare the passphrase of this head
+- name: Compare the passphrase of this head # noqa: risky-file-permissions
   when: inventory_hostname != godocker_contact and godocker_contact in ansible_play_hosts
   ansible.builtin.copy:
     content: "{{ hostvars[godocker_contact].godocker_secrets.results[1].content | b64decode }}"
     dest: "{{ godocker_secret_files[1] }}"
-    mode: "0600"
   check_mode: true
   register: godocker_passphrase
   no_log: true

@@ -125,14 +125,15 @@ impl ApplyContext<'_> {
             .volume(name)
             .ok_or_else(|| not_found(ObjectKind::Volume, name))?;
         if let Some(unmounted) = unmounted {
-            self.forget_mount_points(name, unmounted)?;
+            self.forget_mount_points(unmounted)?;
         }
         self.forget_volume_views(name);
         self.settle_volume(name);
         Ok(Reply::Done)
     }
 
-    fn forget_mount_points(&mut self, name: &str, unmounted: &Unmounted) -> Result<(), Rejection> {
+    /// Also forgets the directories that any volume had on these file systems.
+    fn forget_mount_points(&mut self, unmounted: &Unmounted) -> Result<(), Rejection> {
         if !unmounted.path.starts_with('/') {
             return Err(invalid("unmounted", "must be an absolute path"));
         }
@@ -147,25 +148,31 @@ impl ApplyContext<'_> {
                 .as_ref()
                 .is_none_or(|named| *named == node.name)
         });
-        let remaining = Vec::from_iter(meant.filter_map(|node| {
-            let mut points = node.availability.mount_points.clone();
-            // The rescan of another volume may have removed the point already.
-            let is_hidden = node
-                .availability
-                .volumes
-                .get(name)
-                .is_some_and(|view| view.is_hidden);
-            (points.remove_below(&unmounted.path) || is_hidden).then_some((node.id, points))
+        let changed = Vec::from_iter(meant.filter_map(|node| {
+            let mut own = Availability::clone(&node.availability);
+            own.mount_points
+                .0
+                .retain(|point| !unmounted.includes(point));
+            own.volumes.retain(|_, view| {
+                view.directory
+                    .as_ref()
+                    .is_none_or(|known| !unmounted.includes(&known.mount_point))
+            });
+            (own != *node.availability).then_some((node.id, own))
         }));
-        if remaining.is_empty() {
-            return Err(invalid(
-                "unmounted",
-                "no such node remembers a file system there: give the path of the message \
-                 \"nothing is mounted at\"",
-            ));
+        if changed.is_empty() {
+            let nodes = unmounted.node.as_deref().unwrap_or("any node");
+            let message = format!(
+                "no file system there is remembered for {nodes}: give the path and the node of the \
+                 message \"nothing is mounted at\""
+            );
+            return Err(invalid("unmounted", message));
         }
-        for (id, points) in remaining {
-            self.change_availability(id, |own| own.mount_points = points);
+        for (id, new) in changed {
+            self.change_availability(id, |own| *own = new);
+        }
+        for name in Vec::from_iter(self.state.volumes().map(|volume| volume.name.clone())) {
+            self.settle_volume(&name);
         }
         Ok(())
     }
