@@ -6,6 +6,7 @@
 # Each patch begins with a description of the bug, and then
 #   layer: PACKAGE TARGET [FILTER]   the tests that must fail (TARGET `lib` or `bins`: unit tests)
 #   caught by: REGEX                 the message with which they must fail
+# Of a suite of site or client tests, only the pytest function runs that REGEX names.
 # These tests must first pass without any mutant, so that no other failure counts as a catch.
 #
 # Tests the last commit, not the working tree, in a temporary worktree. The worktree always has the
@@ -58,6 +59,15 @@ patch_field() {
     sed -n "s/^$1: //p" "$2" | head -n 1
 }
 
+# Prints the tests of patch $1: PACKAGE TARGET [FILTER [PYTEST_FUNCTION]]
+layer_of() {
+    local layer expected
+    layer=$(patch_field layer "$1")
+    expected=$(patch_field 'caught by' "$1")
+    [[ $layer =~ ^tests\ (site|clients)\  && $expected =~ ^test_[a-z0-9_]+$ ]] || expected=''
+    echo "$layer $expected"
+}
+
 # Prints a row of the table: MUTANT TESTS SECONDS MESSAGE
 print_row() {
     printf '%-34s | %-44s | %11s | %s\n' "$@"
@@ -87,11 +97,12 @@ build_tests() {
     fi
 }
 
-# Exits unless the tests PACKAGE TARGET [FILTER] exist and pass.
+# Exits unless the tests of a line of layer_of exist and pass.
 require_pass() {
     local log=$scratch/unchanged.log
+    local -x PYTEST_ADDOPTS=${4:+-k $4}
     echo "without a mutant: $*"
-    if ! { build_tests "$1" "$2" && cargo_test "$1" "$2" -- "${@:3}"; } >"$log" 2>&1 ||
+    if ! { build_tests "$1" "$2" && cargo_test "$1" "$2" -- ${3:+"$3"}; } >"$log" 2>&1 ||
         ! grep --quiet '^test result: ok\. [1-9]' "$log"; then
         tail -n 30 "$log" >&2
         echo "mutants: \`$*\` fails without a mutant, or selects no test" >&2
@@ -101,8 +112,9 @@ require_pass() {
 
 # Runs the tests for mutant $1 (patch $2) and prints the result. Fails if they do not catch it.
 test_mutant() {
-    local name=$1 patch=$2 package target filter expected log begin elapsed message
-    read -r package target filter <<<"$(patch_field layer "$patch")"
+    local name=$1 patch=$2 package target filter function expected log begin elapsed message
+    read -r package target filter function <<<"$(layer_of "$patch")"
+    local -x PYTEST_ADDOPTS=${function:+-k $function}
     expected=$(patch_field 'caught by' "$patch")
     log=$scratch/$name.log
     if ! build_tests "$package" "$target" >"$log" 2>&1; then
@@ -131,7 +143,7 @@ if [ ${#names[@]} -eq 0 ]; then
         print tests, $2, FILENAME }' tests/mutants/*.patch | sort | cut -d' ' -f3)
 fi
 layers=$(for name in "${names[@]}"; do
-    patch_field layer "tests/mutants/$(basename "$name" .patch).patch"
+    layer_of "tests/mutants/$(basename "$name" .patch).patch"
 done | sort --unique)
 if grep --quiet --extended-regexp '^[^ ]+ (e2e|docker_live|clients|web|worker)' <<<"$layers"; then
     engine=$("$repo/packaging/docker.sh" start 9>&-)
