@@ -58,10 +58,10 @@ def test_file_systems_below_a_volume(lab):
     closed.mkdir(parents=True)
     closed.parent.chmod(0o700)
     with contextlib.ExitStack() as cleanup:
+        # The node would take the bare mount point for a lost disk.
+        cleanup.callback(lab.admin, "volume", "rescan", "data", "--unmounted", nested)
         for point in (nested, closed):
             subprocess.run(["mount", "-t", "tmpfs", "-o", f"uid={UID}", "none", point], check=True)
-            # The node would take a bare mount point for a lost disk.
-            cleanup.callback(point.rmdir)
             cleanup.callback(subprocess.run, ["umount", point], check=True)
         (nested / "in").write_text("data")
         mounts = lab.run("-v", "data", "--wrap", "cd /data/nested; cp in out; cat /proc/mounts")

@@ -221,7 +221,7 @@ async fn find(
     Err(Error::new(
         Code::NotFound,
         detail,
-        "name a node that has it, or ask an administrator, to whom `goctl volumes -o wide` says why",
+        "name a node that has it, or ask an administrator: `goctl volumes -o wide` tells them why",
     ))
 }
 

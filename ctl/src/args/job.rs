@@ -208,7 +208,8 @@ impl JobArgs {
 pub struct Results {
     /// Wait for the job, and bring this file or folder of its working directory to the same path
     /// here; for an array with a folder for each task. Repeatable
-    #[arg(long, value_name = "PATH", value_parser = download_path, help_heading = "Files and packages")]
+    #[arg(long, value_name = "PATH", value_parser = download_path)]
+    #[arg(help_heading = "Files and packages")]
     pub download: Vec<String>,
     /// Move the results of all other jobs out of the folders of --download
     #[arg(long, requires = "download", help_heading = "Files and packages")]

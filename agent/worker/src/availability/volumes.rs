@@ -302,12 +302,21 @@ impl Watcher {
         user: &UserName,
         ids: &UnixIds,
     ) -> Result<(), String> {
-        let known = known.for_dir(path).await;
-        let (path, user, ids) = (path.to_owned(), user.clone(), ids.clone());
-        let seen = known
-            .blocking(move |own| own.provide_dir(&path, &user, &ids))
-            .await
-            .ok_or("a volume does not answer")??;
+        let provide = async |known: &Known| {
+            let (dir, user, ids) = (path.to_owned(), user.clone(), ids.clone());
+            let known = known.for_dir(path).await;
+            let provided = known.blocking(move |own| own.provide_dir(&dir, &user, &ids));
+            provided.await.ok_or("a volume does not answer")
+        };
+        let mut known = known.clone();
+        let mut seen = provide(&known).await?;
+        if seen.is_err() {
+            // An administrator may just have retired the missing mount.
+            self.refresh_volumes().await;
+            known = self.known(&known.order.volume.name).unwrap_or(known);
+            seen = provide(&known).await?;
+        }
+        let seen = seen?;
         self.report_mounts(&known, seen)
             .await
             .map_err(|reason| format!("volume {}: {reason}", known.order.volume.name))
