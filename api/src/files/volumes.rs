@@ -87,7 +87,7 @@ pub(crate) async fn put_volume(
 
 /// Forget what the nodes have found of a volume, so that they look again. For administrators.
 ///
-/// They still refuse the files beneath a file system that is no longer mounted, unless `unmounted`
+/// They still refuse the files under a file system that is no longer mounted, unless `unmounted`
 /// names it.
 #[utoipa::path(
     post, path = "/volumes/{name}/rescan", tag = "volumes",

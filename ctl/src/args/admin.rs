@@ -347,7 +347,7 @@ pub enum Volume {
     Rescan {
         /// Name of the volume
         name: String,
-        /// The file systems at and below this path were unmounted on purpose: use the files beneath
+        /// The file systems at and below this path were unmounted on purpose: use the files there
         #[arg(long, value_name = "PATH")]
         unmounted: Option<String>,
         /// They were unmounted only on this node
