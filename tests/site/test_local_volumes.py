@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from lab import PROGRAMS, UID, Lab
+from lab import PASSWORD, PROGRAMS, UID, Lab
 from support.processes import wait_until
 
 NODES = ["process1", "process2"]
@@ -140,6 +140,33 @@ def test_nodes_create_the_directory_of_each_user(site):
     site.on("process1", "chmod 1777 cache; chown 7 cache/alice; chmod 777 cache/alice")
     said = site.run("--only-nodes", "process1", "-v", "cache", "--", "true", code=126)
     assert "another user has taken its name" in said
+
+
+def test_accounts_without_a_user_id_cannot_read_each_other(site):
+    site.api("admin", "PUT", "/users/bob", {})
+    site.api("admin", "PUT", "/users/bob/password", {"password": PASSWORD})
+    site.login("bob")
+    site.volume("notes", "--rw", "--create-dirs", nodes=["process1"], below="/$USER/new")
+    site.wait_volume("notes", nodes=["process1"])
+    run = ["run", "--mem", "64M", "--only-nodes", "process1"]
+    write = [*run, "-v", "notes", "--wrap", "echo secret >/mnt/n"]
+    assert "has no user ID" in site.goctl("admin", *write, code=126)
+    assert "has no user ID" in site.goctl("admin", "cp", "passphrase", "notes:", code=1)
+    assert site.on("process1", "ls notes") == ""
+
+    # Jobs have a /tmp of their own.
+    site.on("process1", "mount --bind notes /srv")
+    for closed in "chmod 700 notes", "chgrp 65534 notes; chmod 705 notes":
+        site.on("process1", f"rm -rf notes/*; {closed}")
+        site.goctl("admin", *write)
+        site.goctl("admin", *run, "--input", "notes/n", "--output", "n:notes/m", "--", "true")
+        site.goctl("admin", "cp", "notes:m", "note")
+        assert (site.root / "note").read_text() == "secret\n"
+        read = ["--", "cat", "/srv/admin/new/n"]
+        assert "Permission denied" in site.goctl("bob", *run, *read, code=1)
+        assert site.goctl("bob", *run, "-v", "notes", "--", "ls", "/mnt") == ""
+        site.run("-v", "notes", "--", "touch", "/mnt/n")
+    site.on("process1", "umount /srv")
 
 
 def test_mount_of_fstab_below_the_path_is_required(site):

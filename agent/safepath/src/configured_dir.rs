@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use crate::error::PathError;
 use crate::ids::{Credentials, as_user};
-use crate::resolve::open_root;
+use crate::resolve::{open_root, open_root_for};
 
 /// An open directory, to which no link of a user has led.
 pub struct ConfiguredDir(OwnedFd);
@@ -54,9 +54,15 @@ impl ConfiguredDir {
             lchown(&unfinished, Some(ids.uid()), Some(ids.gid()))?;
             fs::rename(unfinished, &first)?;
         }
+        if is_of_root {
+            // The user need not be able to enter this directory.
+            let own = ConfiguredDir(open_root_for(&first, ids).map_err(io::Error::other)?);
+            let rest = own.path().join(PathBuf::from_iter(below.iter().skip(1)));
+            return as_user(ids, || private.create(rest)).map_err(io::Error::other)?;
+        }
         let create = || {
             private.create(&first)?;
-            if !is_of_root && ![0, ids.uid()].contains(&first.symlink_metadata()?.uid()) {
+            if ![0, ids.uid()].contains(&first.symlink_metadata()?.uid()) {
                 return Err(io::Error::other("another user has taken its name"));
             }
             private.create(dir.join(below))

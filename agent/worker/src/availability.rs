@@ -5,6 +5,7 @@ mod directory;
 mod gpus;
 mod load;
 mod mounts;
+mod owner;
 mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use transport::message::CallRequest;
 
+pub(crate) use self::owner::Owner;
 use crate::calls::CallClient;
 
 /// How long an attempt waits for the heads before it is given back.

@@ -138,15 +138,15 @@ fn missing_features(state: &State) -> Vec<Finding> {
             !has_tools,
             "build_tools",
             "users cannot use --environment unless their jobs have uv or micromamba",
-            "put both into /opt/build-tools on each node; goctl admin volume set build-tools \
-             --path /opt/build-tools --mount /opt/build-tools; goctl admin policy set \
-             --build-volume build-tools",
+            "put both, and the ca-certificates.crt of your site, into /opt/build-tools on each \
+             node; goctl admin volume set build-tools --path /opt/build-tools --mount \
+             /opt/build-tools; goctl admin policy set --build-volume build-tools",
         ),
         (
             !has_notebooks,
             "notebook_storage",
             "users cannot keep notebooks from one start to the next without --volume",
-            "create /srv/notebooks on a node; goctl admin volume set notebooks --path \
+            "on a node, sudo mkdir -m 700 /srv/notebooks; goctl admin volume set notebooks --path \
              '/srv/notebooks/$USER' --mount /srv/notebooks --rw --create-dirs; goctl admin app \
              set jupyter --volume notebooks",
         ),

@@ -12,13 +12,13 @@ use model::cluster::policy::Volume;
 use model::files::volume_view::{Directory, MountPoints, VolumeLack, VolumeOrder, VolumeView};
 use model::jobs::assignment::Assignment;
 use model::nodes::availability::Observation;
-use model::users::{UnixIds, User, UserName};
-use safepath::{ConfiguredDir, Credentials};
+use model::users::UnixIds;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::directory::{self, Absence};
+use super::owner::Owner;
 use super::{RETRY_INTERVAL, START_DELAY_MAX, Watcher, mounts};
 
 /// How often a directory is examined that is there and needs no comparison.
@@ -30,8 +30,9 @@ const LISTS_MAX: u32 = 4;
 const COMPARISON_INTERVAL: Duration = Duration::from_millis(200);
 /// A disk may have to spin up.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a file request waits for a directory that was missing, whose server may hang.
-const MISSING_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a file request waits for the heads, or for a directory that was missing, whose server
+/// may hang.
+const FILE_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 const TOO_MANY_MOUNTS: &str = "too many file systems are or were mounted in volumes: choose a \
     narrower path, or name old ones in goctl admin volume rescan --unmounted";
 
@@ -80,12 +81,12 @@ impl Known {
     }
 
     /// True if this is its directory for a user, in any project.
-    fn is_at(&self, host_path: &str, user: &UserName, ids: &UnixIds) -> bool {
+    fn is_at(&self, host_path: &str, owner: &Owner) -> bool {
         let volume = &self.order.volume;
         if volume.host_path.contains("$PROJECT") {
             self.may_be_at(host_path)
         } else {
-            path_of(volume, user, ids, "").as_deref() == Some(host_path)
+            owner.path_in(volume, "").as_deref() == Some(host_path)
         }
     }
 
@@ -109,15 +110,10 @@ impl Known {
 
     /// Checks the directory of a user, and creates it if the volume asks for that. Returns its
     /// mount points, to which any links may have led. Blocks.
-    fn provide_dir(
-        &self,
-        host_path: &str,
-        user: &UserName,
-        ids: &UnixIds,
-    ) -> Result<Option<MountPoints>, String> {
+    fn provide_dir(&self, host_path: &str, owner: &Owner) -> Result<Option<MountPoints>, String> {
         self.check_mounts(host_path)?;
         if self.order.volume.nodes.creates_dirs {
-            create_dir(&self.order.volume, user, ids)?;
+            owner.create_dir(&self.order.volume)?;
         }
         Ok(mounts::of(host_path, false))
     }
@@ -281,44 +277,51 @@ impl Watcher {
         assignment: &Assignment,
         ids: &UnixIds,
     ) -> Result<(), String> {
+        let owner = Owner {
+            name: assignment.owner.clone(),
+            ids: ids.clone(),
+            has_own_ids: assignment.ids.is_some(),
+        };
         let used = assignment
             .spec
             .volume_uses()
             .filter_map(|(name, _)| self.known(name));
         for known in Vec::from_iter(used.filter(|known| known.order.volume.host_path.contains('$')))
         {
-            let (owner, project) = (&assignment.owner, &assignment.spec.project);
-            let path = path_of(&known.order.volume, owner, ids, project).unwrap_or_default();
-            self.provide_dir(&known, &path, owner, ids).await?;
+            let path = owner.path_in(&known.order.volume, &assignment.spec.project);
+            self.provide_dir(&known, &path.unwrap_or_default(), &owner, START_DELAY_MAX)
+                .await?;
         }
         Ok(())
     }
 
-    /// Runs [`Known::provide_dir`], and reports the file systems that are new.
+    /// Runs [`Known::provide_dir`], and reports the file systems that are new. Each question to
+    /// the heads ends after `head_timeout`.
     async fn provide_dir(
         &self,
         known: &Known,
         path: &str,
-        user: &UserName,
-        ids: &UnixIds,
+        owner: &Owner,
+        head_timeout: Duration,
     ) -> Result<(), String> {
         let provide = async |known: &Known| {
-            let (dir, user, ids) = (path.to_owned(), user.clone(), ids.clone());
+            let (dir, owner) = (path.to_owned(), owner.clone());
             let known = known.for_dir(path).await;
-            let provided = known.blocking(move |own| own.provide_dir(&dir, &user, &ids));
+            let provided = known.blocking(move |own| own.provide_dir(&dir, &owner));
             provided.await.ok_or("a volume does not answer")
         };
         let mut known = known.clone();
         let mut seen = provide(&known).await?;
         if seen.is_err() {
             // An administrator may just have retired the missing mount.
-            self.refresh_volumes().await;
+            drop(timeout(head_timeout, self.refresh_volumes()).await);
             known = self.known(&known.order.volume.name).unwrap_or(known);
             seen = provide(&known).await?;
         }
         let seen = seen?;
-        self.report_mounts(&known, seen)
+        timeout(head_timeout, self.report_mounts(&known, seen))
             .await
+            .unwrap_or(Ok(()))
             .map_err(|reason| format!("volume {}: {reason}", known.order.volume.name))
     }
 
@@ -345,8 +348,7 @@ impl Watcher {
     pub(crate) async fn provide_path(
         &self,
         host_path: &str,
-        user: &UserName,
-        ids: &UnixIds,
+        owner: &Owner,
     ) -> Result<bool, String> {
         let knows_volumes = timeout(START_DELAY_MAX, self.knows_volumes()).await;
         if !knows_volumes.or(Err("no head has told the node of its volumes yet"))? {
@@ -357,7 +359,7 @@ impl Watcher {
             Vec::from_iter(
                 volumes
                     .values()
-                    .filter(|known| known.is_at(host_path, user, ids))
+                    .filter(|known| known.is_at(host_path, owner))
                     .cloned(),
             )
         };
@@ -371,14 +373,15 @@ impl Watcher {
         for known in volumes {
             let was_missing = known.order.lack == Some(VolumeLack::Missing);
             let limit = if was_missing {
-                MISSING_TIMEOUT
+                FILE_REQUEST_TIMEOUT
             } else {
                 LOOK_TIMEOUT
             };
             if timeout(limit, known.blocking(Known::is_in_place)).await != Ok(Some(true)) {
                 return Ok(false);
             }
-            self.provide_dir(&known, host_path, user, ids).await?;
+            self.provide_dir(&known, host_path, owner, FILE_REQUEST_TIMEOUT)
+                .await?;
             let path = host_path.to_owned();
             known
                 .for_dir(host_path)
@@ -542,37 +545,4 @@ async fn remove_probe(known: &Known, progress: &mut Progress) {
             .blocking(move |_| directory::remove_probe(&volume, probe))
             .await;
     }
-}
-
-fn path_of(volume: &Volume, name: &UserName, ids: &UnixIds, project: &str) -> Option<String> {
-    volume.host_path_for(
-        &User {
-            name: name.clone(),
-            ids: Some(ids.clone()),
-            ..User::default()
-        },
-        project,
-    )
-}
-
-/// Blocks.
-fn create_dir(volume: &Volume, user: &UserName, ids: &UnixIds) -> Result<(), String> {
-    let (fixed, path) = (
-        volume.fixed_path(),
-        path_of(volume, user, ids, "").unwrap_or_default(),
-    );
-    let create = || {
-        let ids = Credentials::new(ids.uid, ids.gid, ids.groups.clone())
-            .map_err(std::io::Error::other)?;
-        let below = Path::new(&path)
-            .strip_prefix(fixed)
-            .map_err(std::io::Error::other)?;
-        ConfiguredDir::open(fixed.as_ref())?.create_for(below, &ids)
-    };
-    create().map_err(|error| {
-        format!(
-            "cannot create your directory of volume {}: {error}; ask an administrator",
-            volume.name
-        )
-    })
 }

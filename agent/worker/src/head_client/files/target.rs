@@ -17,6 +17,7 @@ use safepath::{Overlay, PathError, Root, unescape};
 use transport::message::{FileError, FileOperation, FilesRequest};
 
 use super::error::FileErrorResponse;
+use crate::availability::Owner;
 use crate::files::layers::{Layers, View};
 use crate::runner::RunnerOptions;
 
@@ -149,10 +150,14 @@ pub(super) fn locate(
             ids,
         ),
     };
-    let ids = runtime::attempt_meta::file_ids(ids.as_ref(), options.default_ids);
+    let owner = Owner {
+        name: request.owner.clone(),
+        has_own_ids: ids.is_some(),
+        ids: runtime::attempt_meta::file_ids(ids.as_ref(), options.default_ids),
+    };
     if let (FileRoot::Volume { host_path, .. }, Some(watcher)) = (&request.root, &options.watcher)
         && !tokio::runtime::Handle::current()
-            .block_on(watcher.provide_path(host_path, &request.owner, &ids))
+            .block_on(watcher.provide_path(host_path, &owner))
             .map_err(|message| FileErrorResponse {
                 code: FileError::Failed,
                 message,
@@ -162,7 +167,7 @@ pub(super) fn locate(
     }
     Ok((
         dir.ok_or_else(no_directory)?,
-        Credentials::new(ids.uid, ids.gid, ids.groups)?,
+        Credentials::new(owner.ids.uid, owner.ids.gid, owner.ids.groups)?,
     ))
 }
 
