@@ -166,7 +166,10 @@ def test_accounts_without_a_user_id_cannot_read_each_other(site):
         assert "Permission denied" in site.goctl("bob", *run, *read, code=1)
         assert site.goctl("bob", *run, "-v", "notes", "--", "ls", "/mnt") == ""
         site.run("-v", "notes", "--", "touch", "/mnt/n")
-    site.on("process1", "umount /srv")
+    site.admin("user", "set", "bob", "--uid", 7, "--gid", 7)
+    assert "chown -R 7:7" in site.goctl("bob", *write, code=126)
+    site.on("process1", "umount /srv; mkdir open; mv notes/admin open; ln -s ../open/admin notes")
+    assert "has no user ID" in site.goctl("admin", *write, code=126)
 
 
 def test_mount_of_fstab_below_the_path_is_required(site):

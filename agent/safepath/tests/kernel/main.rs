@@ -19,4 +19,5 @@ mod mounts;
 mod processes;
 mod races;
 mod removal;
+mod user_dirs;
 mod writing;

@@ -1,7 +1,8 @@
 //! The directory that an account has in a volume with `$USER`, `$UID` or `$PROJECT`.
 
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 
 use model::cluster::policy::Volume;
 use model::users::{UnixIds, User, UserName};
@@ -29,7 +30,7 @@ impl Owner {
 
     /// Creates its directory if it is missing. Fails if that would not be private. Blocks.
     pub(super) fn create_dir(&self, volume: &Volume) -> Result<(), String> {
-        let (name, fixed) = (&volume.name, volume.fixed_path());
+        let (name, fixed) = (&volume.name, Path::new(volume.fixed_path()));
         let failed = |error| {
             format!("cannot create your directory of volume {name}: {error}; ask an administrator")
         };
@@ -37,23 +38,46 @@ impl Owner {
         let ids = Credentials::new(uid, gid, groups).map_err(io::Error::other);
         let ids = ids.map_err(failed)?;
         // Jobs without an image see the files of the machine. Only root can run them.
-        if !self.has_own_ids
-            && nix::unistd::geteuid().is_root()
-            && may_enter(fixed.as_ref(), &ids).map_err(failed)?
+        let must_be_closed = !self.has_own_ids && nix::unistd::geteuid().is_root();
+        let check_closed = |dir: &Path, parent: &Path| {
+            if must_be_closed && may_enter(dir, &ids).map_err(failed)? {
+                return Err(format!(
+                    "your account has no user ID, so other accounts without one could read your \
+                     directory of volume {name}: an administrator can give {} to root with mode \
+                     700 on this node, or run goctl admin user set {} --uid UID --gid GID",
+                    parent.display(),
+                    self.name
+                ));
+            }
+            Ok(())
+        };
+        check_closed(fixed, fixed)?;
+        let path = PathBuf::from(self.path_in(volume, "").unwrap_or_default());
+        let below = path
+            .strip_prefix(fixed)
+            .map_err(io::Error::other)
+            .map_err(failed)?;
+        let first = fixed.join(below.iter().next().unwrap_or_default());
+        if let Ok(found) = first.symlink_metadata()
+            && ![0, uid].contains(&found.uid())
+            && found.mode() & 0o777 == 0o700
         {
             return Err(format!(
-                "your account has no user ID, so other accounts without one could read your \
-                 directory of volume {name}: an administrator can run goctl admin user set {} \
-                 --uid UID --gid GID, or give {fixed} to root with mode 700 on this node",
-                self.name
+                "your directory of volume {name} belongs to the user ID {}: if that was yours, an \
+                 administrator can run chown -R {uid}:{gid} {} on this node",
+                found.uid(),
+                first.display()
             ));
         }
-        let path = self.path_in(volume, "").unwrap_or_default();
-        let below = Path::new(&path).strip_prefix(fixed);
-        below
-            .map_err(io::Error::other)
-            .and_then(|below| ConfiguredDir::open(fixed.as_ref())?.create_for(below, &ids))
-            .map_err(failed)
+        ConfiguredDir::open(fixed)
+            .and_then(|dir| dir.create_for(below, &ids))
+            .map_err(failed)?;
+        if !must_be_closed {
+            return Ok(());
+        }
+        // A link of root may lead elsewhere.
+        let target = path.canonicalize().map_err(failed)?;
+        check_closed(&target, target.parent().unwrap_or(&target))
     }
 }
 
