@@ -93,8 +93,9 @@ lint: ## check format, clippy and code structure; changes nothing
 	@packaging/deny.sh licenses sources
 	@$(ENV); cargo fmt --all --check
 	@$(ENV); cargo clippy --locked --workspace --all-targets --all-features -- --deny warnings
-	@$(ENV); RUSTDOCFLAGS='--deny rustdoc::broken_intra_doc_links' \
-	    cargo doc --locked --workspace --no-deps --document-private-items
+	@$(ENV); \
+	RUSTDOCFLAGS='--deny rustdoc::broken_intra_doc_links --allow rustdoc::private_intra_doc_links' \
+	    cargo doc --keep-going --locked --workspace --no-deps --document-private-items
 	@$(ENV); cargo test --locked --package tests --test tidy
 	@# Checked one by one: in a workspace build, a package also gets the features that others enable.
 	@$(ENV); for manifest in $$(git ls-files '*/Cargo.toml'); do \

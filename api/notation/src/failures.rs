@@ -14,7 +14,7 @@ pub struct Group<'a> {
     pub tasks: Vec<&'a Job>,
 }
 
-/// Groups tasks by state, exit code and [`line`], apart from their own samples and from numbers.
+/// Groups tasks by state, exit code and [`line()`], apart from their own samples and from numbers.
 /// The largest group comes first.
 pub fn group(tasks: &[Job]) -> Vec<Group<'_>> {
     let mut positions = BTreeMap::new();

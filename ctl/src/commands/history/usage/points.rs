@@ -55,7 +55,7 @@ fn sparkline(
     bars.collect()
 }
 
-/// The header of [`line`].
+/// The header of [`line()`].
 pub(super) fn header() -> String {
     let names = METRICS.map(|metric| metric.name.to_uppercase());
     aligned("TIME", &names)
