@@ -143,19 +143,25 @@ part_dependencies() {
     run_tests 'binary_id(tests::e2e) and test(/^jobs::dependencies::/)' \
         PARENTS="${PARENTS:-5000}" PARENT_SECONDS="${PARENT_SECONDS:-5}" PURGE_PARENTS=1
 }
-# The next three need optimised test programs, which the wrapper prevents.
+# Like run_tests with optimised test programs, which the wrapper prevents. $1 selects what is built.
+run_optimised() {
+    local WORKSPACE
+    read -r -a WORKSPACE <<<"--locked $1"
+    RUSTC_WORKSPACE_WRAPPER='' run_tests "${@:2}"
+}
 part_property() {
-    unset RUSTC_WORKSPACE_WRAPPER
-    run_tests 'package(simulation) and test(/any_stream|in_any_order/)' CASES="${CASES:-100000}"
-    run_tests 'binary_id(simulation::scheduler) and not test(/starvation|fair_share/)' CASES=5000
+    run_optimised '--workspace --test property' 'test(/any_stream|in_any_order/)' \
+        CASES="${CASES:-100000}"
+    run_optimised '--workspace --test scheduler' 'not test(/starvation|fair_share/)' \
+        CASES="${CASES:-5000}"
 }
 part_simulation() {
-    unset RUSTC_WORKSPACE_WRAPPER
-    run_tests 'test(faults_break_no_invariant_and_every_job_finishes)' SEEDS="${SEEDS:-3000}"
+    run_optimised '--workspace --test sim' \
+        'test(faults_break_no_invariant_and_every_job_finishes)' SEEDS="${SEEDS:-3000}"
 }
 part_raft() {
-    unset RUSTC_WORKSPACE_WRAPPER
-    run_tests 'test(cluster_survives_injected_faults)' SEEDS="${SEEDS:-1000}"
+    run_optimised '--package raft --lib' 'test(cluster_survives_injected_faults)' \
+        SEEDS="${SEEDS:-1000}"
 }
 part_power_loss() {
     run_module storage::power_loss POWER_LOSSES="${POWER_LOSSES:-100}"
