@@ -57,7 +57,14 @@ impl Owner {
             .strip_prefix(fixed)
             .map_err(io::Error::other)
             .map_err(failed)?;
-        let first = fixed.join(below.iter().next().unwrap_or_default());
+        let mut first = fixed.join(below.iter().next().unwrap_or_default());
+        let link = first.symlink_metadata();
+        if link.is_ok_and(|link| link.is_symlink() && link.uid() == 0)
+            && let Ok(target) = first.canonicalize()
+        {
+            check_closed(&target, target.parent().unwrap_or(&target))?;
+            first = target;
+        }
         if let Ok(found) = first.symlink_metadata()
             && ![0, uid].contains(&found.uid())
             && found.mode() & 0o777 == 0o700
@@ -75,7 +82,7 @@ impl Owner {
         if !must_be_closed {
             return Ok(());
         }
-        // A link of root may lead elsewhere.
+        // There may be further links of root.
         let target = path.canonicalize().map_err(failed)?;
         check_closed(&target, target.parent().unwrap_or(&target))
     }
