@@ -149,7 +149,7 @@ def test_accounts_without_a_user_id_cannot_read_each_other(site):
     site.volume("notes", "--rw", "--create-dirs", nodes=["process1"], below="/$USER/new")
     site.wait_volume("notes", nodes=["process1"])
     run = ["run", "--mem", "64M", "--only-nodes", "process1"]
-    write = [*run, "-v", "notes", "--wrap", "echo secret >/mnt/n"]
+    write = [*run, "-q", "-v", "notes", "--wrap", "echo secret >/mnt/n"]
     assert "has no user ID" in site.goctl("admin", *write, code=126)
     assert "has no user ID" in site.goctl("admin", "cp", "passphrase", "notes:", code=1)
     assert site.on("process1", "ls notes") == ""
@@ -169,7 +169,7 @@ def test_accounts_without_a_user_id_cannot_read_each_other(site):
     site.admin("user", "set", "bob", "--uid", 7, "--gid", 7)
     assert "chown -R 7:7" in site.goctl("bob", *write, code=126)
     site.on("process1", "umount /srv; mkdir open; mv notes/admin open; ln -s ../open/admin notes")
-    assert "has no user ID" in site.goctl("admin", *write, code=126)
+    assert f"give {site.disk}/open to root" in site.goctl("admin", *write, code=126)
 
 
 def test_mount_of_fstab_below_the_path_is_required(site):

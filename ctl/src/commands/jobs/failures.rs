@@ -38,7 +38,7 @@ type Field = (&'static str, Option<String>);
 pub async fn report(session: &Session, job: &Job, has_printed_output: bool) {
     let output = &session.output;
     // The output of such a job does not show that it has failed.
-    if output.quiet && job.state == JobState::OutputFailed {
+    if output.quiet && matches!(job.state, JobState::StartFailed | JobState::OutputFailed) {
         crate::output::print_stderr(&outcome::describe(job));
     }
     let Some(client) = session.client().ok().filter(|_| !output.quiet) else {
