@@ -12,6 +12,7 @@ import time
 import urllib.request
 import uuid
 from pathlib import Path
+from tempfile import NamedTemporaryFile
 
 import pytest
 
@@ -179,10 +180,11 @@ def test_old_snapshot_of_a_worker_runs_nothing_again(site):
         exchange.end_headers()
 
     may_respond = threading.Event()
-    site.admin("volume", "set", "data", "--path", site.data, "--mount", "/mnt", "--rw")
-    with proxy(9003, None, slow) as requests:
-        options = ["-v", "data", "--input", "http://127.0.0.1:9003/in"]
-        job = site.goctl("alice", "submit", "-q", *options, "--wrap", "echo ran >>/mnt/runs")
+    # Not in a volume: a job with one waits for the heads anyway.
+    with proxy(9003, None, slow) as requests, NamedTemporaryFile("r", dir="/run") as runs:
+        os.fchmod(runs.fileno(), 0o666)
+        options = ["--input", "http://127.0.0.1:9003/in", "--wrap", f"echo ran >>{runs.name}"]
+        job = site.goctl("alice", "submit", "-q", *options)
         wait_until(lambda: requests)
         copy_node(site, "process1", "process2")
         may_respond.set()
@@ -198,7 +200,7 @@ def test_old_snapshot_of_a_worker_runs_nothing_again(site):
         site.programs = site.root
         site.start("process2")
         wait_until(lambda: "no head sent" in site.nodes["process2"].stderr, "the request", 90)
-    assert (site.data / "runs").read_text() == "ran\n"
+        assert runs.read() == "ran\n"
 
 
 def test_one_command_ends_all_access(site):

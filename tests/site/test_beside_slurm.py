@@ -18,7 +18,7 @@ SCRIPTS = dict(zip(parts[::2], parts[1::2], strict=True))
 # The lines that only we print, and those that only Slurm prints.
 DIFFERENCES = {
     "memory for each CPU": ({"SLURM_MEM_PER_NODE=400"}, set()),
-    "no tasks": ({"SLURM_NPROCS=1"}, set()),
+    "no tasks": ({"SLURM_NPROCS=1", "SLURM_NTASKS=1"}, set()),
     "missing program": ({"127"}, {"2"}),
 }
 

@@ -206,8 +206,10 @@ test.describe("without JavaScript", () => {
 
   test("errors keep every field, and a form submits once", async ({ page, user }) => {
     await page.goto("/submit");
-    for (const summary of await page.locator("form.submit summary").all()) await summary.click();
-    const texts = "form.submit > .card :is(input[type=text], textarea)";
+    await expect(page.locator("#sheet-options")).toBeHidden();
+    const sections = page.locator("form.submit details:not(#sheet-options) > summary");
+    for (const summary of await sections.all()) await summary.click();
+    const texts = "form.submit > .card :is(input[type=text], textarea):not(#sheet-options *)";
     for (const input of await page.locator(texts).all()) await input.fill(ATTACK);
     const values = () => page.locator(texts).evaluateAll((all) => all.map(({ value }) => value));
     const typed = await values();

@@ -205,8 +205,10 @@ impl TransferResult {
 
     /// Checks that the directory contains exactly the complete file.
     fn check_complete(&self, job_files: &FinishedJob) -> anyhow::Result<()> {
-        let names: Vec<_> = std::fs::read_dir(&self.dir)?.collect::<Result<_, _>>()?;
-        ensure!(names.len() == 1, "{names:?}");
+        let names = std::fs::read_dir(&self.dir)?.map(|entry| Ok(entry?.file_name()));
+        let mut names = names.collect::<anyhow::Result<Vec<_>>>()?;
+        names.sort();
+        ensure!(names == [".goctl-results", "large"], "{names:?}");
         let got = std::fs::read(self.dir.path().join("large"))?;
         ensure!(got == job_files.numbers, "wrong content");
         Ok(())
