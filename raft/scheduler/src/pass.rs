@@ -15,6 +15,7 @@ use model::command::{CommitPlan, Placement, Preemption};
 use model::limits::PLAN_MAX;
 use model::scheduling::association::Association;
 use model::scheduling::blocked::BlockedReason;
+use model::scheduling::class::JobClass;
 use model::users::UserName;
 use model::{JobId, State, TaskId, Timestamp};
 
@@ -105,8 +106,12 @@ impl<'a> Pass<'a> {
         is_promoted: bool,
     ) {
         let mut queue = PendingQueue::new(classes, &self.ranking);
-        while let Some((rank, class)) = queue.pop(&self.ranking)
-            && rank > self.ranking.rank(request.job.into(), is_promoted)
+        // A class goes by its jobs in order, even if a later one has a higher rank.
+        let own = JobClass::of(request.job);
+        let is_earlier = |it: &ClassCursor<'a>| it.job.id < request.job.id && it.job.class() == own;
+        while let has_earlier = queue.has_remaining(is_earlier)
+            && let Some((rank, class)) = queue.pop(&self.ranking)
+            && (has_earlier || rank > self.ranking.rank(request.job.into(), is_promoted))
             && self.visit(class, &mut queue).is_continue()
         {}
         self.plan_blocked_starts();

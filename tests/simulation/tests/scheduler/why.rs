@@ -45,20 +45,24 @@ fn job_starts_without_all_its_blockers_and_not_with_any_left() {
 
 #[test]
 fn job_has_no_blockers_exactly_if_the_next_plan_places_it() {
-    for_each_case(40, |rng| {
-        let mut cluster = scenario::cluster(rng);
-        for _ in 0..40 {
-            scenario::step(rng, &mut cluster);
-            let (plan, state) = (cluster.plan(), cluster.state());
-            let pending = state.jobs().filter(|job| job.pending_count() > 0);
-            for job in pending.filter(|job| places(&plan, job.id) || rng.chance(10)) {
-                let why = explanation(&cluster, job.id);
-                let is_placed = plan.placements.iter().any(|it| it.task == why.task);
-                assert_eq!(is_placed, why.blockers.is_empty(), "{why:?}\n{plan:?}");
-            }
-            cluster.commit(plan);
+    for_each_case(40, compare_with_plans);
+    // A requeued job has a lower rank than a later one of its class, and takes the last room.
+    compare_with_plans(&mut Rng::new(139));
+}
+
+fn compare_with_plans(rng: &mut Rng) {
+    let mut cluster = scenario::cluster(rng);
+    for _ in 0..40 {
+        scenario::step(rng, &mut cluster);
+        let (plan, state) = (cluster.plan(), cluster.state());
+        let pending = state.jobs().filter(|job| job.pending_count() > 0);
+        for job in pending.filter(|job| places(&plan, job.id) || rng.chance(10)) {
+            let why = explanation(&cluster, job.id);
+            let is_placed = plan.placements.iter().any(|it| it.task == why.task);
+            assert_eq!(is_placed, why.blockers.is_empty(), "{why:?}\n{plan:?}");
         }
-    });
+        cluster.commit(plan);
+    }
 }
 
 #[test]
