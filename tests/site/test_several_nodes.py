@@ -119,7 +119,7 @@ def test_a_lost_node_ends_or_requeues_the_job(site, requeue):
             wait_until(lambda: not site.shell("squeue -h -t R,PD"), "the job ends", 200)
         else:
             # Its step still runs on the lost node.
-            wait_until(lambda: site.shell("goctl ps -q --state unknown"), "the job waits", 200)
+            wait_until(lambda: site.shell("goctl ps -o name --state unknown"), "the job waits", 200)
             assert processes_with(SLEEP)
     finally:
         ip(f"link set {lost} up")
