@@ -50,6 +50,9 @@ def test_module_works_as_on_the_login_node(site, system):
     wrap = "module swap aligner aligner/2 2>/dev/null; aligner"
     site.shell(f"{login}; sbatch --wait -o out --wrap '{wrap}'")
     assert site.read("out") == "version 2"
+    # The line's sh passes no functions on to bash.
+    site.shell(f"{login}; sbatch --wait -o out --wrap 'bash -c \"{wrap}\"'")
+    assert site.read("out") == "version 2"
 
 
 @long

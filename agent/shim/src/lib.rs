@@ -60,7 +60,8 @@ pub const SLURM_BASH_ENV_TEXT: &str = r#"
 [ -z "${GO_SLURM_NTASKS-}" ] || : "${SLURM_NTASKS=$GO_SLURM_NTASKS}"
 [ -z "${GO_SLURM_CPUS_PER_TASK-}" ] || : "${SLURM_CPUS_PER_TASK=$GO_SLURM_CPUS_PER_TASK}"
 if ! declare -F module >/dev/null; then
-    for _go_file in /etc/profile.d/{lmod,z00_lmod,modules}.sh "${MODULESHOME-}"/init/bash; do
+    for _go_file in "${MODULESHOME-}"/init/bash "${MODULES_CMD-}" \
+        /etc/profile.d/{lmod,z00_lmod,modules}.sh; do
         [[ ! -r $_go_file ]] || { _go_modules=$_go_file; break; }
     done
     unset _go_file
@@ -69,7 +70,10 @@ if ! declare -F module >/dev/null; then
         local options=${-//[^eu]/}
         set +eu
         # Lmod's profile does nothing in a job of Slurm.
-        SLURM_NODELIST= . "$_go_modules"
+        case $_go_modules in
+        "${MODULES_CMD-}") eval "$(tclsh "$_go_modules" bash autoinit)" ;;
+        *) SLURM_NODELIST= . "$_go_modules" ;;
+        esac
         [[ -z $options ]] || set "-$options"
         module "$@"
     }

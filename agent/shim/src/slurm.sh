@@ -6,7 +6,8 @@
 [ -z "${GO_SLURM_CPUS_PER_TASK-}" ] || : "${SLURM_CPUS_PER_TASK=$GO_SLURM_CPUS_PER_TASK}"
 
 if ! command -v module >/dev/null; then
-    for _go_modules in "${MODULESHOME-}/init/sh" /etc/profile.d/lmod.sh \
+    # Those of the login node come first: another system cannot change what they have loaded.
+    for _go_modules in "${MODULESHOME-}/init/sh" "${MODULES_CMD-}" /etc/profile.d/lmod.sh \
         /etc/profile.d/z00_lmod.sh /etc/profile.d/modules.sh ''; do
         [ ! -r "$_go_modules" ] || break
     done
@@ -18,7 +19,10 @@ if ! command -v module >/dev/null; then
         # Lmod's profile does nothing in a job of Slurm.
         SLURM_NODELIST=
         # shellcheck source=/dev/null
-        . "$_go_modules"
+        case $_go_modules in
+        "${MODULES_CMD-}") eval "$(tclsh "$_go_modules" sh autoinit)" ;;
+        *) . "$_go_modules" ;;
+        esac
         SLURM_NODELIST=$_go_nodes
         case $_go_options in *e*) set -e ;; esac
         case $_go_options in *u*) set -u ;; esac
