@@ -166,10 +166,22 @@ def test_accounts_without_a_user_id_cannot_read_each_other(site):
         assert "Permission denied" in site.goctl("bob", *run, *read, code=1)
         assert site.goctl("bob", *run, "-v", "notes", "--", "ls", "/mnt") == ""
         site.run("-v", "notes", "--", "touch", "/mnt/n")
+
+    site.on("process1", "chmod 755 notes")
+    assert "so their jobs are refused" in site.goctl("bob", *run, *read, code=126)
+    site.wait_finding("node_degraded", "could read")
+    site.run("--", "true")
+    site.on("process1", "chmod 700 notes")
+    wait_until(lambda: "could read" not in str(site.findings()), "the alarm ends", 60)
+    assert "Permission denied" in site.goctl("bob", *run, *read, code=1)
+
     site.admin("user", "set", "bob", "--uid", 7, "--gid", 7)
     assert "chown -R 7:7" in site.goctl("bob", *write, code=126)
     site.on("process1", "umount /srv; mkdir open; mv notes/admin open; ln -s ../open/admin notes")
     assert f"give {site.disk}/open to root" in site.goctl("admin", *write, code=126)
+    assert "open/admin of volume" in site.goctl("admin", *run, "--", "true", code=126)
+    site.on("process1", "rm notes/admin")
+    site.goctl("admin", *run, "--", "true")
 
 
 def test_mount_of_fstab_below_the_path_is_required(site):

@@ -241,6 +241,9 @@ fn watch_config(config: &RuntimeConfig, info: &NodeInfo) -> worker::WatchConfig 
             .filter(|busy| busy.0 > 0 && is_nvidia),
         margin: margin(config),
         usage_interval: Duration::from_millis(config.usage_interval_ms),
+        // Without root, all jobs run as the daemon's user.
+        common_ids: (info.runtime == RuntimeKind::Process && nix::unistd::geteuid().is_root())
+            .then_some((config.default_uid, config.default_gid)),
     }
 }
 

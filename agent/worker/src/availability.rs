@@ -2,6 +2,7 @@
 //! (ADR 62). It only reads of other processes.
 
 mod directory;
+mod exposure;
 mod gpus;
 mod load;
 mod mounts;
@@ -45,6 +46,8 @@ pub struct WatchConfig {
     pub margin: Option<Resources>,
     /// Interval at which the GPUs of attempts are sampled.
     pub usage_interval: Duration,
+    /// The user and group of accounts without ids; `None` unless their jobs see the node's files.
+    pub common_ids: Option<(u32, u32)>,
 }
 
 /// The watcher of one node.
@@ -123,6 +126,11 @@ impl Watcher {
     /// True if people also work on this node directly.
     pub(crate) fn is_shared(&self) -> bool {
         self.config.margin.is_some()
+    }
+
+    /// True if an attempt sees the files of the node, with the same user ID as other accounts.
+    pub(crate) fn has_common_ids(&self, assignment: &Assignment) -> bool {
+        self.config.common_ids.is_some() && assignment.ids.is_none()
     }
 
     /// `None` if nothing depends on the processes of this attempt.

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use model::JobId;
 use model::cluster::policy::Volume;
 use model::files::volume_view::{Directory, MountPoints, VolumeLack, VolumeOrder, VolumeView};
 use model::jobs::assignment::Assignment;
@@ -19,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::directory::{self, Absence};
 use super::owner::Owner;
-use super::{RETRY_INTERVAL, START_DELAY_MAX, Watcher, mounts};
+use super::{RETRY_INTERVAL, START_DELAY_MAX, Watcher, exposure, lock, mounts};
 
 /// How often a directory is examined that is there and needs no comparison.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
@@ -33,6 +34,8 @@ const LOOK_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a file request waits for the heads, or for a directory that was missing, whose server
 /// may hang.
 const FILE_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a job waits for the look at a volume that it does not use. The last result counts then.
+const EXPOSURE_TIMEOUT: Duration = Duration::from_secs(1);
 const TOO_MANY_MOUNTS: &str = "too many file systems are or were mounted in volumes: choose a \
     narrower path, or name old ones in goctl admin volume rescan --unmounted";
 
@@ -56,6 +59,15 @@ struct Known {
     access_by_path: Arc<Mutex<BTreeMap<String, Arc<Mutex<()>>>>>,
     /// Held while it is reported.
     progress: Arc<Mutex<Progress>>,
+    exposure: Arc<std::sync::Mutex<Exposure>>,
+}
+
+/// The last result of [`exposure::find`].
+#[derive(Default)]
+struct Exposure {
+    found: Option<String>,
+    /// The job for which it was last sought. Its further tasks rely on the periodic look.
+    job: Option<JobId>,
 }
 
 #[derive(Default)]
@@ -269,6 +281,55 @@ impl Watcher {
                 .wait_for(|(at, _)| at.is_some())
                 .await
                 .is_ok()
+    }
+
+    /// Fails if an attempt could read the directory that the node has created for another account.
+    pub(crate) async fn check_exposure(&self, assignment: &Assignment) -> Result<(), String> {
+        if !self.has_common_ids(assignment) {
+            return Ok(());
+        }
+        let job = Some(assignment.attempt_ref().attempt.task.job);
+        for known in self.with_created_dirs() {
+            let is_recent = {
+                let last = lock(&known.exposure);
+                last.job == job && last.found.is_none()
+            };
+            if !is_recent {
+                drop(timeout(EXPOSURE_TIMEOUT, self.look_for_exposure(&known)).await);
+                lock(&known.exposure).job = job;
+            }
+        }
+        self.exposure().map_or(Ok(()), Err)
+    }
+
+    /// Why the jobs of accounts without a user ID are refused.
+    pub(crate) fn exposure(&self) -> Option<String> {
+        let volumes = self.with_created_dirs();
+        volumes
+            .iter()
+            .find_map(|known| lock(&known.exposure).found.clone())
+    }
+
+    fn with_created_dirs(&self) -> Vec<Known> {
+        let (_, volumes) = &*self.volumes.list.borrow();
+        let created = volumes
+            .values()
+            .filter(|it| it.order.volume.nodes.creates_dirs);
+        created.cloned().collect()
+    }
+
+    async fn look_for_exposure(&self, known: &Known) {
+        let volume = &known.order.volume;
+        let Some(ids) = self.config.common_ids.filter(|_| volume.nodes.creates_dirs) else {
+            return;
+        };
+        // With a thread of its own, since the file server of one user may hang.
+        let known = known.for_dir(&volume.host_path).await;
+        let look = move |own: &Known| {
+            let found = exposure::find(&own.order.volume, ids);
+            lock(&own.exposure).found = found;
+        };
+        known.blocking(look).await;
     }
 
     /// Checks, and perhaps creates, the directories of the owner of an attempt.
@@ -485,6 +546,7 @@ impl Watcher {
         {
             return;
         }
+        drop(timeout(EXPOSURE_TIMEOUT, self.look_for_exposure(&known)).await);
         let mut view = self.look_at(&known).await;
         let is_unchanged = Some(&view) == recorded.as_ref();
         // After a restart, only the heads know of its file.

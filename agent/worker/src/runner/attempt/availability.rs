@@ -22,7 +22,10 @@ impl AttemptRunner {
                 .any(|(_, is_transfer)| is_transfer);
         }
         let is_due = match matches!(action, Action::FetchInputs | Action::Create) {
-            true => self.assignment.spec.volume_uses().next().is_some(),
+            true => {
+                self.assignment.spec.volume_uses().next().is_some()
+                    || watcher.has_common_ids(&self.assignment)
+            }
             false => {
                 matches!(action, Action::WaitForGang | Action::Start)
                     && (watcher.is_shared() || !self.assignment.gpus.is_empty())
@@ -54,10 +57,13 @@ impl AttemptRunner {
                     .check_volumes(assignment)
                     .await
                     .map_err(given_back)?;
-                let created = watcher
-                    .provide_dirs(assignment, &assignment.runs_as(options.default_ids))
-                    .await;
-                created.map_err(|reason| AttemptOutcome::new(Outcome::StartFailed, reason))?;
+                let failed = |reason| AttemptOutcome::new(Outcome::StartFailed, reason);
+                let ids = assignment.runs_as(options.default_ids);
+                watcher
+                    .provide_dirs(assignment, &ids)
+                    .await
+                    .map_err(failed)?;
+                watcher.check_exposure(assignment).await.map_err(failed)?;
             } else {
                 self.registration = watcher
                     .admit(assignment, &self.attempt_dir)
