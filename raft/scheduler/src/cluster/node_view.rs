@@ -53,7 +53,7 @@ pub(super) struct Victim {
 pub(super) struct VictimCost {
     pub(super) queue_priority: u8,
     /// A gang loses the work on all its nodes.
-    width: u32,
+    pub(super) width: u32,
     since: Reverse<Timestamp>,
 }
 

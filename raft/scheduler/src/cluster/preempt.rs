@@ -3,11 +3,11 @@
 //! The job does not start in the same plan. Its start is planned for when its victims have stopped,
 //! and each pass until then finds that it needs no further ones.
 
-use alloc::collections::BinaryHeap;
+use alloc::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-use model::{AttemptId, Millis, NodeId, Resources, Timestamp};
+use model::{AttemptId, JobId, Millis, NodeId, Resources, Timestamp};
 
 use super::node_view::{NodeView, Victim, VictimCost};
 use super::{Cluster, Match};
@@ -27,6 +27,25 @@ struct Candidate {
     victim_count: usize,
     node: NodeId,
     match_index: usize,
+}
+
+/// A node on which a task is to start, as it is without its victims.
+struct Room {
+    node: NodeView,
+    match_index: usize,
+    needed: Resources,
+}
+
+/// What is preempted as a whole: one task, or all ranks of a gang.
+type Unit = (JobId, Option<AttemptId>);
+
+impl Victim {
+    fn unit(&self) -> Unit {
+        (
+            self.attempt.task.job,
+            (self.cost.width == 1).then_some(self.attempt),
+        )
+    }
 }
 
 impl Cluster {
@@ -70,44 +89,149 @@ impl Cluster {
         matches: &[Match],
         candidates: &mut PreemptionCandidates,
     ) -> Option<Vec<AttemptId>> {
-        let (mut chosen, mut victims) = (Vec::new(), Vec::new());
-        while chosen.len() < request.width() {
-            let Reverse(candidate) = candidates.nodes.pop()?;
-            let Match { group, needed } = matches[candidate.match_index];
+        let (mut rooms, mut victims) = (Vec::new(), Vec::new());
+        while rooms.len() < request.width() {
+            let Reverse(Candidate {
+                node, match_index, ..
+            }) = candidates.nodes.pop()?;
+            let Match { group, needed } = matches[match_index];
             let group = &self.groups[&group];
             let needed = group.needed_later(request, needed);
-            let mut node = group.nodes[&candidate.node].clone();
-            let stopped = node.stop_victims(&needed, candidates.priority, self.now);
-            let period = (self.now, node.stops_end.max(self.now).plus(Millis(1)));
-            if group
-                .earliest_start(&node.timeline, request, &needed, period)
-                .is_some()
-            {
-                victims.extend(stopped.iter().map(|victim| victim.attempt));
-                chosen.push((node, candidate.match_index, needed));
+            let mut node = group.nodes[&node].clone();
+            let selected = node.select_victims(&needed, candidates.priority, self.now);
+            let selected = selected.unwrap_or_default();
+            node.stop(&selected, self.now);
+            let room = Room {
+                node,
+                match_index,
+                needed,
+            };
+            if self.fits_after_stops(request, matches, &room) {
+                victims.extend(selected);
+                rooms.push(room);
             }
         }
-        let stops_ends = chosen.iter().map(|(node, _, _)| node.stops_end);
-        let start = stops_ends.fold(self.now, Timestamp::max);
-        // A node of a gang may have room now, but not when the last one has.
-        let fits_then = |(node, index, needed): &(NodeView, usize, Resources)| {
-            let (group, then) = (
-                &self.groups[&matches[*index].group],
-                (start, start.plus(Millis(1))),
-            );
-            (group.earliest_start(&node.timeline, request, needed, then)).is_some()
-        };
-        if !chosen.iter().all(fits_then) {
-            return None;
+        let stops_gang = victims.iter().any(|victim| victim.cost.width > 1);
+        let mut units = BTreeSet::new();
+        if stops_gang {
+            (rooms, units) = self.needed_units(request, matches, &rooms, &victims)?;
+        }
+        let start = self.common_start(request, matches, &rooms)?;
+        if stops_gang {
+            victims = self.stop_units(&units);
         }
         let period = (start, self.expected_end(request, start));
-        for (mut node, match_index, needed) in chosen {
+        for Room {
+            mut node,
+            match_index,
+            needed,
+        } in rooms
+        {
             node.timeline.set_aside(&needed, period);
             let next = node.candidate(match_index, &needed, candidates.priority, self.now);
             candidates.nodes.extend(next.map(Reverse));
             self.change(node.id, |previous| *previous = node);
         }
-        Some(victims)
+        if stops_gang {
+            *candidates = self.preemption_candidates(request, matches, candidates.priority);
+        }
+        Some(victims.iter().map(|victim| victim.attempt).collect())
+    }
+
+    /// A gang ends on all its nodes, which may make other victims needless. Returns the rooms, and
+    /// the victims that they still need.
+    fn needed_units(
+        &self,
+        request: &Request<'_>,
+        matches: &[Match],
+        rooms: &[Room],
+        victims: &[Victim],
+    ) -> Option<(Vec<Room>, BTreeSet<Unit>)> {
+        let costs = BTreeMap::from_iter(victims.iter().map(|it| (it.unit(), it.cost)));
+        let mut units = BTreeSet::from_iter(costs.keys().copied());
+        let chosen = BTreeSet::from_iter(rooms.iter().map(|room| room.node.id));
+        let mut nodes = Vec::new();
+        for (match_index, Match { group, needed }) in matches.iter().enumerate() {
+            let group = &self.groups[group];
+            let usable = group.nodes.values().filter(|node| {
+                node.is_allowed_for(request)
+                    && (chosen.contains(&node.id) || !node.victims_of(&units).is_empty())
+            });
+            let needed = group.needed_later(request, *needed);
+            nodes.extend(usable.map(|node| (node, match_index, needed)));
+        }
+        let rooms_without = |units: &BTreeSet<Unit>| {
+            let mut rooms = Vec::from_iter(nodes.iter().map(|&(node, match_index, needed)| {
+                let mut node = node.clone();
+                node.stop(&node.victims_of(units), self.now);
+                Room {
+                    node,
+                    match_index,
+                    needed,
+                }
+            }));
+            rooms.retain(|room| self.fits_after_stops(request, matches, room));
+            rooms.sort_by_key(|room| (room.node.stops_end, room.node.id));
+            rooms.truncate(request.width());
+            self.common_start(request, matches, &rooms).map(|_| rooms)
+        };
+        let mut rooms = rooms_without(&units)?;
+        let mut worst_first = Vec::from_iter(costs);
+        worst_first.sort_by_key(|(unit, cost)| (Reverse(*cost), *unit));
+        for (unit, _) in worst_first {
+            units.remove(&unit);
+            match rooms_without(&units) {
+                Some(found) => rooms = found,
+                None => drop(units.insert(unit)),
+            }
+        }
+        Some((rooms, units))
+    }
+
+    /// Stops their attempts on all nodes of the view, and returns these.
+    fn stop_units(&mut self, units: &BTreeSet<Unit>) -> Vec<Victim> {
+        let nodes = self.groups.values().flat_map(|group| group.nodes.values());
+        let found = nodes.map(|node| (node.id, node.victims_of(units)));
+        let found = BTreeMap::from_iter(found.filter(|(_, victims)| !victims.is_empty()));
+        let now = self.now;
+        for (id, victims) in &found {
+            self.change(*id, |node| node.stop(victims, now));
+        }
+        found.into_values().flatten().collect()
+    }
+
+    fn fits_after_stops(&self, request: &Request<'_>, matches: &[Match], room: &Room) -> bool {
+        self.fits_between(
+            request,
+            matches,
+            room,
+            (self.now, room.node.stops_end.max(self.now)),
+        )
+    }
+
+    /// When the last room is free; `None` if one is missing, or is taken again by then.
+    fn common_start(
+        &self,
+        request: &Request<'_>,
+        matches: &[Match],
+        rooms: &[Room],
+    ) -> Option<Timestamp> {
+        let stops_ends = rooms.iter().map(|room| room.node.stops_end);
+        let start = stops_ends.fold(self.now, Timestamp::max);
+        let fits = |room| self.fits_between(request, matches, room, (start, start));
+        (rooms.len() == request.width() && rooms.iter().all(fits)).then_some(start)
+    }
+
+    fn fits_between(
+        &self,
+        request: &Request<'_>,
+        matches: &[Match],
+        room: &Room,
+        (first, last): (Timestamp, Timestamp),
+    ) -> bool {
+        let group = &self.groups[&matches[room.match_index].group];
+        let period = (first, last.plus(Millis(1)));
+        (group.earliest_start(&room.node.timeline, request, &room.needed, period)).is_some()
     }
 }
 
@@ -157,16 +281,17 @@ impl NodeView {
         Some(victims)
     }
 
-    fn stop_victims(&mut self, needed: &Resources, priority: u8, now: Timestamp) -> Vec<Victim> {
-        let victims = self
-            .select_victims(needed, priority, now)
-            .unwrap_or_default();
-        for victim in &victims {
+    fn victims_of(&self, units: &BTreeSet<Unit>) -> Vec<Victim> {
+        let victims = self.victims.iter().copied();
+        victims.filter(|it| units.contains(&it.unit())).collect()
+    }
+
+    fn stop(&mut self, victims: &[Victim], now: Timestamp) {
+        for victim in victims {
             let end = now.plus(victim.teardown_time).plus(Millis(1));
             (self.timeline).release(&victim.resources, (end, victim.expected_end));
             self.stops_end = self.stops_end.max(end.min(victim.expected_end));
             self.victims.retain(|other| other.attempt != victim.attempt);
         }
-        victims
     }
 }

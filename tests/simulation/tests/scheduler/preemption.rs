@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use model::cluster::policy::QuotaExceededAction;
-use model::jobs::Job;
-use model::{JobId, Millis, Resources, TaskId};
+use model::{JobId, Millis};
 use simulation::rng::Rng;
 
 use crate::cluster::{Cluster, ENDLESS, POLICIES, minutes};
@@ -15,43 +14,52 @@ const GRACE_PERIOD_MAX: Millis = Millis::seconds(30);
 /// Each node has one model of GPU. With several, a job that names one preempts the users of all.
 #[test]
 fn preemptor_starts_and_every_victim_was_needed() {
-    for_each_case(200, |rng| {
-        let mut cluster = full_cluster(rng);
-        let mut spec = scenario::request(rng);
-        spec.queue = rng.choose(["mid", "default", "top"]).into();
-        let preemptor = cluster.submit("ada", spec, ENDLESS);
-        let fits = cluster.can_place(preemptor.task());
-        let mut emptied = cluster.clone();
-        emptied.cancel(&allowed_victims(&cluster, preemptor));
-        let can_start = emptied.can_place(preemptor.task());
+    for_each_case(200, preempt_once);
+    // A gang among the victims frees more nodes than it was selected for.
+    preempt_once(&mut Rng::new(2790));
+}
 
-        let preemptions = cluster.schedule().preemptions;
-        let victims: BTreeSet<_> = preemptions.iter().map(|it| it.attempt.task).collect();
-        assert_eq!(!victims.is_empty(), can_start && !fits, "{victims:?}");
-        let nodes = victims.iter().map(|victim| {
-            assert!(allowed_victims(&cluster, preemptor).contains(&victim.job));
-            assert!(!fits_beside(&cluster, preemptor, *victim, &victims));
-            cluster
-                .state()
-                .task(*victim)
-                .unwrap()
-                .1
-                .attempt()
-                .unwrap()
-                .node
-        });
-        let nodes: BTreeSet<_> = nodes.collect();
-        assert!(nodes.len() <= cluster.job(preemptor).spec.width() as usize);
+fn preempt_once(rng: &mut Rng) {
+    let mut cluster = full_cluster(rng);
+    let mut spec = scenario::request(rng);
+    spec.queue = rng.choose(["mid", "default", "top"]).into();
+    let preemptor = cluster.submit("ada", spec, ENDLESS);
+    let before = cluster.clone();
+    let fits_without = |jobs: &[JobId]| {
+        let mut emptied = before.clone();
+        emptied.cancel(jobs);
+        emptied.can_place(preemptor.task())
+    };
+    let allowed = allowed_victims(&cluster, preemptor);
+    let (fits, can_start) = (cluster.can_place(preemptor.task()), fits_without(&allowed));
 
-        let limit = cluster.now().plus(GRACE_PERIOD_MAX);
-        while cluster.now() < limit && !cluster.starts.contains_key(&preemptor) {
-            cluster.advance(limit.min(cluster.now().plus(Millis::seconds(7))));
-            let mut further = cluster.schedule().preemptions;
-            further.retain(|preemption| preemption.by == Some(preemptor));
-            assert!(further.is_empty(), "{further:?} after {victims:?}");
-        }
-        assert_eq!(cluster.starts.contains_key(&preemptor), can_start);
-    });
+    let preemptions = cluster.schedule().preemptions;
+    let victims: BTreeSet<_> = preemptions.iter().map(|it| it.attempt.task).collect();
+    assert_eq!(!victims.is_empty(), can_start && !fits, "{victims:?}");
+    let jobs = BTreeSet::from_iter(victims.iter().map(|victim| victim.job));
+    for job in &jobs {
+        assert!(allowed.contains(job));
+        let ranks = victims.iter().filter(|victim| victim.job == *job).count();
+        assert_eq!(
+            ranks,
+            cluster.job(*job).spec.width() as usize,
+            "a gang stops at once"
+        );
+        let others = Vec::from_iter(jobs.iter().copied().filter(|other| other != job));
+        assert!(
+            !fits_without(&others),
+            "{job} of {victims:?} was not needed"
+        );
+    }
+
+    let limit = cluster.now().plus(GRACE_PERIOD_MAX);
+    while cluster.now() < limit && !cluster.starts.contains_key(&preemptor) {
+        cluster.advance(limit.min(cluster.now().plus(Millis::seconds(7))));
+        let mut further = cluster.schedule().preemptions;
+        further.retain(|preemption| preemption.by == Some(preemptor));
+        assert!(further.is_empty(), "{further:?} after {victims:?}");
+    }
+    assert_eq!(cluster.starts.contains_key(&preemptor), can_start);
 }
 
 #[test]
@@ -117,28 +125,4 @@ fn allowed_victims(cluster: &Cluster, preemptor: JobId) -> Vec<JobId> {
     let jobs = cluster.state().jobs();
     let jobs = jobs.filter(|job| queues.contains(&job.spec.queue.as_str()));
     jobs.map(|job| job.id).collect()
-}
-
-/// True if the preemptor would fit on the node of a victim if only the other victims ended.
-fn fits_beside(
-    cluster: &Cluster,
-    preemptor: JobId,
-    victim: TaskId,
-    all: &BTreeSet<TaskId>,
-) -> bool {
-    let state = cluster.state();
-    let node = state.task(victim).unwrap().1.attempt().unwrap().node;
-    let capacity = state.node(node).unwrap().capacity();
-    let size = |job: &Job| match job.spec.placement().exclusive {
-        true => Resources {
-            cpu: capacity.cpu,
-            memory: capacity.memory,
-            ..job.spec.resources
-        },
-        false => job.spec.resources,
-    };
-    let tasks = state.tasks_on(node);
-    let staying = tasks.filter(|(_, task)| task.id == victim || !all.contains(&task.id));
-    let needed = size(cluster.job(preemptor));
-    capacity.fits(&staying.fold(needed, |sum, (job, _)| sum.plus(&size(job))))
 }
