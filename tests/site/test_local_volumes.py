@@ -167,11 +167,14 @@ def test_accounts_without_a_user_id_cannot_read_each_other(site):
         assert site.goctl("bob", *run, "-v", "notes", "--", "ls", "/mnt") == ""
         site.run("-v", "notes", "--", "touch", "/mnt/n")
 
-    site.on("process1", "chmod 755 notes")
+    site.on("process1", "chmod -R 755 notes")
     assert "so their jobs are refused" in site.goctl("bob", *run, *read, code=126)
     site.wait_finding("node_degraded", "could read")
     site.run("--", "true")
-    site.on("process1", "chmod 700 notes")
+    site.admin("volume", "set", "notes", "--create-dirs=no")
+    site.goctl("bob", *run, "-v", "notes", "--", "true", code=126)
+    site.admin("volume", "set", "notes", "--create-dirs")
+    site.on("process1", "chmod 700 notes; chmod -R go= notes")
     wait_until(lambda: "could read" not in str(site.findings()), "the alarm ends", 60)
     assert "Permission denied" in site.goctl("bob", *run, *read, code=1)
 
@@ -180,7 +183,7 @@ def test_accounts_without_a_user_id_cannot_read_each_other(site):
     site.on("process1", "umount /srv; mkdir open; mv notes/admin open; ln -s ../open/admin notes")
     assert f"give {site.disk}/open to root" in site.goctl("admin", *write, code=126)
     assert "open/admin of volume" in site.goctl("admin", *run, "--", "true", code=126)
-    site.on("process1", "rm notes/admin")
+    site.on("process1", "rm -r notes/*; chmod 1777 notes; install -d -m 700 -o 65534 notes/tmp")
     site.goctl("admin", *run, "--", "true")
 
 

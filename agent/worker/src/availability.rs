@@ -130,7 +130,9 @@ impl Watcher {
 
     /// True if an attempt sees the files of the node, with the same user ID as other accounts.
     pub(crate) fn has_common_ids(&self, assignment: &Assignment) -> bool {
-        self.config.common_ids.is_some() && assignment.ids.is_none()
+        self.config
+            .common_ids
+            .is_some_and(|ids| assignment.runs_as(ids).uid == ids.0)
     }
 
     /// `None` if nothing depends on the processes of this attempt.

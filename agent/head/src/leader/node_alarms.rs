@@ -76,10 +76,9 @@ fn changes(
                 "the clock of {name} is {distance} {side} that of the leader"
             ));
         }
-        let reason = warnings.degraded.or_else(|| unapproved_gpus(node));
         degraded.extend(
-            reason
-                .into_iter()
+            (warnings.degraded.into_iter())
+                .chain(unapproved_gpus(node))
                 .chain(faults(node))
                 .map(|reason| format!("{name}: {reason}")),
         );

@@ -1,77 +1,110 @@
 //! Finds the created directories that accounts without a user ID can read of each other.
 //!
 //! These accounts share one user ID, and jobs without an image see the files of the machine. Only a
-//! closed parent keeps them apart, and an administrator can open that at any time.
+//! closed parent keeps them apart, and an administrator can open that at any time. For each such
+//! directory, the parent has an empty file of root, its record. So every node that sees the parent
+//! knows them, and takes no other directory of that user ID for one.
 
+use std::fs::File;
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use model::cluster::policy::Volume;
-use nix::sys::stat::{FileStat, SFlag, lstat, stat};
 use safepath::{Credentials, as_user};
 
-/// Names a private directory of a volume that belongs to `ids` and that they can reach by its path,
-/// with the remedy. Blocks.
-pub(super) fn find(volume: &Volume, (uid, gid): (u32, u32)) -> Option<String> {
-    let ids = Credentials::new(uid, gid, Vec::new()).ok()?;
-    let fixed = Path::new(volume.fixed_path());
+/// The name of a record is this, and the escaped path of its directory below the parent.
+const RECORD_PREFIX: &str = ".godocker-private-";
+
+/// Records the directory `below` in `parent`. Blocks.
+pub(super) fn record(parent: &Path, below: &Path) -> io::Result<()> {
+    let name = below
+        .to_string_lossy()
+        .replace('%', "%25")
+        .replace('/', "%2F");
+    let record = parent.join(format!("{RECORD_PREFIX}{name}"));
+    match File::create_new(&record) {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// The paths below `parent` that are recorded. Blocks.
+pub(super) fn recorded(parent: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut paths = Vec::new();
+    // Root has created nothing where it cannot look.
+    for entry in if_in_reach(parent.read_dir())?.into_iter().flatten() {
+        let entry = entry?;
+        if let Some(name) = entry
+            .file_name()
+            .to_string_lossy()
+            .strip_prefix(RECORD_PREFIX)
+            && entry.metadata().is_ok_and(|record| record.uid() == 0)
+        {
+            paths.push(name.replace("%2F", "/").replace("%25", "%").into());
+        }
+    }
+    Ok(paths)
+}
+
+/// Names a recorded directory that belongs to `ids` and that they can reach, with the remedy. Blocks.
+pub(super) fn find(
+    volume: &Volume,
+    recorded: &[PathBuf],
+    ids: &Credentials,
+) -> io::Result<Option<String>> {
     let mut dirs = Vec::new();
-    collect(
-        fixed,
-        Path::new(&volume.host_path).strip_prefix(fixed).ok()?,
-        uid,
-        &mut dirs,
-    );
-    let open = as_user(&ids, || {
-        dirs.iter().find(|dir| dir.join(".").metadata().is_ok())
-    });
-    let open = open.ok()??;
-    Some(format!(
-        "all accounts without a user ID could read {} of volume {}, so their jobs are refused: an \
-         administrator can give {} to root with mode 700, or that directory to the user ID of its \
-         account with chown -R",
-        open.display(),
-        volume.name,
-        open.parent()?.display(),
-    ))
-}
-
-/// Adds the private directories of `uid` on the way from `dir` to any path that fits `pattern`.
-fn collect(dir: &Path, pattern: &Path, uid: u32, found: &mut Vec<PathBuf>) {
-    let mut rest = pattern.iter();
-    let paths = match rest.next() {
-        None => return,
-        Some(name) if name.as_encoded_bytes().contains(&b'$') => {
-            let entries = dir.read_dir().into_iter().flatten().flatten();
-            entries.map(|entry| entry.path()).collect()
-        }
-        Some(name) => vec![dir.join(name)],
-    };
-    for path in paths {
-        match directory_at(&path) {
-            Some(it) if it.st_uid == uid && it.st_mode & 0o007 == 0 => {
-                found.extend(path.canonicalize());
+    for below in recorded {
+        let dir = topmost_of(ids.uid(), volume.fixed_path().as_ref(), below);
+        dirs.extend(if_in_reach(dir)?.flatten());
+    }
+    // Its own mode does not count, because a job with that user ID can change it.
+    let search = || -> io::Result<Option<PathBuf>> {
+        for dir in dirs {
+            if if_in_reach(dir.metadata())?.is_some() {
+                return Ok(Some(dir));
             }
-            Some(it) if it.st_uid == 0 => collect(&path, rest.as_path(), uid, found),
-            _ => {}
+        }
+        Ok(None)
+    };
+    let open = as_user(ids, search).map_err(io::Error::other)??;
+    Ok(open.map(|open| {
+        format!(
+            "all accounts without a user ID could read {} of volume {}, so their jobs are refused: \
+             an administrator can give {} to root with mode 700, or that directory to the user ID \
+             of its account with chown -R",
+            open.display(),
+            volume.name,
+            open.parent().unwrap_or(&open).display(),
+        )
+    }))
+}
+
+/// The first directory of `uid` on the way from `parent` to `below`, without the links of root.
+fn topmost_of(uid: u32, parent: &Path, below: &Path) -> io::Result<Option<PathBuf>> {
+    let mut dir = parent.to_owned();
+    for name in below {
+        dir.push(name);
+        let mut found = dir.symlink_metadata()?;
+        if found.is_symlink() && found.uid() == 0 {
+            found = dir.metadata()?;
+        }
+        if found.is_dir() && found.uid() == uid {
+            return dir.canonicalize().map(Some);
+        }
+        if found.uid() != 0 {
+            break;
         }
     }
+    Ok(None)
 }
 
-/// Follows only a link of root. Unlike `std::fs`, these calls start no automounter.
-fn directory_at(path: &Path) -> Option<FileStat> {
-    let kind = |it: &FileStat| SFlag::from_bits_truncate(it.st_mode) & SFlag::S_IFMT;
-    let mut found = lstat(path).ok()?;
-    if kind(&found) == SFlag::S_IFLNK && found.st_uid == 0 {
-        found = stat(path).ok()?;
-    }
-    (kind(&found) == SFlag::S_IFDIR).then_some(found)
-}
-
-/// Asks the kernel, which also knows the parents and the access control lists.
-pub(super) fn may_enter(dir: &Path, ids: &Credentials) -> io::Result<bool> {
-    match as_user(ids, || dir.join(".").metadata()).map_err(io::Error::other)? {
-        Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(false),
-        found => found.map(|_| true),
+fn if_in_reach<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    use ErrorKind::{NotADirectory, NotFound, PermissionDenied};
+    match result {
+        Err(error) if matches!(error.kind(), NotFound | NotADirectory | PermissionDenied) => {
+            Ok(None)
+        }
+        result => result.map(Some),
     }
 }

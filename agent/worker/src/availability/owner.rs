@@ -1,14 +1,14 @@
 //! The directory that an account has in a volume with `$USER`, `$UID` or `$PROJECT`.
 
-use std::io;
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use model::cluster::policy::Volume;
 use model::users::{UnixIds, User, UserName};
-use safepath::{ConfiguredDir, Credentials};
+use safepath::{ConfiguredDir, Credentials, as_user};
 
-use super::exposure::may_enter;
+use super::exposure;
 
 /// The account of a job or of a file request.
 #[derive(Clone)]
@@ -84,8 +84,17 @@ impl Owner {
         if !must_be_closed {
             return Ok(());
         }
+        exposure::record(fixed, below).map_err(failed)?;
         // There may be further links of root.
         let target = path.canonicalize().map_err(failed)?;
         check_closed(&target, target.parent().unwrap_or(&target))
+    }
+}
+
+/// Asks the kernel, which also knows the parents and the access control lists.
+fn may_enter(dir: &Path, ids: &Credentials) -> io::Result<bool> {
+    match as_user(ids, || dir.join(".").metadata()).map_err(io::Error::other)? {
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(false),
+        found => found.map(|_| true),
     }
 }

@@ -8,12 +8,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::JobId;
 use model::cluster::policy::Volume;
 use model::files::volume_view::{Directory, MountPoints, VolumeLack, VolumeOrder, VolumeView};
 use model::jobs::assignment::Assignment;
 use model::nodes::availability::Observation;
 use model::users::UnixIds;
+use safepath::Credentials;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout};
@@ -34,7 +34,7 @@ const LOOK_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a file request waits for the heads, or for a directory that was missing, whose server
 /// may hang.
 const FILE_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a job waits for the look at a volume that it does not use. The last result counts then.
+/// How long a job waits for a volume that it does not use, and that had no record of [`exposure`].
 const EXPOSURE_TIMEOUT: Duration = Duration::from_secs(1);
 const TOO_MANY_MOUNTS: &str = "too many file systems are or were mounted in volumes: choose a \
     narrower path, or name old ones in goctl admin volume rescan --unmounted";
@@ -62,12 +62,12 @@ struct Known {
     exposure: Arc<std::sync::Mutex<Exposure>>,
 }
 
-/// The last result of [`exposure::find`].
+/// What the last looks for [`exposure`] have found.
 #[derive(Default)]
 struct Exposure {
+    has_records: Option<bool>,
+    /// For the user and group of accounts without ids.
     found: Option<String>,
-    /// The job for which it was last sought. Its further tasks rely on the periodic look.
-    job: Option<JobId>,
 }
 
 #[derive(Default)]
@@ -141,6 +141,18 @@ impl Known {
             ));
         }
         Ok(())
+    }
+
+    /// See [`exposure::find`]. Blocks.
+    fn find_exposure(&self, ids: UnixIds) -> std::io::Result<Option<String>> {
+        let volume = &self.order.volume;
+        let recorded = exposure::recorded(volume.fixed_path().as_ref())?;
+        lock(&self.exposure).has_records = Some(!recorded.is_empty());
+        if recorded.is_empty() {
+            return Ok(None);
+        }
+        let ids = Credentials::new(ids.uid, ids.gid, ids.groups).map_err(std::io::Error::other)?;
+        exposure::find(volume, &recorded, &ids)
     }
 
     /// The same volume, for accesses to the directory of one user or project.
@@ -283,23 +295,44 @@ impl Watcher {
                 .is_ok()
     }
 
-    /// Fails if an attempt could read the directory that the node has created for another account.
-    pub(crate) async fn check_exposure(&self, assignment: &Assignment) -> Result<(), String> {
-        if !self.has_common_ids(assignment) {
-            return Ok(());
-        }
-        let job = Some(assignment.attempt_ref().attempt.task.job);
+    /// Names a directory that was created for another account, and that an attempt could read.
+    /// Fails if that is not known.
+    pub(crate) async fn exposure_to(
+        &self,
+        assignment: &Assignment,
+    ) -> Result<Option<String>, String> {
+        let Some(common) = self
+            .config
+            .common_ids
+            .filter(|_| self.has_common_ids(assignment))
+        else {
+            return Ok(None);
+        };
         for known in self.with_created_dirs() {
-            let is_recent = {
-                let last = lock(&known.exposure);
-                last.job == job && last.found.is_none()
+            let (volume, ids) = (&known.order.volume, assignment.runs_as(common));
+            let is_harmless = || lock(&known.exposure).has_records == Some(false);
+            let limit = if is_harmless() {
+                EXPOSURE_TIMEOUT
+            } else {
+                LOOK_TIMEOUT
             };
-            if !is_recent {
-                drop(timeout(EXPOSURE_TIMEOUT, self.look_for_exposure(&known)).await);
-                lock(&known.exposure).job = job;
+            let own = known.for_dir(&volume.host_path).await;
+            let found = timeout(limit, own.blocking(|own| own.find_exposure(ids))).await;
+            match found.ok().flatten() {
+                Some(Ok(None)) => {}
+                Some(Ok(found)) => return Ok(found),
+                _ if is_harmless() => {}
+                _ => {
+                    // The task may be placed here again at once.
+                    sleep(RETRY_INTERVAL).await;
+                    return Err(format!(
+                        "cannot check that volume {} is closed to this job",
+                        volume.name
+                    ));
+                }
             }
         }
-        self.exposure().map_or(Ok(()), Err)
+        Ok(None)
     }
 
     /// Why the jobs of accounts without a user ID are refused.
@@ -312,22 +345,31 @@ impl Watcher {
 
     fn with_created_dirs(&self) -> Vec<Known> {
         let (_, volumes) = &*self.volumes.list.borrow();
-        let created = volumes
-            .values()
-            .filter(|it| it.order.volume.nodes.creates_dirs);
+        let created = volumes.values().filter(|it| {
+            it.order.volume.nodes.creates_dirs || lock(&it.exposure).has_records == Some(true)
+        });
         created.cloned().collect()
     }
 
     async fn look_for_exposure(&self, known: &Known) {
         let volume = &known.order.volume;
-        let Some(ids) = self.config.common_ids.filter(|_| volume.nodes.creates_dirs) else {
+        let Some((uid, gid)) = self
+            .config
+            .common_ids
+            .filter(|_| volume.host_path.contains('$'))
+        else {
             return;
         };
         // With a thread of its own, since the file server of one user may hang.
         let known = known.for_dir(&volume.host_path).await;
         let look = move |own: &Known| {
-            let found = exposure::find(&own.order.volume, ids);
-            lock(&own.exposure).found = found;
+            if let Ok(found) = own.find_exposure(UnixIds {
+                uid,
+                gid,
+                groups: Vec::new(),
+            }) {
+                lock(&own.exposure).found = found;
+            }
         };
         known.blocking(look).await;
     }

@@ -63,7 +63,9 @@ impl AttemptRunner {
                     .provide_dirs(assignment, &ids)
                     .await
                     .map_err(failed)?;
-                watcher.check_exposure(assignment).await.map_err(failed)?;
+                if let Some(reason) = watcher.exposure_to(assignment).await.map_err(given_back)? {
+                    return Err(failed(reason));
+                }
             } else {
                 self.registration = watcher
                     .admit(assignment, &self.attempt_dir)
