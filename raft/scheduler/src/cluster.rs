@@ -20,12 +20,12 @@ use alloc::vec::Vec;
 use core::mem;
 
 use model::nodes::Node;
-use model::{Millis, NodeId, Resources, State, Timestamp};
+use model::{JobId, Millis, NodeId, Resources, State, Timestamp};
 
 use crate::quota_tracker::QuotaTracker;
 use crate::request::Request;
 use group::{GroupKey, NodeGroup};
-use node_view::NodeView;
+use node_view::{NodeView, programs_on};
 
 pub(crate) use free_index::RESOURCES_MIN;
 pub(crate) use obstacle::Obstacle;
@@ -42,6 +42,8 @@ pub(crate) struct Cluster {
     group_of: BTreeMap<NodeId, GroupId>,
     /// The nodes that the last pass has changed, as they were before.
     originals: BTreeMap<NodeId, NodeView>,
+    /// See [`programs_on`]. No set is empty.
+    programs: BTreeMap<NodeId, BTreeSet<(JobId, bool)>>,
     /// The revision of [`State::node_changes`] that was read last.
     revision: Option<usize>,
     now: Timestamp,
@@ -86,7 +88,11 @@ impl Cluster {
         };
         if let Some(changed) = revision.and_then(|revision| journal.since(revision)) {
             self.restore_originals();
-            for id in changed.chain(self.overdue(now)).collect::<BTreeSet<_>>() {
+            let mut changed = BTreeSet::from_iter(changed.chain(self.overdue(now)));
+            for id in changed.clone() {
+                changed.extend(self.read_programs(state, id));
+            }
+            for id in changed {
                 let previous_group = self.remove(id);
                 if let Some(node) = state.node(id) {
                     insert(self, node);
@@ -100,7 +106,10 @@ impl Cluster {
                 sample_nodes: core::mem::take(&mut self.sample_nodes),
                 ..Cluster::default()
             };
-            state.nodes().for_each(|node| insert(self, node));
+            for node in state.nodes() {
+                self.read_programs(state, node.id);
+                insert(self, node);
+            }
         }
         (self.now, self.revision) = (now, Some(journal.revision()));
         self.assumed_time_limit = state.policy().scheduler.assumed_time_limit;
@@ -227,6 +236,23 @@ impl Cluster {
                 change(node);
             });
         }
+    }
+
+    /// Returns the nodes of the gangs whose program on this node has changed.
+    fn read_programs(&mut self, state: &State, node: NodeId) -> Vec<NodeId> {
+        let (old, new) = (self.programs.remove(&node), programs_on(state, node));
+        let old = old.unwrap_or_default();
+        let jobs = old
+            .symmetric_difference(&new)
+            .filter_map(|(job, _)| state.job(*job));
+        let ranks = jobs.flat_map(|job| job.tasks.values());
+        let nodes = ranks
+            .filter_map(|rank| Some(rank.attempt()?.node))
+            .collect();
+        if !new.is_empty() {
+            self.programs.insert(node, new);
+        }
+        nodes
     }
 
     /// The nodes with attempts that have outlasted their expected ends, and need new ones.

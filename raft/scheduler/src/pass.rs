@@ -17,7 +17,7 @@ use model::scheduling::association::Association;
 use model::scheduling::blocked::BlockedReason;
 use model::scheduling::class::JobClass;
 use model::users::UserName;
-use model::{JobId, State, TaskId, Timestamp};
+use model::{AttemptId, JobId, State, TaskId, Timestamp};
 
 use crate::class_cache::ClassCache;
 use crate::cluster::{Cluster, Match, RESOURCES_MIN, Slot};
@@ -363,7 +363,7 @@ impl<'a> Pass<'a> {
             && let Some(victims) = self.cluster.preempt(&request, &matches, &mut candidates)
         {
             let (by, room) = (Some(request.job.id), PLAN_MAX - self.plan.preemptions.len());
-            let victims = victims.into_iter().take(room);
+            let victims = to_signal(self.state, victims).into_iter().take(room);
             (self.plan.preemptions).extend(victims.map(|attempt| Preemption { attempt, by }));
             self.keep_quota(&request, &matches);
             class.advance();
@@ -406,4 +406,21 @@ impl<'a> Pass<'a> {
         let allows = &mut |whole| self.quotas.ever_allows_whole_node(request.job, whole);
         self.cluster.matches(request, allows)
     }
+}
+
+/// The attempts whose stop ends these victims. The program of a gang that has only one keeps its
+/// other nodes during its grace period, so that it can save its work and requeue itself.
+fn to_signal(state: &State, mut victims: Vec<AttemptId>) -> Vec<AttemptId> {
+    for victim in &mut victims {
+        if let Some(job) = state.job(victim.task.job)
+            && job.spec.only_waits(victim.task.index)
+            && let Some(first) = job.tasks.get(&0)
+            && let Some(attempt) = first.attempt()
+        {
+            *victim = first.id.attempt(attempt.number);
+        }
+    }
+    let mut seen = BTreeSet::new();
+    victims.retain(|victim| seen.insert(*victim));
+    victims
 }

@@ -1,5 +1,7 @@
 //! What the scheduler knows of one schedulable node.
 
+use alloc::borrow::Cow;
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -8,7 +10,7 @@ use model::nodes::{Mismatch, named};
 
 use model::nodes::Node;
 use model::nodes::allocation::Allocation;
-use model::{AttemptId, Millis, NodeId, Resources, State, Timestamp};
+use model::{AttemptId, JobId, Millis, NodeId, Resources, State, TaskId, Timestamp};
 
 use super::node_gpus::NodeGpus;
 use super::obstacle::Obstacle;
@@ -63,12 +65,16 @@ impl NodeView {
         let assumed = state.policy().scheduler.assumed_time_limit;
         let (mut ends, mut victims, mut stops_end) = (Vec::new(), Vec::new(), Timestamp(0));
         let mut unlimited = Vec::new();
-        let expected = state
-            .allocations_on(node.id)
-            .map(|(task, own)| (task, expected_end(own, assumed, now)));
+        let expected = state.allocations_on(node.id).map(|(task, own)| {
+            (
+                task,
+                expected_end(&ends_with(state, task, own), assumed, now),
+            )
+        });
         let (gpus, held) = NodeGpus::read(state, node, expected);
         for (task, allocation) in state.allocations_on(node.id) {
-            let (spec, end) = (&allocation.spec, expected_end(allocation, assumed, now));
+            let ending = ends_with(state, task, allocation);
+            let (spec, end) = (&allocation.spec, expected_end(&ending, assumed, now));
             let held = held
                 .as_ref()
                 .map(|all| all.get(&task).copied().unwrap_or_default());
@@ -78,12 +84,12 @@ impl NodeView {
                 ..allocation.resources
             };
             ends.push((end, resources));
-            if allocation.ends_at.is_none_or(|latest| end < latest) {
+            if ending.ends_at.is_none_or(|latest| end < latest) {
                 unlimited.push((allocation.since, end, resources));
             }
-            if allocation.is_stopping {
+            if ending.is_stopping {
                 // No job waits for an attempt that should have stopped long ago.
-                if allocation
+                if ending
                     .ends_at
                     .is_some_and(|at| end <= at.plus(OVERRUN_TIME))
                 {
@@ -203,6 +209,45 @@ impl NodeView {
             self.gpus.allocate(self.id, request, end);
         }
     }
+}
+
+/// The allocation of a task. One that only waits for the program of its gang counts as being
+/// stopped with that program.
+fn ends_with<'a>(state: &'a State, task: TaskId, own: &'a Allocation) -> Cow<'a, Allocation> {
+    let following = || {
+        let (job, first) = (state.job(task.job)?, TaskId { index: 0, ..task });
+        let ends_at = match job.tasks.get(&0).and_then(|first| first.attempt()) {
+            Some(attempt) => {
+                let mut others = state.allocations_on(attempt.node);
+                others
+                    .find(|(id, it)| *id == first && it.is_stopping)?
+                    .1
+                    .ends_at
+            }
+            None => Some(job.cancel.as_ref()?.at.plus(own.spec.max_stop_time())),
+        };
+        Some(Cow::Owned(Allocation {
+            ends_at,
+            is_stopping: true,
+            ..own.clone()
+        }))
+    };
+    let may_follow = own.spec.only_waits(task.index) && !own.is_stopping;
+    may_follow
+        .then(following)
+        .flatten()
+        .unwrap_or(Cow::Borrowed(own))
+}
+
+/// The programs on a node on which [`ends_with`] depends, each with whether it is being stopped.
+pub(super) fn programs_on(state: &State, node: NodeId) -> BTreeSet<(JobId, bool)> {
+    let firsts = state
+        .allocations_on(node)
+        .filter(|(task, _)| task.index == 0);
+    let programs = firsts.filter(|(_, it)| it.spec.placement().first_node_only);
+    programs
+        .map(|(task, it)| (task.job, it.is_stopping))
+        .collect()
 }
 
 /// The end to plan with, which is after `now`. Each time that an attempt outlasts the expectation,

@@ -116,7 +116,7 @@ impl Cluster {
         if stops_gang {
             (rooms, units) = self.needed_units(request, matches, &rooms, &victims)?;
         }
-        let start = self.common_start(request, matches, &rooms)?;
+        let start = self.common_start(request, matches, &Vec::from_iter(&rooms))?;
         if stops_gang {
             victims = self.stop_units(&units);
         }
@@ -160,31 +160,59 @@ impl Cluster {
             let needed = group.needed_later(request, *needed);
             nodes.extend(usable.map(|node| (node, match_index, needed)));
         }
-        let rooms_without = |units: &BTreeSet<Unit>| {
-            let mut rooms = Vec::from_iter(nodes.iter().map(|&(node, match_index, needed)| {
-                let mut node = node.clone();
-                node.stop(&node.victims_of(units), self.now);
-                Room {
-                    node,
-                    match_index,
-                    needed,
-                }
-            }));
-            rooms.retain(|room| self.fits_after_stops(request, matches, room));
+        let room_without = |index: usize, units: &BTreeSet<Unit>| {
+            let (node, match_index, needed) = nodes[index];
+            let mut node = node.clone();
+            node.stop(&node.victims_of(units), self.now);
+            let room = Room {
+                node,
+                match_index,
+                needed,
+            };
+            self.fits_after_stops(request, matches, &room)
+                .then_some(room)
+        };
+        let earliest = |rooms: &BTreeMap<usize, Room>| {
+            let mut rooms = Vec::from_iter(rooms.values());
             rooms.sort_by_key(|room| (room.node.stops_end, room.node.id));
             rooms.truncate(request.width());
-            self.common_start(request, matches, &rooms).map(|_| rooms)
+            self.common_start(request, matches, &rooms)?;
+            Some(BTreeSet::from_iter(rooms.iter().map(|room| room.node.id)))
         };
-        let mut rooms = rooms_without(&units)?;
-        let mut worst_first = Vec::from_iter(costs);
-        worst_first.sort_by_key(|(unit, cost)| (Reverse(*cost), *unit));
-        for (unit, _) in worst_first {
-            units.remove(&unit);
-            match rooms_without(&units) {
-                Some(found) => rooms = found,
-                None => drop(units.insert(unit)),
+        let (mut rooms, mut nodes_of) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+        for (index, (node, ..)) in nodes.iter().enumerate() {
+            rooms.extend(room_without(index, &units).map(|room| (index, room)));
+            for victim in node.victims_of(&units) {
+                nodes_of
+                    .entry((Reverse(costs[&victim.unit()]), victim.unit()))
+                    .or_default()
+                    .push(index);
             }
         }
+        let mut taken = earliest(&rooms)?;
+        for ((_, unit), indices) in nodes_of {
+            let renew = |rooms: &mut BTreeMap<usize, Room>, units: &BTreeSet<Unit>| {
+                for index in &indices {
+                    rooms.remove(index);
+                    rooms.extend(room_without(*index, units).map(|room| (*index, room)));
+                }
+            };
+            units.remove(&unit);
+            renew(&mut rooms, &units);
+            if let Some(found) = (rooms.len() >= request.width())
+                .then(|| earliest(&rooms))
+                .flatten()
+            {
+                taken = found;
+            } else {
+                units.insert(unit);
+                renew(&mut rooms, &units);
+            }
+        }
+        let rooms = rooms
+            .into_values()
+            .filter(|room| taken.contains(&room.node.id))
+            .collect();
         Some((rooms, units))
     }
 
@@ -214,11 +242,11 @@ impl Cluster {
         &self,
         request: &Request<'_>,
         matches: &[Match],
-        rooms: &[Room],
+        rooms: &[&Room],
     ) -> Option<Timestamp> {
         let stops_ends = rooms.iter().map(|room| room.node.stops_end);
         let start = stops_ends.fold(self.now, Timestamp::max);
-        let fits = |room| self.fits_between(request, matches, room, (start, start));
+        let fits = |room: &&Room| self.fits_between(request, matches, room, (start, start));
         (rooms.len() == request.width() && rooms.iter().all(fits)).then_some(start)
     }
 

@@ -385,7 +385,12 @@ impl Cluster {
         let (state, now) = (self.simulation.state(), self.now());
         for (job, task) in state.tasks().filter(|(job, task)| job.is_stopping(task)) {
             let stop = self.stops.entry(task.attempt_id().unwrap());
-            stop.or_insert(now.plus(job.spec.grace_period));
+            let has_program = !job.spec.only_waits(task.id.index);
+            stop.or_insert(now.plus(if has_program {
+                job.spec.grace_period
+            } else {
+                Millis(0)
+            }));
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Preemption takes no more than it needs, starts the job that it is for, and comes to an end.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use model::cluster::policy::QuotaExceededAction;
 use model::{JobId, Millis};
@@ -14,13 +15,15 @@ const GRACE_PERIOD_MAX: Millis = Millis::seconds(30);
 /// Each node has one model of GPU. With several, a job that names one preempts the users of all.
 #[test]
 fn preemptor_starts_and_every_victim_was_needed() {
-    for_each_case(200, preempt_once);
+    for_each_case(200, |rng| preempt_once(rng, false));
+    for_each_case(200, |rng| preempt_once(rng, true));
     // A gang among the victims frees more nodes than it was selected for.
-    preempt_once(&mut Rng::new(2790));
+    preempt_once(&mut Rng::new(2790), false);
 }
 
-fn preempt_once(rng: &mut Rng) {
-    let mut cluster = full_cluster(rng);
+/// With `has_one_program`, the other ranks of each gang only wait for the first.
+fn preempt_once(rng: &mut Rng, has_one_program: bool) {
+    let mut cluster = full_cluster(rng, has_one_program);
     let mut spec = scenario::request(rng);
     spec.queue = rng.choose(["mid", "default", "top"]).into();
     let preemptor = cluster.submit("ada", spec, ENDLESS);
@@ -39,10 +42,14 @@ fn preempt_once(rng: &mut Rng) {
     let jobs = BTreeSet::from_iter(victims.iter().map(|victim| victim.job));
     for job in &jobs {
         assert!(allowed.contains(job));
-        let ranks = victims.iter().filter(|victim| victim.job == *job).count();
-        assert_eq!(
-            ranks,
-            cluster.job(*job).spec.width() as usize,
+        let ranks = victims.iter().filter(|victim| victim.job == *job);
+        let programs = if has_one_program {
+            1
+        } else {
+            cluster.job(*job).spec.width()
+        };
+        assert!(
+            ranks.map(|rank| rank.index).eq(0..programs),
             "a gang stops at once"
         );
         let others = Vec::from_iter(jobs.iter().copied().filter(|other| other != job));
@@ -94,7 +101,7 @@ fn preempt_for_ten_minutes(rng: &mut Rng) {
 }
 
 /// A cluster with running jobs of all queues, and none pending.
-fn full_cluster(rng: &mut Rng) -> Cluster {
+fn full_cluster(rng: &mut Rng, has_one_program: bool) -> Cluster {
     let mut cluster = scenario::nodes(rng);
     scenario::add_queues(&mut cluster, false);
     cluster.set_scheduler(|policy| {
@@ -107,6 +114,9 @@ fn full_cluster(rng: &mut Rng) -> Cluster {
         spec.time_limit = rng.chance(50).then(|| minutes(10 + rng.below(100)));
         spec.grace_period = Millis(rng.below(GRACE_PERIOD_MAX.0));
         spec.requeue = rng.chance(70);
+        if has_one_program && spec.width() > 1 {
+            Arc::make_mut(spec.placement.as_mut().unwrap()).first_node_only = true;
+        }
         cluster.submit(rng.choose(scenario::USERS), spec, ENDLESS);
     }
     cluster.schedule();

@@ -74,7 +74,13 @@ impl State {
         if is_stopped {
             match stop.filter(|_| !is_cancelled) {
                 Some(stop) => set_stopped(report, stop),
-                None => report.outcome = Outcome::Cancelled,
+                None => {
+                    // Its node has described the earlier stop as a requeue.
+                    if stop.is_some() && self.meta().version >= 3 {
+                        report.message = "cancelled".into();
+                    }
+                    report.outcome = Outcome::Cancelled;
+                }
             }
             let level = task.attempt().map(|attempt| attempt.idle().level);
             let cancel = job.cancel_of(task).filter(|cancel| cancel.by.is_none());
