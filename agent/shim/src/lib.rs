@@ -69,11 +69,18 @@ if ! declare -F module >/dev/null; then
         unset -f module
         local options=${-//[^eu]/}
         set +eu
+        local foreign=${_LMFILES_%%:*}
+        [[ -z $_ModuleTable001_ && $_go_modules == /etc/profile.d/* ]] || foreign=
         # Lmod's profile does nothing in a job of Slurm.
         case $_go_modules in
         "${MODULES_CMD-}") eval "$(tclsh "$_go_modules" bash autoinit)" ;;
         *) SLURM_NODELIST= . "$_go_modules" ;;
         esac
+        if [[ -n $LMOD_CMD && -r $foreign ]]; then
+            echo "module: the job's Lmod cannot change what Environment Modules has loaded:" \
+                "run module purge before sbatch" >&2
+            exit 127
+        fi
         [[ -z $options ]] || set "-$options"
         module "$@"
     }

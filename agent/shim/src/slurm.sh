@@ -18,11 +18,18 @@ if ! command -v module >/dev/null; then
         set +eu
         # Lmod's profile does nothing in a job of Slurm.
         SLURM_NODELIST=
+        _go_foreign=${_LMFILES_%%:*}
+        [ -z "$_ModuleTable001_" ] && [ "${_go_modules%/*}" = /etc/profile.d ] || _go_foreign=
         # shellcheck source=/dev/null
         case $_go_modules in
         "${MODULES_CMD-}") eval "$(tclsh "$_go_modules" sh autoinit)" ;;
         *) . "$_go_modules" ;;
         esac
+        if [ -n "$LMOD_CMD" ] && [ -r "$_go_foreign" ]; then
+            echo "module: the job's Lmod cannot change what Environment Modules has loaded:" \
+                "run module purge before sbatch" >&2
+            exit 127
+        fi
         SLURM_NODELIST=$_go_nodes
         case $_go_options in *e*) set -e ;; esac
         case $_go_options in *u*) set -u ;; esac
