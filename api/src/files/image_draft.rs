@@ -52,6 +52,25 @@ struct Settings {
     labels: Option<BTreeMap<String, String>>,
 }
 
+impl Settings {
+    /// Some tools write empty values, and others omit them. An image has the same ID with both.
+    fn without_empty(self) -> Settings {
+        fn filled<T: Default + PartialEq>(value: Option<T>) -> Option<T> {
+            value.filter(|value| *value != T::default())
+        }
+        Settings {
+            user: filled(self.user),
+            env: filled(self.env),
+            entrypoint: filled(self.entrypoint),
+            cmd: filled(self.cmd),
+            working_dir: filled(self.working_dir),
+            stop_signal: filled(self.stop_signal),
+            volumes: filled(self.volumes),
+            labels: self.labels,
+        }
+    }
+}
+
 impl NewImage {
     /// Checks a draft, and completes it with the layers that its owner has.
     ///
@@ -83,7 +102,7 @@ impl NewImage {
             )));
         }
         let (layers, parts) = with_known_layers(state, user, draft)?;
-        let mut settings = config.unwrap_or_default();
+        let mut settings = config.unwrap_or_default().without_empty();
         settings
             .labels
             .get_or_insert_default()
