@@ -49,6 +49,8 @@ class Site:
         self.programs = programs
         self.env = {"PATH": os.environ["PATH"], "TZ": "UTC"}
         self.tokens = {}
+        # The variables with which each node has joined. They also apply after a restart.
+        self.settings = {}
         self.nodes = {}
         self.heads = ["head1"]
         self.ports = dict(PORTS)
@@ -119,11 +121,13 @@ class Site:
         role = "head" if name in PORTS else "worker"
         token = self.api("admin", "POST", "/join-tokens", {"role": role})["token"]
         self.goagent(name, "join", "--no-check", "--no-start", token).wait()
-        self.start(name, **env)
+        self.settings[name] = env
+        self.start(name)
 
     def start(self, name, needs_quorum=True, **env):
         ready = self.root / "ready"
         ready.unlink(missing_ok=True)
+        env = self.settings.get(name, {}) | env
         node = self.nodes[name] = self.goagent(name, "run", "--ready-file", ready, **env)
         node.wait_until(ready.exists, "it is ready")
         if name in PORTS and needs_quorum:

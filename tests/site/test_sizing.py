@@ -112,7 +112,7 @@ def test_failed_task_is_kept_and_stays_failed(site):
     job = submit(site, "broken", "echo clue >/tmp/state; exit 3", "--debug")
     wait_kept(site, job)
     site.stop(site.worker)
-    site.start(site.worker, GODOCKER_RUNTIME__MEMORY_MIB="1024")
+    site.start(site.worker)
     site.wait_ready()
     limited = submit(site, "broken", "exit 4", "--debug", "--time", "2s")
     cancelled = submit(site, "slow", "sleep 600", "--debug")
