@@ -47,7 +47,7 @@ pub(super) fn recorded(parent: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// Names a recorded directory that belongs to `ids` and that they can reach, with the remedy. Blocks.
+/// Names a recorded directory of `ids` that they can reach, with the remedy. Blocks.
 pub(super) fn find(
     volume: &Volume,
     recorded: &[PathBuf],
