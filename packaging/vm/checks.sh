@@ -186,7 +186,9 @@ check_warm_containers() {
     wait_until has_finished "$array"
     for task in "${array}_1" "${array}_3"; do
         expect "$task: container" warm "$(goctl show "$task" | sed -n 's/^container *//p')"
-        expect "$task: restrictions" "$(goctl logs "$single")" "$(goctl logs "$task")"
+        # A slot splits the engine's filter in two. A third would be that of goagent's unit.
+        expect "$task: restrictions" \
+            "$(goctl logs "$single" | sed '/^Seccomp_filters/s/1$/2/')" "$(goctl logs "$task")"
     done
     task=$(submit --warm -- busybox tail /dev/zero)
     wait_until has_finished "$task"
