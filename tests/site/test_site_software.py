@@ -58,6 +58,8 @@ def test_module_works_as_on_the_login_node(site, system):
             lost = f"{login}; MODULESHOME=/none MODULES_CMD=/none"
             site.shell(f"{lost} sbatch --wait -o out --wrap '{line}' || [ $? = 127 ]")
             assert "run module purge before sbatch" in site.read("out")
+        site.shell(f"{lost} sbatch --wait -o out --wrap 'module load aligner/2; aligner'")
+        assert site.read("out") == "version 2"
 
 
 @long

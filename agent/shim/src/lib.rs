@@ -77,9 +77,14 @@ if ! declare -F module >/dev/null; then
         *) SLURM_NODELIST= . "$_go_modules" ;;
         esac
         if [[ -n $LMOD_CMD && -r $foreign ]]; then
-            echo "module: the job's Lmod cannot change what Environment Modules has loaded:" \
-                "run module purge before sbatch" >&2
-            exit 127
+            module() {
+                case " $* " in *" purge "* | *" unload "* | *" rm "* | *" del "* | *" reset "*)
+                    echo "module: the job's Lmod cannot unload what Environment Modules has" \
+                        "loaded: run module purge before sbatch" >&2
+                    exit 127 ;;
+                esac
+                eval "$("$LMOD_CMD" bash "$@")"
+            }
         fi
         [[ -z $options ]] || set "-$options"
         module "$@"

@@ -26,9 +26,14 @@ if ! command -v module >/dev/null; then
         *) . "$_go_modules" ;;
         esac
         if [ -n "$LMOD_CMD" ] && [ -r "$_go_foreign" ]; then
-            echo "module: the job's Lmod cannot change what Environment Modules has loaded:" \
-                "run module purge before sbatch" >&2
-            exit 127
+            module() {
+                case " $* " in *" purge "* | *" unload "* | *" rm "* | *" del "* | *" reset "*)
+                    echo "module: the job's Lmod cannot unload what Environment Modules has" \
+                        "loaded: run module purge before sbatch" >&2
+                    exit 127 ;;
+                esac
+                eval "$("$LMOD_CMD" sh "$@")"
+            }
         fi
         SLURM_NODELIST=$_go_nodes
         case $_go_options in *e*) set -e ;; esac
