@@ -9,6 +9,7 @@ from lab import PASSWORD, PROGRAMS, UID, Lab
 from support.processes import wait_until
 
 NODES = ["process1", "process2"]
+ON_FIRST = ["--mem", "64M", "--only-nodes", "process1"]
 
 
 class Workstations(Lab):
@@ -148,7 +149,7 @@ def test_accounts_without_a_user_id_cannot_read_each_other(site):
     site.login("bob")
     site.volume("notes", "--rw", "--create-dirs", nodes=["process1"], below="/$USER/new")
     site.wait_volume("notes", nodes=["process1"])
-    run = ["run", "--mem", "64M", "--only-nodes", "process1"]
+    run = ["run", *ON_FIRST]
     write = [*run, "-q", "-v", "notes", "--wrap", "echo secret >/mnt/n"]
     assert "has no user ID" in site.goctl("admin", *write, code=126)
     assert "has no user ID" in site.goctl("admin", "cp", "passphrase", "notes:", code=1)
@@ -183,8 +184,81 @@ def test_accounts_without_a_user_id_cannot_read_each_other(site):
     site.on("process1", "umount /srv; mkdir open; mv notes/admin open; ln -s ../open/admin notes")
     assert f"give {site.disk}/open to root" in site.goctl("admin", *write, code=126)
     assert "open/admin of volume" in site.goctl("admin", *run, "--", "true", code=126)
-    site.on("process1", "rm -r notes/*; chmod 1777 notes; install -d -m 700 -o 65534 notes/tmp")
+    site.on("process1", "rm -r notes/*; chmod 1777 notes")
     site.goctl("admin", *run, "--", "true")
+    site.on("process1", "rm notes/.godocker-private-*; install -d -m 700 -o 65534 notes/tmp")
+    site.goctl("admin", *run, "--", "true")
+
+
+@pytest.fixture
+def diary(site, request):
+    """A closed parent that jobs see at /srv and at /media. Yields the name of its volume."""
+    name = request.node.name.split("_")[1]
+    site.on("process1", f"install -d -m 700 {name}; mount --bind {name} /srv")
+    site.on("process1", "mount --bind /srv /media")
+    yield name
+    site.on("process1", "umount /srv /media")
+    wait_until(lambda: "node_degraded" not in str(site.findings()), "the alarm ends", 60)
+
+
+def write_diary(site, name):
+    site.admin("volume", "set", name, "--path", "/srv/$USER", "--mount", "/mnt", "--rw")
+    site.admin("volume", "set", name, "--create-dirs")
+    write = ["-v", name, "--wrap", "echo secret >/mnt/n"]
+    site.goctl("admin", "run", *ON_FIRST, *write)
+
+
+def test_running_jobs_do_not_see_an_opened_parent(site, diary):
+    read = "until [ -e /mnt/go ]; do cat /srv/*/n /media/*/n; sleep 0.1; done 2>/dev/null; echo end"
+    site.volume("signal", nodes=["process1"])
+
+    def start():
+        job = site.goctl("admin", "submit", "-q", *ON_FIRST, "-v", "signal", "--wrap", read)
+        wait_until(lambda: site.api("admin", "GET", f"/jobs/{job}")["state"] == "running", job)
+        return job
+
+    earlier = start()
+    write_diary(site, diary)
+    later = start()
+    site.on("process1", "chmod 755 /srv")
+    site.goctl("admin", "wait", earlier, code=137)
+    assert "was opened to it" in site.api("admin", "GET", f"/jobs/{earlier}")["message"]
+    site.on("process1", "touch signal/go")
+    site.goctl("admin", "wait", later)
+    site.admin("volume", "rm", "--yes", diary)
+    assert site.goctl("admin", "logs", later) == "end"
+
+
+def test_former_directories_stay_private(site, diary):
+    def refusal():
+        return site.goctl("admin", "run", *ON_FIRST, "--", "true", code=126)
+
+    write_diary(site, diary)
+    site.on("process1", "mv /srv/admin /srv/admin.old; chmod 755 /srv")
+    assert "/srv/admin.old of volume" in refusal()
+    assert "remove /srv/.godocker-private-admin" in refusal()
+    site.on("process1", "mv /srv/admin.old /srv/admin")
+    site.admin("volume", "set", diary, "--path", "/opt/$USER", "--create-dirs=no")
+    assert "/srv/admin of volume" in refusal()
+    site.admin("volume", "rm", "--yes", diary)
+    with open(f"/proc/{(site.root / 'process1.pid').read_text().strip()}/ns/mnt") as mounts:
+        site.stop("process1")
+        enter = ["nsenter", f"--mount=/proc/{os.getpid()}/fd/{mounts.fileno()}"]
+        script = f'echo $$ >{site.root}/process1.pid; exec "$@"'
+        launcher = site.launchers["process1"]
+        site.launchers["process1"] = [*enter, "sh", "-ec", script, "-"]
+        site.start("process1")
+        site.launchers["process1"] = launcher
+        site.wait_ready()
+    assert "/srv/admin of volume" in refusal()
+    site.wait_finding("node_degraded", "could read")
+
+    site.on("process1", "chmod 700 /srv; mv /srv/admin /srv/moved; ln -s admin /srv/admin")
+    job = site.goctl("admin", "submit", "-q", *ON_FIRST, "--array", "1-8", "--", "true")
+    site.wait_finding("node_degraded", "cannot check that /srv")
+    assert site.api("admin", "GET", f"/jobs/{job}")["state"] != "succeeded"
+    site.on("process1", "rm /srv/admin")
+    site.goctl("admin", "wait", job)
 
 
 def test_mount_of_fstab_below_the_path_is_required(site):

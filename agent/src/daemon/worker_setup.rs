@@ -71,8 +71,20 @@ pub(super) async fn start(
         .clone()
         .filter(|_| info.capacity.is_some() && info.runtime != RuntimeKind::Mock)
         .map(|calls| {
-            worker::Watcher::new(watch_config(&config.runtime, &info), runtime.clone(), calls)
-        });
+            worker::Watcher::new(
+                watch_config(&config.runtime, dir, &info),
+                runtime.clone(),
+                calls,
+            )
+        })
+        .transpose()
+        .map_err(|error| AgentError::Runtime {
+            reason: format!(
+                "cannot read {}: {error}; repair it, or remove it if no volume that created \
+                 directories was removed or given another path",
+                dir.volume_parents().display()
+            ),
+        })?;
     options.hooks = runtime.shims().map(|_| config.hooks.clone());
     if runtime.shims().is_some()
         && let Some(topology) = crate::topology::read(&config.runtime.cpuset, &info).await
@@ -233,7 +245,7 @@ fn margin(config: &RuntimeConfig) -> Option<Resources> {
     })
 }
 
-fn watch_config(config: &RuntimeConfig, info: &NodeInfo) -> worker::WatchConfig {
+fn watch_config(config: &RuntimeConfig, dir: &DataDir, info: &NodeInfo) -> worker::WatchConfig {
     let is_nvidia = config.gpu_cdi_kind.is_empty() || config.gpu_cdi_kind.contains("nvidia");
     worker::WatchConfig {
         info: info.clone(),
@@ -244,6 +256,7 @@ fn watch_config(config: &RuntimeConfig, info: &NodeInfo) -> worker::WatchConfig 
         // Without root, all jobs run as the daemon's user.
         common_ids: (info.runtime == RuntimeKind::Process && nix::unistd::geteuid().is_root())
             .then_some((config.default_uid, config.default_gid)),
+        parents_file: dir.volume_parents(),
     }
 }
 

@@ -10,6 +10,7 @@ mod owner;
 mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -23,6 +24,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use transport::message::CallRequest;
 
+pub(crate) use self::exposure::Refusal;
 pub(crate) use self::owner::Owner;
 use crate::calls::CallClient;
 
@@ -48,6 +50,8 @@ pub struct WatchConfig {
     pub usage_interval: Duration,
     /// The user and group of accounts without ids; `None` unless their jobs see the node's files.
     pub common_ids: Option<(u32, u32)>,
+    /// The file that lists where directories were created for these accounts.
+    pub parents_file: PathBuf,
 }
 
 /// The watcher of one node.
@@ -64,6 +68,7 @@ pub struct Watcher {
     gpus: gpus::GpuReadings,
     memory: Mutex<load::RecentPeak>,
     volumes: volumes::KnownVolumes,
+    parents: exposure::Parents,
 }
 
 /// An attempt that may have processes.
@@ -90,12 +95,16 @@ impl Drop for Registration {
 
 impl Watcher {
     /// Creates one that does not watch yet.
+    ///
+    /// # Errors
+    /// If [`WatchConfig::parents_file`] exists and cannot be read.
     pub fn new(
         config: WatchConfig,
         runtime: Arc<dyn Runtime>,
         calls: Arc<CallClient>,
-    ) -> Arc<Watcher> {
-        Arc::new(Watcher {
+    ) -> std::io::Result<Arc<Watcher>> {
+        Ok(Arc::new(Watcher {
+            parents: exposure::Parents::open(config.parents_file.clone())?,
             config,
             runtime,
             calls,
@@ -106,7 +115,7 @@ impl Watcher {
             gpus: Default::default(),
             memory: Default::default(),
             volumes: Default::default(),
-        })
+        }))
     }
 
     /// Watches until dropped.
@@ -120,19 +129,17 @@ impl Watcher {
                 .await;
             tokio::join!(self.report_withheld(), self.watch_volumes());
         };
-        tokio::join!(self.watch_gpus(), self.watch_load(), reports);
+        tokio::join!(
+            self.watch_gpus(),
+            self.watch_load(),
+            self.watch_exposure(),
+            reports
+        );
     }
 
     /// True if people also work on this node directly.
     pub(crate) fn is_shared(&self) -> bool {
         self.config.margin.is_some()
-    }
-
-    /// True if an attempt sees the files of the node, with the same user ID as other accounts.
-    pub(crate) fn has_common_ids(&self, assignment: &Assignment) -> bool {
-        self.config
-            .common_ids
-            .is_some_and(|ids| assignment.runs_as(ids).uid == ids.0)
     }
 
     /// `None` if nothing depends on the processes of this attempt.

@@ -160,6 +160,31 @@ fn server(system: &FileSystem) -> Option<&str> {
     system.source.trim_start_matches('/').split('/').next()
 }
 
+/// These resolved directories, and the other paths at which they are mounted.
+pub(super) fn all_paths_of(dirs: &[&Path]) -> std::io::Result<Vec<PathBuf>> {
+    let mut paths = BTreeSet::from_iter(dirs.iter().map(|dir| dir.to_path_buf()));
+    if dirs.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mounted = FileSystem::mounted().map_err(std::io::Error::other)?;
+    let identity = |dir: &Path| dir.metadata().ok().map(|it| (it.dev(), it.ino()));
+    for dir in dirs {
+        let Some((own, wanted)) = containing(&mounted, dir).zip(identity(dir)) else {
+            continue;
+        };
+        let inner = own.root.join(dir.strip_prefix(&own.point).unwrap_or(dir));
+        let others = mounted
+            .iter()
+            .filter(|it| (&it.kind, &it.source) == (&own.kind, &own.source) && !it.is_of_user)
+            .filter_map(|it| Some(it.point.join(inner.strip_prefix(&it.root).ok()?)));
+        // A link of a user could lead anywhere by the time that the path is used.
+        paths.extend(others.filter(|path| {
+            identity(path) == Some(wanted) && path.canonicalize().is_ok_and(|it| it == *path)
+        }));
+    }
+    Ok(paths.into_iter().collect())
+}
+
 /// Of mounts at the same point, the last is visible.
 pub(super) fn containing<'a>(mounted: &'a [FileSystem], path: &Path) -> Option<&'a FileSystem> {
     mounted

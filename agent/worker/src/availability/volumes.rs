@@ -13,29 +13,26 @@ use model::files::volume_view::{Directory, MountPoints, VolumeLack, VolumeOrder,
 use model::jobs::assignment::Assignment;
 use model::nodes::availability::Observation;
 use model::users::UnixIds;
-use safepath::Credentials;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::directory::{self, Absence};
 use super::owner::Owner;
-use super::{RETRY_INTERVAL, START_DELAY_MAX, Watcher, exposure, lock, mounts};
+use super::{RETRY_INTERVAL, START_DELAY_MAX, Watcher, mounts};
 
 /// How often a directory is examined that is there and needs no comparison.
-const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+pub(super) const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 /// It takes a list to learn of a change and another to learn what its report means, and a head may
 /// be behind.
 const LISTS_MAX: u32 = 4;
 /// Pause while waiting for the first list, or for a comparison of the nodes.
 const COMPARISON_INTERVAL: Duration = Duration::from_millis(200);
 /// A disk may have to spin up.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const LOOK_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a file request waits for the heads, or for a directory that was missing, whose server
 /// may hang.
 const FILE_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a job waits for a volume that it does not use, and that had no record of [`exposure`].
-const EXPOSURE_TIMEOUT: Duration = Duration::from_secs(1);
 const TOO_MANY_MOUNTS: &str = "too many file systems are or were mounted in volumes: choose a \
     narrower path, or name old ones in goctl admin volume rescan --unmounted";
 
@@ -46,6 +43,13 @@ pub(super) struct KnownVolumes {
     list: watch::Sender<(Option<Instant>, BTreeMap<String, Known>)>,
     /// Has them requested now.
     wake: Notify,
+}
+
+impl KnownVolumes {
+    pub(super) fn all(&self) -> Vec<Volume> {
+        let (_, volumes) = &*self.list.borrow();
+        volumes.values().map(|it| it.order.volume.clone()).collect()
+    }
 }
 
 #[derive(Clone, Default)]
@@ -59,15 +63,6 @@ struct Known {
     access_by_path: Arc<Mutex<BTreeMap<String, Arc<Mutex<()>>>>>,
     /// Held while it is reported.
     progress: Arc<Mutex<Progress>>,
-    exposure: Arc<std::sync::Mutex<Exposure>>,
-}
-
-/// What the last looks for [`exposure`] have found.
-#[derive(Default)]
-struct Exposure {
-    has_records: Option<bool>,
-    /// For the user and group of accounts without ids.
-    found: Option<String>,
 }
 
 #[derive(Default)]
@@ -141,18 +136,6 @@ impl Known {
             ));
         }
         Ok(())
-    }
-
-    /// See [`exposure::find`]. Blocks.
-    fn find_exposure(&self, ids: UnixIds) -> std::io::Result<Option<String>> {
-        let volume = &self.order.volume;
-        let recorded = exposure::recorded(volume.fixed_path().as_ref())?;
-        lock(&self.exposure).has_records = Some(!recorded.is_empty());
-        if recorded.is_empty() {
-            return Ok(None);
-        }
-        let ids = Credentials::new(ids.uid, ids.gid, ids.groups).map_err(std::io::Error::other)?;
-        exposure::find(volume, &recorded, &ids)
     }
 
     /// The same volume, for accesses to the directory of one user or project.
@@ -293,85 +276,6 @@ impl Watcher {
                 .wait_for(|(at, _)| at.is_some())
                 .await
                 .is_ok()
-    }
-
-    /// Names a directory that was created for another account, and that an attempt could read.
-    /// Fails if that is not known.
-    pub(crate) async fn exposure_to(
-        &self,
-        assignment: &Assignment,
-    ) -> Result<Option<String>, String> {
-        let Some(common) = self
-            .config
-            .common_ids
-            .filter(|_| self.has_common_ids(assignment))
-        else {
-            return Ok(None);
-        };
-        for known in self.with_created_dirs() {
-            let (volume, ids) = (&known.order.volume, assignment.runs_as(common));
-            let is_harmless = || lock(&known.exposure).has_records == Some(false);
-            let limit = if is_harmless() {
-                EXPOSURE_TIMEOUT
-            } else {
-                LOOK_TIMEOUT
-            };
-            let own = known.for_dir(&volume.host_path).await;
-            let found = timeout(limit, own.blocking(|own| own.find_exposure(ids))).await;
-            match found.ok().flatten() {
-                Some(Ok(None)) => {}
-                Some(Ok(found)) => return Ok(found),
-                _ if is_harmless() => {}
-                _ => {
-                    // The task may be placed here again at once.
-                    sleep(RETRY_INTERVAL).await;
-                    return Err(format!(
-                        "cannot check that volume {} is closed to this job",
-                        volume.name
-                    ));
-                }
-            }
-        }
-        Ok(None)
-    }
-
-    /// Why the jobs of accounts without a user ID are refused.
-    pub(crate) fn exposure(&self) -> Option<String> {
-        let volumes = self.with_created_dirs();
-        volumes
-            .iter()
-            .find_map(|known| lock(&known.exposure).found.clone())
-    }
-
-    fn with_created_dirs(&self) -> Vec<Known> {
-        let (_, volumes) = &*self.volumes.list.borrow();
-        let created = volumes.values().filter(|it| {
-            it.order.volume.nodes.creates_dirs || lock(&it.exposure).has_records == Some(true)
-        });
-        created.cloned().collect()
-    }
-
-    async fn look_for_exposure(&self, known: &Known) {
-        let volume = &known.order.volume;
-        let Some((uid, gid)) = self
-            .config
-            .common_ids
-            .filter(|_| volume.host_path.contains('$'))
-        else {
-            return;
-        };
-        // With a thread of its own, since the file server of one user may hang.
-        let known = known.for_dir(&volume.host_path).await;
-        let look = move |own: &Known| {
-            if let Ok(found) = own.find_exposure(UnixIds {
-                uid,
-                gid,
-                groups: Vec::new(),
-            }) {
-                lock(&own.exposure).found = found;
-            }
-        };
-        known.blocking(look).await;
     }
 
     /// Checks, and perhaps creates, the directories of the owner of an attempt.
@@ -588,7 +492,6 @@ impl Watcher {
         {
             return;
         }
-        drop(timeout(EXPOSURE_TIMEOUT, self.look_for_exposure(&known)).await);
         let mut view = self.look_at(&known).await;
         let is_unchanged = Some(&view) == recorded.as_ref();
         // After a restart, only the heads know of its file.

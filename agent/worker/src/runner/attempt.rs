@@ -91,6 +91,8 @@ pub(super) struct AttemptRunner {
     pins: super::image::Pins,
     /// Set while it may have processes that the node must not take for those of others.
     registration: Option<crate::availability::Registration>,
+    /// The closed directories of the node that it does not see. A restart forgets them.
+    hidden_dirs: Vec<std::path::PathBuf>,
     usage: Usage,
     /// When it started, by the clock of its usage series.
     start_since_boot: Option<model::Millis>,
@@ -144,6 +146,7 @@ impl AttemptRunner {
             .filter(|_| persisted.progress.running().is_some());
         AttemptRunner {
             registration: watcher.and_then(|watcher| watcher.register(&assignment, &attempt_dir)),
+            hidden_dirs: Vec::new(),
             sync_failures: storage.sync_failures(),
             shared,
             assignment,
@@ -398,7 +401,7 @@ impl AttemptRunner {
                 self.secrets_mounted = true;
                 let (job, pins) = (&self.assignment.spec, &mut self.pins);
                 let mounted = Box::pin(super::image::settle(&shared, job, mounted, pins)).await?;
-                shared.runtime.create(&mounted, &attempt_dir).await
+                shared.runtime.create_hiding(&mounted, &attempt_dir, &self.hidden_dirs).await
             } => result,
             // Cancels a long image pull. The next inspect shows how far the creation got.
             _ = self.stops.changed() => return Ok(()),

@@ -1,5 +1,5 @@
-//! Gives an attempt back if the node no longer has what it was placed for, and enforces its share
-//! of a GPU.
+//! Gives an attempt back if the node no longer has what it was placed for, and ends one that
+//! exceeds its share of a GPU or can read the directory of another account.
 
 use agent_core::next_action::Action;
 use agent_core::outcome::AttemptOutcome;
@@ -7,6 +7,7 @@ use model::jobs::assignment::NotStarted;
 use model::jobs::attempt::Outcome;
 
 use super::AttemptRunner;
+use crate::availability::Refusal;
 
 impl AttemptRunner {
     /// True if [`AttemptRunner::check_availability`] must precede an action.
@@ -24,7 +25,7 @@ impl AttemptRunner {
         let is_due = match matches!(action, Action::FetchInputs | Action::Create) {
             true => {
                 self.assignment.spec.volume_uses().next().is_some()
-                    || watcher.has_common_ids(&self.assignment)
+                    || watcher.common_ids_of(&self.assignment).is_some()
             }
             false => {
                 matches!(action, Action::WaitForGang | Action::Start)
@@ -63,9 +64,11 @@ impl AttemptRunner {
                     .provide_dirs(assignment, &ids)
                     .await
                     .map_err(failed)?;
-                if let Some(reason) = watcher.exposure_to(assignment).await.map_err(given_back)? {
-                    return Err(failed(reason));
-                }
+                let hidden = watcher.dirs_to_hide(assignment).await;
+                self.hidden_dirs = hidden.map_err(|refusal| match refusal {
+                    Refusal::Exposed(reason) => failed(reason),
+                    Refusal::Unknown(reason) => given_back(reason),
+                })?;
             } else {
                 self.registration = watcher
                     .admit(assignment, &self.attempt_dir)
@@ -90,6 +93,18 @@ impl AttemptRunner {
         }
         if watcher.is_shared() {
             crate::memory::make_first_victim(&*self.shared.runtime, &self.attempt_dir);
+        }
+    }
+
+    /// Returns when the attempt can read a directory that was created for another account.
+    pub(super) fn wait_exposure(&self) -> impl Future<Output = ()> + use<> {
+        let watcher = self.shared.options.watcher.clone();
+        let (assignment, hidden) = (self.assignment.clone(), self.hidden_dirs.clone());
+        async move {
+            match watcher {
+                Some(watcher) => Box::pin(watcher.wait_exposure_to(&assignment, &hidden)).await,
+                None => std::future::pending().await,
+            }
         }
     }
 
