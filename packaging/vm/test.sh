@@ -60,16 +60,12 @@ build_packages() {
 build_previous_packages() {
     local commit=${PREVIOUS:-$(packaging/last-release.sh)} tree=$GODOCKER_CACHE/vm/previous-source
     export PACKAGE_VERSION=$PREVIOUS_VERSION
-    if [ -n "${PREVIOUS_BIN_DIR:-}" ]; then
-        GODOCKER_BIN_DIR=$PREVIOUS_BIN_DIR build_packages . previous
-        return
-    fi
     git cat-file -e "$commit:packaging/package.sh" ||
         fail "cannot build packages of $commit: set PREVIOUS to a commit with packaging/package.sh"
     rm -rf "$tree"
     git worktree add --quiet --force --detach "$tree" "$commit"
     # A target directory of its own: cargo takes files of two trees for the same, by their times.
-    GODOCKER_BIN_DIR='' CARGO_TARGET_DIR=$GODOCKER_CACHE/vm/previous-target \
+    GODOCKER_BIN_DIR=${PREVIOUS_BIN_DIR:-} CARGO_TARGET_DIR=$GODOCKER_CACHE/vm/previous-target \
         build_packages "$tree" previous
     git worktree remove --force "$tree"
 }
