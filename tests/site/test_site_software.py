@@ -54,7 +54,8 @@ def test_module_works_as_on_the_login_node(site, system):
     site.shell(f"{login}; sbatch --wait -o out --wrap 'bash -c \"{wrap}\"'")
     assert site.read("out") == "version 2"
     if system == "tcl":
-        for line in "module purge; aligner", 'bash -c "module purge; aligner"':
+        lines = [f"module {it}" for it in ("purge", "--force pu", "erase aligner", "restore")]
+        for line in *lines, *(f'bash -c "{line}"' for line in lines):
             lost = f"{login}; MODULESHOME=/none MODULES_CMD=/none"
             site.shell(f"{lost} sbatch --wait -o out --wrap '{line}' || [ $? = 127 ]")
             assert "run module purge before sbatch" in site.read("out")

@@ -78,7 +78,9 @@ if ! declare -F module >/dev/null; then
         esac
         if [[ -n $LMOD_CMD && -r $foreign ]]; then
             module() {
-                case " $* " in *" purge "* | *" unload "* | *" rm "* | *" del "* | *" reset "*)
+                for _go_word; do case $_go_word in -*) ;; *) break ;; esac; done
+                # Lmod accepts the beginning of a command.
+                case ${_go_word-} in pu* | unl* | r | re | rem* | res* | rm | del* | era* | g*)
                     echo "module: the job's Lmod cannot unload what Environment Modules has" \
                         "loaded: run module purge before sbatch" >&2
                     exit 127 ;;
