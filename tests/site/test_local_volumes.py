@@ -2,6 +2,7 @@
 
 import os
 import subprocess
+import time
 
 import pytest
 
@@ -19,6 +20,17 @@ class Workstations(Lab):
         return subprocess.check_output(
             [*enter, "sh", "-ec", f"cd {self.disk}; {script}"], text=True
         )
+
+    def restart(self, node):
+        """Restarts its daemon with the same mounts."""
+        pid, launcher = self.root / f"{node}.pid", self.launchers[node]
+        with open(f"/proc/{pid.read_text().strip()}/ns/mnt") as mounts:
+            self.stop(node)
+            enter = ["nsenter", f"--mount=/proc/{os.getpid()}/fd/{mounts.fileno()}"]
+            self.launchers[node] = [*enter, "sh", "-ec", f'echo $$ >{pid}; exec "$@"', "-"]
+            self.start(node)
+            self.launchers[node] = launcher
+            self.wait_ready()
 
     def volume(self, name, *options, nodes=NODES, below=""):
         for node in nodes:
@@ -184,9 +196,7 @@ def test_accounts_without_a_user_id_cannot_read_each_other(site):
     site.on("process1", "umount /srv; mkdir open; mv notes/admin open; ln -s ../open/admin notes")
     assert f"give {site.disk}/open to root" in site.goctl("admin", *write, code=126)
     assert "open/admin of volume" in site.goctl("admin", *run, "--", "true", code=126)
-    site.on("process1", "rm -r notes/*; chmod 1777 notes")
-    site.goctl("admin", *run, "--", "true")
-    site.on("process1", "rm notes/.godocker-private-*; install -d -m 700 -o 65534 notes/tmp")
+    site.on("process1", "rm -r notes/*; chmod 1777 notes; install -d -m 700 -o 65534 notes/tmp")
     site.goctl("admin", *run, "--", "true")
 
 
@@ -209,23 +219,28 @@ def write_diary(site, name):
 
 
 def test_running_jobs_do_not_see_an_opened_parent(site, diary):
-    read = "until [ -e /mnt/go ]; do cat /srv/*/n /media/*/n; sleep 0.1; done 2>/dev/null; echo end"
     site.volume("signal", nodes=["process1"])
+    site.admin("volume", "set", "whole", "--path", site.disk, "--mount", "/opt")
 
-    def start():
-        job = site.goctl("admin", "submit", "-q", *ON_FIRST, "-v", "signal", "--wrap", read)
-        wait_until(lambda: site.api("admin", "GET", f"/jobs/{job}")["state"] == "running", job)
+    def start(user, *options):
+        wait = "until [ -e /mnt/go ]; do cat /srv/*/n /media/*/n; sleep 0.1; done 2>/dev/null"
+        job = [*ON_FIRST, "--cpus", "0.1", *options, "-v", "signal", "--wrap", f"{wait}; echo end"]
+        job = site.goctl(user, "submit", "-q", *job)
+        wait_until(lambda: site.api(user, "GET", f"/jobs/{job}")["state"] == "running", job)
         return job
 
-    earlier = start()
+    earlier, with_own_id = start("admin"), start("alice")
     write_diary(site, diary)
-    later = start()
+    later, with_volume = start("admin"), start("admin", "-v", "whole")
+    site.restart("process1")
     site.on("process1", "chmod 755 /srv")
-    site.goctl("admin", "wait", earlier, code=137)
-    assert "was opened to it" in site.api("admin", "GET", f"/jobs/{earlier}")["message"]
+    for job in earlier, with_volume:
+        site.goctl("admin", "wait", job, code=137)
+        assert "was opened to it" in site.api("admin", "GET", f"/jobs/{job}")["message"]
     site.on("process1", "touch signal/go")
-    site.goctl("admin", "wait", later)
-    site.admin("volume", "rm", "--yes", diary)
+    site.goctl("admin", "wait", later, with_own_id)
+    for volume in diary, "whole":
+        site.admin("volume", "rm", "--yes", volume)
     assert site.goctl("admin", "logs", later) == "end"
 
 
@@ -234,31 +249,33 @@ def test_former_directories_stay_private(site, diary):
         return site.goctl("admin", "run", *ON_FIRST, "--", "true", code=126)
 
     write_diary(site, diary)
-    site.on("process1", "mv /srv/admin /srv/admin.old; chmod 755 /srv")
-    assert "/srv/admin.old of volume" in refusal()
-    assert "remove /srv/.godocker-private-admin" in refusal()
-    site.on("process1", "mv /srv/admin.old /srv/admin")
+    site.on("process1", "mkdir /srv/old; mv /srv/admin /srv/old/one")
+    write_diary(site, diary)
+    site.on("process1", "chmod 755 /srv; chown 7 /srv/admin")
+    assert "/srv/old/one of volume" in refusal()
+    site.on("process1", "rm -r /srv/old; chown 65534 /srv/admin")
     site.admin("volume", "set", diary, "--path", "/opt/$USER", "--create-dirs=no")
     assert "/srv/admin of volume" in refusal()
     site.admin("volume", "rm", "--yes", diary)
-    with open(f"/proc/{(site.root / 'process1.pid').read_text().strip()}/ns/mnt") as mounts:
-        site.stop("process1")
-        enter = ["nsenter", f"--mount=/proc/{os.getpid()}/fd/{mounts.fileno()}"]
-        script = f'echo $$ >{site.root}/process1.pid; exec "$@"'
-        launcher = site.launchers["process1"]
-        site.launchers["process1"] = [*enter, "sh", "-ec", script, "-"]
-        site.start("process1")
-        site.launchers["process1"] = launcher
-        site.wait_ready()
+    site.restart("process1")
     assert "/srv/admin of volume" in refusal()
     site.wait_finding("node_degraded", "could read")
 
     site.on("process1", "chmod 700 /srv; mv /srv/admin /srv/moved; ln -s admin /srv/admin")
-    job = site.goctl("admin", "submit", "-q", *ON_FIRST, "--array", "1-8", "--", "true")
+    job = site.goctl("admin", "submit", "-q", *ON_FIRST, "--array", "1-8", "--wrap", "date +%s.%N")
     site.wait_finding("node_degraded", "cannot check that /srv")
-    assert site.api("admin", "GET", f"/jobs/{job}")["state"] != "succeeded"
+    repaired_at = time.time()
     site.on("process1", "rm /srv/admin")
     site.goctl("admin", "wait", job)
+    assert float(site.goctl("admin", "logs", f"{job}_1")) > repaired_at
+
+    (parents,) = site.root.glob("process1*/**/volume-parents.json")
+    parents.write_text("{")
+    site.restart("process1")
+    site.wait_finding("node_degraded", f"cannot read {parents}")
+    site.run(*ON_FIRST[2:], "--", "true")
+    parents.unlink()
+    site.restart("process1")
 
 
 def test_mount_of_fstab_below_the_path_is_required(site):

@@ -76,15 +76,7 @@ pub(super) async fn start(
                 runtime.clone(),
                 calls,
             )
-        })
-        .transpose()
-        .map_err(|error| AgentError::Runtime {
-            reason: format!(
-                "cannot read {}: {error}; repair it, or remove it if no volume that created \
-                 directories was removed or given another path",
-                dir.volume_parents().display()
-            ),
-        })?;
+        });
     options.hooks = runtime.shims().map(|_| config.hooks.clone());
     if runtime.shims().is_some()
         && let Some(topology) = crate::topology::read(&config.runtime.cpuset, &info).await

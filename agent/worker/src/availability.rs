@@ -35,7 +35,7 @@ const RELEASE_DELAY: Duration = Duration::from_secs(10);
 /// An unchanged report is repeated at this interval, since the heads may have restored a backup.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// Delay after a call has failed.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a node watches.
 #[derive(Clone, Debug)]
@@ -95,16 +95,13 @@ impl Drop for Registration {
 
 impl Watcher {
     /// Creates one that does not watch yet.
-    ///
-    /// # Errors
-    /// If [`WatchConfig::parents_file`] exists and cannot be read.
     pub fn new(
         config: WatchConfig,
         runtime: Arc<dyn Runtime>,
         calls: Arc<CallClient>,
-    ) -> std::io::Result<Arc<Watcher>> {
-        Ok(Arc::new(Watcher {
-            parents: exposure::Parents::open(config.parents_file.clone())?,
+    ) -> Arc<Watcher> {
+        Arc::new(Watcher {
+            parents: exposure::Parents::open(config.parents_file.clone()),
             config,
             runtime,
             calls,
@@ -115,7 +112,7 @@ impl Watcher {
             gpus: Default::default(),
             memory: Default::default(),
             volumes: Default::default(),
-        }))
+        })
     }
 
     /// Watches until dropped.

@@ -110,7 +110,7 @@ impl HostPaths {
     pub(super) fn closed_mounts(&self, hidden: &[PathBuf], work: &Path) -> Vec<Mount> {
         let replaced = self.masked.iter().chain(&self.tmp_dirs);
         let replaced = (replaced.chain(&self.shared_memory)).chain(&self.user_runtime_dirs);
-        // A closed parent of the job directory is masked already.
+        // It must reach its job directory.
         let mut dirs = Vec::from_iter(hidden.iter().filter(|dir| {
             !work.starts_with(dir) && !replaced.clone().any(|other| dir.starts_with(other))
         }));

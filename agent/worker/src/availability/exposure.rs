@@ -7,12 +7,13 @@
 
 mod records;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use agent_core::attempt_dir::AttemptDir;
 use model::jobs::assignment::Assignment;
 use model::users::UnixIds;
 use safepath::Credentials;
@@ -21,9 +22,9 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout};
 
 pub(super) use self::records::record;
-use self::records::{Exposed, Reach};
+use self::records::{Reach, Records};
 use super::volumes::{LOOK_INTERVAL, LOOK_TIMEOUT};
-use super::{RETRY_INTERVAL, Watcher, lock};
+use super::{RETRY_INTERVAL, Watcher, lock, mounts};
 
 /// How long a job waits for a parent that had no record.
 const UNRECORDED_TIMEOUT: Duration = Duration::from_secs(1);
@@ -33,11 +34,13 @@ pub(super) struct Parents {
     /// A JSON object with the path and the volume of those with [`Status::is_kept`]. They are still
     /// watched after their volume was removed or given another path.
     file: PathBuf,
+    /// Set if that file could not be read. It is then left as it is.
+    damage: Option<String>,
     /// What that file has.
     saved: Mutex<BTreeMap<PathBuf, String>>,
     known: Mutex<BTreeMap<PathBuf, Arc<Parent>>>,
-    /// What the user and group of accounts without ids can or may reach, by parent.
-    exposed: watch::Sender<BTreeMap<PathBuf, Vec<Exposed>>>,
+    /// Signals each look that has found a directory in reach.
+    exposed: watch::Sender<()>,
 }
 
 #[derive(Default)]
@@ -57,6 +60,10 @@ struct Status {
     /// True once it may have had a record, which comes back if a file system is mounted again.
     is_kept: bool,
     looked_at: Option<Instant>,
+    /// The directories that the user and group of accounts without ids can reach.
+    exposed: Vec<PathBuf>,
+    /// Why their jobs do not start.
+    alarm: Option<String>,
 }
 
 /// Why an attempt cannot start.
@@ -68,11 +75,19 @@ pub(crate) enum Refusal {
 }
 
 impl Parents {
-    pub(super) fn open(file: PathBuf) -> io::Result<Parents> {
-        let saved: BTreeMap<PathBuf, String> = match std::fs::read(&file) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeMap::new(),
-            read => serde_json::from_slice(&read?)?,
+    pub(super) fn open(file: PathBuf) -> Parents {
+        let read: io::Result<BTreeMap<PathBuf, String>> = match std::fs::read(&file) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeMap::new()),
+            read => read.and_then(|text| Ok(serde_json::from_slice(&text)?)),
         };
+        let damage = read.as_ref().err().map(|error| {
+            format!(
+                "cannot read {} ({error}), so jobs of accounts without a user ID wait: give it \
+                 the form {{\"/scratch\": \"VOLUME\"}} or remove it, and restart the daemon",
+                file.display()
+            )
+        });
+        let saved = read.unwrap_or_default();
         let known = saved.iter().map(|(path, volume)| {
             let parent = Parent::at(path);
             *lock(&parent.status) = Status {
@@ -83,18 +98,19 @@ impl Parents {
             };
             (path.clone(), parent)
         });
-        Ok(Parents {
+        Parents {
+            damage,
             known: Mutex::new(known.collect()),
             file,
             saved: Mutex::new(saved),
             exposed: Default::default(),
-        })
+        }
     }
 
     /// Blocks.
     fn save(&self, parent: &Path, volume: &str) -> io::Result<()> {
         let mut saved = lock(&self.saved);
-        if !saved.contains_key(parent) {
+        if !saved.contains_key(parent) && self.damage.is_none() {
             let mut new = saved.clone();
             new.insert(parent.into(), volume.into());
             runtime::write_atomically(&self.file, &serde_json::to_vec(&new)?, 0o600)?;
@@ -105,7 +121,7 @@ impl Parents {
 
     /// Blocks.
     fn reach(&self, parent: &Parent, ids: UnixIds) -> io::Result<Reach> {
-        let recorded = records::recorded(&parent.path)?;
+        let recorded = Records::read(&parent.path)?;
         let status = {
             let mut status = lock(&parent.status);
             status.has_records = Some(!recorded.is_empty());
@@ -119,7 +135,7 @@ impl Parents {
             return Ok(Reach::default());
         }
         let ids = Credentials::new(ids.uid, ids.gid, ids.groups).map_err(io::Error::other)?;
-        records::reach(&parent.path, &status.volume, &recorded, &ids)
+        recorded.reach(&parent.path, &ids)
     }
 }
 
@@ -131,14 +147,46 @@ impl Parent {
         })
     }
 
-    fn describe_unknown(&self) -> String {
-        format!(
-            "cannot check that {} of volume {} is closed, so jobs of accounts without a user ID \
-             wait: its file system and the links in it must work, and the data directory must \
-             have room",
-            self.path.display(),
-            lock(&self.status).volume
-        )
+    /// `reach` is `None` if it could not be read.
+    fn refusal(&self, reach: Option<&Reach>) -> Option<Refusal> {
+        let volume = lock(&self.status).volume.clone();
+        if let Some(dir) = reach.and_then(|reach| reach.exposed.first()) {
+            return Some(Refusal::Exposed(format!(
+                "all accounts without a user ID could read {} of volume {volume}, so their jobs \
+                 are refused: an administrator can give {} to root with mode 700, or that \
+                 directory to the user ID of its account with chown -R; after a chmod -R, \
+                 close each directory too",
+                dir.display(),
+                dir.parent().unwrap_or(dir).display(),
+            )));
+        }
+        let is_unknown = reach.is_none_or(|reach| reach.is_incomplete) && !self.has_no_records();
+        is_unknown.then(|| {
+            Refusal::Unknown(format!(
+                "cannot check that {} of volume {volume} is closed, so jobs of accounts without a \
+                 user ID wait: repair or unmount its file system, repair the links in it, and \
+                 leave room in the data directory",
+                self.path.display(),
+            ))
+        })
+    }
+
+    /// `None` if its file system does not answer within `limit`.
+    async fn blocking<T: Send + 'static>(
+        self: &Arc<Self>,
+        limit: Duration,
+        work: impl FnOnce(&Parent) -> Option<T> + Send + 'static,
+    ) -> Option<T> {
+        let own = self.clone();
+        let done = async {
+            let access = own.access.clone().lock_owned().await;
+            let thread = spawn_blocking(move || {
+                let _access = access;
+                work(&own)
+            });
+            thread.await.ok()?
+        };
+        timeout(limit, done).await.ok()?
     }
 
     fn has_no_records(&self) -> bool {
@@ -161,32 +209,31 @@ impl Watcher {
                     continue;
                 }
                 status.looked_at = Some(Instant::now());
-                let (own, parent, groups) = (self.clone(), parent.clone(), Vec::new());
-                looks.spawn(async move {
-                    let ids = UnixIds { uid, gid, groups };
-                    let exposed = match own.reach(&parent, ids, LOOK_TIMEOUT).await {
-                        Some(reach) => reach.exposed,
-                        None if parent.has_no_records() => Vec::new(),
-                        None => vec![Exposed {
-                            dir: parent.path.clone(),
-                            reason: parent.describe_unknown(),
-                        }],
-                    };
-                    own.parents.exposed.send_if_modified(|all| {
-                        all.insert(parent.path.clone(), exposed);
-                        !all[&parent.path].is_empty()
-                    });
-                });
+                let groups = Vec::new();
+                looks.spawn((self.clone()).look_into(parent.clone(), UnixIds { uid, gid, groups }));
             }
             while looks.try_join_next().is_some() {}
             sleep(RETRY_INTERVAL).await;
         }
     }
 
+    async fn look_into(self: Arc<Self>, parent: Arc<Parent>, ids: UnixIds) {
+        let reach = self.reach(&parent, ids, LOOK_TIMEOUT).await;
+        let refusal = parent.refusal(reach.as_ref());
+        let mut status = lock(&parent.status);
+        status.alarm = refusal.map(|(Refusal::Exposed(reason) | Refusal::Unknown(reason))| reason);
+        status.exposed = reach.unwrap_or_default().exposed;
+        if !status.exposed.is_empty() {
+            self.parents.exposed.send_replace(());
+        }
+    }
+
     /// Why the jobs of accounts without a user ID do not start.
     pub(crate) fn exposure(&self) -> Option<String> {
-        let exposed = self.parents.exposed.borrow();
-        Some(exposed.values().flatten().next()?.reason.clone())
+        let known = lock(&self.parents.known);
+        let alarm = known.values().find_map(|it| lock(&it.status).alarm.clone());
+        let damage = self.config.common_ids.and(self.parents.damage.clone());
+        alarm.or(damage)
     }
 
     /// The closed directories that must be hidden from an attempt.
@@ -198,50 +245,54 @@ impl Watcher {
         let Some(ids) = self.common_ids_of(assignment) else {
             return Ok(closed);
         };
+        if let Some(damage) = &self.parents.damage {
+            return Err(Refusal::Unknown(damage.clone()));
+        }
         for parent in self.parents() {
             let status = lock(&parent.status).clone();
-            let limit = match parent.has_no_records() {
-                true if !status.is_kept && status.looked_at.is_some() => continue,
-                true => UNRECORDED_TIMEOUT,
-                false => LOOK_TIMEOUT,
-            };
-            match self.reach(&parent, ids.clone(), limit).await {
-                Some(reach) => match reach.exposed.into_iter().next() {
-                    Some(exposed) => return Err(Refusal::Exposed(exposed.reason)),
-                    None => closed.extend(reach.closed),
-                },
-                None if parent.has_no_records() => {}
-                None => {
-                    // The task may be placed here again at once.
-                    sleep(RETRY_INTERVAL).await;
-                    return Err(Refusal::Unknown(parent.describe_unknown()));
-                }
+            if !status.is_kept && status.looked_at.is_some() {
+                continue;
             }
+            let limit = if parent.has_no_records() {
+                UNRECORDED_TIMEOUT
+            } else {
+                LOOK_TIMEOUT
+            };
+            let reach = self.reach(&parent, ids.clone(), limit).await;
+            if let Some(refusal) = parent.refusal(reach.as_ref()) {
+                return Err(refusal);
+            }
+            closed.extend(reach.unwrap_or_default().closed);
         }
         Ok(closed)
     }
 
-    /// Returns when a running attempt can reach a created directory that is not below `hidden`.
+    /// Returns when a running attempt can reach a created directory.
     pub(crate) async fn wait_exposure_to(
         self: &Arc<Self>,
         assignment: &Assignment,
-        hidden: &[PathBuf],
+        attempt_dir: &AttemptDir,
     ) {
         let Some(ids) = self.common_ids_of(assignment) else {
             return std::future::pending().await;
         };
-        let is_seen = |it: &Exposed| !hidden.iter().any(|dir| it.dir.starts_with(dir));
-        let mut exposed = self.parents.exposed.subscribe();
+        let mut looks = self.parents.exposed.subscribe();
         // The sender is a field of this watcher.
-        while exposed.changed().await.is_ok() {
+        while looks.changed().await.is_ok() {
             for parent in self.parents() {
-                let may_see = (exposed.borrow().get(&parent.path))
-                    .is_some_and(|found| found.iter().any(is_seen));
-                // Its groups may differ.
-                if may_see
-                    && let Some(reach) = self.reach(&parent, ids.clone(), LOOK_TIMEOUT).await
-                    && reach.exposed.iter().any(is_seen)
-                {
+                if lock(&parent.status).exposed.is_empty() {
+                    continue;
+                }
+                let (own, ids, attempt_dir) = (self.clone(), ids.clone(), attempt_dir.clone());
+                let is_seen = parent.blocking(LOOK_TIMEOUT, move |parent| {
+                    // Its groups may differ.
+                    let exposed = own.parents.reach(parent, ids).ok()?.exposed;
+                    let pids = own.runtime.cgroup(&attempt_dir)?.pids();
+                    // Its own directory is mounted for it, without the parent.
+                    let above = BTreeSet::from_iter(exposed.iter().filter_map(|dir| dir.parent()));
+                    Some(above.iter().any(|dir| mounts::is_seen_by(&pids, dir)))
+                });
+                if is_seen.await == Some(true) {
                     return;
                 }
             }
@@ -284,11 +335,8 @@ impl Watcher {
         ids: UnixIds,
         limit: Duration,
     ) -> Option<Reach> {
-        let (own, parent) = (self.clone(), parent.clone());
-        let look = async {
-            let access = parent.access.clone().lock_owned().await;
-            spawn_blocking(move || (own.parents.reach(&parent, ids), drop(access)).0).await
-        };
-        timeout(limit, look).await.ok()?.ok()?.ok()
+        let own = self.clone();
+        let reach = move |parent: &Parent| own.parents.reach(parent, ids).ok();
+        parent.blocking(limit, reach).await
     }
 }

@@ -84,7 +84,7 @@ impl Owner {
         if !must_be_closed {
             return Ok(());
         }
-        exposure::record(fixed, below).map_err(failed)?;
+        exposure::record(fixed, below, uid).map_err(failed)?;
         // There may be further links of root.
         let target = path.canonicalize().map_err(failed)?;
         check_closed(&target, target.parent().unwrap_or(&target))

@@ -91,7 +91,7 @@ pub(super) struct AttemptRunner {
     pins: super::image::Pins,
     /// Set while it may have processes that the node must not take for those of others.
     registration: Option<crate::availability::Registration>,
-    /// The closed directories of the node that it does not see. A restart forgets them.
+    /// The closed directories of the node that it is not to see.
     hidden_dirs: Vec<std::path::PathBuf>,
     usage: Usage,
     /// When it started, by the clock of its usage series.

@@ -1,13 +1,14 @@
 //! Finds the directories that were created for accounts without a user ID. All functions block.
 //!
-//! For each, the parent has an empty file of root, its record. So every node that sees the parent
-//! knows them, and takes no other directory of that user ID for one.
+//! For each, the parent has two empty files of root, its records. So every node that sees the
+//! parent knows them, and takes no other directory of that user ID for one.
 
 use std::collections::BTreeSet;
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use safepath::{Credentials, as_user};
 
@@ -15,124 +16,169 @@ use crate::availability::mounts;
 
 /// The name of a record is this, and the escaped path of its directory below the parent.
 const RECORD_PREFIX: &str = ".godocker-private-";
+/// A second record has this in place of the path, and then the [`Identity`] as `INODE-BIRTH`.
+const IDENTITY_PREFIX: &str = "%@";
+/// How many levels below an open parent are searched for a directory that was moved.
+const SEARCH_DEPTH: u32 = 2;
+
+/// The records in a parent.
+#[derive(Default)]
+pub(super) struct Records {
+    paths: Vec<PathBuf>,
+    identities: BTreeSet<Identity>,
+}
+
+/// What a directory keeps if it is renamed.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Identity {
+    inode: u64,
+    /// In nanoseconds, since inodes are reused. 0 if the file system does not tell it.
+    birth: u128,
+}
 
 /// What one user can do in a parent.
 #[derive(Default)]
 pub(super) struct Reach {
-    pub(super) exposed: Vec<Exposed>,
+    /// The created directories that are in reach, without links.
+    pub(super) exposed: Vec<PathBuf>,
     /// All paths of the parent, and of those to which links lead, as far as they are closed.
     pub(super) closed: Vec<PathBuf>,
+    /// True if a recorded directory could not be examined.
+    pub(super) is_incomplete: bool,
 }
 
-/// A created directory that is in reach.
-pub(super) struct Exposed {
-    /// Without links.
-    pub(super) dir: PathBuf,
-    /// With the remedy.
-    pub(super) reason: String,
-}
+impl Identity {
+    fn of(dir: &Metadata) -> Identity {
+        let birth = (dir.created().ok()).and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        Identity {
+            inode: dir.ino(),
+            birth: birth.unwrap_or_default().as_nanos(),
+        }
+    }
 
-fn record_of(parent: &Path, below: &Path) -> PathBuf {
-    let name = below.to_string_lossy();
-    let name = name.replace('%', "%25").replace('/', "%2F");
-    parent.join(format!("{RECORD_PREFIX}{name}"))
-}
-
-/// Records the directory `below` in `parent`.
-pub(in crate::availability) fn record(parent: &Path, below: &Path) -> io::Result<()> {
-    match File::create_new(record_of(parent, below)) {
-        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
-        _ => Ok(()),
+    fn parse(text: &str) -> Option<Identity> {
+        let (inode, birth) = text.split_once('-')?;
+        Some(Identity {
+            inode: inode.parse().ok()?,
+            birth: birth.parse().ok()?,
+        })
     }
 }
 
-/// The paths below `parent` that are recorded.
-pub(super) fn recorded(parent: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut paths = Vec::new();
-    // Root has created nothing where it cannot look.
-    for entry in if_in_reach(parent.read_dir())?.into_iter().flatten() {
-        let entry = entry?;
-        if let Some(name) = entry
-            .file_name()
+/// Records the directory `below` in `parent`, which belongs to `uid`.
+pub(in crate::availability) fn record(parent: &Path, below: &Path, uid: u32) -> io::Result<()> {
+    let create =
+        |name: String| match File::create_new(parent.join(format!("{RECORD_PREFIX}{name}"))) {
+            Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
+            _ => Ok(()),
+        };
+    create(
+        below
             .to_string_lossy()
-            .strip_prefix(RECORD_PREFIX)
-            && entry.metadata().is_ok_and(|record| record.uid() == 0)
-        {
-            paths.push(name.replace("%2F", "/").replace("%25", "%").into());
-        }
-    }
-    Ok(paths)
+            .replace('%', "%25")
+            .replace('/', "%2F"),
+    )?;
+    let Some(dir) = topmost_of(uid, parent, below)? else {
+        return Ok(());
+    };
+    let Identity { inode, birth } = Identity::of(&dir.metadata()?);
+    create(format!("{IDENTITY_PREFIX}{inode}-{birth}"))
 }
 
-/// What `ids` can reach of the directories that are `recorded` in the `parent` of `volume`.
-pub(super) fn reach(
-    parent: &Path,
-    volume: &str,
-    recorded: &[PathBuf],
-    ids: &Credentials,
-) -> io::Result<Reach> {
-    let Some(parent) = if_in_reach(parent.canonicalize())? else {
-        return Ok(Reach::default());
-    };
-    let (mut dirs, mut missing) = (BTreeSet::new(), None);
-    for below in recorded {
-        match if_in_reach(topmost_of(ids.uid(), &parent, below))? {
-            Some(dir) => dirs.extend(dir),
-            None => missing = Some(record_of(&parent, below)),
-        }
-    }
-    let mut renamed = BTreeSet::new();
-    if missing.is_some() {
-        for entry in parent.read_dir()? {
-            let dir = topmost_of(ids.uid(), &parent, entry?.file_name().as_ref());
-            renamed.extend(if_in_reach(dir)?.flatten().filter(|it| !dirs.contains(it)));
-        }
-    }
-    let all = Vec::from_iter(dirs.iter().chain(&renamed));
-    let above = all.iter().filter_map(|dir| dir.parent());
-    let above = BTreeSet::from_iter(above.chain([&*parent]));
-    let ask_kernel = || -> io::Result<_> {
-        let (mut open, mut closed) = (Vec::new(), Vec::new());
-        for dir in above {
-            if if_in_reach(dir.join(".").metadata())?.is_none() {
-                closed.push(dir);
+impl Records {
+    pub(super) fn read(parent: &Path) -> io::Result<Records> {
+        let mut records = Records::default();
+        // Root has created nothing where it cannot look.
+        for entry in if_in_reach(parent.read_dir())?.into_iter().flatten() {
+            let entry = entry?;
+            let name = entry.file_name();
+            let name = name.to_string_lossy();
+            let Some(name) = name.strip_prefix(RECORD_PREFIX) else {
+                continue;
+            };
+            if !entry.metadata().is_ok_and(|record| record.uid() == 0) {
+                continue;
+            }
+            match name.strip_prefix(IDENTITY_PREFIX) {
+                Some(identity) => records.identities.extend(Identity::parse(identity)),
+                None => (records.paths).push(name.replace("%2F", "/").replace("%25", "%").into()),
             }
         }
-        // Its own mode does not count, because a job with that user ID can change it.
-        for dir in &all {
-            open.extend(if_in_reach(dir.metadata())?.map(|_| *dir));
+        Ok(records)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.paths.is_empty() && self.identities.is_empty()
+    }
+
+    /// What `ids` can reach of these directories in `parent`.
+    pub(super) fn reach(&self, parent: &Path, ids: &Credentials) -> io::Result<Reach> {
+        let mut reach = Reach::default();
+        let Some(parent) = if_in_reach(parent.canonicalize())? else {
+            return Ok(reach);
+        };
+        let mut dirs = BTreeSet::new();
+        for below in &self.paths {
+            match if_in_reach(topmost_of(ids.uid(), &parent, below)) {
+                Ok(dir) => dirs.extend(dir.flatten()),
+                Err(_) => reach.is_incomplete = true,
+            }
         }
-        Ok((open, closed))
-    };
-    let (open, closed) = as_user(ids, ask_kernel).map_err(io::Error::other)??;
-    let exposed = open.into_iter().map(|dir| Exposed {
-        dir: dir.clone(),
-        reason: describe(
-            dir,
-            volume,
-            missing.as_deref().filter(|_| renamed.contains(dir)),
-        ),
-    });
-    Ok(Reach {
-        exposed: exposed.collect(),
-        closed: mounts::all_paths_of(&closed)?,
-    })
+        let mut above = BTreeSet::from_iter(dirs.iter().filter_map(|dir| dir.parent()));
+        above.insert(&parent);
+        let closed = out_of_reach(ids, above.iter().map(|dir| dir.join(".")).collect())?;
+        above.retain(|dir| closed.contains(*dir));
+        reach.closed = mounts::all_paths_of(&Vec::from_iter(above))?;
+        if !closed.contains(&parent) && !self.identities.is_empty() {
+            dirs.extend(self.search(&parent, ids.uid(), SEARCH_DEPTH));
+        }
+        // Its own mode does not count, because a job with that user ID can change it.
+        let closed = out_of_reach(ids, dirs.clone())?;
+        reach.exposed = dirs.difference(&closed).cloned().collect();
+        Ok(reach)
+    }
+
+    /// The directories of `uid` with a recorded identity, in `dir` and in those of root below it.
+    fn search(&self, dir: &Path, uid: u32, depth: u32) -> Vec<PathBuf> {
+        let mut dirs = Vec::new();
+        for entry in dir.read_dir().into_iter().flatten().flatten() {
+            let is_candidate = entry.file_type().is_ok_and(|kind| !kind.is_file());
+            let Some(own) = is_candidate.then(|| entry.metadata().ok()).flatten() else {
+                continue;
+            };
+            if own.is_dir() && own.uid() == 0 && depth > 1 {
+                dirs.extend(self.search(&entry.path(), uid, depth - 1));
+            } else if [0, uid].contains(&own.uid())
+                && let Ok(Some(found)) = topmost_of(uid, dir, entry.file_name().as_ref())
+                && found.metadata().is_ok_and(|it| self.has(Identity::of(&it)))
+            {
+                dirs.push(found);
+            }
+        }
+        dirs
+    }
+
+    fn has(&self, Identity { inode, birth }: Identity) -> bool {
+        let mut recorded = self.identities.range(Identity { inode, birth: 0 }..);
+        recorded.any(|it| it.inode == inode && (it.birth == birth || it.birth == 0 || birth == 0))
+    }
 }
 
-/// `missing` is the record of a directory that may have been renamed to `dir`.
-fn describe(dir: &Path, volume: &str, missing: Option<&Path>) -> String {
-    let unless = missing.map(|record| {
-        let record = record.display();
-        format!("; if it is not the renamed directory of an account, remove {record}")
-    });
-    format!(
-        "all accounts without a user ID could read {} of volume {volume}, so their jobs are \
-         refused: an administrator can give {} to root with mode 700, or that directory to the \
-         user ID of its account with chown -R{}",
-        dir.display(),
-        dir.parent().unwrap_or(dir).display(),
-        unless.unwrap_or_default()
-    )
+/// Asks the kernel, which also knows the parents and the access control lists.
+fn out_of_reach(ids: &Credentials, paths: BTreeSet<PathBuf>) -> io::Result<BTreeSet<PathBuf>> {
+    if paths.is_empty() {
+        return Ok(paths);
+    }
+    let ask = || {
+        let mut closed = BTreeSet::new();
+        for path in paths {
+            if if_in_reach(path.metadata())?.is_none() {
+                closed.insert(path);
+            }
+        }
+        Ok(closed)
+    };
+    as_user(ids, ask).map_err(io::Error::other)?
 }
 
 /// The first directory of `uid` on the way from `parent` to `below`, without the links of root.

@@ -7,7 +7,7 @@ use model::jobs::assignment::NotStarted;
 use model::jobs::attempt::Outcome;
 
 use super::AttemptRunner;
-use crate::availability::Refusal;
+use crate::availability::{RETRY_INTERVAL, Refusal};
 
 impl AttemptRunner {
     /// True if [`AttemptRunner::check_availability`] must precede an action.
@@ -64,11 +64,15 @@ impl AttemptRunner {
                     .provide_dirs(assignment, &ids)
                     .await
                     .map_err(failed)?;
-                let hidden = watcher.dirs_to_hide(assignment).await;
-                self.hidden_dirs = hidden.map_err(|refusal| match refusal {
-                    Refusal::Exposed(reason) => failed(reason),
-                    Refusal::Unknown(reason) => given_back(reason),
-                })?;
+                self.hidden_dirs = match watcher.dirs_to_hide(assignment).await {
+                    Ok(dirs) => dirs,
+                    Err(Refusal::Exposed(reason)) => return Err(failed(reason)),
+                    Err(Refusal::Unknown(reason)) => {
+                        // The task may be placed here again at once.
+                        tokio::time::sleep(RETRY_INTERVAL).await;
+                        return Err(given_back(reason));
+                    }
+                };
             } else {
                 self.registration = watcher
                     .admit(assignment, &self.attempt_dir)
@@ -99,10 +103,10 @@ impl AttemptRunner {
     /// Returns when the attempt can read a directory that was created for another account.
     pub(super) fn wait_exposure(&self) -> impl Future<Output = ()> + use<> {
         let watcher = self.shared.options.watcher.clone();
-        let (assignment, hidden) = (self.assignment.clone(), self.hidden_dirs.clone());
+        let (assignment, dir) = (self.assignment.clone(), self.attempt_dir.clone());
         async move {
             match watcher {
-                Some(watcher) => Box::pin(watcher.wait_exposure_to(&assignment, &hidden)).await,
+                Some(watcher) => Box::pin(watcher.wait_exposure_to(&assignment, &dir)).await,
                 None => std::future::pending().await,
             }
         }
