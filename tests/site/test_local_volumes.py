@@ -1,5 +1,6 @@
 """Two nodes, each with a disk of its own at the same path."""
 
+import json
 import os
 import subprocess
 import time
@@ -222,9 +223,11 @@ def test_running_jobs_do_not_see_an_opened_parent(site, diary):
     site.volume("signal", nodes=["process1"])
     site.admin("volume", "set", "whole", "--path", site.disk, "--mount", "/opt")
 
-    def start(user, *options):
+    def start(user, *options, **fields):
         wait = "until [ -e /mnt/go ]; do cat /srv/*/n /media/*/n; sleep 0.1; done 2>/dev/null"
-        job = [*ON_FIRST, "--cpus", "0.1", *options, "-v", "signal", "--wrap", f"{wait}; echo end"]
+        fields["argv"] = ["sh", "-c", f"echo begin; {wait}; echo end"]
+        (site.root / "job.json").write_text(json.dumps(fields))
+        job = [*ON_FIRST, "--cpus", "0.1", *options, "-v", "signal", "-f", "job.json"]
         job = site.goctl(user, "submit", "-q", *job)
         wait_until(lambda: site.api(user, "GET", f"/jobs/{job}")["state"] == "running", job)
         return job
@@ -232,16 +235,21 @@ def test_running_jobs_do_not_see_an_opened_parent(site, diary):
     earlier, with_own_id = start("admin"), start("alice")
     write_diary(site, diary)
     later, with_volume = start("admin"), start("admin", "-v", "whole")
+    step = ["sh", "-c", "until [ -e /mnt/step ]; do sleep 0.1; done"]
+    with_steps = start("admin", init_steps=[{"argv": step}])
     site.restart("process1")
+    site.on("process1", "touch signal/step")
+    wait_until(lambda: "begin" in site.goctl("admin", "logs", with_steps), "its next step")
     site.on("process1", "chmod 755 /srv")
     for job in earlier, with_volume:
         site.goctl("admin", "wait", job, code=137)
         assert "was opened to it" in site.api("admin", "GET", f"/jobs/{job}")["message"]
     site.on("process1", "touch signal/go")
-    site.goctl("admin", "wait", later, with_own_id)
+    site.goctl("admin", "wait", later, with_steps, with_own_id)
     for volume in diary, "whole":
         site.admin("volume", "rm", "--yes", volume)
-    assert site.goctl("admin", "logs", later) == "end"
+    for job in later, with_steps:
+        assert site.goctl("admin", "logs", job) == "begin\nend"
 
 
 def test_former_directories_stay_private(site, diary):

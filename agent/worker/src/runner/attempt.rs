@@ -91,8 +91,8 @@ pub(super) struct AttemptRunner {
     pins: super::image::Pins,
     /// Set while it may have processes that the node must not take for those of others.
     registration: Option<crate::availability::Registration>,
-    /// The closed directories of the node that it is not to see.
-    hidden_dirs: Vec<std::path::PathBuf>,
+    /// The closed directories of the node that it is not to see; `None` until they are found.
+    hidden_dirs: Option<Vec<std::path::PathBuf>>,
     usage: Usage,
     /// When it started, by the clock of its usage series.
     start_since_boot: Option<model::Millis>,
@@ -146,7 +146,7 @@ impl AttemptRunner {
             .filter(|_| persisted.progress.running().is_some());
         AttemptRunner {
             registration: watcher.and_then(|watcher| watcher.register(&assignment, &attempt_dir)),
-            hidden_dirs: Vec::new(),
+            hidden_dirs: None,
             sync_failures: storage.sync_failures(),
             shared,
             assignment,
@@ -371,6 +371,9 @@ impl AttemptRunner {
         if self.is_between_steps() && !self.may_continue().await {
             return Ok(());
         }
+        if !Box::pin(self.recover_hidden_dirs()).await {
+            return Ok(());
+        }
         if let Err(error) = self.create_scratch().await {
             return self.handle_start_error("create", Err(error)).await;
         }
@@ -401,7 +404,8 @@ impl AttemptRunner {
                 self.secrets_mounted = true;
                 let (job, pins) = (&self.assignment.spec, &mut self.pins);
                 let mounted = Box::pin(super::image::settle(&shared, job, mounted, pins)).await?;
-                shared.runtime.create_hiding(&mounted, &attempt_dir, &self.hidden_dirs).await
+                let hidden = self.hidden_dirs.as_deref().unwrap_or_default();
+                shared.runtime.create_hiding(&mounted, &attempt_dir, hidden).await
             } => result,
             // Cancels a long image pull. The next inspect shows how far the creation got.
             _ = self.stops.changed() => return Ok(()),

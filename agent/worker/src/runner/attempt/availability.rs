@@ -3,7 +3,8 @@
 
 use agent_core::next_action::Action;
 use agent_core::outcome::AttemptOutcome;
-use model::jobs::assignment::NotStarted;
+use model::Millis;
+use model::jobs::assignment::{NotStarted, StopCause};
 use model::jobs::attempt::Outcome;
 
 use super::AttemptRunner;
@@ -65,7 +66,7 @@ impl AttemptRunner {
                     .await
                     .map_err(failed)?;
                 self.hidden_dirs = match watcher.dirs_to_hide(assignment).await {
-                    Ok(dirs) => dirs,
+                    Ok(dirs) => Some(dirs),
                     Err(Refusal::Exposed(reason)) => return Err(failed(reason)),
                     Err(Refusal::Unknown(reason)) => {
                         // The task may be placed here again at once.
@@ -85,6 +86,20 @@ impl AttemptRunner {
             result = check => Some(result),
             _ = self.stops.changed() => None,
         }
+    }
+
+    /// Finds them again for a step that follows a restart. False if it must not be created now.
+    pub(super) async fn recover_hidden_dirs(&mut self) -> bool {
+        let watcher = self.shared.options.watcher.as_ref();
+        let Some(watcher) = watcher.filter(|_| self.hidden_dirs.is_none()) else {
+            return true;
+        };
+        match watcher.dirs_to_hide(&self.assignment).await {
+            Ok(dirs) => self.hidden_dirs = Some(dirs),
+            Err(Refusal::Exposed(_)) => self.stop_for(StopCause::Exposure, Millis(0)),
+            Err(Refusal::Unknown(_)) => tokio::time::sleep(RETRY_INTERVAL).await,
+        }
+        self.hidden_dirs.is_some()
     }
 
     /// Counts the processes of a running attempt as a job's, also after a restart.
