@@ -34,6 +34,10 @@ const START_DELAY_MAX: Duration = Duration::from_secs(10);
 const RELEASE_DELAY: Duration = Duration::from_secs(10);
 /// An unchanged report is repeated at this interval, since the heads may have restored a backup.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+/// How often a directory is examined that is there and needs no comparison.
+const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+/// A disk may have to spin up.
+const LOOK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Delay after a call has failed.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 

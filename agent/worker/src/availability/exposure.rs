@@ -23,8 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 pub(super) use self::records::record;
 use self::records::{Reach, Records};
-use super::volumes::{LOOK_INTERVAL, LOOK_TIMEOUT};
-use super::{RETRY_INTERVAL, Watcher, lock, mounts};
+use super::{LOOK_INTERVAL, LOOK_TIMEOUT, RETRY_INTERVAL, Watcher, lock, mounts};
 
 /// How long a job waits for a parent that had no record.
 const UNRECORDED_TIMEOUT: Duration = Duration::from_secs(1);

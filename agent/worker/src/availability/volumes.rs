@@ -19,17 +19,13 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::directory::{self, Absence};
 use super::owner::Owner;
-use super::{RETRY_INTERVAL, START_DELAY_MAX, Watcher, mounts};
+use super::{LOOK_INTERVAL, LOOK_TIMEOUT, RETRY_INTERVAL, START_DELAY_MAX, Watcher, mounts};
 
-/// How often a directory is examined that is there and needs no comparison.
-pub(super) const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 /// It takes a list to learn of a change and another to learn what its report means, and a head may
 /// be behind.
 const LISTS_MAX: u32 = 4;
 /// Pause while waiting for the first list, or for a comparison of the nodes.
 const COMPARISON_INTERVAL: Duration = Duration::from_millis(200);
-/// A disk may have to spin up.
-pub(super) const LOOK_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a file request waits for the heads, or for a directory that was missing, whose server
 /// may hang.
 const FILE_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
