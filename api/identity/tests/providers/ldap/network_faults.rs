@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::ca::TestCa;
-use super::slapd::settings;
+use super::slapd::{READER_PASSWORD, settings};
 use super::{open, unavailable};
 
 /// A StartTLS request, and the successful response (RFC 4511, section 4.14).
@@ -16,6 +16,10 @@ const START_TLS: &[u8] = b"\x30\x1d\x02\x01\x01\x77\x18\x80\x161.3.6.1.4.1.1466.
 const START_TLS_RESPONSE: &[u8] = b"\x30\x0c\x02\x01\x01\x78\x07\x0a\x01\x00\x04\x00\x04\x00";
 /// The error after `timeout_ms`, as opposed to `network_timeout_ms`.
 const REQUEST_TIMED_OUT: &str = "no LDAP server responded in time";
+
+/// Both are too long to occur by chance among the random bytes of a TLS handshake.
+const NAME: &str = "ada-lovelace";
+const PASSWORD: &str = "ada's secret";
 
 /// How a fake server treats a connection.
 #[derive(Clone)]
@@ -82,20 +86,17 @@ async fn request(behavior: Behavior) -> (Vec<String>, Vec<u8>) {
         let server = format!("\"{scheme}://localhost:{port}\"");
         let more = "bind_dn = \"cn=reader,o=site\"\n";
         let provider = open(&(settings(&server, &test_ca.pem) + more + timeout));
-        errors.push(unavailable(
-            provider.authenticate("ada", "ada's secret").await,
-        ));
-        errors.push(unavailable(provider.lookup("ada").await));
+        errors.push(unavailable(provider.authenticate(NAME, PASSWORD).await));
+        errors.push(unavailable(provider.lookup(NAME).await));
     }
     for error in &errors {
         assert!(!error.contains(REQUEST_TIMED_OUT), "{error}");
     }
     let received = received.lock().unwrap().clone();
-    let contains = |word: &[u8]| received.windows(word.len()).any(|window| window == word);
-    assert!(
-        !contains(b"secret") && !contains(b"reads") && !contains(b"ada"),
-        "credentials were sent without TLS"
-    );
+    let text = String::from_utf8_lossy(&received);
+    for word in [NAME, PASSWORD, READER_PASSWORD] {
+        assert!(!text.contains(word), "{word:?} was sent without TLS");
+    }
     (errors, received)
 }
 
