@@ -6,6 +6,7 @@ pub mod account;
 pub mod admin;
 pub mod app;
 pub mod files;
+mod frequent;
 mod help;
 pub mod images;
 pub mod interactive;
@@ -302,11 +303,13 @@ pub fn command() -> clap::Command {
 /// # Errors
 /// Returns clap's error, also for `--help` and `--version`.
 pub fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
-    let mut command = command();
-    let matches = command
-        .try_get_matches_from_mut(args)
-        .map_err(|error| help::short(self::command(), args).unwrap_or(error))?;
-    let mut cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
+    let matches = match frequent::matches(args) {
+        Some(matches) => matches,
+        None => command()
+            .try_get_matches_from(args)
+            .map_err(|error| help::short(command(), args).unwrap_or(error))?,
+    };
+    let mut cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command()))?;
     if let Command::Submit(job::Submit { job, .. })
     | Command::Run(job::Run { job, .. })
     | Command::Schedule(schedule::Schedule {
