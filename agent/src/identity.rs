@@ -132,11 +132,6 @@ impl DataDir {
         self.0.join("upgrade.json")
     }
 
-    /// See [`worker::WatchConfig::parents_file`].
-    pub fn volume_parents(&self) -> PathBuf {
-        self.0.join("volume-parents.json")
-    }
-
     /// State database.
     pub fn state_db(&self) -> PathBuf {
         self.0.join("state.redb")

@@ -1,9 +1,7 @@
 """Two nodes, each with a disk of its own at the same path."""
 
-import json
 import os
 import subprocess
-import time
 
 import pytest
 
@@ -11,7 +9,6 @@ from lab import PASSWORD, PROGRAMS, UID, Lab
 from support.processes import wait_until
 
 NODES = ["process1", "process2"]
-ON_FIRST = ["--mem", "64M", "--only-nodes", "process1"]
 
 
 class Workstations(Lab):
@@ -21,17 +18,6 @@ class Workstations(Lab):
         return subprocess.check_output(
             [*enter, "sh", "-ec", f"cd {self.disk}; {script}"], text=True
         )
-
-    def restart(self, node):
-        """Restarts its daemon with the same mounts."""
-        pid, launcher = self.root / f"{node}.pid", self.launchers[node]
-        with open(f"/proc/{pid.read_text().strip()}/ns/mnt") as mounts:
-            self.stop(node)
-            enter = ["nsenter", f"--mount=/proc/{os.getpid()}/fd/{mounts.fileno()}"]
-            self.launchers[node] = [*enter, "sh", "-ec", f'echo $$ >{pid}; exec "$@"', "-"]
-            self.start(node)
-            self.launchers[node] = launcher
-            self.wait_ready()
 
     def volume(self, name, *options, nodes=NODES, below=""):
         for node in nodes:
@@ -156,134 +142,44 @@ def test_nodes_create_the_directory_of_each_user(site):
     assert "another user has taken its name" in said
 
 
-def test_accounts_without_a_user_id_cannot_read_each_other(site):
+def test_accounts_without_a_user_id_get_no_directory(site):
+    def advice():
+        return str(site.api("admin", "GET", "/health").get("advice"))
+
     site.api("admin", "PUT", "/users/bob", {})
     site.api("admin", "PUT", "/users/bob/password", {"password": PASSWORD})
     site.login("bob")
     site.volume("notes", "--rw", "--create-dirs", nodes=["process1"], below="/$USER/new")
     site.wait_volume("notes", nodes=["process1"])
-    run = ["run", *ON_FIRST]
-    write = [*run, "-q", "-v", "notes", "--wrap", "echo secret >/mnt/n"]
-    assert "has no user ID" in site.goctl("admin", *write, code=126)
-    assert "has no user ID" in site.goctl("admin", "cp", "passphrase", "notes:", code=1)
+    run = ["run", "-q", "--mem", "64M", "--only-nodes", "process1"]
+    write = [*run, "-v", "notes", "--wrap", "echo secret >/mnt/n"]
+    output = [*run, "--output", "n:notes/m", "--", "touch", "n"]
+    copy = ["cp", "passphrase", "notes:"]
+    remedy = "goctl admin user set bob --uid"
+    for command, code in (write, 125), (output, 125), (copy, 5):
+        assert remedy in site.goctl("bob", *command, code=code)
+    assert "which these lack: bob" in advice()
+
+    # Only the node knows the ID of the accounts that have none.
+    site.admin("user", "set", "bob", "--uid", 65534, "--gid", 7)
+    for command, code in (write, 126), (output, 126), (copy, 1):
+        assert remedy in site.goctl("bob", *command, code=code)
     assert site.on("process1", "ls notes") == ""
 
+    site.admin("user", "set", "bob", "--uid", 7, "--gid", 7)
+    assert "which these lack" not in advice()
+    for command in write, output, copy:
+        site.goctl("bob", *command)
     # Jobs have a /tmp of their own.
     site.on("process1", "mount --bind notes /srv")
-    for closed in "chmod 700 notes", "chgrp 65534 notes; chmod 705 notes":
-        site.on("process1", f"rm -rf notes/*; {closed}")
-        site.goctl("admin", *write)
-        site.goctl("admin", *run, "--input", "notes/n", "--output", "n:notes/m", "--", "true")
-        site.goctl("admin", "cp", "notes:m", "note")
-        assert (site.root / "note").read_text() == "secret\n"
-        read = ["--", "cat", "/srv/admin/new/n"]
-        assert "Permission denied" in site.goctl("bob", *run, *read, code=1)
-        assert site.goctl("bob", *run, "-v", "notes", "--", "ls", "/mnt") == ""
-        site.run("-v", "notes", "--", "touch", "/mnt/n")
+    read = [*run, "--", "cat", "/srv/bob/new/n"]
+    assert site.goctl("bob", *read) == "secret"
+    for other in "alice", "admin":
+        assert "Permission denied" in site.goctl(other, *read, code=1)
+    site.on("process1", "umount /srv")
 
-    site.on("process1", "chmod -R 755 notes")
-    assert "so their jobs are refused" in site.goctl("bob", *run, *read, code=126)
-    site.wait_finding("node_degraded", "could read")
-    site.run("--", "true")
-    site.admin("volume", "set", "notes", "--create-dirs=no")
-    site.goctl("bob", *run, "-v", "notes", "--", "true", code=126)
-    site.admin("volume", "set", "notes", "--create-dirs")
-    site.on("process1", "chmod 700 notes; chmod -R go= notes")
-    wait_until(lambda: "could read" not in str(site.findings()), "the alarm ends", 60)
-    assert "Permission denied" in site.goctl("bob", *run, *read, code=1)
-
-    site.admin("user", "set", "bob", "--uid", 7, "--gid", 7)
-    assert "chown -R 7:7" in site.goctl("bob", *write, code=126)
-    site.on("process1", "umount /srv; mkdir open; mv notes/admin open; ln -s ../open/admin notes")
-    assert f"give {site.disk}/open to root" in site.goctl("admin", *write, code=126)
-    assert "open/admin of volume" in site.goctl("admin", *run, "--", "true", code=126)
-    site.on("process1", "rm -r notes/*; chmod 1777 notes; install -d -m 700 -o 65534 notes/tmp")
-    site.goctl("admin", *run, "--", "true")
-
-
-@pytest.fixture
-def diary(site, request):
-    """A closed parent that jobs see at /srv and at /media. Yields the name of its volume."""
-    name = request.node.name.split("_")[1]
-    site.on("process1", f"install -d -m 700 {name}; mount --bind {name} /srv")
-    site.on("process1", "mount --bind /srv /media")
-    yield name
-    site.on("process1", "umount /srv /media")
-    wait_until(lambda: "node_degraded" not in str(site.findings()), "the alarm ends", 60)
-
-
-def write_diary(site, name):
-    site.admin("volume", "set", name, "--path", "/srv/$USER", "--mount", "/mnt", "--rw")
-    site.admin("volume", "set", name, "--create-dirs")
-    write = ["-v", name, "--wrap", "echo secret >/mnt/n"]
-    site.goctl("admin", "run", *ON_FIRST, *write)
-
-
-def test_running_jobs_do_not_see_an_opened_parent(site, diary):
-    site.volume("signal", nodes=["process1"])
-    site.admin("volume", "set", "whole", "--path", site.disk, "--mount", "/opt")
-
-    def start(user, *options, **fields):
-        wait = "until [ -e /mnt/go ]; do cat /srv/*/n /media/*/n; sleep 0.1; done 2>/dev/null"
-        fields["argv"] = ["sh", "-c", f"echo begin; {wait}; echo end"]
-        (site.root / "job.json").write_text(json.dumps(fields))
-        job = [*ON_FIRST, "--cpus", "0.1", *options, "-v", "signal", "-f", "job.json"]
-        job = site.goctl(user, "submit", "-q", *job)
-        wait_until(lambda: site.api(user, "GET", f"/jobs/{job}")["state"] == "running", job)
-        return job
-
-    earlier, with_own_id = start("admin"), start("alice")
-    write_diary(site, diary)
-    later, with_volume = start("admin"), start("admin", "-v", "whole")
-    step = ["sh", "-c", "until [ -e /mnt/step ]; do sleep 0.1; done"]
-    with_steps = start("admin", init_steps=[{"argv": step}])
-    site.restart("process1")
-    site.on("process1", "touch signal/step")
-    wait_until(lambda: "begin" in site.goctl("admin", "logs", with_steps), "its next step")
-    site.on("process1", "chmod 755 /srv")
-    for job in earlier, with_volume:
-        site.goctl("admin", "wait", job, code=137)
-        assert "was opened to it" in site.api("admin", "GET", f"/jobs/{job}")["message"]
-    site.on("process1", "touch signal/go")
-    site.goctl("admin", "wait", later, with_steps, with_own_id)
-    for volume in diary, "whole":
-        site.admin("volume", "rm", "--yes", volume)
-    for job in later, with_steps:
-        assert site.goctl("admin", "logs", job) == "begin\nend"
-
-
-def test_former_directories_stay_private(site, diary):
-    def refusal():
-        return site.goctl("admin", "run", *ON_FIRST, "--", "true", code=126)
-
-    write_diary(site, diary)
-    site.on("process1", "mkdir /srv/old; mv /srv/admin /srv/old/one")
-    write_diary(site, diary)
-    site.on("process1", "chmod 755 /srv; chown 7 /srv/admin")
-    assert "/srv/old/one of volume" in refusal()
-    site.on("process1", "rm -r /srv/old; chown 65534 /srv/admin")
-    site.admin("volume", "set", diary, "--path", "/opt/$USER", "--create-dirs=no")
-    assert "/srv/admin of volume" in refusal()
-    site.admin("volume", "rm", "--yes", diary)
-    site.restart("process1")
-    assert "/srv/admin of volume" in refusal()
-    site.wait_finding("node_degraded", "could read")
-
-    site.on("process1", "chmod 700 /srv; mv /srv/admin /srv/moved; ln -s admin /srv/admin")
-    job = site.goctl("admin", "submit", "-q", *ON_FIRST, "--array", "1-8", "--wrap", "date +%s.%N")
-    site.wait_finding("node_degraded", "cannot check that /srv")
-    repaired_at = time.time()
-    site.on("process1", "rm /srv/admin")
-    site.goctl("admin", "wait", job)
-    assert float(site.goctl("admin", "logs", f"{job}_1")) > repaired_at
-
-    (parents,) = site.root.glob("process1*/**/volume-parents.json")
-    parents.write_text("{")
-    site.restart("process1")
-    site.wait_finding("node_degraded", f"cannot read {parents}")
-    site.run(*ON_FIRST[2:], "--", "true")
-    parents.unlink()
-    site.restart("process1")
+    site.admin("user", "set", "bob", "--uid", 8, "--gid", 8)
+    assert "chown -R 8:8" in site.goctl("bob", *write, code=126)
 
 
 def test_mount_of_fstab_below_the_path_is_required(site):

@@ -250,7 +250,7 @@ fn outcome_of(cause: StopCause) -> Outcome {
         StopCause::LeaseExpired => Outcome::NodeFailed,
         StopCause::OutputLimit => Outcome::OutputLimitExceeded,
         StopCause::Memory => Outcome::OutOfMemory,
-        StopCause::GpuShare | StopCause::Exposure => Outcome::Failed,
+        StopCause::GpuShare => Outcome::Failed,
         StopCause::DiskLimit => Outcome::DiskLimitExceeded,
     }
 }
@@ -265,10 +265,6 @@ fn stop_message(cause: StopCause) -> &'static str {
         StopCause::OutputLimit => "stopped: output limit exceeded",
         StopCause::Memory => "stopped: its node or a quota has no room for more memory",
         StopCause::GpuShare => "stopped: it has used more memory of its GPU than its --gpu-share",
-        StopCause::Exposure => {
-            "stopped: the directory of another account without a user ID was opened to it; an \
-             administrator finds the remedy in goctl admin health"
-        }
         StopCause::DiskLimit => "stopped: disk limit exceeded",
     }
 }

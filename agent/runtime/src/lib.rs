@@ -131,17 +131,6 @@ pub trait Runtime: Send + Sync {
         attempt_dir: &AttemptDir,
     ) -> Result<(), RuntimeError>;
 
-    /// Like [`Runtime::create`]. If the attempt sees the files of the node, it finds a closed and
-    /// empty directory at each of these resolved paths.
-    async fn create_hiding(
-        &self,
-        assignment: &Assignment,
-        attempt_dir: &AttemptDir,
-        _: &[PathBuf],
-    ) -> Result<(), RuntimeError> {
-        self.create(assignment, attempt_dir).await
-    }
-
     /// Starts the created container. Succeeds if it is running or has run.
     async fn start(&self, attempt_dir: &AttemptDir) -> Result<StartInfo, RuntimeError>;
 

@@ -114,15 +114,6 @@ impl Runtime for ProcessRuntime {
         assignment: &Assignment,
         attempt_dir: &AttemptDir,
     ) -> Result<(), RuntimeError> {
-        self.create_hiding(assignment, attempt_dir, &[]).await
-    }
-
-    async fn create_hiding(
-        &self,
-        assignment: &Assignment,
-        attempt_dir: &AttemptDir,
-        hidden: &[PathBuf],
-    ) -> Result<(), RuntimeError> {
         spec::check(assignment)?;
         self.sandboxes.remove_older(attempt_dir).await?;
         if self.sandboxes.inspect(attempt_dir).await?.is_some() {
@@ -132,7 +123,7 @@ impl Runtime for ProcessRuntime {
         script::write_files(attempt_dir, assignment, (ids.uid, ids.gid)).await?;
         let paths = self.host_paths(assignment, attempt_dir).await?;
         let tmp = self.sandboxes.tmp_dir(attempt_dir);
-        let spec = spec::sandbox_spec(&self.config, assignment, attempt_dir, &tmp, &paths, hidden);
+        let spec = spec::sandbox_spec(&self.config, assignment, attempt_dir, &tmp, &paths);
         let mut spec = spec.map_err(|error| io_error(&attempt_dir.work(), error))?;
         if let Some(sandbox) = &spec.launch.launch.sandbox
             && let Some(hosts) = hosts_file(assignment, attempt_dir, &sandbox.namespaces)

@@ -10,8 +10,6 @@ use std::path::PathBuf;
 
 use crate::error::PathError;
 use crate::limits::MOUNTINFO_BYTES_MAX;
-/// The name of the current thread in `/proc`.
-const OWN_PROCESS: &str = "thread-self";
 
 /// A mounted file system.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -34,19 +32,7 @@ impl FileSystem {
     /// # Errors
     /// If `/proc` cannot be read.
     pub fn mounted() -> Result<Vec<FileSystem>, PathError> {
-        FileSystem::read(OWN_PROCESS)
-    }
-
-    /// Like [`FileSystem::mounted`], for another process.
-    ///
-    /// # Errors
-    /// If it has ended.
-    pub fn mounted_for(pid: u32) -> Result<Vec<FileSystem>, PathError> {
-        FileSystem::read(&pid.to_string())
-    }
-
-    fn read(process: &str) -> Result<Vec<FileSystem>, PathError> {
-        read_lines(process, |line| {
+        read_lines(|line| {
             let mut fields = line.split(|byte| *byte == b' ');
             let (root, point) = (to_path(fields.nth(3)?), to_path(fields.next()?));
             let mut rest = fields
@@ -89,11 +75,11 @@ fn to_path(field: &[u8]) -> PathBuf {
 
 /// Reads the mount points that the current thread sees.
 pub(crate) fn mount_points() -> Result<Vec<Vec<u8>>, PathError> {
-    read_lines(OWN_PROCESS, parse_line)
+    read_lines(parse_line)
 }
 
-fn read_lines<T>(process: &str, parse: fn(&[u8]) -> Option<T>) -> Result<Vec<T>, PathError> {
-    let path = format!("/proc/{process}/mountinfo");
+fn read_lines<T>(parse: fn(&[u8]) -> Option<T>) -> Result<Vec<T>, PathError> {
+    let path = "/proc/thread-self/mountinfo".to_owned();
     let mut text = Vec::new();
     let read =
         File::open(&path).and_then(|file| file.take(MOUNTINFO_BYTES_MAX).read_to_end(&mut text));

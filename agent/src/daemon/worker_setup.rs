@@ -71,11 +71,7 @@ pub(super) async fn start(
         .clone()
         .filter(|_| info.capacity.is_some() && info.runtime != RuntimeKind::Mock)
         .map(|calls| {
-            worker::Watcher::new(
-                watch_config(&config.runtime, dir, &info),
-                runtime.clone(),
-                calls,
-            )
+            worker::Watcher::new(watch_config(&config.runtime, &info), runtime.clone(), calls)
         });
     options.hooks = runtime.shims().map(|_| config.hooks.clone());
     if runtime.shims().is_some()
@@ -237,7 +233,7 @@ fn margin(config: &RuntimeConfig) -> Option<Resources> {
     })
 }
 
-fn watch_config(config: &RuntimeConfig, dir: &DataDir, info: &NodeInfo) -> worker::WatchConfig {
+fn watch_config(config: &RuntimeConfig, info: &NodeInfo) -> worker::WatchConfig {
     let is_nvidia = config.gpu_cdi_kind.is_empty() || config.gpu_cdi_kind.contains("nvidia");
     worker::WatchConfig {
         info: info.clone(),
@@ -245,10 +241,6 @@ fn watch_config(config: &RuntimeConfig, dir: &DataDir, info: &NodeInfo) -> worke
             .filter(|busy| busy.0 > 0 && is_nvidia),
         margin: margin(config),
         usage_interval: Duration::from_millis(config.usage_interval_ms),
-        // Without root, all jobs run as the daemon's user.
-        common_ids: (info.runtime == RuntimeKind::Process && nix::unistd::geteuid().is_root())
-            .then_some((config.default_uid, config.default_gid)),
-        parents_file: dir.volume_parents(),
     }
 }
 

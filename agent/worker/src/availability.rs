@@ -2,7 +2,6 @@
 //! (ADR 62). It only reads of other processes.
 
 mod directory;
-mod exposure;
 mod gpus;
 mod load;
 mod mounts;
@@ -10,7 +9,6 @@ mod owner;
 mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -24,7 +22,6 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use transport::message::CallRequest;
 
-pub(crate) use self::exposure::Refusal;
 pub(crate) use self::owner::Owner;
 use crate::calls::CallClient;
 
@@ -34,12 +31,8 @@ const START_DELAY_MAX: Duration = Duration::from_secs(10);
 const RELEASE_DELAY: Duration = Duration::from_secs(10);
 /// An unchanged report is repeated at this interval, since the heads may have restored a backup.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
-/// How often a directory is examined that is there and needs no comparison.
-const LOOK_INTERVAL: Duration = Duration::from_secs(10);
-/// A disk may have to spin up.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Delay after a call has failed.
-pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a node watches.
 #[derive(Clone, Debug)]
@@ -52,10 +45,6 @@ pub struct WatchConfig {
     pub margin: Option<Resources>,
     /// Interval at which the GPUs of attempts are sampled.
     pub usage_interval: Duration,
-    /// The user and group of accounts without ids; `None` unless their jobs see the node's files.
-    pub common_ids: Option<(u32, u32)>,
-    /// The file that lists where directories were created for these accounts.
-    pub parents_file: PathBuf,
 }
 
 /// The watcher of one node.
@@ -72,7 +61,6 @@ pub struct Watcher {
     gpus: gpus::GpuReadings,
     memory: Mutex<load::RecentPeak>,
     volumes: volumes::KnownVolumes,
-    parents: exposure::Parents,
 }
 
 /// An attempt that may have processes.
@@ -105,7 +93,6 @@ impl Watcher {
         calls: Arc<CallClient>,
     ) -> Arc<Watcher> {
         Arc::new(Watcher {
-            parents: exposure::Parents::open(config.parents_file.clone()),
             config,
             runtime,
             calls,
@@ -130,12 +117,7 @@ impl Watcher {
                 .await;
             tokio::join!(self.report_withheld(), self.watch_volumes());
         };
-        tokio::join!(
-            self.watch_gpus(),
-            self.watch_load(),
-            self.watch_exposure(),
-            reports
-        );
+        tokio::join!(self.watch_gpus(), self.watch_load(), reports);
     }
 
     /// True if people also work on this node directly.

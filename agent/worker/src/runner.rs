@@ -451,11 +451,6 @@ impl Runner {
         self.shared.lacks_overlays.load(Ordering::Relaxed)
     }
 
-    /// See [`crate::Watcher::exposure`].
-    pub(crate) fn exposure(&self) -> Option<String> {
-        self.shared.options.watcher.as_ref()?.exposure()
-    }
-
     pub(crate) fn options(&self) -> &RunnerOptions {
         &self.shared.options
     }

@@ -9,7 +9,8 @@ use api_types::cluster::health::{Finding, Health, NodeDiagnostics, Severity};
 use model::State;
 use model::cluster::policy::JobApi;
 use model::nodes::{NodeStatus, RuntimeKind};
-use model::users::{Role, Scope};
+use model::projects::DEFAULT;
+use model::users::{Role, Scope, User};
 
 use self::checks::{CHECKS, Observed};
 use crate::apps::catalog;
@@ -21,8 +22,8 @@ use crate::service::caller::Caller;
 use crate::service::error::Error;
 use crate::users::identity_clients::oidc_settings;
 
-/// Pairs of accounts with one user ID that are named.
-const SHOWN_PAIRS_MAX: usize = 20;
+/// Accounts, or pairs of them, that one piece of advice names.
+const SHOWN_MAX: usize = 20;
 
 /// Say what is wrong with the cluster, and what to do. For operators.
 ///
@@ -114,6 +115,7 @@ fn missing_features(state: &State) -> Vec<Finding> {
         })
     });
     let absent = absent_volume(state);
+    let without_id = accounts_without_user_id(state);
     let all = [
         (
             absent.is_some(),
@@ -146,9 +148,15 @@ fn missing_features(state: &State) -> Vec<Finding> {
             !has_notebooks,
             "notebook_storage",
             "users cannot keep notebooks from one start to the next without --volume",
-            "on a node, sudo mkdir -m 700 /srv/notebooks; goctl admin volume set notebooks --path \
+            "on a node, sudo mkdir /srv/notebooks; goctl admin volume set notebooks --path \
              '/srv/notebooks/$USER' --mount /srv/notebooks --rw --create-dirs; goctl admin app \
              set jupyter --volume notebooks",
+        ),
+        (
+            without_id.is_some(),
+            "missing_user_ids",
+            without_id.as_deref().unwrap_or_default(),
+            "goctl admin user set NAME --uid UID --gid GID",
         ),
         (
             state.policy().web.app_domain.is_none(),
@@ -185,6 +193,25 @@ fn absent_volume(state: &State) -> Option<String> {
     ))
 }
 
+/// Names the accounts that are refused a volume because they have no user ID. Those of
+/// administrators are left out, since many exist only to manage the cluster.
+fn accounts_without_user_id(state: &State) -> Option<String> {
+    let lacks_id = |user: &&User| user.ids.is_none() && !user.disabled && user.role != Role::Admin;
+    let users = Vec::from_iter(state.users().filter(lacks_id));
+    state.volumes().find_map(|volume| {
+        let refused = users.iter().filter(|user| {
+            let project = user.default_project.as_deref().unwrap_or(DEFAULT);
+            volume.access.allows(&user.name, project)
+                && volume.host_path_for(user, project).is_none()
+        });
+        let names = shortened(refused.map(|user| user.name.to_string()));
+        (!names.is_empty()).then(|| {
+            let (name, names) = (&volume.name, names.join(", "));
+            format!("users cannot use volume {name} without a user ID, which these lack: {names}")
+        })
+    })
+}
+
 /// Each item says whether it applies, and has a name, a message and a remedy.
 fn to_advice<'a>(all: impl Iterator<Item = (bool, &'a str, &'a str, &'a str)>) -> Vec<Finding> {
     let applying = all.filter(|(applies, ..)| *applies);
@@ -202,7 +229,7 @@ fn to_advice<'a>(all: impl Iterator<Item = (bool, &'a str, &'a str, &'a str)>) -
 /// cannot know the IDs of those in a directory who have not logged in yet.
 fn user_ids_of_two_providers(state: &State) -> String {
     let mut first_by_id = HashMap::new();
-    let mut pairs = state
+    let pairs = state
         .users()
         .filter(|user| !user.disabled)
         .filter_map(|user| {
@@ -212,11 +239,16 @@ fn user_ids_of_two_providers(state: &State) -> String {
             (its_provider != provider)
                 .then(|| format!("{first} and {} both have the user ID {uid}", user.name))
         });
-    let mut shown = Vec::from_iter(pairs.by_ref().take(SHOWN_PAIRS_MAX));
-    if let more @ 1.. = pairs.count() {
+    shortened(pairs).join("; ")
+}
+
+/// The first items, and how many follow.
+fn shortened(mut items: impl Iterator<Item = String>) -> Vec<String> {
+    let mut shown = Vec::from_iter(items.by_ref().take(SHOWN_MAX));
+    if let more @ 1.. = items.count() {
         shown.push(format!("and {more} more"));
     }
-    shown.join("; ")
+    shown
 }
 
 /// Show the effective configuration and the latest log of a node. For administrators.

@@ -372,7 +372,7 @@ fn root(
     let host_path = host_path.ok_or_else(|| {
         Error::forbidden(
             format!("volume {name}: your account has no user id"),
-            "ask an administrator",
+            caller.user.name.user_id_remedy(),
         )
     })?;
     Ok(FileRoot::Volume {

@@ -1,5 +1,6 @@
 //! User names, and the rules for all names.
 
+use alloc::format;
 use alloc::string::String;
 use core::borrow::Borrow;
 use core::fmt;
@@ -10,6 +11,13 @@ use crate::limits;
 /// A user name: letters, digits, `.`, `_`, `-`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct UserName(pub String);
+
+impl UserName {
+    /// The remedy if this account needs a user ID of its own.
+    pub fn user_id_remedy(&self) -> String {
+        format!("an administrator can run goctl admin user set {self} --uid UID --gid GID")
+    }
+}
 
 impl fmt::Display for UserName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -189,7 +189,6 @@ fn commands(world: &World, args: &mut Args) -> Result<String> {
             StopCause::OutputLimit => "output limit",
             StopCause::Memory => "memory",
             StopCause::GpuShare => "gpu-share",
-            StopCause::Exposure => "exposure",
             StopCause::DiskLimit => "disk limit",
             StopCause::Requeue => "requeued",
         };

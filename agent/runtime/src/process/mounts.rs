@@ -105,20 +105,6 @@ impl HostPaths {
         mounts.push(Mount::new("proc", &[], "/proc", RESTRICTED | NOEXEC));
         mounts
     }
-
-    /// A closed and empty directory for each of `hidden` that the shared mounts leave visible.
-    pub(super) fn closed_mounts(&self, hidden: &[PathBuf], work: &Path) -> Vec<Mount> {
-        let replaced = self.masked.iter().chain(&self.tmp_dirs);
-        let replaced = (replaced.chain(&self.shared_memory)).chain(&self.user_runtime_dirs);
-        // It must reach its job directory.
-        let mut dirs = Vec::from_iter(hidden.iter().filter(|dir| {
-            !work.starts_with(dir) && !replaced.clone().any(|other| dir.starts_with(other))
-        }));
-        dirs.sort();
-        dirs.dedup_by(|dir, parent| dir.starts_with(parent));
-        let closed = |dir| Mount::new("tmpfs", &[("mode", "0700")], dir, RESTRICTED | READ_ONLY);
-        dirs.into_iter().map(closed).collect()
-    }
 }
 
 /// The other mounts of an attempt with the job directory `work`, a canonical path.

@@ -1,6 +1,6 @@
 //! Checks whether an assignment can run without a container engine, and describes its sandbox.
 
-use std::path::{Component, Path, PathBuf};
+use std::path::{Component, Path};
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::runtime_error::RuntimeError;
@@ -130,7 +130,6 @@ pub(super) fn sandbox_spec(
     attempt_dir: &AttemptDir,
     tmp: &Path,
     paths: &HostPaths,
-    hidden: &[PathBuf],
 ) -> std::io::Result<SandboxSpec> {
     let host_work = paths.work(attempt_dir);
     let work = if assignment.hosts().is_empty() {
@@ -168,7 +167,6 @@ pub(super) fn sandbox_spec(
     launch.launch.env.extend(environment(assignment, &work));
     let mut mounts = paths.shared_mounts(assignment, tmp);
     launch.share_mounts(assignment, mounts.len());
-    mounts.extend(paths.closed_mounts(hidden, &host_work));
     mounts.extend(own_mounts(assignment, &host_work));
     launch.launch.sandbox = Some(Sandbox {
         namespaces: Namespaces::Host {

@@ -160,68 +160,6 @@ fn server(system: &FileSystem) -> Option<&str> {
     system.source.trim_start_matches('/').split('/').next()
 }
 
-/// These resolved directories, and the other paths at which they are mounted.
-pub(super) fn all_paths_of(dirs: &[&Path]) -> std::io::Result<Vec<PathBuf>> {
-    let mut paths = BTreeSet::from_iter(dirs.iter().map(|dir| dir.to_path_buf()));
-    if dirs.is_empty() {
-        return Ok(Vec::new());
-    }
-    let mounted = FileSystem::mounted().map_err(std::io::Error::other)?;
-    for dir in dirs {
-        // A link of a user could lead anywhere by the time that the path is used.
-        paths.extend(paths_in(&mounted, dir, &mounted).filter(|path| {
-            is_same_dir(path, dir) && path.canonicalize().is_ok_and(|it| it == *path)
-        }));
-    }
-    Ok(paths.into_iter().collect())
-}
-
-/// True if one of these processes has a resolved directory at any path, or if that is not known.
-pub(super) fn is_seen_by(pids: &BTreeSet<u32>, dir: &Path) -> bool {
-    let Ok(mounted) = FileSystem::mounted() else {
-        return true;
-    };
-    let mut namespaces = BTreeSet::new();
-    pids.iter().any(|pid| {
-        let process = PathBuf::from(format!("/proc/{pid}"));
-        let namespace = match process.join("ns/mnt").read_link() {
-            Ok(namespace) => namespace,
-            // Otherwise it has ended.
-            Err(error) => return error.kind() == std::io::ErrorKind::PermissionDenied,
-        };
-        if namespaces.contains(&namespace) {
-            return false;
-        }
-        let Ok(of_process) = FileSystem::mounted_for(*pid) else {
-            return false;
-        };
-        namespaces.insert(namespace);
-        let root = process.join("root");
-        let mut paths = paths_in(&of_process, dir, &mounted);
-        paths.any(|path| is_same_dir(&root.join(path.strip_prefix("/").unwrap_or(&path)), dir))
-    })
-}
-
-/// The paths at which `table` has `dir`, unless other mounts hide it. `dir` is a resolved path in
-/// `mounted`.
-fn paths_in(
-    table: &[FileSystem],
-    dir: &Path,
-    mounted: &[FileSystem],
-) -> impl Iterator<Item = PathBuf> {
-    let own = containing(mounted, dir).cloned().unwrap_or_default();
-    let inner = own.root.join(dir.strip_prefix(&own.point).unwrap_or(dir));
-    table
-        .iter()
-        .filter(move |it| (&it.kind, &it.source) == (&own.kind, &own.source) && !it.is_of_user)
-        .filter_map(move |it| Some(it.point.join(inner.strip_prefix(&it.root).ok()?)))
-}
-
-fn is_same_dir(one: &Path, other: &Path) -> bool {
-    let identity = |dir: &Path| dir.metadata().ok().map(|it| (it.dev(), it.ino()));
-    identity(one).is_some_and(|found| identity(other) == Some(found))
-}
-
 /// Of mounts at the same point, the last is visible.
 pub(super) fn containing<'a>(mounted: &'a [FileSystem], path: &Path) -> Option<&'a FileSystem> {
     mounted

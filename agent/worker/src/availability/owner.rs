@@ -1,14 +1,12 @@
 //! The directory that an account has in a volume with `$USER`, `$UID` or `$PROJECT`.
 
-use std::io::{self, ErrorKind};
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use model::cluster::policy::Volume;
 use model::users::{UnixIds, User, UserName};
-use safepath::{ConfiguredDir, Credentials, as_user};
-
-use super::exposure;
+use safepath::{ConfiguredDir, Credentials};
 
 /// The account of a job or of a file request.
 #[derive(Clone)]
@@ -16,8 +14,8 @@ pub(crate) struct Owner {
     pub(crate) name: UserName,
     /// Those with which its files are accessed.
     pub(crate) ids: UnixIds,
-    /// False if it shares these with all accounts that have none.
-    pub(crate) has_own_ids: bool,
+    /// The user ID of the accounts that have none.
+    pub(crate) default_uid: u32,
 }
 
 impl Owner {
@@ -37,23 +35,21 @@ impl Owner {
             format!("cannot create your directory of volume {name}: {error}; ask an administrator")
         };
         let UnixIds { uid, gid, groups } = self.ids.clone();
+        if !nix::unistd::geteuid().is_root() {
+            return Err(format!(
+                "volume {name} has a private directory for each user, but this node runs all \
+                 jobs as one user: an administrator can run goagent as root"
+            ));
+        }
+        if uid == self.default_uid {
+            return Err(format!(
+                "volume {name} has a private directory for each user, but you share the user ID \
+                 {uid} with all accounts that have none: {}",
+                self.name.user_id_remedy()
+            ));
+        }
         let ids = Credentials::new(uid, gid, groups).map_err(io::Error::other);
         let ids = ids.map_err(failed)?;
-        // Jobs without an image see the files of the machine. Only root can run them.
-        let must_be_closed = !self.has_own_ids && nix::unistd::geteuid().is_root();
-        let check_closed = |dir: &Path, parent: &Path| {
-            if must_be_closed && may_enter(dir, &ids).map_err(failed)? {
-                return Err(format!(
-                    "your account has no user ID, so other accounts without one could read your \
-                     directory of volume {name}: an administrator can give {} to root with mode \
-                     700 on this node, or run goctl admin user set {} --uid UID --gid GID",
-                    parent.display(),
-                    self.name
-                ));
-            }
-            Ok(())
-        };
-        check_closed(fixed, fixed)?;
         let path = PathBuf::from(self.path_in(volume, "").unwrap_or_default());
         let below = path
             .strip_prefix(fixed)
@@ -64,7 +60,6 @@ impl Owner {
         if link.is_ok_and(|link| link.is_symlink() && link.uid() == 0)
             && let Ok(target) = first.canonicalize()
         {
-            check_closed(&target, target.parent().unwrap_or(&target))?;
             first = target;
         }
         if let Ok(found) = first.symlink_metadata()
@@ -80,21 +75,6 @@ impl Owner {
         }
         ConfiguredDir::open(fixed)
             .and_then(|dir| dir.create_for(below, &ids))
-            .map_err(failed)?;
-        if !must_be_closed {
-            return Ok(());
-        }
-        exposure::record(fixed, below, uid).map_err(failed)?;
-        // There may be further links of root.
-        let target = path.canonicalize().map_err(failed)?;
-        check_closed(&target, target.parent().unwrap_or(&target))
-    }
-}
-
-/// Asks the kernel, which also knows the parents and the access control lists.
-fn may_enter(dir: &Path, ids: &Credentials) -> io::Result<bool> {
-    match as_user(ids, || dir.join(".").metadata()).map_err(io::Error::other)? {
-        Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(false),
-        found => found.map(|_| true),
+            .map_err(failed)
     }
 }

@@ -12,20 +12,23 @@ use model::cluster::policy::Volume;
 use model::files::volume_view::{Directory, MountPoints, VolumeLack, VolumeOrder, VolumeView};
 use model::jobs::assignment::Assignment;
 use model::nodes::availability::Observation;
-use model::users::UnixIds;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::directory::{self, Absence};
 use super::owner::Owner;
-use super::{LOOK_INTERVAL, LOOK_TIMEOUT, RETRY_INTERVAL, START_DELAY_MAX, Watcher, mounts};
+use super::{RETRY_INTERVAL, START_DELAY_MAX, Watcher, mounts};
 
+/// How often a directory is examined that is there and needs no comparison.
+const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 /// It takes a list to learn of a change and another to learn what its report means, and a head may
 /// be behind.
 const LISTS_MAX: u32 = 4;
 /// Pause while waiting for the first list, or for a comparison of the nodes.
 const COMPARISON_INTERVAL: Duration = Duration::from_millis(200);
+/// A disk may have to spin up.
+const LOOK_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a file request waits for the heads, or for a directory that was missing, whose server
 /// may hang.
 const FILE_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
@@ -39,13 +42,6 @@ pub(super) struct KnownVolumes {
     list: watch::Sender<(Option<Instant>, BTreeMap<String, Known>)>,
     /// Has them requested now.
     wake: Notify,
-}
-
-impl KnownVolumes {
-    pub(super) fn all(&self) -> Vec<Volume> {
-        let (_, volumes) = &*self.list.borrow();
-        volumes.values().map(|it| it.order.volume.clone()).collect()
-    }
 }
 
 #[derive(Clone, Default)]
@@ -278,12 +274,12 @@ impl Watcher {
     pub(crate) async fn provide_dirs(
         &self,
         assignment: &Assignment,
-        ids: &UnixIds,
+        default_ids: (u32, u32),
     ) -> Result<(), String> {
         let owner = Owner {
             name: assignment.owner.clone(),
-            ids: ids.clone(),
-            has_own_ids: assignment.ids.is_some(),
+            ids: assignment.runs_as(default_ids),
+            default_uid: default_ids.0,
         };
         let used = assignment
             .spec

@@ -280,21 +280,15 @@ impl Session<'_> {
             0
         };
         let lacks_overlays = self.client.runner.lacks_overlays();
-        let reasons = [self.client.degraded.clone(), self.client.runner.exposure()];
-        let degraded = reasons
-            .into_iter()
-            .flatten()
-            .reduce(|all, next| format!("{all}; {next}"));
         if self.warnings.as_ref().is_some_and(|reported| {
             reported.clock_offset_seconds.abs_diff(offset) <= tolerance
                 && reported.lacks_overlays == lacks_overlays
-                && reported.degraded == degraded
         }) {
             return Ok(());
         }
         let warnings = NodeWarnings {
             clock_offset_seconds: offset,
-            degraded,
+            degraded: self.client.degraded.clone(),
             lacks_overlays,
         };
         self.warnings = Some(warnings.clone());

@@ -91,8 +91,6 @@ pub(super) struct AttemptRunner {
     pins: super::image::Pins,
     /// Set while it may have processes that the node must not take for those of others.
     registration: Option<crate::availability::Registration>,
-    /// The closed directories of the node that it is not to see; `None` until they are found.
-    hidden_dirs: Option<Vec<std::path::PathBuf>>,
     usage: Usage,
     /// When it started, by the clock of its usage series.
     start_since_boot: Option<model::Millis>,
@@ -146,7 +144,6 @@ impl AttemptRunner {
             .filter(|_| persisted.progress.running().is_some());
         AttemptRunner {
             registration: watcher.and_then(|watcher| watcher.register(&assignment, &attempt_dir)),
-            hidden_dirs: None,
             sync_failures: storage.sync_failures(),
             shared,
             assignment,
@@ -371,9 +368,6 @@ impl AttemptRunner {
         if self.is_between_steps() && !self.may_continue().await {
             return Ok(());
         }
-        if !Box::pin(self.recover_hidden_dirs()).await {
-            return Ok(());
-        }
         if let Err(error) = self.create_scratch().await {
             return self.handle_start_error("create", Err(error)).await;
         }
@@ -404,8 +398,7 @@ impl AttemptRunner {
                 self.secrets_mounted = true;
                 let (job, pins) = (&self.assignment.spec, &mut self.pins);
                 let mounted = Box::pin(super::image::settle(&shared, job, mounted, pins)).await?;
-                let hidden = self.hidden_dirs.as_deref().unwrap_or_default();
-                shared.runtime.create_hiding(&mounted, &attempt_dir, hidden).await
+                shared.runtime.create(&mounted, &attempt_dir).await
             } => result,
             // Cancels a long image pull. The next inspect shows how far the creation got.
             _ = self.stops.changed() => return Ok(()),

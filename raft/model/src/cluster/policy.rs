@@ -97,9 +97,13 @@ pub struct Volume {
 const VARIABLES: [&str; 3] = ["USER", "UID", "PROJECT"];
 
 impl Volume {
-    /// Returns the host path for jobs of this user in this project; `None` if the path contains
-    /// `$UID` and the account has no user id.
+    /// Returns the host path for jobs of this user in this project; `None` if the account has no
+    /// user id, and the path contains `$UID` or nodes create it. Such accounts run as one user, so
+    /// no directory can be private to one of them.
     pub fn host_path_for(&self, user: &User, project: &str) -> Option<String> {
+        if self.nodes.creates_dirs && user.ids.is_none() {
+            return None;
+        }
         let mut path = String::new();
         let mut parts = self.host_path.split('$');
         path.push_str(parts.next().unwrap_or_default());

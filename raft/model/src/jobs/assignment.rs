@@ -205,9 +205,6 @@ pub enum StopCause {
     /// Uses more memory of its GPU than its share.
     #[serde(with = "versioned::UnitVariantSince::<3>")]
     GpuShare,
-    /// Can read a directory that was created for another account.
-    #[serde(with = "versioned::UnitVariantSince::<3>")]
-    Exposure,
 }
 
 /// What a node reports about an attempt. Repeated until acknowledged, which happens after commit.

@@ -124,8 +124,8 @@ impl State {
             }
             let host_path = |user: &User| volume.host_path_for(user, &spec.project);
             if self.user(&by.0).and_then(host_path).is_none() {
-                let what = format!("volume {}: {by} has no user id", volume.name);
-                return forbidden(what);
+                let (name, remedy) = (&volume.name, by.user_id_remedy());
+                return forbidden(format!("volume {name}: {by} has no user id: {remedy}"));
             }
         }
         Ok(())

@@ -107,7 +107,10 @@ impl State {
         }
         let user = self.user(&by.0);
         let host_path = user.and_then(|user| volume.host_path_for(user, &spec.project));
-        let no_id = || forbidden(format!("volume {name}: {by} has no user id"));
+        let no_id = || {
+            let remedy = by.user_id_remedy();
+            forbidden(format!("volume {name}: {by} has no user id: {remedy}"))
+        };
         Ok(VolumeAccess {
             host_path: host_path.ok_or_else(no_id)?,
             writable: volume.writable && !spec.run_as_root,

@@ -91,7 +91,7 @@ fn job_enums(samples: &mut Samples) {
     let fresh = ContainerUse::Fresh("it has GPUs".into());
     samples.put_all(all, &[ContainerUse::Warm, fresh], &form());
     let all = variants!(StopCause: Cancel, TimeLimit, LeaseExpired, Orphaned, OutputLimit,
-        DiskLimit, Requeue, Memory, GpuShare, Exposure);
+        DiskLimit, Requeue, Memory, GpuShare);
     let causes = [
         StopCause::Cancel,
         StopCause::TimeLimit,
@@ -102,7 +102,6 @@ fn job_enums(samples: &mut Samples) {
         StopCause::Requeue,
         StopCause::Memory,
         StopCause::GpuShare,
-        StopCause::Exposure,
     ];
     samples.put_all(all, &causes, &form());
 }

@@ -152,7 +152,7 @@ pub(super) fn locate(
     };
     let owner = Owner {
         name: request.owner.clone(),
-        has_own_ids: ids.is_some(),
+        default_uid: options.default_ids.0,
         ids: runtime::attempt_meta::file_ids(ids.as_ref(), options.default_ids),
     };
     if let (FileRoot::Volume { host_path, .. }, Some(watcher)) = (&request.root, &options.watcher)

@@ -1,14 +1,12 @@
-//! Gives an attempt back if the node no longer has what it was placed for, and ends one that
-//! exceeds its share of a GPU or can read the directory of another account.
+//! Gives an attempt back if the node no longer has what it was placed for, and enforces its share
+//! of a GPU.
 
 use agent_core::next_action::Action;
 use agent_core::outcome::AttemptOutcome;
-use model::Millis;
-use model::jobs::assignment::{NotStarted, StopCause};
+use model::jobs::assignment::NotStarted;
 use model::jobs::attempt::Outcome;
 
 use super::AttemptRunner;
-use crate::availability::{RETRY_INTERVAL, Refusal};
 
 impl AttemptRunner {
     /// True if [`AttemptRunner::check_availability`] must precede an action.
@@ -24,10 +22,7 @@ impl AttemptRunner {
                 .any(|(_, is_transfer)| is_transfer);
         }
         let is_due = match matches!(action, Action::FetchInputs | Action::Create) {
-            true => {
-                self.assignment.spec.volume_uses().next().is_some()
-                    || watcher.common_ids_of(&self.assignment).is_some()
-            }
+            true => self.assignment.spec.volume_uses().next().is_some(),
             false => {
                 matches!(action, Action::WaitForGang | Action::Start)
                     && (watcher.is_shared() || !self.assignment.gpus.is_empty())
@@ -59,21 +54,8 @@ impl AttemptRunner {
                     .check_volumes(assignment)
                     .await
                     .map_err(given_back)?;
-                let failed = |reason| AttemptOutcome::new(Outcome::StartFailed, reason);
-                let ids = assignment.runs_as(options.default_ids);
-                watcher
-                    .provide_dirs(assignment, &ids)
-                    .await
-                    .map_err(failed)?;
-                self.hidden_dirs = match watcher.dirs_to_hide(assignment).await {
-                    Ok(dirs) => Some(dirs),
-                    Err(Refusal::Exposed(reason)) => return Err(failed(reason)),
-                    Err(Refusal::Unknown(reason)) => {
-                        // The task may be placed here again at once.
-                        tokio::time::sleep(RETRY_INTERVAL).await;
-                        return Err(given_back(reason));
-                    }
-                };
+                let created = watcher.provide_dirs(assignment, options.default_ids).await;
+                created.map_err(|reason| AttemptOutcome::new(Outcome::StartFailed, reason))?;
             } else {
                 self.registration = watcher
                     .admit(assignment, &self.attempt_dir)
@@ -88,20 +70,6 @@ impl AttemptRunner {
         }
     }
 
-    /// Finds them again for a step that follows a restart. False if it must not be created now.
-    pub(super) async fn recover_hidden_dirs(&mut self) -> bool {
-        let watcher = self.shared.options.watcher.as_ref();
-        let Some(watcher) = watcher.filter(|_| self.hidden_dirs.is_none()) else {
-            return true;
-        };
-        match watcher.dirs_to_hide(&self.assignment).await {
-            Ok(dirs) => self.hidden_dirs = Some(dirs),
-            Err(Refusal::Exposed(_)) => self.stop_for(StopCause::Exposure, Millis(0)),
-            Err(Refusal::Unknown(_)) => tokio::time::sleep(RETRY_INTERVAL).await,
-        }
-        self.hidden_dirs.is_some()
-    }
-
     /// Counts the processes of a running attempt as a job's, also after a restart.
     pub(super) fn register(&mut self) {
         let Some(watcher) = &self.shared.options.watcher else {
@@ -112,18 +80,6 @@ impl AttemptRunner {
         }
         if watcher.is_shared() {
             crate::memory::make_first_victim(&*self.shared.runtime, &self.attempt_dir);
-        }
-    }
-
-    /// Returns when the attempt can read a directory that was created for another account.
-    pub(super) fn wait_exposure(&self) -> impl Future<Output = ()> + use<> {
-        let watcher = self.shared.options.watcher.clone();
-        let (assignment, dir) = (self.assignment.clone(), self.attempt_dir.clone());
-        async move {
-            match watcher {
-                Some(watcher) => Box::pin(watcher.wait_exposure_to(&assignment, &dir)).await,
-                None => std::future::pending().await,
-            }
         }
     }
 

@@ -42,7 +42,6 @@ impl AttemptRunner {
         let mut memory = std::pin::pin!(self.wait_memory_refusal());
         self.register();
         let mut share = std::pin::pin!(self.wait_gpu_share_exceeded());
-        let mut exposure = std::pin::pin!(self.wait_exposure());
         let mut kept = std::pin::pin!(self.wait_kept());
         let mut stops = self.stops.clone();
         loop {
@@ -66,10 +65,6 @@ impl AttemptRunner {
                 }
                 () = &mut share, if !is_killed => {
                     self.stop_for(StopCause::GpuShare, Millis(0));
-                    return;
-                }
-                () = &mut exposure, if !is_killed => {
-                    self.stop_for(StopCause::Exposure, Millis(0));
                     return;
                 }
                 _ = self.follow_desired_state() => {

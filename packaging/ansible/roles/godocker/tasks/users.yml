@@ -28,12 +28,11 @@
       changed_when: true
 
     # On one host only: with a directory on each, a notebook would be where its job last ran.
-    # Closed to the group of the accounts without a user ID, which share one.
     - name: Create the directory of the notebooks
       when: godocker_has_host and 'notebooks' not in godocker_volumes
       delegate_to: "{{ godocker_notebook_host }}"
       ansible.builtin.command:
-        argv: [install, --directory, --group=65534, --mode=705, "{{ godocker_notebook_dir }}"]
+        argv: [install, --directory, --mode=755, "{{ godocker_notebook_dir }}"]
         creates: "{{ godocker_notebook_dir }}"
 
     # The module command would replace $USER.
