@@ -92,6 +92,10 @@ pub fn as_subcommand(mut args: Vec<OsString>) -> Vec<OsString> {
 /// Returns an error if the first word is not a command, or links cannot be created.
 pub async fn run(session: &Session, words: &[String]) -> Result<u8, CliError> {
     let (name, words) = match words {
+        [verb, option] if verb == "link" && option.starts_with('-') => {
+            let error = CliError::usage(format!("link takes a directory, not the option {option}"));
+            return Err(error.hint("use goctl slurm link DIR"));
+        }
         [verb, dir] if verb == "link" => return link(session, Path::new(dir)).map(|()| 0),
         [name, words @ ..] => (name.as_str(), words),
         [] => ("", words),

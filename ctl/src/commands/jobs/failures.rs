@@ -38,7 +38,16 @@ type Field = (&'static str, Option<String>);
 pub async fn report(session: &Session, job: &Job, has_printed_output: bool) {
     let output = &session.output;
     // The output of such a job does not show that it has failed.
-    if output.quiet && matches!(job.state, JobState::StartFailed | JobState::OutputFailed) {
+    let has_failed_silently = matches!(
+        job.state,
+        JobState::ImagePullFailed
+            | JobState::InputFailed
+            | JobState::StartFailed
+            | JobState::OutputFailed
+            | JobState::NodeFailed
+            | JobState::SystemError
+    );
+    if output.quiet && has_failed_silently {
         crate::output::print_stderr(&outcome::describe(job));
     }
     let Some(client) = session.client().ok().filter(|_| !output.quiet) else {
