@@ -387,6 +387,15 @@ impl Config {
                 "must be a number of CPUs, or 0 for all".into(),
             );
         }
+        // For -1, the kernel keeps the ID that a process has.
+        for (field, id) in [
+            ("runtime.default_uid", self.runtime.default_uid),
+            ("runtime.default_gid", self.runtime.default_gid),
+        ] {
+            if id == u32::MAX {
+                return invalid(field, format!("must be below {id}"));
+            }
+        }
         if !(0.0..1e6).contains(&self.runtime.system_cpus) {
             return invalid("runtime.system_cpus", "must be a number of CPUs".into());
         }

@@ -28,7 +28,7 @@ fn variables_override_the_file() {
 #[test]
 fn errors_name_the_key() {
     type Case<'a> = (&'a str, &'a [(&'a str, &'a str)], &'a str);
-    let cases: [Case<'_>; 11] = [
+    let cases: [Case<'_>; 12] = [
         ("[node]\nnmae = \"a\"\n", &[], "unknown field `nmae`"),
         ("[nodes]\n", &[], "unknown field `nodes`"),
         ("[runtime]\nkind = \"podman\"\n", &[], "podman"),
@@ -39,6 +39,11 @@ fn errors_name_the_key() {
             "raft.election_timeout_min_ms",
         ),
         ("[node]\ndata_dir = \"x\"\n", &[], "node.data_dir"),
+        (
+            "[runtime]\ndefault_uid = 4294967295\n",
+            &[],
+            "runtime.default_uid",
+        ),
         (
             "[runtime]\ndocker_port_range = \"9-1\"\n",
             &[],

@@ -30,6 +30,13 @@ pub struct UnixIds {
     pub groups: Vec<u32>,
 }
 
+impl UnixIds {
+    /// True if one of them is -1, for which the kernel keeps the ID that a process has: root's.
+    pub(crate) fn has_minus_one(&self) -> bool {
+        [self.uid, self.gid].contains(&u32::MAX) || self.groups.contains(&u32::MAX)
+    }
+}
+
 /// A user account.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct User {

@@ -28,10 +28,13 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 type InvalidCase = (&'static str, fn(&mut Assignment, &mut JobSpec));
 
 /// An expected part of the error message, and the change that makes an assignment invalid.
-const CASES: [InvalidCase; 68] = [
+const CASES: [InvalidCase; 71] = [
     ("as root on the node", |a, _| ids(a).uid = 0),
     ("as root on the node", |a, _| ids(a).gid = 0),
     ("as root on the node", |a, _| ids(a).groups = vec![100, 0]),
+    ("no valid uid or gid", |a, _| ids(a).uid = u32::MAX),
+    ("no valid uid or gid", |a, _| ids(a).gid = u32::MAX),
+    ("no valid uid or gid", |a, _| ids(a).groups = vec![u32::MAX]),
     ("no owner or number", |a, _| a.owner = "".into()),
     ("no owner or number", |a, _| a.attempt.number = 0),
     ("got 2 mounts", |a, _| a.mounts.push(a.mounts[0].clone())),

@@ -39,6 +39,9 @@ impl ApplyContext<'_> {
         }
         let ids = put.ids.clone().unwrap_or_else(placeholder_ids);
         check_unix_account(&ids, &put.home, &put.mail)?;
+        if self.state.meta.version >= 3 && ids.has_minus_one() {
+            return Err(invalid("uid, gid, groups", "must be below 4294967295"));
+        }
         let loses_admin = put.role != Role::Admin || put.disabled;
         if loses_admin && self.is_last_admin(&put.name) {
             let what = format!("{} is the last administrator", put.name);

@@ -102,6 +102,10 @@ impl Assignment {
                 "uid and gid 0 are not allowed: jobs never run as root on the node".into(),
             );
         }
+        if self.ids.as_ref().is_some_and(UnixIds::has_minus_one) {
+            let remedy = self.owner.user_id_remedy();
+            return Some(format!("{} is no valid uid or gid: {remedy}", u32::MAX));
+        }
         for (name, volume) in self.staging.iter().flat_map(|access| &access.volumes) {
             if let Some(reason) = mount::denied_host_path(&volume.host_path) {
                 return Some(format!("host path of volume {name}: {reason}"));
