@@ -137,9 +137,14 @@ def test_nodes_create_the_directory_of_each_user(site):
     site.goctl("alice", "cp", "--node", "process2", "passphrase", "cache:")
     for node in NODES:
         assert site.on(node, "stat -c %u:%a cache/* cache/*/*").split() == [f"{UID}:700"] * 2
-    site.on("process1", "chmod 1777 cache; chown 7 cache/alice; chmod 777 cache/alice")
-    said = site.run("--only-nodes", "process1", "-v", "cache", "--", "true", code=126)
-    assert "another user has taken its name" in said
+    use = ["--only-nodes", "process1", "-v", "cache", "--", "true"]
+    site.on("process1", "chmod 777 cache")
+    assert "chmod +t" in site.run(*use, code=126)
+    site.on("process1", "chmod +t cache")
+    site.run(*use)
+    for mode in 1777, 755:
+        site.on("process1", f"chmod {mode} cache; chown 7 cache/alice; chmod 777 cache/alice")
+        assert "belongs to the user ID 7: an administrator can rename" in site.run(*use, code=126)
 
 
 def test_accounts_without_a_user_id_get_no_directory(site):
@@ -178,6 +183,14 @@ def test_accounts_without_a_user_id_get_no_directory(site):
         assert "Permission denied" in site.goctl(other, *read, code=1)
     site.on("process1", "umount /srv")
 
+    missing = [*run, "--input", "notes/missing", "--", "true"]
+    assert "notes/missing" in site.goctl("bob", *missing, code=125)
+
+    for ids in (2**32 - 1, 7), (7, 2**32 - 1):
+        change = "admin user set bob --uid {} --gid {}".format(*ids).split()
+        assert "must be below" in site.goctl("admin", *change, code=2)
+    site.admin("user", "set", "bob", "--uid", UID, "--gid", 7)
+    assert f"alice and bob both have the user ID {UID}" in advice()
     site.admin("user", "set", "bob", "--uid", 8, "--gid", 8)
     assert "chown -R 8:8" in site.goctl("bob", *write, code=126)
 

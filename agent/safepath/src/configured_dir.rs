@@ -13,6 +13,7 @@ use crate::resolve::{open_root, open_root_for};
 /// The mode of a new directory until it has its owner: the sticky bit, and no permissions.
 const UNFINISHED: u32 = 0o1000;
 const SET_GROUP_ID: u32 = 0o2000;
+const STICKY: u32 = 0o1000;
 
 /// An open directory, to which no link of a user has led.
 pub struct ConfiguredDir {
@@ -47,8 +48,8 @@ impl ConfiguredDir {
     /// Creates private directories of a user below it. What exists stays as it is.
     ///
     /// # Errors
-    /// If the user may not create the first one, and others than root could replace it; or if
-    /// another user has created it.
+    /// Where others than root can write: if the user may not create the first one, if others could
+    /// rename it, or if another user has created it.
     pub fn create_for(&self, below: &Path, ids: &Credentials) -> io::Result<()> {
         let mut private = DirBuilder::new();
         private.mode(0o700).recursive(true);
@@ -61,6 +62,11 @@ impl ConfiguredDir {
             let own = open_root_for(&self.configured.join(name), ids).map_err(io::Error::other)?;
             let rest = path_of(&own).join(names.as_path());
             return as_user(ids, || private.create(rest)).map_err(io::Error::other)?;
+        }
+        if parent.mode() & 0o022 != 0 && parent.mode() & STICKY == 0 {
+            let parent = self.configured.display();
+            let reason = format!("other users could rename it, until root runs chmod +t {parent}");
+            return Err(io::Error::other(reason));
         }
         let create = || {
             private.create(&first)?;

@@ -61,7 +61,7 @@ pub(crate) async fn show_health(caller: Caller) -> Result<Json<Health>, Error> {
 /// What release 0.2.0 has allowed and is unsafe, once the cluster can change it.
 fn advice(state: &State) -> Vec<Finding> {
     let (jobs, web) = (&state.policy().jobs, &state.policy().web);
-    let shared = user_ids_of_two_providers(state);
+    let shared = shared_user_ids(state);
     let all = [
         (
             jobs.job_api == JobApi::Full && !jobs.deny_job_api,
@@ -88,7 +88,7 @@ fn advice(state: &State) -> Vec<Finding> {
             !shared.is_empty(),
             "user_ids",
             shared.as_str(),
-            "unless they are one person, disable one until its provider has given it another ID",
+            "unless they are one person, give one another ID, or disable it until its provider has",
         ),
     ];
     to_advice(all.into_iter().filter(|_| state.meta().version >= 3))
@@ -148,9 +148,10 @@ fn missing_features(state: &State) -> Vec<Finding> {
             !has_notebooks,
             "notebook_storage",
             "users cannot keep notebooks from one start to the next without --volume",
-            "on a node, sudo mkdir /srv/notebooks; goctl admin volume set notebooks --path \
-             '/srv/notebooks/$USER' --mount /srv/notebooks --rw --create-dirs; goctl admin app \
-             set jupyter --volume notebooks",
+            "give a user ID to each account that needs JupyterLab, also to yours; on a node, sudo \
+             mkdir /srv/notebooks; goctl admin volume set notebooks --path '/srv/notebooks/$USER' \
+             --mount /srv/notebooks --rw --create-dirs; goctl admin app set jupyter --volume \
+             notebooks",
         ),
         (
             without_id.is_some(),
@@ -193,10 +194,10 @@ fn absent_volume(state: &State) -> Option<String> {
     ))
 }
 
-/// Names the accounts that are refused a volume because they have no user ID. Those of
-/// administrators are left out, since many exist only to manage the cluster.
+/// Names the accounts that are refused a volume because they have no user ID. Administrators
+/// and operators are left out, since many of them exist only to manage or monitor the cluster.
 fn accounts_without_user_id(state: &State) -> Option<String> {
-    let lacks_id = |user: &&User| user.ids.is_none() && !user.disabled && user.role != Role::Admin;
+    let lacks_id = |user: &&User| user.ids.is_none() && !user.disabled && user.role == Role::User;
     let users = Vec::from_iter(state.users().filter(lacks_id));
     state.volumes().find_map(|volume| {
         let refused = users.iter().filter(|user| {
@@ -225,18 +226,18 @@ fn to_advice<'a>(all: impl Iterator<Item = (bool, &'a str, &'a str, &'a str)>) -
     findings.collect()
 }
 
-/// Describes the accounts to which different identity providers have given one user ID. A sign-on
-/// cannot know the IDs of those in a directory who have not logged in yet.
-fn user_ids_of_two_providers(state: &State) -> String {
+/// Describes the accounts that have one user ID, unless one identity provider has given it to both.
+/// A sign-on cannot know the IDs of those in a directory who have not logged in yet.
+fn shared_user_ids(state: &State) -> String {
     let mut first_by_id = HashMap::new();
     let pairs = state
         .users()
         .filter(|user| !user.disabled)
         .filter_map(|user| {
             let uid = user.ids.as_ref()?.uid;
-            let provider = &user.external.as_ref()?.provider;
+            let provider = user.external.as_ref().map(|it| &it.provider);
             let (first, its_provider) = *first_by_id.entry(uid).or_insert((&user.name, provider));
-            (its_provider != provider)
+            (*first != user.name && (provider.is_none() || its_provider != provider))
                 .then(|| format!("{first} and {} both have the user ID {uid}", user.name))
         });
     shortened(pairs).join("; ")

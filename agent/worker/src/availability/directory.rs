@@ -11,6 +11,7 @@ use safepath::{Credentials, FileSystem, as_user};
 use sha2::{Digest, Sha256};
 
 use super::mounts::{self, LOCAL, containing, is_remote};
+use super::owner::check_daemon;
 
 const PROBE_PREFIX: &str = ".godocker-probe-";
 /// Directories of users or projects that are examined below the fixed path.
@@ -27,6 +28,7 @@ pub(super) enum Absence {
 /// Identifies the directory, or says why it cannot be used.
 pub(super) fn look(order: &VolumeOrder, seen: &MountPoints) -> Result<Directory, Absence> {
     let volume = &order.volume;
+    check_daemon(volume).map_err(|reason| Absence::Hidden(reason.into()))?;
     let known = order.view.as_ref().and_then(|view| view.directory.as_ref());
     let fixed = Path::new(volume.fixed_path());
     // The dot makes an automounter mount it. A file server may deny root what it allows users.

@@ -35,12 +35,7 @@ impl Owner {
             format!("cannot create your directory of volume {name}: {error}; ask an administrator")
         };
         let UnixIds { uid, gid, groups } = self.ids.clone();
-        if !nix::unistd::geteuid().is_root() {
-            return Err(format!(
-                "volume {name} has a private directory for each user, but this node runs all \
-                 jobs as one user: an administrator can run goagent as root"
-            ));
-        }
+        check_daemon(volume).map_err(|reason| format!("volume {name}: {reason}"))?;
         if uid == self.default_uid {
             return Err(format!(
                 "volume {name} has a private directory for each user, but you share the user ID \
@@ -64,17 +59,30 @@ impl Owner {
         }
         if let Ok(found) = first.symlink_metadata()
             && ![0, uid].contains(&found.uid())
-            && found.mode() & 0o777 == 0o700
         {
+            let (owner, first) = (found.uid(), first.display());
+            // An open one may be that of another user, who could go on reading it.
+            let remedy = match found.mode() & 0o777 {
+                0o700 => {
+                    format!("if that was yours, an administrator can run chown -R {uid}:{gid}")
+                }
+                _ => "an administrator can rename".into(),
+            };
             return Err(format!(
-                "your directory of volume {name} belongs to the user ID {}: if that was yours, an \
-                 administrator can run chown -R {uid}:{gid} {} on this node",
-                found.uid(),
-                first.display()
+                "your directory of volume {name} belongs to the user ID {owner}: {remedy} {first} \
+                 on this node"
             ));
         }
         ConfiguredDir::open(fixed)
             .and_then(|dir| dir.create_for(below, &ids))
             .map_err(failed)
     }
+}
+
+/// Fails if this node cannot keep the directories of the users of a volume apart.
+pub(super) fn check_daemon(volume: &Volume) -> Result<(), &'static str> {
+    if volume.nodes.creates_dirs && !nix::unistd::geteuid().is_root() {
+        return Err("--create-dirs needs a daemon that runs as root");
+    }
+    Ok(())
 }
