@@ -39,7 +39,9 @@ impl ApplyContext<'_> {
         }
         let ids = put.ids.clone().unwrap_or_else(placeholder_ids);
         check_unix_account(&ids, &put.home, &put.mail)?;
-        if self.state.meta.version >= 3 && ids.has_minus_one() {
+        // An account that has got such an ID from an earlier release can still be disabled.
+        let has_new_ids = current.as_ref().is_none_or(|user| user.ids != put.ids);
+        if self.state.meta.version >= 3 && has_new_ids && ids.has_minus_one() {
             return Err(invalid("uid, gid, groups", "must be below 4294967295"));
         }
         let loses_admin = put.role != Role::Admin || put.disabled;

@@ -104,7 +104,9 @@ impl Assignment {
         }
         if self.ids.as_ref().is_some_and(UnixIds::has_minus_one) {
             let remedy = self.owner.user_id_remedy();
-            return Some(format!("{} is no valid uid or gid: {remedy}", u32::MAX));
+            return Some(format!(
+                "4294967295 is no valid uid or gid: {remedy} --groups LIST"
+            ));
         }
         for (name, volume) in self.staging.iter().flat_map(|access| &access.volumes) {
             if let Some(reason) = mount::denied_host_path(&volume.host_path) {
