@@ -138,13 +138,15 @@ def test_nodes_create_the_directory_of_each_user(site):
     for node in NODES:
         assert site.on(node, "stat -c %u:%a cache/* cache/*/*").split() == [f"{UID}:700"] * 2
     use = ["--only-nodes", "process1", "-v", "cache", "--", "true"]
-    site.on("process1", "chmod 777 cache")
-    assert "chmod +t" in site.run(*use, code=126)
-    site.on("process1", "chmod +t cache")
+    for change in "chmod 777 cache", "chmod 1777 cache; chown 7 cache":
+        site.on("process1", change)
+        assert "another user could rename it" in site.run(*use, code=126)
+    site.on("process1", "chown 0 cache")
     site.run(*use)
-    for mode in 1777, 755:
-        site.on("process1", f"chmod {mode} cache; chown 7 cache/alice; chmod 777 cache/alice")
-        assert "belongs to the user ID 7: an administrator can rename" in site.run(*use, code=126)
+    site.on("process1", "chmod 777 cache/alice")
+    for mode, uid in (1777, 7), (755, 7), (755, 0):
+        site.on("process1", f"chmod {mode} cache; chown {uid} cache/alice")
+        assert f"user ID {uid}: an administrator can rename" in site.run(*use, code=126)
 
 
 def test_accounts_without_a_user_id_get_no_directory(site):

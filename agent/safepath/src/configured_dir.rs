@@ -63,10 +63,13 @@ impl ConfiguredDir {
             let rest = path_of(&own).join(names.as_path());
             return as_user(ids, || private.create(rest)).map_err(io::Error::other)?;
         }
-        if parent.mode() & 0o022 != 0 && parent.mode() & STICKY == 0 {
-            let parent = self.configured.display();
-            let reason = format!("other users could rename it, until root runs chmod +t {parent}");
-            return Err(io::Error::other(reason));
+        let is_open = parent.mode() & 0o022 != 0 && parent.mode() & STICKY == 0;
+        if is_open || ![0, ids.uid()].contains(&parent.uid()) {
+            return Err(io::Error::other(format!(
+                "another user could rename it, unless {} belongs to root and has the mode 755 \
+                 or 1777",
+                self.configured.display()
+            )));
         }
         let create = || {
             private.create(&first)?;

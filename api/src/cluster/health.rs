@@ -88,7 +88,8 @@ fn advice(state: &State) -> Vec<Finding> {
             !shared.is_empty(),
             "user_ids",
             shared.as_str(),
-            "unless they are one person, give one another ID, or disable it until its provider has",
+            "unless they are one person, run goctl admin user set NAME --uid UID --gid GID for a \
+             local one, or disable one until its provider has given it another ID",
         ),
     ];
     to_advice(all.into_iter().filter(|_| state.meta().version >= 3))

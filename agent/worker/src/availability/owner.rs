@@ -58,7 +58,8 @@ impl Owner {
             first = target;
         }
         if let Ok(found) = first.symlink_metadata()
-            && ![0, uid].contains(&found.uid())
+            && found.uid() != uid
+            && (found.uid() != 0 || found.is_dir() && found.mode() & 0o002 != 0)
         {
             let (owner, first) = (found.uid(), first.display());
             // An open one may be that of another user, who could go on reading it.
