@@ -13,8 +13,8 @@ use crate::report::{Better, Report, print_line};
 
 /// Tasks of the smaller array, unless `READ_TASKS` is set. The larger has ten times as many.
 const TASKS: usize = 5_000;
-/// What the proxy adds to each round trip.
-const ROUND_TRIP: Duration = Duration::from_millis(30);
+/// What the proxy adds to each round trip: more than the time of a command varies.
+const ROUND_TRIP: Duration = Duration::from_millis(500);
 /// Each command counts with the median of this many runs.
 const RUNS: usize = 3;
 

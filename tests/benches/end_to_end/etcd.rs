@@ -10,35 +10,42 @@ use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use tests::cluster::{Cluster, eventually};
 
-use crate::report::{Better, Report};
+use crate::report::{Better, Report, print_line};
 use crate::rest::{HeadClient, job};
 
-const REQUESTS: u32 = 20_000;
+const REQUESTS: u32 = 10_000;
+/// The two take turns, because the speed of a shared host changes within seconds.
+const PAIRS: usize = 7;
 
 /// A member of etcd, until it is dropped.
 struct Member(Child);
 
 pub(crate) fn measure(report: &mut Report, cluster: &Cluster) -> anyhow::Result<()> {
     let dir = tempfile::tempdir()?;
-    let puts = etcd_rate(dir.path())?;
+    let (_members, put_url) = start_etcd(dir.path())?;
+    let put = json!({"key": "am9i", "value": "A".repeat(128)});
     let HeadClient { url, token, .. } = HeadClient::of_leader(cluster)?;
     let args = [
         "-H",
         &format!("authorization: Bearer {token}"),
         &format!("{url}/jobs"),
     ];
-    let submissions = h2load(dir.path(), &json!(job()), &args)?;
+    let mut pairs = Vec::new();
+    for _ in 0..PAIRS {
+        let puts = h2load(dir.path(), &put, &[&put_url])?;
+        let submissions = h2load(dir.path(), &json!(job()), &args)?;
+        print_line(&format!("{puts:.0} puts/s, {submissions:.0} submissions/s"));
+        pairs.push((submissions / puts, puts));
+    }
+    pairs.sort_by(|one, other| one.0.total_cmp(&other.0));
+    let (ratio, puts) = pairs[PAIRS / 2];
     report.add("etcd_puts_per_s", puts, "1/s", Better::Higher);
-    report.add(
-        "submit_single_to_etcd",
-        submissions / puts,
-        "",
-        Better::Higher,
-    );
+    report.add("submit_single_to_etcd", ratio, "", Better::Higher);
     Ok(())
 }
 
-fn etcd_rate(dir: &Path) -> anyhow::Result<f64> {
+/// Also returns the URL at which the leader takes puts.
+fn start_etcd(dir: &Path) -> anyhow::Result<(Vec<Member>, String)> {
     let listeners = (0..6)
         .map(|_| TcpListener::bind("127.0.0.1:0"))
         .collect::<Result<Vec<_>, _>>()?;
@@ -71,8 +78,7 @@ fn etcd_rate(dir: &Path) -> anyhow::Result<f64> {
     let leader = eventually("etcd has a leader", || {
         Ok(clients.iter().find(|url| is_leader(url)))
     })?;
-    let put = json!({"key": "am9i", "value": "A".repeat(128)});
-    h2load(dir, &put, &[&format!("{leader}/v3/kv/put")])
+    Ok((members, format!("{leader}/v3/kv/put")))
 }
 
 fn is_leader(url: &str) -> bool {

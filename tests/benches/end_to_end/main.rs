@@ -147,7 +147,7 @@ fn main() -> anyhow::Result<()> {
         results::measure(&mut bench.report)?;
     }
     if is_selected("workers") {
-        workers::measure(&mut bench)?;
+        workers::measure(&mut bench.report)?;
     }
     if is_selected("sizing") {
         costs::measure(&mut bench)?;

@@ -10,6 +10,7 @@ mod socket;
 mod worker;
 
 use std::collections::BTreeMap;
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -22,13 +23,12 @@ use model::cluster::policy::Timeouts;
 use model::{JobId, NodeId};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::time::clock_getcpuclockid;
-use nix::unistd::Pid;
+use nix::unistd::{Pid, gettid};
 use tests::cluster::{Cluster, Layout, TIMEOUT};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::Bench;
 use crate::job_throughput::{drain_nodes, wait_idle};
 use crate::memory::resident_mib;
 use crate::report::{Better, Report, millis, percentile, print_line, print_times, rate};
@@ -77,7 +77,7 @@ struct Sample {
     lost_sessions: usize,
 }
 
-pub(crate) fn measure(bench: &mut Bench) -> anyhow::Result<()> {
+pub(crate) fn measure(report: &mut Report) -> anyhow::Result<()> {
     let count = std::env::var("WORKERS").map_or(Ok(WORKERS_DEFAULT), |text| text.parse());
     let count = count.ok().filter(|count| *count > 0);
     let count = count.context("WORKERS must be a positive number")?;
@@ -110,8 +110,21 @@ pub(crate) fn measure(bench: &mut Bench) -> anyhow::Result<()> {
             > WORKERS_PER_CORE_MAX * std::thread::available_parallelism()?.get(),
         observed,
     };
-    let run = fleet.run(&mut bench.report, assigned);
-    bench.runtime.block_on(run)
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .on_thread_start(lower_priority)
+        .enable_all()
+        .build()?;
+    runtime.block_on(fleet.run(report, assigned))
+}
+
+/// Lets the heads run before this thread, since real workers take no time from them.
+fn lower_priority() {
+    let renice = Command::new("renice")
+        .args(["10", "--pid", &gettid().to_string()])
+        .output();
+    if !renice.is_ok_and(|renice| renice.status.success()) {
+        print_line("renice has failed, so the simulated workers may delay the heads");
+    }
 }
 
 impl Fleet<'_> {
