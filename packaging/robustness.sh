@@ -66,7 +66,8 @@ part_security() {
         export GODOCKER_PROFILE=release
         packaging/setup.sh build
         source packaging/env.sh
-        RUSTC_WORKSPACE_WRAPPER='' cargo build --locked --release --workspace --bins
+        # An empty wrapper would keep it from sharing the build of `make bench`.
+        env -u RUSTC_WORKSPACE_WRAPPER cargo build --locked --release --workspace --bins
     )
     run_module security GODOCKER_BIN_DIR="$CARGO_TARGET_DIR/release" \
         EACH="${EACH:-1}" ATTACK_SECONDS="${ATTACK_SECONDS:-20}"

@@ -204,7 +204,12 @@ impl UserTask {
         let name = format!("{}-{round}", self.name);
         let code = i32::try_from(round % 3)?;
         let script = format!("echo {name}\nsleep 0.05\nexit {code}\n");
-        let id = self.submit(client, round, &mock_job(&name, script)).await?;
+        // With the default of a week, it would wait behind the planned starts of wide jobs.
+        let job = JobRequest {
+            time_limit_seconds: Some(600),
+            ..mock_job(&name, script)
+        };
+        let id = self.submit(client, round, &job).await?;
         let path = format!("/jobs/{id}/wait?timeout=4");
         let wait = |head| {
             let waiting = request_json::<Job>(client.request(head, Method::GET, &path));
