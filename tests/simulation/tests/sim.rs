@@ -60,6 +60,7 @@ const COVERAGE_MARKS: &[&str] = &[
     "a container was removed externally",
     "a follower was partitioned",
     "a head became leader",
+    "a new leader had no session with a node",
     "a head crashed",
     "a head received a snapshot",
     "a head was replaced",

@@ -381,6 +381,7 @@ impl World {
         self.heads[head].retries = BackoffTracker::default();
         self.heads[head].scheduler = Scheduler::default();
         self.cover("a head became leader");
+        self.partition_from_new_leader(head);
         for task in LeaderTask::ALL {
             self.schedule_in(1, 50, Event::RunTask(head, term, task));
         }

@@ -165,6 +165,23 @@ impl World {
         self.block_link(agent, head, up, down, until);
     }
 
+    /// Takes from a new leader its session with a node whose lease it must wait out.
+    pub(super) fn partition_from_new_leader(&mut self, head: usize) {
+        let has_leased_task = |node| {
+            let mut tasks = self.log.state().tasks_on(node);
+            tasks.any(|(job, _)| job.spec.requeue)
+        };
+        let agent = self.agents.iter().position(|it| has_leased_task(it.node));
+        let Some(agent) = agent.filter(|_| !self.healed && self.rng.chance(25)) else {
+            return;
+        };
+        self.cover("a new leader had no session with a node");
+        if let Some(&link) = self.heads[head].sessions.get(&self.agents[agent].node) {
+            self.close_head_end(link);
+        }
+        self.block_link(agent, head, true, true, self.now + 2_000);
+    }
+
     fn block_link(&mut self, agent: usize, head: usize, up: bool, down: bool, until: u64) {
         let agent = &mut self.agents[agent];
         if up {

@@ -117,10 +117,8 @@ impl World {
                     .exit_codes
                     .range(attempts)
                     .all(|(id, _)| *id == attempt);
-                ensure!(
-                    is_last && !runs,
-                    "outputs: {attempt} copies them at the wrong time"
-                );
+                ensure!(!runs, "outputs: {attempt} still runs");
+                ensure!(is_last, "outputs: {attempt} copies them at the wrong time");
                 run.state.on_outputs(Ok(()));
                 done.lacks_outputs = false;
                 "outputs were copied"
