@@ -81,6 +81,9 @@ cargo_test() {
         kind=(--package "$1" "--$2")
         # Some bugs of the log store need more seeds than `make test` simulates.
         local -x SEEDS=50
+    elif [ "$2" = sim ]; then
+        # The same holds for some bugs in rare situations of the cluster.
+        local -x SEEDS=1000
     fi
     [ "$3" != --no-run ] || limit=0
     timeout --kill-after 5 "$limit" \
