@@ -137,9 +137,13 @@ async fn task_has_its_own_limit_and_the_last_leaves_nothing() {
 #[tokio::test]
 async fn shim_is_passed_on_without_what_a_task_has_left() {
     let fixture = Fixture::below("/var/lib");
-    // Other tests mount namespaces and containers on the host meanwhile.
-    let view = "cut -d' ' -f22 /proc/1/stat; echo $$ /proc/[0-9]*; ls -A /tmp /dev/shm; ipcs; \
-        cat /proc/net/dev; grep -Evc ' (nsfs|overlay|/run/netns) ' /proc/mounts; ls /proc/self/fd";
+    // Only the places at which a shim mounts count: the mounts of the host come and go.
+    let dir = fixture.dir.path().display();
+    let view = &format!(
+        "cut -d' ' -f22 /proc/1/stat; echo $$ /proc/[0-9]*; ls -A /tmp /dev/shm; ipcs; \
+        cat /proc/net/dev; ls /proc/self/fd; \
+        cut -d' ' -f2 /proc/mounts | grep -Exc '/[^/]*|/var/tmp|/dev/shm|/run/godocker-.*|{dir}.*'"
+    );
     let clean = run(&fixture, 1, 64, view).await.output;
     let (mut tokens, mut same_shim) = (2.., 0);
     for leave in [
