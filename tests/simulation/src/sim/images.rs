@@ -1,6 +1,6 @@
 //! Nodes that have different builds under one tag, and race to pin theirs.
 //!
-//! Checked: all containers of an array have one build.
+//! Checked: all nodes get the same pin for an array, so its containers have one build.
 
 use agent_core::runtime_error::RuntimeError;
 use anyhow::{Result, ensure};
@@ -40,6 +40,10 @@ impl World {
             );
         }
         let Some(pin) = pin else { return Ok(None) };
+        ensure!(
+            *self.users.builds.entry(id).or_insert(pin) == pin,
+            "images: job {id} has had two pins"
+        );
         if !pin.matches(&own) {
             self.cover("a node lacked the image of a job");
             return Ok(Some(Err(RuntimeError::LacksImage {
@@ -47,10 +51,6 @@ impl World {
                 reason: String::new(),
             })));
         }
-        ensure!(
-            *self.users.builds.entry(id).or_insert(own) == own,
-            "images: job {id} has run with two builds"
-        );
         Ok(Some(Ok(())))
     }
 }

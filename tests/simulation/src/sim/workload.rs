@@ -49,7 +49,7 @@ pub(super) struct Workload {
     pub(super) has_gpus: bool,
     /// What each agent knows of that.
     pub(super) withheld: std::collections::BTreeMap<usize, model::nodes::availability::Withheld>,
-    /// The build with which each array has first run.
+    /// The first pin that a node has got for each array.
     pub(super) builds: std::collections::BTreeMap<model::JobId, model::files::image_pin::ImagePin>,
     /// Whether the nodes have a prolog and an epilog.
     pub(super) has_hooks: bool,
