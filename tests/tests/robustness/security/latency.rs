@@ -7,26 +7,36 @@ use super::users::{Latencies, Operation};
 
 /// Under attack, an operation may take this many times its baseline.
 const FACTOR: u32 = 2;
-/// The percentiles that are checked, each with an additional allowance. Heads, nodes, users and
-/// attackers share one host in this test, so the slowest operations have waited for a CPU.
-const PERCENTILES: [(usize, Duration); 2] =
-    [(50, Duration::ZERO), (95, Duration::from_millis(150))];
+/// Additional allowance for the 95th percentile. Heads, nodes, users and attackers share one host
+/// in this test, so the slowest operations have waited for a CPU.
+const ALLOWANCE: Duration = Duration::from_millis(150);
+
+/// Adds the samples of one measurement to a total.
+pub(super) fn add(total: &mut Latencies, more: &Latencies) {
+    for (operation, times) in more {
+        total.entry(*operation).or_default().extend(times);
+    }
+}
 
 /// Returns the operations that exceed their limit. Operations without samples are skipped: they
 /// waited for an earlier one, which is reported.
-pub(super) fn too_slow(baseline: &Latencies, now: &Latencies) -> Vec<String> {
+///
+/// The speed of a virtual host varies by [`FACTOR`] within minutes, so the baseline of the median
+/// is taken in the pauses between the attacks. That of the 95th percentile is taken before the
+/// first attack, so that an effect that outlasts its attack is found too.
+pub(super) fn too_slow(before: &Latencies, in_pauses: &Latencies, now: &Latencies) -> Vec<String> {
+    let limits = [(50, in_pauses, Duration::ZERO), (95, before, ALLOWANCE)];
     let mut violations = Vec::new();
-    for (operation, before) in baseline {
-        let Some(now) = now.get(operation) else {
-            continue;
-        };
-        for (percent, allowance) in PERCENTILES {
-            let (duration, before) = (now.percentile(percent), before.percentile(percent));
-            let limit = before * FACTOR + allowance;
+    for (percent, baseline, allowance) in limits {
+        for (operation, usual) in baseline {
+            let Some(now) = now.get(operation) else {
+                continue;
+            };
+            let duration = now.percentile(percent);
+            let limit = usual.percentile(percent) * FACTOR + allowance;
             if duration > limit {
-                let (duration, limit) = (duration.as_millis(), limit.as_millis());
                 violations.push(format!(
-                    "{operation}: p{percent} {duration} ms, at most {limit} ms"
+                    "{operation}: p{percent} {duration:.1?}, at most {limit:.1?}"
                 ));
             }
         }
@@ -48,8 +58,8 @@ pub(super) fn row(name: &str, latencies: &Latencies) -> String {
     let mut line = String::new();
     for operation in Operation::ALL {
         let cell = latencies.get(&operation).map_or("-".into(), |times| {
-            let [p50, p95] = PERCENTILES.map(|(percent, _)| times.percentile(percent).as_millis());
-            format!("{p50}/{p95}")
+            let [p50, p95] = [50, 95].map(|percent| times.percentile(percent).as_secs_f64() * 1e3);
+            format!("{p50:.1}/{p95:.0}")
         });
         let _ = write!(line, "{cell:>11}");
     }

@@ -22,14 +22,14 @@ use tokio::task::JoinHandle;
 
 use super::attacks::{Attack, Attacker, AttackerKind};
 use super::join::{JoiningNode, become_node};
-use super::latency::{header, row, too_slow};
+use super::latency::{add, header, row, too_slow};
 use super::private_data::{PrivateData, create_accounts, log_in, send};
 use super::users::{Latencies, Users};
 use super::{HOSTILE_USER, SMALL_PROJECT};
 use crate::env::print_line;
 use crate::netns_cluster::{EXTRA_HOSTS, HEADS, NetnsCluster, WORKERS};
 
-/// Time between the start of an attack and the measurement.
+/// Time between the start or the end of an attack and the measurement.
 const WARM_UP: Duration = Duration::from_secs(2);
 /// Nice value of the attackers, which would run on other hosts in production.
 const NICE: u8 = 10;
@@ -40,7 +40,10 @@ const GROWTH_MAX: u64 = 512 << 20;
 pub(super) struct Testbed {
     users: Users,
     private_data: PrivateData,
+    /// Latencies before the first attack.
     baseline: Latencies,
+    /// Latencies in the pauses after the attacks so far.
+    in_pauses: Latencies,
     /// Latencies during all attacks so far.
     under_attack: Latencies,
     admin: Client,
@@ -84,6 +87,7 @@ impl Testbed {
             users,
             private_data,
             baseline: Latencies::new(),
+            in_pauses: Latencies::new(),
             under_attack: Latencies::new(),
             admin,
             hostile,
@@ -121,7 +125,6 @@ impl Testbed {
         attacks: &[&Attack],
         length: Duration,
     ) -> anyhow::Result<Vec<String>> {
-        self.clean_up()?;
         let name = match attacks.len() {
             ..=3 => Vec::from_iter(attacks.iter().map(|attack| attack.name)).join(", "),
             count => format!("{count} attacks"),
@@ -140,12 +143,7 @@ impl Testbed {
         }
         let latencies = self.measure(length)?;
         let mut effects = self.users.failures();
-        for (operation, times) in &latencies {
-            self.under_attack
-                .entry(*operation)
-                .or_default()
-                .extend(times);
-        }
+        add(&mut self.under_attack, &latencies);
         let (now, changed) = eventually("all private data can be read", || {
             block_on(&self.runtime, self.private_data.clone().check()).map(Some)
         })?;
@@ -158,6 +156,12 @@ impl Testbed {
         }
         if memory.growth() > GROWTH_MAX {
             effects.push(format!("a head grew by {} MiB", memory.growth() >> 20));
+        }
+        self.clean_up()?;
+        if is_idle_host() {
+            std::thread::sleep(WARM_UP);
+            let pause = self.measure(length / 2)?;
+            add(&mut self.in_pauses, &pause);
         }
         print_line(&row(&name, &latencies));
         effects
@@ -175,7 +179,8 @@ impl Testbed {
         if !is_idle_host() {
             return Vec::new();
         }
-        too_slow(&self.baseline, &self.under_attack)
+        print_line(&row("total in the pauses", &self.in_pauses));
+        too_slow(&self.baseline, &self.in_pauses, &self.under_attack)
     }
 
     /// Creates an attacker, with a malicious node if the attack needs one.
@@ -214,7 +219,7 @@ impl Testbed {
         }
     }
 
-    /// Removes the malicious nodes and jobs of earlier attacks.
+    /// Removes the malicious nodes and jobs of the attacks.
     fn clean_up(&mut self) -> anyhow::Result<()> {
         for node in std::mem::take(&mut self.remaining_nodes) {
             eventually("the malicious node is removed", || {
