@@ -55,6 +55,7 @@ pub(crate) fn measure(bench: &mut Bench, cluster: &Cluster) -> anyhow::Result<()
         wait_idle(&client).await?;
         let elapsed = began.elapsed();
         print_cpu_per_task(cluster, before, TASKS)?;
+        client.ensure_succeeded(1).await?;
         let load = client.submit(&array("1-100000000%20")).await?;
         for _ in 0..ROUNDS {
             let began = Instant::now();

@@ -83,7 +83,9 @@ async fn job_round(rest: &HeadClient) -> anyhow::Result<Duration> {
     let began = Instant::now();
     rest.submit_batch(&job, ROUND).await?;
     wait_idle(rest).await?;
-    Ok(began.elapsed())
+    let elapsed = began.elapsed();
+    rest.ensure_succeeded(ROUND).await?;
+    Ok(elapsed)
 }
 
 /// A direct client of the engine.

@@ -30,6 +30,7 @@ pub(crate) fn measure(bench: &mut Bench, cluster: &Cluster) -> anyhow::Result<()
         let submitted = began.elapsed();
         bench.runtime.block_on(wait_idle(&client))?;
         let elapsed = began.elapsed();
+        bench.runtime.block_on(client.ensure_succeeded(BATCH_MAX))?;
         let per_s = rate(TASKS, elapsed);
         print_line(&format!(
             "round {round}: {TASKS} tasks in {elapsed:.2?}, {per_s:.0}/s"

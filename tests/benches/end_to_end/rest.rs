@@ -9,6 +9,7 @@ use api_types::header::IDEMPOTENCY_KEY;
 use api_types::jobs::request::{
     BatchSubmitRequest, BatchSubmitResponse, CancelRequest, JobRequest, SubmitResponse,
 };
+use api_types::jobs::{JobPage, JobState};
 use api_types::users::login::LoginResponse;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -146,6 +147,24 @@ impl HeadClient {
             .as_array()
             .context("the response has no items")?
             .is_empty())
+    }
+
+    /// Fails unless the last `count` jobs, or a page of them, have succeeded: failures are faster.
+    pub(crate) async fn ensure_succeeded(&self, count: usize) -> anyhow::Result<()> {
+        let count = count.min(1000);
+        let path = format!("/jobs?include_finished=true&limit={count}");
+        let page: JobPage = self.get(&path).await?;
+        ensure!(
+            page.items.len() == count,
+            "some of {count} jobs are missing"
+        );
+        for job in page.items {
+            ensure!(
+                job.state == JobState::Succeeded,
+                "unexpected result: {job:?}"
+            );
+        }
+        Ok(())
     }
 }
 
