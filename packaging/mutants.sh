@@ -51,6 +51,8 @@ trap clean_up EXIT
 remove_worktree
 git worktree add --quiet --detach "$worktree" HEAD
 cd "$worktree"
+# Playwright is installed in the clone.
+ln -s "$repo/tests/web/node_modules" tests/web/
 # Makes the sources newer than the build output of earlier runs.
 find . -name '*.rs' -not -path './.git/*' -exec touch {} +
 
