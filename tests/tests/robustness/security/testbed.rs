@@ -125,6 +125,7 @@ impl Testbed {
         attacks: &[&Attack],
         length: Duration,
     ) -> anyhow::Result<Vec<String>> {
+        self.clean_up()?;
         let name = match attacks.len() {
             ..=3 => Vec::from_iter(attacks.iter().map(|attack| attack.name)).join(", "),
             count => format!("{count} attacks"),
@@ -157,11 +158,12 @@ impl Testbed {
         if memory.growth() > GROWTH_MAX {
             effects.push(format!("a head grew by {} MiB", memory.growth() >> 20));
         }
-        self.clean_up()?;
         if is_idle_host() {
+            self.clean_up()?;
             std::thread::sleep(WARM_UP);
             let pause = self.measure(length / 2)?;
             add(&mut self.in_pauses, &pause);
+            effects.extend(self.users.failures());
         }
         print_line(&row(&name, &latencies));
         effects
