@@ -129,6 +129,7 @@ async fn measure_jobs(
         wait_idle(client).await
     };
     let (cost, seconds) = cost_of(cluster, in_batches).await?;
+    client.ensure_succeeded(BATCHED_JOBS.try_into()?).await?;
     let batched = cost.without(idle, seconds, BATCHED_JOBS.into());
     add(report, "batched_job_head_cpu", batched.head_cpu * 1e6, "µs");
     add(report, "batched_job_written", batched.written, "B");
