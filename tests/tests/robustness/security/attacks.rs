@@ -94,6 +94,8 @@ pub(super) struct Attacker {
     pub(super) user: Client,
     /// A client without a token.
     pub(super) anonymous: Client,
+    /// A job of that user, which writes a line and keeps running.
+    pub(super) own_job: u64,
     /// Job ids of other users.
     pub(super) jobs_of_others: Arc<[u64]>,
     /// The heads' peer addresses.
@@ -108,7 +110,7 @@ pub(super) struct Attacker {
 impl Attacker {
     /// Creates an attacker with its own connections.
     pub(super) fn new(
-        user: &Client,
+        (user, own_job): (&Client, u64),
         jobs_of_others: &[u64],
         (peers, ca): (&[String], [u8; 32]),
         node: Option<transport::Identity>,
@@ -116,6 +118,7 @@ impl Attacker {
         Ok(Attacker {
             anonymous: user.with_token("").with_own_connections()?,
             user: user.with_own_connections()?,
+            own_job,
             jobs_of_others: jobs_of_others.into(),
             peers: peers.into(),
             ca,

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use agent_core::join_token::JoinToken;
 use anyhow::ensure;
 use api_types::jobs::JobPage;
+use api_types::jobs::request::SubmitResponse;
 use api_types::nodes::join_token::JoinTokenResponse;
 use model::NodeId;
 use reqwest::Method;
@@ -133,7 +134,9 @@ impl Testbed {
         let pids = HEADS.map(|head| self.cluster.pid(head));
         let pids: Vec<u32> = pids.into_iter().collect::<anyhow::Result<_>>()?;
         let memory = MemorySampler::watch(&pids)?;
-        let ready = attacks.iter().map(|attack| self.attacker_for(attack));
+        // Submitted now, because some attacks use up all requests that their user may have.
+        let job = block_on(&self.runtime, submit_own_job(self.hostile.clone()))?;
+        let ready = attacks.iter().map(|attack| self.attacker_for(attack, job));
         let ready: Vec<_> = ready.collect::<anyhow::Result<_>>()?;
         let running: Vec<Running> = ready.into_iter().map(|one| self.start(one)).collect();
         std::thread::sleep(WARM_UP);
@@ -186,7 +189,11 @@ impl Testbed {
     }
 
     /// Creates an attacker, with a malicious node if the attack needs one.
-    fn attacker_for<'a>(&mut self, attack: &'a Attack) -> anyhow::Result<(&'a Attack, Attacker)> {
+    fn attacker_for<'a>(
+        &mut self,
+        attack: &'a Attack,
+        job: u64,
+    ) -> anyhow::Result<(&'a Attack, Attacker)> {
         let token = block_on(&self.runtime, join_token(self.admin.clone()))?;
         let heads = (&self.peers[..], token.ca);
         let mut node = None;
@@ -195,7 +202,7 @@ impl Testbed {
             let identity = become_node(token.clone(), format!("hostile-{}", self.joined_nodes));
             node = Some(block_on(&self.runtime, identity)?);
         }
-        let attacker = Attacker::new(&self.hostile, &self.private_data.jobs, heads, node)?;
+        let attacker = Attacker::new((&self.hostile, job), &self.private_data.jobs, heads, node)?;
         Ok((attack, attacker))
     }
 
@@ -257,6 +264,16 @@ async fn join_token(admin: Client) -> anyhow::Result<JoinToken> {
     let created = send(&admin, Method::POST, "/join-tokens", &role).await?;
     let created: JoinTokenResponse = serde_json::from_value(created)?;
     Ok(JoinToken::decode(&created.token)?)
+}
+
+/// Submits [`Attacker::own_job`].
+async fn submit_own_job(hostile: Client) -> anyhow::Result<u64> {
+    let job = json!({
+        "script": "echo line\nsleep 36000\n", "image": "none:1", "cpu": 0.1,
+        "memory_bytes": 8 << 20,
+    });
+    let submitted = send(&hostile, Method::POST, "/jobs", &job).await?;
+    Ok(serde_json::from_value::<SubmitResponse>(submitted)?.id)
 }
 
 /// Cancels the attacker's jobs. Returns true if none is left.

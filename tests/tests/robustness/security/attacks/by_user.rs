@@ -3,12 +3,11 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use api_types::jobs::request::SubmitResponse;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use reqwest::{Body, Method};
 use serde_json::{Value, json};
-use tests::client::{CallResult, Client, read};
+use tests::client::Client;
 
 use super::{Attacker, http2, repeat};
 use crate::security::users::PASSWORD;
@@ -54,7 +53,7 @@ pub(super) async fn withheld_last_bytes(attacker: Attacker) -> anyhow::Result<()
 
 /// Starts uploads that never finish after one byte.
 pub(super) async fn slow_uploads(attacker: Attacker) -> anyhow::Result<()> {
-    let job = run_job(&attacker).await;
+    let job = attacker.own_job;
     repeat(attacker, 250, SECOND, move |attacker, number| async move {
         let body = stream::iter([Bytes::from_static(b"x")]);
         let path = format!("/jobs/{job}/files/content?path=file-{number}");
@@ -74,7 +73,7 @@ fn never_ending(
 
 /// Follows one log with more clients than a head or a node should serve for one user.
 pub(super) async fn log_followers(attacker: Attacker) -> anyhow::Result<()> {
-    let job = run_job(&attacker).await;
+    let job = attacker.own_job;
     let path = format!("/jobs/{job}/logs?follow=true");
     repeat(attacker, FOLLOWERS, SECOND, move |attacker, number| {
         let request = request(&attacker, number, Method::GET, &path);
@@ -166,7 +165,7 @@ pub(super) async fn idempotency_keys(attacker: Attacker) -> anyhow::Result<()> {
 
 /// Sends texts of the maximum request size in every text field.
 pub(super) async fn long_texts(attacker: Attacker) -> anyhow::Result<()> {
-    let job = run_job(&attacker).await;
+    let job = attacker.own_job;
     let text = "x".repeat(BODY_BYTES - 1_000);
     let requests = [
         ("/jobs".into(), json!({"argv": ["true"], "image": text})),
@@ -218,23 +217,6 @@ pub(super) async fn login_flood(attacker: Attacker) -> anyhow::Result<()> {
         }
     })
     .await
-}
-
-/// Submits a job that writes a line and keeps running, and returns its id. Retries until accepted.
-async fn run_job(attacker: &Attacker) -> u64 {
-    let job = json!({
-        "script": "echo line\nsleep 36000\n", "image": "none:1", "cpu": 0.1,
-        "memory_bytes": 8 << 20,
-    });
-    loop {
-        let request = request(attacker, 0, Method::POST, "/jobs").json(&job);
-        if let Ok(response) = request.send().await
-            && let CallResult::Done(job) = read::<SubmitResponse>(response).await
-        {
-            return job.id;
-        }
-        tokio::time::sleep(PAUSE).await;
-    }
 }
 
 fn request(
