@@ -57,11 +57,8 @@ part_packet_loss() {
 part_steady_state() {
     run_module steady_state STEADY_SECONDS="${STEADY_SECONDS:-600}" TRANSFERS="${TRANSFERS:-100}"
 }
-part_overload() {
-    run_module overload OVERLOAD_SECONDS="${OVERLOAD_SECONDS:-60}"
-}
-part_security() {
-    # Latencies are measured on optimised programs, as users run them.
+# Like run_module on optimised programs. Latencies are measured on these, as users run them.
+run_module_on_release() {
     (
         export GODOCKER_PROFILE=release
         packaging/setup.sh build
@@ -69,8 +66,18 @@ part_security() {
         # An empty wrapper would keep it from sharing the build of `make bench`.
         env -u RUSTC_WORKSPACE_WRAPPER cargo build --locked --release --workspace --bins
     )
-    run_module security GODOCKER_BIN_DIR="$CARGO_TARGET_DIR/release" \
-        EACH="${EACH:-1}" ATTACK_SECONDS="${ATTACK_SECONDS:-20}"
+    run_module "$@" GODOCKER_BIN_DIR="$CARGO_TARGET_DIR/release"
+}
+part_overload() {
+    local connections
+    # Within the limit of a user, the load is requests. Beyond it, TLS handshakes take most time.
+    for connections in ${CONNECTIONS:-1152 6000}; do
+        run_module_on_release overload \
+            CONNECTIONS="$connections" OVERLOAD_SECONDS="${OVERLOAD_SECONDS:-60}"
+    done
+}
+part_security() {
+    run_module_on_release security EACH="${EACH:-1}" ATTACK_SECONDS="${ATTACK_SECONDS:-20}"
 }
 # Starts the shared Docker engine, unless it runs already.
 start_engine() {

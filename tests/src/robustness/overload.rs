@@ -11,10 +11,8 @@ use tokio::task::JoinSet;
 use crate::client::{Client, SubmitOutcome};
 use crate::execution_log::{Ack, Submission};
 
-/// Connection pools. Each allows 128 concurrent requests per head.
+/// Connection pools. Each serves one head, and has a connection per concurrent request.
 const POOLS: usize = 24;
-/// Most concurrent requests.
-const IN_FLIGHT_MAX: usize = 6_000;
 /// Concurrent requests while the capacity is measured.
 const CLIENTS: usize = 96;
 /// Interval between bursts.
@@ -107,7 +105,7 @@ struct Shared {
 }
 
 impl Shared {
-    /// Opens all connections first, so that TLS handshakes are not part of the load.
+    /// Creates the pools, each with a first connection to every head.
     async fn new(client: &Client, prefix: &str) -> anyhow::Result<Arc<Shared>> {
         let pools = (0..POOLS).map(|_| client.with_own_connections());
         let pools: Vec<Client> = pools.collect::<anyhow::Result<_>>()?;
@@ -170,7 +168,8 @@ pub async fn closed_loop(
     Ok(shared.finish(began.elapsed()))
 }
 
-/// Sends `rate` requests per second, as far as this host can, whatever the responses are.
+/// Sends `rate` requests per second, whatever the responses are, as far as this host and this
+/// number of connections to all heads together allow.
 ///
 /// # Errors
 /// If the connections cannot be opened.
@@ -178,28 +177,34 @@ pub async fn open_loop(
     client: Client,
     prefix: &str,
     rate: usize,
+    connections: usize,
     length: Duration,
 ) -> anyhow::Result<OverloadReport> {
     let shared = Shared::new(&client, prefix).await?;
-    let permits = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
+    let permits = [(); POOLS].map(|()| Arc::new(Semaphore::new(connections / POOLS)));
     let began = Instant::now();
     let mut requests = JoinSet::new();
     let mut ticks = tokio::time::interval(BURST_INTERVAL);
-    let mut sent = 0;
+    let (mut sent, mut next) = (0, 0);
     while began.elapsed() < length {
         ticks.tick().await;
         let millis = usize::try_from(began.elapsed().as_millis())?;
         let due = (rate * millis / 1_000).saturating_sub(sent);
         for _ in 0..due {
-            let Ok(permit) = permits.clone().try_acquire_owned() else {
+            // A head that is slow does not hold up the requests to the others.
+            let free = (next..next + POOLS).find_map(|number| {
+                let permit = permits[number % POOLS].clone().try_acquire_owned();
+                Some((number, permit.ok()?))
+            });
+            let Some((number, permit)) = free else {
                 break;
             };
-            let (shared, number) = (shared.clone(), sent);
+            let shared = shared.clone();
             requests.spawn(async move {
                 shared.try_submit(number).await;
                 drop(permit);
             });
-            sent += 1;
+            (sent, next) = (sent + 1, number + 1);
         }
         while requests.try_join_next().is_some() {}
     }

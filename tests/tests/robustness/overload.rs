@@ -1,5 +1,5 @@
-//! Overload: submissions at five times the capacity of the heads, with clients that hold streams
-//! open without reading. `OVERLOAD_SECONDS` sets the length.
+//! Overload: more submissions than the heads can take, with clients that hold streams open without
+//! reading. `OVERLOAD_SECONDS` sets the length, and `CONNECTIONS` the most concurrent requests.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,10 @@ use crate::netns_cluster::HEADS;
 use crate::slow_readers::Readers;
 
 const OVERLOAD_SECONDS: u64 = 2;
-/// The load as a multiple of the capacity.
+/// More than the heads allow one user, so that they close connections and the clients reconnect.
+const CONNECTIONS: usize = 6_000;
+/// The intended load as a multiple of the capacity. Clients that share few cores with the cluster
+/// send less.
 const LOAD_FACTOR: usize = 5;
 const ROUNDS_MAX: usize = 5;
 /// Nice value of the cluster. On two cores, the clients could otherwise not create an overload.
@@ -100,10 +103,14 @@ fn overload_is_rejected_with_bounded_memory() -> anyhow::Result<()> {
 /// measured while the host was busy is too low.
 fn run_overload(env: &NetnsEnv, rate: usize) -> anyhow::Result<OverloadReport> {
     let length = Duration::from_secs(env_or("OVERLOAD_SECONDS", OVERLOAD_SECONDS)?);
+    let connections = env_or("CONNECTIONS", CONNECTIONS)?;
+    print_line(&format!("overload with up to {connections} connections"));
     let mut report = OverloadReport::default();
     for round in 0..ROUNDS_MAX {
         let (client, prefix) = (env.client(), format!("overload-{round}"));
-        let load = async move { overload::open_loop(client, &prefix, rate << round, length).await };
+        let load = async move {
+            overload::open_loop(client, &prefix, rate << round, connections, length).await
+        };
         report = report.merge(env.block_on(load)?);
         if report.rejected + report.not_sent > 0 {
             break;
