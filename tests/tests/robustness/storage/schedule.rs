@@ -234,9 +234,15 @@ fn isolate_leader(env: &mut RobustnessEnv<DiskFaultCluster>, head: &str) -> anyh
     let (before, isolated_at) = (status(env, at)?.last_log, Instant::now());
     let has_written = eventually("the isolated leader writes an entry, or stops", || {
         let now = status(env, at)?;
-        let own = now.members.iter().find(|member| member.name == head);
-        let synced = own.and_then(|own| own.matched) > Some(before);
-        Ok((synced || isolated_at.elapsed() > QUORUM_LOST_AFTER).then_some(synced))
+        let (own, followers): (Vec<_>, Vec<_>) =
+            now.members.iter().partition(|member| member.name == head);
+        let synced = own.first().and_then(|own| own.matched);
+        if synced > Some(before) {
+            return Ok(Some(true));
+        }
+        // On a slow host, all clients may already wait for entries written during the kills.
+        let is_ahead = followers.iter().all(|follower| follower.matched < synced);
+        Ok((isolated_at.elapsed() > QUORUM_LOST_AFTER).then_some(is_ahead))
     })?;
     if has_written {
         env.cluster.nodes.kill(head)?;
