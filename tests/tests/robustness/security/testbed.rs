@@ -134,9 +134,7 @@ impl Testbed {
         let pids = HEADS.map(|head| self.cluster.pid(head));
         let pids: Vec<u32> = pids.into_iter().collect::<anyhow::Result<_>>()?;
         let memory = MemorySampler::watch(&pids)?;
-        // Submitted now, because some attacks use up all requests that their user may have.
-        let job = block_on(&self.runtime, submit_own_job(self.hostile.clone()))?;
-        let ready = attacks.iter().map(|attack| self.attacker_for(attack, job));
+        let ready = attacks.iter().map(|attack| self.attacker_for(attack));
         let ready: Vec<_> = ready.collect::<anyhow::Result<_>>()?;
         let running: Vec<Running> = ready.into_iter().map(|one| self.start(one)).collect();
         std::thread::sleep(WARM_UP);
@@ -189,11 +187,7 @@ impl Testbed {
     }
 
     /// Creates an attacker, with a malicious node if the attack needs one.
-    fn attacker_for<'a>(
-        &mut self,
-        attack: &'a Attack,
-        job: u64,
-    ) -> anyhow::Result<(&'a Attack, Attacker)> {
+    fn attacker_for<'a>(&mut self, attack: &'a Attack) -> anyhow::Result<(&'a Attack, Attacker)> {
         let token = block_on(&self.runtime, join_token(self.admin.clone()))?;
         let heads = (&self.peers[..], token.ca);
         let mut node = None;
@@ -202,6 +196,10 @@ impl Testbed {
             let identity = become_node(token.clone(), format!("hostile-{}", self.joined_nodes));
             node = Some(block_on(&self.runtime, identity)?);
         }
+        // Before any attack starts, because some use up all requests that their user may have.
+        let job = eventually("the attacker's job is accepted", || {
+            block_on(&self.runtime, submit_own_job(self.hostile.clone())).map(Some)
+        })?;
         let attacker = Attacker::new((&self.hostile, job), &self.private_data.jobs, heads, node)?;
         Ok((attack, attacker))
     }
