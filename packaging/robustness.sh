@@ -69,11 +69,10 @@ run_module_on_release() {
     run_module "$@" GODOCKER_BIN_DIR="$CARGO_TARGET_DIR/release"
 }
 part_overload() {
-    local connections
-    # Within the limit of a user, the load is requests. Beyond it, TLS handshakes take most time.
-    for connections in ${CONNECTIONS:-1152 6000}; do
+    local reconnect
+    for reconnect in 0 1; do
         run_module_on_release overload \
-            CONNECTIONS="$connections" OVERLOAD_SECONDS="${OVERLOAD_SECONDS:-60}"
+            RECONNECT=$reconnect OVERLOAD_SECONDS="${OVERLOAD_SECONDS:-60}"
     done
 }
 part_security() {

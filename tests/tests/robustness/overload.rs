@@ -1,5 +1,7 @@
-//! Overload: more submissions than the heads can take, with clients that hold streams open without
-//! reading. `OVERLOAD_SECONDS` sets the length, and `CONNECTIONS` the most concurrent requests.
+//! Overload by submissions, with clients that hold streams open without reading. By default, the
+//! clients open more connections than the heads allow, and TLS handshakes take most of the time.
+//! With `RECONNECT=0` they keep their connections, and send more requests than the heads can take.
+//! `OVERLOAD_SECONDS` sets the length.
 
 use std::time::{Duration, Instant};
 
@@ -15,8 +17,11 @@ use crate::netns_cluster::HEADS;
 use crate::slow_readers::Readers;
 
 const OVERLOAD_SECONDS: u64 = 2;
-/// More than the heads allow one user, so that they close connections and the clients reconnect.
-const CONNECTIONS: usize = 6_000;
+/// Connections that the heads keep open: for each head, more than the 256 concurrent changes and
+/// fewer than the 512 connections that api/src/limits.rs allows one user.
+const KEPT_CONNECTIONS: usize = 384 * HEADS.len();
+/// So many connections that the heads close most of them.
+const EXCESS_CONNECTIONS: usize = 6_000;
 /// The intended load as a multiple of the capacity. Clients that share few cores with the cluster
 /// send less.
 const LOAD_FACTOR: usize = 5;
@@ -59,7 +64,13 @@ fn overload_is_rejected_with_bounded_memory() -> anyhow::Result<()> {
     let pids: Vec<u32> = pids.into_iter().collect::<anyhow::Result<_>>()?;
     let memory = MemorySampler::watch(&pids)?;
     let term = env.term()?;
-    let overload = run_overload(&env, rate)?;
+    let reconnects = env_or("RECONNECT", 1)? > 0;
+    let connections = if reconnects {
+        EXCESS_CONNECTIONS
+    } else {
+        KEPT_CONNECTIONS
+    };
+    let overload = run_overload(&env, rate, connections)?;
     let limit = (before * RECOVERED_FACTOR).max(RECOVERED_MIN);
     let recovery = measure_recovery(&env, limit)?;
     let growth = memory.growth();
@@ -85,6 +96,11 @@ fn overload_is_rejected_with_bounded_memory() -> anyhow::Result<()> {
             "{elections} elections: the load delayed heartbeats"
         );
         check_responsive(&overload, &recovery)?;
+        let is_beyond = overload.submitted_per_second() > capacity.accepted_per_second();
+        ensure!(
+            reconnects || (is_beyond && overload.rejected > 0),
+            "the clients sent no more than the heads can take"
+        );
     }
     ensure!(growth <= GROWTH_MAX, "a head grew by {} MiB", growth >> 20);
     eventually("the accepted jobs have finished", || {
@@ -101,9 +117,8 @@ fn overload_is_rejected_with_bounded_memory() -> anyhow::Result<()> {
 
 /// Submits at this rate, and at twice the rate as long as nothing is rejected: a capacity that was
 /// measured while the host was busy is too low.
-fn run_overload(env: &NetnsEnv, rate: usize) -> anyhow::Result<OverloadReport> {
+fn run_overload(env: &NetnsEnv, rate: usize, connections: usize) -> anyhow::Result<OverloadReport> {
     let length = Duration::from_secs(env_or("OVERLOAD_SECONDS", OVERLOAD_SECONDS)?);
-    let connections = env_or("CONNECTIONS", CONNECTIONS)?;
     print_line(&format!("overload with up to {connections} connections"));
     let mut report = OverloadReport::default();
     for round in 0..ROUNDS_MAX {
