@@ -105,8 +105,9 @@ part_site() {
     packaging/setup.sh acme
     # Builds it where there is a network.
     packaging/images.sh tar godocker/hpc:1
-    PACKAGE_SEEDS=60 tests/site/run.sh
-    FILE_SEEDS=150 tests/clients/run.sh test_files_of_tools.py
+    PACKAGE_SEEDS=${PACKAGE_SEEDS:-60} tests/site/run.sh
+    start_engine
+    FILE_SEEDS=${FILE_SEEDS:-150} tests/clients/run.sh test_files_of_tools.py
     CONTAINERD_STORE=false tests/site/run.sh test_registry.py test_jobs.py test_images.py
 }
 part_current_engine() {
