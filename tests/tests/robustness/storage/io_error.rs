@@ -71,8 +71,9 @@ fn fail_disk(
          {before} accounts before, {after_failure} after"
     ));
 
+    // The node's own database is on the same disk, and can fail first.
     ensure!(
-        log.contains("goagent: raft: "),
+        log.contains("goagent: raft: ") || log.contains("goagent: state database "),
         "the log has no reason for the exit: {log}"
     );
     env.workload.next_ack(Instant::now())?;
