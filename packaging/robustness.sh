@@ -174,6 +174,9 @@ part_raft() {
 part_power_loss() {
     run_module storage::power_loss POWER_LOSSES="${POWER_LOSSES:-100}"
 }
+part_disk_faults() {
+    run_module 'storage::(io_error|disk_full|bit_flip)'
+}
 part_rolling_upgrade() {
     local old
     start_engine
@@ -201,8 +204,8 @@ build_commit() {
 }
 
 PARTS=(long crash pause partition packet_loss steady_state overload security engine arrays
-    dependencies shapes priority property simulation raft power_loss rolling_upgrade ssh site
-    current_engine)
+    dependencies shapes priority property simulation raft power_loss disk_faults rolling_upgrade ssh
+    site current_engine)
 
 if [ "${1:-}" = --list ]; then
     printf '%s\n' "${PARTS[@]}"
