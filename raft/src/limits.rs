@@ -99,8 +99,11 @@ pub(crate) const FENCE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const RECONNECT_INTERVAL: Duration = Duration::from_millis(500);
 /// How often the leader compares the cluster version with what the members support.
 pub(crate) const VERSION_INTERVAL: Duration = Duration::from_secs(1);
-/// How long an append stream may wait for a response.
+/// How long an append stream may wait for a response, besides the time to send the entries.
 pub(crate) const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
+/// The slowest link on which an append message does not time out. A dead peer is noticed earlier,
+/// by the idle timeout of its connection.
+pub(crate) const APPEND_BYTES_PER_SECOND_MIN: usize = 2 << 10;
 
 /// CheckQuorum: election timeouts without a quorum after which a leader disconnects its peers.
 pub(crate) const CHECK_QUORUM_TIMEOUTS: u32 = 2;

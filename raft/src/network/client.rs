@@ -1,7 +1,7 @@
 //! Client side of the raft protocol: openraft's network traits.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
@@ -189,19 +189,19 @@ impl RaftNetworkV2<TypeConfig> for Client {
             let stream = self
                 .open_stream(&Request::StreamAppend, option.soft_ttl())
                 .await?;
-            let sent = Arc::new(AtomicU64::new(0));
+            let unanswered = Arc::new(Unanswered::default());
             let log = self.peers.log().clone();
             let sender_task = tokio::spawn(send_loop(
                 self.node,
                 log,
                 input,
                 stream.sender,
-                sent.clone(),
+                unanswered.clone(),
             ));
             let responses = ResponseStream {
                 receiver: stream.receiver,
-                sent,
-                received: 0,
+                unanswered,
+                late: false,
                 _sender: AbortOnDropHandle::new(sender_task),
             };
             let responses = stream::unfold(Some(responses), |responses| async move {
@@ -281,12 +281,12 @@ async fn send_loop<S>(
     log: LogStore,
     mut input: S,
     mut sender: FrameSender,
-    sent: Arc<AtomicU64>,
+    unanswered: Arc<Unanswered>,
 ) where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
 {
     while let Some(request) = input.next().await {
-        sent.fetch_add(1, Ordering::Release);
+        unanswered.timeouts().push_back(response_timeout(&request));
         if let Err(error) = sender.send(&rpc::AppendRequest::from(&request)).await {
             tracing::warn!(node, %error, "replication to peer failed");
             return;
@@ -309,25 +309,55 @@ pub(crate) fn needs_snapshot(log: &LogStore, request: &AppendEntriesRequest<Type
     request.entries.is_empty() && log.has_purged(cache::next(request.prev_log_id.as_ref()))
 }
 
+/// How long the response to a request may take once all earlier ones have theirs.
+///
+/// It includes the time to send the entries. A request that times out is sent again from its start,
+/// so with a fixed timeout a large one would never cross a slow link.
+fn response_timeout(request: &AppendEntriesRequest<TypeConfig>) -> Duration {
+    let bytes: usize = request.entries.iter().map(cache::size).sum();
+    let seconds = bytes / limits::APPEND_BYTES_PER_SECOND_MIN;
+    limits::APPEND_TIMEOUT + Duration::from_secs(seconds as u64)
+}
+
+/// The timeouts of a stream's requests without a response, oldest first. Flow control limits their
+/// number.
+#[derive(Default)]
+struct Unanswered(Mutex<VecDeque<Duration>>);
+
+impl Unanswered {
+    fn timeouts(&self) -> MutexGuard<'_, VecDeque<Duration>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 struct ResponseStream {
     receiver: FrameReceiver,
-    sent: Arc<AtomicU64>,
-    received: u64,
+    unanswered: Arc<Unanswered>,
+    /// True if the last response took longer than [`limits::APPEND_TIMEOUT`].
+    late: bool,
     _sender: AbortOnDropHandle<()>,
 }
 
 impl ResponseStream {
-    /// The next response; an error if one is overdue.
+    /// The next response; an error if one is overdue, or the last one was late.
+    ///
+    /// openraft purges no entries that a running stream has yet to send. Only an error lets it
+    /// purge them, so without one a slow peer would make the leader's log grow.
     async fn next(&mut self) -> Result<Option<rpc::StreamResponse>, TransportError> {
+        if self.late {
+            return Err(TransportError::Closed("the peer is slow".into()));
+        }
         loop {
-            let overdue = self.sent.load(Ordering::Acquire) > self.received;
-            let wait = tokio::time::timeout(limits::APPEND_TIMEOUT, self.receiver.receive());
-            match wait.await {
+            let began = tokio::time::Instant::now();
+            let oldest = self.unanswered.timeouts().front().copied();
+            let timeout = oldest.unwrap_or(limits::APPEND_TIMEOUT);
+            match tokio::time::timeout(timeout, self.receiver.receive()).await {
                 Ok(response) => {
-                    self.received += 1;
+                    self.unanswered.timeouts().pop_front();
+                    self.late = began.elapsed() > limits::APPEND_TIMEOUT;
                     return response;
                 }
-                Err(_) if overdue => {
+                Err(_) if oldest.is_some() => {
                     return Err(TransportError::Closed(
                         "timed out waiting for a response".into(),
                     ));

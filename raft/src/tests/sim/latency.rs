@@ -1,4 +1,4 @@
-//! High network latency without any faults.
+//! Slow links between the heads.
 
 use std::time::Duration;
 
@@ -6,7 +6,8 @@ use tokio::sync::oneshot;
 
 use super::cluster::{self, Cluster};
 use super::host::HeadRequest;
-use super::network::ip;
+use super::network::{Loss, ip};
+use crate::limits::APPEND_TIMEOUT;
 use crate::tests::stores;
 
 /// Latency of every datagram: a round trip takes more than two heartbeat intervals.
@@ -15,6 +16,13 @@ const LATENCY: Duration = Duration::from_millis(55);
 const IDLE_DURATION: Duration = Duration::from_secs(5);
 /// An arbitrary seed with three heads.
 const SEED: u64 = 2;
+/// With this loss and [`LATENCY`], QUIC carries some tens of kilobytes per second.
+const LOSS: Loss = Loss {
+    lost: 50,
+    duplicated: 0,
+};
+/// A script that takes about ten seconds there.
+const LARGE_SCRIPT_BYTES: usize = 700_000;
 
 #[test]
 fn high_latency_causes_no_elections() {
@@ -22,11 +30,78 @@ fn high_latency_causes_no_elections() {
     assert_eq!(result, Ok(()));
 }
 
-fn run(cluster: &mut Cluster<'_>) -> Result<(), String> {
+#[test]
+fn large_entry_crosses_a_slow_link() {
+    let run = || cluster::run_with(SEED, replicate_large_entry).map(drop);
+    assert_eq!(super::with_seed(SEED, run), Ok(()));
+}
+
+#[test]
+fn slow_follower_does_not_keep_the_log_from_being_purged() {
+    let run = || cluster::run_with(SEED, leave_slow_follower_behind).map(drop);
+    assert_eq!(super::with_seed(SEED, run), Ok(()));
+}
+
+fn propose_large_entry(cluster: &Cluster<'_>, leader: u64) {
+    // Its outcome may be reported as unknown before it is committed.
+    let (to, _response) = oneshot::channel();
+    let command = Box::new(stores::submit("large", LARGE_SCRIPT_BYTES));
+    cluster
+        .world
+        .send(leader, HeadRequest::Propose(command, to));
+}
+
+fn initialize_with_latency(cluster: &mut Cluster<'_>) -> Result<(), String> {
     cluster.initialize()?;
     for (a, b) in [(1, 2), (1, 3), (2, 3)] {
         cluster.sim.set_link_latency(ip(a), ip(b), LATENCY);
     }
+    Ok(())
+}
+
+fn replicate_large_entry(cluster: &mut Cluster<'_>) -> Result<(), String> {
+    initialize_with_latency(cluster)?;
+    cluster.stop_clients()?;
+    wait(cluster, IDLE_DURATION)?;
+    cluster.world.set_loss(LOSS);
+    let leader = cluster.world.leader().ok_or("no leader")?;
+    let (before, began) = (cluster.world.status(leader), cluster.world.now());
+    propose_large_entry(cluster, leader);
+    cluster.run_until("all heads have applied the large entry", |cluster| {
+        (1..=3).all(|node| cluster.world.status(node).applied > before.applied)
+    })?;
+    // A new leader would have committed an entry of its own.
+    assert_eq!(cluster.world.status(leader).term, before.term);
+    let took = cluster.world.now() - began;
+    assert!(took > 3 * APPEND_TIMEOUT, "the link is too fast: {took:?}");
+    Ok(())
+}
+
+fn leave_slow_follower_behind(cluster: &mut Cluster<'_>) -> Result<(), String> {
+    cluster.initialize()?;
+    let leader = cluster.world.leader().ok_or("no leader")?;
+    let slow = leader % 3 + 1;
+    cluster.sim.set_link_latency(ip(leader), ip(slow), LATENCY);
+    cluster.world.set_loss(LOSS);
+    let snapshots = |cluster: &Cluster<'_>| {
+        let trace = cluster.world.trace.lock().unwrap();
+        trace.event_counts().get("snapshot installed").copied()
+    };
+    propose_large_entry(cluster, leader);
+    // Meanwhile the clients add more entries than the log retains.
+    wait(cluster, IDLE_DURATION)?;
+    assert_eq!(snapshots(cluster), None);
+    let behind = cluster.world.status(slow).last_log;
+    cluster.run_until("the slow follower has the large entry", |cluster| {
+        cluster.world.status(slow).last_log > behind
+    })?;
+    cluster.run_until("it gets a snapshot instead of the rest", |cluster| {
+        snapshots(cluster).is_some()
+    })
+}
+
+fn run(cluster: &mut Cluster<'_>) -> Result<(), String> {
+    initialize_with_latency(cluster)?;
     cluster.wait_client_responses()?;
     let leaders = cluster.world.oracle.lock().unwrap().leaders();
     wait(cluster, IDLE_DURATION)?;
