@@ -59,13 +59,14 @@ fn packet_loss_and_reordering_lose_no_jobs() -> anyhow::Result<()> {
         let (fault_end, status) = (Instant::now(), env.raft_summary());
         let second_ack = env.workload.next_ack(fault_end).context(status);
         proxy(&env.cluster.proxy)?.set_faults(NetworkFaults::default());
-        recovery.push(first_ack.with_context(|| format!("in {faults:?}"))?);
-        recovery.push(
-            second_ack
-                .with_context(|| format!("in {faults:?}"))?
-                .duration_since(fault_end),
-        );
+        let first = first_ack.with_context(|| format!("in {faults:?}"))?;
+        let second = second_ack.with_context(|| format!("in {faults:?}"))? - fault_end;
+        recovery.push(first);
+        recovery.push(second);
         print_stats(faults, before, proxy(&env.cluster.proxy)?.stats());
+        print_line(&format!(
+            "  next acknowledgement at its start: {first:.1?}; at its end: {second:.1?}"
+        ));
     }
     print_times("packet loss to the next acknowledged submission", &recovery);
 
