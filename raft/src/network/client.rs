@@ -333,7 +333,7 @@ impl Unanswered {
 struct ResponseStream {
     receiver: FrameReceiver,
     unanswered: Arc<Unanswered>,
-    /// True if the last response took longer than [`limits::APPEND_TIMEOUT`].
+    /// True if the last response took longer than [`limits::APPEND_TIMEOUT`], and more are due.
     late: bool,
     _sender: AbortOnDropHandle<()>,
 }
@@ -341,8 +341,8 @@ struct ResponseStream {
 impl ResponseStream {
     /// The next response; an error if one is overdue, or the last one was late.
     ///
-    /// openraft purges no entries that a running stream has yet to send. Only an error lets it
-    /// purge them, so without one a slow peer would make the leader's log grow.
+    /// openraft purges no entries that a running stream has yet to send, until it gets an error.
+    /// A peer that is connected but does not respond delays the purge by one [`response_timeout`].
     async fn next(&mut self) -> Result<Option<rpc::StreamResponse>, TransportError> {
         if self.late {
             return Err(TransportError::Closed("the peer is slow".into()));
@@ -353,8 +353,12 @@ impl ResponseStream {
             let timeout = oldest.unwrap_or(limits::APPEND_TIMEOUT);
             match tokio::time::timeout(timeout, self.receiver.receive()).await {
                 Ok(response) => {
-                    self.unanswered.timeouts().pop_front();
-                    self.late = began.elapsed() > limits::APPEND_TIMEOUT;
+                    let slow = oldest.is_some() && began.elapsed() > limits::APPEND_TIMEOUT;
+                    let mut timeouts = self.unanswered.timeouts();
+                    timeouts.pop_front();
+                    // After the last response openraft may have begun the next transfer, and would
+                    // take an error for the failure of that one.
+                    self.late = slow && !timeouts.is_empty();
                     return response;
                 }
                 Err(_) if oldest.is_some() => {
