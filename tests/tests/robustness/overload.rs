@@ -28,8 +28,11 @@ const LOAD_FACTOR: usize = 5;
 const ROUNDS_MAX: usize = 5;
 /// Nice value of the cluster. On two cores, the clients could otherwise not create an overload.
 const CLUSTER_NICE: u8 = 4;
-/// How long the capacity and the latency before the overload are measured.
+/// How long the latency before the overload is measured, and at least the capacity.
 const MEASURE_TIME: Duration = Duration::from_secs(2);
+/// The capacity is measured for the length of the overload divided by this. Samples of two seconds
+/// differ by a factor of two and more.
+const CAPACITY_TIME_DIVISOR: u32 = 3;
 /// Seconds after the overload in which the latency must recover.
 const RECOVERY_SECONDS: usize = 5;
 /// The latency has recovered if the p99 of a second is at most this multiple of the one before, or
@@ -56,9 +59,11 @@ fn overload_is_rejected_with_bounded_memory() -> anyhow::Result<()> {
     // This is the length of the measurement.
     std::thread::sleep(MEASURE_TIME);
     let before = env.workload.latencies(from, Instant::now()).percentile(99);
+    let length = Duration::from_secs(env_or("OVERLOAD_SECONDS", OVERLOAD_SECONDS)?);
+    let capacity_time = MEASURE_TIME.max(length / CAPACITY_TIME_DIVISOR);
     let client = env.client();
     let capacity =
-        env.block_on(async move { overload::closed_loop(client, "steady", MEASURE_TIME).await })?;
+        env.block_on(async move { overload::closed_loop(client, "steady", capacity_time).await })?;
     let rate = capacity.accepted_per_second() * LOAD_FACTOR;
     let pids = HEADS.map(|head| env.cluster.pid(head));
     let pids: Vec<u32> = pids.into_iter().collect::<anyhow::Result<_>>()?;
@@ -70,7 +75,7 @@ fn overload_is_rejected_with_bounded_memory() -> anyhow::Result<()> {
     } else {
         KEPT_CONNECTIONS
     };
-    let overload = run_overload(&env, rate, connections)?;
+    let overload = run_overload(&env, rate, connections, length)?;
     let limit = (before * RECOVERED_FACTOR).max(RECOVERED_MIN);
     let recovery = measure_recovery(&env, limit)?;
     let growth = memory.growth();
@@ -117,8 +122,12 @@ fn overload_is_rejected_with_bounded_memory() -> anyhow::Result<()> {
 
 /// Submits at this rate, and at twice the rate as long as nothing is rejected: a capacity that was
 /// measured while the host was busy is too low.
-fn run_overload(env: &NetnsEnv, rate: usize, connections: usize) -> anyhow::Result<OverloadReport> {
-    let length = Duration::from_secs(env_or("OVERLOAD_SECONDS", OVERLOAD_SECONDS)?);
+fn run_overload(
+    env: &NetnsEnv,
+    rate: usize,
+    connections: usize,
+    length: Duration,
+) -> anyhow::Result<OverloadReport> {
     print_line(&format!("overload with up to {connections} connections"));
     let mut report = OverloadReport::default();
     for round in 0..ROUNDS_MAX {
