@@ -31,7 +31,8 @@ pub struct Config {
     pub snapshot_threshold: u64,
     /// Entries kept in the log after a snapshot, for followers that lag a little.
     pub trailing_logs: u64,
-    /// Bytes of history between two snapshots. The log keeps the entries of up to twice as many.
+    /// Bytes of history between two snapshots. The log keeps the entries of up to twice as many,
+    /// and more while a head catches up from a snapshot.
     pub trailing_history_bytes: u64,
     /// Newest cluster version that this head supports.
     pub cluster_version: u8,

@@ -84,6 +84,9 @@ pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 pub(crate) const SNAPSHOT_FILES_MAX: usize = 65_536;
 /// How long sending and installing a snapshot may take.
 pub(crate) const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3_600);
+/// How long after the first postponed snapshot the next ones are still postponed for a head that
+/// catches up. At 100 Mbit/s, that is enough to send several gigabytes.
+pub(crate) const SNAPSHOT_POSTPONEMENT_MAX: Duration = Duration::from_secs(600);
 /// How long a snapshot stream may be idle, including the time to install it.
 pub(crate) const SNAPSHOT_IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 

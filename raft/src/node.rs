@@ -215,9 +215,14 @@ impl RaftNode {
     }
 
     /// Sets whether this head's disk is nearly full. A leader under disk pressure rejects commands
-    /// that add work ([`model::Command::is_submission`]).
+    /// that add work ([`model::Command::is_submission`]). A postponed snapshot is built, so that
+    /// the log is purged.
     pub fn set_disk_pressure(&self, nearly_full: bool) {
         self.0.disk_pressure.store(nearly_full, Ordering::Release);
+        if nearly_full {
+            let snapshots = self.state_machine().snapshots();
+            snapshots.sending.admit_next_snapshot();
+        }
     }
 
     pub(crate) fn has_space_for(&self, command: &model::Command) -> bool {
@@ -231,11 +236,13 @@ impl RaftNode {
         (view.index, state_digest(&view.state))
     }
 
-    /// Builds a snapshot now instead of at the configured threshold.
+    /// Builds a snapshot now instead of at the configured threshold, even while a head catches up.
     ///
     /// # Errors
     /// [`RaftError::Fatal`].
     pub async fn snapshot_now(&self) -> Result<(), RaftError> {
+        let snapshots = self.state_machine().snapshots();
+        snapshots.sending.admit_next_snapshot();
         self.0.raft.trigger().snapshot().await.map_err(fatal)
     }
 

@@ -5,6 +5,7 @@
 //! newest snapshot is retained; an older one is removed once it is no longer being sent. A damaged
 //! snapshot is never sent but rebuilt.
 
+mod sending;
 pub(crate) mod transfer;
 
 use std::fs;
@@ -19,6 +20,7 @@ use crate::error::{RaftError, io_error};
 use crate::failpoints::{Failpoint, Failpoints};
 use crate::state_machine::load;
 use crate::types::{SnapshotMeta, TypeConfig};
+use sending::Sending;
 
 /// A snapshot with its metadata, as openraft takes it.
 pub(crate) type RaftSnapshot = openraft::alias::SnapshotOf<TypeConfig, Snapshot>;
@@ -44,6 +46,7 @@ pub(crate) struct Snapshots {
     /// Locked while a snapshot is built; true once closed.
     building: Mutex<bool>,
     received: AtomicU64,
+    pub(crate) sending: Sending,
 }
 
 impl Snapshot {
@@ -117,6 +120,7 @@ impl Snapshots {
             newest: Mutex::new(newest),
             building: Mutex::new(false),
             received: AtomicU64::new(0),
+            sending: Sending::default(),
         })
     }
 

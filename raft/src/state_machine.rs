@@ -343,6 +343,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.execute(StateMachineOp::Apply(batch)).await
     }
 
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<StateMachine> {
+        (force || self.snapshots().sending.admit_snapshot()).then(|| self.clone())
+    }
+
     async fn get_snapshot_builder(&mut self) -> StateMachine {
         self.clone()
     }

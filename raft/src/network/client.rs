@@ -113,6 +113,14 @@ impl Client {
             |error: std::io::Error| network_error(TransportError::Closed(error.to_string()));
         let readable = self.peers.check_reads_state(self.node, &self.addr).await;
         readable.map_err(unreachable)?;
+        // Not earlier: attempts to reach a head that is down must not postpone snapshots.
+        let snapshots = self.peers.snapshots();
+        let _transfer = snapshots.sending.begin();
+        // The entries after it may have been purged while connecting. openraft tries again.
+        if snapshots.newest().map(|(meta, _)| meta.last_log_id) > Some(snapshot.meta.last_log_id) {
+            let outdated = TransportError::Closed("there is a newer snapshot".into());
+            return Err(network_error(outdated));
+        }
         let (sent, env) = (snapshot.snapshot.clone(), self.peers.env());
         let list = env.run(move || {
             sent.check()?;
@@ -145,12 +153,10 @@ impl Client {
         }
         stream.sender.finish().map_err(network_error)?;
         let vote: Option<layout::Vote> = stream.receiver.receive().await.map_err(network_error)?;
-        let response = vote.map(|vote| SnapshotResponse::new(vote.into()));
-        response.ok_or_else(|| {
-            network_error(TransportError::Closed(
-                "the peer did not install the snapshot".into(),
-            ))
-        })
+        let refused = || TransportError::Closed("the peer did not install the snapshot".into());
+        let vote = vote.ok_or_else(|| network_error(refused()))?;
+        snapshots.sending.installed(self.node);
+        Ok(SnapshotResponse::new(vote.into()))
     }
 }
 

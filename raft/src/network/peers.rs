@@ -18,6 +18,7 @@ use crate::env::Env;
 use crate::error::RaftError;
 use crate::limits;
 use crate::log_store::LogStore;
+use crate::snapshot::Snapshots;
 use crate::state_machine::StateMachine;
 
 /// Priority of a stream; higher values are sent first.
@@ -92,6 +93,11 @@ impl Peers {
     /// The log store of this head.
     pub(crate) fn log(&self) -> &LogStore {
         &self.log
+    }
+
+    /// The snapshots of this head.
+    pub(crate) fn snapshots(&self) -> &Snapshots {
+        self.state_machine.snapshots()
     }
 
     pub(crate) fn env(&self) -> &Env {
@@ -299,6 +305,11 @@ impl Peers {
             return Err(TransportError::PeerOutdated { needed, supported });
         }
         Ok(())
+    }
+
+    /// True if there is an open connection to a head.
+    pub(crate) fn is_connected(&self, node: u64) -> bool {
+        matches!(self.lock().get(&node), Some(Link::Open(connection)) if connection.is_open())
     }
 
     fn versions(&self) -> MutexGuard<'_, BTreeMap<u64, u8>> {

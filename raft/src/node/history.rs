@@ -57,7 +57,8 @@ impl RaftNode {
         let trailing = self.0.config.trailing_history_bytes;
         let compaction = compact_log(self.raft().clone(), state_machine.clone(), trailing);
         let purging = purge(state_machine.clone(), env.clone());
-        let all = futures_util::future::join3(fetcher.run(), purging, compaction);
+        let release = release_log(self.raft().clone(), self.0.peers.clone());
+        let all = futures_util::future::join4(fetcher.run(), purging, compaction, release);
         let cancel = self.cancel().clone();
         self.0.tasks.spawn(cancel.run_until_cancelled_owned(all));
     }
@@ -256,9 +257,28 @@ async fn compact_log(raft: Raft, state_machine: StateMachine, trailing: u64) {
             }
             (previous, wanted) = (current, Some(current.0));
         }
-        // openraft ignores the trigger while it builds an earlier snapshot.
+        // The trigger has no effect while a snapshot is being built, or they are postponed.
         let built = raft.metrics().borrow_watched().snapshot.map(|at| at.index);
         if built < wanted && trigger.snapshot().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Stops postponing snapshots for a head once it has caught up, or is no longer a connected
+/// follower. Then builds the postponed snapshot: openraft would wait until the next one is due.
+async fn release_log(raft: Raft, peers: Arc<Peers>) {
+    let (sending, metrics) = (&peers.snapshots().sending, raft.metrics());
+    loop {
+        let written = metrics.borrow_watched().last_log_index;
+        sleep(limits::HISTORY_INTERVAL).await;
+        let progress = metrics.borrow_watched().replication.clone();
+        sending.retain(|node| {
+            let matched = progress.as_ref().and_then(|all| all.get(node));
+            let is_behind = matched.is_some_and(|matched| matched.map(|at| at.index) < written);
+            is_behind && peers.is_connected(*node)
+        });
+        if sending.is_snapshot_overdue() && raft.trigger().snapshot().await.is_err() {
             return;
         }
     }

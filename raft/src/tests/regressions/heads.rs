@@ -102,6 +102,10 @@ async fn large_snapshot_is_installed_while_the_leader_purges() {
     tokio::task::block_in_place(|| received.recv().unwrap());
     let sent = snapshot_index(&heads);
     for job in 60..200 {
+        if job == 130 {
+            // Snapshots that are merely due wait for the transfer.
+            heads.handle(1).snapshot_now().await.unwrap();
+        }
         heads
             .propose(1, submit(&format!("small-{job}"), 100))
             .await

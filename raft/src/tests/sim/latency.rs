@@ -42,6 +42,17 @@ fn slow_follower_does_not_keep_the_log_from_being_purged() {
     assert_eq!(super::with_seed(SEED, run), Ok(()));
 }
 
+#[test]
+fn follower_catches_up_after_a_slow_snapshot() {
+    let run = || cluster::run_with(SEED, send_slow_snapshot).map(drop);
+    assert_eq!(super::with_seed(SEED, run), Ok(()));
+}
+
+fn snapshots(cluster: &Cluster<'_>) -> Option<u64> {
+    let trace = cluster.world.trace.lock().unwrap();
+    trace.event_counts().get("snapshot installed").copied()
+}
+
 fn propose_large_entry(cluster: &Cluster<'_>, leader: u64) {
     // Its outcome may be reported as unknown before it is committed.
     let (to, _response) = oneshot::channel();
@@ -83,10 +94,6 @@ fn leave_slow_follower_behind(cluster: &mut Cluster<'_>) -> Result<(), String> {
     let slow = leader % 3 + 1;
     cluster.sim.set_link_latency(ip(leader), ip(slow), LATENCY);
     cluster.world.set_loss(LOSS);
-    let snapshots = |cluster: &Cluster<'_>| {
-        let trace = cluster.world.trace.lock().unwrap();
-        trace.event_counts().get("snapshot installed").copied()
-    };
     propose_large_entry(cluster, leader);
     // Meanwhile the clients add more entries than the log retains.
     wait(cluster, IDLE_DURATION)?;
@@ -97,6 +104,38 @@ fn leave_slow_follower_behind(cluster: &mut Cluster<'_>) -> Result<(), String> {
     })?;
     cluster.run_until("it gets a snapshot instead of the rest", |cluster| {
         snapshots(cluster).is_some()
+    })
+}
+
+fn send_slow_snapshot(cluster: &mut Cluster<'_>) -> Result<(), String> {
+    cluster.initialize()?;
+    let leader = cluster.world.leader().ok_or("no leader")?;
+    let slow = leader % 3 + 1;
+    cluster.stop(slow, IDLE_DURATION);
+    propose_large_entry(cluster, leader);
+    wait(cluster, IDLE_DURATION)?;
+    cluster.sim.set_link_latency(ip(leader), ip(slow), LATENCY);
+    cluster.world.set_loss(LOSS);
+    cluster.run_until("the slow follower has a snapshot", |cluster| {
+        snapshots(cluster).is_some()
+    })?;
+    let (due, config) = (
+        cluster.world.status(leader).applied,
+        cluster.world.config(slow),
+    );
+    let behind = due.0 - cluster.world.status(slow).applied.0;
+    let retained = config.snapshot_threshold + config.trailing_logs;
+    assert!(behind > retained, "the link is too fast: {behind} entries");
+    cluster.run_until("it has the entries written meanwhile", |cluster| {
+        cluster.world.status(slow).applied >= due
+    })?;
+    // A head reports its status before a snapshot is counted.
+    wait(cluster, LATENCY)?;
+    assert_eq!(snapshots(cluster), Some(1), "it needed another snapshot");
+    let snapshot = cluster.world.status(leader).snapshot;
+    cluster.world.set_loss(Loss::default());
+    cluster.run_until("the leader builds snapshots again", |cluster| {
+        cluster.world.status(leader).snapshot > snapshot
     })
 }
 
