@@ -18,9 +18,10 @@ use crate::cluster::{Cluster, Layout};
 use crate::robustness::env::RobustnessEnv;
 
 /// Frequent snapshots and log purges, so that power losses also hit those.
-const SNAPSHOT_THRESHOLD: &str = "200";
-/// The default of [`Sizes::trailing_logs`].
-pub const TRAILING_LOGS: u64 = 100;
+const ENV: [(&str, &str); 2] = [
+    ("GODOCKER_RAFT__SNAPSHOT_THRESHOLD", "200"),
+    ("GODOCKER_RAFT__TRAILING_LOGS", "100"),
+];
 
 /// The cluster and its disks.
 pub struct DiskFaultCluster {
@@ -29,19 +30,15 @@ pub struct DiskFaultCluster {
     disks: BTreeMap<String, Disk>,
     /// Contains all files.
     root: TempDir,
-    /// The sizes with which it was started.
-    pub sizes: Sizes,
 }
 
-/// Sizes of disks and logs.
+/// Disk sizes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Sizes {
     /// Size of each disk.
     pub disk_mib: u64,
     /// Space that each head reserves.
     pub min_free_mib: u64,
-    /// Entries that a log keeps before its snapshot.
-    pub trailing_logs: u64,
 }
 
 impl Default for Sizes {
@@ -49,7 +46,6 @@ impl Default for Sizes {
         Sizes {
             disk_mib: 1_024,
             min_free_mib: 16,
-            trailing_logs: TRAILING_LOGS,
         }
     }
 }
@@ -102,17 +98,15 @@ impl DiskFaultCluster {
             extra_args,
         };
         let reserve = sizes.min_free_mib.to_string();
-        let trailing_logs = sizes.trailing_logs.to_string();
         let env = [
-            ("GODOCKER_RAFT__SNAPSHOT_THRESHOLD", SNAPSHOT_THRESHOLD),
-            ("GODOCKER_RAFT__TRAILING_LOGS", trailing_logs.as_str()),
-            ("GODOCKER_RAFT__MIN_FREE_MIB", reserve.as_str()),
-        ];
+            &ENV[..],
+            &[("GODOCKER_RAFT__MIN_FREE_MIB", reserve.as_str())],
+        ]
+        .concat();
         Ok(DiskFaultCluster {
             nodes: Cluster::start_in(dir, &layout, &env)?,
             disks,
             root,
-            sizes,
         })
     }
 

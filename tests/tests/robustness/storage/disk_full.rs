@@ -8,12 +8,11 @@ use anyhow::{Context, ensure};
 use tests::cluster::eventually;
 use tests::robustness::env::{RobustnessEnv, print_line};
 use tests::robustness::validate::Tolerance;
-use tests::storage_faults::cluster::{DiskFaultCluster, Sizes, TRAILING_LOGS, open};
+use tests::storage_faults::cluster::{DiskFaultCluster, Sizes, open};
 
 const SIZES: Sizes = Sizes {
     disk_mib: 768,
     min_free_mib: 192,
-    trailing_logs: TRAILING_LOGS,
 };
 /// Free space that is enough for a head to run, but less than its reserve.
 const LOW_SPACE: u64 = 128 << 20;

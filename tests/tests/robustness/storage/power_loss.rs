@@ -8,16 +8,13 @@ use tests::robustness::env::{RobustnessEnv, print_line, print_times};
 use tests::robustness::validate::Tolerance;
 use tests::robustness::{Times, env_or};
 
-use tests::storage_faults::cluster::{DiskFaultCluster, Sizes, TRAILING_LOGS, open};
+use tests::storage_faults::cluster::{DiskFaultCluster, Sizes, open};
 
 use super::schedule::{self, PowerLoss};
 
 const POWER_LOSSES: usize = 5;
 /// With this seed, few power losses cover many kinds: log entries, a vote, a snapshot installation.
 const SEED: u64 = 1_696;
-/// A head catches up only if the log keeps the entries that are written while it gets a snapshot.
-/// That takes longer as the state grows with the length of the test.
-const TRAILING_LOGS_PER_LOSS: u64 = 20;
 
 #[test]
 fn power_losses_lose_no_acknowledged_jobs() -> anyhow::Result<()> {
@@ -28,11 +25,7 @@ fn power_losses_lose_no_acknowledged_jobs() -> anyhow::Result<()> {
 }
 
 fn run(seed: u64, count: usize) -> anyhow::Result<()> {
-    let trailing_logs = TRAILING_LOGS.max(TRAILING_LOGS_PER_LOSS * u64::try_from(count)?);
-    let mut env = open(Sizes {
-        trailing_logs,
-        ..Sizes::default()
-    })?;
+    let mut env = open(Sizes::default())?;
     let mut recovery_times = Times::default();
     for (number, power_loss) in schedule::generate(seed, count).into_iter().enumerate() {
         let head = env.cluster.heads()[power_loss.head].clone();

@@ -19,8 +19,8 @@ use tests::storage_faults::cluster::DiskFaultCluster;
 const DELAY_MAX_MS: u64 = 400;
 /// Highest crossing at which a frequent failpoint triggers.
 const CROSSINGS_MAX: u64 = 150;
-/// A head receives a snapshot if it lacks this many entries more than a log keeps.
-const SNAPSHOT_LAG: u64 = 300;
+/// A head this many entries behind receives a snapshot.
+const SNAPSHOT_LAG: u64 = 400;
 /// How often a leader is isolated until it writes an entry meanwhile.
 const ISOLATIONS_MAX: usize = 10;
 /// By then, an isolated leader accepts no more commands.
@@ -258,13 +258,12 @@ fn isolate_leader(env: &mut RobustnessEnv<DiskFaultCluster>, head: &str) -> anyh
 /// Kills a head, and waits until the others have purged the entries that it needs.
 fn fall_behind(env: &mut RobustnessEnv<DiskFaultCluster>, head: &str) -> anyhow::Result<()> {
     let before = status(env, env.client().head(head)?)?.applied;
-    // A log is purged in steps of an eighth of what it keeps.
-    let kept = before + env.cluster.sizes.trailing_logs * 9 / 8;
     env.cluster.nodes.kill(head)?;
     eventually("the others have purged their logs", || {
         let leader = status(env, env.client().head(&env.leader()?)?)?;
         let snapshot = leader.snapshot.unwrap_or(0);
-        let is_purged = leader.applied >= kept + SNAPSHOT_LAG && snapshot > kept + SNAPSHOT_LAG / 3;
+        let is_purged =
+            leader.applied >= before + SNAPSHOT_LAG && snapshot > before + SNAPSHOT_LAG / 2;
         Ok(is_purged.then_some(()))
     })
 }
