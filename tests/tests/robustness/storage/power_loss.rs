@@ -81,5 +81,5 @@ fn inject(
     for head in &heads {
         env.wait_caught_up(head)?;
     }
-    Ok(())
+    schedule::restore_short_logs(env, &heads, power_loss.time)
 }

@@ -193,7 +193,7 @@ fn truncate(
         let committed = status(env, env.client().head(&env.leader()?)?)?.applied;
         let variables = [("GODOCKER_FAILPOINT", failpoint)];
         env.cluster.nodes.restart_with(head, &variables)?;
-        // On a slow host, the head can fall so far behind that it gets a snapshot instead.
+        // It has nothing to truncate if its entries had reached a follower after all.
         let has_truncated = eventually("the head reaches its failpoint, or catches up", || {
             if env.cluster.is_stopped(head)? {
                 return Ok(Some(true));
@@ -208,6 +208,23 @@ fn truncate(
         env.cluster.nodes.restart(head)?;
     }
     anyhow::bail!("the head never truncates its log")
+}
+
+/// Restarts the heads to which [`drive_to`] gave long logs, unless the power loss has done so.
+pub(super) fn restore_short_logs(
+    env: &mut RobustnessEnv<DiskFaultCluster>,
+    restarted: &[String],
+    time: PowerLossTime,
+) -> anyhow::Result<()> {
+    if let PowerLossTime::At(Failpoint::TruncateWrite | Failpoint::TruncateSynced, _) = time {
+        let heads = env.cluster.heads();
+        for head in heads.iter().filter(|head| !restarted.contains(head)) {
+            env.cluster.nodes.kill(head)?;
+            env.cluster.nodes.restart(head)?;
+            env.wait_caught_up(head)?;
+        }
+    }
+    Ok(())
 }
 
 /// Prepares one try of [`truncate`]. Returns false if no command reached the leader before it lost
@@ -249,7 +266,9 @@ fn isolate_leader(env: &mut RobustnessEnv<DiskFaultCluster>, head: &str) -> anyh
     }
     let restarted_at = Instant::now();
     for other in &others {
-        env.cluster.nodes.restart(other)?;
+        // A short log would be purged before the head is back, and it would get a snapshot.
+        let variables = [("GODOCKER_RAFT__TRAILING_LOGS", "20000")];
+        env.cluster.nodes.restart_with(other, &variables)?;
     }
     env.workload.next_ack(restarted_at)?;
     Ok(has_written)
