@@ -123,16 +123,19 @@ fn send_slow_snapshot(cluster: &mut Cluster<'_>) -> Result<(), String> {
         cluster.world.status(leader).applied,
         cluster.world.config(slow),
     );
-    let behind = due.0 - cluster.world.status(slow).applied.0;
+    let sent = cluster.world.status(slow).applied;
+    let behind = due.0 - sent.0;
     let retained = config.snapshot_threshold + config.trailing_logs;
     assert!(behind > retained, "the link is too fast: {behind} entries");
     cluster.run_until("it has the entries written meanwhile", |cluster| {
         cluster.world.status(slow).applied >= due
     })?;
+    // An error of the append stream would otherwise have led to another snapshot.
+    let snapshot = cluster.world.status(leader).snapshot;
+    assert_eq!(snapshot, Some(sent), "the log was released too early");
     // A head reports its status before a snapshot is counted.
     wait(cluster, LATENCY)?;
     assert_eq!(snapshots(cluster), Some(1), "it needed another snapshot");
-    let snapshot = cluster.world.status(leader).snapshot;
     cluster.world.set_loss(Loss::default());
     cluster.run_until("the leader builds snapshots again", |cluster| {
         cluster.world.status(leader).snapshot > snapshot
