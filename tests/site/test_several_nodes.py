@@ -116,7 +116,7 @@ def test_a_lost_node_ends_or_requeues_the_job(site, requeue):
     ip(f"link set {lost} down")
     try:
         if requeue == "--requeue":
-            wait_until(lambda: not site.shell("squeue -h -t R,PD"), "the job ends", 200)
+            wait_until(lambda: not site.shell("squeue -h"), "the job ends", 200)
         else:
             # Its step still runs on the lost node.
             wait_until(lambda: site.shell("goctl ps -o name --state unknown"), "the job waits", 200)
