@@ -11,4 +11,5 @@ export GODOCKER_BIN_DIR=${GODOCKER_BIN_DIR:-$CARGO_TARGET_DIR/debug}
 environment=$(../clients/support/environments.py pytest)
 # The namespace has no network to install these.
 python3 -c 'from support.packages import installed; installed()'
+../../packaging/images.sh tar godocker/python:3 >/dev/null
 exec ../../packaging/current-engine.sh run "$environment/bin/pytest" "$@"
