@@ -102,9 +102,12 @@ boot() {
     else
         # The first two avoid a slow system call per clock read. The others prevent false alarms
         # when a busy host delays the VM's timers.
-        arguments+=' tsc=reliable clocksource=tsc no5lvl nowatchdog no_timer_check panic=1'
+        arguments+=' tsc=reliable clocksource=tsc nowatchdog no_timer_check panic=1'
         arguments+=' systemd.default_timeout_start_sec=900 systemd.default_device_timeout_sec=900'
-        cpu=(-accel 'tcg,tb-size=1024' -cpu 'max,la57=off' -smp "${CPUS:-1}")
+        # qemu translates a program again for each address at which it is loaded, which makes calls
+        # of Docker exceed their timeouts. Newer instructions, such as AVX, are slow to emulate.
+        arguments+=' norandmaps init_on_alloc=0'
+        cpu=(-accel 'tcg,tb-size=1024' -cpu Westmere -smp "${CPUS:-1}")
     fi
     # snapshot=on writes changes to an unlinked file in TMPDIR, so they are lost when the VM stops.
     TMPDIR=$DIR qemu -machine q35 "${cpu[@]}" -m "$MEMORY_MIB" \
