@@ -208,7 +208,13 @@ impl Client {
             Ok(response) => response,
             Err(error) if error.is_connect() => return SubmitOutcome::NotSent,
             Err(error) => {
-                return SubmitOutcome::Unknown(format!("{:#}", anyhow::Error::from(error)));
+                let error = anyhow::Error::from(error.without_url());
+                // hyper cancels a request if the connection ends before any of it is written.
+                let mut causes = error.chain().filter_map(|cause| cause.downcast_ref());
+                if causes.any(hyper::Error::is_canceled) {
+                    return SubmitOutcome::NotSent;
+                }
+                return SubmitOutcome::Unknown(format!("{error:#}"));
             }
         };
         let status = response.status();

@@ -1,7 +1,7 @@
 //! An open-loop load generator for overload tests: it submits at a fixed rate, whatever the
 //! responses are, and never retries. Acknowledged submissions are recorded for validation.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -29,12 +29,12 @@ pub struct OverloadReport {
     pub rejected: usize,
     /// Of those, responses without a usable `Retry-After`.
     pub missing_retry_after: usize,
-    /// Requests that could not connect.
+    /// Requests whose connection failed before they were sent.
     pub not_sent: usize,
     /// Keys of requests without any of these responses.
     pub unanswered: BTreeSet<String>,
-    /// The first error of such a request.
-    pub first_error: Option<String>,
+    /// The errors of these requests, with their counts.
+    pub errors: BTreeMap<String, usize>,
     /// Duration of the load.
     pub duration: Duration,
 }
@@ -64,7 +64,7 @@ impl OverloadReport {
             SubmitOutcome::NotSent => self.not_sent += 1,
             SubmitOutcome::Unknown(error) => {
                 self.unanswered.insert(key);
-                self.first_error.get_or_insert(error);
+                *self.errors.entry(error).or_default() += 1;
             }
         }
     }
@@ -78,7 +78,9 @@ impl OverloadReport {
         self.missing_retry_after += other.missing_retry_after;
         self.not_sent += other.not_sent;
         self.unanswered.extend(other.unanswered);
-        self.first_error = self.first_error.or(other.first_error);
+        for (error, count) in other.errors {
+            *self.errors.entry(error).or_default() += count;
+        }
         self.duration += other.duration;
         self
     }

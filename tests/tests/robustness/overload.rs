@@ -166,9 +166,9 @@ fn check_responsive(overload: &OverloadReport, recovery: &Recovery) -> anyhow::R
     let no_response = overload.unanswered.len();
     ensure!(
         no_response * 100 <= overload.submitted,
-        "{no_response} of {} requests had no response, the first: {:?}",
+        "{no_response} of {} requests had no response: {:#?}",
         overload.submitted,
-        overload.first_error
+        overload.errors
     );
     Ok(())
 }
