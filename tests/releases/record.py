@@ -7,14 +7,17 @@ import sys
 import time
 from pathlib import Path
 
+import bucket
 import interfaces
 import layouts
 import plugins
 import python_api
 import scenario
 import scenario_2
+import scenario_3
+import workstation
 from nodes import Site
-from release import HERE, PROGRAMS, save
+from release import HERE, PROGRAMS, TAR, save
 from sign_on import Provider
 from support.processes import wait_until
 
@@ -26,26 +29,55 @@ def output(*argv):
     return subprocess.check_output(argv, text=True).split()[-1]
 
 
-def record_data(site, provider, folder):
-    # An alarm and a node condition are stored too: a backup fails, and a disk is too small.
-    site.init(
-        GODOCKER_BACKUP__DIR=str(site.root / "missing"),
+def pack(site, folder, name, *more):
+    options = ["--create", "--xz", "--sparse", "--format=posix", "--warning=no-file-ignored"]
+    options += [f"--exclude={pattern}" for pattern in OMITTED]
+    archive = folder / f"{name}.tar.xz"
+    subprocess.run([*TAR, *options, "--file", archive, name, *more], cwd=site.root, check=True)
+
+
+def schedule_backups(site, directory):
+    site.stop("head1")
+    site.start(
+        "head1",
+        GODOCKER_BACKUP__DIR=str(directory),
         GODOCKER_BACKUP__PASSPHRASE_FILE=str(site.root / "passphrase"),
     )
+
+
+def record_backups(site, folder):
+    """One that an administrator saves, and a scheduled one with its folder of kept results."""
+    backups = site.root / "backups"
+    backups.mkdir()
+    schedule_backups(site, backups)
+    wait_until(lambda: any(backups.glob("*.snap")), "a scheduled backup")
+    assert any(backups.glob("*-kept/*"))
+    # An alarm is stored too.
+    schedule_backups(site, site.root / "missing")
+    wait_until(lambda: "/missing" in str(site.api("admin", "GET", "/health")), "an alarm")
+    pack(site, folder, "backups")
+    backup = ["admin", "snapshot", "save", folder / "backup.snap"]
+    site.goctl("admin", *backup, "--passphrase-file", "passphrase")
+    (folder / "backup.snap").chmod(0o644)
+
+
+def record_data(site, provider, folder):
+    site.init()
     site.join("process1")
+    # A node condition is stored too: this disk is too small.
     site.join("process2", GODOCKER_STORAGE__MIN_FREE_MIB=str(10**9))
     scenario.fill(site)
     scenario_2.fill(site, provider)
+    jobs_3 = scenario_3.fill(site)
     job = scenario.start_long_job(site)
     # A node measures the files of finished jobs when it starts.
     site.stop("process1")
     site.start("process1")
     wait_until(lambda: site.api("alice", "GET", "/users/alice/quota")["used"]["disk_bytes"])
     expected_2 = scenario_2.observe(site, provider)
+    expected_3 = scenario_3.observe(site, jobs_3)
     expected = scenario.observe(site)
-    backup = ["admin", "snapshot", "save", folder / "backup.snap"]
-    site.goctl("admin", *backup, "--passphrase-file", "passphrase")
-    (folder / "backup.snap").chmod(0o644)
+    record_backups(site, folder)
     [log] = [file for file in site.root.rglob("stdout.log") if file.read_bytes() == b"before\n"]
     chains = scenario_2.start_chains(site)
     scenario_2.freeze_with_chains(site, chains, "process1")
@@ -57,16 +89,13 @@ def record_data(site, provider, folder):
     (log.parent / "work/end").touch()
     for status in list((site.root / "process1").rglob("*status")):
         subprocess.run(["flock", status, "true"], check=True)
-    for name in ("head1", "process1"):
-        omitted = [*(f"--exclude={name}" for name in OMITTED), "--warning=no-file-ignored"]
-        archive = ["tar", "--create", "--xz", "--sparse", "--format=posix", "--numeric-owner"]
-        subprocess.run(
-            [*archive, *omitted, "--file", folder / f"{name}.tar.xz", name],
-            cwd=site.root,
-            check=True,
-        )
+    for name in ("head1", "process1", scenario_3.FOLDER):
+        pack(site, folder, name)
+    pack(site, folder, workstation.NAME, "cards")
+    bucket.save(folder / "bucket.zip")
     data = {"time": int(time.time()), "tokens": site.tokens, "long_job": job, "view": expected}
-    save(folder / "data.json.gz", data | {"chains": chains, "view_2": expected_2})
+    data |= {"chains": chains, "view_2": expected_2, "jobs_3": jobs_3, "view_3": expected_3}
+    save(folder / "data.json.gz", data)
 
 
 def record_extensions(source, folder):
@@ -91,7 +120,12 @@ def main(source):
     }
     save(folder / "interfaces.json.gz", offered)
     record_extensions(source, folder)
-    with Site.create(PROGRAMS) as site, Provider.start(site) as provider, scenario_2.mount_point():
+    with (
+        Site.create(PROGRAMS) as site,
+        Provider.start(site) as provider,
+        scenario_2.mount_point(),
+        bucket.serve(site),
+    ):
         record_data(site, provider, folder)
     commit = output("git", "-C", source, "rev-parse", "HEAD")
     save(folder / "release.json", {"commit": commit, "cluster_version": version})

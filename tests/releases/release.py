@@ -9,6 +9,8 @@ HERE = Path(__file__).resolve().parent
 SOURCE = HERE.parents[1]
 PROGRAMS = Path(os.environ["GODOCKER_BIN_DIR"])
 RELEASES = sorted(file.parent for file in HERE.glob("*/release.json"))
+# Overlays record renamed inputs in extended attributes.
+TAR = ["tar", "--numeric-owner", "--xattrs", "--xattrs-include=*"]
 
 
 def load(path):

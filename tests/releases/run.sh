@@ -6,7 +6,7 @@ set -euo pipefail
 cd "$(dirname "$0")"
 source ../../packaging/env.sh
 export PATH=$PATH:/usr/sbin:/sbin PYTHONPYCACHEPREFIX=$GODOCKER_CACHE/pycache
-export PYTHONPATH=$PWD/../clients:$PWD/../site PYTEST_ADDOPTS='-p no:cacheprovider --tb=short'
+export PYTHONPATH=$PWD/../clients:$PWD/../site PYTEST_ADDOPTS='-p no:cacheprovider --tb=short -rs'
 export GODOCKER_BIN_DIR=${GODOCKER_BIN_DIR:-$CARGO_TARGET_DIR/debug}
 
 environment=$(../clients/support/environments.py pytest)

@@ -120,6 +120,10 @@ def view(site):
                 get("alice", f"/jobs/{task}{part}")
     # Measured again by the node, in blocks of its file system.
     del seen["/users/alice/quota"]["used"]["disk_bytes"]
+    # Nodes look for the directories again. workstation.py has volumes that they still find.
+    for volume in seen["/volumes"]["items"]:
+        for key in ("nodes", "node_count", "missing", "shared"):
+            volume.pop(key, None)
     events = site.api("admin", "GET", "/audit?limit=1000")["items"]
     seen["audit"] = {f"{event['index']} {event['request']}": event for event in events}
     seen["labels"] = site.api("admin", "GET", "/nodes/process1")["labels"]["rack"]

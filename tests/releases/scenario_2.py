@@ -1,6 +1,7 @@
 """Like scenario.py, for the kinds of data of cluster version 2. They belong to carol."""
 
 import contextlib
+import fcntl
 import hashlib
 import json
 import os
@@ -53,14 +54,20 @@ CHAINED_TASKS = 300
 
 @contextlib.contextmanager
 def mount_point():
-    """Jobs without an image leave the directory at which they have mounted their environment."""
-    existed = MOUNT_POINT.exists()
-    try:
-        yield
-    finally:
-        if not existed:
-            with contextlib.suppress(OSError):
-                MOUNT_POINT.rmdir()
+    """Jobs without an image leave the directory at which they have mounted their environment.
+
+    Removing it would unmount the environments of other tests, so it stays while they run.
+    """
+    with Path(os.environ["GODOCKER_CACHE"], ".mount-point-users").open("w") as users:
+        fcntl.flock(users, fcntl.LOCK_SH)
+        existed = MOUNT_POINT.exists()
+        try:
+            yield
+        finally:
+            if not existed:
+                with contextlib.suppress(OSError):
+                    fcntl.flock(users, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                    MOUNT_POINT.rmdir()
 
 
 def submit(site, line, *options):

@@ -1,17 +1,25 @@
 """Today's programs open what each release has stored, and users see the same."""
 
+import contextlib
 import json
 import subprocess
 
 import pytest
 
+import bucket
 import scenario
 import scenario_2
+import scenario_3
+import workstation
 from nodes import Site
-from release import PROGRAMS, RELEASES, load
+from release import PROGRAMS, RELEASES, TAR, load
 from sign_on import Provider
 
-pytestmark = pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)
+BACKUPS = [
+    pytest.param(release, file.name, id=f"{release.name}-{file.name}")
+    for release in RELEASES
+    for file in sorted(release.glob("backup*"))
+]
 
 
 @pytest.fixture
@@ -20,10 +28,16 @@ def data(release):
 
 
 @pytest.fixture
-def site(data):
-    with Site.create(PROGRAMS) as site, scenario_2.mount_point():
+def site(release, data):
+    with Site.create(PROGRAMS) as site, scenario_2.mount_point(), contextlib.ExitStack() as stack:
         site.tokens = data["tokens"]
         site.set_clock(data["time"] + 10)
+        if "view_3" in data:
+            stack.enter_context(bucket.serve(site))
+            bucket.restore(release / "bucket.zip")
+            bucket.configure(site)
+            workstation.configure(site)
+            unpack(site, release / f"{scenario_3.FOLDER}.tar.xz")
         yield site
 
 
@@ -36,18 +50,26 @@ def check(data, site):
             scenario.check(site, data["view"])
             if "view_2" in data:
                 scenario_2.check(site, provider, data["view_2"])
+            if "view_3" in data:
+                scenario_3.check(site, data["jobs_3"], data["view_3"])
 
         yield compare
 
 
-def start_stored(site, release, name):
-    subprocess.run(["tar", "-xf", release / f"{name}.tar.xz"], cwd=site.root, check=True)
-    site.start(name)
+def unpack(site, archive):
+    subprocess.run([*TAR, "-xf", archive], cwd=site.root, check=True)
 
 
+def start_stored(site, release, kind):
+    for archive in sorted(release.glob(f"{kind}*.tar.xz")):
+        unpack(site, archive)
+        site.start(archive.name.removesuffix(".tar.xz"))
+
+
+@pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)
 def test_data_directories_and_status_file_open(release, data, site, check):
-    start_stored(site, release, "head1")
-    start_stored(site, release, "process1")
+    start_stored(site, release, "head")
+    start_stored(site, release, "process")
     scenario.check_long_job(site, data["long_job"])
     if "chains" in data:
         scenario_2.check_chains(site, data["chains"])
@@ -63,15 +85,24 @@ def test_data_directories_and_status_file_open(release, data, site, check):
     site.start("head1")
     scenario.join_new_head(site, "head2")
     check()
+    if "view_3" in data:
+        scenario_3.continue_work(site, data["jobs_3"])
 
 
-def test_backup_is_restored(release, data, site, check):
+@pytest.mark.parametrize(("release", "name"), BACKUPS)
+def test_backup_is_restored(release, name, data, site, check):
     held = ("held by ", "held by (recovery) ")
-    for view in {"view", "view_2"} & data.keys():
+    for view in {"view", "view_2", "view_3"} & data.keys():
         data[view] = json.loads(json.dumps(data[view]).replace(*held))
+    backup = release / name
+    if backup.suffix != ".snap":
+        unpack(site, backup)
+        [backup] = site.root.glob("backups/*.snap")
     passphrase = ["--passphrase-file", site.root / "passphrase"]
-    site.goagent("head1", "restore", "--yes", *passphrase, release / "backup.snap").wait()
+    site.goagent("head1", "restore", "--yes", *passphrase, backup).wait()
     site.start("head1")
-    start_stored(site, release, "process1")
+    start_stored(site, release, "process")
     scenario.check_long_job(site, data["long_job"])
     check()
+    if "view_3" in data:
+        scenario_3.continue_work(site, data["jobs_3"])

@@ -1,6 +1,7 @@
 """Nothing that a release offered is removed or narrowed, and the comparisons notice if it is."""
 
 import copy
+import re
 import subprocess
 import tomllib
 from collections import Counter
@@ -36,12 +37,17 @@ def released(request):
     return load(request.param / "release.json") | load(request.param / "interfaces.json.gz")
 
 
+@pytest.fixture(scope="module")
+def command_lines():
+    return interfaces.command_lines(SOURCE, PROGRAMS)
+
+
 def test_rest_api_serves_released_clients(released):
     assert_none(openapi.breaks(released["rest_api"], interfaces.rest_api(SOURCE)))
 
 
-def test_commands_and_options_remain(released):
-    assert_none(differences(released["commands"], interfaces.command_lines(SOURCE, PROGRAMS)))
+def test_commands_and_options_remain(released, command_lines):
+    assert_none(differences(released["commands"], command_lines))
 
 
 def test_configuration_keys_remain_with_their_defaults(released, tmp_path):
@@ -61,7 +67,7 @@ def test_released_golden_files_are_unchanged(released):
 def test_stored_types_grow_only_with_the_mark_of_a_later_version(released):
     text = "\n".join(released["layouts"])
     for old, new in REPLACED_LAYOUTS.items():
-        text = text.replace(old, new)
+        text = re.sub(rf"(?<!\w){re.escape(old)}", new, text)
     version = released["cluster_version"]
     changed = Counter(filter(None, text.splitlines())) - Counter(layouts.of_source(SOURCE, version))
     problem = f"changed without the mark of a version after {version}"

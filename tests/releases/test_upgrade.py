@@ -1,10 +1,14 @@
 """A cluster of the release in FROM_BIN_DIR is upgraded node by node while its jobs run."""
 
+import contextlib
 import os
 from pathlib import Path
 
+import bucket
 import scenario
 import scenario_2
+import scenario_3
+import workstation
 from nodes import Site
 from release import PROGRAMS
 from sign_on import Provider
@@ -27,11 +31,16 @@ def install(site, name, programs):
 
 
 def fill(site, provider):
-    """Stores every kind of data that the old release has. Returns a function that compares it."""
+    """Stores every kind of data that the old release has.
+
+    Returns a function that compares it, and the jobs of `scenario_3`, if the release can run them.
+    """
     scenario.fill(site)
     has_version_2 = site.cluster_version() >= 2
     if has_version_2:
         scenario_2.fill(site, provider)
+    jobs_3 = site.cluster_version() >= 3 and scenario_3.fill(site)
+    expected_3 = jobs_3 and scenario_3.observe(site, jobs_3)
     expected_2 = has_version_2 and scenario_2.observe(site, provider)
     expected = scenario.observe(site)
 
@@ -39,17 +48,26 @@ def fill(site, provider):
         scenario.check(site, expected)
         if has_version_2:
             scenario_2.check(site, provider, expected_2)
+        if jobs_3:
+            scenario_3.check(site, jobs_3, expected_3)
 
-    return check
+    return check, jobs_3
 
 
 def test_everything_is_as_before():
-    with Site.create(OLD) as site, Provider.start(site) as provider, scenario_2.mount_point():
+    with (
+        Site.create(OLD) as site,
+        Provider.start(site) as provider,
+        scenario_2.mount_point(),
+        contextlib.ExitStack() as servers,
+    ):
         site.init()
         for name in ("head2", "head3", "process1", "process2", "docker1"):
             site.join(name)
         site.heads = ["head1", "head2", "head3"]
-        check = fill(site, provider)
+        if site.cluster_version() >= 3:
+            servers.enter_context(bucket.serve(site))
+        check, jobs_3 = fill(site, provider)
         jobs = [scenario.start_long_job(site, *args) for args in ([], IMAGE, [*IMAGE, "--warm"])]
         version = site.cluster_version()
 
@@ -65,6 +83,8 @@ def test_everything_is_as_before():
             ("process1", PROGRAMS),
             ("head1", PROGRAMS),
         ]
+        if jobs_3:
+            steps.append((workstation.NAME, PROGRAMS))
         for name, programs in steps:
             chains = version >= 2 and scenario_2.start_chains(site)
             install(site, name, programs)
@@ -96,6 +116,9 @@ def test_everything_is_as_before():
         site.goctl("admin", "admin", "queue", "set", "wide", "--priority", 60)
         assert "wide" in site.goctl("bob", "queues")
         assert "100M per CPU" in site.goctl("bob", "queue", "show", "wide", programs=PROGRAMS)
+        if jobs_3:
+            site.programs = PROGRAMS
+            scenario_3.continue_work(site, jobs_3)
 
 
 def test_slurm_commands_work_before_the_nodes_are_upgraded():

@@ -17,6 +17,7 @@ from everyday import type_page
 from lab import PROGRAMS, SMALL, Lab, docker
 from nodes import PASSWORD
 from package_server import CHANNEL, INDEX, PackageServer
+from scenario_2 import MOUNT_POINT, mount_point
 from support import environments
 from support.packages import installed
 from support.processes import Process, wait_until
@@ -25,7 +26,6 @@ IMAGE = "godocker/python:3"
 CONDA = Path(os.environ["GODOCKER_CACHE"], "conda")
 TOOLS = {name: CONDA / name / "bin" / name for name in ("uv", "micromamba", "pixi")}
 DOCS = Path(__file__).parents[2] / "docs"
-MOUNT_POINT = Path("/mnt/environment")
 # This interpreter uses the standard library of the image.
 PYTHON = {"bin/python": Path("/usr/bin/python3").read_bytes(), "pyvenv.cfg": b"home = /usr/bin\n"}
 
@@ -604,10 +604,9 @@ def test_long_key_of_a_lock_file_is_not_repeated(lab):
     wait_until(lambda: lab.job(build).get("finished_at"), "the build has ended")
 
 
-def test_jobs_without_an_image(lab, request):
+@mount_point()
+def test_jobs_without_an_image(lab):
     """Comes last: a node with the runtime `process` turns the default image off."""
-    if not MOUNT_POINT.exists():
-        request.addfinalizer(MOUNT_POINT.rmdir)
     lab.join("process1", PATH="/usr/bin:/bin")
     lab.wait_ready()
     for text, program in [("base", "base"), ("dependencies: [aligner]", "aligner")]:

@@ -20,6 +20,11 @@ fn plugins_and_python_programs_keep_working() -> anyhow::Result<()> {
 }
 
 #[test]
-fn stored_data_opens() -> anyhow::Result<()> {
-    pytest("test_data.py")
+fn stored_data_opens_in_place() -> anyhow::Result<()> {
+    pytest("test_data.py::test_data_directories_and_status_file_open")
+}
+
+#[test]
+fn stored_data_opens_from_backups() -> anyhow::Result<()> {
+    pytest("test_data.py::test_backup_is_restored")
 }

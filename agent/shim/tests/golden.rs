@@ -288,3 +288,26 @@ fn steps_match_the_golden_file() {
     );
     check(&samples, "steps");
 }
+
+/// A node that misread this journal would run its tasks again, which `tests/releases` allows.
+#[test]
+fn released_journal_has_the_exit_of_each_task() {
+    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/releases");
+    let journal = std::process::Command::new("tar")
+        .arg("-xOf")
+        .arg(releases.join("0.3.0/process1.tar.xz"))
+        .arg("process1/shims/attempts/53-6-1-372.status")
+        .output()
+        .unwrap();
+    let (records, error) = status::parse(&journal.stdout);
+    assert!(error.is_none(), "{error:?}");
+    let events = records.into_iter().filter_map(|record| match record {
+        Record::Section(attempt) => Some(attempt),
+        Record::Exited(exit) => Some(format!("exit {}", exit.program.code)),
+        _ => None,
+    });
+    assert_eq!(
+        Vec::from_iter(events).join(", "),
+        "53-2-1-364, exit 0, 53-4-1-368, exit 0, 53-6-1-372, exit 0"
+    );
+}

@@ -1,4 +1,4 @@
-//! The databases of a head of release 0.1.0, record by record: see `tests/releases/README.md`.
+//! The databases of a head of each release, record by record: see `tests/releases/README.md`.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -6,19 +6,21 @@ use std::process::Command;
 use crate::state_machine::keys;
 use crate::tests::stores::open_state_machine;
 
-/// The number of tables in that release.
-const TABLES: usize = 27;
-
 #[test]
 fn released_records_of_every_table_keep_their_bytes_and_checksums() {
+    // The recording of 0.2.0 has no record of `unneeded_jobs`.
+    for (release, table_count) in [("0.1.0", 27), ("0.2.0", 30), ("0.3.0", 34)] {
+        check(release, table_count);
+    }
+}
+
+fn check(release: &str, table_count: usize) {
     let dir = tempfile::tempdir().unwrap();
-    let archive = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../tests/releases/0.1.0/head1.tar.xz"
-    );
+    let package = env!("CARGO_MANIFEST_DIR");
+    let archive = format!("{package}/../tests/releases/{release}/head1.tar.xz");
     let mut tar = Command::new("tar");
     assert!(
-        tar.args(["-xf", archive])
+        tar.args(["-xf", &archive])
             .current_dir(&dir)
             .status()
             .unwrap()
@@ -31,15 +33,15 @@ fn released_records_of_every_table_keep_their_bytes_and_checksums() {
         assert_eq!(
             view.state.record(&key),
             view.db.get(&keys::state(&key)).unwrap(),
-            "{key:?}"
+            "{release}: {key:?}"
         );
         tables.insert(key.table().name());
     }
-    assert_eq!(tables.len(), TABLES, "{tables:?}");
+    assert_eq!(tables.len(), table_count, "{release}: {tables:?}");
     let closed = view.catalog.open().number;
     assert!(closed > 1);
     for number in 0..closed {
         let (checksums, segment) = view.segments.get(number).unwrap().unwrap();
-        assert!(segment.matches(checksums), "segment {number}");
+        assert!(segment.matches(checksums), "{release}: segment {number}");
     }
 }
