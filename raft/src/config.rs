@@ -88,28 +88,30 @@ impl Config {
         Ok(())
     }
 
+    /// How long the leader waits for the response to a heartbeat before it sends the next. That is
+    /// as long as possible, so that heads on slow links have time to respond.
+    pub(crate) fn heartbeat_timeout(&self) -> Duration {
+        self.election_timeout_min * 9 / 10
+    }
+
     /// Converts to openraft's configuration.
     pub(crate) fn openraft(&self) -> Result<openraft::Config, RaftError> {
         self.validate()?;
         let config = openraft::Config {
             cluster_name: "godocker".into(),
-            // openraft also uses this as the response timeout, so it is as long as possible.
-            // `node::heartbeat` sends the heartbeats at the configured interval.
-            heartbeat_interval: millis(self.election_timeout_min * 9 / 10),
+            heartbeat_interval: millis(self.heartbeat_interval),
             heartbeat_min_interval: Some(0),
             election_timeout_min: millis(self.election_timeout_min),
             election_timeout_max: millis(self.election_timeout_max),
             enable_pre_vote: Some(true),
             install_snapshot_timeout: millis(limits::SNAPSHOT_TIMEOUT),
             max_payload_entries: limits::APPEND_ENTRIES_MAX,
-            // A follower that lags less than the retained log is served from the log.
-            replication_lag_threshold: self.snapshot_threshold.saturating_add(self.trailing_logs),
             snapshot_policy: openraft::SnapshotPolicy::LogsSinceLast(self.snapshot_threshold),
             max_in_snapshot_log_to_keep: self.trailing_logs,
             purge_batch_size: (self.trailing_logs / 8).max(1),
-            backoff: "50ms 100ms 200ms ..500ms".into(),
-            // A restarted leader must win an election first: its state machine may lack entries
-            // that it had committed before.
+            backoff: Some("50ms 100ms 200ms ..500ms".into()),
+            // A restarted leader would campaign without a pre-vote, and disturb the election of
+            // its successor.
             enable_leader_restore: Some(false),
             ..openraft::Config::default()
         };

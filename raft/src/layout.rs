@@ -158,10 +158,32 @@ impl<'de> Deserialize<'de> for Membership {
         if voters.is_empty() && addresses.is_empty() {
             return Ok(Membership(openraft::Membership::default()));
         }
+        if voters.iter().any(BTreeSet::is_empty) {
+            return Err(D::Error::custom("a set of voters is empty"));
+        }
         let nodes = addresses
             .into_iter()
             .map(|(id, addr)| (id, BasicNode { addr }));
         let members = openraft::Membership::new(voters, BTreeMap::from_iter(nodes));
         members.map(Membership).map_err(D::Error::custom)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn membership_needs_voters_with_addresses() {
+        for (voters, is_valid) in [(vec![1], true), (vec![], false), (vec![2], false)] {
+            let bytes = model::format::encode(&Members {
+                voters: vec![BTreeSet::from_iter(voters)],
+                addresses: BTreeMap::from([(1, "head-1:1".into())]),
+            });
+            assert_eq!(
+                model::format::decode::<Membership>(&bytes).is_ok(),
+                is_valid
+            );
+        }
     }
 }

@@ -18,7 +18,6 @@ use std::ops::{Bound, RangeBounds};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 
-use futures_util::{Stream, StreamExt, stream};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
 use tokio::sync::{Semaphore, oneshot, watch};
@@ -119,16 +118,6 @@ impl LogStore {
     /// The last purged entry.
     pub(crate) fn purged(&self) -> Option<LogId> {
         self.cache().purged
-    }
-
-    /// The last entry.
-    pub(crate) fn last(&self) -> Option<LogId> {
-        self.cache().last
-    }
-
-    /// True if the entry at this index was purged.
-    pub(crate) fn has_purged(&self, index: u64) -> bool {
-        index < cache::next(self.purged().as_ref())
     }
 
     /// True if another head still has the store incarnation that it had when first seen. Records
@@ -260,7 +249,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     /// Used by replication. Returns nothing if `start` is purged: a gap must not be sent, and an
-    /// error would stop this head. The append stream ends then (see [`LogStore::has_purged`]).
+    /// error would stop this head.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
@@ -273,25 +262,6 @@ impl RaftLogReader<TypeConfig> for LogStore {
             .first()
             .is_some_and(|first| first.log_id.index == start);
         Ok(if follows { entries } else { Vec::new() })
-    }
-
-    async fn entries_stream<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
-        &mut self,
-        range: R,
-    ) -> impl Stream<Item = Result<Entry, io::Error>> + OptionalSend {
-        let (start, end) = bounds(&range);
-        let batches = stream::unfold(Some((self.clone(), start)), move |at| async move {
-            let (log, start) = at?;
-            match log.next_entries(start, end, limits::APPLY_BYTES_MAX).await {
-                Ok(entries) => {
-                    let next = entries.last()?.log_id.index + 1;
-                    let entries = entries.into_iter().map(Ok).collect::<Vec<_>>();
-                    Some((entries, Some((log, next))))
-                }
-                Err(error) => Some((vec![Err(error)], None)),
-            }
-        });
-        batches.flat_map(stream::iter).boxed()
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {

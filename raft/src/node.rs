@@ -5,7 +5,6 @@ mod check_quorum;
 mod clock;
 mod cluster_version;
 pub(crate) mod fence;
-mod heartbeat;
 mod history;
 mod limiter;
 pub(crate) mod membership;
@@ -94,7 +93,10 @@ impl RaftNode {
             tasks.clone(),
             cancel.clone(),
         );
-        let factory = Factory(peers.clone());
+        let factory = Factory {
+            peers: peers.clone(),
+            heartbeat_timeout: config.heartbeat_timeout(),
+        };
         let id = config.node.0;
         let raft = Raft::new(id, settings, factory, log.clone(), state_machine.clone());
         let raft = raft.await.map_err(fatal)?;
@@ -138,11 +140,6 @@ impl RaftNode {
             self.0.raft.metrics(),
             self.0.status.clone(),
             self.0.failed.clone(),
-            self.0.cancel.clone(),
-        ));
-        self.0.tasks.spawn(heartbeat::run(
-            self.0.raft.clone(),
-            self.0.config.heartbeat_interval,
             self.0.cancel.clone(),
         ));
         self.0.tasks.spawn(check_quorum::run(
@@ -260,8 +257,10 @@ impl RaftNode {
     }
 
     /// Transfers leadership to another voter if this head is leader. The head stays a member and
-    /// forwards commands that it receives.
+    /// forwards commands that it receives, but starts no election any more.
     pub async fn step_down(&self) {
+        // Otherwise it would campaign, and might win, if its successor is slow.
+        self.0.raft.runtime_config().elect(false);
         let others = self.metrics().membership_config.voter_ids().count() > 1;
         if self.is_running()
             && self.is_leader()
@@ -403,19 +402,6 @@ pub(crate) fn open(
             path: config.dir.join("state"),
             what,
         });
-    }
-    // A log that ends before the last applied entry will be purged up to that entry: the head
-    // crashed right after it installed a snapshot.
-    let purged = if index(log.last()) < applied {
-        applied
-    } else {
-        purged
-    };
-    // The latest snapshot must cover all purged entries: a follower that lacks them needs it, and
-    // openraft does not start without. It can be missing after a crash, or if it was unusable.
-    if snapshotted < purged {
-        let built = state_machine.snapshots().build(&state_machine.view().db);
-        built.map_err(|error| crate::database::storage(&dir, error))?;
     }
     Ok((log, state_machine))
 }

@@ -9,8 +9,8 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{BasicNode, OptionalSend};
 use serde::de::DeserializeOwned;
@@ -20,18 +20,21 @@ use transport::{FrameReceiver, FrameSender, TransportError};
 use super::message::Request;
 use super::peers::{Peers, Priority, RpcError};
 use super::rpc;
-use crate::log_store::{LogStore, cache};
+use crate::log_store::cache;
 use crate::snapshot::transfer::{self, Chunk, Reader};
 use crate::snapshot::{RaftSnapshot, Snapshot};
 use crate::types::{TypeConfig, Vote};
 use crate::{layout, limits};
 
-type Appended = StreamAppendResult<TypeConfig>;
+type Appended = AppendResult<TypeConfig>;
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 
 /// Creates the clients for openraft.
 #[derive(Clone)]
-pub(crate) struct Factory(pub(crate) Arc<Peers>);
+pub(crate) struct Factory {
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) heartbeat_timeout: Duration,
+}
 
 /// Client for one peer and one kind of traffic.
 pub(crate) struct Client {
@@ -39,15 +42,17 @@ pub(crate) struct Client {
     node: u64,
     addr: String,
     priority: Priority,
+    heartbeat_timeout: Duration,
 }
 
 impl Factory {
     fn client(&self, node: u64, at: &BasicNode, priority: Priority) -> Client {
         Client {
-            peers: self.0.clone(),
+            peers: self.peers.clone(),
             node,
             addr: at.addr.clone(),
             priority,
+            heartbeat_timeout: self.heartbeat_timeout,
         }
     }
 }
@@ -176,30 +181,31 @@ impl RaftNetworkV2<TypeConfig> for Client {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<TypeConfig>> {
-        let request = Request::Append((&request).into());
-        let response: rpc::AppendResponse = self.call(self.priority, &request, &option).await?;
-        Ok(response.into())
+    ) -> Rpc<Appended> {
+        let mut responses = self.stream_append(stream::iter([request]), option).await?;
+        let ended = || network_error(TransportError::Closed("the peer did not respond".into()));
+        responses.next().await.ok_or_else(ended)?
     }
 
     /// Pipelined: requests are sent without waiting for earlier responses.
+    ///
+    /// The timeout in the option is the heartbeat interval, which is too short for slow links.
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<Appended>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
+            let deadline = tokio::time::Instant::now() + self.heartbeat_timeout;
             let stream = self
-                .open_stream(&Request::StreamAppend, option.soft_ttl())
+                .open_stream(&Request::StreamAppend, self.heartbeat_timeout)
                 .await?;
             let unanswered = Arc::new(Unanswered::default());
-            let log = self.peers.log().clone();
             let sender_task = tokio::spawn(send_loop(
                 self.node,
-                log,
                 input,
                 stream.sender,
                 unanswered.clone(),
@@ -222,6 +228,11 @@ impl RaftNetworkV2<TypeConfig> for Client {
                     Err(error) => Some((Err(network_error(error)), None)),
                 }
             });
+            // openraft sends no further heartbeat until this stream has ended.
+            if matches!(self.priority, Priority::Heartbeat) {
+                let overdue = tokio::time::sleep_until(deadline);
+                return Ok(responses.take_until(overdue).boxed());
+            }
             Ok(responses.boxed())
         })
     }
@@ -282,13 +293,8 @@ impl RaftNetworkV2<TypeConfig> for Client {
 }
 
 /// Sends the queued requests. After a failure the response stream ends.
-async fn send_loop<S>(
-    node: u64,
-    log: LogStore,
-    mut input: S,
-    mut sender: FrameSender,
-    unanswered: Arc<Unanswered>,
-) where
+async fn send_loop<S>(node: u64, mut input: S, mut sender: FrameSender, unanswered: Arc<Unanswered>)
+where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
 {
     while let Some(request) = input.next().await {
@@ -297,22 +303,10 @@ async fn send_loop<S>(
             tracing::warn!(node, %error, "replication to peer failed");
             return;
         }
-        if needs_snapshot(&log, &request) {
-            tracing::debug!("peer needs purged entries, sending a snapshot");
-            break;
-        }
     }
     if let Err(error) = sender.finish() {
         tracing::debug!(%error, "append stream closed");
     }
-}
-
-/// True if the append stream must end because the entries after its last request are purged.
-///
-/// openraft may decide to send a snapshot and purge those entries while the stream is still
-/// running, but acts on the decision only after the stream has ended.
-pub(crate) fn needs_snapshot(log: &LogStore, request: &AppendEntriesRequest<TypeConfig>) -> bool {
-    request.entries.is_empty() && log.has_purged(cache::next(request.prev_log_id.as_ref()))
 }
 
 /// How long the response to a request may take once all earlier ones have theirs.
@@ -362,8 +356,7 @@ impl ResponseStream {
                     let slow = oldest.is_some() && began.elapsed() > limits::APPEND_TIMEOUT;
                     let mut timeouts = self.unanswered.timeouts();
                     timeouts.pop_front();
-                    // After the last response openraft may have begun the next transfer, and would
-                    // take an error for the failure of that one.
+                    // A peer that has answered all requests holds back no entries.
                     self.late = slow && !timeouts.is_empty();
                     return response;
                 }

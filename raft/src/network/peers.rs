@@ -90,11 +90,6 @@ impl Peers {
         })
     }
 
-    /// The log store of this head.
-    pub(crate) fn log(&self) -> &LogStore {
-        &self.log
-    }
-
     /// The snapshots of this head.
     pub(crate) fn snapshots(&self) -> &Snapshots {
         self.state_machine.snapshots()

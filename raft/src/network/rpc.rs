@@ -4,7 +4,7 @@ use openraft::raft;
 use serde::{Deserialize, Serialize};
 
 use crate::layout::{Entry, LogId, Vote};
-use crate::types::TypeConfig;
+use crate::types::{self, TypeConfig};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct AppendRequest {
@@ -89,43 +89,33 @@ impl From<AppendRequest> for raft::AppendEntriesRequest<TypeConfig> {
     }
 }
 
-impl From<raft::AppendEntriesResponse<TypeConfig>> for AppendResponse {
-    fn from(from: raft::AppendEntriesResponse<TypeConfig>) -> Self {
+impl From<raft::AppendResult<TypeConfig>> for AppendResponse {
+    fn from(from: raft::AppendResult<TypeConfig>) -> Self {
         match from {
-            raft::AppendEntriesResponse::Success => Self::Success,
-            raft::AppendEntriesResponse::PartialSuccess(last) => {
-                Self::PartialSuccess(last.map(Into::into))
-            }
-            raft::AppendEntriesResponse::Conflict => Self::Conflict,
-            raft::AppendEntriesResponse::HigherVote(vote) => Self::HigherVote(vote.into()),
+            Ok(_) => Self::Success,
+            Err(raft::AppendError::Conflict { .. }) => Self::Conflict,
+            Err(raft::AppendError::HigherVote(vote)) => Self::HigherVote(vote.into()),
         }
     }
 }
 
-impl From<AppendResponse> for raft::AppendEntriesResponse<TypeConfig> {
-    fn from(from: AppendResponse) -> Self {
+impl From<raft::AppendError<TypeConfig>> for AppendError {
+    /// Without the hint, the leader finds the last matching entry by binary search.
+    fn from(from: raft::AppendError<TypeConfig>) -> Self {
         match from {
-            AppendResponse::Success => Self::Success,
-            AppendResponse::PartialSuccess(last) => Self::PartialSuccess(last.map(Into::into)),
-            AppendResponse::Conflict => Self::Conflict,
-            AppendResponse::HigherVote(vote) => Self::HigherVote(vote.into()),
+            raft::AppendError::Conflict { log_id, hint: _ } => Self::Conflict(log_id.into()),
+            raft::AppendError::HigherVote(vote) => Self::HigherVote(vote.into()),
         }
     }
 }
 
-impl From<raft::StreamAppendError<TypeConfig>> for AppendError {
-    fn from(from: raft::StreamAppendError<TypeConfig>) -> Self {
-        match from {
-            raft::StreamAppendError::Conflict(at) => Self::Conflict(at.into()),
-            raft::StreamAppendError::HigherVote(vote) => Self::HigherVote(vote.into()),
-        }
-    }
-}
-
-impl From<AppendError> for raft::StreamAppendError<TypeConfig> {
+impl From<AppendError> for raft::AppendError<TypeConfig> {
     fn from(from: AppendError) -> Self {
         match from {
-            AppendError::Conflict(at) => Self::Conflict(at.into()),
+            AppendError::Conflict(at) => Self::Conflict {
+                log_id: at.into(),
+                hint: None,
+            },
             AppendError::HigherVote(vote) => Self::HigherVote(vote.into()),
         }
     }
@@ -136,17 +126,24 @@ impl From<raft::VoteRequest<TypeConfig>> for VoteRequest {
         Self {
             vote: from.vote.into(),
             last_log_id: from.last_log_id.map(Into::into),
-            leadership_transfer: from.leadership_transfer,
+            leadership_transfer: from.leadership_transfer_from.is_some(),
         }
     }
 }
 
-impl From<VoteRequest> for raft::VoteRequest<TypeConfig> {
-    fn from(from: VoteRequest) -> Self {
-        Self {
-            vote: from.vote.into(),
-            last_log_id: from.last_log_id.map(Into::into),
-            leadership_transfer: from.leadership_transfer,
+impl VoteRequest {
+    /// The request as openraft takes it, on a head whose own vote is `current`.
+    ///
+    /// A transfer overrides only the lease of the leader that has ordered it. The message need not
+    /// name that leader: a term has only one, and its successor campaigns for the next term.
+    pub(crate) fn received_at(self, current: types::Vote) -> raft::VoteRequest<TypeConfig> {
+        let vote = types::Vote::from(self.vote);
+        let is_next_term = current.leader_id.term.checked_add(1) == Some(vote.leader_id.term);
+        let is_ordered_by_leader = self.leadership_transfer && is_next_term;
+        raft::VoteRequest {
+            vote,
+            last_log_id: self.last_log_id.map(Into::into),
+            leadership_transfer_from: is_ordered_by_leader.then_some(current),
         }
     }
 }
@@ -217,6 +214,30 @@ impl From<TransferError> for raft::TransferLeaderError<TypeConfig> {
                 expected: expected.map(Into::into),
                 actual: actual.map(Into::into),
             },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn received(from: Option<types::Vote>, current: types::Vote) -> Option<types::Vote> {
+        let sent = VoteRequest::from(raft::VoteRequest {
+            leadership_transfer_from: from,
+            ..raft::VoteRequest::new(types::Vote::new(8, 2), None)
+        });
+        sent.received_at(current).leadership_transfer_from
+    }
+
+    #[test]
+    fn transfer_overrides_only_the_lease_of_its_own_leader() {
+        let leader = types::Vote::new_committed(7, 1);
+        assert_eq!(received(Some(leader), leader), Some(leader));
+        assert_eq!(received(None, leader), None);
+        for term in [6, 8, u64::MAX] {
+            let other = types::Vote::new_committed(term, 3);
+            assert_eq!(received(Some(leader), other), None, "lease of term {term}");
         }
     }
 }

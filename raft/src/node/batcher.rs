@@ -7,7 +7,7 @@
 use futures_util::StreamExt;
 use openraft::base::BoxStream;
 use openraft::errors::{ClientWriteError, Fatal};
-use openraft::raft::WriteResult;
+use openraft::raft::{WriteOption, WriteResult};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -67,7 +67,10 @@ pub(super) async fn write(
             .drain(..)
             .map(|one| (one.proposal, one.reply))
             .unzip();
-        match raft.client_write_many(proposals).await {
+        match raft
+            .client_write_many(proposals, WriteOption::default())
+            .await
+        {
             Ok(outcomes) => {
                 let replied = tasks.spawn(reply_all(outcomes, replies));
                 // The next batch starts when this one has finished or takes too long.

@@ -3,6 +3,9 @@
 //! With a one-way link, followers still receive heartbeats from a leader that receives nothing
 //! back. It can commit nothing, yet they never start an election. Closing the connection stops the
 //! heartbeats, because a new connection needs traffic in both directions.
+//!
+//! openraft's `quorum_loss_probe_interval` also stops the heartbeats to peers that are only slow,
+//! so each stall of one election timeout would cost an election.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -31,7 +31,6 @@ pub(super) async fn run(node: Weak<Inner>, cancel: CancellationToken) {
 
 async fn check(head: &RaftNode) {
     if head.state_machine().unsupported().is_some() {
-        head.raft().runtime_config().elect(false);
         head.step_down().await;
         return;
     }

@@ -202,8 +202,8 @@ fn next_transition(
     voters: &BTreeSet<u64>,
     all: &BTreeMap<u64, String>,
 ) -> Transition {
-    // An interrupted change leaves the joint configuration, which tolerates fewer failures. An
-    // empty change completes it.
+    // An interrupted change by a release up to 0.3.0 leaves the joint configuration, which
+    // tolerates fewer failures. An empty change completes it.
     if now.joint {
         return Transition::Change {
             change: ChangeMembers::AddVoterIds(BTreeSet::new()),

@@ -114,8 +114,11 @@ pub(super) fn since_quorum_ack(metrics: &RaftMetrics) -> Option<Duration> {
 
 fn to_status(metrics: &RaftMetrics) -> RaftStatus {
     let index = |at: Option<u64>| LogIndex(at.unwrap_or(0));
-    // During joint consensus, the old voters: a new one adds no fault tolerance yet.
-    let voters = metrics.membership_config.get_joint_config().first();
+    // Until a change is committed, the old voters: a new one adds no fault tolerance yet.
+    let voters = metrics
+        .committed_membership_config
+        .get_joint_config()
+        .first();
     let matched = |node: u64| {
         let replication = metrics.replication.as_ref()?;
         replication.get(&node)?.as_ref().map(|at| at.index)

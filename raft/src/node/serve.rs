@@ -143,11 +143,13 @@ async fn handle(head: &RaftNode, mut stream: Stream) -> Result<(), TransportErro
             }
         }
         Request::Vote(request) => {
-            let response = raft.vote(request.into()).await.map_err(closed)?;
+            let request = request.received_at(head.metrics().vote);
+            let response = raft.vote(request).await.map_err(closed)?;
             sender.send(&rpc::VoteResponse::from(response)).await?;
         }
         Request::PreVote(request) => {
-            let response = raft.pre_vote(request.into()).await.map_err(closed)?;
+            let request = request.received_at(head.metrics().vote);
+            let response = raft.pre_vote(request).await.map_err(closed)?;
             sender.send(&rpc::VoteResponse::from(response)).await?;
         }
         Request::TransferLeader(_) if head.state_machine().unsupported().is_some() => {

@@ -78,7 +78,7 @@ fn entries() -> Vec<Entry> {
     payloads.into_iter().map(entry).collect()
 }
 
-type Payload = EntryPayload<Proposal, u64, BasicNode>;
+type Payload = EntryPayload<Proposal, openraft::Membership<u64, BasicNode>>;
 
 fn kind(entry: &Entry) -> &'static str {
     let (name, _) = variants!(Payload: Blank, Normal, Membership);

@@ -35,7 +35,7 @@ fn append() -> rpc::AppendRequest {
 
 fn vote_request() -> rpc::VoteRequest {
     rpc::VoteRequest::from(VoteRequest {
-        leadership_transfer: true,
+        leadership_transfer_from: Some(vote()),
         ..VoteRequest::new(Vote::new(8, 17), Some(log_id(3, 300)))
     })
 }

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::FutureExt;
 use model::store::ReplicatedStore;
-use model::{Command, LogIndex, NodeId};
-use openraft::ChangeMembers;
+use model::{LogIndex, NodeId};
+use openraft::{EntryPayload, Membership};
 
 use super::load::assert_jobs;
 use super::{Heads, Load, with_timeout};
@@ -162,16 +161,15 @@ async fn interrupted_promotion_is_completed() {
             if leader.metrics().membership_config.get_joint_config().len() > 1 {
                 break;
             }
-            // Polled once, it proposes only the first of its two log entries.
-            let promote = ChangeMembers::AddVoterIds([3].into());
-            drop(
-                leader
-                    .raft()
-                    .change_membership(promote, true)
-                    .now_or_never(),
-            );
-            // Queued behind the change. If it fails, the next round finds the new leader.
-            let _ = leader.propose(Command::Expire).await;
+            // The first of the two log entries that releases up to 0.3.0 write.
+            let current = leader.metrics().membership_config;
+            let nodes = BTreeMap::from_iter(current.nodes().map(|(id, at)| (*id, at.clone())));
+            let joint = Membership::new(vec![[1, 2].into(), [1, 2, 3].into()], nodes).unwrap();
+            // If it fails, the next round finds the new leader.
+            let _ = leader
+                .raft()
+                .append_membership(joint, EntryPayload::Blank, [])
+                .await;
         }
     })
     .await;

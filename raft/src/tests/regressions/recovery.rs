@@ -4,17 +4,14 @@ use std::fs;
 use std::path::Path;
 
 use openraft::RaftLogReader;
-use openraft::raft::AppendEntriesRequest;
 use openraft::storage::RaftLogStorage;
 
 use crate::database::{Database, Kind, WriteBatch};
 use crate::error::RaftError;
 use crate::log_store::LogStore;
-use crate::network::client::needs_snapshot;
 use crate::tests::stores::{
     append, close, crash_image, entries, files, indexes, log_id, open_log, open_state_machine, vote,
 };
-use crate::types::TypeConfig;
 
 async fn close_log(log: LogStore) {
     close(move || log.close()).await;
@@ -206,16 +203,6 @@ async fn replication_reads_no_entries_after_a_purged_one() {
     // Other readers get the entries that are left.
     let rest = log.try_get_log_entries(5..13).await.unwrap();
     assert_eq!(rest.first().map(|entry| entry.log_id.index), Some(10));
-
-    let request = |prev: u64, entries| AppendEntriesRequest::<TypeConfig> {
-        vote: vote(1),
-        prev_log_id: Some(log_id(1, prev)),
-        leader_commit: None,
-        entries,
-    };
-    assert!(needs_snapshot(&log, &request(8, Vec::new())));
-    assert!(!needs_snapshot(&log, &request(9, Vec::new())));
-    assert!(!needs_snapshot(&log, &request(8, entries(1, 9, 9))));
 }
 
 /// The same during a concurrent purge.

@@ -268,7 +268,9 @@ async fn crash_after_installation_rebuilds_the_snapshot() {
         dir: dir.path().to_owned(),
         ..Config::default()
     };
-    let (log, state_machine) = crate::node::open(&config, failures()).unwrap();
+    let (mut log, mut state_machine) = crate::node::open(&config, failures()).unwrap();
+    let mut start = openraft::StorageHelper::new(&mut log, &mut state_machine).with_id(1);
+    start.get_initial_state().await.unwrap();
     let (meta, _) = state_machine.snapshots().newest().unwrap();
     assert_eq!(meta.last_log_id, Some(log_id(1, 40)));
     close(move || {

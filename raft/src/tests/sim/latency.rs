@@ -23,6 +23,15 @@ const LOSS: Loss = Loss {
 };
 /// A script that takes about ten seconds there.
 const LARGE_SCRIPT_BYTES: usize = 700_000;
+/// Longer than a follower waits for a heartbeat at least, and shorter than CheckQuorum waits.
+const OUTAGE: Duration = Duration::from_millis(520);
+const OUTAGES: usize = 5;
+
+#[test]
+fn short_loss_of_responses_causes_no_elections() {
+    let run = || cluster::run_with(SEED, lose_responses).map(drop);
+    assert_eq!(super::with_seed(SEED, run), Ok(()));
+}
 
 #[test]
 fn high_latency_causes_no_elections() {
@@ -67,6 +76,30 @@ fn initialize_with_latency(cluster: &mut Cluster<'_>) -> Result<(), String> {
     for (a, b) in [(1, 2), (1, 3), (2, 3)] {
         cluster.sim.set_link_latency(ip(a), ip(b), LATENCY);
     }
+    Ok(())
+}
+
+fn lose_responses(cluster: &mut Cluster<'_>) -> Result<(), String> {
+    cluster.initialize()?;
+    cluster.stop_clients()?;
+    let leader = cluster.world.leader().ok_or("no leader")?;
+    let term = cluster.world.status(leader).term;
+    let followers = Vec::from_iter((1..=3).filter(|node| *node != leader));
+    for _ in 0..OUTAGES {
+        for follower in &followers {
+            cluster.sim.partition_oneway(ip(*follower), ip(leader));
+        }
+        wait(cluster, OUTAGE)?;
+        for follower in &followers {
+            cluster.sim.repair_oneway(ip(*follower), ip(leader));
+        }
+        wait(cluster, 2 * OUTAGE)?;
+    }
+    assert_eq!(
+        cluster.world.status(leader).term,
+        term,
+        "unnecessary elections"
+    );
     Ok(())
 }
 
