@@ -15,10 +15,8 @@ use api_types::jobs::request::{
 };
 use api_types::jobs::{Job, JobPage};
 use api_types::notifications::event::Event;
+use ctl::client::tls::{self, ServerTrust};
 use reqwest::{Method, RequestBuilder};
-use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -114,22 +112,15 @@ impl Client {
         })
     }
 
-    /// Returns a copy with its own connection pool that exchanges keys with X25519, as curl and
-    /// Python do. With P-384, which rustls prefers, a load generator spends half of its CPU time on
-    /// handshakes, and reads responses too late.
+    /// Returns a copy with its own connection pool and the TLS configuration of `goctl`. It resumes
+    /// no session, because each `goctl` is a new process.
     ///
     /// # Errors
     /// If the HTTP client cannot be created.
-    pub fn with_fast_handshakes(&self) -> anyhow::Result<Client> {
-        let installed = CryptoProvider::get_default().context("no TLS provider")?;
-        let mut provider = CryptoProvider::clone(installed);
-        provider.kx_groups = vec![ring::kx_group::X25519];
-        let mut roots = rustls::RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_slice(&self.ca_pem)?)?;
-        let tls = rustls::ClientConfig::builder_with_provider(provider.into())
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+    pub fn with_connections_of_goctl(&self) -> anyhow::Result<Client> {
+        let trust = ServerTrust::Ca(std::str::from_utf8(&self.ca_pem)?);
+        let mut tls = tls::config(trust).map_err(|error| anyhow::anyhow!("{error:?}"))?;
+        tls.resumption = rustls::client::Resumption::disabled();
         let builder = builder(&self.ca_pem)?.tls_backend_preconfigured(tls);
         Ok(Client {
             http: builder.build()?,

@@ -10,7 +10,7 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::{ClientConfig, DigitallySignedStruct, NamedGroup, RootCertStore, SignatureScheme};
 use sha2::{Digest, Sha256};
 
 use crate::error::CliError;
@@ -48,9 +48,8 @@ impl<'a> ServerTrust<'a> {
 ///
 /// # Errors
 /// Returns an error if the CA certificate is invalid.
-#[expect(deprecated, reason = "ring: see rustls in the root Cargo.toml")]
 pub fn config(trust: ServerTrust<'_>) -> Result<ClientConfig, CliError> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(provider());
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .map_err(|error| CliError::failed(error.to_string()))?;
@@ -78,6 +77,17 @@ pub fn config(trust: ServerTrust<'_>) -> Result<ClientConfig, CliError> {
         .dangerous()
         .with_custom_certificate_verifier(verifier)
         .with_no_client_auth())
+}
+
+/// Prefers X25519, as curl and Python do. P-384, which rustls prefers, costs client and head
+/// several times as much for each connection.
+#[expect(deprecated, reason = "ring: see rustls in the root Cargo.toml")]
+fn provider() -> CryptoProvider {
+    let mut provider = ring::default_provider();
+    provider
+        .kx_groups
+        .sort_by_key(|group| group.name() != NamedGroup::X25519);
+    provider
 }
 
 /// Returns the SHA-256 fingerprint of a certificate (PEM), in hexadecimal.

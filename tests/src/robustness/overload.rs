@@ -109,7 +109,7 @@ struct Shared {
 impl Shared {
     /// Creates the pools, each with a first connection to every head.
     async fn new(client: &Client, prefix: &str) -> anyhow::Result<Arc<Shared>> {
-        let pools = (0..POOLS).map(|_| client.with_fast_handshakes());
+        let pools = (0..POOLS).map(|_| client.with_connections_of_goctl());
         let pools: Vec<Client> = pools.collect::<anyhow::Result<_>>()?;
         for pool in &pools {
             for head in 0..pool.heads().len() {
