@@ -13,19 +13,20 @@ SHELL := /bin/bash
 ARGS ?=
 # Cargo profile that `make bench` measures. `dist` is that of the packages, and compiles slower.
 PROFILE ?= release
+PROFILE_DIR = $(if $(filter dev test,$(PROFILE)),debug,$(PROFILE))
 
 ENV := source packaging/env.sh
 
 help: ## list these targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-setup: ## install missing Debian packages and build RocksDB once
+setup: ## install missing Debian packages and RocksDB
 	@packaging/setup.sh
 
 build: ## compile goagent and goctl (dev profile)
 	@packaging/setup.sh build
-	@$(ENV); cargo build --locked --workspace --bins; \
-	echo "binaries: $$CARGO_TARGET_DIR/debug/goagent $$CARGO_TARGET_DIR/debug/goctl"
+	@packaging/build.sh
+	@$(ENV); echo "binaries: $$CARGO_TARGET_DIR/debug/goagent $$CARGO_TARGET_DIR/debug/goctl"
 
 demo: ## run a cluster with Docker, align DNA reads on it, kill the leader meanwhile
 	@packaging/demo/run.sh $(ARGS)
@@ -52,6 +53,7 @@ test-robustness: ## run fault injection and attacks for hours; ARGS selects part
 	@packaging/robustness.sh $(ARGS)
 
 bench package: export GODOCKER_PROFILE := release
+bench package: export GODOCKER_ROCKSDB := source
 
 bench: ## measure throughput, failover and memory; writes target/bench/report.json
 	@packaging/setup.sh bench
@@ -59,7 +61,7 @@ bench: ## measure throughput, failover and memory; writes target/bench/report.js
 	    --bin goagent --bin goctl --bin end_to_end; \
 	engine=$$(packaging/docker.sh start); eval "$$engine"; \
 	export DOCKER_HOST GODOCKER_TEST_DOCKER=$$DOCKER_HOST; packaging/images.sh godocker/busybox:1; \
-	export GODOCKER_BIN_DIR=$$CARGO_TARGET_DIR/$(PROFILE:dev=debug) TMPDIR=$$GODOCKER_CACHE; \
+	export GODOCKER_BIN_DIR=$$CARGO_TARGET_DIR/$(PROFILE_DIR) TMPDIR=$$GODOCKER_CACHE; \
 	HYPERQUEUE_PYTHON=$$GODOCKER_CACHE/hyperqueue/bin/python \
 	IDLE_HOST=1 $$GODOCKER_BIN_DIR/end_to_end
 

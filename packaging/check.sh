@@ -16,7 +16,7 @@ export RUSTC_WORKSPACE_WRAPPER=$PWD/packaging/linted-rustc.sh
 targets=(--workspace --features tests/bench --lib --bins
     --test={golden,property,releases,rest,scripts,sim,tidy})
 # Also builds goagent and goctl, which nextest would not.
-cargo build --locked "${targets[@]}"
+cargo build --locked --profile test "${targets[@]}"
 GODOCKER_BIN_DIR=$CARGO_TARGET_DIR/debug SEEDS=${SEEDS:-10} CASES=${CASES:-50} \
     cargo nextest run --locked "${targets[@]}" --profile check \
     --test-threads $((2 * $(nproc))) "$@"

@@ -4,11 +4,12 @@
 #   source packaging/env.sh        (bash; the Makefile does this before each recipe)
 #
 # Sets GODOCKER_CACHE (outside the clone, so that a second clone builds fast), CARGO_TARGET_DIR
-# unless it is already set, and ROCKSDB_LIB_DIR and ROCKSDB_STATIC if packaging/rocksdb.sh has built
-# the library. Builds and installs nothing. `cargo build` also works without this file, but then
-# compiles RocksDB from its crate, which takes about ten minutes longer.
+# unless it is already set, and ROCKSDB_LIB_DIR if packaging/rocksdb.sh has provided the library.
+# Builds and installs nothing. `cargo build` also works without this file, but then compiles RocksDB
+# from its crate, which takes about ten minutes longer.
 #
-# GODOCKER_PROFILE=release selects a fully optimised RocksDB, as `make bench` and `make package` do.
+# Programs that use the RocksDB of conda-forge run only on this machine. GODOCKER_ROCKSDB=source
+# links a static one instead, as `make package` does. GODOCKER_PROFILE=release fully optimises that.
 
 _godocker_here=$(cd "$(dirname "${BASH_SOURCE[0]:-$0}")" && pwd)
 _godocker_lock=$_godocker_here/../Cargo.lock
@@ -45,6 +46,13 @@ _godocker_rocksdb_dir() {
     echo "$GODOCKER_CACHE/rocksdb-$(_godocker_locked_version librocksdb-sys)-$key"
 }
 
+# Prints the conda environment of the matching RocksDB library.
+_godocker_rocksdb_conda() {
+    local version
+    version=$(_godocker_locked_version librocksdb-sys)
+    echo "$GODOCKER_CACHE/conda/rocksdb-${version#*+}"
+}
+
 GODOCKER_CACHE=$(_godocker_cache)
 export GODOCKER_CACHE
 # Tools that packaging/setup.sh installs.
@@ -54,7 +62,11 @@ export MALLOC_CONF=${MALLOC_CONF:-thp:always}
 # Incremental compilation stores gigabytes, and does not speed up the build of a fresh clone.
 [ -z "${CI:-}" ] || export CARGO_INCREMENTAL=0
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$GODOCKER_CACHE/target}
-if [ -f "$(_godocker_rocksdb_dir)/librocksdb.a" ]; then
+if [[ ${GODOCKER_ROCKSDB:-} != source && -f $(_godocker_rocksdb_conda)/link/librocksdb.so ]]; then
+    ROCKSDB_LIB_DIR=$(_godocker_rocksdb_conda)/link
+    export ROCKSDB_LIB_DIR
+    unset ROCKSDB_STATIC
+elif [ -f "$(_godocker_rocksdb_dir)/librocksdb.a" ]; then
     ROCKSDB_LIB_DIR=$(_godocker_rocksdb_dir)
     export ROCKSDB_LIB_DIR ROCKSDB_STATIC=1
 fi

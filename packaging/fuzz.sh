@@ -30,7 +30,7 @@ if [ ! -x "$venv/bin/schemathesis" ]; then
     "$venv/bin/pip" install --quiet "schemathesis==$VERSION"
 fi
 
-cargo build --locked --workspace --bins
+cargo build --locked --profile test --workspace --bins
 bin=$CARGO_TARGET_DIR/debug
 dir=$(mktemp -d)
 "$bin/goagent" dev --heads 3 --workers 1 --runtime mock --dir "$dir/cluster" >"$dir/out" 2>&1 &

@@ -20,10 +20,10 @@ source packaging/env.sh
 export CARGO_TARGET_DIR=${MUTANTS_TARGET_DIR:-$GODOCKER_CACHE/target-mutants}
 export CARGO_INCREMENTAL=1
 # These packages are rebuilt for most mutants, which takes minutes if they are optimised.
-PROFILE=()
+PROFILE=(--profile test)
 for package in raft tests; do
-    PROFILE+=(--config "profile.dev.package.$package.opt-level=0"
-        --config "profile.dev.package.$package.codegen-units=256")
+    PROFILE+=(--config "profile.test.package.$package.opt-level=0"
+        --config "profile.test.package.$package.codegen-units=256")
 done
 # Time limit for the tests of one mutant. An end-to-end test waits 150 s for a condition.
 TEST_SECONDS=${MUTANTS_LAYER_SECONDS:-400}

@@ -32,6 +32,8 @@ fail() { printf 'package: %s\n' "$@" >&2; exit 1; }
 # Fails if the program $1 needs a newer system library than the supported distributions have.
 check_symbols() {
     local needed max newest
+    [[ $(objdump --private-headers "$1") != *librocksdb.so* ]] ||
+        fail "$1 needs the RocksDB of this machine: build it with GODOCKER_ROCKSDB=source"
     needed=$(objdump --private-headers "$1" | awk '/^    0x/ { print $4 }')
     [ -n "$needed" ] || fail "$1 has no symbol versions: it must be linked with glibc"
     for max in $SYMBOLS_MAX; do
@@ -190,7 +192,7 @@ if [ -n "${GODOCKER_BIN_DIR:-}" ]; then
     bin_dir=$(cd "$caller_dir" && realpath "$GODOCKER_BIN_DIR")
     deb_compression=(-Zgzip -z1) rpm_compression=w1.zstdio gzip_level=-1
 else
-    export GODOCKER_PROFILE=release
+    export GODOCKER_PROFILE=release GODOCKER_ROCKSDB=source
     packaging/rocksdb.sh
     source packaging/env.sh
     # Not the workspace: its tests enable the mock runtime.

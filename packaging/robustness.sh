@@ -60,7 +60,7 @@ part_steady_state() {
 # Like run_module on optimised programs. Latencies are measured on these, as users run them.
 run_module_on_release() {
     (
-        export GODOCKER_PROFILE=release
+        export GODOCKER_PROFILE=release GODOCKER_ROCKSDB=source
         packaging/setup.sh build
         source packaging/env.sh
         # An empty wrapper would keep it from sharing the build of `make bench`.
@@ -198,7 +198,7 @@ build_commit() {
         git worktree add --quiet --force --detach "$worktree" "$commit"
     fi
     echo "building $commit" >&2
-    RUSTC_WORKSPACE_WRAPPER='' CARGO_TARGET_DIR=$target cargo build --locked --quiet \
+    RUSTC_WORKSPACE_WRAPPER='' CARGO_TARGET_DIR=$target cargo build --locked --quiet --profile test \
         --manifest-path "$worktree/Cargo.toml" --workspace --bins >&2
     echo "$target/debug"
 }
@@ -225,7 +225,7 @@ write_report() { echo "$*" | tee -a "$report"; }
 write_report "commit $(git rev-parse --short HEAD), $(nproc) cores, $(uname -r), $(date -u +%FT%TZ)"
 
 echo "== build"
-cargo build "${WORKSPACE[@]}" --bins --tests
+cargo build --profile test "${WORKSPACE[@]}" --bins --tests
 export GODOCKER_BIN_DIR=$CARGO_TARGET_DIR/debug
 
 # Prints the last line of the part's log at regular intervals, until killed.

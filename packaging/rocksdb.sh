@@ -1,13 +1,11 @@
 #!/usr/bin/env bash
-# Builds librocksdb.a once and caches it outside the clone.
+# Provides RocksDB once, outside the clone: from conda-forge if micromamba can install the version in
+# Cargo.lock, or else from its sources. packaging/env.sh says how to choose.
 #
 # The crate librocksdb-sys compiles about 340 files one by one, and spends most of that time parsing
 # the same headers again. This script compiles the same sources (of the version in Cargo.lock) as a
 # few large units, which takes 2 to 5 minutes on two cores. It can run at any time and from
 # several clones at once: it takes a lock and replaces the library atomically.
-#
-#   packaging/rocksdb.sh          build the library if it is not cached
-#   packaging/rocksdb.sh path     print its directory, even if it is not built yet
 set -euo pipefail
 shopt -s inherit_errexit
 source "$(dirname "$0")/env.sh"
@@ -74,15 +72,35 @@ compile_all() {
     done
 }
 
+# Fails if the library cannot be had. Its name (SONAME) becomes its path, so that every program finds
+# it without a linker option or a variable.
+install_from_conda() {
+    local prefix library
+    prefix=$(_godocker_rocksdb_conda)
+    library=$prefix/link/librocksdb.so
+    [ ! -f "$library" ] || return 0
+    command -v micromamba >/dev/null && command -v patchelf >/dev/null || return 1
+    rm -rf "$prefix"
+    # Another build of the package replaces the allocator.
+    micromamba create --quiet --yes --prefix "$prefix" -c conda-forge \
+        "rocksdb=${prefix##*-}=*default" &&
+        install -D "$prefix/lib/librocksdb.so" "$library.new" &&
+        patchelf --set-soname "$library" "$library.new" &&
+        patchelf --set-rpath "$prefix/lib" "$library.new" &&
+        mv "$library.new" "$library"
+}
+
 main() {
     local target began=$SECONDS host
     target=$(_godocker_rocksdb_dir)
-    [ "${1:-}" != path ] || { echo "$target"; return; }
-    [ ! -f "$target/librocksdb.a" ] || { log "up to date: $target"; return; }
     mkdir -p "$GODOCKER_CACHE"
     exec 9>"$GODOCKER_CACHE/.rocksdb.lock"
     flock --nonblock 9 || { log "waiting for another build"; flock 9; }
     rm -rf "$GODOCKER_CACHE"/.rocksdb-building.*
+    if [ "${GODOCKER_ROCKSDB:-}" != source ] && install_from_conda; then
+        log "from conda-forge: $(_godocker_rocksdb_conda)"
+        return
+    fi
     if [ -f "$target/librocksdb.a" ]; then
         log "up to date: $target"
         return
@@ -114,4 +132,4 @@ main() {
     log "built in $((SECONDS - began)) s: $target ($(du -h "$target/librocksdb.a" | cut -f1))"
 }
 
-main "$@"
+main

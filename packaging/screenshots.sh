@@ -7,7 +7,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 source packaging/env.sh
 
-cargo build --locked --workspace --bins
+cargo build --locked --profile test --workspace --bins
 engine=$(packaging/docker.sh start)
 eval "$engine"
 export DOCKER_HOST GODOCKER_BIN_DIR=$CARGO_TARGET_DIR/debug SCREENSHOTS=$GODOCKER_CACHE/screenshots

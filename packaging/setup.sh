@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Prepares a Debian machine for builds and tests: installs missing packages, then builds RocksDB.
+# Prepares a Debian machine for builds and tests: installs missing packages, then provides RocksDB.
 #
 # Idempotent: if nothing is missing, it installs nothing and needs neither root nor network. Newly
 # installed services are not started, and running services are not stopped.
@@ -57,6 +57,7 @@ has_command pkg-config     | pkg-config
 has_command git            | git
 has_libclang               | libclang-dev
 has_certificates           | ca-certificates
+has_command patchelf       | patchelf
 has_command npm            | npm
 '
 ENGINE='
@@ -102,7 +103,6 @@ has_command haproxy        | haproxy
 has_command docker-registry | docker-registry
 has_command bindfs         | bindfs
 has_command openssl        | openssl
-has_command patchelf       | patchelf
 has_command mpirun.openmpi | openmpi-bin
 test -d /usr/share/lmod    | lmod
 has_command curl           | curl

@@ -64,9 +64,7 @@ packaging/lint-scripts.sh
 # Builds programs, benchmarks and tests in one call: separate calls would build shared crates twice,
 # with other features. The tests run with the same features and compiler wrapper, for the same reason.
 export RUSTC_WORKSPACE_WRAPPER=$PWD/packaging/linted-rustc.sh
-cargo build --locked --workspace --features tests/bench --bins --tests
-# As in the packages: without the mock runtime and the features that tests enable.
-RUSTC_WORKSPACE_WRAPPER='' cargo check --locked --package agent --package ctl --bins
+cargo build --locked --profile test --workspace --features tests/bench --bins --tests
 export GODOCKER_BIN_DIR=$CARGO_TARGET_DIR/debug
 packaging/package/check.sh
 # Flushes the build output now. Otherwise fsync calls of the tests would wait for gigabytes of it.

@@ -38,7 +38,7 @@ build() {
     # Building the image mostly waits for network and disk, so it runs beside the compiler. If it
     # fails, step 2 repeats it and reports the error.
     packaging/images.sh tar godocker/bowtie2:1 >/dev/null 2>&1 &
-    cargo build --locked --workspace --bins || { wait; return 1; }
+    packaging/build.sh || { wait; return 1; }
     wait
 }
 
