@@ -1,47 +1,58 @@
-//! Runs the tests in `tests/site`: the files, engines, servers and accidents that sites have.
+//! Runs the tests in `tests/site`: one case for each subject, with an engine of its own.
 
 use std::process::Command;
 
-const PARALLEL: [&str; 3] = [
-    "test_job_control.py",
-    "test_launchers.py",
-    "test_several_nodes.py",
-];
+const DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/site");
 
-fn pytest(args: &[&str]) -> anyhow::Result<()> {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/site/run.sh");
-    let status = Command::new(script)
-        .args(args)
+fn file_name(module: &str) -> String {
+    format!("test_{module}.py")
+}
+
+fn pytest(modules: &[&str]) -> anyhow::Result<()> {
+    let status = Command::new(format!("{DIR}/run.sh"))
+        .args(modules.iter().copied().map(file_name))
         .args(["-m", "not long"])
         .status()?;
-    anyhow::ensure!(status.success(), "{args:?} failed: see its output");
+    anyhow::ensure!(status.success(), "{modules:?} failed: see the output");
     Ok(())
 }
 
-#[test]
-fn accidents() -> anyhow::Result<()> {
-    pytest(&["test_accidents.py"])
+macro_rules! subjects {
+    ($($subject:ident: $($module:ident),+;)*) => {
+        const MODULES: &[&str] = &[$($(stringify!($module)),+),*];
+        $(
+            #[test]
+            fn $subject() -> anyhow::Result<()> {
+                pytest(&[$(stringify!($module)),+])
+            }
+        )*
+    };
+}
+
+subjects! {
+    accidents: accidents;
+    environments: environments;
+    images: images, registry;
+    jobs: jobs, schedules, sizing;
+    kept: kept;
+    launchers_and_requests: job_control, launchers, several_nodes;
+    node_resources: devices, node_resources, workstations;
+    results: results;
+    setup: certificates, setup;
+    short_tasks: power_loss, series, short_tasks;
+    slurm: beside_slurm, chosen_image, site_software, slurm_reports;
+    uploads: files, input_layers, transfers, uploads;
+    volumes: local_volumes, root_squash;
 }
 
 #[test]
-fn files_engines_and_servers() -> anyhow::Result<()> {
-    let others = ["test_accidents.py", "test_environments.py", "test_setup.py"]
-        .iter()
-        .chain(&PARALLEL);
-    pytest(&Vec::from_iter(others.flat_map(|file| ["--ignore", file])))
-}
-
-#[test]
-fn launchers_and_requests() -> anyhow::Result<()> {
-    pytest(&PARALLEL)
-}
-
-#[test]
-fn environments() -> anyhow::Result<()> {
-    pytest(&["test_environments.py"])
-}
-
-#[test]
-fn setup() -> anyhow::Result<()> {
-    pytest(&["test_setup.py"])
+fn every_file_has_one_subject() -> anyhow::Result<()> {
+    for entry in std::fs::read_dir(DIR)? {
+        let name = entry?.file_name().to_string_lossy().into_owned();
+        if name.starts_with("test_") && name.ends_with(".py") {
+            let listed = MODULES.iter().filter(|module| file_name(module) == name);
+            anyhow::ensure!(listed.count() == 1, "list {name} once in {}", file!());
+        }
+    }
+    Ok(())
 }
