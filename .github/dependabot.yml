@@ -9,6 +9,6 @@ updates:
     schedule:
       interval: monthly
   - package-ecosystem: github-actions
-    directories: [/]
+    directories: [/, /.github/actions/make]
     schedule:
       interval: monthly

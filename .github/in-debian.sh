@@ -11,6 +11,8 @@ sudo rm -rf /usr/local/lib/android /usr/share/dotnet
 sudo install -d -m 1777 /mnt/tmp
 exec docker run --rm --init --privileged --cgroupns host --env CI --workdir /source \
     --volume "$PWD:/source" --volume /mnt/godocker:/var/cache/godocker --volume /mnt/tmp:/tmp \
+    --volume /mnt/godocker/crates:/usr/local/cargo/registry \
+    --env GODOCKER_TEST_LOGS=/var/cache/godocker/test-logs \
     --volume "$(command -v micromamba):/usr/local/bin/micromamba:ro" "rust:$rust-bookworm" \
     sh -ec 'git config --global safe.directory "*"
         mount --make-rshared /

@@ -13,7 +13,7 @@ jobs:
       matrix:
         # A job may take six hours.
         target:
-          - lint advisories demo
+          - advisories demo
           - mutants
           - test-vm
           - test-robustness ARGS='long site current_engine'
@@ -26,5 +26,7 @@ jobs:
           # The tests compare with the commits of releases.
           fetch-depth: 0
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
-      - run: .github/in-debian.sh ${{ matrix.target }}
+      - uses: ./.github/actions/make
+        with:
+          arguments: ${{ matrix.target }}
+          cache: ${{ startsWith(matrix.target, 'test-robustness') && 'test' || matrix.target }}

@@ -14,8 +14,10 @@ jobs:
           # The tests compare with the commits of releases.
           fetch-depth: 0
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
-      - run: .github/in-debian.sh package
+      - uses: ./.github/actions/make
+        with:
+          arguments: package
+          cache: package
       - uses: actions/upload-artifact@v4
         with:
           name: packages

@@ -8,11 +8,17 @@ permissions:
 jobs:
   make:
     runs-on: ubuntu-24.04
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [test, lint]
     steps:
       - uses: actions/checkout@v4
         with:
           # The tests compare with the commits of releases.
           fetch-depth: 0
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
-      - run: .github/in-debian.sh test
+      - uses: ./.github/actions/make
+        with:
+          arguments: ${{ matrix.target }}
+          cache: ${{ matrix.target }}
