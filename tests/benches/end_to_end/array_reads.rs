@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 
 use crate::command::{self, Cost, start_cluster};
-use crate::report::{Better, Report, print_line};
+use crate::report::{Report, print_line};
 
 /// Tasks of the smaller array, unless `READ_TASKS` is set. The larger has ten times as many.
 const TASKS: usize = 5_000;
@@ -89,7 +89,7 @@ pub(crate) fn measure(report: &mut Report) -> anyhow::Result<()> {
         let proxy = delaying_proxy(head.trim_start_matches("https://").into())?;
         for (index, reader) in READERS.iter().enumerate() {
             let cost = median(reader.line)?;
-            let mut add = |metric, value| report.add(metric, value, "", Better::Lower);
+            let mut add = |metric, value| report.add_ratio(metric, value);
             add(reader.to_find[size], cost.seconds / find.seconds);
             let Some(small) = of_smaller.get(index) else {
                 of_smaller.push(cost);

@@ -7,6 +7,10 @@ use std::time::Instant;
 use anyhow::ensure;
 use tests::cluster::{Cluster, Layout, binary};
 
+/// The CPU time of [`computation`].
+const COMPUTATION_SECONDS: f64 = 0.1;
+const CALIBRATION_ROUNDS: f64 = 2e6;
+
 /// What a command has used.
 #[derive(Clone, Copy)]
 pub(crate) struct Cost {
@@ -25,6 +29,17 @@ pub(crate) fn start_cluster(heads: u32) -> anyhow::Result<Cluster> {
         runtime: "process",
         extra_args,
     })
+}
+
+/// Returns a command that computes for 0.1 s on this host, and prints a sum. Beside tasks that
+/// sleep, the cluster's own work would run on idle cores and cost no time. The image has the
+/// BusyBox of the host, so the program is the same in both.
+pub(crate) fn computation(cluster: &Cluster, dir: &Path) -> anyhow::Result<String> {
+    let line = |rounds: f64| {
+        format!("busybox awk \"BEGIN {{ while (n++ < {rounds:.0}) sum += n % 7; print sum }}\"")
+    };
+    let seconds = measure(cluster, dir, &line(CALIBRATION_ROUNDS))?.seconds;
+    Ok(line(CALIBRATION_ROUNDS * COMPUTATION_SECONDS / seconds))
 }
 
 /// Runs a shell line in `dir`, with `$GOCTL` for this cluster. Its output goes to the files

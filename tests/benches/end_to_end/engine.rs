@@ -68,7 +68,7 @@ pub(crate) fn measure(bench: &mut Bench) -> anyhow::Result<()> {
     ));
     let (report, ratio) = (&mut bench.report, job_rate / direct_rate);
     report.add("docker_raw_per_s", direct_rate, "1/s", Better::Higher);
-    report.add("docker_rate_ratio", ratio, "", Better::Higher);
+    report.add_ratio("docker_rate_ratio", ratio);
     Ok(())
 }
 

@@ -40,7 +40,7 @@ pub(crate) fn measure(report: &mut Report, cluster: &Cluster) -> anyhow::Result<
     pairs.sort_by(|one, other| one.0.total_cmp(&other.0));
     let (ratio, puts) = pairs[PAIRS / 2];
     report.add("etcd_puts_per_s", puts, "1/s", Better::Higher);
-    report.add("submit_single_to_etcd", ratio, "", Better::Higher);
+    report.add_ratio("submit_single_to_etcd", ratio);
     Ok(())
 }
 

@@ -9,17 +9,9 @@ use tests::cluster::{Cluster, Layout};
 
 use crate::command;
 use crate::engine::{IMAGE, socket};
-use crate::report::{Better, Report};
+use crate::report::Report;
 
 const SAMPLE_BYTES: u32 = 100_000;
-const SCRIPTS: [(&str, &str); 3] = [
-    (
-        "study",
-        "sleep 0.1; mkdir -p out; wc -c <data/$sample >out/$sample",
-    ),
-    ("short", "sleep 0.1"),
-    ("line", "echo done"),
-];
 
 /// A cluster with a second user, and a folder with the scripts.
 struct Site<'a> {
@@ -50,7 +42,7 @@ pub(crate) fn measure(report: &mut Report) -> anyhow::Result<()> {
         ),
     ] {
         let ratio = site.seconds(&xargs(script, tasks))? / site.seconds(&line)?;
-        report.add(&format!("{name}_to_xargs"), ratio, "", Better::Higher);
+        report.add_ratio(&format!("{name}_to_xargs"), ratio);
     }
     Ok(())
 }
@@ -67,7 +59,14 @@ impl Site<'_> {
             runtime: "docker",
             extra_args: vec!["--docker-socket".into(), socket()?],
         })?;
-        for (name, line) in SCRIPTS {
+        let compute = command::computation(&cluster, dir)?;
+        let study =
+            format!("mkdir -p out; {{ {compute}; busybox md5sum data/$sample; }} >out/$sample");
+        for (name, line) in [
+            ("study", study.as_str()),
+            ("short", &compute),
+            ("line", "echo done"),
+        ] {
             fs::write(
                 dir.join(format!("{name}.sh")),
                 format!("#!/bin/sh\nsample=${{sample:-$1}}\n{line}\n"),
@@ -104,18 +103,8 @@ impl Site<'_> {
         let own = self.seconds(&format!("cd study; $GOCTL run {options} study.sh"))?;
         self.seconds("mkdir study/all; cp study/out/*/* study/all; diff -r study/all local")?;
         let disk = (self.disk_bytes()? - before) / f64::from(samples) / f64::from(SAMPLE_BYTES);
-        report.add(
-            &format!("study_{samples}_to_xargs"),
-            plain / own,
-            "",
-            Better::Higher,
-        );
-        report.add(
-            &format!("study_{samples}_disk_to_folder"),
-            disk,
-            "",
-            Better::Lower,
-        );
+        report.add_ratio(&format!("study_{samples}_to_xargs"), plain / own);
+        report.add_ratio(&format!("study_{samples}_disk_to_folder"), disk);
         ensure!(disk > 1.0, "the worker has less than the folder");
         Ok(())
     }

@@ -68,26 +68,13 @@ pub(crate) fn measure(report: &mut Report) -> anyhow::Result<()> {
     let sent: f64 = std::fs::read_to_string(dir.path().join("stdout"))?
         .trim()
         .parse()?;
-    for (metric, value, limit) in [
-        (
-            "image_push_and_run_to_registry",
-            large.seconds / registry,
-            1.5,
-        ),
-        ("image_changed_layer_mb", sent / 1e6, 2.0),
-        (
-            "image_goctl_memory_tenfold",
-            large.peak_mib / small.peak_mib,
-            1.5,
-        ),
-        (
-            "image_node_memory_tenfold",
-            large_node_mib / small_node_mib,
-            1.5,
-        ),
-    ] {
-        report.add(metric, value, "", Better::Lower);
-        report.check_at_most(metric, value, limit);
-    }
+    report.add_ratio("image_push_and_run_to_registry", large.seconds / registry);
+    report.add_ratio(
+        "image_goctl_memory_tenfold",
+        large.peak_mib / small.peak_mib,
+    );
+    report.add_ratio("image_node_memory_tenfold", large_node_mib / small_node_mib);
+    report.add("image_changed_layer_mb", sent / 1e6, "MB", Better::Lower);
+    report.check_at_most("image_changed_layer_mb", sent / 1e6, 2.0);
     Ok(())
 }

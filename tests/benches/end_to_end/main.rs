@@ -5,7 +5,7 @@
 //! request that fails or is rejected aborts the run.
 //!
 //!     make bench                              optimised build, all benchmarks
-//!     make bench PROFILE=dev                  the profile that tests use
+//!     make bench PROFILE=test                 the profile that tests use
 //!     BENCH=submit,failover make bench        only these benchmarks, without a report
 //!     HISTORY_TASKS=100000 make bench         a smaller history than 5,000,000 tasks
 //!     READ_TASKS=500 make bench               arrays of 500 and 5,000 tasks, not ten times that
@@ -32,6 +32,7 @@ mod images;
 mod job_throughput;
 mod memory;
 mod plan;
+mod ratios;
 mod report;
 mod rest;
 mod results;

@@ -8,11 +8,13 @@ use std::time::Duration;
 use anyhow::Context;
 use serde::Serialize;
 
+use crate::ratios::{self, Limit};
+
 /// The results of a run.
 #[derive(Default)]
 pub(crate) struct Report {
     metrics: Vec<Metric>,
-    /// Limits that were exceeded. They fail the run at its end.
+    /// Limits that were missed. They fail the run at its end.
     pub(crate) violations: Vec<String>,
 }
 
@@ -47,6 +49,25 @@ impl Report {
             unit,
             better,
         });
+    }
+
+    /// Prints and records a ratio, and a violation unless it is within its [limit](ratios::limit).
+    pub(crate) fn add_ratio(&mut self, metric: &str, value: f64) {
+        let (better, limit, is_within) = match ratios::limit(metric) {
+            Some(Limit::AtLeast(limit)) => (Better::Higher, limit, value >= limit),
+            Some(Limit::AtMost(limit)) => (Better::Lower, limit, value <= limit),
+            None => {
+                self.violations.push(format!(
+                    "{metric} is {value:.3}, and has no limit in ratios.rs"
+                ));
+                return;
+            }
+        };
+        self.add(metric, value, "", better);
+        if !is_within || !value.is_finite() {
+            self.violations
+                .push(format!("{metric} is {value:.3}, the limit is {limit}"));
+        }
     }
 
     /// Records a violation if a result exceeds its limit.

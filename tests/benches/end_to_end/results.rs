@@ -4,7 +4,7 @@ use anyhow::ensure;
 
 use crate::command::{self, start_cluster};
 use crate::memory::resident_mib;
-use crate::report::{Better, Report};
+use crate::report::Report;
 
 const TASKS: usize = 10_000;
 /// Tasks of 0.1 s that run with and without `--keep`.
@@ -34,15 +34,16 @@ pub(crate) fn measure(report: &mut Report) -> anyhow::Result<()> {
             large.head_mib / small.head_mib,
         ),
     ] {
-        report.add(metric, ratio, "", Better::Lower);
+        report.add_ratio(metric, ratio);
     }
     Ok(())
 }
 
 fn keep_to_plain() -> anyhow::Result<f64> {
     let (cluster, dir) = (start_cluster(3)?, tempfile::tempdir()?);
+    let compute = command::computation(&cluster, dir.path())?;
     let seconds = |option: &str| {
-        let script = "sleep 0.1; mkdir out; echo $GO_TASK_ID >out/n";
+        let script = format!("mkdir out; {compute} >out/n");
         let line =
             format!("$GOCTL submit --wait {option} --array 1-{TIMED_TASKS} --wrap '{script}'");
         anyhow::Ok(command::measure(&cluster, dir.path(), &line)?.seconds)

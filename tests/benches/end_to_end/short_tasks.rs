@@ -48,8 +48,12 @@ pub(crate) fn measure(bench: &mut Bench) -> anyhow::Result<()> {
     ] {
         bench
             .report
-            .add(metric, xargs.div_duration_f64(elapsed), "", Better::Higher);
+            .add_ratio(metric, xargs.div_duration_f64(elapsed));
     }
+    let to_hyperqueue = hyperqueue.div_duration_f64(process);
+    bench
+        .report
+        .add_ratio("process_tasks_to_hyperqueue", to_hyperqueue);
     count_system_calls(bench, tasks)
 }
 
@@ -65,7 +69,7 @@ pub(crate) fn measure_scale(bench: &mut Bench) -> anyhow::Result<()> {
         ),
         ("process_tasks_memory_tenfold", large.1 / small.1),
     ] {
-        bench.report.add(metric, ratio, "", Better::Lower);
+        bench.report.add_ratio(metric, ratio);
     }
     Ok(())
 }
@@ -144,7 +148,7 @@ fn count_system_calls(bench: &mut Bench, tasks: usize) -> anyhow::Result<()> {
     let each = calls.with_context(|| format!("perf: {counts}"))? / f64::from(u32::try_from(tasks)?);
     bench
         .report
-        .add("process_task_system_calls", each, "", Better::Lower);
+        .add("process_task_system_calls", each, "calls", Better::Lower);
     Ok(())
 }
 

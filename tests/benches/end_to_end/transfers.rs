@@ -10,7 +10,7 @@ use anyhow::ensure;
 use tests::cluster::{Cluster, eventually};
 
 use crate::command::{self, Cost, start_cluster};
-use crate::report::{Better, Report, print_line};
+use crate::report::{Report, print_line};
 
 const LARGE_BYTES: u64 = 1_000_000_000;
 const SMALL_FILES: usize = 20_000;
@@ -68,7 +68,7 @@ pub(crate) fn measure(report: &mut Report) -> anyhow::Result<()> {
         ("upload_small_files_to_tar", tar, small.upload),
         ("download_small_files_to_tar", tar, small.download),
     ] {
-        report.add(metric, baseline.seconds / cost.seconds, "", Better::Higher);
+        report.add_ratio(metric, baseline.seconds / cost.seconds);
     }
     for (metric, growth) in [
         (
@@ -80,7 +80,7 @@ pub(crate) fn measure(report: &mut Report) -> anyhow::Result<()> {
             large.download.peak_mib / tenth.download.peak_mib,
         ),
     ] {
-        report.add(metric, growth, "", Better::Lower);
+        report.add_ratio(metric, growth);
     }
     Ok(())
 }

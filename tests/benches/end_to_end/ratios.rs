@@ -1,0 +1,69 @@
+//! The limit of each ratio. `docs/src/concepts/performance.md` has the measured values.
+//!
+//! A limit leaves more room where the two sides of a ratio do different work, because processors
+//! differ in what they do fast. Tighten it when a change improves its figure.
+
+use Limit::{AtLeast, AtMost};
+
+/// The values of a ratio with which a run passes.
+#[derive(Clone, Copy)]
+pub(crate) enum Limit {
+    AtLeast(f64),
+    AtMost(f64),
+}
+
+/// Of ten times the work.
+const LINEAR_GROWTH: Limit = AtMost(14.0);
+const NO_GROWTH: Limit = AtMost(1.5);
+
+/// Returns `None` for an unknown ratio.
+pub(crate) fn limit(metric: &str) -> Option<Limit> {
+    Some(match metric {
+        "submit_single_to_etcd" => AtLeast(0.38),
+        "docker_rate_ratio" => AtLeast(3.5),
+
+        "study_300_to_xargs" | "study_3000_to_xargs" => AtLeast(0.58),
+        "study_300_disk_to_folder" => AtMost(3.5),
+        "study_3000_disk_to_folder" => AtMost(1.6),
+        "separate_jobs_to_xargs" => AtLeast(0.4),
+        "two_arrays_to_xargs" => AtLeast(0.65),
+        "printing_tasks_to_xargs" => AtLeast(0.1),
+        "two_printing_arrays_to_xargs" => AtLeast(0.12),
+
+        "process_tasks_to_xargs" | "docker_tasks_to_xargs" => AtLeast(0.14),
+        "process_tasks_to_hyperqueue" => AtLeast(0.55),
+        "process_tasks_time_tenfold" => LINEAR_GROWTH,
+        "process_tasks_memory_tenfold" => NO_GROWTH,
+
+        "array_logs_small_to_find"
+        | "array_logs_large_to_find"
+        | "array_ps_small_to_find"
+        | "array_ps_large_to_find"
+        | "array_sacct_small_to_find"
+        | "array_sacct_large_to_find" => AtMost(1.1),
+        "array_logs_time_tenfold" | "array_ps_time_tenfold" | "array_sacct_time_tenfold" => {
+            LINEAR_GROWTH
+        }
+        "array_logs_memory_tenfold" | "array_ps_memory_tenfold" | "array_sacct_memory_tenfold" => {
+            NO_GROWTH
+        }
+        "array_logs_round_trips" => AtMost(5.0),
+        "array_ps_round_trips" | "array_sacct_round_trips" => AtMost(18.0),
+
+        "results_merge_to_download" => AtMost(1.8),
+        "results_keep_to_plain" => AtMost(1.35),
+        "results_keep_per_task_to_100_ms" => AtMost(0.02),
+        "results_keep_time_tenfold" | "results_merge_time_tenfold" => LINEAR_GROWTH,
+        "results_head_memory_tenfold" => AtMost(1.7),
+
+        "upload_1gb_to_curl" => AtLeast(0.1),
+        "upload_1gb_one_head_to_curl" | "download_1gb_to_curl" => AtLeast(0.13),
+        "upload_small_files_to_tar" => AtLeast(0.25),
+        "download_small_files_to_tar" => AtLeast(0.2),
+        "upload_memory_tenfold" | "download_memory_tenfold" => NO_GROWTH,
+
+        "image_push_and_run_to_registry" => AtMost(1.2),
+        "image_goctl_memory_tenfold" | "image_node_memory_tenfold" => NO_GROWTH,
+        _ => return None,
+    })
+}
