@@ -8,6 +8,8 @@
 # several clones at once: it takes a lock and replaces the library atomically.
 set -euo pipefail
 shopt -s inherit_errexit
+# env.sh sets it again if the library for this profile is there.
+unset ROCKSDB_LIB_DIR
 source "$(dirname "$0")/env.sh"
 
 UNITS=6
@@ -93,6 +95,11 @@ install_from_conda() {
 main() {
     local target began=$SECONDS host
     target=$(_godocker_rocksdb_dir)
+    # Before the lock, which a build for another profile holds for minutes.
+    if [ -n "${ROCKSDB_LIB_DIR:-}" ]; then
+        log "up to date: $ROCKSDB_LIB_DIR"
+        return
+    fi
     mkdir -p "$GODOCKER_CACHE"
     exec 9>"$GODOCKER_CACHE/.rocksdb.lock"
     flock --nonblock 9 || { log "waiting for another build"; flock 9; }
