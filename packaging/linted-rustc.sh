@@ -17,6 +17,11 @@ shift
 # An incremental build reuses whole codegen units, so one unit would reuse nothing.
 [[ " $* " != *" incremental="* ]] || set -- "$@" -C codegen-units=256
 
+# Tests start thousands of large programs. One with a fixed address needs no relocation at its start.
+if [[ " $* " == *" --test "* || " $* " == *" --crate-type bin "* ]]; then
+    set -- "$@" -C relocation-model=static
+fi
+
 # Sets check_args to the compiler's arguments $2…, changed so that only metadata is written, to the
 # directory $1, and is not reported to cargo.
 set_check_args() {

@@ -12,7 +12,8 @@ shopt -s inherit_errexit
 unset ROCKSDB_LIB_DIR
 source "$(dirname "$0")/env.sh"
 
-UNITS=6
+# Memory for compiling the two halves of the sources at once.
+HALVES_KIB=$((8 << 20))
 # Huge pages for the compiler: page faults are slow in virtual machines.
 export GLIBC_TUNABLES=${GLIBC_TUNABLES:-glibc.malloc.hugetlb=1}
 
@@ -28,19 +29,36 @@ crate_dir() {
     dirname "$manifest"
 }
 
+# Prints the number of units. Fewer take less CPU time, but more memory, and leave cores idle.
+count_units() {
+    local available file limit
+    available=$(awk '$1 == "MemAvailable:" { print $2 }' /proc/meminfo)
+    # The limit of a container, with cgroup v2 and v1.
+    for file in /sys/fs/cgroup/{memory.max,memory/memory.limit_in_bytes}; do
+        limit=$(grep -sx '[0-9]*' "$file") || continue
+        ((limit >> 10 >= available)) || available=$((limit >> 10))
+    done
+    if ((jobs <= 2 && available >= HALVES_KIB)); then
+        echo 2
+    else
+        echo 6
+    fi
+}
+
 # Writes unit-NN.cc files, each of which includes a part of the sources.
 write_units() {
-    local total unit_size
+    local total units unit_size
+    units=$(count_units)
     grep -v -e '^ *$' -e 'util/build_version.cc' "$source_dir/rocksdb_lib_sources.txt" |
         tr -d ' \r' | grep -v -E -f <(_godocker_rocksdb_excluded) >sources
     total=$(wc -l <sources)
-    unit_size=$(((total + UNITS - 1) / UNITS))
+    unit_size=$(((total + units - 1) / units))
     split --lines="$unit_size" --numeric-suffixes=1 --additional-suffix=.list sources unit-
     for list in unit-*.list; do
         sed 's|.*|#include "&"|' "$list" >"${list%.list}.cc"
     done
     echo '#include "build_version.cc"' >version.cc
-    log "$total source files in $UNITS units, $jobs in parallel"
+    log "$total source files in $units units, $jobs in parallel"
 }
 
 # Compiles unit $1. Falls back to compiling its files one by one if they conflict.
