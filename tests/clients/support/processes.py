@@ -12,7 +12,9 @@ from typing import TypeVar
 
 # Generous: other tests load the machine.
 TIMEOUT_SECONDS = 300
-POLL_SECONDS = 0.2
+# The pause between two checks of a condition doubles from the first to the second.
+POLL_SECONDS_MIN = 0.025
+POLL_SECONDS_MAX = 0.2
 
 T = TypeVar("T")
 Argv = Sequence[str | int | Path]
@@ -21,9 +23,11 @@ Argv = Sequence[str | int | Path]
 def wait_until(condition: Callable[[], T], what: str = "", timeout: float = TIMEOUT_SECONDS) -> T:
     """Returns the first true result of `condition`. Fails after `timeout` seconds."""
     deadline = time.monotonic() + timeout
+    pause = POLL_SECONDS_MIN
     while not (result := condition()):
         assert time.monotonic() < deadline, f"timed out waiting for {what or condition}"
-        time.sleep(POLL_SECONDS)
+        time.sleep(pause)
+        pause = min(2 * pause, POLL_SECONDS_MAX)
     return result
 
 
