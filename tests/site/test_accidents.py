@@ -77,10 +77,21 @@ def test_wrong_clock_of_the_only_head_deletes_no_token(site):
     wait_until(lambda: "do not confirm the clock" in site.nodes["head1"].stderr, "", 60)
     site.login("admin")
     restart(site, "head1")
-    # The cluster has the time of that login until its next entry.
     wait_until(lambda: site.request("head1", "alice", "GET", "/whoami")[0] == 200, "a token", 60)
     run_job(site)
     assert site.goctl("alice", "logs", job) == "result"
+
+
+def test_idle_head_accepts_tokens_once_its_clock_is_right():
+    with Lab.create(PROGRAMS, is_isolated=True) as site:
+        site.init()
+        site.add_alice()
+        wait_until(lambda: site.cluster_version() > 2, "the cluster has its version")
+        restart(site, "head1", **site.shifted_clock(40 * DAY))
+        site.login("admin")
+        assert site.request("head1", "alice", "GET", "/whoami")[0] == 401
+        restart(site, "head1")
+        wait_until(lambda: site.request("head1", "alice", "GET", "/whoami")[0] == 200, timeout=20)
 
 
 def test_only_head_gets_another_address_and_name(site):

@@ -12,10 +12,11 @@ use futures_util::{StreamExt, stream};
 use model::cluster::certificate::{NodeCertificate, ReportCertificate};
 use model::command::{ReportDiskUsage, UpdateNodeStatus};
 use model::files::disk_usage::DiskUsage;
+use model::limits::CLOCK_SKEW_MAX;
 use model::nodes::{Node, NodeInfo, NodeStatus};
 use model::store::ReplicatedStore;
 use model::unit::Millis;
-use model::{Command, NodeId, State};
+use model::{Command, NodeId, State, Timestamp};
 use scheduler::failure_detector::FailureDetector;
 use transport::Refusal;
 
@@ -93,6 +94,7 @@ pub(super) async fn expire(ctx: LeaderContext) {
     let mut has_warned = false;
     loop {
         interval.tick().await;
+        reset_cluster_time(&ctx).await;
         if !ctx.raft.read().has_expired(ctx.raft.now()) {
             continue;
         }
@@ -115,6 +117,19 @@ pub(super) async fn expire(ctx: LeaderContext) {
         } else if !is_behind {
             ctx.propose(Command::Expire).await;
         }
+    }
+}
+
+/// After a clock that was ahead, tokens count as expired until the next entry of the log. An idle
+/// cluster has none, so this proposes one that removes nothing.
+async fn reset_cluster_time(ctx: &LeaderContext) {
+    let is_ahead = || ctx.raft.read().now().since(ctx.raft.now()) > CLOCK_SKEW_MAX;
+    if !is_ahead() || ctx.raft.read().meta().version < 3 {
+        return;
+    }
+    // The comparison may correct the clock of this head instead.
+    if ctx.raft.check_clock().await && is_ahead() {
+        ctx.propose(Command::ExpireBy(Timestamp(0))).await;
     }
 }
 
