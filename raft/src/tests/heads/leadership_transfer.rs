@@ -50,3 +50,17 @@ async fn leadership_is_transferred_to_the_requested_head() {
     );
     assert_eq!(heads.leader().await, 1);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn head_that_has_stepped_down_starts_no_election() {
+    let mut heads = Heads::new().start_all(3).await;
+    // Head 2 would campaign many times before head 3 does.
+    heads.stop(3).await.unwrap();
+    let mut heads = heads.with_stable_leader();
+    heads.start(3).await.unwrap();
+    heads.handle(2).step_down().await;
+    heads.elect(1).await;
+    heads.wait_converged().await;
+    heads.kill(1).await;
+    assert_eq!(heads.leader().await, 3);
+}

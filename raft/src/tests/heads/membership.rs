@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use model::store::ReplicatedStore;
 use model::{LogIndex, NodeId};
-use openraft::{EntryPayload, Membership};
+use openraft::{ChangeMembers, EntryPayload, Membership};
 
 use super::load::assert_jobs;
 use super::{Heads, Load, with_timeout};
@@ -177,4 +177,29 @@ async fn interrupted_promotion_is_completed() {
     heads.kill(1).await;
     assert_eq!(voters(&heads, heads.leader().await), [1, 2, 3]);
     members(&heads, &[2, 3], &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_voter_is_shown_once_its_promotion_is_committed() {
+    let mut heads = Heads::new().with_stable_leader().start_all(1).await;
+    heads.start(2).await.unwrap();
+    let leader = heads.handle(1).clone();
+    let added = leader.reconcile_members(heads.all([1]), heads.all([2]));
+    with_timeout(added).await.unwrap();
+    heads.wait_converged().await;
+    heads.kill(2).await;
+
+    let before = leader.status().last_log;
+    let promotion = tokio::spawn(async move {
+        let change = ChangeMembers::AddVoterIds([2].into());
+        leader.raft().change_membership(change, true).await
+    });
+    let is_appended = |heads: &Heads| heads.handle(1).status().last_log > before;
+    heads.wait_until("the entry", is_appended).await;
+    assert_eq!(voters(&heads, 1), [1]);
+
+    heads.start(2).await.unwrap();
+    with_timeout(promotion).await.unwrap().unwrap();
+    let is_shown = |heads: &Heads| voters(heads, 1) == [1, 2];
+    heads.wait_until("the new voter", is_shown).await;
 }
