@@ -19,19 +19,19 @@ const NO_GROWTH: Limit = AtMost(1.5);
 /// Returns `None` for an unknown ratio.
 pub(crate) fn limit(metric: &str) -> Option<Limit> {
     Some(match metric {
-        "submit_single_to_etcd" => AtLeast(0.38),
-        "docker_rate_ratio" => AtLeast(3.5),
+        "submit_single_to_etcd" => AtLeast(0.42),
+        "docker_rate_ratio" => AtLeast(4.2),
 
-        "study_300_to_xargs" | "study_3000_to_xargs" => AtLeast(0.58),
+        "study_300_to_xargs" | "study_3000_to_xargs" => AtLeast(0.68),
         "study_300_disk_to_folder" => AtMost(3.5),
         "study_3000_disk_to_folder" => AtMost(1.6),
-        "separate_jobs_to_xargs" => AtLeast(0.4),
-        "two_arrays_to_xargs" => AtLeast(0.65),
+        "separate_jobs_to_xargs" => AtLeast(0.5),
+        "two_arrays_to_xargs" => AtLeast(0.72),
         "printing_tasks_to_xargs" => AtLeast(0.1),
         "two_printing_arrays_to_xargs" => AtLeast(0.12),
 
-        "process_tasks_to_xargs" | "docker_tasks_to_xargs" => AtLeast(0.14),
-        "process_tasks_to_hyperqueue" => AtLeast(0.55),
+        "process_tasks_to_xargs" | "docker_tasks_to_xargs" => AtLeast(0.16),
+        "process_tasks_to_hyperqueue" => AtLeast(0.65),
         "process_tasks_time_tenfold" => LINEAR_GROWTH,
         "process_tasks_memory_tenfold" => NO_GROWTH,
 
@@ -40,7 +40,7 @@ pub(crate) fn limit(metric: &str) -> Option<Limit> {
         | "array_ps_small_to_find"
         | "array_ps_large_to_find"
         | "array_sacct_small_to_find"
-        | "array_sacct_large_to_find" => AtMost(1.1),
+        | "array_sacct_large_to_find" => AtMost(0.95),
         "array_logs_time_tenfold" | "array_ps_time_tenfold" | "array_sacct_time_tenfold" => {
             LINEAR_GROWTH
         }
@@ -56,13 +56,15 @@ pub(crate) fn limit(metric: &str) -> Option<Limit> {
         "results_keep_time_tenfold" | "results_merge_time_tenfold" => LINEAR_GROWTH,
         "results_head_memory_tenfold" => AtMost(1.7),
 
-        "upload_1gb_to_curl" => AtLeast(0.1),
-        "upload_1gb_one_head_to_curl" | "download_1gb_to_curl" => AtLeast(0.13),
-        "upload_small_files_to_tar" => AtLeast(0.25),
-        "download_small_files_to_tar" => AtLeast(0.2),
-        "upload_memory_tenfold" | "download_memory_tenfold" => NO_GROWTH,
+        // A processor without SHA instructions reaches about half of the measured speeds.
+        "upload_1gb_to_curl" => AtLeast(0.13),
+        "upload_1gb_one_head_to_curl" | "download_1gb_to_curl" => AtLeast(0.16),
+        "upload_small_files_to_tar" => AtLeast(0.35),
+        "download_small_files_to_tar" => AtLeast(0.28),
+        "upload_memory_tenfold" => AtMost(2.0),
+        "download_memory_tenfold" => NO_GROWTH,
 
-        "image_push_and_run_to_registry" => AtMost(1.2),
+        "image_push_and_run_to_registry" => AtMost(1.0),
         "image_goctl_memory_tenfold" | "image_node_memory_tenfold" => NO_GROWTH,
         _ => return None,
     })
