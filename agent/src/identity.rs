@@ -127,6 +127,11 @@ impl DataDir {
         self.0.join("trusted-time")
     }
 
+    /// The jobs whose results must stay, as a head has last named them.
+    pub fn needed_results(&self) -> PathBuf {
+        self.0.join("needed-results.json")
+    }
+
     /// What the service last knew about upgrades, for the scripts of the packages.
     pub fn upgrade_state(&self) -> PathBuf {
         self.0.join("upgrade.json")

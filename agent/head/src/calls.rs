@@ -149,7 +149,7 @@ impl Calls {
             }
             CallRequest::Observe(observation) => self.observe(node, observation).await,
             CallRequest::Volumes => self.require_leader().map(|()| Target::Volumes),
-            CallRequest::NeededResults => self.needed_results(),
+            CallRequest::NeededResults => self.needed_results().await,
             CallRequest::Drain(reason) => self.drain(node, reason).await,
         };
         let response = target.as_ref().map(|_| ()).map_err(Clone::clone);
@@ -211,8 +211,10 @@ impl Calls {
         Ok(Target::Results(response))
     }
 
-    fn needed_results(&self) -> Result<Target, CallError> {
+    async fn needed_results(&self) -> Result<Target, CallError> {
         self.require_leader()?;
+        // A head that is behind would omit the jobs that were kept since.
+        self.raft.barrier().await.map_err(CallError::unavailable)?;
         Ok(Target::Jobs(self.raft.read().needed_results().collect()))
     }
 

@@ -1,5 +1,6 @@
 //! Removes the directories of old attempts, and unused environments and images.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::Weak;
@@ -10,7 +11,7 @@ use agent_core::{attempt_dir, clock};
 use model::{Millis, Timestamp};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
-use worker::{AttemptDirs, RestoredState, Runner};
+use worker::{AttemptDirs, NeededResults, RestoredState, Runner};
 
 use crate::config::Config;
 use crate::identity::{self, DataDir};
@@ -30,6 +31,8 @@ pub(super) struct Retention {
     trusted: TrustedTime,
     /// Has the trusted time for the next start.
     file: PathBuf,
+    /// Has the last [`NeededResults`].
+    needed_file: PathBuf,
 }
 
 impl Retention {
@@ -50,6 +53,7 @@ impl Retention {
             min_age: Millis(config.storage.retention_min_hours.saturating_mul(3_600_000)),
             trusted: TrustedTime::new(time, clock::read_with(None)),
             file,
+            needed_file: dir.needed_results(),
         }
     }
 
@@ -69,19 +73,25 @@ impl Retention {
         restored: &RestoredState,
     ) -> Infallible {
         let attempts = restored.attempts.iter();
-        let names: Vec<String> = attempts
-            .map(|(assignment, _)| attempt_dir::name(assignment.attempt))
+        let names: BTreeSet<String> = attempts
+            .map(|(assignment, _)| assignment.attempt)
+            .flat_map(|attempt| [attempt_dir::name(attempt), attempt.task.job.to_string()])
             .collect();
         loop {
-            let (storage, names) = (storage.clone(), names.clone());
+            // First, so that a node whose engine responds asks a head instead.
+            sleep(FREE_SPACE_INTERVAL).await;
+            let storage = storage.clone();
+            let names = names.clone();
+            let needed_file = self.needed_file.clone();
             let [_, age] = self.ages(None);
             let removed = spawn_blocking(move || {
-                storage.gc_to_min_free(age, |name| names.iter().any(|in_use| in_use == name))
+                if let Some(needed) = NeededResults::load(&needed_file) {
+                    needed.free_space(&storage, age, |name| names.contains(name));
+                }
             });
             if let Err(error) = removed.await {
                 tracing::error!(%error, "garbage collection of attempt directories failed");
             }
-            sleep(FREE_SPACE_INTERVAL).await;
         }
     }
 
@@ -91,30 +101,38 @@ impl Retention {
         while let Some(runner) = runner.upgrade() {
             runner.gc_images().await;
             let [max_age, min_age] = self.ages(runner.time_of_head());
-            let mut is_due = self.trusted.time().0.abs_diff(last_gc.0) >= GC_INTERVAL.0;
+            let is_due = self.trusted.time().0.abs_diff(last_gc.0) >= GC_INTERVAL.0;
             let reader = runner.clone();
-            if is_due
-                || matches!(
-                    spawn_blocking(move || reader.is_low_on_space()).await,
-                    Ok(true)
-                )
-            {
-                // A full disk cannot wait for a head, so it uses the last response.
-                is_due &= runner.update_needed_results().await;
+            let is_low = spawn_blocking(move || reader.is_low_on_space()).await;
+            let is_low = is_low.unwrap_or(false);
+            let mut needed = None;
+            if is_due || is_low {
+                needed = runner.needed_results().await;
             }
-            if is_due {
+            if is_due && needed.is_some() {
                 last_gc = self.trusted.time();
             }
             let environment_age = self.trusted.apparent_age(ENVIRONMENT_RETENTION);
             let file = self.file.clone();
+            let needed_file = self.needed_file.clone();
             let removed = spawn_blocking(move || {
-                if is_due {
-                    runner.gc(max_age);
+                if is_due && let Some(needed) = &needed {
+                    runner.gc(max_age, needed);
                     // An older time only keeps directories longer.
                     let _ = identity::write(&file, last_gc.0.to_string().as_bytes(), 0o644);
                 }
                 runner.gc_uploads(Duration::from_millis(environment_age.0));
-                runner.free_space(min_age);
+                if is_low {
+                    // A full disk cannot wait for a head.
+                    let stored = NeededResults::load(&needed_file);
+                    runner.free_space(min_age, needed.as_ref().or(stored.as_ref()));
+                }
+                // Last, so that there is room for it.
+                if let Some(needed) = needed
+                    && let Err(error) = needed.store(&needed_file)
+                {
+                    tracing::warn!(%error, "cannot store which results are needed");
+                }
             });
             if let Err(error) = removed.await {
                 tracing::error!(%error, "garbage collection of attempt directories failed");

@@ -15,6 +15,7 @@ mod extra_files;
 pub(crate) mod given;
 pub(crate) mod layers;
 mod measured_usage;
+pub(crate) mod needed;
 pub(crate) mod results;
 pub(crate) mod retention;
 pub(crate) mod shared;

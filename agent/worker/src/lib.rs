@@ -27,6 +27,7 @@ pub use calls::CallClient;
 pub use cores::Cores;
 pub use files::attempt_dirs::AttemptDirs;
 pub use files::disk_limit::{DiskLimitExcess, wait_disk_limit};
+pub use files::needed::NeededResults;
 pub use files::shared::{SharedStorage, init_shared};
 pub use head_client::{HeadClient, HeadClientConfig, PersistHeads, ReadDiagnostics};
 pub use hooks::Hooks;

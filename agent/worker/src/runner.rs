@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use agent_core::attempt_dir::{self, AttemptDir};
 use agent_core::attempt_table::{AttemptHandle, AttemptTable};
@@ -37,6 +37,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::files::arrays::ArrayFiles;
 use crate::files::disk_usage::{DiskUsageTable, QuotaReservation, REPORT_INTERVAL};
+use crate::files::needed::NeededResults;
 use crate::health::Health;
 use crate::state_db::{RestoredState, StateDb, StateDbError};
 use crate::usage::UsageTable;
@@ -99,7 +100,6 @@ impl Runner {
             has_overlays: Default::default(),
             lacks_overlays: Default::default(),
             exits: Default::default(),
-            needed_results: Default::default(),
             head_time: watch::Sender::new(None),
             disk_usage,
             usage: UsageTable::new(),
@@ -488,50 +488,35 @@ impl Runner {
         move |name: &str| names.contains(name)
     }
 
-    /// Like [`Runner::is_active_name`], and for the jobs whose results other jobs still need.
-    fn is_needed_name(&self) -> impl Fn(&str) -> bool + use<> {
-        let (is_active, needed) = (
-            self.is_active_name(),
-            self.shared.needed_results.borrow().clone(),
-        );
-        let job_of = |name: &str| name.split('-').next()?.parse::<model::JobId>().ok();
-        move |name: &str| is_active(name) || job_of(name).is_some_and(|job| needed.contains(&job))
-    }
-
     /// True if [`Runner::free_space`] would remove directories. Blocks.
     pub fn is_low_on_space(&self) -> bool {
         self.shared.options.storage.is_low_on_space()
     }
 
-    /// Asks a head which results must stay. Returns false if that is not known.
-    pub async fn update_needed_results(&self) -> bool {
-        let Some(calls) = &self.shared.options.calls else {
-            return true;
-        };
+    /// Asks a head which results must stay. `None` if no head responds.
+    pub async fn needed_results(&self) -> Option<NeededResults> {
+        let asked_at = SystemTime::now();
+        let calls = self.shared.options.calls.as_ref()?;
         let deadline = tokio::time::Instant::now() + FIRST_SESSION_TIMEOUT;
         let version = || self.shared.cluster_version.load(Ordering::Relaxed);
         while version() == 0 && tokio::time::Instant::now() < deadline {
             tokio::time::sleep(FIRST_SESSION_TIMEOUT / 50).await;
         }
-        if version() < 3 {
-            return version() > 0;
-        }
-        let needed = calls.needed_results().await;
-        needed
-            .map(|jobs| self.shared.needed_results.send_replace(jobs))
-            .is_some()
+        let jobs = match version() {
+            0 => return None,
+            1 | 2 => BTreeSet::new(),
+            3.. => calls.needed_results().await?,
+        };
+        Some(NeededResults::new(asked_at, jobs))
     }
 
     /// Removes the oldest directories of finished attempts, but none younger than `age`, until the
     /// minimum is free. Triggers a health check if that is not enough. Blocks.
-    pub fn free_space(&self, age: Duration) {
+    pub fn free_space(&self, age: Duration, needed: Option<&NeededResults>) {
         let storage = &self.shared.options.storage;
-        let removed = storage.gc_to_min_free(age, self.is_needed_name());
-        if removed > 0 {
-            tracing::warn!(
-                removed,
-                "low disk space: removed the oldest attempt directories"
-            );
+        if let Some(needed) = needed
+            && needed.free_space(storage, age, self.is_active_name()) > 0
+        {
             self.shared.disk_usage.prune();
         }
         if storage.is_low_on_space() {
@@ -556,8 +541,8 @@ impl Runner {
     }
 
     /// Removes directories of attempts that finished more than `age` ago. Blocks.
-    pub fn gc(&self, age: Duration) {
-        match self.shared.options.storage.gc(age, self.is_needed_name()) {
+    pub fn gc(&self, age: Duration, needed: &NeededResults) {
+        match needed.remove_expired(&self.shared.options.storage, age, self.is_active_name()) {
             Ok(0) => {}
             Ok(removed) => tracing::info!(removed, "removed old attempt directories"),
             Err(error) => tracing::warn!(%error, "cannot remove old attempt directories"),

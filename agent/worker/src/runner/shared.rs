@@ -36,8 +36,6 @@ pub(super) struct Shared {
     pub(super) has_overlays: tokio::sync::OnceCell<()>,
     /// The last probe of an overlay has failed.
     pub(super) lacks_overlays: AtomicBool,
-    /// The jobs whose results other jobs still need, as a head has last said.
-    pub(super) needed_results: watch::Sender<std::collections::BTreeSet<model::JobId>>,
     pub(super) exits: super::exit_groups::ExitGroups,
     pub(super) disk_usage: DiskUsageTable,
     pub(super) usage: UsageTable,

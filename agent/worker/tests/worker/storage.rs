@@ -10,7 +10,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::container::{ContainerStatus, Signal};
@@ -23,7 +23,9 @@ use model::{AttemptId, ClusterId, FencingToken, JobId};
 use runtime::Runtime;
 use runtime::mock::MockRuntime;
 use tokio::sync::mpsc;
-use worker::{AttemptDirs, Runner, RunnerOptions, SharedStorage, StateDb, init_shared};
+use worker::{
+    AttemptDirs, NeededResults, Runner, RunnerOptions, SharedStorage, StateDb, init_shared,
+};
 
 use crate::fixture::script_assignment;
 
@@ -392,7 +394,8 @@ async fn attempt_runs_in_its_shared_directory() {
     assert_eq!(dir, fixture.root().join("77/job/0/1/files"));
     assert!(dir.join("summary.json").exists());
     assert!(runner.is_owned_by(job.attempt, &"alice".into()).await);
-    runner.gc(NO_RETENTION);
+    let none_needed = NeededResults::new(SystemTime::now(), BTreeSet::new());
+    runner.gc(NO_RETENTION, &none_needed);
     assert!(dir.exists(), "still in use");
 }
 
