@@ -1,7 +1,9 @@
 """Kept results outlive their node, the history and the heads."""
 
+import hashlib
 import io
 import json
+import random
 import shutil
 import subprocess
 import tarfile
@@ -48,6 +50,32 @@ def kept(site, job):
 def restart_head(site, **env):
     site.stop("head1")
     site.start("head1", **env)
+
+
+def restart_worker(site, **env):
+    site.stop("process1")
+    site.start("process1", **env)
+
+
+def back_up_often(site):
+    """Returns the directory of the backups, once it has one."""
+    backups = site.root / "backups"
+    backups.mkdir(exist_ok=True)
+    restart_head(
+        site,
+        GODOCKER_BACKUP__DIR=str(backups),
+        GODOCKER_BACKUP__PASSPHRASE_FILE=str(site.root / "passphrase"),
+        GODOCKER_BACKUP__INTERVAL_SECONDS="1",
+    )
+    wait_until(lambda: list(backups.glob("*.snap")), "a backup", 60)
+    return backups
+
+
+def damage(file, position):
+    content = bytearray(file.read_bytes())
+    content[position] ^= 1
+    file.write_bytes(content)
+    return content
 
 
 def read_everything(study, job, name):
@@ -115,12 +143,53 @@ def test_full_quota_loses_nothing(study):
     second = study.last()
     assert "waits for room" in study.run(*write, code=125).stderr
     assert "yet to be copied" in study.goctl("files", "rm", second, "work/out", code=9).stderr
-    site.stop("process1")
-    site.start("process1", GODOCKER_STORAGE__RETENTION_DAYS="0")
+    restart_worker(site, GODOCKER_STORAGE__RETENTION_DAYS="0")
     wait_until(lambda: not (site.root / f"process1/attempts/{first}-0-1").exists(), "expiry", 60)
     study.goctl("keep", "--remove", first)
     wait_until(lambda: kept(site, second)["state"] == "kept", "there is room", 60)
     assert kept(site, second)["files"] == 1
+
+
+@pytest.fixture
+def small_disk(site):
+    """The job directories of the worker, with less room than it frees even without a head."""
+    attempts = site.root / "process1/attempts"
+    site.stop("process1")
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=64M,mode=700", "x", attempts], check=True)
+    site.start("process1", GODOCKER_STORAGE__MIN_FREE_MIB="0")
+    yield attempts
+    subprocess.run(["umount", "--lazy", attempts], check=True)
+
+
+def test_restart_with_a_full_disk_removes_no_needed_result(study, small_disk):
+    site = study.site
+    write = ["--wrap", "seq 300000 > out"]
+
+    def jobs_on_disk():
+        return {path.name.split("-")[0] for path in small_disk.glob("*-0-1")}
+
+    site.admin("policy", "set", "--keep-quota", "1M")
+    study.run("--keep", "out", *write, code=125)
+    blocked = str(study.last())
+    producer = study.submit("--wait", *write)
+    study.submit("--hold", "--results-of", f"{producer}:out", "--", "true")
+    unneeded = study.submit("--wait", "--wrap", "touch out")
+    restart_worker(site, GODOCKER_STORAGE__MIN_FREE_MIB="0")
+    answer = site.root / "process1/needed-results.json"
+    wait_until(lambda: len(json.loads(answer.read_text())["jobs"]) == 2, "an answer", 60)
+    after_answer = study.submit("--wait", *write)
+
+    site.stop("head1")
+    restart_worker(site, GODOCKER_STORAGE__RETENTION_MIN_HOURS="0")
+    wait_until(lambda: "removed the oldest" in site.nodes["process1"].stderr, "a removal", 60)
+    assert jobs_on_disk() == {blocked, producer, after_answer}, f"only {unneeded} may go"
+    site.start("head1")
+    restart_worker(site, GODOCKER_STORAGE__RETENTION_MIN_HOURS="0")
+    wait_until(lambda: after_answer not in jobs_on_disk(), "a removal by a new answer", 60)
+    site.admin("policy", "set", "--keep-quota", "1G")
+    wait_until(lambda: kept(site, blocked)["state"] == "kept", "the copy", 60)
+    assert kept(site, blocked)["files"] == 1
+    assert producer in jobs_on_disk()
 
 
 def test_copy_names_what_it_lacks_and_never_shrinks(study):
@@ -170,10 +239,60 @@ def test_repaired_study_is_restored_from_the_backups(study):
     shutil.rmtree(site.root / "head1")
     site.goagent("head1", *restore, "--yes", backup).wait()
     site.start("head1")
-    next(file for file in beside.iterdir() if not file.suffix).write_text("cut" * 20)
+    next(file for file in beside.iterdir() if len(file.name) == 64).write_text("cut" * 20)
     assert "lacks kept results" in study.goctl(*verify, backup, code=1).stderr
     study.goctl("files", "get", job, "work/out")
     assert study.files() == {"0_liver/n.txt": "liver 1", "1_lung/n.txt": "lung 2"}
+
+
+def test_head_and_backups_repair_each_other(study):
+    site = study.site
+    job = study.submit("--wait", "--keep", "out", "--wrap", "seq 700000 > out")
+    site.stop("process1")
+    [blob] = (site.root / "head1/uploads").glob("*/*-4194304")
+    intact = blob.read_bytes()
+    backups = back_up_often(site)
+    [beside] = backups.glob(f"*-kept/{blob.name[:64]}")
+    # In the content, and in the checksum at the end.
+    for position in 1_000, -1:
+        damaged = damage(beside, position)
+        wait_until(lambda old=damaged: beside.read_bytes() != old, "a repair of the backups", 60)
+        study.goctl("admin", "snapshot", "verify", max(backups.glob("*Z.snap")))
+
+    damage(blob, 1_000)
+    wait_until(lambda: "restored a blob" in site.nodes["head1"].stderr, "a repair of the head", 60)
+    assert blob.read_bytes() == intact
+
+    site.stop("head1")
+    damage(blob, 1_000)
+    damage(beside, 1_000)
+    site.start("head1")
+    back_up_often(site)
+    site.wait_finding("backup", "incomplete")
+    wait_until(lambda: kept(site, job)["state"] == "incomplete", "the loss is known", 90)
+    # The same change again undoes it.
+    damage(beside, 1_000)
+    wait_until(blob.exists, "the lost blob is back", 60)
+    assert study.goctl("files", "get", job, "work/out", "-").stdout.encode().startswith(intact)
+
+
+def test_backups_hold_the_upload_of_a_kept_job_once(study):
+    site = study.site
+    raw = random.randbytes(3 << 20)
+    (study.folder / "raw").write_bytes(raw)
+    job = study.submit("--wait", "--upload", "raw", "--keep", "out", "--wrap", "md5sum raw > out")
+    backup = max(back_up_often(site).glob("*.snap"))
+    assert backup.stat().st_size < len(raw) / 10
+    site.stop("process1")
+    site.stop("head1")
+    shutil.rmtree(site.root / "head1")
+    passphrase = site.root / "passphrase"
+    site.goagent("head1", "restore", "--passphrase-file", passphrase, "--yes", backup).wait()
+    site.start("head1")
+    site.admin("node", "drain", "process1")
+    site.join("process2")
+    study.goctl("rerun", "--exact", "--download", "out", job)
+    assert (study.folder / "out").read_text().split() == [hashlib.md5(raw).hexdigest(), "raw"]
 
 
 def test_bucket_has_the_only_copy(study):

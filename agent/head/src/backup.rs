@@ -2,10 +2,11 @@
 //!
 //! [`api_types::cluster::snapshot`] has the format. The first block has the keys, the next are
 //! those of [`raft::Export`]. Then each blob has a block that names it, and one with its content.
-//! A scheduled backup only lists the blobs of kept results, which lie beside it.
+//! A scheduled backup only lists the blobs of kept jobs and images, which lie beside it.
 
 mod kept;
 mod schedule;
+mod scrub;
 
 use crate::uploads::{Uploads, needed_blobs};
 use std::fs::{self, File};

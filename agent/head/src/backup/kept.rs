@@ -1,4 +1,4 @@
-//! The blobs of kept results, once for all scheduled backups, in a directory beside their files.
+//! The blobs of kept jobs and images, once for all scheduled backups, in a directory beside them.
 //!
 //! A file has one blob, encrypted with the cluster's key, which each backup contains. `TIME.list`
 //! names the files of a backup. It is written before them, because heads may share the directory.
@@ -12,12 +12,13 @@ use std::path::{Path, PathBuf};
 
 use api::backend::files::Blobs;
 use bytes::Bytes;
-use model::Timestamp;
-use model::files::upload::Blob;
+use model::files::upload::{Blob, Digest};
 use model::users::UserName;
+use model::{NodeId, State, Timestamp};
 use transport::tls::SecretCipher;
 
 const LIST_SUFFIX: &str = ".list";
+const VERIFIED_SUFFIX: &str = ".verified";
 
 /// The directory of one cluster. All methods block.
 pub(super) struct KeptDir(PathBuf);
@@ -36,11 +37,11 @@ impl KeptDir {
         )
     }
 
-    /// Adds the blobs that it lacks. `writer` tells the temporary files of heads apart.
+    /// Adds missing and damaged blobs. `writer` tells the temporary files of heads apart.
     pub(super) fn save(
         &self,
         blobs: &Blobs,
-        (taken_at, writer): (Timestamp, model::NodeId),
+        (taken_at, writer): (Timestamp, NodeId),
         cipher: &SecretCipher,
         read: impl Fn(&UserName, Blob) -> io::Result<Bytes>,
     ) -> io::Result<()> {
@@ -48,44 +49,74 @@ impl KeptDir {
             .recursive(true)
             .mode(0o700)
             .create(&self.0)?;
-        let unfinished = self.0.join(format!(".{writer}.part"));
-        let write = |name: &str, content: &[u8]| {
-            let mut file = File::create(&unfinished)?;
-            file.write_all(content)?;
-            file.sync_all()?;
-            fs::rename(&unfinished, self.0.join(name))
-        };
         let names = Vec::from_iter(blobs.iter().map(|(_, blob)| name_of(*blob)));
-        write(
-            &format!("{}{LIST_SUFFIX}", taken_at.0),
-            names.join("\n").as_bytes(),
-        )?;
-        for ((user, blob), name) in blobs.iter().zip(names) {
-            if !self
-                .0
-                .join(&name)
-                .metadata()
-                .is_ok_and(|file| file.len() > blob.size.into())
-            {
-                let encrypted = cipher.encrypt_for(&name, &read(user, *blob)?);
-                let mut content = encrypted.ok_or_else(|| io::Error::other("encryption failed"))?;
-                content.extend(blobs::blob_of(&content).digest.0);
-                write(&name, &content)?;
+        let list = format!("{}{LIST_SUFFIX}", taken_at.0);
+        self.replace_file(writer, &list, names.join("\n").as_bytes())?;
+        for (user, blob) in blobs {
+            if !self.has(*blob) || self.damage_mark(*blob).exists() {
+                self.write(writer, *blob, &read(user, *blob)?, cipher)?;
             }
         }
         File::open(&self.0)?.sync_all()
     }
 
+    /// True if the blob has a file that is long enough. Its content may be damaged.
+    pub(super) fn has(&self, blob: Blob) -> bool {
+        let file = self.0.join(name_of(blob)).metadata();
+        file.is_ok_and(|file| file.len() > blob.size.into())
+    }
+
+    /// Creates or replaces the file of a blob.
+    fn write(
+        &self,
+        writer: NodeId,
+        blob: Blob,
+        content: &[u8],
+        cipher: &SecretCipher,
+    ) -> io::Result<()> {
+        let name = name_of(blob);
+        let encrypted = cipher.encrypt_for(&name, content);
+        let mut encrypted = encrypted.ok_or_else(|| io::Error::other("encryption failed"))?;
+        encrypted.extend(blobs::blob_of(&encrypted).digest.0);
+        self.replace_file(writer, &name, &encrypted)?;
+        // Most blobs have none.
+        let _ = fs::remove_file(self.damage_mark(blob));
+        Ok(())
+    }
+
+    /// Makes each backup that needs this blob replace its file, or fail. The file stays until then,
+    /// because it may be readable later.
+    pub(super) fn mark_damaged(&self, blob: Blob) -> io::Result<()> {
+        File::create(self.damage_mark(blob)).map(drop)
+    }
+
     /// `None` if its file is missing or damaged.
     pub(super) fn read(&self, blob: Blob, cipher: &SecretCipher) -> Option<Vec<u8>> {
         let name = name_of(blob);
-        cipher.decrypt_for(
-            &name,
-            fs::read(self.0.join(&name))
-                .ok()?
-                .split_last_chunk::<32>()?
-                .0,
-        )
+        let file = fs::read(self.0.join(&name)).ok()?;
+        let (encrypted, _) = file.split_last_chunk::<32>()?;
+        cipher.decrypt_for(&name, encrypted)
+    }
+
+    /// Like [`KeptDir::read`], but also `None` if only the checksum at its end is damaged.
+    pub(super) fn read_intact(&self, blob: Blob, cipher: &SecretCipher) -> Option<Vec<u8>> {
+        let name = name_of(blob);
+        let file = fs::read(self.0.join(&name)).ok()?;
+        let (encrypted, checksum) = file.split_last_chunk::<32>()?;
+        if blobs::blob_of(encrypted).digest.0 != *checksum {
+            return None;
+        }
+        cipher.decrypt_for(&name, encrypted)
+    }
+
+    /// The blob at which this head has stopped verifying.
+    pub(super) fn last_verified(&self, head: NodeId) -> Option<Digest> {
+        let file = fs::read(self.0.join(format!(".{head}{VERIFIED_SUFFIX}"))).ok()?;
+        file.try_into().ok().map(Digest)
+    }
+
+    pub(super) fn set_last_verified(&self, head: NodeId, digest: Digest) -> io::Result<()> {
+        self.replace_file(head, &format!(".{head}{VERIFIED_SUFFIX}"), &digest.0)
     }
 
     /// Removes what only backups before this time have needed.
@@ -112,6 +143,18 @@ impl KeptDir {
         Ok(())
     }
 
+    fn damage_mark(&self, blob: Blob) -> PathBuf {
+        self.0.join(format!(".{}.damaged", name_of(blob)))
+    }
+
+    fn replace_file(&self, writer: NodeId, name: &str, content: &[u8]) -> io::Result<()> {
+        let unfinished = self.0.join(format!(".{writer}.part"));
+        let mut file = File::create(&unfinished)?;
+        file.write_all(content)?;
+        file.sync_all()?;
+        fs::rename(&unfinished, self.0.join(name))
+    }
+
     fn names(&self) -> io::Result<BTreeSet<String>> {
         match fs::read_dir(&self.0) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeSet::new()),
@@ -120,6 +163,26 @@ impl KeptDir {
                 .collect(),
         }
     }
+}
+
+/// The blobs that never expire: those of images, and the results and uploads of kept jobs.
+pub(super) fn lasting_blobs(state: &State) -> Blobs {
+    let mut inputs = BTreeSet::new();
+    for user in state.users() {
+        for (_, kept) in state.kept_jobs_of(&user.name) {
+            inputs.extend(kept.request.uploads.iter().map(|id| (&kept.owner, *id)));
+        }
+    }
+    let mut lasting = Blobs::new();
+    for (user, id, upload) in state.uploads().all() {
+        let is_input = inputs.contains(&(user, id));
+        for blob in upload.blobs() {
+            if is_input || state.uploads().is_only_kept(user, blob) {
+                lasting.insert((user.clone(), blob));
+            }
+        }
+    }
+    lasting
 }
 
 fn name_of(blob: Blob) -> String {

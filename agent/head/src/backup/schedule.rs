@@ -15,15 +15,16 @@ use model::cluster::alarm;
 use model::command::{AuditedAction, SetAlarm};
 use model::history::accounting::{Actor, AuditResult};
 use model::store::ReplicatedStore;
-use model::{Bytes, Command, Timestamp};
+use model::{Bytes, Command, State, Timestamp};
 use serde::{Deserialize, Serialize};
 use tokio::fs::{self, File};
 use tokio::io::AsyncWriteExt;
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-use super::kept::KeptDir;
-use super::{Backups, Prepared, cluster_cipher, utc};
+use super::kept::{KeptDir, lasting_blobs};
+use super::scrub::Scrubber;
+use super::{Backups, Prepared, cluster_cipher, read_keys, utc};
 
 /// Longest time between two checks whether a backup is due, and before a failed one is repeated.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(60);
@@ -102,26 +103,53 @@ impl Backups {
     /// `backup`.
     pub async fn run_schedule(self: Arc<Self>, config: BackupConfig) {
         let interval = Duration::from_secs(config.interval_seconds);
+        let mut verified_at = None;
         loop {
             // A head without a quorum would replace good backups by outdated ones.
             if self.raft.barrier().await.is_err() {
                 sleep(LEADER_INTERVAL).await;
                 continue;
             }
+            let scrubbed = self.scrub_if_due(&config, interval, &mut verified_at).await;
+            let dir = config.dir.display();
             if let Err(error) = self.save_if_due(&config, interval).await {
-                let dir = config.dir.display();
                 self.raise_alarm(format!("cannot save a backup in {dir}: {error}"))
+                    .await;
+            } else if let Err(error) = scrubbed {
+                self.raise_alarm(format!("cannot verify the files in {dir}: {error}"))
                     .await;
             }
             sleep(interval.min(CHECK_INTERVAL_MAX)).await;
         }
     }
 
+    /// Restores lost blobs, and verifies the next ones if a backup is due.
+    async fn scrub_if_due(
+        &self,
+        config: &BackupConfig,
+        interval: Duration,
+        verified_at: &mut Option<Instant>,
+    ) -> io::Result<()> {
+        if self.raft.read().uploads().lost_count() > 0 {
+            self.scrub(&config.dir, Scrubber::restore_lost).await?;
+        }
+        let earlier = list(&config.dir, &self.file_prefix()).await?;
+        let is_backup_due = is_due(&earlier, self.raft.now(), interval, self.rotated_at());
+        // A failed backup is repeated far more often than blobs need to be read.
+        if is_backup_due && verified_at.is_none_or(|at| at.elapsed() >= interval / 2) {
+            *verified_at = Some(Instant::now());
+            self.scrub(&config.dir, Scrubber::verify_next).await??;
+        }
+        Ok(())
+    }
+
+    fn file_prefix(&self) -> String {
+        let cluster = self.raft.read().meta().cluster.to_string();
+        format!("godocker-{cluster:.8}-")
+    }
+
     async fn save_if_due(&self, config: &BackupConfig, interval: Duration) -> io::Result<()> {
-        let prefix = format!(
-            "godocker-{:.8}-",
-            self.raft.read().meta().cluster.to_string()
-        );
+        let prefix = self.file_prefix();
         let earlier = list(&config.dir, &prefix).await?;
         let (taken_at, node) = (self.raft.now(), self.raft.status().node);
         if !is_due(&earlier, taken_at, interval, self.rotated_at()) {
@@ -155,7 +183,25 @@ impl Backups {
         spawn_blocking(move || kept.remove_before(oldest)).await?
     }
 
-    /// Moves the blobs of kept results from the file of a backup into the directory beside it.
+    /// Runs a method of the scrubber for the backups in `dir`, on a thread that may block.
+    async fn scrub<T: Send + 'static>(
+        &self,
+        dir: &Path,
+        method: fn(&Scrubber, &State) -> T,
+    ) -> io::Result<T> {
+        let state = self.raft.read();
+        let keys_dir = self.keys_dir.clone();
+        let keys = spawn_blocking(move || read_keys(&keys_dir)).await??;
+        let scrubber = Scrubber {
+            dir: KeptDir::new(dir, &state.meta().cluster.to_string()),
+            cipher: cluster_cipher(&keys)?,
+            uploads: self.uploads.clone(),
+            head: self.raft.status().node,
+        };
+        Ok(spawn_blocking(move || method(&scrubber, &state)).await?)
+    }
+
+    /// Moves the blobs that never expire from the file of a backup into the directory beside it.
     async fn save_kept(
         &self,
         prepared: &mut Prepared,
@@ -164,11 +210,8 @@ impl Backups {
         reserve: u64,
     ) -> io::Result<()> {
         let state = prepared.export.state.clone();
-        let blobs = Blobs::from_iter(
-            prepared
-                .blobs
-                .extract_if(.., |(user, blob)| state.uploads().is_only_kept(user, *blob)),
-        );
+        let lasting = spawn_blocking(move || lasting_blobs(&state)).await?;
+        let blobs = Blobs::from_iter(prepared.blobs.extract_if(.., |blob| lasting.contains(blob)));
         if blobs.is_empty() {
             return Ok(());
         }
