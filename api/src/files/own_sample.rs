@@ -17,7 +17,7 @@ const LOCATED_TASKS_MAX: u64 = 100_000;
 
 /// The task of a producer that has the row of `task`, or else its sample. Without a sheet on either
 /// side, it is the one with its index.
-pub(super) async fn index_of(
+pub(crate) async fn index_of(
     caller: &Caller,
     snapshot: &Snapshot,
     task: TaskId,

@@ -1,6 +1,6 @@
 //! Checks how a submitted job refers to earlier ones: as their rerun, or through their results.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use api_types::jobs::lineage::SubmitQuery;
@@ -12,10 +12,11 @@ use model::jobs::confinement::refusal;
 use model::jobs::image::normalize;
 use model::jobs::spec::JobSpec;
 use model::limits::PATH_BYTES_MAX;
-use model::{JobId, JobRef};
+use model::{Credential, JobId, JobRef};
 
 use super::image_ids;
 use super::record::{JobRecord, task_not_found};
+use crate::files::own_sample;
 use crate::service::Snapshot;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
@@ -187,14 +188,8 @@ impl Caller {
                 .map_err(|error| error.with_field(FIELD))?;
             let id = snapshot.data.original_of(named);
             let job = self.find_results(&snapshot, id.into()).await?;
-            if let Some(own) = self.confined_job()
-                && self.is_unrelated_job(&snapshot.data, id, job.spec())
-            {
-                let what = format!("the results of job {id}, to which it is not related");
-                return Err(Error::forbidden(
-                    refusal(own, &what),
-                    "submit the calling job with --full-api",
-                ));
+            if job.shows_only_status {
+                Box::pin(self.check_given_results(&snapshot, id, &inputs)).await?;
             }
             for input in inputs {
                 match (input.tasks, &job.spec().array) {
@@ -214,6 +209,62 @@ impl Caller {
         }
         Ok(())
     }
+
+    /// Fails unless the calling job has itself taken these results of `producer`.
+    async fn check_given_results(
+        &self,
+        snapshot: &Snapshot,
+        producer: JobId,
+        wanted: &[&ResultInput],
+    ) -> Result<(), Error> {
+        let Credential::Attempt(own) = self.credential else {
+            return Ok(());
+        };
+        let task = own.attempt.task;
+        let inputs = match snapshot.data.job(task.job) {
+            Some(job) => job.spec.attachments().lineage().inputs.as_slice(),
+            None => &[],
+        };
+        let mut own_index = None;
+        let mut given = BTreeSet::new();
+        for input in inputs {
+            if input.producer() != Some(producer) {
+                continue;
+            }
+            if input.tasks == ResultTasks::Own && own_index.is_none() {
+                let owner = Caller::on_behalf_of(&self.service, self.name())?;
+                let sources = snapshot.data.result_sources(producer, Some(task.job));
+                own_index = Some(own_sample::index_of(&owner, snapshot, task, &sources).await?);
+            }
+            let index = match input.tasks {
+                ResultTasks::All => None,
+                ResultTasks::One(index) => Some(index),
+                ResultTasks::Own => own_index,
+            };
+            given.insert((index, input.path.as_str()));
+        }
+        match wanted.iter().find(|input| !is_among(input, &given)) {
+            Some(input) => Err(Error::forbidden(
+                refusal(task.job, &format!("the results {:.100}", input.to_string())),
+                "submit the calling job with the same --results-of, or with --full-api",
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+/// True if a result lies in one of these paths. Each is that of one task, or else of all.
+fn is_among(input: &ResultInput, given: &BTreeSet<(Option<u32>, &str)>) -> bool {
+    let index = match input.tasks {
+        ResultTasks::One(index) => Some(index),
+        // The sheet of the new job may select any task.
+        ResultTasks::All | ResultTasks::Own => None,
+    };
+    let path = input.path.as_str();
+    let folders = path.match_indices('/').map(|(end, _)| &path[..end]);
+    folders
+        .chain([path])
+        .any(|top| given.contains(&(None, top)) || given.contains(&(index, top)))
 }
 
 /// Replaces the names of earlier jobs of a batch by their positions. A number is always an ID.

@@ -562,7 +562,7 @@ async fn job_takes_and_repairs_no_results_of_an_unrelated_job() {
     for line in ["POST /jobs", "POST /jobs:check"] {
         assert_confined(
             &call(&head, own, line, &consumer(other)).await,
-            "not related",
+            "the results",
         );
     }
     let repair = format!("POST /jobs?rerun_of={other}&repair=true");
@@ -575,4 +575,35 @@ async fn job_takes_and_repairs_no_results_of_an_unrelated_job() {
     call(&head, own, "POST /jobs", &consumer(child))
         .await
         .expect(201);
+}
+
+#[tokio::test]
+async fn job_passes_on_only_those_results_of_a_sibling_that_it_was_given() {
+    let head = head("confined").await;
+    let parent = running(&head, json!({})).await;
+    let submitted = call(&head, parent, "POST /jobs", &job(&json!({}))).await;
+    let sibling = id(start(&head, submitted).await);
+    head.report_exit(JobId(sibling), 0).await;
+    let consumer = |producer, path| job(&json!({"results_of": [format!("{producer}:{path}")]}));
+    let submitted = call(&head, parent, "POST /jobs", &consumer(sibling, "out/qc")).await;
+    let own = start(&head, submitted).await;
+
+    for path in ["out/qc", "out/qc/a.txt:renamed"] {
+        let response = call(&head, own, "POST /jobs", &consumer(sibling, path)).await;
+        response.expect(201);
+    }
+    for (producer, path) in [
+        (sibling, "conf"),
+        (sibling, "conf:out/qc"),
+        (sibling, "out"),
+        (sibling, "out/qc2"),
+        (id(parent), "out/qc"),
+    ] {
+        let response = call(&head, own, "POST /jobs", &consumer(producer, path)).await;
+        assert_confined(&response, &format!("the results {producer}:{path}"));
+    }
+    let above = consumer(sibling, "out/qc/../../conf:x");
+    call(&head, own, "POST /jobs", &above)
+        .await
+        .expect_status(422);
 }
