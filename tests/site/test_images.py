@@ -162,7 +162,12 @@ def test_engines_and_their_archives_give_the_same_image(site, old_engine, tmp_pa
 def test_unusable_archive_is_refused_before_a_job(site, tmp_path):
     file, layers = tmp_path / "bad.tar", [layer({"v": b"needle", "r": random.randbytes(9 << 20)})]
     whole = write_archive(file, layers).read_bytes()
+    repeated = {
+        "manifest.json": json.dumps([{"Config": "c.json"}] * 256).encode(),
+        "c.json": json.dumps({"comment": "x" * (1 << 20)}).encode(),
+    }
     for content, cause in [
+        (layer(repeated), "more than 20 MiB"),
         (whole[:-20_000], "its end is missing"),
         (whole.replace(b"needle", b"noodle"), "layer 1 does not match"),
         (write_archive(file, [b"text" * 999]).read_bytes(), "a layer is no tar"),

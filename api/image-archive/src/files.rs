@@ -11,6 +11,8 @@ use tar::EntryType;
 /// An archive with more entries is no image.
 const ENTRIES_MAX: usize = 100_000;
 const JSON_BYTES_MAX: u64 = 8 << 20;
+/// Bytes of all manifests and configurations that are read. A file counts each time it is named.
+const JSON_TOTAL_BYTES_MAX: usize = 20 << 20;
 
 pub(crate) struct Files {
     file: File,
@@ -18,6 +20,7 @@ pub(crate) struct Files {
     places: BTreeMap<String, (u64, u64)>,
     /// Docker stores a repeated layer as a link.
     links: BTreeMap<String, String>,
+    json_bytes_read: usize,
 }
 
 impl Files {
@@ -51,6 +54,7 @@ impl Files {
             file,
             places,
             links,
+            json_bytes_read: 0,
         })
     }
 
@@ -68,11 +72,18 @@ impl Files {
     }
 
     /// Verifies a file that is named by its digest.
-    pub(crate) fn json(&self, path: &str) -> io::Result<serde_json::Value> {
+    pub(crate) fn json(&mut self, path: &str) -> io::Result<serde_json::Value> {
         let mut bytes = Vec::new();
         self.open(path)?
             .take(JSON_BYTES_MAX)
             .read_to_end(&mut bytes)?;
+        self.json_bytes_read += bytes.len();
+        if self.json_bytes_read > JSON_TOTAL_BYTES_MAX {
+            return Err(io::Error::other(format!(
+                "its manifests and configurations have more than {} MiB: save only one image",
+                JSON_TOTAL_BYTES_MAX >> 20
+            )));
+        }
         let name = path
             .trim_end_matches(".json")
             .rsplit(['/', ':'])

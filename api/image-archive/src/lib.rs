@@ -8,6 +8,7 @@ mod parts;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Write};
+use std::rc::Rc;
 
 use primitives::limits::IMAGE_LAYERS_MAX;
 use serde_json::Value;
@@ -31,7 +32,8 @@ pub struct ImageArchive {
 
 /// An image that the archive lists.
 struct Listed {
-    name: Option<String>,
+    /// Shared by all images below one entry of an index.
+    name: Option<Rc<str>>,
     config: Value,
     layer_paths: Vec<String>,
 }
@@ -42,9 +44,9 @@ impl ImageArchive {
     /// # Errors
     /// Names cause and remedy if it is damaged, or has no such image or several.
     pub fn open(file: File, architectures: &[String]) -> io::Result<ImageArchive> {
-        let files = Files::read(file)?;
-        let mut all = docker_images(&files)?;
-        all.extend(oci_images(&files)?);
+        let mut files = Files::read(file)?;
+        let mut all = docker_images(&mut files)?;
+        all.extend(oci_images(&mut files)?);
         let platform = |image: &Listed| {
             format!(
                 "{}/{}",
@@ -94,7 +96,7 @@ impl ImageArchive {
         config["history"] = Value::Null;
         Ok(ImageArchive {
             config,
-            name,
+            name: name.as_deref().map(String::from),
             layer_paths,
             files,
         })
@@ -137,13 +139,14 @@ impl ImageArchive {
     }
 }
 
-fn docker_images(files: &Files) -> io::Result<Vec<Listed>> {
+fn docker_images(files: &mut Files) -> io::Result<Vec<Listed>> {
     if !files.has("manifest.json") {
         return Ok(Vec::new());
     }
+    let manifest = files.json("manifest.json")?;
     let read = |image: &Value| {
         Ok(Listed {
-            name: image["RepoTags"][0].as_str().map(String::from),
+            name: image["RepoTags"][0].as_str().map(Rc::from),
             config: files.json(text(&image["Config"]))?,
             layer_paths: list(&image["Layers"])
                 .iter()
@@ -151,7 +154,7 @@ fn docker_images(files: &Files) -> io::Result<Vec<Listed>> {
                 .collect(),
         })
     };
-    list(&files.json("manifest.json")?)
+    list(&manifest)
         .iter()
         .take(MANIFESTS_MAX)
         .map(read)
@@ -159,7 +162,7 @@ fn docker_images(files: &Files) -> io::Result<Vec<Listed>> {
 }
 
 /// An index also lists the platforms that were not saved.
-fn oci_images(files: &Files) -> io::Result<Vec<Listed>> {
+fn oci_images(files: &mut Files) -> io::Result<Vec<Listed>> {
     let path =
         |descriptor: &Value| format!("blobs/{}", text(&descriptor["digest"]).replace(':', "/"));
     let (mut unread, mut images) = (vec![(String::from("index.json"), None)], Vec::new());
@@ -170,6 +173,9 @@ fn oci_images(files: &Files) -> io::Result<Vec<Listed>> {
         };
         let manifest = files.json(&file)?;
         for child in list(&manifest["manifests"]) {
+            if !files.has(&path(child)) {
+                continue;
+            }
             // The second may be only a tag.
             let keys = [
                 "io.containerd.image.name",
@@ -179,7 +185,7 @@ fn oci_images(files: &Files) -> io::Result<Vec<Listed>> {
                 .iter()
                 .map(|key| text(&child["annotations"][key]))
                 .find(|own| own.contains([':', '/']));
-            unread.push((path(child), own.map(String::from).or(name.clone())));
+            unread.push((path(child), own.map(Rc::<str>::from).or(name.clone())));
         }
         if files.has(&path(&manifest["config"])) {
             images.push(Listed {
