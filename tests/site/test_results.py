@@ -1,5 +1,6 @@
 """Results: in a folder that several jobs fill, as the inputs of later jobs, and their origin."""
 
+import functools
 import json
 import os
 import random
@@ -274,6 +275,43 @@ def test_guest_sees_results_and_no_secret_until_that_is_taken_back(study):
         assert site.request("head1", "bob", method, f"/jobs/{job}/{path}")[0] == 403
     study.goctl("share", "--remove", job)
     assert get("/logs")[0] == site.request("head1", "", "GET", f"{view}/out")[0] == 404
+
+
+def test_key_of_a_report_opens_results_and_only_its_own_assets(study):
+    uploads = [".env", "own.js", "out/css/a.css", "out/patients.json", "out/notes.html"]
+    for name in uploads:
+        (study.folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (study.folder / name).write_text(f'"{name}"')
+    script = "echo page > out/index.html; echo 7 > n.json; cp .env out/copy; ln -s ../.env out/l.js"
+    job = study.submit("--wait", "--upload", ".", "--wrap", script)
+    results = {"out/index.html", "n.json"}
+    tried = [*uploads, *results, "out/copy", "out/l.js", "out/%2e%2e/own.js", "cmd.sh"]
+
+    def opened_by(query):
+        key = study.site.api("alice", "GET", f"/jobs/{job}/view{query}")["key"]
+        get = functools.partial(study.site.request, "head1", "", "GET")
+        return {name for name in tried if get(f"/views/{key}/work/{name}")[0] == 200}
+
+    for is_kept in False, True:
+        if is_kept:
+            study.goctl("keep", job)
+        assert opened_by("?path=work/out/index.html") == {*results, "out/css/a.css"}
+        assert opened_by("?path=work/.env") == {*results, ".env"}
+        assert opened_by("") == {*results, *uploads, "out/copy", "cmd.sh"}
+
+
+def test_confined_task_passes_on_only_its_own_sample(study):
+    producer = study.submit("--wait", *study.sheet("liver,1 lung,2"), "one.sh")
+    script = f"""for task in _0 _1 ''; do
+        goctl submit -q --hold --results-of {producer}$task:out -- true >&2; echo $?
+    done"""
+    given = [*study.sheet("lung,2", "own.csv"), "--results-of", f"{producer}_{{task}}:out"]
+    study.site.admin("policy", "set", "--job-api", "confined")
+    try:
+        job = study.submit("--wait", *given, "--wrap", script)
+    finally:
+        study.site.admin("policy", "set", "--job-api", "full")
+    assert study.goctl("logs", "--stdout", f"{job}_0").stdout.split() == ["5", "0", "5"]
 
 
 def test_job_without_a_project_gets_the_default_of_its_user(study):

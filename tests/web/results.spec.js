@@ -38,6 +38,7 @@ test("a report runs with its neighbours, and cannot use the web UI @short", asyn
   await expect(report.locator("p").evaluate(() => parent.document.title)).rejects.toThrow(/SecurityError/);
 
   await page.goto(await link(page, "Open in a new tab").getAttribute("href"));
+  expect((await page.request.get(page.url().replace("report/index.html", "cmd.sh"))).status()).toBe(404);
   const tried = await page.evaluate(async (id) => {
     const options = { method: "POST", mode: "no-cors", credentials: "include", body: new URLSearchParams({ reason: "" }) };
     await fetch(`/jobs/${id}/cancel`, options).catch(() => {});

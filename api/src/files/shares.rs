@@ -3,8 +3,9 @@
 use api_types::files::share::{GuestsRequest, Share, ShareList};
 use model::command::{ChangeResults, ResultsChange};
 use model::files::share::{self, GUESTS_MAX};
+use model::jobs::spec::JobSpec;
 use model::users::UserName;
-use model::{Command, JobId};
+use model::{Command, JobId, State};
 
 use crate::front_end::extract::{JobIdPath, Json};
 use crate::service::caller::Caller;
@@ -61,7 +62,7 @@ pub(crate) async fn change_guests(
             .get(&job)
             .ok_or_else(|| caller.job_not_found(job))?
             .spec();
-        if job.0 <= state.meta().last_job_of_version_2 && !spec.attachments().files.is_empty() {
+        if !tells_uploads_apart(&state, job, spec) {
             return Err(Error::conflict(
                 format!(
                     "job {job} is from an earlier release, which did not tell uploads from results"
@@ -121,4 +122,9 @@ fn to_api(caller: &Caller, owner: &UserName, job: JobId, share: &share::Share) -
         owner: owner.0.clone(),
         guests: guests.map(|guest| guest.0.clone()).collect(),
     }
+}
+
+/// False for a job with uploads that has run before nodes recorded which files these are.
+pub(super) fn tells_uploads_apart(state: &State, job: JobId, spec: &JobSpec) -> bool {
+    job.0 > state.meta().last_job_of_version_2 || spec.attachments().files.is_empty()
 }

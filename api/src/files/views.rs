@@ -6,7 +6,6 @@
 use std::path::Path;
 use std::time::Duration;
 
-use api_types::files::FileQuery;
 use api_types::files::record::VolumeFilesQuery;
 use api_types::files::share::{View, ViewQuery};
 use axum::body::Body;
@@ -23,7 +22,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::download::OpenFile;
-use super::volume_files;
+use super::shares::tells_uploads_apart;
+use super::{Access, volume_files};
 use crate::front_end::extract::{JobIdPath, Json, PathName, Query};
 use crate::service::Service;
 use crate::service::caller::Caller;
@@ -83,6 +83,26 @@ enum Root {
     Attempt(JobId, Option<u32>, Option<u32>),
     Array(JobId),
     Volume(String, VolumeFilesQuery),
+    /// A part of an attempt or an array. As a variant, it is refused by the heads of releases that
+    /// would open all their files.
+    OneFile(Box<Root>, ShownFile),
+}
+
+/// The file of a job for which a key was made.
+#[derive(Clone, Serialize, Deserialize)]
+struct ShownFile {
+    path: String,
+    inputs: Inputs,
+}
+
+/// Whether a job has uploads or results of other jobs among its files.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+enum Inputs {
+    None,
+    /// Its node tells them from its results, as for a guest.
+    Recorded,
+    /// Any file may be an upload.
+    Unrecorded,
 }
 
 /// Get a key with which a browser shows the files of a job.
@@ -98,15 +118,24 @@ pub(crate) async fn view_job(
 ) -> Result<Json<View>, Error> {
     caller.require_reading()?;
     let snapshot = caller.service.linearizable_snapshot().await?;
-    let is_array = caller.find_results(&snapshot, id).await?.array().is_some() && id.task.is_none();
-    create(
-        &caller,
-        if is_array {
-            Root::Array(id.job)
+    let job = caller.find_results(&snapshot, id).await?;
+    let mut root = if job.array().is_some() && id.task.is_none() {
+        Root::Array(id.job)
+    } else {
+        Root::Attempt(id.job, id.task, query.attempt)
+    };
+    if let Some(path) = query.path {
+        let given = job.spec().attachments();
+        let inputs = if given.files.is_empty() && given.lineage().inputs.is_empty() {
+            Inputs::None
+        } else if tells_uploads_apart(&snapshot.data, id.job, job.spec()) {
+            Inputs::Recorded
         } else {
-            Root::Attempt(id.job, id.task, query.attempt)
-        },
-    )
+            Inputs::Unrecorded
+        };
+        root = Root::OneFile(Box::new(root), ShownFile { path, inputs });
+    }
+    create(&caller, root)
 }
 
 /// Get a key with which a browser shows one file of a volume.
@@ -205,7 +234,7 @@ pub(crate) async fn read(
         header::REFERRER_POLICY,
         HeaderValue::from_static("no-referrer"),
     );
-    let shown = media_type(PAGE_TYPES, &path).or(media_type(DATA_TYPES, &path));
+    let shown = shown_type(&path);
     if let Some(shown) =
         shown.filter(|_| parts.status.is_success() && uri.query() != Some("download"))
     {
@@ -241,7 +270,12 @@ pub(crate) async fn read(
 
 async fn open(caller: &Caller, root: &Root, path: &str) -> Result<OpenFile, Error> {
     let outside = || Error::not_found("such file in this view");
+    let (root, shown) = match root {
+        Root::OneFile(whole, shown) => (&**whole, Some(shown)),
+        Root::Attempt(..) | Root::Array(_) | Root::Volume(..) => (root, None),
+    };
     let (id, attempt, path) = match root {
+        Root::OneFile(..) => return Err(outside()),
         Root::Attempt(job, task, attempt) => (
             JobRef {
                 job: *job,
@@ -263,12 +297,8 @@ async fn open(caller: &Caller, root: &Root, path: &str) -> Result<OpenFile, Erro
         }
         // A page in a volume may be anybody's, and must not read the keys and data beside it.
         Root::Volume(name, query) => {
-            let file = Path::new(query.path.as_deref().unwrap_or_default());
-            let is_neighbour = file
-                .parent()
-                .is_some_and(|dir| Path::new(path).starts_with(dir))
-                && media_type(PAGE_TYPES, path).is_some();
-            if file != Path::new(path) && !is_neighbour {
+            let file = query.path.as_deref().unwrap_or_default();
+            if Path::new(file) != Path::new(path) && !is_neighbour(file, path) {
                 return Err(outside());
             }
             return volume_files::open(
@@ -282,15 +312,37 @@ async fn open(caller: &Caller, root: &Root, path: &str) -> Result<OpenFile, Erro
             .await;
         }
     };
-    caller
-        .open_file(
-            id,
-            FileQuery {
-                path: path.into(),
-                attempt,
-            },
-        )
-        .await
+    let mut target = caller
+        .find_file(id, attempt, path.into(), Access::Read)
+        .await?;
+    if let Some(shown) = shown
+        && !shown.includes(path)
+    {
+        if shown.inputs == Inputs::Unrecorded {
+            return Err(outside());
+        }
+        target.is_for_guest = true;
+    }
+    OpenFile::new(caller, target, Some(id.job)).await
+}
+
+impl ShownFile {
+    /// True if its key opens this file without asking whether the job has written it. Only the
+    /// job's own node can tell that, while others can read its files from shared storage.
+    fn includes(&self, path: &str) -> bool {
+        if self.inputs == Inputs::None && shown_type(path).is_some() {
+            return true;
+        }
+        let is_page = |path: &str| media_type(PAGE_TYPES, path) == Some(HTML);
+        path == self.path || is_page(&self.path) && !is_page(path) && is_neighbour(&self.path, path)
+    }
+}
+
+/// True if `path` is what pages consist of, and lies in or below the folder of `file`.
+fn is_neighbour(file: &str, path: &str) -> bool {
+    let folder = Path::new(file).parent();
+    folder.is_some_and(|folder| Path::new(path).starts_with(folder))
+        && media_type(PAGE_TYPES, path).is_some()
 }
 
 /// The key and the path in an address.
@@ -299,6 +351,10 @@ fn split(address: &str) -> (&str, &str) {
         .strip_prefix(crate::peer::VIEWS)
         .and_then(|rest| rest.split_once('/'))
         .unwrap_or_default()
+}
+
+fn shown_type(path: &str) -> Option<&'static str> {
+    media_type(PAGE_TYPES, path).or(media_type(DATA_TYPES, path))
 }
 
 fn media_type(types: &[(&str, &'static str)], path: &str) -> Option<&'static str> {

@@ -43,6 +43,10 @@ pub struct ShareList {
 pub struct ViewQuery {
     /// Attempt number. Default: the current or last attempt.
     pub attempt: Option<u32>,
+    /// The file to show, such as `work/report/index.html`. The key then opens that file and what a
+    /// guest of the job gets. For an HTML file, it also opens the styles, scripts, fonts and images
+    /// in and below its folder. Without a path, the key opens every file that you can read.
+    pub path: Option<String>,
 }
 
 /// Lets a browser show files for two hours, while the token of the request is valid.

@@ -29,15 +29,18 @@ const IMAGE_BYTES_MAX: u64 = 16 << 20;
 pub(super) struct View(share::View);
 
 impl View {
+    /// Its address can be passed on, so it opens no uploads but those that `file` needs.
     pub(super) async fn of_job(
         session: &Session,
         id: JobRef,
         attempt: Option<u32>,
+        file: &str,
     ) -> Result<View> {
+        let path = Some(file.into());
         session
             .api
             .get(&["jobs", &id.to_string(), "view"])
-            .query(&ViewQuery { attempt })
+            .query(&ViewQuery { attempt, path })
             .json()
             .await
     }

@@ -297,7 +297,7 @@ async fn view(
 ) -> Result<Page> {
     let job = super::load(&session, &id).await?;
     let id = job.reference().to_string();
-    let view = View::of_job(&session, job.reference(), file.attempt).await?;
+    let view = View::of_job(&session, job.reference(), file.attempt, &file.path).await?;
     let preview = preview::render(&session, &view, &file.path).await;
     let gallery = with_query(
         &format!("/jobs/{}/gallery", job.id),

@@ -157,11 +157,11 @@ async fn files(session: &Session, job: &Job, mut task: Task) -> Markup {
             p .muted { "The files of " (label(&task)) ". Choose one to see it for all samples." }
         }
         @if !figures.is_empty() {
-            @if let Ok(view) = View::of_job(session, task.id, None).await {
-                div .gallery { @for file in figures {
+            div .gallery { @for file in figures {
+                @if let Ok(view) = View::of_job(session, task.id, None, &file.path).await {
                     a href=(link(file)) { img src=(view.url(&file.path)) alt=(name(&file.path)); }
-                } }
-            }
+                }
+            } }
         }
         (ui::table("Written files", &["Name", "#Size"], &rows, ""))
         @if shown.len() < task.files.len() || !task.is_complete {
@@ -187,8 +187,10 @@ async fn gallery(
     .await?;
     let mut views = BTreeMap::new();
     for task in &tasks {
-        if let Entry::Vacant(place) = views.entry(task.id.job) {
-            place.insert(View::of_job(&session, task.id.job.into(), None).await?);
+        if let Some(image) = first_image(task)
+            && let Entry::Vacant(place) = views.entry((task.id.job, image.path.as_str()))
+        {
+            place.insert(View::of_job(&session, task.id.job.into(), None, &image.path).await?);
         }
     }
     let zip = with_query(
@@ -198,7 +200,7 @@ async fn gallery(
     let body = html! {
         div .row.spread { h2 { (name(path)) } a .button href=(zip) { "Download for all samples" } }
         div .gallery { @for task in &tasks {
-            figure { (tile(task, &views[&task.id.job])) figcaption { (label(task)) } }
+            figure { (tile(task, &views)) figcaption { (label(task)) } }
         } }
         @if let Some(next) = next {
             p { a .button href={ (gallery_url(job.id, path)) "&from=" (next) } { "Next" } }
@@ -213,12 +215,9 @@ async fn gallery(
 }
 
 /// The file of a task, or its first image if the gallery is that of a folder.
-fn tile(task: &Task, view: &View) -> Markup {
-    let image = task
-        .files
-        .iter()
-        .find(|file| is_image(&file.path, file.size_bytes));
-    let Some(file) = image
+/// `views` has the view of each image, by job and path.
+fn tile(task: &Task, views: &BTreeMap<(u64, &str), View>) -> Markup {
+    let Some(file) = first_image(task)
         .or(task.files.first())
         .filter(|_| task.state.is_none())
     else {
@@ -233,15 +232,21 @@ fn tile(task: &Task, view: &View) -> Markup {
         .task
         .map(|index| format!("{index}/"))
         .unwrap_or_default();
+    let view = first_image(task).and_then(|image| views.get(&(task.id.job, image.path.as_str())));
     html! {
         a href=(file_url(task.id, file)) {
-            @if image.is_some() {
+            @if let Some(view) = view {
                 img src=(view.url(&(index + &file.path))) loading="lazy" alt=(name(&file.path));
             } @else {
                 (name(&file.path)) " (" (format::size(file.size_bytes)) ")"
             }
         }
     }
+}
+
+fn first_image(task: &Task) -> Option<&FileRecord> {
+    let mut files = task.files.iter();
+    files.find(|file| is_image(&file.path, file.size_bytes))
 }
 
 async fn archive(
