@@ -87,11 +87,17 @@ def test_idle_head_accepts_tokens_once_its_clock_is_right():
         site.init()
         site.add_alice()
         wait_until(lambda: site.cluster_version() > 2, "the cluster has its version")
-        restart(site, "head1", **site.shifted_clock(40 * DAY))
+        # Corrected without a restart, which would commit an entry by itself.
+        offset = site.root / "offset"
+        clock = site.shifted_clock(40 * DAY)
+        offset.write_text(clock.pop("FAKETIME"))
+        clock |= {"FAKETIME_TIMESTAMP_FILE": str(offset), "FAKETIME_CACHE_DURATION": "1"}
+        restart(site, "head1", **clock)
         site.login("admin")
         assert site.request("head1", "alice", "GET", "/whoami")[0] == 401
-        restart(site, "head1")
-        wait_until(lambda: site.request("head1", "alice", "GET", "/whoami")[0] == 200, timeout=20)
+        (site.root / "corrected").write_text("+0")
+        (site.root / "corrected").replace(offset)
+        wait_until(lambda: site.request("head1", "alice", "GET", "/whoami")[0] == 200, timeout=50)
 
 
 def test_only_head_gets_another_address_and_name(site):
