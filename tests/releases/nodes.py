@@ -78,10 +78,13 @@ class Site:
             finally:
                 for name in reversed(list(site.nodes)):
                     site.stop(name)
-                # A stopped worker leaves the inputs of its attempts mounted for its next start.
+                # A stopped worker leaves the inputs and volumes of its attempts mounted for its
+                # next start, also of one that has just ended.
                 mounts = Path("/proc/mounts").read_text()
-                for inputs in re.findall(rf" ({root}/\w+/attempts/\S+) overlay ", mounts):
-                    subprocess.run(["umount", "-l", inputs], check=True)
+                inputs = re.findall(rf" ({root}/\w+/attempts/\S+) overlay ", mounts)
+                volumes = re.findall(rf" ({root}/\w+/mounts/[^/ ]+) ", mounts)
+                for mount in inputs + volumes:
+                    subprocess.run(["umount", "-l", mount], check=True)
 
     def set_clock(self, seconds):
         """Lets the programs continue from this time, so that nothing has expired."""
