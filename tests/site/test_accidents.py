@@ -115,6 +115,12 @@ def test_only_head_gets_another_address_and_name(site):
         assert client.cipher()[0].startswith("ECDHE-")
 
 
+def test_transfer_of_the_leadership_is_audited(site):
+    add_heads(site)
+    site.admin("raft", "transfer", "head2")
+    wait_until(lambda: "POST /raft/transfer head2" in site.admin("audit"), "the event", 60)
+
+
 def test_followers_get_other_addresses(site):
     add_heads(site)
     for name in ("head2", "head3"):

@@ -14,6 +14,7 @@ use crate::backend::files::Backlog;
 use crate::backend::{self, BackendError};
 use crate::convert::time;
 use crate::front_end::extract::{Json, OptionalJson, PathName, Query};
+use crate::history::audit_buffer::Outcome;
 use crate::limits::NODE_TIMEOUT;
 use crate::nodes::{alarms_to_api, check_uploads_stay, find_node};
 use crate::service::caller::Caller;
@@ -92,6 +93,9 @@ pub(crate) async fn transfer_leadership(
     .await;
     let timed_out = || BackendError::Rejected("leadership transfer timed out".into());
     result.unwrap_or_else(|_| Err(timed_out()))?;
+    // No command of the caller records it.
+    let successor = request.to.as_deref().unwrap_or("any head");
+    caller.start_event(successor).finish(Outcome::Done);
     Ok(Json(current_status(&caller).await))
 }
 
