@@ -2,7 +2,7 @@
 //! failure.
 //!
 //! The host is not changed, except for the containers' init program, which stays in the data
-//! directory. A temporary file and an empty container are removed again.
+//! directory. A temporary file, an empty container and an object in the bucket are removed again.
 
 mod engine;
 mod gpus;
@@ -51,6 +51,23 @@ pub async fn run(config: &Config) -> Vec<CheckResult> {
     results.extend(config.node.site_certificates.iter().map(site_certificate));
     results.push(machine::clock());
     results
+}
+
+/// Tries the bucket. Unlike the checks of [`run`], it must not keep a node from joining.
+pub async fn bucket(config: &Config) -> Option<CheckResult> {
+    // A worker may share the configuration of the heads, without their credentials.
+    let node = crate::identity::DataDir(config.node.data_dir.clone()).load();
+    if node.is_ok_and(|node| !node.head) {
+        return None;
+    }
+    Some(match config.bucket.check().await? {
+        Ok(()) => CheckResult::ok("bucket", &config.bucket.url),
+        Err(reason) => CheckResult::fail(
+            "bucket",
+            reason,
+            "correct [bucket]; its key must be able to write, read, list and delete objects",
+        ),
+    })
 }
 
 fn site_certificate(files: &CertificateFiles) -> CheckResult {

@@ -366,13 +366,16 @@ async fn start_head(
     let influx = config.influxdb.clone();
     let cipher = ca.borrow().secret_cipher();
     let programs = config.node.scheduler_programs.clone();
-    let leader = LeaderLoop::new(raft.clone(), sessions.clone(), cipher, influx, programs);
-    let uploads = head::Uploads::new(
+    let uploads = head::Uploads::new(raft.clone(), sessions.clone(), blobs, store, &config.bucket);
+    let results = head::results_of(&raft, &sessions, &uploads);
+    let leader = LeaderLoop::new(
         raft.clone(),
         sessions.clone(),
-        blobs,
-        store,
-        config.bucket.clone(),
+        cipher,
+        influx,
+        programs,
+        uploads.clone(),
+        results,
     );
     Ok(Head {
         image_cache: open_image_cache(config, dir, &raft, &leader),

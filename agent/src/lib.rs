@@ -11,6 +11,7 @@ pub mod config;
 pub mod daemon;
 pub mod dev;
 mod error;
+pub mod extract;
 mod failpoint;
 mod gpus;
 pub mod identity;

@@ -75,6 +75,8 @@ enum Command {
     Recover(recovery::RecoverArgs),
     /// Make this machine the only head of the cluster in a backup
     Restore(recovery::RestoreArgs),
+    /// Write kept results as plain files, from a backup or the bucket; needs no running head
+    Extract(agent::extract::ExtractArgs),
     /// After a recovery: tell this node the new address of a head
     Reconnect {
         /// The head's address for other nodes
@@ -137,6 +139,7 @@ fn serve(cli: Cli, notifier: Option<&Notifier>) -> anyhow::Result<ExitCode> {
             Command::InitStorage => init_storage(&config),
             Command::Recover(args) => print(Box::pin(recovery::recover(&config, &args)).await),
             Command::Restore(args) => print(Box::pin(recovery::restore(&config, &args)).await),
+            Command::Extract(args) => print(Box::pin(agent::extract::run(&config, &args)).await),
             Command::Reconnect { head } => print(recovery::reconnect(&config, head).await),
         };
         code.map(ExitReason::With)
@@ -223,7 +226,8 @@ fn init_storage(config: &Config) -> anyhow::Result<ExitCode> {
 
 #[allow(clippy::print_stdout, reason = "output of the command")]
 async fn check_host(config: &Config) -> anyhow::Result<ExitCode> {
-    let results = check::run(config).await;
+    let mut results = check::run(config).await;
+    results.extend(check::bucket(config).await);
     let mut text = Vec::new();
     check::print(&results, &mut text)?;
     print!("{}", String::from_utf8_lossy(&text));

@@ -69,7 +69,7 @@ pub struct RestoreArgs {
 }
 
 /// A directory for the new databases, which is removed when dropped.
-struct Staging(PathBuf);
+pub(crate) struct Staging(pub(crate) PathBuf);
 
 impl Staging {
     fn create(dir: &DataDir, name: &str) -> anyhow::Result<Staging> {

@@ -30,6 +30,7 @@ use self::sessions::{NodeSession, OpenSession, SessionError};
 
 pub use crate::request_id::request_id;
 pub use primitives::LogStream;
+pub use results::store;
 
 /// A head, as used by its REST API.
 #[async_trait::async_trait]
@@ -62,6 +63,9 @@ pub trait Backend: Send + Sync {
 
     /// Access to the blobs of uploads.
     fn uploads(&self) -> &dyn files::UploadBackend;
+
+    /// The stores of kept results.
+    fn kept_stores(&self) -> store::Stores;
 
     /// Access to usage samples.
     fn samples(&self) -> &dyn samples::SampleBackend;
@@ -258,6 +262,8 @@ pub struct Counters {
     pub process: ProcessUsage,
     /// What is wrong with a certificate of the site on this head.
     pub certificate_problem: Option<String>,
+    /// Why this head could not use the bucket at its last try.
+    pub bucket_problem: Option<String>,
 }
 
 /// What the daemon of a head uses of its machine. `None`: the kernel does not report it.

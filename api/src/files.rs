@@ -5,10 +5,11 @@ pub(crate) mod changes;
 pub(crate) mod download;
 pub(crate) mod environments;
 pub(crate) mod image_draft;
+pub(crate) mod image_export;
 pub(crate) mod kept;
 pub(crate) mod logs;
+pub(crate) mod losses;
 pub(crate) mod own_sample;
-mod packer;
 pub(crate) mod records;
 pub(crate) mod result_archive;
 pub(crate) mod results;
@@ -16,6 +17,7 @@ pub(crate) mod shares;
 pub(crate) mod sheet_index;
 pub(crate) mod sheets;
 mod source;
+pub(crate) mod storage;
 pub(crate) mod stored_images;
 pub(crate) mod stream;
 mod task_reader;
@@ -64,6 +66,7 @@ pub(crate) struct FileTarget {
 /// The node with the files, for errors.
 pub(crate) struct FileNode {
     name: String,
+    is_removed: bool,
     /// Hint if the node denies access.
     denied_hint: &'static str,
 }
@@ -120,6 +123,7 @@ impl Caller {
             node: target.node.name,
             next_cursor: last.map(|file| file.name.clone()),
             items,
+            missing: list.missing,
         })
     }
 
@@ -166,7 +170,16 @@ impl Caller {
             let detail = format!("a job cannot write into job {id}, which builds an environment");
             return Err(Error::forbidden(detail, "name the package in its file"));
         }
-        let permits = (permit, self.node_permit(requested.node)?);
+        let kept = snapshot.data.kept_job(id.job);
+        let is_in_copy =
+            kept.is_some_and(|kept| !kept.awaits_copy() && ::results::paths::covers(kept, &path));
+        // The limit of a node must not hold up the readers of a copy.
+        let of_source = if is_in_copy && access == Access::Read {
+            self.stream_permit()?
+        } else {
+            self.node_permit(requested.node)?
+        };
+        let permits = (permit, of_source);
         let is_root_active = record.spec().run_as_root && !record.is_finished();
         let denied_hint = denied_hint(access, &path, is_root_active);
         let node = snapshot.data.node(requested.node);
@@ -181,6 +194,7 @@ impl Caller {
             },
             node: FileNode {
                 name: node.map_or_else(|| requested.node.to_string(), |node| node.name.clone()),
+                is_removed: node.is_none(),
                 denied_hint,
             },
             permits,
@@ -219,6 +233,14 @@ fn disk_quotas(
 /// Converts a node's error, and adds the name of the node.
 fn node_error(error: BackendError, node: &FileNode) -> Error {
     match error {
+        // The field tells clients that waiting does not help.
+        BackendError::Unreachable(_) | BackendError::File(FileError::NodeUnavailable, _)
+            if node.is_removed =>
+        {
+            Error::from(error)
+                .with_field("node")
+                .with_hint("the node was removed, so only what `goctl keep` lists is left")
+        }
         BackendError::Unreachable(reason) => {
             let reason = format!("{}: {reason}", node.name);
             Error::from(BackendError::Unreachable(reason))

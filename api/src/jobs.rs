@@ -6,6 +6,7 @@ pub(crate) mod counts;
 pub(crate) mod diagnosis;
 pub(crate) mod image_ids;
 pub(crate) mod images;
+pub(crate) mod kept_status;
 mod lineage;
 pub(crate) mod list;
 pub(crate) mod overview;

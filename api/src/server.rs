@@ -87,7 +87,6 @@ pub async fn serve(
         () = log_unauthenticated(&app.unauthenticated) => {}
         () = service.flush_audit_periodically() => {}
         () = schedules::runner::run_periodically(&service) => {}
-        () = crate::files::kept::runner::run(&service) => {}
         () = apps.close_idle_connections() => {}
         () = shutdown => {}
     }

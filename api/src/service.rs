@@ -31,7 +31,7 @@ use tokio_util::task::TaskTracker;
 use self::error::Error;
 use crate::admission::Admission;
 use crate::backend::Backend;
-use crate::files::kept::cache::BlobCache;
+use crate::backend::files::BackendNodes;
 use crate::files::sheet_index::SheetCache;
 use crate::history::audit_buffer::AuditBuffer;
 use crate::history::hourly_usage::HourlyUsage;
@@ -54,7 +54,7 @@ pub(crate) struct Inner {
     pub(crate) ssh_host_key: OnceLock<Option<ssh_key::PrivateKey>>,
     last_quorum_check: tokio::sync::Mutex<Option<QuorumCheck>>,
     pub(crate) hourly_usage: tokio::sync::Mutex<HourlyUsage>,
-    pub(crate) kept_blobs: BlobCache,
+    pub(crate) results: results::Results,
     pub(crate) sheets: SheetCache,
     pub(crate) stopping: CancellationToken,
 }
@@ -97,6 +97,9 @@ pub(crate) struct JobSessions {
 impl Service {
     /// Creates the service. Its streams end when `stopping` is cancelled.
     pub(crate) fn new(backend: Arc<dyn Backend>, stopping: CancellationToken) -> Service {
+        let nodes = Arc::new(BackendNodes(backend.clone()));
+        let results =
+            results::Results::new(Arc::new(backend.store()), nodes, backend.kept_stores());
         Service(Arc::new(Inner {
             backend,
             admission: Arc::default(),
@@ -106,7 +109,7 @@ impl Service {
             ssh_host_key: OnceLock::new(),
             last_quorum_check: tokio::sync::Mutex::default(),
             hourly_usage: tokio::sync::Mutex::default(),
-            kept_blobs: BlobCache::default(),
+            results,
             sheets: SheetCache::default(),
             stopping,
         }))

@@ -178,6 +178,12 @@ fn job_routes() -> OpenApiRouter<AppState> {
             stored_images::remove_stored_image
         ))
         .routes(routes!(stored_images::share_image))
+        .routes(routes!(files::image_export::export_image))
+        .routes(routes!(files::losses::image_losses))
+        .routes(routes!(files::losses::job_losses))
+        .routes(routes!(files::losses::node_losses))
+        .routes(routes!(files::storage::list_storage))
+        .routes(routes!(kept::release_inputs))
         .routes(routes!(kept::list_kept))
         .routes(routes!(kept::keep_job, kept::release_job))
         .routes(routes!(shares::list_shares))

@@ -25,6 +25,7 @@ pub mod environment;
 pub mod error;
 pub mod limits;
 mod local_files;
+pub mod losses;
 
 use std::ffi::OsString;
 use std::process::ExitCode;

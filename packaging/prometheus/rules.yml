@@ -218,6 +218,34 @@ groups:
         annotations:
           summary: "No head has some uploads or environments any more."
           runbook: /docs/admin/runbook.md#godockeruploadslost
+      - alert: GodockerBucket
+        expr: max by (job) (godocker_health_check_failing{check="bucket"}) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A head cannot use the bucket for kept results."
+          runbook: /docs/admin/runbook.md#godockerbucket
+      - alert: GodockerKeptBlocked
+        expr: max by (job) (godocker_health_check_failing{check="kept_blocked"}) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Some kept jobs cannot be copied."
+          runbook: /docs/admin/runbook.md#godockerkeptblocked
+      - alert: GodockerKeptDamaged
+        expr: max by (job) (godocker_health_check_failing{check="kept_damaged"}) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The copies of some kept jobs are damaged."
+          runbook: /docs/admin/runbook.md#godockerkeptdamaged
+      - alert: GodockerKeptLost
+        expr: max by (job) (godocker_health_check_failing{check="kept_lost"}) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A part of some kept results is lost."
+          runbook: /docs/admin/runbook.md#godockerkeptlost
       - alert: GodockerUpgradeIncomplete
         expr: max by (job) (godocker_health_check_failing{check="upgrade_incomplete"}) == 1
         for: 24h

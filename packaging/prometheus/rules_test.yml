@@ -759,6 +759,110 @@ tests:
       - alertname: GodockerUploadsLost
         eval_time: 2m
         exp_alerts: []
+  - name: GodockerBucket fires
+    interval: 1m
+    input_series:
+      - series: 'godocker_health_check_failing{job="godocker",instance="h1",check="bucket"}'
+        values: 1x20
+      - series: 'godocker_health_check_failing{job="godocker",instance="h2",check="bucket"}'
+        values: 0x20
+    alert_rule_test:
+      - alertname: GodockerBucket
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: godocker}
+            exp_annotations:
+              summary: "A head cannot use the bucket for kept results."
+              runbook: /docs/admin/runbook.md#godockerbucket
+  - name: GodockerBucket is silent
+    interval: 1m
+    input_series:
+      - series: 'godocker_health_check_failing{job="godocker",instance="h1",check="bucket"}'
+        values: 1x0 0x20
+      - series: 'godocker_health_check_failing{job="godocker",instance="h2",check="another"}'
+        values: 1x20
+    alert_rule_test:
+      - alertname: GodockerBucket
+        eval_time: 2m
+        exp_alerts: []
+  - name: GodockerKeptBlocked fires
+    interval: 1m
+    input_series:
+      - series: 'godocker_health_check_failing{job="godocker",instance="h1",check="kept_blocked"}'
+        values: 1x20
+      - series: 'godocker_health_check_failing{job="godocker",instance="h2",check="kept_blocked"}'
+        values: 0x20
+    alert_rule_test:
+      - alertname: GodockerKeptBlocked
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: godocker}
+            exp_annotations:
+              summary: "Some kept jobs cannot be copied."
+              runbook: /docs/admin/runbook.md#godockerkeptblocked
+  - name: GodockerKeptBlocked is silent
+    interval: 1m
+    input_series:
+      - series: 'godocker_health_check_failing{job="godocker",instance="h1",check="kept_blocked"}'
+        values: 1x0 0x20
+      - series: 'godocker_health_check_failing{job="godocker",instance="h2",check="another"}'
+        values: 1x20
+    alert_rule_test:
+      - alertname: GodockerKeptBlocked
+        eval_time: 2m
+        exp_alerts: []
+  - name: GodockerKeptDamaged fires
+    interval: 1m
+    input_series:
+      - series: 'godocker_health_check_failing{job="godocker",instance="h1",check="kept_damaged"}'
+        values: 1x20
+      - series: 'godocker_health_check_failing{job="godocker",instance="h2",check="kept_damaged"}'
+        values: 0x20
+    alert_rule_test:
+      - alertname: GodockerKeptDamaged
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: godocker}
+            exp_annotations:
+              summary: "The copies of some kept jobs are damaged."
+              runbook: /docs/admin/runbook.md#godockerkeptdamaged
+  - name: GodockerKeptDamaged is silent
+    interval: 1m
+    input_series:
+      - series: 'godocker_health_check_failing{job="godocker",instance="h1",check="kept_damaged"}'
+        values: 1x0 0x20
+      - series: 'godocker_health_check_failing{job="godocker",instance="h2",check="another"}'
+        values: 1x20
+    alert_rule_test:
+      - alertname: GodockerKeptDamaged
+        eval_time: 2m
+        exp_alerts: []
+  - name: GodockerKeptLost fires
+    interval: 1m
+    input_series:
+      - series: 'godocker_health_check_failing{job="godocker",instance="h1",check="kept_lost"}'
+        values: 1x20
+      - series: 'godocker_health_check_failing{job="godocker",instance="h2",check="kept_lost"}'
+        values: 0x20
+    alert_rule_test:
+      - alertname: GodockerKeptLost
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: godocker}
+            exp_annotations:
+              summary: "A part of some kept results is lost."
+              runbook: /docs/admin/runbook.md#godockerkeptlost
+  - name: GodockerKeptLost is silent
+    interval: 1m
+    input_series:
+      - series: 'godocker_health_check_failing{job="godocker",instance="h1",check="kept_lost"}'
+        values: 1x0 0x20
+      - series: 'godocker_health_check_failing{job="godocker",instance="h2",check="another"}'
+        values: 1x20
+    alert_rule_test:
+      - alertname: GodockerKeptLost
+        eval_time: 2m
+        exp_alerts: []
   - name: GodockerUpgradeIncomplete fires
     interval: 1m
     input_series:

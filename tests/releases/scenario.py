@@ -154,7 +154,12 @@ def observe(site):
 
 
 def check(site, expected):
-    assert_none(differences(expected, observe(site)))
+    seen = observe(site)
+    # The version rises once all nodes are upgraded.
+    if old := expected["/whoami"].get("cluster_version"):
+        assert old <= seen["/whoami"]["cluster_version"] <= site.cluster_version()
+        seen["/whoami"]["cluster_version"] = old
+    assert_none(differences(expected, seen))
 
 
 def check_job_api(site, old_version):

@@ -225,6 +225,26 @@ def test_image_is_private_until_it_is_shared(site, tmp_path):
         assert "confined" in site.run("--wrap", f"goctl {line} 2>&1 || :", image=pushed["name"])
 
 
+def test_image_is_saved_to_a_file_and_its_removal_names_the_jobs_of_others(site, tmp_path):
+    image = push(site, import_image("localhost/handed", {"v": b"handed"}))
+    file = tmp_path / "image.tar"
+    site.goctl("bob", "images", "save", image, file, code=3)
+    site.goctl("admin", "images", "save", image, file)
+    assert image in str(docker("load", "-i", file))
+    again = site.goctl("bob", "images", "push", "-q", file, "again")
+    assert site.goctl("bob", "run", "-q", *SMALL, "--image", again, *READ) == "handed"
+
+    site.api("admin", "PUT", "/projects/heirs", {"members": ["alice", "bob"]})
+    site.goctl("admin", "images", "share", image, "heirs")
+    submit = ["submit", "-q", *SMALL, "--image", image]
+    kept = site.goctl("bob", *submit, "--wait", "--keep", ".", *READ)
+    waiting = site.goctl("bob", *submit, "--hold", *READ)
+    said = site.run_goctl("alice", "images", "rm", "handed").stderr
+    assert f"job {kept} of bob is kept" in said
+    assert f"job {waiting} of bob has not finished" in said
+    site.goctl("bob", "cancel", waiting)
+
+
 @pytest.mark.parametrize("node", NODES)
 def test_saved_image_has_what_was_installed_and_nothing_of_its_job(site, node):
     name = f"localhost/base-{node}"

@@ -1,19 +1,24 @@
 """Kept results outlive their node, the history and the heads."""
 
 import hashlib
-import io
 import json
 import random
 import shutil
 import subprocess
-import tarfile
 import time
-import zipfile
 
 import pytest
 
-from lab import PROGRAMS, Lab
-from s3_server import ACCOUNT, minio
+from keeping import (
+    back_up_often,
+    damage,
+    kept,
+    restart_head,
+    restart_worker,
+    restore,
+    small_site,
+    wait_kept,
+)
 from study import Study
 from support.processes import wait_until
 
@@ -28,13 +33,7 @@ seq 70000; echo done >&2"""
 
 @pytest.fixture
 def site():
-    with Lab.create(PROGRAMS, is_isolated=True) as site:
-        site.ports["head1"] = 8396
-        site.init()
-        site.add_alice()
-        site.join("process1")
-        site.wait_ready()
-        wait_until(lambda: site.cluster_version() > 2, "the cluster has its version")
+    with small_site() as site:
         yield site
 
 
@@ -43,70 +42,22 @@ def study(site, tmp_path):
     return Study(site, tmp_path)
 
 
-def kept(site, job):
-    return site.job(job)["lineage"]["kept"]
-
-
-def restart_head(site, **env):
-    site.stop("head1")
-    site.start("head1", **env)
-
-
-def restart_worker(site, **env):
-    site.stop("process1")
-    site.start("process1", **env)
-
-
-def back_up_often(site):
-    """Returns the directory of the backups, once it has one."""
-    backups = site.root / "backups"
-    backups.mkdir(exist_ok=True)
-    restart_head(
-        site,
-        GODOCKER_BACKUP__DIR=str(backups),
-        GODOCKER_BACKUP__PASSPHRASE_FILE=str(site.root / "passphrase"),
-        GODOCKER_BACKUP__INTERVAL_SECONDS="1",
-    )
-    wait_until(lambda: list(backups.glob("*.snap")), "a backup", 60)
-    return backups
-
-
-def damage(file, position):
-    content = bytearray(file.read_bytes())
-    content[position] ^= 1
-    file.write_bytes(content)
-    return content
-
-
 def read_everything(study, job, name):
     """Downloads the folder as `name`, and returns the results of all other ways to read."""
 
     def get(path):
         return study.site.api("alice", "GET", f"/jobs/{job}/{path}")
 
-    def records(query):
-        """The names in a stream. The sections of a file may differ."""
-        lines = get(f"tasks/files?only_names=true&{query}").splitlines()
-        return [record for record in map(json.loads, lines) if record["kind"] == "file"]
-
     study.goctl("files", "get", job, "work/out", name)
     for extension in "tar.gz", "zip":
         study.goctl("files", "archive", job, "work/out", "--to", f"{name}.{extension}")
-    with tarfile.open(study.folder / f"{name}.tar.gz") as tar:
-        packed = {entry.name: entry.isfile() and tar.extractfile(entry).read() for entry in tar}
-    zipped = zipfile.ZipFile(io.BytesIO((study.folder / f"{name}.zip").read_bytes()))
     listed = study.goctl("files", "ls", job, "work/out/many", "-o", "csv").stdout
     return {
-        "tar": packed,
-        # A node leaves links out of a zip archive, and says so.
-        "zip": {
-            path: zipped.read(path)
-            for path in zipped.namelist()
-            if not path.endswith(("link", "left-out"))
-        },
+        "tar": (study.folder / f"{name}.tar.gz").read_bytes(),
+        "zip": (study.folder / f"{name}.zip").read_bytes(),
         "pages": listed,
-        "names": [(file["name"], file["kind"]) for file in get("files?path=work/out")["items"]],
-        "resumed": records("path=work/out&from_path=work/out/d.x"),
+        "names": get("files?path=work/out"),
+        "resumed": get("tasks/files?only_names=true&path=work/out&from_path=work/out/d.x"),
         "end": get("tasks/files?path=work/out/big&from_path=work/out/big&from_offset=10888880"),
         "file": get("files/content?path=work/out/big"),
         "log": get("logs?offset=-20"),
@@ -230,14 +181,14 @@ def test_repaired_study_is_restored_from_the_backups(study):
     site.stop("head1")
     [beside] = backups.glob("*-kept")
     assert not any(b"liver" in file.read_bytes() for file in beside.iterdir())
-    restore = ["restore", "--passphrase-file", passphrase]
-    alone = site.goagent("head1", *restore, "--check", shutil.copy(backup, site.root))
+    command = ["restore", "--passphrase-file", passphrase]
+    alone = site.goagent("head1", *command, "--check", shutil.copy(backup, site.root))
     assert f"kept results of job {job}" in alone.wait(check=False).stderr
     verify = ["admin", "snapshot", "verify"]
     study.goctl(*verify, backup)
     assert "lacks kept results" in study.goctl(*verify, site.root / backup.name, code=1).stderr
     shutil.rmtree(site.root / "head1")
-    site.goagent("head1", *restore, "--yes", backup).wait()
+    site.goagent("head1", *command, "--yes", backup).wait()
     site.start("head1")
     next(file for file in beside.iterdir() if len(file.name) == 64).write_text("cut" * 20)
     assert "lacks kept results" in study.goctl(*verify, backup, code=1).stderr
@@ -274,6 +225,7 @@ def test_head_and_backups_repair_each_other(study):
     damage(beside, 1_000)
     wait_until(blob.exists, "the lost blob is back", 60)
     assert study.goctl("files", "get", job, "work/out", "-").stdout.encode().startswith(intact)
+    wait_kept(site, job)
 
 
 def test_backups_hold_the_upload_of_a_kept_job_once(study):
@@ -284,39 +236,93 @@ def test_backups_hold_the_upload_of_a_kept_job_once(study):
     backup = max(back_up_often(site).glob("*.snap"))
     assert backup.stat().st_size < len(raw) / 10
     site.stop("process1")
-    site.stop("head1")
-    shutil.rmtree(site.root / "head1")
-    passphrase = site.root / "passphrase"
-    site.goagent("head1", "restore", "--passphrase-file", passphrase, "--yes", backup).wait()
-    site.start("head1")
+    restore(site, backup)
     site.admin("node", "drain", "process1")
     site.join("process2")
     study.goctl("rerun", "--exact", "--download", "out", job)
     assert (study.folder / "out").read_text().split() == [hashlib.md5(raw).hexdigest(), "raw"]
 
 
-def test_bucket_has_the_only_copy(study):
-    site, credentials = study.site, study.site.root / "credentials"
-    credentials.write_text("tester:wrong")
-    site.more_config = f"""[bucket]
-        url = "http://127.0.0.1:9000/bucket"
-        region = "lab"
-        credentials_file = "{credentials}"
-    """
-    with minio(site) as bucket:
-        restart_head(site)
-        said = study.run("--keep", ".", "--wrap", "seq 999999 > out", code=125).stderr
-        assert "403 Forbidden" in said
-        credentials.write_text(f"{ACCOUNT}\n")
-        job = study.last()
-        study.goctl("keep", job)
-        site.stop("process1")
-        numbers = study.goctl("files", "get", job, "work/out", "-").stdout.split()
-        assert numbers == [str(number) for number in range(1, 10**6)]
-        assert any(bucket.iterdir())
-        assert not (site.root / "head1/uploads").exists()
-        study.goctl("keep", "--remove", job)
-        wait_until(lambda: not any(bucket.iterdir()), "the objects are deleted", 60)
+def test_what_is_not_kept_is_delivered_by_its_node_or_named(study):
+    site, folder = study.site, study.folder
+    (folder / "in").mkdir()
+    (folder / "in/input.txt").write_text("given")
+    script = "mkdir -m 700 out; echo 1 > out/10%FBS.csv; ln -s ../out out/link; echo 2 > rest"
+    whole, part = [study.submit("--wait", "--upload", "in", "--wrap", script) for _ in range(2)]
+
+    def archive(job, name="a.tar", code=0):
+        study.goctl("files", "archive", job, "work", "--force", "--to", name, code=code)
+        return (folder / name).read_bytes()
+
+    def answers(job):
+        listed = [
+            study.goctl("files", "ls", job, path, "-o", "json").stdout for path in ("", "work")
+        ]
+        return listed, archive(job), archive(job, "a.zip")
+
+    for job, path in (whole, "."), (part, "out"):
+        before = answers(job)
+        study.goctl("keep", job, path)
+        assert answers(job) == before
+        study.goctl("files", "get", job, "work/in", f"in{job}")
+        assert study.files(f"in{job}") == {"input.txt": "given"}
+
+    site.stop("process1")
+    assert "work/in/input.txt" in study.goctl("files", "get", whole, "work/in", "x", code=1).stderr
+    assert b"in/input.txt: this input" in archive(whole)
+    assert b"rest: it was not kept" in archive(part, code=1)
+    assert "missing: work/rest" in study.goctl("files", "ls", part, "work").stderr
+    assert "work/rest" in study.goctl("files", "get", part, "work", "some", code=1).stderr
+    assert study.files("some") == {"out/10%FBS.csv": "1"}
+
+
+def test_removal_loses_nothing_that_a_kept_path_covers(study):
+    site = study.site
+    closed = study.submit("--wait", "--wrap", "mkdir out; echo 1 > out/r; chmod 0 out/r")
+    study.goctl("keep", closed, code=1)
+    assert "incomplete" in study.goctl("files", "rm", closed, "work/out", code=9).stderr
+
+    job = study.submit("--wait", "--keep", "out", "--wrap", "echo 1 > out; echo 2 > extra")
+    site.stop("process1")
+    site.admin("node", "remove", "process1", "--yes")
+    study.goctl("keep", job, ".", code=1)
+    assert f"job {job} loses" in study.goctl("keep", "--remove", job, "out", code=1).stderr
+    assert study.goctl("files", "get", job, "work/out", "-").stdout == "1\n"
+    assert "node was removed" in study.goctl("files", "get", job, "work/extra", code=1).stderr
+    site.join("process2")
+    assert "1 whose output is unavailable" in study.goctl("rerun", "--missing", job).stderr
+
+
+def test_purge_strands_no_result(study):
+    site = study.site
+    site.admin("policy", "set", "--history-segment-size", "1K", "--history-max-size", "8K")
+    site.admin("policy", "set", "--keep-quota", "1M")
+    write = ["--wrap", "seq 300000 > out"]
+    blocked = study.submit("--keep", "out", *write)
+    producer = study.submit("--wait", *write)
+    consumer = study.submit("--hold", "--results-of", f"{producer}:out", "--wrap", "wc -l < out")
+    site.wait_finding("kept_blocked", f"job {blocked} of alice")
+    marker = study.submit("--wait", "--", "true")
+    study.submit("--wait", "--array", "1-80", "--", "true")
+
+    def is_purged(job):
+        return "purged" in str(site.request("head1", "alice", "GET", f"/jobs/{job}"))
+
+    wait_until(lambda: is_purged(marker), "a purge", 60)
+    restart_head(site)
+    said = site.run_goctl("admin", "admin", "node", "remove", "process1", code=2).stderr
+    assert f"job {blocked} of alice, and they are yet to be kept" in said
+    assert f"job {producer}, and job {consumer} waits" in said
+    site.admin("policy", "set", "--keep-quota", "1G")
+    wait_kept(site, blocked)
+    study.goctl("release", consumer)
+    study.goctl("wait", consumer)
+    assert study.goctl("logs", consumer).stdout == "300000\n"
+    wait_until(lambda: is_purged(producer), "the record is dropped", 60)
+    script = "sleep 0.05; echo > out"
+    array = study.submit("--wait", "--keep", "out", "--array", "1-80%1", "--wrap", script)
+    assert kept(site, array)["files"] == 80
+    assert "its only record" in study.goctl("keep", "--remove", blocked).stderr
 
 
 @pytest.mark.long

@@ -35,6 +35,7 @@ subjects! {
     images: images, registry;
     jobs: jobs, schedules, sizing;
     kept: kept;
+    kept_stores: kept_stores;
     launchers_and_requests: job_control, launchers, several_nodes;
     node_resources: devices, node_resources, workstations;
     results: results;

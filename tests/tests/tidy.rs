@@ -56,13 +56,13 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 30] = [
         ],
     ),
     (&["rustix"], &["safepath", "shim", "runtime", "ctl"]),
-    (&["tar"], &["safepath", "ctl", "api", "image-archive"]),
-    (&["zip"], &["api", "safepath", "ctl", "notation"]),
-    // In `web` only its build script.
     (
-        &["flate2"],
-        &["api", "safepath", "web", "ctl", "image-archive"],
+        &["tar"],
+        &["safepath", "packer", "ctl", "api", "image-archive"],
     ),
+    (&["zip"], &["packer", "ctl", "notation"]),
+    // In `web` only its build script.
+    (&["flate2"], &["packer", "web", "ctl", "image-archive"]),
     (&["clap"], &["ctl", "notation", "agent"]),
     (&["clap_complete", "clap_mangen"], &["ctl", "agent"]),
     (&["rpassword"], &["ctl"]),
@@ -83,7 +83,9 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 30] = [
     (&["anyhow"], &["agent", "xtask", "tests", "simulation"]),
 ];
 /// Further dependencies that only the tests of a package may have.
-const FOR_TESTS: [(&str, &[&str]); 2] = [
+const FOR_TESTS: [(&str, &[&str]); 4] = [
+    ("safepath", &["flate2", "zip"]),
+    ("worker", &["anyhow", "results", "simulation"]),
     ("ctl", &["api", "model", "axum", "axum-server", "tower"]),
     ("notation", &["utoipa"]),
 ];

@@ -89,10 +89,16 @@ impl Store {
 
     /// True if the disk has less free space than the store must leave.
     pub fn is_full(&self) -> bool {
+        !self.has_room(0)
+    }
+
+    /// True if the disk has these bytes free beyond what the store must leave.
+    pub fn has_room(&self, bytes: u64) -> bool {
         // The directory is created with the first blob.
         let mut disks = self.dir.ancestors().flat_map(nix::sys::statvfs::statvfs);
-        disks.next().is_some_and(|disk| {
-            disk.blocks_available().saturating_mul(disk.fragment_size()) < self.min_free
+        disks.next().is_none_or(|disk| {
+            disk.blocks_available().saturating_mul(disk.fragment_size())
+                >= self.min_free.saturating_add(bytes)
         })
     }
 

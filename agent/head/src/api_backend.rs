@@ -56,6 +56,20 @@ pub struct ApiBackend {
     certificate_problem: Option<watch::Receiver<Option<String>>>,
 }
 
+/// The results of the cluster, as the loops of a leader reach them.
+pub fn results_of(
+    raft: &raft::RaftNode,
+    sessions: &Arc<Sessions>,
+    uploads: &Arc<Uploads>,
+) -> results::Results {
+    let log: Arc<dyn ReplicatedStore> = Arc::new(raft.clone());
+    let nodes = files::WorkerFiles {
+        sessions: sessions.clone(),
+        raft: raft.clone(),
+    };
+    results::Results::new(Arc::new(log), Arc::new(nodes), uploads.kept_stores())
+}
+
 impl ApiBackend {
     /// Creates the backend of a running head.
     pub fn new(
@@ -135,6 +149,10 @@ impl Backend for ApiBackend {
         &*self.uploads
     }
 
+    fn kept_stores(&self) -> results::store::Stores {
+        self.uploads.kept_stores()
+    }
+
     fn samples(&self) -> &dyn SampleBackend {
         &self.samples
     }
@@ -194,6 +212,7 @@ impl Backend for ApiBackend {
                 .and_then(|problem| problem.borrow().clone()),
             has_disk_pressure: log.has_disk_pressure,
             clock_offset_millis: log.clock_offset_millis,
+            bucket_problem: self.uploads.bucket_problem(),
             backlog: self.uploads.reported_backlog(),
             process: process::usage(self.raft.dir()),
         }

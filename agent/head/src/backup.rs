@@ -7,6 +7,7 @@
 mod kept;
 mod schedule;
 mod scrub;
+mod stored;
 
 use crate::uploads::{Uploads, needed_blobs};
 use std::fs::{self, File};
@@ -29,6 +30,7 @@ use transport::tls::{Ca, PassphraseCipher, SecretCipher};
 
 use kept::KeptDir;
 pub use schedule::BackupConfig;
+pub use stored::BackupBlobs;
 
 /// Where [`unpack`] puts the blobs of uploads, below its directory.
 pub const UNPACKED_UPLOADS: &str = "uploads";
@@ -126,7 +128,11 @@ impl Backups {
         let copy = spawn_blocking(move || copy(&raft, &keys_dir, taken_at));
         let (mut manifest, keys, export) = copy.await??;
         let state = export.state.clone();
-        let needed = needed_blobs(&state);
+        let mut needed = needed_blobs(&state);
+        // The other files of a partly lost copy can still be read.
+        for (user, _, batch) in state.uploads().lost_batches() {
+            needed.extend(batch.blobs().map(|blob| (user.clone(), blob)));
+        }
         let census = self.uploads.census_of_all(&state, needed.clone()).await;
 
         let uploads = state.uploads();
@@ -333,6 +339,43 @@ impl Write for Pipe {
 /// # Errors
 /// If the file is damaged, the passphrase is wrong, or a disk fails.
 pub fn unpack(file: &Path, passphrase: &str, dir: &Path) -> io::Result<(Manifest, Keys)> {
+    let unpacked = unpack_file(file, passphrase, dir)?;
+    if !unpacked.listed.is_empty() {
+        let cipher = cluster_cipher(&unpacked.keys)?;
+        // A recovery names the uploads whose blobs are missing.
+        for (user, blob) in unpacked.listed {
+            if let Some(content) = unpacked.beside.read(blob, &cipher) {
+                unpacked.blobs.write(&user, blob, &content)?;
+            }
+        }
+    }
+    Ok((unpacked.manifest, unpacked.keys))
+}
+
+/// Like [`unpack`], but the blobs beside the file are read only when they are needed.
+///
+/// # Errors
+/// As [`unpack`].
+pub fn open(file: &Path, passphrase: &str, dir: &Path) -> io::Result<BackupBlobs> {
+    let unpacked = unpack_file(file, passphrase, dir)?;
+    Ok(BackupBlobs {
+        cipher: cluster_cipher(&unpacked.keys)?,
+        unpacked: unpacked.blobs,
+        beside: unpacked.beside,
+    })
+}
+
+/// The content of the file of a backup.
+struct Unpacked {
+    manifest: Manifest,
+    keys: Keys,
+    blobs: blobs::Store,
+    /// The blobs that lie in `beside`.
+    listed: Blobs,
+    beside: KeptDir,
+}
+
+fn unpack_file(file: &Path, passphrase: &str, dir: &Path) -> io::Result<Unpacked> {
     let open = || Reader::new(BufReader::new(File::open(file)?));
     // The checksum first: decryption cannot tell damage from a wrong passphrase.
     open()?.verify()?;
@@ -349,15 +392,10 @@ pub fn unpack(file: &Path, passphrase: &str, dir: &Path) -> io::Result<(Manifest
     keys.retain(|(name, _)| is_key_name(name));
     let mut import = raft::Import::new(dir);
     let blobs = blobs::Store::open(dir.join(UNPACKED_UPLOADS), 0)?;
+    let mut listed = Blobs::new();
     while let Some(block) = next()? {
         if let Some(list) = block.strip_prefix(BESIDE_PREFIX) {
-            let cipher = cluster_cipher(&keys)?;
-            // A recovery names the uploads whose blobs are missing.
-            for (user, blob) in model::format::decode::<Blobs>(list).map_err(io::Error::other)? {
-                if let Some(content) = beside.read(blob, &cipher) {
-                    blobs.write(&user, blob, &content)?;
-                }
-            }
+            listed.extend(model::format::decode::<Blobs>(list).map_err(io::Error::other)?);
             continue;
         }
         let Some(user) = block.strip_prefix(BLOB_PREFIX) else {
@@ -369,7 +407,13 @@ pub fn unpack(file: &Path, passphrase: &str, dir: &Path) -> io::Result<(Manifest
         blobs.write(&user.into(), blobs::blob_of(&content), &content)?;
     }
     import.finish()?;
-    Ok((reader.manifest, keys))
+    Ok(Unpacked {
+        manifest: reader.manifest,
+        keys,
+        blobs,
+        listed,
+        beside,
+    })
 }
 
 #[cfg(test)]

@@ -215,7 +215,9 @@ impl Calls {
         self.require_leader()?;
         // A head that is behind would omit the jobs that were kept since.
         self.raft.barrier().await.map_err(CallError::unavailable)?;
-        Ok(Target::Jobs(self.raft.read().needed_results().collect()))
+        Ok(Target::Jobs(
+            self.raft.read().needed_results().into_iter().collect(),
+        ))
     }
 
     async fn connect_step(

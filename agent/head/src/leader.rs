@@ -10,6 +10,7 @@ mod context;
 mod dispatch;
 mod expiry_clock;
 pub(crate) mod influx;
+mod kept;
 mod membership;
 mod node_alarms;
 mod node_lifecycle;
@@ -37,6 +38,7 @@ use transport::message::{HeadAddr, LeaderLease, SecretRequest, SecretResponse};
 use transport::tls::SecretCipher;
 
 use crate::sessions::{LeaderStatus, Sessions};
+use crate::uploads::Uploads;
 use context::{LeaderContext, RETRY_INTERVAL};
 use expiry_clock::ExpiryClock;
 use influx::config::InfluxConfig;
@@ -57,6 +59,8 @@ pub struct LeaderLoop {
     scheduler_metrics: Arc<SchedulerMetrics>,
     scheduler_programs: PathBuf,
     expiry_clock: Arc<ExpiryClock>,
+    uploads: Arc<Uploads>,
+    results: results::Results,
     /// The term in which the loops run; 0 while they are stopped.
     term: AtomicU64,
 }
@@ -69,6 +73,8 @@ impl LeaderLoop {
         cipher: Option<SecretCipher>,
         influx: InfluxConfig,
         scheduler_programs: PathBuf,
+        uploads: Arc<Uploads>,
+        results: results::Results,
     ) -> Arc<LeaderLoop> {
         Arc::new(LeaderLoop {
             expiry_clock: Arc::new(ExpiryClock::open(&raft)),
@@ -79,6 +85,8 @@ impl LeaderLoop {
             influx: Arc::new(influx),
             scheduler_metrics: Arc::default(),
             scheduler_programs,
+            uploads,
+            results,
             term: AtomicU64::new(0),
         })
     }
@@ -131,6 +139,7 @@ impl LeaderLoop {
             sessions: self.sessions.clone(),
             scheduler_metrics: self.scheduler_metrics.clone(),
             expiry_clock: self.expiry_clock.clone(),
+            results: self.results.clone(),
             term,
         };
         let mut loops = JoinSet::new();
@@ -148,6 +157,10 @@ impl LeaderLoop {
         loops.spawn(supervise("membership", ctx.clone(), membership::run));
         loops.spawn(supervise("certificates", ctx.clone(), certificates::run));
         loops.spawn(supervise("node alarms", ctx.clone(), node_alarms::run));
+        let uploads = self.uploads.clone();
+        let copy = move |ctx| kept::copy(ctx, uploads.clone());
+        loops.spawn(supervise("kept jobs", ctx.clone(), copy));
+        loops.spawn(supervise("checks of kept jobs", ctx.clone(), kept::check));
         let notifier = Notifier {
             cipher: self.cipher.clone(),
             metrics: self.delivery_metrics(),

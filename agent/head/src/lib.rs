@@ -11,7 +11,7 @@ mod leader;
 mod sessions;
 mod uploads;
 
-pub use api_backend::ApiBackend;
+pub use api_backend::{ApiBackend, results_of};
 pub use calls::Calls;
 pub use image_cache::{ImageCache, ImageCacheConfig};
 pub use leader::influx::config::InfluxConfig;

@@ -4,6 +4,8 @@
 
 mod bucket;
 mod census;
+mod kept_store;
+mod scrub;
 mod serve;
 mod sync;
 
@@ -13,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use api::BackendError;
-use api::backend::files::{Backlog, Blobs, BucketBackend, FileError, UploadBackend};
+use api::backend::files::{Backlog, Blobs, FileError, UploadBackend};
 use blobs::{Client, Response, Store};
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -29,6 +31,7 @@ use tokio::task::spawn_blocking;
 use transport::message::{HeadAddr, UploadError, UploadOperation, UploadRequest, UploadResponse};
 
 pub use self::bucket::BucketConfig;
+pub(crate) use self::scrub::{ScrubSchedule, next_pass};
 use crate::sessions::Sessions;
 
 /// Requests of workers that are served at once. Each holds one blob in memory.
@@ -40,7 +43,8 @@ pub struct Uploads {
     sessions: Arc<Sessions>,
     client: Arc<Client>,
     store: Arc<Store>,
-    bucket: Option<bucket::Bucket>,
+    bucket: Option<results::store::Bucket>,
+    bucket_problem: watch::Sender<Option<String>>,
     worker_requests: Semaphore,
     /// The head that has last failed to store a blob. It is asked after the others.
     last_failed: AtomicU64,
@@ -59,10 +63,11 @@ impl Uploads {
         sessions: Arc<Sessions>,
         client: Arc<Client>,
         store: Store,
-        bucket: BucketConfig,
+        bucket: &BucketConfig,
     ) -> Arc<Uploads> {
         Arc::new(Uploads {
-            bucket: bucket::Bucket::new(bucket, raft.clone()),
+            bucket: bucket.connect(),
+            bucket_problem: watch::Sender::default(),
             raft,
             sessions,
             client,
@@ -129,6 +134,15 @@ impl Uploads {
                 "the content does not match its digest".into(),
             ));
         }
+        self.write_verified(user, blob, content).await
+    }
+
+    async fn write_verified(
+        &self,
+        user: &UserName,
+        blob: Blob,
+        content: Bytes,
+    ) -> Result<(), UploadError> {
         let voters = self.voters();
         let mut heads = self.peers();
         heads.retain(|head| voters.contains(&head.node));
@@ -162,7 +176,7 @@ impl Uploads {
         content: Bytes,
     ) -> Result<(), UploadError> {
         let Some(head) = head else {
-            return self.write_local(user, blob, content).await;
+            return self.write_new(user, blob, content).await;
         };
         let written = self
             .call(&head, user, UploadOperation::Write(blob), &content)
@@ -307,12 +321,6 @@ impl UploadBackend for Uploads {
 
     async fn read(&self, user: UserName, blob: Blob) -> Result<Bytes, BackendError> {
         self.read_any(&user, blob).await.map_err(to_api)
-    }
-
-    fn bucket(&self) -> Result<&dyn BucketBackend, BackendError> {
-        let missing =
-            || BackendError::Rejected("the configuration of this head lacks [bucket]".into());
-        Ok(self.bucket.as_ref().ok_or_else(missing)?)
     }
 
     async fn backlog_of(&self, head: NodeId) -> Option<Backlog> {

@@ -30,6 +30,8 @@ pub const PAGE_MAX: usize = 1_000;
 pub const SCAN_MAX: usize = 1_000_000;
 /// Depth of a tree walk. Each level holds one file descriptor.
 pub const WALK_DEPTH_MAX: usize = 128;
+/// Names of the top directory that an ordered walk sorts at once. Deeper levels sort fewer.
+pub const SORTED_NAMES_MAX: usize = 100_000;
 /// Entries visited by one tree walk.
 pub const WALK_ENTRIES_MAX: u64 = 10_000_000;
 /// Entries of a zip file. Its writer keeps a record of each in memory.
@@ -37,7 +39,7 @@ pub const ZIP_ENTRIES_MAX: u64 = 100_000;
 /// Niceness of the threads that pack archives: the lowest priority.
 pub const ARCHIVE_NICENESS: i32 = 19;
 /// Skipped entries that are listed by name. The others are only counted.
-pub const SKIPPED_ENTRIES_MAX: usize = 1_000;
+pub const SKIPPED_ENTRIES_MAX: usize = packer::LEFT_OUT_LINES_MAX;
 
 /// Buffer size for copying files.
 pub const COPY_BUFFER_BYTES: usize = 128 << 10;

@@ -3,48 +3,18 @@
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 
+pub use packer::SkipReason;
 use rustix::io::Errno;
 
 use crate::limits::SKIPPED_ENTRIES_MAX;
 use crate::name::escape;
 
-/// Why an entry was skipped or is incomplete.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum SkipReason {
-    /// Symbolic links are not supported in zip files.
-    #[error("a symbolic link")]
-    Link,
-    /// A pipe, a socket or a device.
-    #[error("a pipe, a socket or a device")]
-    Special,
-    /// The user has no read permission.
-    #[error("permission denied")]
-    Denied,
-    /// A mount point of another file system.
-    #[error("on another file system")]
-    OtherFileSystem,
-    /// The directory depth or the path length is above the limit.
-    #[error("too deep")]
-    TooDeep,
-    /// It was modified while it was read. The content may mix old and new data.
-    #[error("modified while it was read")]
-    Changed,
-    /// The file was truncated while it was archived.
-    #[error("truncated while it was read; the rest is filled with zeros")]
-    Shorter,
-    /// Any other error of the operating system.
-    #[error("cannot be read")]
-    Unreadable,
-}
-
-impl SkipReason {
-    pub(crate) fn from_errno(errno: Errno) -> SkipReason {
-        match errno {
-            Errno::ACCESS | Errno::PERM => SkipReason::Denied,
-            Errno::XDEV => SkipReason::OtherFileSystem,
-            Errno::LOOP | Errno::NOTDIR | Errno::NOENT => SkipReason::Changed,
-            _ => SkipReason::Unreadable,
-        }
+pub(crate) fn skip_reason(errno: Errno) -> SkipReason {
+    match errno {
+        Errno::ACCESS | Errno::PERM => SkipReason::Denied,
+        Errno::XDEV => SkipReason::OtherFileSystem,
+        Errno::LOOP | Errno::NOTDIR | Errno::NOENT => SkipReason::Changed,
+        _ => SkipReason::Unreadable,
     }
 }
 
@@ -84,14 +54,7 @@ impl SkippedEntries {
 
     /// The list as text for users, one line per entry: path, colon, reason.
     pub(crate) fn text(&self) -> String {
-        let mut text = String::from("Missing or incomplete in this archive:\n");
-        for entry in &self.listed {
-            text.push_str(&format!("{}: {}\n", entry.display(), entry.reason));
-        }
-        let more = self.count - self.listed.len() as u64;
-        if more > 0 {
-            text.push_str(&format!("and {more} more\n"));
-        }
-        text
+        let line = |entry: &SkippedEntry| format!("{}: {}", entry.display(), entry.reason);
+        packer::left_out_text(&Vec::from_iter(self.listed.iter().map(line)), self.count)
     }
 }

@@ -7,15 +7,15 @@
 use std::os::fd::{AsFd, OwnedFd};
 
 use nix::time::{ClockId, clock_gettime};
-use rustix::fs::{Dir, Stat, fstat};
+use rustix::fs::{Dir, DirEntry, Stat, fstat};
 use rustix::io::Errno;
 
 use crate::error::PathError;
 use crate::kind::Kind;
-use crate::limits::{PATH_BYTES_MAX, WALK_DEPTH_MAX, WALK_ENTRIES_MAX};
+use crate::limits::{PAGE_MAX, PATH_BYTES_MAX, SORTED_NAMES_MAX, WALK_DEPTH_MAX, WALK_ENTRIES_MAX};
 use crate::name::truncated;
 use crate::openat::{MountCrossing, O_PATH_FLAGS, READ_DIR_FLAGS, open_beneath};
-use crate::skipped::SkipReason;
+use crate::skipped::{SkipReason, skip_reason};
 
 /// An event of a tree walk.
 #[derive(Clone, Copy)]
@@ -46,6 +46,22 @@ struct Level {
     entries: Dir,
     /// Length of the path of this directory.
     path_bytes: usize,
+    /// Entries that were read and not visited, the next one last.
+    unvisited: Vec<Result<DirEntry, Errno>>,
+}
+
+impl Level {
+    /// The next entry. Each `sorted` of them are in the order of their names.
+    fn next(&mut self, sorted: usize) -> Option<Result<DirEntry, Errno>> {
+        if self.unvisited.is_empty() {
+            self.unvisited.extend(self.entries.by_ref().take(sorted));
+            self.unvisited.sort_by(|one, other| match (one, other) {
+                (Ok(one), Ok(other)) => other.file_name().cmp(one.file_name()),
+                _ => one.is_ok().cmp(&other.is_ok()),
+            });
+        }
+        self.unvisited.pop()
+    }
 }
 
 /// Calls `visitor` for every entry below the directory `top`. Returns true if a directory was
@@ -57,21 +73,38 @@ pub(crate) fn walk(
     top: OwnedFd,
     visitor: &mut dyn FnMut(WalkEvent<'_>) -> Result<(), PathError>,
 ) -> Result<bool, PathError> {
+    walk_sorting(top, |_| 1, visitor)
+}
+
+/// Like [`walk`], in the order of the names, except in very large directories.
+pub(crate) fn walk_in_order(
+    top: OwnedFd,
+    visitor: &mut dyn FnMut(WalkEvent<'_>) -> Result<(), PathError>,
+) -> Result<(), PathError> {
+    let sorted_at = |depth: usize| (SORTED_NAMES_MAX / depth.pow(2)).max(PAGE_MAX);
+    walk_sorting(top, sorted_at, visitor).map(drop)
+}
+
+fn walk_sorting(
+    top: OwnedFd,
+    sorted_at: fn(usize) -> usize,
+    visitor: &mut dyn FnMut(WalkEvent<'_>) -> Result<(), PathError>,
+) -> Result<bool, PathError> {
     let started = ctime_now();
     let mut modified = false;
     let mut path = Vec::new();
     let mut levels = Vec::new();
     let mut count = 0;
     enter(top, &path, &mut levels, visitor)?;
-    while let Some(level) = levels.last_mut() {
+    while let Some((level, parents)) = levels.split_last_mut() {
         path.truncate(level.path_bytes);
-        match level.entries.read() {
+        match level.next(sorted_at(parents.len() + 1)) {
             None => {
                 modified |= is_modified(&level.entries, started);
                 levels.pop();
             }
             Some(Err(errno)) => {
-                visitor(WalkEvent::Skipped(&path, SkipReason::from_errno(errno)))?;
+                visitor(WalkEvent::Skipped(&path, skip_reason(errno)))?;
                 levels.pop();
             }
             Some(Ok(entry)) => {
@@ -130,7 +163,7 @@ fn visit_entry(
     let found = match found {
         Ok(found) => found,
         Err(Errno::NOENT) => return Ok(()),
-        Err(errno) => return visitor(WalkEvent::Skipped(path, SkipReason::from_errno(errno))),
+        Err(errno) => return visitor(WalkEvent::Skipped(path, skip_reason(errno))),
     };
     visitor(WalkEvent::Entry(&found))?;
     if found.kind() != Kind::Directory {
@@ -146,7 +179,7 @@ fn visit_entry(
         MountCrossing::OneMount,
     ) {
         Ok(subdir) => enter(subdir, path, levels, visitor),
-        Err(errno) => visitor(WalkEvent::Skipped(path, SkipReason::from_errno(errno))),
+        Err(errno) => visitor(WalkEvent::Skipped(path, skip_reason(errno))),
     }
 }
 
@@ -162,10 +195,11 @@ fn enter(
             levels.push(Level {
                 entries,
                 path_bytes,
+                unvisited: Vec::new(),
             });
             Ok(())
         }
-        Err(errno) => visitor(WalkEvent::Skipped(path, SkipReason::from_errno(errno))),
+        Err(errno) => visitor(WalkEvent::Skipped(path, skip_reason(errno))),
     }
 }
 

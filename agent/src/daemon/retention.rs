@@ -10,7 +10,7 @@ use agent_core::trusted_time::TrustedTime;
 use agent_core::{attempt_dir, clock};
 use model::{Millis, Timestamp};
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use worker::{AttemptDirs, NeededResults, RestoredState, Runner};
 
 use crate::config::Config;
@@ -20,6 +20,8 @@ use crate::identity::{self, DataDir};
 const GC_INTERVAL: Millis = Millis::seconds(3_600);
 /// How long an environment stays on a node without a use.
 const ENVIRONMENT_RETENTION: Millis = Millis::seconds(14 * 86_400);
+/// Interval at which the stored [`NeededResults`] are renewed while there is enough space.
+const ANSWER_INTERVAL: Duration = Duration::from_secs(60);
 /// Interval at which free disk space is checked.
 const FREE_SPACE_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -85,9 +87,10 @@ impl Retention {
             let needed_file = self.needed_file.clone();
             let [_, age] = self.ages(None);
             let removed = spawn_blocking(move || {
-                if let Some(needed) = NeededResults::load(&needed_file) {
-                    needed.free_space(&storage, age, |name| names.contains(name));
-                }
+                let needed = NeededResults::load(&needed_file);
+                NeededResults::free_space(needed.as_ref(), &storage, age, |name| {
+                    names.contains(name)
+                });
             });
             if let Err(error) = removed.await {
                 tracing::error!(%error, "garbage collection of attempt directories failed");
@@ -97,6 +100,7 @@ impl Retention {
 
     /// Ends when the runner is dropped.
     pub(super) async fn run(mut self, runner: Weak<Runner>) {
+        let mut asked_at = Instant::now();
         let mut last_gc = Timestamp(0);
         while let Some(runner) = runner.upgrade() {
             runner.gc_images().await;
@@ -106,7 +110,8 @@ impl Retention {
             let is_low = spawn_blocking(move || reader.is_low_on_space()).await;
             let is_low = is_low.unwrap_or(false);
             let mut needed = None;
-            if is_due || is_low {
+            if is_due || is_low || asked_at.elapsed() >= ANSWER_INTERVAL {
+                asked_at = Instant::now();
                 needed = runner.needed_results().await;
             }
             if is_due && needed.is_some() {

@@ -514,9 +514,7 @@ impl Runner {
     /// minimum is free. Triggers a health check if that is not enough. Blocks.
     pub fn free_space(&self, age: Duration, needed: Option<&NeededResults>) {
         let storage = &self.shared.options.storage;
-        if let Some(needed) = needed
-            && needed.free_space(storage, age, self.is_active_name()) > 0
-        {
+        if NeededResults::free_space(needed, storage, age, self.is_active_name()) > 0 {
             self.shared.disk_usage.prune();
         }
         if storage.is_low_on_space() {

@@ -17,7 +17,12 @@ pub fn describe(kept: &KeptJob) -> String {
             format::size(kept.size_bytes)
         ),
     };
-    format!("{}: {state}", kept.paths.join(", "))
+    let inputs = if kept.inputs_removed {
+        "; without its inputs"
+    } else {
+        ""
+    };
+    format!("{}: {state}{inputs}", kept.paths.join(", "))
 }
 
 /// When these nodes delete the directory of a job, as the end of a sentence.

@@ -2,21 +2,24 @@
 
 use std::collections::BTreeSet;
 use std::pin::Pin;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::Stream;
+use futures_util::{Stream, TryStreamExt};
+use model::NodeId;
 use model::files::disk_usage::RemainingQuota;
 use model::files::record::RecordQuery;
 use model::files::upload::{Blob, Digest};
-use model::users::FileRoot;
 use model::users::UserName;
-use model::{AttemptId, JobId, LogIndex, NodeId};
+use results::node::{Frames, Nodes};
+use results::{ErrorKind, ReadError};
 
-use super::{BackendError, LogResponse, LogStart};
+use super::{Backend, BackendError, LogResponse, LogStart};
 
 pub use model::files::FileEntry;
 pub use model::files::census::Blobs;
 pub use primitives::{ArchiveKind, FileKind};
+pub use results::node::FileRef;
 
 /// Streamed content. An error means that it is incomplete. Dropping it stops the transfer.
 pub type Content = Pin<Box<dyn Stream<Item = Result<Bytes, BackendError>> + Send>>;
@@ -101,51 +104,12 @@ pub trait UploadBackend: Send + Sync {
     /// Reads a blob.
     async fn read(&self, user: UserName, blob: Blob) -> Result<Bytes, BackendError>;
 
-    /// The bucket for kept results. Fails if this head has none.
-    fn bucket(&self) -> Result<&dyn BucketBackend, BackendError>;
-
     /// Asks a head what it lacks. `None` if it does not respond.
     async fn backlog_of(&self, head: NodeId) -> Option<Backlog>;
 
     /// The blobs of complete uploads that none of the `others` reports, and that `head` has. If it
     /// does not respond, it may have all of them.
     async fn only_on(&self, head: NodeId, others: BTreeSet<NodeId>) -> Blobs;
-}
-
-/// The blobs of kept copies in an S3 bucket. Errors are texts for users.
-#[async_trait::async_trait]
-pub trait BucketBackend: Send + Sync {
-    /// Stores a blob of a copy.
-    async fn write(
-        &self,
-        job: JobId,
-        copy: LogIndex,
-        blob: Blob,
-        content: Bytes,
-    ) -> Result<(), BackendError>;
-
-    /// Reads and verifies it.
-    async fn read(&self, job: JobId, copy: LogIndex, blob: Blob) -> Result<Bytes, BackendError>;
-
-    /// Deletes all blobs of a copy.
-    async fn delete(&self, job: JobId, copy: LogIndex) -> Result<(), BackendError>;
-}
-
-/// A path in the directory of an attempt.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct FileRef {
-    /// The user who made the request. It counts against this user's limits on the node.
-    pub requester: UserName,
-    /// The attempt.
-    pub attempt: AttemptId,
-    /// The node that ran it.
-    pub node: NodeId,
-    /// The owner of the job.
-    pub owner: UserName,
-    /// Relative path. Empty for the directory itself.
-    pub path: String,
-    /// The directory that the path is relative to.
-    pub root: FileRoot,
 }
 
 /// A page of directory entries, ordered by name.
@@ -157,12 +121,14 @@ pub struct FileList {
     pub more: bool,
 }
 
-/// A file that is open on its node.
+/// A file that is open on its node, or in a kept copy.
 pub struct OpenFile {
     /// Size in bytes when the file was opened.
     pub length: u64,
     /// Version of the file. Changes if the file is replaced or modified.
     pub version: u64,
+    /// True if it is in a kept copy.
+    pub is_kept: bool,
     /// Sends a range of the file: offset and length in bytes.
     pub send: Box<dyn FnOnce(u64, u64) -> Content + Send>,
 }
@@ -210,4 +176,48 @@ pub enum FileError {
     Timeout,
     /// Another error on the node.
     Failed,
+    /// The node does not respond, and no kept copy has the path.
+    NodeUnavailable,
+    /// The kept copy is damaged, and the node cannot replace it.
+    Damaged,
+    /// The store of the kept copy fails, and the node cannot replace it.
+    StoreUnavailable,
+}
+
+/// The nodes of a head, for the package `results`.
+pub(crate) struct BackendNodes(pub(crate) Arc<dyn Backend>);
+
+#[async_trait::async_trait]
+impl Nodes for BackendNodes {
+    async fn records(&self, at: FileRef, query: RecordQuery) -> Result<Frames, ReadError> {
+        to_frames(self.0.files().records(at, query).await)
+    }
+}
+
+/// Converts the result of [`FileBackend::records`] for the package `results`.
+pub fn to_frames(response: Result<Content, BackendError>) -> Result<Frames, ReadError> {
+    let convert = |error: BackendError| match error {
+        BackendError::File(FileError::Retry, reason) => ErrorKind::NodeBusy.because(reason),
+        other => ErrorKind::NodeUnavailable.because(other.to_string()),
+    };
+    Ok(Box::pin(response.map_err(convert)?.map_err(convert)))
+}
+
+impl From<ReadError> for BackendError {
+    fn from(error: ReadError) -> BackendError {
+        let code = match error.kind {
+            ErrorKind::NodeUnavailable => FileError::NodeUnavailable,
+            ErrorKind::NodeBusy => FileError::Retry,
+            ErrorKind::Removed | ErrorKind::Purged => FileError::NoDirectory,
+            ErrorKind::StoreUnavailable => FileError::StoreUnavailable,
+            ErrorKind::Damaged | ErrorKind::Lost => FileError::Damaged,
+            ErrorKind::Missing => FileError::Missing,
+            ErrorKind::IsDirectory => FileError::IsDirectory,
+            ErrorKind::NotDirectory => FileError::NotDirectory,
+            ErrorKind::NotFile => FileError::NotFile,
+            ErrorKind::Refused => return BackendError::Rejected(error.message),
+            ErrorKind::Log(error) => return error.into(),
+        };
+        BackendError::File(code, error.message)
+    }
 }

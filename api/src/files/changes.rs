@@ -120,10 +120,10 @@ impl Caller {
         let target = self
             .find_file(id, query.attempt, query.path, Access::Write)
             .await?;
-        let state = self.service.state();
-        if let Some(kept) = state.kept_job(id.job).filter(|_| target.is_finished) {
-            super::kept::check_removal(kept, &target.file.path)?;
+        if target.is_finished {
+            Box::pin(super::kept::prepare_removal(self, &target.file)).await?;
         }
+        let state = self.service.state();
         if state
             .relatives_of(id.job)
             .is_some_and(|own| !own.consumers.is_empty())
@@ -160,7 +160,7 @@ async fn write_file<E: Display + Send + 'static>(
     if state.job(id.job).is_none()
         && state
             .kept_job(id.job)
-            .is_some_and(|kept| super::kept::covers(kept, &path))
+            .is_some_and(|kept| results::paths::covers(kept, &path))
     {
         return Err(Error::conflict(
             format!("{path} is kept as job {} has left it", id.job),

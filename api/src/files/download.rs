@@ -7,7 +7,7 @@
 //! supported; requests for several get the whole file.
 
 use api_types::files::{ArchiveQuery, FileQuery};
-use api_types::header::FILE_ATTEMPT;
+use api_types::header::{FILE_ATTEMPT, ONLY_KEPT};
 use api_types::problem::code;
 use axum::body::Body;
 use axum::http::response::Builder;
@@ -83,7 +83,7 @@ pub(crate) async fn read_file(
 ) -> Result<Response, Error> {
     let path = query.path.clone();
     let opened = caller.open_file(id, query).await?;
-    opened.respond(&path, &headers)
+    opened.respond(&path, &headers).await
 }
 
 /// Download files of a job as an archive.
@@ -91,6 +91,9 @@ pub(crate) async fn read_file(
 /// The archive is created while it is sent. It omits files that the job's user cannot read, pipes,
 /// sockets and devices; zip archives also omit symbolic links. If anything is missing or
 /// incomplete, the last file, `god.left-out`, lists it. An interrupted archive has no end marker.
+///
+/// Without its node, a directory above the kept paths is an error. With `GoDocker-Revision: 4`,
+/// the archive then has the kept paths, and the response has the header `GoDocker-Only-Kept`.
 #[utoipa::path(
     get, path = "/jobs/{id}/files/archive", tag = "files",
     params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)"), ArchiveQuery),
@@ -110,14 +113,9 @@ pub(crate) async fn archive_files(
         .await?;
     let attempt = target.file.attempt;
     let failed = |error| node_error(error, &target.node);
-    let body = if target.is_for_guest || source::is_kept(&caller, &target.file).await {
-        Box::pin(source::first_record(
-            &caller,
-            &target.file,
-            target.is_for_guest,
-        ))
-        .await
-        .map_err(failed)?;
+    let mut response = archive_response(&format!("job-{id}-{}", attempt.number), kind);
+    let body = if target.is_for_guest {
+        Box::pin(caller.service.results.require_written(&target.file)).await?;
         let id = JobRef {
             task: Some(attempt.task.index),
             ..id
@@ -130,18 +128,17 @@ pub(crate) async fn archive_files(
                 kind,
                 attempt: Some(attempt.number),
             },
-        )?
+        )
+        .await?
     } else {
-        let content = caller
-            .service
-            .backend()
-            .files()
-            .archive(target.file, kind)
+        let (content, only_kept) = Box::pin(source::archive(&caller, &target, kind))
             .await
             .map_err(failed)?;
+        if let Some(value) = only_kept {
+            response = response.header(ONLY_KEPT, value);
+        }
         Body::from_stream(JobStream::new(content, caller, id.job, target.permits))
     };
-    let response = archive_response(&format!("job-{id}-{}", attempt.number), kind);
     finish(response.header(FILE_ATTEMPT, attempt.to_string()), body)
 }
 
@@ -182,7 +179,8 @@ pub(crate) async fn archive_results(
                 kind,
                 attempt: None,
             },
-        )?,
+        )
+        .await?,
     )
 }
 
@@ -338,7 +336,7 @@ impl OpenFile {
     }
 
     /// Sends the part of it that the headers of a request select, as an attachment.
-    pub(super) fn respond(self, path: &str, headers: &HeaderMap) -> Result<Response, Error> {
+    pub(super) async fn respond(self, path: &str, headers: &HeaderMap) -> Result<Response, Error> {
         let attempt = self.attempt;
         let size = self.file.length;
         let tag = format!("\"{:016x}\"", self.file.version);
@@ -363,7 +361,12 @@ impl OpenFile {
             let range = format!("bytes {offset}-{last}/{size}");
             response = response.header(header::CONTENT_RANGE, range);
         }
-        finish(response, Body::from_stream(self.read(offset, length)))
+        let is_kept = self.file.is_kept;
+        let mut content: files::Content = Box::pin(self.read(offset, length));
+        if is_kept {
+            content = source::begun(content).await?;
+        }
+        finish(response, Body::from_stream(content))
     }
 
     /// Reads `length` bytes from `offset`.

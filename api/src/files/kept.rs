@@ -1,13 +1,6 @@
 //! Kept jobs (ADR 60): users ask here, the leader copies, and all heads read the copies.
 
-pub(crate) mod cache;
-mod copier;
-pub(crate) mod reader;
-pub(crate) mod runner;
-pub(crate) mod status;
-mod writer;
-
-use std::path::PathBuf;
+use std::sync::Arc;
 
 use api_types::files::kept::{self as api, KeptList, KeptQuery};
 use axum::http::StatusCode;
@@ -15,8 +8,11 @@ use model::command::{ChangeResults, ResultsChange};
 use model::files::kept::{KeepRequest, KeptJob, WHOLE_DIRECTORY, paths_error, plain_path};
 use model::users::{Role, Scope, UserName};
 use model::{Command, JobId, JobRef, State};
+use results::keep::Refusal;
 
+use crate::backend::files::FileRef;
 use crate::front_end::extract::{JobIdPath, Json, OptionalJson, Query};
+use crate::jobs::kept_status;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 
@@ -53,6 +49,7 @@ pub(super) fn listed_user(caller: &Caller, query: KeptQuery) -> Result<UserName,
 ///
 /// They are copied in the background, once the job has finished. `lineage.kept` of each job in the
 /// response tells when that is done. Reads of these paths are then answered from the copy.
+/// Its owner and administrators may.
 #[utoipa::path(
     post, path = "/jobs/{id}/kept", tag = "files",
     params(("id" = String, Path, description = "Job (`42`)")),
@@ -85,27 +82,26 @@ pub(crate) async fn keep_job(
             "name a file or folder, as for --download",
         ));
     }
+    let owner = records
+        .values()
+        .next()
+        .map_or(caller.name(), |record| record.owner())
+        .clone();
     let mut newest = state.clone();
     for (job, record) in &records {
         let request = KeepRequest {
             name: record.spec().name.clone(),
             paths: paths.clone(),
-            uploads: record.spec().attachments().kept_ids(caller.name()),
+            uploads: record.spec().attachments().kept_ids(&owner),
         };
-        let change = ChangeResults {
-            user: caller.name().clone(),
-            job: *job,
-            change: if is_removal {
-                ResultsChange::Withdraw(request.paths)
-            } else {
-                ResultsChange::Keep(request)
-            },
+        let wanted = if is_removal {
+            ResultsChange::Withdraw(request.paths)
+        } else {
+            ResultsChange::Keep(request)
         };
-        newest = caller
-            .apply_and_read(Command::ChangeResults(change.into()))
-            .await?;
+        newest = change(&caller, &owner, *job, wanted).await?;
     }
-    Ok(Json(list(&newest, caller.name(), records.into_keys())))
+    Ok(Json(list(&newest, &owner, records.into_keys())))
 }
 
 /// Delete the kept copies of a job and of its repairs. Its owner and administrators may.
@@ -120,89 +116,146 @@ pub(crate) async fn release_job(
     caller: Caller,
     JobIdPath(id): JobIdPath,
 ) -> Result<StatusCode, Error> {
-    let JobRef { job, task: None } = id else {
-        return Err(Error::invalid(
-            "id",
-            "a job is kept as a whole",
-            "name the job without a task",
-        ));
-    };
+    let job = whole_job(id)?;
     let state = caller.service.linearizable_snapshot().await?.data;
-    let mut status =
-        Err(Error::not_found(format!("kept job {job}")).with_hint("`goctl keep` lists yours"));
-    let original = state.original_of(job);
-    if original != job
-        && state
-            .kept_job(original)
-            .is_some_and(|kept| kept.owner == *caller.name() || caller.has_role(Role::Admin))
-    {
+    let mut status = Err(not_kept(job));
+    if let Some(original) = kept_original(&caller, &state, job) {
         return Err(Error::conflict(
             format!("job {job} is a part of the kept results of job {original}"),
             "remove that job, which removes its repairs too",
         ));
     }
-    // A repair alone must not take the results of its original with it.
-    let jobs = if original == job {
-        state.result_sources(job, None)
-    } else {
-        vec![job]
-    };
-    for job in jobs {
-        if let Some(kept) = state
-            .kept_job(job)
-            .filter(|kept| kept.owner == *caller.name() || caller.has_role(Role::Admin))
-        {
-            let change = ChangeResults {
-                user: kept.owner.clone(),
-                job,
-                change: ResultsChange::Release,
-            };
-            caller.apply(Command::ChangeResults(change.into())).await?;
-            status = Ok(StatusCode::NO_CONTENT);
-        }
+    for (job, kept) in released_with(&caller, &state, job) {
+        change(&caller, &kept.owner, job, ResultsChange::Release).await?;
+        status = Ok(StatusCode::NO_CONTENT);
     }
     status
 }
 
-/// True if a path in the directory of an attempt is, or is in, a kept one.
-pub(super) fn covers(kept: &KeptJob, path: &str) -> bool {
-    kept.request
-        .paths
-        .iter()
-        .any(|top| notation::result_paths::unescape(path).starts_with(copier::record_path(top)))
+/// Stop keeping the uploaded files, the environment and the images of a job and of its repairs.
+///
+/// They then expire or can be removed like others, and the job can no longer be repeated. Its
+/// results, logs, script and sheet stay. Its owner and administrators may do this.
+#[utoipa::path(
+    delete, path = "/jobs/{id}/kept/inputs", tag = "files",
+    params(("id" = String, Path, description = "Job (`42`)")),
+    responses((status = 204)),
+)]
+pub(crate) async fn release_inputs(
+    caller: Caller,
+    JobIdPath(id): JobIdPath,
+) -> Result<StatusCode, Error> {
+    let named = whole_job(id)?;
+    let state = caller.service.linearizable_snapshot().await?.data;
+    let jobs = released_with(&caller, &state, named);
+    if jobs.is_empty() {
+        return Err(not_kept(named));
+    }
+    for (job, kept) in jobs {
+        change(&caller, &kept.owner, job, ResultsChange::ReleaseInputs).await?;
+    }
+    Ok(StatusCode::NO_CONTENT)
 }
 
-/// Fails if the removal of a path from its node would lose what is to be kept, or would leave a
-/// folder there that lacks kept files.
-pub(super) fn check_removal(kept: &KeptJob, path: &str) -> Result<(), Error> {
-    let removed = notation::result_paths::unescape(path);
-    let mut tops = kept
-        .request
-        .paths
-        .iter()
-        .map(|top| PathBuf::from(copier::record_path(top)));
-    if !covers(kept, path) && !tops.any(|top| top.starts_with(&removed)) {
-        return Ok(());
+/// The kept job of which a repair is a part, if the caller may remove that.
+pub(super) fn kept_original(caller: &Caller, state: &State, job: JobId) -> Option<JobId> {
+    let original = state.original_of(job);
+    let may_remove =
+        state.kept_job(original)?.owner == *caller.name() || caller.has_role(Role::Admin);
+    (original != job && may_remove).then_some(original)
+}
+
+/// The kept jobs that go with this one, as far as the caller may remove them.
+pub(super) fn released_with<'a>(
+    caller: &Caller,
+    state: &'a State,
+    job: JobId,
+) -> Vec<(JobId, &'a KeptJob)> {
+    // A repair alone must not take the results of its original with it.
+    let mut jobs = vec![job];
+    if state.original_of(job) == job {
+        jobs = state.result_sources(job, None);
     }
-    if kept.needs_nodes() {
-        return Err(Error::conflict(
-            format!("{path} is yet to be copied from its node"),
-            "see goctl keep, or give it up with goctl keep --remove JOB",
-        ));
+    let kept = jobs
+        .into_iter()
+        .rev()
+        .filter_map(|job| Some((job, state.kept_job(job)?)));
+    kept.filter(|(_, kept)| kept.owner == *caller.name() || caller.has_role(Role::Admin))
+        .collect()
+}
+
+/// Changes what is kept or shared of a job, for its owner. Returns the new state.
+pub(super) async fn change(
+    caller: &Caller,
+    owner: &UserName,
+    job: JobId,
+    change: ResultsChange,
+) -> Result<Arc<State>, Error> {
+    let action = match &change {
+        ResultsChange::Keep(request) => format!("keep {}", request.paths.join(", ")),
+        ResultsChange::Withdraw(paths) => format!("remove {}", paths.join(", ")),
+        ResultsChange::Share { guest, .. } => format!("share with {guest}"),
+        ResultsChange::Unshare(guest) => format!("unshare with {guest}"),
+        ResultsChange::Release
+        | ResultsChange::ReleaseInputs
+        | ResultsChange::Edit
+        | ResultsChange::Trim(_) => format!("job {job}"),
+    };
+    let change = ChangeResults {
+        user: owner.clone(),
+        job,
+        change,
+    };
+    caller
+        .acting_for(owner, &action)
+        .apply_and_read(Command::ChangeResults(change.into()))
+        .await
+}
+
+/// Fails if the removal of a path from its node could lose what is kept, or is to be kept.
+pub(super) async fn prepare_removal(caller: &Caller, file: &FileRef) -> Result<(), Error> {
+    let path = &file.path;
+    let prepared = caller
+        .service
+        .results
+        .prepare_removal(file.attempt, path)
+        .await;
+    let hint = "see goctl keep, or give it up with goctl keep --remove JOB";
+    prepared.map_err(|refusal| match refusal {
+        Refusal::Uncopied => {
+            Error::conflict(format!("{path} is yet to be copied from its node"), hint)
+        }
+        Refusal::Unverified(reason) => Error::conflict(
+            format!("its node may have the only intact {path}: {reason}"),
+            hint,
+        ),
+        Refusal::PartlyKept => Error::conflict(
+            format!("the folders above {path} would then lack files that are kept"),
+            "remove what you do not need, keep all the rest with goctl keep JOB . and then \
+             remove it",
+        ),
+    })
+}
+
+fn whole_job(id: JobRef) -> Result<JobId, Error> {
+    match id.task {
+        Some(_) => Err(Error::invalid(
+            "id",
+            "a job is kept as a whole",
+            "name the job without a task",
+        )),
+        None => Ok(id.job),
     }
-    if covers(kept, "work") {
-        return Ok(());
-    }
-    Err(Error::conflict(
-        format!("the folders above {path} would then lack files that are kept"),
-        "remove what you do not need, keep all the rest with goctl keep JOB . and then remove it",
-    ))
+}
+
+fn not_kept(job: JobId) -> Error {
+    Error::not_found(format!("kept job {job}")).with_hint("`goctl keep` lists yours")
 }
 
 fn list(state: &State, user: &UserName, jobs: impl Iterator<Item = JobId>) -> KeptList {
     KeptList {
         items: jobs
-            .filter_map(|job| Some(status::to_api(state, job, state.kept_job(job)?)))
+            .filter_map(|job| Some(kept_status::to_api(state, job, state.kept_job(job)?)))
             .collect(),
         usage_bytes: state.kept_usage(user).0,
         quota_bytes: state.keep_quota().0,

@@ -8,13 +8,15 @@ use axum::body::Body;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use model::files::record::log_name;
-use model::users::{Role, Scope, UserName};
+use model::users::{FileRoot, Role, Scope, UserName};
 use model::{AttemptId, JobRef, NodeId};
+use results::read::{Answer, Audience};
 use tokio::time::Instant;
 
 use super::source;
 use super::stream::{JobStream, from_node};
-use crate::backend::{LogRequest, LogResponse, LogStart, LogStream};
+use crate::backend::files::FileRef;
+use crate::backend::{BackendError, LogRequest, LogResponse, LogStart, LogStream};
 use crate::front_end::extract::{JobIdPath, Query};
 use crate::limits::WAIT_SECONDS_MAX;
 use crate::service::caller::Caller;
@@ -105,10 +107,7 @@ impl Caller {
             position,
             follow: follow && has_started,
         };
-        let result = match source::open_kept(self, attempt, log_name(stream)).await {
-            Ok(Some(file)) => Ok(file.into_log(position)),
-            Ok(None) | Err(_) => from_node(self.service.backend().open_log(request)).await,
-        };
+        let result = Box::pin(self.open_log(request)).await;
         if result.is_err() && !has_started {
             return Ok(JobLog {
                 attempt: Some(attempt),
@@ -121,6 +120,28 @@ impl Caller {
             offset,
             content: Some(JobStream::new(chunks, self.clone(), id.job, permits)),
         })
+    }
+
+    async fn open_log(&self, request: LogRequest) -> Result<LogResponse, BackendError> {
+        let file = FileRef {
+            requester: request.requester.clone(),
+            attempt: request.attempt,
+            node: request.node,
+            owner: request.owner.clone(),
+            path: log_name(request.stream).into(),
+            root: FileRoot::Attempt,
+        };
+        match self.service.results.open(&file, Audience::User).await? {
+            Answer::Found(kept) => {
+                let mut log = source::opened(kept).into_log(request.position);
+                log.chunks = source::begun(log.chunks).await?;
+                Ok(log)
+            }
+            Answer::AskNode(known) => {
+                let opened = from_node(self.service.backend().open_log(request)).await;
+                opened.map_err(|error| source::clearer(error, known))
+            }
+        }
     }
 
     /// Finds the requested attempt. Returns `None` if no attempt has started yet.

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
-use api_types::files::record::{FileRecord, FileRecordKind};
+use api_types::files::record::FileRecord;
 use bytes::Bytes;
 use model::files::lineage::{ResultInput, ResultPart, ResultTasks};
 use model::files::record::{Extent, RecordQuery};
@@ -11,11 +11,11 @@ use model::id::AttemptRef;
 use model::text::truncated;
 use model::{AttemptId, JobId, NodeId};
 use notation::result_paths::{place, stays_inside, task_label, unescape};
+use results::read::{Audience, Packing, Reader, Request};
+use results::{ErrorKind, Item, Kind, ReadError};
 use tokio::sync::mpsc;
 
 use super::own_sample;
-use super::packer::Packer;
-use super::records::Nodes;
 use super::task_reader::{Sink, TaskReader};
 use crate::backend::files::ArchiveKind;
 use crate::jobs::record::StoredJob;
@@ -43,7 +43,7 @@ struct Archive<'a> {
     input: &'a ResultInput,
     from: String,
     parts: &'a mpsc::Sender<ResultPart<Bytes>>,
-    tar: Packer,
+    tar: Packing,
     labels_tasks: bool,
     allows_missing: bool,
     task: Option<Task>,
@@ -166,7 +166,7 @@ impl ResultRequest {
             input,
             from,
             parts: &self.parts,
-            tar: Packer::new(ArchiveKind::Tar),
+            tar: Packing::new(ArchiveKind::Tar),
             labels_tasks: index.is_none(),
             allows_missing: lineage.allows_missing,
             task: None,
@@ -234,15 +234,20 @@ async fn local_attempt(
             extent: Extent::Names,
             ..RecordQuery::default()
         };
-        let (mut names, mut has_files) = (
-            Nodes::new(caller, caller.name().clone(), path, query),
-            false,
-        );
-        names.request(&[&attempt], false).await;
-        while let Some((record, _)) = names.next(&attempt).await.ok()? {
-            match record.kind {
-                FileRecordKind::File if !record.input => has_files = true,
-                FileRecordKind::Directory => {}
+        let request = Request {
+            requester: caller.name().clone(),
+            owner: caller.name().clone(),
+            path,
+            query,
+            audience: Audience::Consumer,
+        };
+        let mut names = Reader::new(&caller.service.results, request);
+        let mut has_files = false;
+        names.request(&[attempt.located()], false).await;
+        while let Some(item) = names.next(attempt.located()).await.ok()? {
+            match item.kind {
+                Kind::File(_) if !item.details.is_input => has_files = true,
+                Kind::Directory => {}
                 _ => return None,
             }
         }
@@ -260,82 +265,87 @@ fn task_name(job: JobId, index: Option<u32>, sample: Option<&str>) -> String {
 }
 
 impl Sink for Archive<'_> {
-    async fn put(&mut self, record: FileRecord, content: Bytes) -> Result<(), Error> {
-        if record.kind == FileRecordKind::Task {
-            self.end_task()?;
-            let job = record.repair.map_or(self.job, JobId);
-            self.task = Some(Task {
-                job,
-                name: task_name(job, record.task, record.entry.as_deref()),
-                label: task_label(&record).filter(|_| self.labels_tasks),
-                has_files: false,
-                skips_file: false,
-            });
-            return Ok(());
+    const AUDIENCE: Audience = Audience::Consumer;
+
+    async fn begin_task(&mut self, header: FileRecord) -> Result<(), Error> {
+        self.end_task()?;
+        let job = header.repair.map_or(self.job, JobId);
+        self.task = Some(Task {
+            job,
+            name: task_name(job, header.task, header.entry.as_deref()),
+            label: task_label(&header).filter(|_| self.labels_tasks),
+            has_files: false,
+            skips_file: false,
+        });
+        Ok(())
+    }
+
+    async fn put(&mut self, item: Item) -> Result<(), Error> {
+        if let Some(complaint) = item.complaint() {
+            let kind = match item.kind {
+                Kind::NotKept(..) => ErrorKind::NodeUnavailable,
+                _ => ErrorKind::NotFile,
+            };
+            return self.fail(kind.because(complaint)).await;
         }
-        let mut task = self
-            .task
-            .take()
-            .ok_or_else(|| Error::internal("a record has no task"))?;
-        match record.kind {
-            FileRecordKind::File | FileRecordKind::Directory | FileRecordKind::Link => {
-                self.add(&mut task, &record, &content)
-                    .await
-                    .map_err(|error| {
-                        Error::conflict(
-                            format!("{}: {:.200}: {error}", task.name, record.path),
-                            "let that job write ordinary files",
-                        )
-                    })?;
-            }
-            FileRecordKind::Absent => {}
-            kind => {
-                let is_of_node = kind == FileRecordKind::Unavailable && record.path.is_empty();
-                let code = if is_of_node {
-                    Code::NodeUnreachable
-                } else {
-                    Code::NotFound
-                };
-                let message = format!("{}: {}", task.name, record.message.unwrap_or_default());
-                return Err(Error::new(
-                    code,
-                    message,
-                    format!("use goctl rerun --missing --with-consumers {}", task.job),
-                ));
-            }
-        }
+        let mut task = self.take_task()?;
+        self.add(&mut task, &item).await.map_err(|error| {
+            Error::conflict(
+                format!("{}: {:.200}: {error}", task.name, item.path),
+                "let that job write ordinary files",
+            )
+        })?;
         self.task = Some(task);
         if let Some(chunk) = self.tar.chunk() {
             self.send(ResultPart::Data(chunk)).await;
         }
         Ok(())
     }
+
+    async fn fail(&mut self, error: ReadError) -> Result<(), Error> {
+        let task = self.take_task()?;
+        let code = match error.kind {
+            ErrorKind::Removed | ErrorKind::Purged | ErrorKind::NotFile | ErrorKind::Lost => {
+                Code::NotFound
+            }
+            _ => Code::NodeUnreachable,
+        };
+        let hint = match error.kind {
+            ErrorKind::StoreUnavailable | ErrorKind::Damaged => {
+                "run this job again when the copy can be read".to_owned()
+            }
+            _ => format!("use goctl rerun --missing --with-consumers {}", task.job),
+        };
+        Err(Error::new(code, format!("{}: {error}", task.name), hint))
+    }
 }
 
 impl Archive<'_> {
-    async fn add(
-        &mut self,
-        task: &mut Task,
-        record: &FileRecord,
-        content: &[u8],
-    ) -> io::Result<()> {
-        if record.offset == 0 {
-            // The folder of a task appears with its first entry.
-            let is_top = record.kind == FileRecordKind::Directory
-                && unescape(&record.path) == Path::new(&self.from);
-            task.skips_file = record.input || is_top;
-            if !task.skips_file {
-                self.begin(task, record).await?;
-            }
-        }
-        if !task.skips_file {
-            self.tar.write(record, content)?;
-        }
-        Ok(())
+    fn take_task(&mut self) -> Result<Task, Error> {
+        self.task
+            .take()
+            .ok_or_else(|| Error::internal("a record has no task"))
     }
 
-    /// Writes the header of an entry.
-    async fn begin(&mut self, task: &mut Task, record: &FileRecord) -> io::Result<()> {
+    async fn add(&mut self, task: &mut Task, item: &Item) -> io::Result<()> {
+        if self.tar.is_in_file() {
+            return self.tar.append(item);
+        }
+        if task.skips_file || item.details.is_input {
+            task.skips_file = item.is_continued();
+            return Ok(());
+        }
+        // The folder of a task appears with its first entry.
+        let is_top = item.kind == Kind::Directory && unescape(&item.path) == Path::new(&self.from);
+        if is_top || item.kind == Kind::Absent {
+            return Ok(());
+        }
+        self.begin(task, item).await
+    }
+
+    /// Begins an entry.
+    async fn begin(&mut self, task: &mut Task, item: &Item) -> io::Result<()> {
+        let record = &item.to_record();
         let path = unescape(&record.path);
         let is_plain = |below: &&Path| {
             below
@@ -355,7 +365,7 @@ impl Archive<'_> {
         );
         self.send_top(&top).await;
         let path = PathBuf::from_iter(top.iter().chain(&rest));
-        task.has_files |= record.kind != FileRecordKind::Directory;
+        task.has_files |= item.kind != Kind::Directory;
         if let Some(target) = record
             .target
             .as_ref()
@@ -365,7 +375,7 @@ impl Archive<'_> {
                 "this link leads out of the folder, to {target:.200}"
             )));
         }
-        self.tar.begin(&path, record)
+        self.tar.begin(&path, item)?.map_err(io::Error::other)
     }
 
     fn end_task(&mut self) -> Result<(), Error> {
@@ -399,7 +409,7 @@ impl Archive<'_> {
         self.send_top(Path::new(&self.input.to)).await;
         let rest = self
             .tar
-            .finish()
+            .finish("")
             .map_err(|error| Error::internal(error.to_string()))?;
         let _ = self.parts.send(ResultPart::Data(rest)).await;
         Ok(())

@@ -1,32 +1,40 @@
 //! Shares the results of a job with named users. [`Caller::find_results`] admits these guests.
 
+use api_types::files::kept::KeptQuery;
 use api_types::files::share::{GuestsRequest, Share, ShareList};
-use model::command::{ChangeResults, ResultsChange};
+use model::command::ResultsChange;
 use model::files::share::{self, GUESTS_MAX};
 use model::jobs::spec::JobSpec;
-use model::users::UserName;
-use model::{Command, JobId, State};
+use model::users::{Role, UserName};
+use model::{JobId, State};
 
-use crate::front_end::extract::{JobIdPath, Json};
+use super::kept;
+use crate::front_end::extract::{JobIdPath, Json, Query};
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 
 /// List the jobs that the caller shares, and those that others share with the caller.
-#[utoipa::path(get, path = "/shares", tag = "files", responses((status = 200, body = ShareList)))]
-pub(crate) async fn list_shares(caller: Caller) -> Result<Json<ShareList>, Error> {
-    caller.require_reading()?;
+#[utoipa::path(
+    get, path = "/shares", tag = "files", params(KeptQuery),
+    responses((status = 200, body = ShareList)),
+)]
+pub(crate) async fn list_shares(
+    caller: Caller,
+    Query(query): Query<KeptQuery>,
+) -> Result<Json<ShareList>, Error> {
+    let user = kept::listed_user(&caller, query)?;
     let _permit = caller.permit(&caller.service.admission.overviews)?;
     let state = caller.service.linearizable_snapshot().await?.data;
-    let shares = state.shares().filter(|(owner, _, share)| {
-        *owner == caller.name() || share.guests.contains(caller.name())
-    });
+    let shares = state
+        .shares()
+        .filter(|(owner, _, share)| **owner == user || share.guests.contains(&user));
     let mut items =
-        Vec::from_iter(shares.map(|(owner, job, share)| to_api(&caller, owner, job, share)));
+        Vec::from_iter(shares.map(|(owner, job, share)| to_api(&user, owner, job, share)));
     items.sort_by_key(|share| std::cmp::Reverse(share.job));
     Ok(Json(ShareList { items }))
 }
 
-/// Share a job and its repairs with users, or take that back.
+/// Share a job and its repairs with users, or take that back. Its owner and administrators may.
 ///
 /// Guests see its state, its logs and the files that it has written. They see neither its request,
 /// nor its script, nor its uploads, and they can change nothing.
@@ -51,17 +59,21 @@ pub(crate) async fn change_guests(
     let snapshot = caller.service.linearizable_snapshot().await?;
     let mut state = snapshot.data.clone();
     let job = state.original_of(id.job);
-    let mut share = state
-        .share_of(caller.name(), job)
-        .cloned()
-        .unwrap_or_default();
+    let mut owner = caller.name().clone();
+    if caller.has_role(Role::Admin)
+        && let Some(user) = state
+            .users()
+            .find(|user| state.share_of(&user.name, job).is_some())
+    {
+        owner = user.name.clone();
+    }
+    let mut share = state.share_of(&owner, job).cloned().unwrap_or_default();
     // Guests can also be removed from a job that the history no longer has.
     if !request.add.is_empty() || share.guests.is_empty() {
         let records = caller.own_results(&snapshot, id, "share").await?;
-        let spec = records
-            .get(&job)
-            .ok_or_else(|| caller.job_not_found(job))?
-            .spec();
+        let record = records.get(&job).ok_or_else(|| caller.job_not_found(job))?;
+        owner = record.owner().clone();
+        let spec = record.spec();
         if !tells_uploads_apart(&state, job, spec) {
             return Err(Error::conflict(
                 format!(
@@ -96,26 +108,21 @@ pub(crate) async fn change_guests(
         .into_iter()
         .map(|guest| ResultsChange::Unshare(UserName(guest)));
     for change in Vec::from_iter(added.chain(removed)) {
-        state = caller
-            .apply_and_read(Command::ChangeResults(Box::new(ChangeResults {
-                user: caller.name().clone(),
-                job,
-                change,
-            })))
-            .await?;
+        state = kept::change(&caller, &owner, job, change).await?;
     }
     share.guests = state
-        .share_of(caller.name(), job)
+        .share_of(&owner, job)
         .map(|now| now.guests.clone())
         .unwrap_or_default();
-    Ok(Json(to_api(&caller, caller.name(), job, &share)))
+    Ok(Json(to_api(&owner, &owner, job, &share)))
 }
 
-fn to_api(caller: &Caller, owner: &UserName, job: JobId, share: &share::Share) -> Share {
+/// A guest learns of no other guest.
+fn to_api(user: &UserName, owner: &UserName, job: JobId, share: &share::Share) -> Share {
     let guests = share
         .guests
         .iter()
-        .filter(|guest| owner == caller.name() || *guest == caller.name());
+        .filter(|guest| owner == user || *guest == user);
     Share {
         job: job.0,
         name: share.name.clone(),

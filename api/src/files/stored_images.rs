@@ -159,6 +159,7 @@ async fn change(caller: &Caller, name: &str, change: ImageChange) -> Result<Stat
     let name = full_name(caller.name(), &format!("{name:.1000}"));
     let user = owner_of(&name).unwrap_or_else(|| caller.name().clone());
     caller
+        .acting_for(&user, &name)
         .apply(Command::ChangeImage(Box::new(ChangeImage {
             user,
             name,

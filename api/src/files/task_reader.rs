@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 
 use api_types::files::record::{FileRecord, FileRecordKind};
 use api_types::jobs::{Job, JobState};
-use bytes::Bytes;
 use model::files::record::RecordQuery;
 use model::jobs::index_set::IndexSet;
 use model::{JobId, JobRef, row};
+use results::read::{Audience, Reader, Request};
+use results::{ErrorKind, Item, ReadError};
 use sha2::{Digest, Sha256};
 
-use super::records::{Nodes, Output, failure, of_kind};
+use super::records::of_kind;
 use crate::jobs::record::AttemptInfo;
 use crate::jobs::tasks::{Selection, Tasks};
 use crate::jobs::view::View;
@@ -25,10 +26,17 @@ const BATCH_BYTES_MAX: usize = 8 << 20;
 /// The usual size of an attempt or a task in JSON, without the texts of its user.
 const RECORD_BYTES: usize = 512;
 
-/// Where the records go.
+/// Where the files of tasks go. An error ends the read.
 pub(super) trait Sink {
-    /// An error ends the read.
-    async fn put(&mut self, record: FileRecord, content: Bytes) -> Result<(), Error>;
+    /// Who gets them, unless the caller is a guest.
+    const AUDIENCE: Audience = Audience::User;
+
+    async fn begin_task(&mut self, header: FileRecord) -> Result<(), Error>;
+
+    async fn put(&mut self, item: Item) -> Result<(), Error>;
+
+    /// Nothing more of the current task can be read.
+    async fn fail(&mut self, error: ReadError) -> Result<(), Error>;
 
     /// Called before the reader waits for a node.
     async fn before_wait(&mut self) {}
@@ -135,19 +143,29 @@ impl<'a> TaskReader<'a> {
         (count, named)
     }
 
-    pub(super) async fn send(
+    pub(super) async fn send<S: Sink>(
         mut self,
         path: String,
-        mut query: RecordQuery,
-        sink: &mut impl Sink,
+        query: RecordQuery,
+        sink: &mut S,
     ) -> Result<(), Error> {
-        query.marks_uploads = self.tasks.record.is_for_guest
+        let is_for_guest = self.tasks.record.is_for_guest
             || self
                 .sources
                 .iter()
                 .any(|source| source.tasks.record.is_for_guest);
-        query.only_written |= query.marks_uploads;
-        let mut nodes = Nodes::new(self.caller, self.tasks.record.owner().clone(), path, query);
+        let request = Request {
+            requester: self.caller.name().clone(),
+            owner: self.tasks.record.owner().clone(),
+            path,
+            query,
+            audience: if is_for_guest {
+                Audience::Guest
+            } else {
+                S::AUDIENCE
+            },
+        };
+        let mut reader = Reader::new(&self.caller.service.results, request);
         let repeated = self.repeated().await.ok();
         loop {
             let (mut batch, mut used_nodes, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
@@ -168,15 +186,16 @@ impl<'a> TaskReader<'a> {
             let attempts = Vec::from_iter(
                 batch
                     .iter()
-                    .filter_map(|task| task.attempt.as_ref().ok()?.as_ref()),
+                    .filter_map(|task| task.attempt.as_ref().ok()?.as_ref())
+                    .map(AttemptInfo::located),
             );
             let resumes = attempts
                 .first()
                 .is_some_and(|first| first.id.task.index == self.first);
             sink.before_wait().await;
-            nodes.request(&attempts, resumes).await;
+            reader.request(&attempts, resumes).await;
             for task in batch {
-                send_task(task, &mut nodes, sink).await?;
+                send_task(task, &mut reader, sink).await?;
             }
         }
     }
@@ -264,51 +283,28 @@ impl<'a> TaskReader<'a> {
     }
 }
 
-impl Sink for Output {
-    async fn put(&mut self, record: FileRecord, content: Bytes) -> Result<(), Error> {
-        self.write(&record, content).await;
-        Ok(())
-    }
-
-    async fn before_wait(&mut self) {
-        self.flush().await;
-    }
-}
-
-async fn send_task(
-    task: Planned,
-    nodes: &mut Nodes<'_>,
-    sink: &mut impl Sink,
-) -> Result<(), Error> {
-    sink.put(task.header, Bytes::new()).await?;
+async fn send_task(task: Planned, reader: &mut Reader, sink: &mut impl Sink) -> Result<(), Error> {
+    sink.begin_task(task.header).await?;
     let attempt = match task.attempt {
         Ok(Some(attempt)) => attempt,
         Ok(None) => return Ok(()),
         Err(error) => {
             let kind = if error.code == Code::Purged {
-                FileRecordKind::Purged
+                ErrorKind::Purged
             } else {
-                FileRecordKind::Removed
+                ErrorKind::Removed
             };
-            return sink
-                .put(failure(kind, error.detail.clone()), Bytes::new())
-                .await;
+            return sink.fail(kind.because(&error.detail)).await;
         }
     };
     loop {
-        if nodes.must_wait(attempt.node) {
+        if reader.must_wait(attempt.id) {
             sink.before_wait().await;
         }
-        // An attempt whose start was never reported usually has no files, so none are missing.
-        match nodes.next(&attempt).await {
-            Ok(Some((record, _))) if record.kind == FileRecordKind::Removed && !attempt.started => {
-            }
-            Ok(Some((record, content))) => sink.put(record, content).await?,
-            Err(message) if attempt.started => {
-                return sink
-                    .put(failure(FileRecordKind::Unavailable, message), Bytes::new())
-                    .await;
-            }
+        match reader.next(attempt.located()).await {
+            Ok(Some(item)) => sink.put(item).await?,
+            Err(error) if attempt.started => return sink.fail(error).await,
+            // An attempt whose start was never reported usually has no files, so none are missing.
             Ok(None) | Err(_) => return Ok(()),
         }
     }

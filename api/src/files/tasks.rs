@@ -7,12 +7,17 @@ use api_types::files::record::{FileRecord, TaskFilesQuery};
 use api_types::jobs::tasks::{TASK_PAGE_MAX, TaskQuery};
 use api_types::jobs::{Job, JobPage};
 use axum::response::Response;
+use bytes::Bytes;
 use model::JobRef;
+use model::files::kept::index::Omission;
 use model::files::record::{Extent, Position, RecordQuery, Tail};
 use model::users::{Role, Scope};
+use results::read::{Audience, Reader, Request};
+use results::{Item, Kind, ReadError};
 
-use super::records::{Nodes, Output, require_version};
-use super::task_reader::{TaskReader, estimated_bytes};
+use super::records::{Output, failure, require_version};
+use super::source::NOT_KEPT_REVISION;
+use super::task_reader::{Sink, TaskReader, estimated_bytes};
 use crate::backend::LogStream;
 use crate::front_end::extract::{JobIdPath, Query};
 use crate::jobs::record::AttemptInfo;
@@ -106,8 +111,15 @@ pub(crate) async fn list_tasks(
             tail: Some(LAST_LINES),
             ..RecordQuery::default()
         };
-        let nodes = Nodes::new(&caller, tasks.record.owner().clone(), String::new(), query);
-        add_last_lines(nodes, &mut page.items, &attempts).await;
+        let request = Request {
+            requester: caller.name().clone(),
+            owner: tasks.record.owner().clone(),
+            path: String::new(),
+            query,
+            audience: Audience::User,
+        };
+        let reader = Reader::new(&caller.service.results, request);
+        add_last_lines(reader, &mut page.items, &attempts).await;
     }
     Ok(snapshot.with(page))
 }
@@ -173,10 +185,7 @@ fn node_query(query: &TaskFilesQuery) -> Result<RecordQuery, Error> {
         }
     };
     Ok(RecordQuery {
-        further: Vec::new(),
-        with_details: false,
         only_written: query.only_written == Some(true),
-        marks_uploads: false,
         extent: if query.only_names == Some(true) && logs.is_empty() {
             Extent::Names
         } else {
@@ -191,6 +200,7 @@ fn node_query(query: &TaskFilesQuery) -> Result<RecordQuery, Error> {
             path,
             offset: query.from_offset.unwrap_or(0),
         }),
+        ..RecordQuery::default()
     })
 }
 
@@ -200,7 +210,7 @@ async fn send_tasks(
     id: JobRef,
     query: TaskFilesQuery,
     node_query: RecordQuery,
-    mut output: Output,
+    output: Output,
 ) -> Result<(), Error> {
     let mut sources = Vec::new();
     if query.repaired == Some(true) {
@@ -210,15 +220,73 @@ async fn send_tasks(
     let mut reader = TaskReader::new(&caller, &snapshot, id, selection(&query), &sources).await?;
     reader.attempt = query.attempt;
     reader.has_details = query.logs.is_none() && caller.revision >= 3;
+    let mut sink = Records {
+        output,
+        revision: caller.revision,
+        has_files: false,
+        missing_input: None,
+    };
     reader
-        .send(query.path.unwrap_or_default(), node_query, &mut output)
+        .send(query.path.unwrap_or_default(), node_query, &mut sink)
         .await?;
-    output.finish().await;
+    sink.end_task().await;
+    sink.output.finish().await;
     Ok(())
 }
 
-async fn add_last_lines(mut nodes: Nodes<'_>, tasks: &mut [Job], attempts: &[Option<AttemptInfo>]) {
-    nodes.open_timeout = crate::limits::LAST_LINE_TIMEOUT;
+/// Sends items as the records of the REST API.
+struct Records {
+    output: Output,
+    revision: u32,
+    has_files: bool,
+    /// The `--download` of release 0.3.0 wants no inputs, but would fail for one that is missing.
+    /// That client learns of them only if a task has nothing else.
+    missing_input: Option<Item>,
+}
+
+impl Records {
+    async fn end_task(&mut self) {
+        if let Some(item) = self.missing_input.take()
+            && !self.has_files
+        {
+            self.output.write(&item.to_record(), Bytes::new()).await;
+        }
+        self.has_files = false;
+    }
+}
+
+impl Sink for Records {
+    async fn begin_task(&mut self, header: FileRecord) -> Result<(), Error> {
+        self.end_task().await;
+        self.output.write(&header, Bytes::new()).await;
+        Ok(())
+    }
+
+    async fn put(&mut self, item: Item) -> Result<(), Error> {
+        self.has_files |= matches!(item.kind, Kind::File(_));
+        match item.kind {
+            // The record of the job has its script.
+            Kind::NotKept(Omission::Script, _) if self.revision < NOT_KEPT_REVISION => {}
+            Kind::NotKept(omission, _) if omission.is_input() && self.revision == 3 => {
+                self.missing_input.get_or_insert(item);
+            }
+            _ => self.output.write(&item.to_record(), item.content).await,
+        }
+        Ok(())
+    }
+
+    async fn fail(&mut self, error: ReadError) -> Result<(), Error> {
+        self.output.write(&failure(error), Bytes::new()).await;
+        Ok(())
+    }
+
+    async fn before_wait(&mut self) {
+        self.output.flush().await;
+    }
+}
+
+async fn add_last_lines(mut reader: Reader, tasks: &mut [Job], attempts: &[Option<AttemptInfo>]) {
+    reader.set_open_timeout(crate::limits::LAST_LINE_TIMEOUT);
     let used_nodes = Vec::from_iter(BTreeSet::from_iter(
         attempts.iter().flatten().map(|attempt| attempt.node),
     ));
@@ -227,9 +295,10 @@ async fn add_last_lines(mut nodes: Nodes<'_>, tasks: &mut [Job], attempts: &[Opt
             attempts
                 .iter()
                 .flatten()
-                .filter(|attempt| group.contains(&attempt.node)),
+                .filter(|attempt| group.contains(&attempt.node))
+                .map(AttemptInfo::located),
         );
-        nodes.request(&batch, false).await;
+        reader.request(&batch, false).await;
         for (task, attempt) in tasks.iter_mut().zip(attempts) {
             let Some(attempt) = attempt
                 .as_ref()
@@ -238,8 +307,8 @@ async fn add_last_lines(mut nodes: Nodes<'_>, tasks: &mut [Job], attempts: &[Opt
                 continue;
             };
             // The error output comes last.
-            while let Ok(Some((_, content))) = nodes.next(attempt).await {
-                task.last_line = last_line(&content).or(task.last_line.take());
+            while let Ok(Some(item)) = reader.next(attempt.located()).await {
+                task.last_line = last_line(&item.content).or(task.last_line.take());
             }
         }
     }

@@ -225,7 +225,7 @@ pub(crate) async fn read(
             opened => break opened?,
         }
     };
-    let (mut parts, mut body) = opened.respond(&path, &headers)?.into_parts();
+    let (mut parts, mut body) = opened.respond(&path, &headers).await?.into_parts();
     parts.headers.insert(
         header::ACCESS_CONTROL_ALLOW_ORIGIN,
         HeaderValue::from_static("*"),

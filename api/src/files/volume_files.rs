@@ -1,7 +1,7 @@
 //! The files of volumes, without a job. A node accesses them as the user, and as a job could.
 
 use api_types::files::FilePage;
-use api_types::files::record::{FileRecord, FileRecordKind, VolumeFilesQuery};
+use api_types::files::record::{FileRecord, VolumeFilesQuery};
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -12,11 +12,12 @@ use model::nodes::{Node, NodeStatus};
 use model::projects::DEFAULT;
 use model::users::{FileRoot, Role, Scope};
 use model::{JobId, State};
+use results::node::Received;
 use tokio::time::{Duration, Instant, sleep, timeout};
 
 use super::changes::{limit_rate, record_response};
 use super::download::OpenFile;
-use super::records::{NodeRecords, Output, failure, require_version};
+use super::records::{Output, failure, require_version};
 use super::stream::from_node;
 use super::{Access, FileNode, FileTarget, entry_to_api, node_error};
 use crate::BackendError;
@@ -57,6 +58,7 @@ pub(crate) async fn list_volume_files(
     let list = list.map_err(|error| node_error(error, &target.node))?;
     Ok(Json(FilePage {
         attempt: String::new(),
+        missing: Vec::new(),
         node: target.node.name,
         next_cursor: list
             .entries
@@ -85,32 +87,30 @@ pub(crate) async fn read_volume_files(
         path,
         offset: query.from_offset.unwrap_or(0),
     });
-    let records = NodeRecords::open(
-        &caller,
-        target.file,
-        RecordQuery {
-            resume,
-            ..RecordQuery::default()
-        },
-    )
-    .await;
-    let mut records = records.map_err(|error| node_error(error, &target.node))?;
+    let attempt = target.file.attempt;
+    let records = caller
+        .service
+        .results
+        .read_node(
+            target.file,
+            RecordQuery {
+                resume,
+                ..RecordQuery::default()
+            },
+        )
+        .await;
+    let mut records = records.map_err(|error| error.at(&target.node.name))?;
     Ok(Output::respond(
         &caller,
         None,
         target.permits,
         |mut output| async move {
             loop {
-                match records.next().await {
-                    Ok(Some((record, content))) => output.write(&record, content).await,
-                    Ok(None) => break,
-                    Err(error) => {
-                        break output
-                            .write(
-                                &failure(FileRecordKind::Unavailable, error.to_string()),
-                                bytes::Bytes::new(),
-                            )
-                            .await;
+                match records.next(attempt).await {
+                    Ok(Received::Item(item)) => output.write(&item.to_record(), item.content).await,
+                    Ok(Received::End) => break,
+                    Ok(Received::Failure(error)) | Err(error) => {
+                        break output.write(&failure(error), bytes::Bytes::new()).await;
                     }
                 }
             }
@@ -204,6 +204,7 @@ async fn find(
                 },
                 node: FileNode {
                     name: node.name.clone(),
+                    is_removed: false,
                     denied_hint: "your user lacks the permission: `goctl files ls` shows the mode",
                 },
                 permits: (permit, node_permit),

@@ -1,26 +1,31 @@
-//! Archives that a head packs from records: of an array, of a kept copy, and for a guest.
+//! Archives that a head packs from records: of the tasks of an array, and for a guest.
 
 use std::io;
 use std::path::{Component, Path, PathBuf};
+use std::time::Duration;
 
-use api_types::files::record::{FileRecord, FileRecordKind};
+use api_types::files::record::FileRecord;
 use axum::body::Body;
-use bytes::Bytes;
+use futures_util::{StreamExt, stream};
 use model::JobRef;
 use model::files::record::RecordQuery;
 use notation::result_paths::{place, stays_inside, task_label, unescape};
+use results::read::Packing;
+use results::{Item, Kind, ReadError};
+use tokio::time::timeout;
 
-use super::packer::Packer;
 use super::records::Output;
+use super::source::NOT_KEPT_REVISION;
 use super::task_reader::{Sink, TaskReader};
 use crate::backend::files::ArchiveKind;
 use crate::jobs::tasks::Selection;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 
-/// The last file of an archive that lacks something, as nodes name it.
-const LEFT_OUT: &str = "god.left-out";
+/// Bytes of the list of what an archive lacks.
 const LEFT_OUT_BYTES_MAX: usize = 1 << 20;
+
+const FIRST_CHUNK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What to pack.
 pub(super) struct Request {
@@ -32,19 +37,19 @@ pub(super) struct Request {
 }
 
 struct Archive {
-    packer: Packer,
+    packer: Packing,
     output: Output,
     from: PathBuf,
     wants_successes: bool,
     /// Of the current task in an array.
     label: Option<String>,
-    /// True between the first and the last record of a file.
-    is_in_file: bool,
+    /// False if the archive fails for results that were not kept, and whose node is gone.
+    accepts_only_kept: bool,
     left_out: String,
 }
 
 /// The archive, without its end if a node fails or no longer has the files.
-pub(super) fn body(caller: &Caller, request: Request) -> Result<Body, Error> {
+pub(super) async fn body(caller: &Caller, request: Request) -> Result<Body, Error> {
     if caller.service.state().meta().version < 3 {
         return Err(Error::conflict(
             "this archive needs cluster version 3",
@@ -56,10 +61,21 @@ pub(super) fn body(caller: &Caller, request: Request) -> Result<Body, Error> {
         caller.permit(&caller.service.admission.task_reads)?,
     );
     let (reader, job) = (caller.clone(), request.id.job);
-    Ok(Output::respond(caller, Some(job), permits, |output| {
+    let response = Output::respond(caller, Some(job), permits, |output| {
         Box::pin(send(reader, request, output))
-    })
-    .into_body())
+    });
+    // An early failure gets a response that says why.
+    let mut chunks = response.into_body().into_data_stream();
+    let first = timeout(FIRST_CHUNK_TIMEOUT, chunks.next())
+        .await
+        .unwrap_or_default();
+    if let Some(Err(error)) = &first {
+        return Err(Error::conflict(
+            error.to_string(),
+            "goctl files get delivers the rest, and names what is missing",
+        ));
+    }
+    Ok(Body::from_stream(stream::iter(first).chain(chunks)))
 }
 
 async fn send(caller: Caller, request: Request, output: Output) -> Result<(), Error> {
@@ -72,12 +88,12 @@ async fn send(caller: Caller, request: Request, output: Output) -> Result<(), Er
     reader.attempt = request.attempt;
     reader.reads_only_successes = wants_successes;
     let mut archive = Archive {
-        packer: Packer::new(request.kind),
+        packer: Packing::new(request.kind),
         output,
         from: unescape(&request.path),
         wants_successes,
         label: None,
-        is_in_file: false,
+        accepts_only_kept: caller.revision >= NOT_KEPT_REVISION,
         left_out: String::new(),
     };
     reader
@@ -90,70 +106,56 @@ async fn send(caller: Caller, request: Request, output: Output) -> Result<(), Er
             &mut archive,
         )
         .await?;
-    let Archive {
-        mut packer,
-        output,
-        left_out,
-        ..
-    } = archive;
-    let record = FileRecord {
-        kind: FileRecordKind::File,
-        size_bytes: left_out.len() as u64,
-        modified_ms: caller.service.now().0,
-        ..FileRecord::default()
-    };
-    let finish = || {
-        if !left_out.is_empty() {
-            packer.begin(Path::new(LEFT_OUT), &record)?;
-            packer.write(&record, left_out.as_bytes())?;
-        }
-        packer.finish()
-    };
-    output.send(finish().map_err(|error| failed(&error))?).await;
+    let rest = archive.packer.finish(&archive.left_out);
+    archive
+        .output
+        .send(rest.map_err(|error| failed(&error))?)
+        .await;
     Ok(())
 }
 
 impl Sink for Archive {
-    async fn put(&mut self, record: FileRecord, content: Bytes) -> Result<(), Error> {
-        self.add(&record, &content)
-            .map_err(|error| failed(&error))?;
+    async fn begin_task(&mut self, header: FileRecord) -> Result<(), Error> {
+        if self.wants_successes {
+            self.label = task_label(&header);
+        }
+        if header.attempt.is_none() {
+            self.leave_out("the task has not succeeded");
+        }
+        Ok(())
+    }
+
+    async fn put(&mut self, item: Item) -> Result<(), Error> {
+        self.add(&item).map_err(|error| failed(&error))?;
         if let Some(chunk) = self.packer.chunk() {
             self.output.send(chunk).await;
         }
         Ok(())
     }
+
+    async fn fail(&mut self, error: ReadError) -> Result<(), Error> {
+        Err(error.into())
+    }
 }
 
 impl Archive {
-    fn add(&mut self, record: &FileRecord, content: &[u8]) -> io::Result<()> {
-        let message = record.message.as_deref().unwrap_or_default();
-        match record.kind {
-            FileRecordKind::Task => {
-                self.label = task_label(record).filter(|_| self.wants_successes);
-                if record.attempt.is_none() {
-                    self.leave_out("the task has not succeeded");
-                }
-            }
-            FileRecordKind::File | FileRecordKind::Directory | FileRecordKind::Link => {
-                if record.offset == 0 {
-                    self.begin(record)?;
-                }
-                self.packer.write(record, content)?;
-                self.is_in_file =
-                    record.offset.saturating_add(content.len() as u64) < record.size_bytes;
-            }
-            FileRecordKind::Absent => {
-                self.leave_out(&format!("it has not written {}", record.path))
-            }
-            _ if self.is_in_file || record.path.is_empty() => {
-                return Err(io::Error::other(message));
-            }
-            _ => self.leave_out(message),
+    fn add(&mut self, item: &Item) -> io::Result<()> {
+        if self.packer.is_in_file() {
+            return self.packer.append(item);
+        }
+        let complaint = item.complaint().unwrap_or_default();
+        match item.kind {
+            Kind::File(_) | Kind::Directory | Kind::Link(_) => self.begin(item)?,
+            Kind::Absent => self.leave_out(&format!("it has not written {}", item.path)),
+            Kind::Unreadable(_) => self.leave_out(&complaint),
+            Kind::NotKept(..) if self.accepts_only_kept => self.leave_out(&complaint),
+            Kind::NotKept(..) | Kind::Damaged(_) => return Err(io::Error::other(complaint)),
         }
         Ok(())
     }
 
-    fn begin(&mut self, record: &FileRecord) -> io::Result<()> {
+    fn begin(&mut self, item: &Item) -> io::Result<()> {
+        let record = &item.to_record();
         let path = unescape(&record.path);
         let below = path.strip_prefix(&self.from).ok().filter(|below| {
             below
@@ -170,7 +172,7 @@ impl Archive {
             return Ok(());
         }
         // A node packs what is in the directory of an attempt, without the name of the directory.
-        let is_single = below == Path::new("") && record.kind != FileRecordKind::Directory;
+        let is_single = below == Path::new("") && item.kind != Kind::Directory;
         let name = self
             .from
             .file_name()
@@ -181,7 +183,10 @@ impl Archive {
         if path == Path::new("") {
             return Ok(());
         }
-        self.packer.begin(&path, record)
+        if let Err(reason) = self.packer.begin(&path, item)? {
+            self.leave_out(&format!("{}: {reason}", item.path));
+        }
+        Ok(())
     }
 
     fn leave_out(&mut self, reason: &str) {

@@ -127,7 +127,7 @@ impl Caller {
         }
     }
 
-    /// A job of the caller, with its original and all repairs.
+    /// A job of the caller, or for an administrator any job, with its original and all repairs.
     pub(crate) async fn own_results<'a>(
         &self,
         snapshot: &'a Snapshot,
@@ -135,10 +135,10 @@ impl Caller {
         verb: &str,
     ) -> Result<BTreeMap<JobId, JobRecord<'a>>, Error> {
         let named = self.find_results(snapshot, id).await?;
-        if named.owner() != self.name() {
+        if named.owner() != self.name() && !self.has_role(model::users::Role::Admin) {
             return Err(Error::forbidden(
                 format!("only {} can {verb} job {}", named.owner(), id.job),
-                "ask its owner",
+                "ask its owner or an administrator",
             ));
         }
         if id.task.is_some() {

@@ -11,9 +11,9 @@ use model::users::UserName;
 use model::{AttemptId, JobId, JobRef, NodeId, State, TaskId, Timestamp};
 
 use super::confinement::status_of;
+use super::kept_status;
 use super::view::{View, finished_task, from_active, from_finished, is_imported};
 use crate::convert;
-use crate::files::kept::{self, reader::CopyReader};
 use crate::notifications::delivery_failures;
 use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
@@ -44,6 +44,8 @@ pub(crate) struct JobRecord<'a> {
     can_view_delivery_failures: bool,
     /// True if the caller has submitted the job.
     is_own: bool,
+    /// True for the owner and administrators.
+    shows_guests: bool,
     /// True if the caller is a confined job that has not submitted this one.
     pub(crate) shows_only_status: bool,
     /// True if the caller sees it only because its owner shares it.
@@ -61,6 +63,16 @@ pub(crate) struct AttemptInfo {
     pub(crate) started: bool,
     pub(crate) finished: bool,
     pub(crate) image_digest: Option<String>,
+}
+
+impl AttemptInfo {
+    /// What a reader of its files needs.
+    pub(crate) fn located(&self) -> results::read::Attempt {
+        results::read::Attempt {
+            id: self.id,
+            node: self.node,
+        }
+    }
 }
 
 impl Caller {
@@ -103,6 +115,7 @@ impl Caller {
             is_purged: false,
             can_view_delivery_failures: self.can_view_all(),
             is_own: false,
+            shows_guests: self.has_role(model::users::Role::Admin),
             shows_only_status: false,
             is_for_guest,
             revision: self.revision,
@@ -110,6 +123,7 @@ impl Caller {
         };
         record.shows_only_status = self.sees_only_status(id.job, record.spec());
         record.is_own = record.owner() == self.name();
+        record.shows_guests |= record.is_own;
         record.can_view_delivery_failures |= record.is_own;
         match (id.task, &record.spec().array) {
             (None, _) | (Some(0), None) => record.id.task = None,
@@ -117,7 +131,8 @@ impl Caller {
                 if record.is_finished() {
                     let finished = self
                         .service
-                        .finished_tasks(vec![id.job.task_at(index)])
+                        .results
+                        .finished_tasks(&[id.job.task_at(index)])
                         .await?
                         .pop()
                         .flatten();
@@ -150,12 +165,11 @@ impl Caller {
         let job = match state.job(id) {
             Some(job) => StoredJob::Active(job),
             None if !state.was_issued(id) => return Ok(None),
-            None => match self.service.store().finished_job(id).await? {
-                Some(job) => StoredJob::Finished(job.into()),
-                None => match Box::pin(CopyReader::open(&self.service, id)).await? {
-                    Some(copy) => StoredJob::Finished(copy.manifest.job.into()),
-                    None => return Ok(None),
-                },
+            None => match self.service.results.finished_job(id).await {
+                Ok(Some(job)) => StoredJob::Finished(job.into()),
+                Ok(None) => return Ok(None),
+                Err(error) if self.may_learn_of(state, id).await? => return Err(error.into()),
+                Err(_) => return Ok(None),
             },
         };
         let (owner, spec, submitted_at) = match &job {
@@ -168,6 +182,18 @@ impl Caller {
                 .share_of(owner, id)
                 .is_some_and(|share| share.guests.contains(self.name()));
         Ok(is_found.then_some((job, !is_visible)))
+    }
+
+    /// False if only a kept copy has the record of a job, and the caller may not see that job.
+    async fn may_learn_of(&self, state: &State, id: JobId) -> Result<bool, Error> {
+        let Some(job) = self.service.store().purged_job(id).await? else {
+            return Ok(true);
+        };
+        let share = state.share_of(&job.owner, id);
+        Ok(
+            self.can_view_job(state, &job.owner, &job.project, job.submitted_at)
+                || share.is_some_and(|share| share.guests.contains(self.name())),
+        )
     }
 
     /// Finds what remains of a purged job; `None` if the caller may not see it.
@@ -241,10 +267,11 @@ impl JobRecord<'_> {
     pub(crate) fn select_task(&mut self, index: u32, finished: Option<FinishedTask>) {
         self.id.task = Some(index);
         let has_copy = || {
-            self.service
-                .state()
-                .kept_job(self.id.job)
-                .is_some_and(|kept| kept.copy.is_some())
+            let state = self.service.state();
+            state.has_set_aside(self.id.job)
+                || state
+                    .kept_job(self.id.job)
+                    .is_some_and(|kept| kept.copy.is_some())
         };
         self.is_purged = finished.is_none()
             && self.is_finished()
@@ -354,7 +381,7 @@ impl JobRecord<'_> {
         let relatives = relatives.cloned().unwrap_or_default();
         let share = state
             .share_of(self.owner(), id)
-            .filter(|_| self.is_own && self.id.task.is_none());
+            .filter(|_| self.shows_guests && self.id.task.is_none());
         let pin = self.spec().image_pin().unwrap_or_default();
         let lineage = api::lineage::Lineage {
             rerun_of: own.rerun_of.map(|job| job.0),
@@ -384,7 +411,7 @@ impl JobRecord<'_> {
             script: own.script.clone(),
             kept: state
                 .kept_job(id)
-                .map(|kept| kept::status::to_api(state, id, kept)),
+                .map(|kept| kept_status::to_api(state, id, kept)),
             guests: share
                 .iter()
                 .flat_map(|share| &share.guests)

@@ -171,12 +171,18 @@ impl<'a> Tasks<'a> {
             StoredJob::Active(job) => !job.is_unfinished(index),
             StoredJob::Finished(_) => true,
         };
-        let ids = indices
+        let ids: Vec<_> = indices
             .iter()
             .filter(|index| is_finished(**index))
             .map(|index| self.id.job.task_at(*index))
             .collect();
-        let mut finished = self.caller.service.finished_tasks(ids).await?.into_iter();
+        let mut finished = self
+            .caller
+            .service
+            .results
+            .finished_tasks(&ids)
+            .await?
+            .into_iter();
         for index in indices {
             let record = if is_finished(index) {
                 finished.next().flatten()

@@ -4,6 +4,7 @@ mod monitoring;
 
 use std::collections::BTreeMap;
 
+use model::files::kept::Trouble;
 use model::jobs::attempt::Outcome;
 use model::nodes::NodeStatus;
 use model::projects::quota_usage::QuotaUsage;
@@ -37,6 +38,7 @@ pub(crate) fn gather(
     families.extend(nodes(&state));
     families.extend(log(&state, &raft, &counters));
     families.extend(uploads(&state, &counters));
+    families.extend(kept(&state));
     families.extend(scheduler(&counters));
     families.push(alarms(&state));
     families.push(monitoring::health(backend, has_quorum));
@@ -307,6 +309,38 @@ fn uploads(state: &State, counters: &Counters) -> [Family; 3] {
             "Uploads and environments that no head has any more. The same on every head.",
             None,
             state.uploads().lost_count() as f64,
+        ),
+    ]
+}
+
+fn kept(state: &State) -> [Family; 2] {
+    let troubles = [
+        ("blocked", Trouble::Blocked),
+        ("damaged", Trouble::Damaged),
+        ("lost", Trouble::Lost),
+    ];
+    let counts = troubles.map(|(name, trouble)| {
+        let jobs = state
+            .unsettled_kept_jobs()
+            .filter(|(_, kept)| kept.trouble() == Some(trouble));
+        (vec![("state", name.to_owned())], jobs.count() as f64)
+    });
+    let bytes: u64 = state
+        .users()
+        .map(|user| state.kept_usage(&user.name).0)
+        .sum();
+    [
+        labelled(
+            "kept_jobs_failing",
+            "Kept jobs whose copy is blocked, damaged or lost. The same on every head.",
+            None,
+            counts.into(),
+        ),
+        gauge(
+            "kept",
+            "Size of the kept results and stored images of all users. The same on every head.",
+            Some(Unit::Bytes),
+            bytes as f64,
         ),
     ]
 }

@@ -167,6 +167,15 @@ impl Caller {
         result
     }
 
+    /// The caller, whose audit events say what an administrator does for another user.
+    pub(crate) fn acting_for(&self, owner: &UserName, action: &str) -> Caller {
+        let mut caller = self.clone();
+        if owner != self.name() {
+            caller.request.text += &format!(" for {owner}: {action}");
+        }
+        caller
+    }
+
     /// Adds the caller and the request to a command.
     pub(crate) fn audited(&self, command: Command) -> Command {
         Command::Audited(AuditedCommand {

@@ -374,6 +374,12 @@ impl From<BackendError> for Error {
     }
 }
 
+impl From<results::ReadError> for Error {
+    fn from(error: results::ReadError) -> Error {
+        BackendError::from(error).into()
+    }
+}
+
 fn file_error(error: FileError, detail: String) -> Error {
     let (code, hint) = match error {
         FileError::NoDirectory => {
@@ -425,6 +431,19 @@ fn file_error(error: FileError, detail: String) -> Error {
         FileError::Timeout => {
             let hint = "nothing was changed; upload the file without pauses";
             (Code::RequestTimeout, hint)
+        }
+        FileError::NodeUnavailable => {
+            let hint = "the files are on that node: retry when `goctl nodes` shows it as ready";
+            return Error::new(Code::NodeUnreachable, detail, hint).with_retry_after(1);
+        }
+        FileError::StoreUnavailable => {
+            let hint = "retry later; administrators see the cause in `goctl admin health`";
+            return Error::new(Code::NodeUnreachable, detail, hint).with_retry_after(1);
+        }
+        FileError::Damaged => {
+            let hint = "`goctl keep` shows whether it can be repaired; an administrator may have \
+                        it in a backup";
+            (Code::Conflict, hint)
         }
         FileError::Failed => {
             let hint = "ask an administrator to check the log of the node";

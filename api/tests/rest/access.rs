@@ -486,6 +486,25 @@ const ROWS: &[Row] = &[
     ("GET", "/kept", "/kept", "", Users),
     ("GET", "/kept", "/kept?user=bob", "", Admins),
     ("GET", "/shares", "/shares", "", Users),
+    ("GET", "/shares", "/shares?user=bob", "", Admins),
+    ("GET", "/storage", "/storage", "", Admins),
+    ("GET", "/jobs/{id}/losses", "/jobs/2/losses", "", Users),
+    ("GET", "/jobs/{id}/losses", "/jobs/3/losses", "", Operators),
+    ("GET", "/nodes/{node}/losses", "/nodes/1/losses", "", Users),
+    (
+        "GET",
+        "/stored-images:losses",
+        "/stored-images:losses?name=tool",
+        "",
+        Users,
+    ),
+    (
+        "GET",
+        "/stored-images:losses",
+        "/stored-images:losses?name=godocker.internal/bob/tool",
+        "",
+        Admins,
+    ),
     ("GET", "/stored-images", "/stored-images", "", Users),
     (
         "GET",
@@ -563,7 +582,9 @@ const TIMEOUTS: &str = concat!(
 );
 
 /// Operations that succeed only once or need other setup. They are tested elsewhere.
-const ONCE: [(&str, &str); 30] = [
+const ONCE: [(&str, &str); 32] = [
+    ("GET", "/stored-images:archive"),
+    ("DELETE", "/jobs/{id}/kept/inputs"),
     ("POST", "/stored-images"),
     ("DELETE", "/stored-images"),
     ("POST", "/stored-images:share"),

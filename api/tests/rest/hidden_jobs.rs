@@ -16,6 +16,7 @@ async fn job_of_another_user_is_not_found() {
         ("GET", "/view"),
         ("GET", "/image"),
         ("POST", "/kept"),
+        ("GET", "/losses"),
         ("GET", "/session"),
         ("GET", "/files"),
         ("GET", "/files/archive"),

@@ -9,6 +9,7 @@ pub mod results;
 pub mod share;
 pub mod sheet;
 pub mod staging;
+pub mod storage;
 pub mod stored_image;
 pub mod upload;
 pub mod volume;
@@ -29,6 +30,9 @@ pub struct FilePage {
     /// Pass this value as `cursor` to get the next page. Absent on the last page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_cursor: Option<String>,
+    /// For a kept job without its node: what else the directory has had, each with the cause.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<String>,
 }
 
 /// A directory entry.

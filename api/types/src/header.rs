@@ -24,6 +24,9 @@ pub const LOG_ATTEMPT: &str = "GoDocker-Log-Attempt";
 
 /// Response header of job files: the attempt that the file belongs to, for example `12_0#1`.
 pub const FILE_ATTEMPT: &str = "GoDocker-Attempt";
+/// Response header of an archive whose node is gone: `paths` if it has only the kept paths of its
+/// directory, or `results` if the directory is kept, and it lacks inputs.
+pub const ONLY_KEPT: &str = "GoDocker-Only-Kept";
 /// Request header of a submission: the client will follow the job, so its token must be able to.
 pub const FOLLOW: &str = "GoDocker-Follow";
 
@@ -32,4 +35,4 @@ pub const FOLLOW: &str = "GoDocker-Follow";
 /// only for clients that know them, and other clients do not remove them by omitting them.
 pub const REVISION: &str = "GoDocker-Revision";
 /// The value of [`REVISION`] in this release.
-pub const NEWEST_REVISION: &str = "3";
+pub const NEWEST_REVISION: &str = "4";

@@ -14,6 +14,7 @@ mod jobs;
 mod join_tokens;
 mod keys;
 mod login;
+mod losses;
 mod nodes;
 mod overview;
 mod policy;

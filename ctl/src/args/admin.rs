@@ -23,6 +23,8 @@ pub enum Admin {
     ///
     /// The exit code is that of a monitoring plugin: 0 healthy, 1 warning, 2 critical, 3 unknown.
     Health,
+    /// List the kept results, images, uploads and shares of each user
+    Storage,
     /// Collect information for a bug report
     #[command(subcommand)]
     Debug(DebugCommand),

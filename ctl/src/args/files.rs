@@ -155,6 +155,12 @@ pub struct Keep {
     /// Delete what is kept of the job and its repairs, or only these paths
     #[arg(long, requires = "job")]
     pub remove: bool,
+    /// Keep the results, but no longer the uploaded files, the environment and the images
+    #[arg(long, requires = "job", conflicts_with_all = ["remove", "paths"])]
+    pub remove_inputs: bool,
+    /// Do not ask before a removal. Without a terminal, nothing is asked anyway
+    #[arg(long, short)]
+    pub yes: bool,
     /// List the kept jobs of this user (administrators only)
     #[arg(long, conflicts_with = "job")]
     pub user: Option<String>,
@@ -172,6 +178,9 @@ pub struct Share {
     /// Take that back from these users, or from all
     #[arg(long, requires = "job")]
     pub remove: bool,
+    /// List the jobs shared by and with this user (administrators only)
+    #[arg(long, conflicts_with = "job")]
+    pub user: Option<String>,
 }
 
 /// `goctl uploads …`.

@@ -37,10 +37,23 @@ pub enum ImageAction {
         #[arg(long)]
         remove: bool,
     },
+    /// Write a stored image to a tar archive, which docker load and goctl images push read
+    Save {
+        /// The image
+        name: String,
+        /// The file, or - for standard output
+        file: std::path::PathBuf,
+        /// Replace an existing file
+        #[arg(long, short)]
+        force: bool,
+    },
     /// Remove stored images
     Rm {
         /// The images
         #[arg(required = true)]
         names: Vec<String>,
+        /// Do not ask if jobs of others need one. Without a terminal, nothing is asked anyway
+        #[arg(long, short)]
+        yes: bool,
     },
 }

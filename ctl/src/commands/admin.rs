@@ -16,6 +16,7 @@ use crate::session::Session;
 pub async fn run(session: &Session, args: Admin) -> Result<u8, CliError> {
     let result = match args {
         Admin::Health => return super::cluster::health::run(session).await,
+        Admin::Storage => super::files::storage::run(session).await,
         Admin::Debug(args) => Box::pin(super::cluster::debug::run(session, args)).await,
         Admin::Import(args) => return Box::pin(super::history::import::run(session, args)).await,
         Admin::Raft(args) => super::cluster::raft::run(session, args).await,

@@ -9,6 +9,7 @@ mod missing;
 pub mod origin;
 pub mod results;
 pub mod share;
+pub mod storage;
 mod target;
 pub mod uploads;
 pub mod volume_admin;
@@ -106,6 +107,9 @@ async fn list(session: &Session, args: Ls) -> Result<(), CliError> {
         let request = Request::get(&route).query(&query)?;
         let page: FilePage = client.request_json(&request).await?;
         files.extend(page.items);
+        for missing in page.missing {
+            print_stderr(&format!("missing: {}", format::sanitize(&missing)));
+        }
         query["cursor"] = json!(page.next_cursor);
         if page.next_cursor.is_none() {
             break;
@@ -272,8 +276,10 @@ async fn get_file(session: &Session, job: JobRef, args: &Get) -> Result<(), CliE
     let path = format!("/jobs/{job}/files/content");
     let request = || Request::get(path.clone()).query(&query);
     let downloaded = match &target {
-        Target::Out => fetch::to_stdout(client, &request()?).await,
-        Target::Device(to) => fetch::to_device(client, &request()?, to).await,
+        Target::Out | Target::Device(_) => match client.send(&request()?).await {
+            Ok(response) => fetch::whole(response, &target).await,
+            Err(error) => Err(error),
+        },
         Target::File(to) => {
             let stop = || interrupted("run the same command again to resume");
             or_interrupt(fetch::to_file(client, request, to), stop).await
@@ -306,32 +312,77 @@ async fn archive(session: &Session, args: Archive) -> Result<(), CliError> {
         format: Some(target.format()?.into()),
     };
     let request = Request::get(format!("/jobs/{job}/files/archive")).query(&query)?;
-    let downloaded = match &target {
-        Target::Out => fetch::to_stdout(client, &request).await?,
-        Target::Device(to) => fetch::to_device(client, &request, to).await?,
-        Target::File(to) => {
-            let stop = || interrupted("archives cannot be resumed; the partial file was removed");
-            or_interrupt(fetch::whole_to_file(client, &request, to), stop).await?
-        }
-    };
-    print_size(session, &target, downloaded);
+    let only_kept = receive_archive(session, &request, &target).await?;
+    let lacks_node = only_kept.is_some();
+    let has_only_kept = only_kept.is_some_and(|value| value == "paths");
     let is_guest = resolve::job(client, job)
         .await
         .is_ok_and(|job| job.is_for_guest());
-    if is_guest && !matches!(target, Target::File(_)) {
-        return Err(
+    let must_be_whole = is_guest || has_only_kept;
+    let hint = "its file god.left-out says what it lacks";
+    match &target {
+        Target::File(to) if must_be_whole || lacks_node => {
+            if lacks_files(to, target.format()?).unwrap_or(false) {
+                let message = format!("{} is incomplete", to.display());
+                if must_be_whole {
+                    return Err(CliError::failed(message).hint(hint));
+                }
+                print_stderr(&format!("warning: {message}: {hint}"));
+            }
+            Ok(())
+        }
+        _ if is_guest => Err(
             CliError::failed("the archive of a shared job may lack files")
                 .hint("write it to a file, which goctl checks"),
-        );
+        ),
+        _ if has_only_kept => Err(CliError::failed(
+            "without its node, the archive has only the kept paths",
+        )
+        .hint(hint)),
+        _ if lacks_node => {
+            print_stderr(&format!(
+                "warning: the archive has only what is kept: {hint}"
+            ));
+            Ok(())
+        }
+        _ => Ok(()),
     }
-    if let Target::File(to) = &target
-        && is_guest
-        && lacks_files(to, target.format()?).unwrap_or(false)
-    {
-        return Err(CliError::failed(format!("{} is incomplete", to.display()))
-            .hint("its file god.left-out says what it lacks"));
-    }
-    Ok(())
+}
+
+/// Downloads an archive to a file or to `-`. In a directory, the file gets this name.
+pub(super) async fn save(
+    session: &Session,
+    request: &Request,
+    to: std::path::PathBuf,
+    name: &str,
+    force: bool,
+) -> Result<(), CliError> {
+    let target = Target::choose(Some(to), name, force)?;
+    receive_archive(session, request, &target).await.map(drop)
+}
+
+/// Returns its header [`api_types::header::ONLY_KEPT`].
+async fn receive_archive(
+    session: &Session,
+    request: &Request,
+    target: &Target,
+) -> Result<Option<reqwest::header::HeaderValue>, CliError> {
+    let mut only_kept = None;
+    let download = async {
+        let response = session.client()?.send(request).await?;
+        only_kept = response
+            .headers()
+            .get(api_types::header::ONLY_KEPT)
+            .cloned();
+        fetch::whole(response, target).await
+    };
+    let stop = || interrupted("archives cannot be resumed; the partial file was removed");
+    let bytes = match target {
+        Target::File(_) => or_interrupt(download, stop).await?,
+        Target::Out | Target::Device(_) => download.await?,
+    };
+    print_size(session, target, bytes);
+    Ok(only_kept)
 }
 
 /// True if an archive ends with the list of what it lacks.
@@ -419,10 +470,15 @@ async fn remove(session: &Session, args: Rm) -> Result<(), CliError> {
     };
     let request = Request::new(Method::DELETE, format!("/jobs/{job}/files/content"));
     client.execute(&request.query(&query)?.slow()).await?;
-    if resolve::job(client, job)
-        .await
-        .is_ok_and(|job| job.lineage.is_some_and(|lineage| lineage.kept.is_some()))
-    {
+    let whole = resolve::job(client, job.job.into()).await;
+    let lineage = whole.ok().and_then(|job| job.lineage).unwrap_or_default();
+    if !lineage.consumers.is_empty() {
+        let mut lost =
+            crate::losses::read(session, Request::get(format!("/jobs/{job}/losses"))).await?;
+        lost.items.retain(|loss| loss.waiting);
+        crate::losses::warn(&lost);
+    }
+    if lineage.kept.is_some() {
         print_stderr(&format!(
             "warning: what is kept of the job stays, until goctl keep --remove {}",
             job.job

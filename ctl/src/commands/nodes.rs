@@ -37,7 +37,10 @@ pub async fn nodes(session: &Session, args: &Nodes) -> Result<(), CliError> {
         );
     }
     match &selected[..] {
-        [only] => session.output.print_one(only, |view| page(only, view)),
+        [only] => {
+            session.output.print_one(only, |view| page(only, view))?;
+            crate::losses::warn_of_node(session, &only.name).await
+        }
         several => print(session, several),
     }
 }

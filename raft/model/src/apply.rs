@@ -18,6 +18,7 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
 
+pub use self::history::audit::rejection_message;
 use crate::change::{ChangeSet, Event};
 use crate::command::{Command, ObjectKind, Rejection, Reply};
 use crate::id::{EntryMeta, JobId, NodeId};
@@ -162,6 +163,9 @@ impl ApplyContext<'_> {
             Command::SetSoftwarePolicy(policy) => self.set_software_policy(*policy),
             Command::ChangeResults(change) => self.change_results(*change),
             Command::ChangeImage(change) => self.change_image(*change),
+            Command::RecordRepair(job, step) => self.record_repair(job, *step),
+            Command::SetAside(records) => Ok(self.set_aside(records)),
+            Command::DropSetAside => Ok(self.drop_set_aside()),
             Command::PinImage(job, pin) => Ok(self.pin_image(job, &pin.0, pin.1)),
             Command::RecordCopy(job, step) => self.record_copy(job, *step),
             Command::SetDefaultProject(user, project) => self.set_default_project(user, project),

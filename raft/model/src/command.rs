@@ -25,7 +25,7 @@ pub use jobs::{
     Preemption, SubmitJobs, UpdateAttempts, UpdateJobs,
 };
 pub use reply::{CancelResult, ObjectKind, PlacementError, Rejection, Reply, UpdateResult};
-pub use results::{ChangeResults, CopyStep, ResultsChange};
+pub use results::{ChangeResults, CopyStep, RepairStep, ResultsChange};
 pub use schedule::{AdvanceSchedule, ChangeSchedule, RunAction, ScheduleChange};
 pub use upload::{ChangeUpload, UploadChange};
 
@@ -237,6 +237,16 @@ pub enum Command {
         #[serde(with = "versioned::VariantSince::<3>")] String,
         Option<Box<crate::files::volume_view::Unmounted>>,
     ),
+    /// Records the damage of a kept copy, or a step of the leader in replacing it.
+    RecordRepair(
+        #[serde(with = "versioned::VariantSince::<4>")] crate::JobId,
+        Box<RepairStep>,
+    ),
+    /// Holds needed records of the history, before they are purged.
+    SetAside(#[serde(with = "versioned::VariantSince::<4>")] Vec<crate::history::SetAside>),
+    /// Drops those of these records that are no longer needed.
+    #[serde(with = "versioned::UnitVariantSince::<4>")]
+    DropSetAside,
 }
 
 impl Command {

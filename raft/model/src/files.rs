@@ -7,6 +7,7 @@ pub mod image_pin;
 pub mod kept;
 pub mod lineage;
 pub mod mount;
+pub mod need;
 pub mod record;
 pub mod results;
 pub mod share;

@@ -6,6 +6,7 @@
 pub mod accounting;
 pub mod import;
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
@@ -17,7 +18,9 @@ use crate::jobs::attempt::Outcome;
 use crate::jobs::dependency::FinishedParent;
 use crate::jobs::index_set::IndexSet;
 use crate::jobs::spec::JobSpec;
+use crate::jobs::task::FinishedTask;
 use crate::limits;
+use crate::table::RecordKey;
 use crate::unit::{Bytes, Millis, Timestamp};
 use crate::users::UserName;
 
@@ -74,6 +77,41 @@ pub struct PurgedJob {
     /// True if `indices` and the unsuccessful tasks were dropped, because they were more than
     /// [`limits::PURGED_RANGES_MAX`] ranges.
     pub is_truncated: bool,
+}
+
+/// A record that the state holds beyond its purge, while its job is [needed](crate::files::need).
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SetAside {
+    /// The owner of the job, against whose limit it counts.
+    pub owner: UserName,
+    /// The record.
+    pub record: JobHistory,
+}
+
+/// A record of the history about a job.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum JobHistory {
+    /// That of the job itself.
+    Job(Box<FinishedJob>),
+    /// That of one of its tasks.
+    Task(FinishedTask),
+}
+
+impl JobHistory {
+    /// The job.
+    pub fn job(&self) -> JobId {
+        match self {
+            JobHistory::Job(job) => job.id,
+            JobHistory::Task(task) => task.id.job,
+        }
+    }
+
+    pub(crate) fn key(&self) -> RecordKey {
+        match self {
+            JobHistory::Job(job) => RecordKey::SetAsideJob(job.id),
+            JobHistory::Task(task) => RecordKey::SetAsideTask(task.id),
+        }
+    }
 }
 
 impl Default for Retention {

@@ -32,6 +32,7 @@ pub mod table;
 pub mod text;
 pub mod users;
 
+pub use apply::rejection_message;
 pub use change::{ChangeSet, Event, EventBatch};
 pub use command::{Command, Rejection, Reply};
 pub use id::{

@@ -20,6 +20,7 @@ mod jobs;
 mod journal;
 mod kept;
 mod lineage;
+mod need;
 mod notifications;
 mod prefetch;
 mod quotas;
@@ -27,6 +28,7 @@ mod records;
 mod schedules;
 mod scheduling;
 mod secrets;
+mod set_aside;
 mod staging;
 mod stored_images;
 mod templates;
@@ -115,6 +117,7 @@ pub struct State {
     pub(crate) relatives: Map<JobId, crate::files::lineage::Relatives>,
     pub(crate) kept: kept::KeptJobs,
     pub(crate) shares: Map<(UserName, JobId), crate::files::share::Share>,
+    pub(crate) set_aside: set_aside::SetAsideRecords,
     /// Specs that were loaded before their jobs; empty once loading is complete.
     pub(crate) loaded_specs: Map<JobId, Arc<JobSpec>>,
 

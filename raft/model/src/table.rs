@@ -151,6 +151,12 @@ tables! {
     /// Shared jobs by owner.
     Share(#[serde(with = "versioned::VariantSince::<3>")] owner: UserName, job: JobId)
         = b'G', "share";
+    /// Purged jobs that are still needed.
+    SetAsideJob(#[serde(with = "versioned::VariantSince::<4>")] job: JobId)
+        = b'h', "set_aside_job";
+    /// Purged tasks that are still needed.
+    SetAsideTask(#[serde(with = "versioned::VariantSince::<4>")] task: TaskId)
+        = b'H', "set_aside_task";
 }
 
 fn join(parts: &[&dyn KeyPart]) -> Vec<u8> {

@@ -51,6 +51,11 @@ impl Simulation {
         &self.state
     }
 
+    /// The index of the last command.
+    pub fn index(&self) -> LogIndex {
+        self.index
+    }
+
     /// The virtual time.
     pub fn now(&self) -> Timestamp {
         self.now

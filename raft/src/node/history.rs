@@ -7,7 +7,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::history::PurgePoints;
+use model::history::{JobHistory, PurgePoints};
+use model::store::StoreError;
 use model::{NodeId, Timestamp};
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::watch;
@@ -20,6 +21,7 @@ use crate::limits;
 use crate::network::message::Request;
 use crate::network::peers::{Peers, Priority};
 use crate::state_machine::StateMachine;
+use crate::state_machine::segment::{MissingSegment, Record, Segment};
 use crate::types::Blob;
 use crate::{Member, RaftStatus};
 
@@ -29,6 +31,45 @@ impl RaftNode {
     pub fn excess_history(&self, now: Option<Timestamp>) -> Option<PurgePoints> {
         let view = self.state_machine().view();
         view.catalog.excess(&view.state.policy().retention, now)
+    }
+
+    /// The numbers of the segments whose jobs and tasks a purge up to these points removes.
+    pub fn segments_before(&self, points: PurgePoints) -> Vec<u64> {
+        let end = points.jobs.index.max(points.accounting.index);
+        let view = self.state_machine().view();
+        let purged = view
+            .catalog
+            .retained()
+            .take_while(|info| info.last_index < end);
+        purged.map(|info| info.number).collect()
+    }
+
+    /// The jobs and tasks in a segment.
+    ///
+    /// # Errors
+    /// [`StoreError::HistoryUnavailable`] if this head lacks it.
+    pub async fn jobs_in_segment(&self, number: u64) -> Result<Vec<JobHistory>, StoreError> {
+        self.query_history(move |view| {
+            let records = if number == view.catalog.open().number {
+                view.catalog.open_records().cloned().collect()
+            } else {
+                match view.segments.get(number)?.ok_or(MissingSegment(number))? {
+                    (_, Segment::Complete(records)) => records,
+                    (_, Segment::JobsPurged(..) | Segment::AllPurged(_)) => Vec::new(),
+                }
+            };
+            Ok(Vec::from_iter(records.into_iter().filter_map(
+                |record| match record {
+                    Record::Job(job) => Some(JobHistory::Job(job)),
+                    Record::Task(task) => Some(JobHistory::Task(task)),
+                    Record::Usage(..)
+                    | Record::Audit(..)
+                    | Record::UsageSum(_)
+                    | Record::Lost(_) => None,
+                },
+            )))
+        })
+        .await
     }
 
     /// True if a member responds and has a segment that no majority of the other voters has.

@@ -413,7 +413,7 @@ impl RaftNode {
     }
 
     /// Another head can answer what this one lacks or cannot read.
-    async fn query_history<T: Send + 'static>(
+    pub(super) async fn query_history<T: Send + 'static>(
         &self,
         read: impl FnOnce(&StateView) -> std::io::Result<T> + Send + 'static,
     ) -> Result<T, StoreError> {

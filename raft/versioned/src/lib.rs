@@ -43,7 +43,8 @@ pub const FIRST: u8 = 1;
 /// | | time and user of a drain; the usage that a shim records at an exit |
 /// | | why an attempt was not started; whether its outputs were copied |
 /// | | repairs and consumers; kept and shared jobs; stored and pinned images |
-pub const NEWEST: u8 = 3;
+/// | 4 | attributes and digests in kept copies; their damage; records that are set aside |
+pub const NEWEST: u8 = 4;
 
 /// A value needs this version, which its reader does not support.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

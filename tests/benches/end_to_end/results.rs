@@ -9,6 +9,8 @@ use crate::report::Report;
 const TASKS: usize = 10_000;
 /// Tasks of 0.1 s that run with and without `--keep`.
 const TIMED_TASKS: usize = 300;
+/// Files of 16 MB that a few or many clients read at once. Together, they exceed a head's cache.
+const READ_FILES: usize = 50;
 
 /// The seconds of each step, and the largest head after them.
 struct Merge {
@@ -36,6 +38,26 @@ pub(crate) fn measure(report: &mut Report) -> anyhow::Result<()> {
     ] {
         report.add_ratio(metric, ratio);
     }
+    readers(report)
+}
+
+/// Compares the throughput of 50 readers of kept files with that of 4, and that with the node's.
+fn readers(report: &mut Report) -> anyhow::Result<()> {
+    let cluster = start_cluster(3)?;
+    let dir = tempfile::tempdir()?;
+    let seconds = |line: &str| anyhow::Ok(command::measure(&cluster, dir.path(), line)?.seconds);
+    let script = format!("for n in $(seq {READ_FILES}); do head -c 16M /dev/urandom >$n; done");
+    seconds(&format!("$GOCTL submit --wait --wrap '{script}'"))?;
+    let fastest = |readers: usize| {
+        let get = "$GOCTL files get 1 work/@ -";
+        let line = format!("seq {READ_FILES} | xargs -P {readers} -I @ {get} >/dev/null");
+        (0..5).try_fold(f64::MAX, |least, _| anyhow::Ok(least.min(seconds(&line)?)))
+    };
+    let of_node = fastest(4)?;
+    seconds("$GOCTL keep 1")?;
+    let few = fastest(4)?;
+    report.add_ratio("results_kept_reading_to_node", of_node / few);
+    report.add_ratio("results_50_readers_to_4", few / fastest(50)?);
     Ok(())
 }
 

@@ -145,6 +145,12 @@ impl CommandGenerator {
                 let (job, by) = (self.job(state).into(), self.user());
                 Command::MarkJobLost(MarkJobLost { job, by })
             }
+            // A repair follows many steps of one job.
+            73.. if let Some((_, kept)) = state.kept_jobs_from(JobId(0)).next()
+                && self.rng.chance(90) =>
+            {
+                self.results_command(state, kept.owner.clone())
+            }
             73..85 => self.node_command(state),
             85..88 => self.scheduling_command(state),
             88..93 => self.project_command(time),

@@ -7,6 +7,7 @@ mod account_oracle;
 pub mod generator;
 pub mod gpu_and_license_oracle;
 pub mod invariants;
+pub mod memory_log;
 pub mod oracle;
 mod placement_oracle;
 mod quota_oracle;

@@ -27,7 +27,7 @@ pub fn for_each_seed(binary: &str, cases: u64, property: impl Fn(u64) -> Result<
                 Err(_) => "panicked (see above)".into(),
             };
             let replay_command =
-                format!("SEED={seed} cargo nextest run -p simulation --test {binary} {name}");
+                format!("SEED={seed} cargo nextest run -E 'binary({binary})' {name}");
             panic!("seed {seed}: {failed}\nreplay with: {replay_command}");
         }
     };

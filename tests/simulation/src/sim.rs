@@ -20,7 +20,6 @@ mod engine;
 mod ground_truth;
 mod heads;
 mod images;
-mod kept;
 mod leader_tasks;
 mod membership;
 mod nemesis;

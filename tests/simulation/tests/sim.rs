@@ -37,7 +37,6 @@ const COVERAGE_MARKS: &[&str] = &[
     "automatic memory could not grow",
     "a head had no room for a blob",
     "an upload was lost",
-    "a kept job was copied",
     "a node lacked the image of a job",
     "a node gave an attempt back for its GPU",
     "the last head with a blob was not removed",

@@ -404,6 +404,8 @@ fn record(key: &RecordKey) -> String {
         | RecordKey::Alarm(name)
         | RecordKey::IdentityProvider(name) => format!("{} {name}", table.name()),
         RecordKey::Secret(owner, name) => format!("{} {owner}/{name}", table.name()),
+        RecordKey::SetAsideJob(job) => format!("set aside {job}"),
+        RecordKey::SetAsideTask(task) => format!("set aside {task}"),
         RecordKey::Kept(job) => format!("kept {job}"),
         RecordKey::Share(_, job) => format!("share {job}"),
         RecordKey::Relatives(job) => format!("relatives {job}"),

@@ -132,6 +132,7 @@ impl FileBackend for WorkerFiles {
             (FilesResponse::Content { length, version }, stream) => Ok(OpenFile {
                 length,
                 version,
+                is_kept: false,
                 send: Box::new(move |offset, length| {
                     content(stream, Some(ByteRange { offset, length }))
                 }),
@@ -183,6 +184,17 @@ impl FileBackend for WorkerFiles {
             (FilesResponse::Done { .. }, _) => Ok(()),
             (other, _) => Err(unexpected_response(&other)),
         }
+    }
+}
+
+#[async_trait::async_trait]
+impl results::node::Nodes for WorkerFiles {
+    async fn records(
+        &self,
+        at: FileRef,
+        query: RecordQuery,
+    ) -> Result<results::node::Frames, results::ReadError> {
+        api::backend::files::to_frames(FileBackend::records(self, at, query).await)
     }
 }
 

@@ -18,6 +18,7 @@ use model::{NodeId, State, Timestamp};
 use transport::tls::SecretCipher;
 
 const LIST_SUFFIX: &str = ".list";
+const DAMAGED_SUFFIX: &str = ".damaged";
 const VERIFIED_SUFFIX: &str = ".verified";
 
 /// The directory of one cluster. All methods block.
@@ -92,21 +93,24 @@ impl KeptDir {
 
     /// `None` if its file is missing or damaged.
     pub(super) fn read(&self, blob: Blob, cipher: &SecretCipher) -> Option<Vec<u8>> {
-        let name = name_of(blob);
-        let file = fs::read(self.0.join(&name)).ok()?;
-        let (encrypted, _) = file.split_last_chunk::<32>()?;
-        cipher.decrypt_for(&name, encrypted)
+        let (encrypted, _) = self.read_parts(blob)?;
+        cipher.decrypt_for(&name_of(blob), &encrypted)
     }
 
     /// Like [`KeptDir::read`], but also `None` if only the checksum at its end is damaged.
     pub(super) fn read_intact(&self, blob: Blob, cipher: &SecretCipher) -> Option<Vec<u8>> {
-        let name = name_of(blob);
-        let file = fs::read(self.0.join(&name)).ok()?;
-        let (encrypted, checksum) = file.split_last_chunk::<32>()?;
-        if blobs::blob_of(encrypted).digest.0 != *checksum {
+        let (encrypted, checksum) = self.read_parts(blob)?;
+        if checksum != blobs::blob_of(&encrypted).digest.0 {
             return None;
         }
-        cipher.decrypt_for(&name, encrypted)
+        cipher.decrypt_for(&name_of(blob), &encrypted)
+    }
+
+    /// The encrypted blob and its checksum.
+    fn read_parts(&self, blob: Blob) -> Option<(Vec<u8>, Vec<u8>)> {
+        let mut file = fs::read(self.0.join(name_of(blob))).ok()?;
+        let checksum = file.split_off(file.len().checked_sub(size_of::<Digest>())?);
+        Some((file, checksum))
     }
 
     /// The blob at which this head has stopped verifying.
@@ -139,12 +143,13 @@ impl KeptDir {
         for name in unneeded.iter().filter(|name| !name.starts_with('.')) {
             // Another head may have removed it. Otherwise, the next backup tries again.
             let _ = fs::remove_file(self.0.join(name));
+            let _ = fs::remove_file(self.0.join(format!(".{name}{DAMAGED_SUFFIX}")));
         }
         Ok(())
     }
 
     fn damage_mark(&self, blob: Blob) -> PathBuf {
-        self.0.join(format!(".{}.damaged", name_of(blob)))
+        self.0.join(format!(".{}{DAMAGED_SUFFIX}", name_of(blob)))
     }
 
     fn replace_file(&self, writer: NodeId, name: &str, content: &[u8]) -> io::Result<()> {

@@ -4,15 +4,14 @@
 use std::io;
 use std::sync::Arc;
 
-use api::backend::files::Blobs;
-use model::files::upload::{Blob, Digest};
+use model::files::upload::Blob;
 use model::users::UserName;
 use model::{NodeId, State};
 use tokio::runtime::Handle;
 use transport::tls::SecretCipher;
 
 use super::kept::{KeptDir, lasting_blobs};
-use crate::uploads::Uploads;
+use crate::uploads::{Uploads, next_pass};
 
 /// Bytes that one pass reads of each copy. The next pass continues after them.
 const PASS_BYTES: u64 = 8 << 30;
@@ -74,46 +73,5 @@ impl Scrubber {
             Ok(()) => tracing::warn!(digest = %blob.digest, "restored a blob from the backups"),
             Err(error) => tracing::warn!(%error, "cannot restore a blob from the backups"),
         }
-    }
-}
-
-/// The blobs after `last` in the order of their digests, and then the first ones, until they have
-/// `bytes`. Equal blobs of several users stay together.
-fn next_pass(blobs: Blobs, last: Option<Digest>, bytes: u64) -> Vec<(UserName, Blob)> {
-    let mut order = Vec::from_iter(blobs);
-    order.sort_by_key(|(_, blob)| (Some(blob.digest) <= last, blob.digest));
-    let mut pass = Vec::new();
-    let mut total = 0;
-    for equal in order.chunk_by(|(_, one), (_, other)| one == other) {
-        if total >= bytes {
-            break;
-        }
-        for (user, blob) in equal {
-            total += u64::from(blob.size);
-            pass.push((user.clone(), *blob));
-        }
-    }
-    pass
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn passes_are_bounded_and_reach_every_blob_in_turn() {
-        let stored = [("ann", 1), ("ann", 2), ("bob", 2), ("ann", 4), ("bob", 3)];
-        let blobs = Blobs::from(stored.map(|(user, number)| {
-            let digest = Digest([number; 32]);
-            (user.into(), Blob { digest, size: 10 })
-        }));
-        let pass = |last: Option<u8>, bytes| {
-            let pass = next_pass(blobs.clone(), last.map(|last| Digest([last; 32])), bytes);
-            Vec::from_iter(pass.iter().map(|(_, blob)| blob.digest.0[0]))
-        };
-        assert_eq!(pass(None, 20), [1, 2, 2]);
-        assert_eq!(pass(Some(2), 20), [3, 4]);
-        assert_eq!(pass(Some(3), 20), [4, 1]);
-        assert_eq!(pass(Some(3), 1_000), [4, 1, 2, 2, 3]);
     }
 }

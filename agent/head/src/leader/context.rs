@@ -17,6 +17,7 @@ pub(super) struct LeaderContext {
     pub(super) sessions: Arc<Sessions>,
     pub(super) scheduler_metrics: Arc<SchedulerMetrics>,
     pub(super) expiry_clock: Arc<ExpiryClock>,
+    pub(super) results: results::Results,
     pub(super) term: u64,
 }
 

@@ -1,8 +1,12 @@
-//! Retention: purges the oldest history while it exceeds the policy.
+//! Retention: purges the oldest history while it exceeds the policy, and first sets aside the
+//! records that are still needed.
 
 use std::time::Duration;
 
+use model::history::PurgePoints;
+use model::store::ReplicatedStore;
 use model::{Command, Reply, Timestamp};
+use results::ReadError;
 use tokio::time::Instant;
 
 use super::context::LeaderContext;
@@ -12,6 +16,10 @@ use super::node_alarms::is_clock_confirmed;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the wall clock must have been past the maximum age.
 const AGE_DELAY: Duration = Duration::from_secs(3_600);
+/// How long a purge waits for records that this head cannot read or set aside.
+const SET_ASIDE_TIMEOUT: Duration = Duration::from_secs(600);
+/// How often the segments are read if jobs become needed meanwhile.
+const SET_ASIDE_PASSES_MAX: usize = 3;
 
 /// The lowest reading of the wall clock in the last complete period of [`AGE_DELAY`].
 struct DelayedClock {
@@ -27,8 +35,12 @@ struct DelayedClock {
 /// The expiry clock covers a single head whose clock is wrong for longer.
 pub(super) async fn run(ctx: LeaderContext) {
     let mut clock = DelayedClock::new(ctx.raft.now(), Instant::now());
+    let mut failing_since = None;
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
+        if ctx.raft.read().unneeded_set_aside().next().is_some() {
+            ctx.propose(Command::DropSetAside).await;
+        }
         let earlier = clock.read(ctx.raft.now(), Instant::now());
         let earlier = earlier.map(|time| time.min(ctx.expiry_clock.time()));
         if ctx.raft.excess_history(earlier).is_none() {
@@ -36,6 +48,13 @@ pub(super) async fn run(ctx: LeaderContext) {
         }
         let clocks_agree = is_clock_confirmed(&ctx).await;
         if let Some(points) = ctx.raft.excess_history(earlier.filter(|_| clocks_agree)) {
+            if let Err(error) = Box::pin(set_aside(&ctx, points)).await {
+                if failing_since.get_or_insert_with(Instant::now).elapsed() < SET_ASIDE_TIMEOUT {
+                    continue;
+                }
+                tracing::warn!(%error, "purging records that may still be needed");
+            }
+            failing_since = None;
             let reply = ctx.propose(Command::PurgeHistory(points)).await;
             if matches!(reply, Some(Reply::Done)) {
                 tracing::info!(
@@ -46,6 +65,26 @@ pub(super) async fn run(ctx: LeaderContext) {
             }
         }
     }
+}
+
+/// Sets aside the needed records of all segments that can be read.
+async fn set_aside(ctx: &LeaderContext, points: PurgePoints) -> Result<(), ReadError> {
+    let mut done = std::collections::BTreeSet::new();
+    let mut result = Ok(());
+    for _ in 0..SET_ASIDE_PASSES_MAX {
+        let needed = ctx.raft.read().needed_results();
+        if needed.is_subset(&done) || !ctx.results.has_attributes() {
+            break;
+        }
+        for number in ctx.raft.segments_before(points) {
+            match ctx.raft.jobs_in_segment(number).await {
+                Ok(records) => ctx.results.set_aside(records).await?,
+                Err(error) => result = Err(error.into()),
+            }
+        }
+        done = needed;
+    }
+    result
 }
 
 impl DelayedClock {

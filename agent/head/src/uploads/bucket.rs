@@ -1,22 +1,21 @@
-//! The S3 bucket in which a site stores kept results, as `CLUSTER/JOB/COPY/DIGEST`.
+//! The S3 client for the bucket in which a site stores kept results.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent_core::error_chain::error_chain;
-use api::BackendError;
-use api::backend::files::BucketBackend;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt, stream};
-use model::files::upload::Blob;
-use model::store::ReplicatedStore;
-use model::{JobId, LogIndex};
-use reqwest::{Certificate, Client, Method, Url};
-use rusty_s3::actions::ListObjectsV2;
+use md5::{Digest, Md5};
+use reqwest::{Certificate, Client, Method, StatusCode, Url};
+use results::store::{Bucket, Object, Objects};
+use results::{ErrorKind, ReadError};
 use rusty_s3::{Credentials, S3Action, UrlStyle};
 use serde::{Deserialize, Serialize};
 use tokio::sync::OnceCell;
 use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
 
 const SIGNATURE_TTL: Duration = Duration::from_secs(15 * 60);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -24,7 +23,11 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The pauses before a request is repeated.
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(1)];
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
-const CONCURRENT_DELETES_MAX: usize = 8;
+/// The time until a response begins, for a request without content.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
+/// A bucket with Object Lock demands a checksum, and all servers know this one.
+const CHECKSUM_HEADER: &str = "content-md5";
 
 /// `[bucket]`: an S3 bucket for kept results; the same on all heads.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -40,11 +43,53 @@ pub struct BucketConfig {
     pub ca_file: PathBuf,
 }
 
-pub(super) struct Bucket {
+struct Server {
     config: BucketConfig,
     bucket: rusty_s3::Bucket,
-    raft: raft::RaftNode,
     client: OnceCell<Client>,
+}
+
+struct Request {
+    method: Method,
+    url: Url,
+    /// The content with its checksum.
+    body: Option<(Bytes, String)>,
+}
+
+struct Reply {
+    method: Method,
+    status: StatusCode,
+    body: Bytes,
+}
+
+/// The body of an error. Its other fields may repeat the signature.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Refusal {
+    code: String,
+    message: String,
+    region: String,
+}
+
+#[derive(Deserialize)]
+enum List {
+    ListBucketResult(Page),
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Page {
+    contents: Vec<Listed>,
+    is_truncated: bool,
+    next_continuation_token: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Listed {
+    key: String,
+    #[serde(default)]
+    size: u64,
 }
 
 impl Default for BucketConfig {
@@ -65,6 +110,21 @@ impl BucketConfig {
             .then(|| ("bucket.url", "must be https://HOST/BUCKET".into()))
     }
 
+    /// `None` if none is configured. It sends no request yet.
+    pub fn connect(&self) -> Option<Bucket> {
+        Some(Bucket(Arc::new(Server {
+            bucket: self.bucket()?,
+            config: self.clone(),
+            client: OnceCell::new(),
+        })))
+    }
+
+    /// Tries all that a head does with the bucket; `None` if none is configured.
+    pub async fn check(&self) -> Option<Result<(), String>> {
+        let key = format!("godocker-check-{:016x}", getrandom::u64().unwrap_or(0));
+        Some(probe(&self.connect()?, &key).await)
+    }
+
     fn bucket(&self) -> Option<rusty_s3::Bucket> {
         let (server, name) = self.url.trim_end_matches('/').rsplit_once('/')?;
         let server = Url::parse(server)
@@ -74,22 +134,16 @@ impl BucketConfig {
     }
 }
 
-impl Bucket {
-    /// `None` if none is configured.
-    pub(super) fn new(config: BucketConfig, raft: raft::RaftNode) -> Option<Bucket> {
-        Some(Bucket {
-            bucket: config.bucket()?,
-            config,
-            raft,
-            client: OnceCell::new(),
-        })
-    }
+/// Writes, reads, lists and deletes an object. The error is a text for administrators.
+pub(super) async fn probe(bucket: &Bucket, key: &str) -> Result<(), String> {
+    let probed = timeout(PROBE_TIMEOUT, bucket.probe(key)).await;
+    probed
+        .unwrap_or_else(|_| Err(silent(PROBE_TIMEOUT)))
+        .map_err(|error| error.message)
+}
 
-    fn prefix(&self, job: JobId, copy: LogIndex) -> String {
-        format!("{}/{job}/{}/", self.raft.read().meta().cluster, copy.0)
-    }
-
-    async fn credentials(&self) -> Result<Credentials, BackendError> {
+impl Server {
+    async fn credentials(&self) -> Result<Credentials, ReadError> {
         let text = read("bucket.credentials_file", &self.config.credentials_file).await?;
         let (key, secret) = text
             .trim()
@@ -98,7 +152,7 @@ impl Bucket {
         Ok(Credentials::new(key, secret))
     }
 
-    async fn connect(&self) -> Result<Client, BackendError> {
+    async fn connect(&self) -> Result<Client, ReadError> {
         transport::tls::install_crypto();
         let mut client = Client::builder()
             .connect_timeout(CONNECT_TIMEOUT)
@@ -119,115 +173,222 @@ impl Bucket {
             .map_err(http_error)
     }
 
-    async fn send(&self, method: Method, url: Url, body: Bytes) -> Result<Vec<u8>, BackendError> {
+    /// Repeats a request after a failure that may not last. A silent server is not asked again.
+    async fn send(&self, request: Request) -> Result<Reply, ReadError> {
         let client = self.client.get_or_try_init(|| self.connect()).await?;
-        let once = || async {
-            let response = client
-                .request(method.clone(), url.clone())
-                .body(body.clone())
-                .send()
-                .await;
-            let (mut response, mut content) = (response.map_err(http_error)?, Vec::new());
-            if !response.status().is_success() {
-                return Err(failed(format!(
-                    "{method} has the response {}",
-                    response.status()
-                )));
-            }
-            while content.len() < RESPONSE_BYTES_MAX
-                && let Some(chunk) = response.chunk().await.map_err(http_error)?
-            {
-                content.extend_from_slice(&chunk);
-            }
-            Ok(content)
-        };
         for delay in RETRY_DELAYS {
-            match once().await {
-                Ok(content) => return Ok(content),
-                Err(_) => tokio::time::sleep(delay).await,
+            match request.send(client).await? {
+                Ok(reply) if !reply.is_temporary() => return Ok(reply),
+                Err(error) if error.is_timeout() => return Err(http_error(error)),
+                Ok(_) | Err(_) => sleep(delay).await,
             }
         }
-        once().await
+        request.send(client).await?.map_err(http_error)
     }
 }
 
 #[async_trait::async_trait]
-impl BucketBackend for Bucket {
-    async fn write(
-        &self,
-        job: JobId,
-        copy: LogIndex,
-        blob: Blob,
-        content: Bytes,
-    ) -> Result<(), BackendError> {
-        let key = self.prefix(job, copy) + &blob.digest.hex();
-        let url = self
-            .bucket
-            .put_object(Some(&self.credentials().await?), &key)
-            .sign(SIGNATURE_TTL);
-        self.send(Method::PUT, url, content).await.map(drop)
-    }
-
-    async fn read(&self, job: JobId, copy: LogIndex, blob: Blob) -> Result<Bytes, BackendError> {
-        let key = self.prefix(job, copy) + &blob.digest.hex();
-        let url = self
-            .bucket
-            .get_object(Some(&self.credentials().await?), &key)
-            .sign(SIGNATURE_TTL);
-        let content = self.send(Method::GET, url, Bytes::new()).await?;
-        let verified =
-            spawn_blocking(move || (blobs::blob_of(&content) == blob).then(|| content.into()));
-        verified
+impl Objects for Server {
+    async fn put(&self, key: &str, content: Bytes) -> Result<(), ReadError> {
+        let body = content.clone();
+        let checksum = spawn_blocking(move || BASE64_STANDARD.encode(Md5::digest(&body)))
             .await
-            .map_err(failed)?
-            .ok_or_else(|| failed(format!("{key} is damaged")))
+            .map_err(failed)?;
+        let credentials = self.credentials().await?;
+        let mut put = self.bucket.put_object(Some(&credentials), key);
+        put.headers_mut().insert(CHECKSUM_HEADER, checksum.clone());
+        let request = Request {
+            method: Method::PUT,
+            url: put.sign(SIGNATURE_TTL),
+            body: Some((content, checksum)),
+        };
+        self.send(request).await?.content().map(drop)
     }
 
-    async fn delete(&self, job: JobId, copy: LogIndex) -> Result<(), BackendError> {
-        let prefix = self.prefix(job, copy);
+    async fn get(&self, key: &str) -> Result<Option<Bytes>, ReadError> {
+        let url = self
+            .bucket
+            .get_object(Some(&self.credentials().await?), key)
+            .sign(SIGNATURE_TTL);
+        self.send(Request::new(Method::GET, url))
+            .await?
+            .unless_missing()
+    }
+
+    async fn list(&self, prefix: &str) -> Result<Vec<Object>, ReadError> {
+        let mut objects = Vec::new();
+        let mut token = None::<String>;
         loop {
             let credentials = self.credentials().await?;
             let mut list = self.bucket.list_objects_v2(Some(&credentials));
-            list.with_prefix(&prefix);
-            let text = self
-                .send(Method::GET, list.sign(SIGNATURE_TTL), Bytes::new())
+            // The keys of copies need no encoding, and servers differ in theirs.
+            list.query_mut().remove("encoding-type");
+            list.with_prefix(prefix);
+            if let Some(token) = token.clone() {
+                list.with_continuation_token(token);
+            }
+            let reply = self
+                .send(Request::new(Method::GET, list.sign(SIGNATURE_TTL)))
                 .await?;
-            let page =
-                ListObjectsV2::parse_response(&String::from_utf8_lossy(&text)).map_err(failed)?;
+            let page = Page::parse(&reply.content()?)?;
             let own = page
                 .contents
-                .iter()
-                .filter(|object| object.key.starts_with(&prefix));
-            let urls = Vec::from_iter(own.map(|object| {
-                self.bucket
-                    .delete_object(Some(&credentials), &object.key)
-                    .sign(SIGNATURE_TTL)
-            }));
-            let is_last = urls.is_empty() || page.next_continuation_token.is_none();
-            let delete =
-                |url| async { self.send(Method::DELETE, url, Bytes::new()).await.map(drop) };
-            stream::iter(urls)
-                .map(Ok)
-                .try_for_each_concurrent(CONCURRENT_DELETES_MAX, delete)
-                .await?;
-            if is_last {
-                return Ok(());
+                .into_iter()
+                .filter(|object| object.key.starts_with(prefix));
+            objects.extend(own.map(|Listed { key, size }| Object { key, size }));
+            match page.next_continuation_token.filter(|next| !next.is_empty()) {
+                None if !page.is_truncated => return Ok(objects),
+                Some(next) if Some(&next) != token.as_ref() => token = Some(next),
+                Some(_) | None => return Err(failed("its list of objects cannot be continued")),
             }
         }
     }
+
+    async fn delete(&self, key: &str) -> Result<(), ReadError> {
+        let url = self
+            .bucket
+            .delete_object(Some(&self.credentials().await?), key)
+            .sign(SIGNATURE_TTL);
+        self.send(Request::new(Method::DELETE, url))
+            .await?
+            .unless_missing()
+            .map(drop)
+    }
 }
 
-async fn read(key: &str, path: &Path) -> Result<String, BackendError> {
+impl Request {
+    fn new(method: Method, url: Url) -> Request {
+        Request {
+            method,
+            url,
+            body: None,
+        }
+    }
+
+    /// The outer error says that the server has not begun to respond in time.
+    async fn send(&self, client: &Client) -> Result<reqwest::Result<Reply>, ReadError> {
+        let mut request = client.request(self.method.clone(), self.url.clone());
+        let mut limit = RESPONSE_TIMEOUT;
+        if let Some((content, checksum)) = &self.body {
+            request = request
+                .header(CHECKSUM_HEADER, checksum)
+                .body(content.clone());
+            limit = REQUEST_TIMEOUT;
+        }
+        let response = timeout(limit, request.send())
+            .await
+            .map_err(|_| silent(limit))?;
+        let receive = async {
+            let mut response = response?;
+            let mut body = Vec::new();
+            while body.len() < RESPONSE_BYTES_MAX
+                && let Some(chunk) = response.chunk().await?
+            {
+                body.extend_from_slice(&chunk);
+            }
+            Ok(Reply {
+                method: self.method.clone(),
+                status: response.status(),
+                body: body.into(),
+            })
+        };
+        Ok(receive.await)
+    }
+}
+
+impl Reply {
+    fn is_temporary(&self) -> bool {
+        self.status.is_server_error()
+            || matches!(
+                self.status,
+                StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT
+            )
+    }
+
+    /// `None` if the object is missing. A missing bucket or the page of a proxy does not say that.
+    fn unless_missing(self) -> Result<Option<Bytes>, ReadError> {
+        if self.status == StatusCode::NOT_FOUND
+            && (self.body.is_empty() || self.refusal().code == "NoSuchKey")
+        {
+            return Ok(None);
+        }
+        self.content().map(Some)
+    }
+
+    fn content(self) -> Result<Bytes, ReadError> {
+        if self.status.is_success() {
+            return Ok(self.body);
+        }
+        let Refusal {
+            code,
+            message,
+            region,
+        } = self.refusal();
+        let mut text = format!("{} has the response {}", self.method, self.status);
+        for (label, part) in [(": ", code), (": ", message), ("; its region is ", region)] {
+            if !part.is_empty() {
+                text += &format!(
+                    "{label}{:.200}",
+                    part.trim_end_matches('.').replace(char::is_control, " ")
+                );
+            }
+        }
+        Err(failed(text))
+    }
+
+    fn refusal(&self) -> Refusal {
+        quick_xml::de::from_reader(&self.body[..]).unwrap_or_default()
+    }
+}
+
+impl Page {
+    /// Accepts any XML namespace, because Google's storage has another than Amazon's.
+    fn parse(body: &[u8]) -> Result<Page, ReadError> {
+        let parsed = quick_xml::de::from_reader(body);
+        let List::ListBucketResult(page) =
+            parsed.map_err(|error| failed(format!("its list of objects: {error}")))?;
+        Ok(page)
+    }
+}
+
+async fn read(key: &str, path: &Path) -> Result<String, ReadError> {
     tokio::fs::read_to_string(path)
         .await
         .map_err(|error| failed(format!("{key}: {error}")))
 }
 
 /// The URL is signed, and users see the message.
-fn http_error(error: reqwest::Error) -> BackendError {
+fn http_error(error: reqwest::Error) -> ReadError {
     failed(error_chain(&error.without_url()))
 }
 
-fn failed(cause: impl std::fmt::Display) -> BackendError {
-    BackendError::Rejected(format!("the bucket of the site: {cause}"))
+fn failed(cause: impl std::fmt::Display) -> ReadError {
+    ErrorKind::StoreUnavailable.because(format!("the bucket of the site: {cause}"))
+}
+
+fn silent(time: Duration) -> ReadError {
+    failed(format!("no response within {} s", time.as_secs()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_of_both_namespaces_are_read_and_other_pages_are_refused() {
+        for namespace in [
+            "s3.amazonaws.com/doc/2006-03-01/",
+            "doc.s3.amazonaws.com/2006-03-01",
+        ] {
+            let object =
+                "<Contents><Key>a</Key><Generation>1</Generation><Size>7</Size></Contents>";
+            let list = format!(
+                "<?xml version='1.0'?><ListBucketResult xmlns='http://{namespace}'>\
+                 <Name>b</Name>{object}{object}</ListBucketResult>"
+            );
+            let page = Page::parse(list.as_bytes()).unwrap();
+            assert_eq!((page.contents.len(), page.contents[1].size), (2, 7));
+        }
+        assert!(Page::parse(b"<html><body>Log in</body></html>").is_err());
+    }
 }

@@ -101,7 +101,7 @@ impl Uploads {
         Ok(match request.operation {
             UploadOperation::Read(blob) => self.read_local(user, blob).await?.into(),
             UploadOperation::Write(blob) if self.raft.read().uploads().has_blob(user, blob) => {
-                self.write_local(user, blob, content).await?;
+                self.write_new(user, blob, content).await?;
                 UploadResponse::Done.into()
             }
             UploadOperation::Missing(id) => {

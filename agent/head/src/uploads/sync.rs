@@ -25,8 +25,16 @@ const FULL_SYNC_INTERVAL: Duration = Duration::from_secs(30);
 const REPORT_DELAY: Duration = Duration::from_secs(10);
 
 impl Uploads {
-    /// Fetches and removes blobs as the state requires, until dropped.
+    /// Fetches, verifies and removes blobs as the state requires, until dropped.
     pub async fn run(self: Arc<Self>) {
+        tokio::join!(
+            Box::pin(self.clone().sync()),
+            self.scrub(),
+            self.watch_bucket()
+        );
+    }
+
+    async fn sync(self: Arc<Self>) {
         let mut synced: Option<model::state::Uploads> = None;
         let mut retry_at = None;
         let mut full_sync_at = Instant::now();

@@ -18,7 +18,7 @@ use crate::error::PathError;
 use crate::kind::Kind;
 use crate::limits::{PAGE_MAX, SCAN_MAX};
 use crate::name::RelativePath;
-use crate::openat::{READ_DIR_FLAGS, map_errno, open_with_error};
+use crate::openat::{O_PATH_FLAGS, READ_DIR_FLAGS, map_errno, open_with_error};
 
 /// One page of a directory listing.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -32,6 +32,20 @@ pub struct Page {
 }
 
 impl Root {
+    /// The metadata of a path, without its name and target.
+    ///
+    /// # Errors
+    /// Errors of the path as in [`resolve`](crate::resolve()).
+    pub fn metadata(&self, path: &Path) -> Result<Entry, PathError> {
+        let path = RelativePath::parse(path.as_os_str().as_bytes())?;
+        self.as_user(|| {
+            let fd = open_with_error(self.fd(), path, O_PATH_FLAGS, self.crossing)?;
+            let stat = rustix::fs::fstat(fd)
+                .map_err(|errno| map_errno("open", path.bytes(), errno, MOUNT_CROSSING))?;
+            Ok(Entry::new(OsString::new(), &stat, None))
+        })
+    }
+
     /// Lists entries whose names are greater than `after`, with the user's permissions: at most
     /// `limit`, and at most [`PAGE_MAX`]. Symbolic links are listed, not followed.
     ///

@@ -36,15 +36,10 @@ impl AttemptDirs {
         ids: &Credentials,
     ) -> Result<(), PathError> {
         let root = Root::open_uncovered(&dir.dir, ids.clone())?;
-        let mut all = Vec::new();
-        as_user(ids, || {
-            all_below(&root, "work".as_ref(), |path, _| {
-                all.extend(identity_in(&root, path));
-                Ok(true)
-            })
-        })??;
-        write_keys(&self.local_dir(dir.attempt).with_extension(EXTENSION), all)
-            .map_err(PathError::Reader)
+        Given::record(
+            &root,
+            &self.local_dir(dir.attempt).with_extension(EXTENSION),
+        )
     }
 
     /// Records the uploads that were copied into a working directory. Blocks.
@@ -81,12 +76,32 @@ impl AttemptDirs {
         let layer = self.layers.of(&dir).map(|layer| layer.open(ids.clone()));
         Ok(Given {
             layer: layer.transpose()?,
-            copied,
+            ..Given::of_list(copied)
         })
     }
 }
 
 impl Given {
+    /// Writes the list of the files in the working directory below `root`. Blocks.
+    pub(crate) fn record(root: &Root, list: &Path) -> Result<(), PathError> {
+        let mut all = Vec::new();
+        as_user(root.ids(), || {
+            all_below(root, "work".as_ref(), |path, _| {
+                all.extend(identity_in(root, path));
+                Ok(true)
+            })
+        })??;
+        write_keys(list, all).map_err(PathError::Reader)
+    }
+
+    /// The files in such a list.
+    pub(crate) fn of_list(copied: Vec<u8>) -> Given {
+        Given {
+            layer: None,
+            copied,
+        }
+    }
+
     /// `path` is below the job directory. Blocks.
     pub(crate) fn contains(&self, path: &Path, file: &File, metadata: &Metadata) -> bool {
         let is_in_layer = || {

@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
 use model::JobId;
+use model::files::need::{Answer, removable};
 use serde::{Deserialize, Serialize};
 
 use super::attempt_dirs::AttemptDirs;
@@ -64,25 +65,31 @@ impl NeededResults {
         age: Duration,
         is_active: impl Fn(&str) -> bool,
     ) -> io::Result<usize> {
-        storage.gc(age.max(self.age()), |name| {
-            is_active(name) || self.contains(name)
+        let Some(rule) = removable(Some(self.answer()), age) else {
+            return Ok(0);
+        };
+        storage.gc(rule.age_min, |name| {
+            is_active(name) || is_of(rule.except, name)
         })
     }
 
     /// Removes directories that are not needed and older than `age`, while space is short. Returns
     /// how many. Blocks.
     pub fn free_space(
-        &self,
+        needed: Option<&NeededResults>,
         storage: &AttemptDirs,
         age: Duration,
         is_active: impl Fn(&str) -> bool,
     ) -> usize {
+        let Some(rule) = removable(needed.map(NeededResults::answer), age) else {
+            return 0;
+        };
         let mut storage = storage.clone();
-        if !self.is_current {
+        if needed.is_some_and(|needed| !needed.is_current) {
             storage.min_free = storage.min_free.min(STORED_ANSWER_FREE_BYTES);
         }
-        let removed = storage.gc_to_min_free(age.max(self.age()), |name| {
-            is_active(name) || self.contains(name)
+        let removed = storage.gc_to_min_free(rule.age_min, |name| {
+            is_active(name) || is_of(rule.except, name)
         });
         if removed > 0 {
             tracing::warn!(
@@ -93,15 +100,16 @@ impl NeededResults {
         removed
     }
 
-    /// The answer says nothing about attempts that have finished since.
-    fn age(&self) -> Duration {
-        self.asked_at.elapsed().unwrap_or(Duration::MAX)
+    fn answer(&self) -> Answer<'_> {
+        Answer {
+            jobs: &self.jobs,
+            age: self.asked_at.elapsed().unwrap_or(Duration::MAX),
+        }
     }
+}
 
-    /// `name` is that of the directory of an attempt or of an array.
-    fn contains(&self, name: &str) -> bool {
-        let job = name.split_once('-').map_or(name, |(job, _)| job);
-        job.parse::<JobId>()
-            .is_ok_and(|job| self.jobs.contains(&job))
-    }
+/// True if the directory of an attempt or of an array belongs to one of these jobs.
+fn is_of(jobs: &BTreeSet<JobId>, name: &str) -> bool {
+    let job = name.split_once('-').map_or(name, |(job, _)| job);
+    job.parse::<JobId>().is_ok_and(|job| jobs.contains(&job))
 }

@@ -32,7 +32,7 @@ pub(crate) struct Uploaded {
 
 impl Uploaded {
     /// Writes the list of what is in a working directory.
-    pub(super) fn record(root: &Root, list: &Path) -> Result<(), PathError> {
+    pub(crate) fn record(root: &Root, list: &Path) -> Result<(), PathError> {
         let mut keys = Vec::new();
         as_user(root.ids(), || {
             all_below(root, "".as_ref(), |path, entry| {
@@ -55,7 +55,7 @@ impl Uploaded {
     }
 
     /// `None` for an attempt without uploads.
-    pub(super) fn open(list: &Path) -> io::Result<Option<Uploaded>> {
+    pub(crate) fn open(list: &Path) -> io::Result<Option<Uploaded>> {
         let list = match File::open(list) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             opened => opened?,

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use api_types::cluster::health::Severity;
 use api_types::cluster::health::Severity::{Critical, Warning};
 use model::cluster::alarm;
+use model::files::kept::{KeepStatus, Trouble};
+use model::files::upload::Content;
 use model::limits::DRAIN_USERS_MIN;
 use model::nodes::{Node, NodeStatus};
 use model::{Millis, NodeId, State, Timestamp};
@@ -26,7 +28,7 @@ const NAMES_MAX: usize = 3;
 pub(crate) type Check = fn(&Observed) -> Option<Problem>;
 
 /// All checks by name, causes before their effects.
-pub(crate) const CHECKS: [(&str, Check); 23] = [
+pub(crate) const CHECKS: [(&str, Check); 27] = [
     ("no_leader", no_leader),
     ("state_inconsistent", state_inconsistent),
     ("disk_pressure", disk_pressure),
@@ -43,6 +45,10 @@ pub(crate) const CHECKS: [(&str, Check); 23] = [
     ("jobs_unknown", jobs_unknown),
     ("uploads_missing", uploads_missing),
     ("uploads_lost", uploads_lost),
+    ("bucket", bucket),
+    ("kept_blocked", kept_blocked),
+    ("kept_damaged", kept_damaged),
+    ("kept_lost", kept_lost),
     (alarm::BACKUP, backup),
     (alarm::CERTIFICATE_RENEWAL, certificate_renewal),
     (alarm::SCHEDULER_PLUGIN, scheduler_plugin),
@@ -287,7 +293,13 @@ fn uploads_missing(seen: &Observed) -> Option<Problem> {
 }
 
 fn uploads_lost(seen: &Observed) -> Option<Problem> {
-    let lost = || seen.state.uploads().recently_lost(seen.now);
+    // From version 4 on, kept results have their own checks.
+    let lost = || {
+        let all = seen.state.uploads().recently_lost(seen.now);
+        all.filter(|(_, upload)| {
+            upload.content != Content::Results || seen.state.meta().version < 4
+        })
+    };
     let owners = BTreeSet::from_iter(lost().map(|(user, _)| user.0.as_str()));
     let owners = first_of(&Vec::from_iter(owners))?;
     let message = format!(
@@ -297,6 +309,64 @@ fn uploads_lost(seen: &Observed) -> Option<Problem> {
     let remedy = "ask the owners to submit the files again, or to remove what `goctl uploads` \
                   shows as lost; or copy the folder `uploads` from a former head";
     Some(problem(Warning, message, remedy))
+}
+
+fn bucket(seen: &Observed) -> Option<Problem> {
+    let message = format!("cannot use {}", seen.counters.bucket_problem.as_ref()?);
+    let remedy = "correct [bucket], its credentials or the server; `goagent check` tries it";
+    Some(seen.local(Warning, &message, remedy))
+}
+
+fn kept_blocked(seen: &Observed) -> Option<Problem> {
+    let message = format!(
+        "kept jobs that cannot be copied: {}",
+        kept_with(seen, Trouble::Blocked)?
+    );
+    let remedy = "correct that, and remove none of their nodes until then; see \
+                  `goctl admin storage` and `goctl keep --user NAME`";
+    Some(problem(Warning, message, remedy))
+}
+
+fn kept_damaged(seen: &Observed) -> Option<Problem> {
+    let message = format!(
+        "kept jobs whose copy is damaged: {}",
+        kept_with(seen, Trouble::Damaged)?
+    );
+    let remedy = "start their nodes, from which the leader repairs them, and check the storage";
+    Some(problem(Warning, message, remedy))
+}
+
+fn kept_lost(seen: &Observed) -> Option<Problem> {
+    let message = format!(
+        "kept jobs that are partly lost: {}",
+        kept_with(seen, Trouble::Lost)?
+    );
+    let remedy = "tell the owners; `goagent extract` reads a backup, and \
+                  `goctl keep --remove JOB` gives up what is left";
+    Some(problem(Warning, message, remedy))
+}
+
+/// The number of the kept jobs with a trouble, and one of them with its cause.
+fn kept_with(seen: &Observed, trouble: Trouble) -> Option<String> {
+    let jobs = || {
+        seen.state
+            .unsettled_kept_jobs()
+            .filter(|(_, kept)| kept.trouble() == Some(trouble))
+    };
+    // A full quota must not hide a failure of the site.
+    let (job, kept) =
+        jobs().min_by_key(|(_, kept)| matches!(kept.status, KeepStatus::OverQuota(_)))?;
+    let cause = match (&kept.damage, &kept.status) {
+        (Some(damage), _) => &damage.reason,
+        (None, KeepStatus::Failed(reason)) => reason,
+        (None, KeepStatus::AwaitsNodes(_)) => "it waits for a node",
+        (None, _) => "its owner's quota is full",
+    };
+    Some(format!(
+        "{}, such as job {job} of {} ({cause})",
+        jobs().count(),
+        kept.owner
+    ))
 }
 
 fn backup(seen: &Observed) -> Option<Problem> {

@@ -114,6 +114,13 @@ impl MockBackend {
 
 #[async_trait::async_trait]
 impl Backend for MockBackend {
+    fn kept_stores(&self) -> api::backend::store::Stores {
+        api::backend::store::Stores {
+            heads: Arc::new(api::backend::store::Memory::default()),
+            bucket: None,
+        }
+    }
+
     fn store(&self) -> Arc<dyn ReplicatedStore> {
         self.store.clone()
     }
@@ -368,10 +375,6 @@ impl UploadBackend for MockBackend {
     async fn read(&self, user: UserName, blob: Blob) -> Result<Bytes, BackendError> {
         let content = self.files.blobs.lock().unwrap().get(&(user, blob)).cloned();
         content.ok_or(BackendError::Missing)
-    }
-
-    fn bucket(&self) -> Result<&dyn api::backend::files::BucketBackend, BackendError> {
-        Err(BackendError::Missing)
     }
 
     async fn backlog_of(&self, _: NodeId) -> Option<Backlog> {

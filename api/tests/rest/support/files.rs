@@ -98,6 +98,7 @@ impl FileBackend for MockFiles {
             Box::pin(stream::iter(chunks))
         };
         Ok(OpenFile {
+            is_kept: false,
             length,
             version,
             send: Box::new(send),

@@ -60,6 +60,9 @@ pub struct KeptJob {
     pub size_bytes: u64,
     /// When they were stored.
     pub kept_at: Option<String>,
+    /// True if its uploaded files, its environment and its images are no longer kept with it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub inputs_removed: bool,
 }
 
 /// See [`KeptJob::state`].

@@ -106,12 +106,9 @@ pub struct FileRecord {
     /// For the first record of a `file`: its permissions, unless everybody may read it.
     pub mode: Option<u32>,
     /// For the first record of a `file`: true if the task has got it with an upload or from an
-    /// earlier job, and has not changed it.
+    /// earlier job, and has not changed it. For `unavailable`: true if only such files are missing.
     #[serde(default, skip_serializing_if = "is_default")]
     pub input: bool,
-    /// Within a head: true if guests must not get it.
-    #[serde(skip)]
-    pub is_uploaded: bool,
     /// For `link`: its target.
     pub target: Option<String>,
     /// For `unavailable`, `removed` and `purged`: the reason.

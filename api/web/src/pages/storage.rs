@@ -3,16 +3,19 @@
 use api_types::files::kept::{KeptList, KeptState};
 use api_types::files::record::VolumeFilesQuery;
 use api_types::files::share::ShareList;
+use api_types::files::storage::{LossList, StorageList};
 use api_types::files::stored_image::{StoredImageList, StoredImageQuery};
 use api_types::files::volume::VolumeList;
 use api_types::files::{FileKind, FilePage};
+use api_types::users::Role;
 use axum::Router;
 use axum::extract::Path;
-use axum::routing::{get, post};
+use axum::routing::get;
 use maud::{Markup, Render, html};
 use notation::format;
 use serde::Deserialize;
 
+use super::losses::{self, Confirmed};
 use super::preview::{self, View};
 use crate::api::{path, with_query};
 use crate::error::Result;
@@ -36,7 +39,7 @@ struct Position {
 pub(super) fn routes() -> Router {
     Router::new()
         .route("/storage", get(show))
-        .route("/images/remove", post(remove_image))
+        .route("/images/remove", get(ask_about_image).post(remove_image))
         .route("/storage/{volume}", get(list))
         .route("/storage/{volume}/view", get(view))
 }
@@ -72,13 +75,24 @@ async fn show(session: Session, Query(Position { skip }): Query<Position>) -> Re
         &shared,
         "No jobs are shared.",
     );
+    let mut users = StorageList::default();
+    if session.has_role(Role::Admin) {
+        users = session.api.get(&["storage"]).json().await?;
+    }
+    let lengths = [
+        kept.items.len(),
+        shares.items.len(),
+        images.items.len(),
+        users.items.len(),
+    ];
     let next = skip.saturating_add(ROWS);
     let body = html! {
         (ui::card("Volumes", volumes))
         (ui::card("Kept results", kept_table(&kept, skip)))
         (ui::card("Images", image_table(&images, session.name(), skip)))
         (ui::card("Shared jobs", shared))
-        @if kept.items.len().max(shares.items.len()).max(images.items.len()) > next {
+        @if !users.items.is_empty() { (ui::card("All users", user_table(&users, skip))) }
+        @if lengths.into_iter().any(|length| length > next) {
             p { a .button href={ "/storage?skip=" (next) } { "More" } }
         }
     };
@@ -87,6 +101,33 @@ async fn show(session: Session, Query(Position { skip }): Query<Position>) -> Re
         .command(["keep"])
         .command(["images", "stored"])
         .command(["share"]))
+}
+
+fn user_table(list: &StorageList, skip: usize) -> Markup {
+    let rows = html! {
+        @for own in list.items.iter().skip(skip).take(ROWS) { tr {
+            td { (own.user) @if own.disabled { " (disabled)" } }
+            td .number { (own.kept_jobs) }
+            td .number { (own.failing_jobs) }
+            td .number { (format::size(own.kept_bytes)) }
+            td .number { (format::size(own.image_bytes)) }
+            td .number { (format::size(own.upload_bytes)) }
+        } }
+    };
+    let columns = [
+        "User",
+        "#Kept jobs",
+        "#Failing",
+        "#Kept",
+        "#Images",
+        "#Uploads",
+    ];
+    ui::table(
+        "All users",
+        &columns,
+        &rows,
+        "No further user stores anything.",
+    )
 }
 
 fn image_table(list: &StoredImageList, user: &str, skip: usize) -> Markup {
@@ -111,7 +152,35 @@ fn image_table(list: &StoredImageList, user: &str, skip: usize) -> Markup {
     )
 }
 
-async fn remove_image(session: Session, Query(query): Query<StoredImageQuery>) -> Result<Redirect> {
+#[derive(Deserialize)]
+struct Named {
+    name: String,
+}
+
+async fn losses_of(session: &Session, image: &str) -> Result<LossList> {
+    session
+        .api
+        .get(&["stored-images:losses"])
+        .query(&[("name", image)])
+        .json()
+        .await
+}
+
+async fn ask_about_image(session: Session, Query(Named { name }): Query<Named>) -> Result<Page> {
+    let action = with_query("/images/remove", &[("name", &*name), ("confirmed", "true")]);
+    let page = losses::page(&name, &losses_of(&session, &name).await?, &action);
+    Ok(page.command(["images", "rm", &name]))
+}
+
+async fn remove_image(
+    session: Session,
+    Query(Named { name }): Query<Named>,
+    Query(Confirmed { confirmed }): Query<Confirmed>,
+) -> Result<Redirect> {
+    let query = StoredImageQuery { name };
+    if !confirmed && losses_of(&session, &query.name).await? != LossList::default() {
+        return Ok(Redirect::to(with_query("/images/remove", &query)));
+    }
     session
         .api
         .delete(&["stored-images"])
@@ -123,13 +192,20 @@ async fn remove_image(session: Session, Query(query): Query<StoredImageQuery>) -
 
 fn kept_table(list: &KeptList, skip: usize) -> Markup {
     let consequence = html! { p { "What its nodes no longer have is then lost." } };
+    let without_inputs = html! { p { "Its results stay. Its uploads expire, and a rerun fails." } };
     let rows = html! {
         @for kept in list.items.iter().rev().skip(skip).take(ROWS) { tr {
             td { a href={ "/jobs/" (kept.job) } { (kept.job) } }
             td .clip { (kept.name) }
             td .sentence { (notation::kept::describe(kept)) }
-            td { (ui::confirmation(&format!("/jobs/{}/unkeep", kept.job), "Remove",
-                &format!("the kept results of job {}", kept.job), consequence.clone())) }
+            td { div .row {
+                (ui::confirmation(&format!("/jobs/{}/unkeep", kept.job), "Remove",
+                    &format!("the kept results of job {}", kept.job), consequence.clone()))
+                @if !kept.inputs_removed {
+                    (ui::confirmation(&format!("/jobs/{}/unkeep-inputs", kept.job),
+                        "Give up inputs", &format!("of job {}", kept.job), without_inputs.clone()))
+                }
+            } }
         } }
     };
     let text = format!(

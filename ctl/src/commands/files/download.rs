@@ -76,6 +76,8 @@ struct Writer<'a> {
     has_directory: bool,
     /// The files that tasks have got and not changed.
     inputs: usize,
+    /// True if the script of a task is not delivered, because only its results are kept.
+    lacks_script: bool,
 }
 
 /// A file whose last section has not arrived.
@@ -251,6 +253,7 @@ impl<'a> Writer<'a> {
             has_files: false,
             has_directory: false,
             inputs: 0,
+            lacks_script: false,
         }
     }
 
@@ -300,6 +303,9 @@ impl<'a> Writer<'a> {
         session
             .output
             .status(&format!("{}: {amount}", self.top.display()));
+        if self.lacks_script {
+            print_stderr("warning: work/cmd.sh is left out; the record of the job has its script");
+        }
         if self.inputs > 0 {
             let fate = if self.is_of_run() {
                 "left out"
@@ -371,6 +377,20 @@ impl<'a> Writer<'a> {
             FileRecordKind::File => self.section(&record, content),
             FileRecordKind::Directory => self.directory(&record),
             FileRecordKind::Link => self.link(&record),
+            // An input of a kept job whose node is gone.
+            FileRecordKind::Unavailable
+                if record.input && self.has_directory && self.is_of_run() =>
+            {
+                Ok(())
+            }
+            FileRecordKind::Unavailable
+                if record.input
+                    && record.path == "work/cmd.sh"
+                    && record.path != self.download.from =>
+            {
+                self.lacks_script = true;
+                Ok(())
+            }
             // The end of a failed task names it.
             FileRecordKind::Absent if self.task.job.is_some() && self.task.task.is_some() => Ok(()),
             _ => {

@@ -12,11 +12,13 @@ use api_types::problem::code;
 use reqwest::{Response, StatusCode};
 use tokio::time::Instant;
 
+use super::target::Target;
 use crate::client::{Client, Request, response_interrupted};
 use crate::error::{CliError, ErrorKind};
 use crate::limits::{DOWNLOAD_RESTARTS_MAX, OUTAGE_TIMEOUT, POLL_INTERVAL_MAX, POLL_INTERVAL_MIN};
 use crate::output::progress::Progress;
 use crate::output::write_stdout;
+use crate::output::{format, print_stderr};
 
 /// A partial download.
 struct Part {
@@ -26,29 +28,24 @@ struct Part {
     bytes: u64,
 }
 
-/// Downloads to standard output and returns the number of bytes.
-pub(super) async fn to_stdout(client: &Client, request: &Request) -> Result<u64, CliError> {
-    copy(client, request, write_stdout).await
-}
-
-/// Downloads to a device or named pipe and returns the number of bytes.
-pub(super) async fn to_device(
-    client: &Client,
-    request: &Request,
-    to: &Path,
-) -> Result<u64, CliError> {
-    let file = OpenOptions::new().write(true).open(to);
-    let mut file = file.map_err(|error| failed(to, &error))?;
-    let write = |chunk: &[u8]| file.write_all(chunk).map_err(|error| failed(to, &error));
-    copy(client, request, write).await
+/// Downloads a response that is not resumed, and returns the number of bytes.
+pub(super) async fn whole(response: Response, target: &Target) -> Result<u64, CliError> {
+    match target {
+        Target::Out => copy(response, write_stdout).await,
+        Target::Device(to) => {
+            let file = OpenOptions::new().write(true).open(to);
+            let mut file = file.map_err(|error| failed(to, &error))?;
+            let write = |chunk: &[u8]| file.write_all(chunk).map_err(|error| failed(to, &error));
+            copy(response, write).await
+        }
+        Target::File(to) => whole_to_file(response, to).await,
+    }
 }
 
 async fn copy(
-    client: &Client,
-    request: &Request,
+    mut response: Response,
     mut write: impl FnMut(&[u8]) -> Result<(), CliError>,
 ) -> Result<u64, CliError> {
-    let mut response = client.send(request).await?;
     let mut bytes = 0;
     while let Some(chunk) = response
         .chunk()
@@ -61,13 +58,7 @@ async fn copy(
     Ok(bytes)
 }
 
-/// Downloads a response that cannot be resumed, such as an archive.
-pub(super) async fn whole_to_file(
-    client: &Client,
-    request: &Request,
-    to: &Path,
-) -> Result<u64, CliError> {
-    let response = client.send(request).await?;
+async fn whole_to_file(response: Response, to: &Path) -> Result<u64, CliError> {
     let mut part = Part {
         path: sibling(to, "new"),
         tag: String::new(),
@@ -101,6 +92,7 @@ pub(super) async fn to_file(
     let mut part = find_partial(to);
     let (mut pause, mut last_progress) = (POLL_INTERVAL_MIN, Instant::now());
     let mut versions = 0;
+    let mut has_warned = false;
     loop {
         let before = part.as_ref().map(|part| part.bytes);
         let version = part.as_ref().map(|part| part.tag.clone());
@@ -128,7 +120,13 @@ pub(super) async fn to_file(
             Err(_) if before != part.as_ref().map(|part| part.bytes) => {
                 (pause, last_progress) = (POLL_INTERVAL_MIN, Instant::now());
             }
-            Err(_) => {
+            Err(error) => {
+                if !has_warned && last_progress.elapsed() > POLL_INTERVAL_MAX {
+                    has_warned = true;
+                    let cause = format::sanitize(&error.message);
+                    let minutes = OUTAGE_TIMEOUT.as_secs() / 60;
+                    print_stderr(&format!("warning: {cause}; retrying for {minutes} minutes"));
+                }
                 tokio::time::sleep(pause).await;
                 pause = (pause * 2).min(POLL_INTERVAL_MAX);
             }
@@ -247,5 +245,11 @@ fn failed(path: &Path, error: &std::io::Error) -> CliError {
 
 /// True if an error may be temporary.
 fn is_temporary(error: &CliError) -> bool {
-    error.kind == ErrorKind::Unreachable || error.has_code(code::NODE_UNREACHABLE)
+    let field = error
+        .problem
+        .as_ref()
+        .and_then(|problem| problem.field.as_deref());
+    let is_node_removed = field == Some("node");
+    !is_node_removed
+        && (error.kind == ErrorKind::Unreachable || error.has_code(code::NODE_UNREACHABLE))
 }

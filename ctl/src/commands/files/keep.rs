@@ -12,8 +12,8 @@ use crate::error::{CliError, ErrorKind};
 use crate::limits::{POLL_INTERVAL_MAX, POLL_INTERVAL_MIN};
 use crate::output::table::{Column, ColumnPriority};
 use crate::output::{format, print_stderr};
-use crate::resolve;
 use crate::session::Session;
+use crate::{losses, resolve};
 
 /// `goctl keep`.
 ///
@@ -25,6 +25,12 @@ pub async fn run(session: &Session, args: Keep) -> Result<(), CliError> {
         return list(session, args.user).await;
     };
     let id = resolve::one(client, job).await?;
+    if args.remove_inputs {
+        return remove_inputs(session, id, args.yes).await;
+    }
+    if args.remove {
+        confirm_removal(session, id, &args).await?;
+    }
     if args.remove && args.paths.is_empty() {
         client
             .execute(&Request::new(Method::DELETE, format!("/jobs/{id}/kept")))
@@ -40,6 +46,52 @@ pub async fn run(session: &Session, args: Keep) -> Result<(), CliError> {
     }
     session.output.list(&settled, &columns())?;
     check(&settled, if args.remove { &[] } else { &args.paths })
+}
+
+async fn confirm_removal(session: &Session, mut id: JobRef, args: &Keep) -> Result<(), CliError> {
+    // A path is removed from the original and from all its repairs, whichever is named.
+    while !args.paths.is_empty()
+        && let Ok(job) = resolve::job(session.client()?, id).await
+        && let Some(original) = job.lineage.and_then(|lineage| lineage.repairs)
+    {
+        id = original.into();
+    }
+    let mut lost = losses::read(session, Request::get(format!("/jobs/{id}/losses"))).await?;
+    let copies = lost.items.iter().filter(|loss| !loss.waiting);
+    let copies = Vec::from_iter(copies.map(|loss| loss.job.to_string()));
+    if copies.is_empty() {
+        return Ok(());
+    }
+    let mut what = "results".to_owned();
+    if !args.paths.is_empty() {
+        what = format::sanitize(&args.paths.join(", "));
+        lost.items.retain(|loss| loss.waiting);
+        for job in copies {
+            print_stderr(&format!(
+                "warning: job {job} loses its kept {what}, unless another kept path has it"
+            ));
+        }
+    }
+    losses::warn(&lost);
+    losses::confirm(
+        session,
+        &format!("Delete the kept {what} of job {id}?"),
+        args.yes,
+    )
+}
+
+async fn remove_inputs(session: &Session, id: JobRef, yes: bool) -> Result<(), CliError> {
+    losses::confirm(
+        session,
+        &format!("Give up the inputs of job {id}, which a rerun needs?"),
+        yes,
+    )?;
+    let request = Request::new(Method::DELETE, format!("/jobs/{id}/kept/inputs"));
+    session.client()?.execute(&request).await?;
+    session.output.status(&format!(
+        "the results of job {id} stay; its inputs now expire, or make room for new uploads"
+    ));
+    Ok(())
 }
 
 /// Asks the cluster to keep paths of a job and of its repairs, or no longer.

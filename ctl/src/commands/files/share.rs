@@ -1,5 +1,6 @@
 //! `share`: let other users see the results of a job, and take that back.
 
+use api_types::files::kept::KeptQuery;
 use api_types::files::share::{GuestsRequest, Share, ShareList};
 use reqwest::Method;
 
@@ -18,7 +19,8 @@ use crate::session::Session;
 pub async fn run(session: &Session, args: files::Share) -> Result<(), CliError> {
     let client = session.client()?;
     let Some(job) = &args.job else {
-        let list: ShareList = client.request_json(&Request::get("/shares")).await?;
+        let request = Request::get("/shares").query(&KeptQuery { user: args.user })?;
+        let list: ShareList = client.request_json(&request).await?;
         return session.output.list(&list.items, &columns());
     };
     let id = resolve::one(client, job).await?;

@@ -135,6 +135,7 @@ pub async fn node(session: &Session, args: NodeArgs) -> Result<(), CliError> {
                 .await;
             }
 
+            crate::losses::warn_of_node(session, &node).await?;
             // Repeating the request has no effect.
             let request = Request::new(Method::POST, drain(&node))
                 .body(&DrainRequest { reason, deadline })?;
@@ -156,6 +157,7 @@ pub async fn node(session: &Session, args: NodeArgs) -> Result<(), CliError> {
             lose_uploads,
         } => {
             let name = format::sanitize(&node);
+            crate::losses::warn_of_node(session, &node).await?;
             session.confirm(&format!("Remove node {name} permanently?"), yes)?;
             let request = Request::new(Method::DELETE, path(&node));
             client

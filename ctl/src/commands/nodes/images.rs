@@ -10,6 +10,7 @@ use reqwest::Method;
 use crate::args::images::ImageAction;
 use crate::client::Request;
 use crate::error::CliError;
+use crate::losses;
 use crate::output::format;
 use crate::output::table::{Column, ColumnPriority};
 use crate::session::Session;
@@ -51,9 +52,29 @@ pub async fn run(session: &Session, action: Option<ImageAction>) -> Result<(), C
                 .await?;
             session.output.status(&done);
         }
-        Some(ImageAction::Rm { names }) => {
+        Some(ImageAction::Save { name, file, force }) => {
+            let request =
+                Request::get("/stored-images:archive").query(&StoredImageQuery { name })?;
+            Box::pin(crate::commands::files::save(
+                session,
+                &request,
+                file,
+                "image.tar",
+                force,
+            ))
+            .await?;
+        }
+        Some(ImageAction::Rm { names, yes }) => {
             for name in names {
                 let query = StoredImageQuery { name };
+                let request = Request::get("/stored-images:losses").query(&query)?;
+                if losses::warn(&losses::read(session, request).await?) {
+                    losses::confirm(
+                        session,
+                        &format!("Remove {}?", format::sanitize(&query.name)),
+                        yes,
+                    )?;
+                }
                 client
                     .execute(&Request::new(Method::DELETE, "/stored-images").query(&query)?)
                     .await?;

@@ -5,13 +5,17 @@ pub(super) mod import;
 
 use alloc::format;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use super::{ApplyContext, invalid};
 use crate::command::{Rejection, Reply};
-use crate::history::{PurgePoint, PurgePoints, Retention};
+use crate::history::{PurgePoint, PurgePoints, Retention, SetAside};
 use crate::limits::{RETAINED_SEGMENTS_MIN, RETENTION_AGE_MIN, SEGMENT_SIZE_MAX, SEGMENT_SIZE_MIN};
 use crate::table::RecordKey;
 use crate::unit::Bytes;
+
+/// Records that one entry of the log drops.
+const DROPPED_RECORDS_MAX: usize = 10_000;
 
 impl ApplyContext<'_> {
     pub(super) fn set_retention(&mut self, retention: Retention) -> Result<Reply, Rejection> {
@@ -31,6 +35,27 @@ impl ApplyContext<'_> {
         Arc::make_mut(&mut self.state.policy).retention = retention;
         self.mark_dirty(RecordKey::Policy);
         Ok(Reply::Done)
+    }
+
+    /// Ignores the records of users who have reached their limit.
+    pub(super) fn set_aside(&mut self, records: Vec<SetAside>) -> Reply {
+        for aside in records {
+            if self.state.set_aside.has_room_for(&aside.owner) {
+                self.mark_dirty(aside.record.key());
+                self.state.set_aside.put(aside);
+            }
+        }
+        Reply::Done
+    }
+
+    pub(super) fn drop_set_aside(&mut self) -> Reply {
+        let jobs = self.state.unneeded_set_aside();
+        let keys = jobs.flat_map(|job| self.state.set_aside.keys_of(job, DROPPED_RECORDS_MAX));
+        for key in Vec::from_iter(keys.take(DROPPED_RECORDS_MAX)) {
+            self.state.set_aside.remove(&key);
+            self.mark_dirty(key);
+        }
+        Reply::Done
     }
 
     /// A point never moves back, and never beyond this entry.

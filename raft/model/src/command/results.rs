@@ -1,11 +1,13 @@
 //! Commands that keep and share results.
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use crate::files::kept::{CopySummary, KeepRequest};
+use crate::files::kept::index::CopyRoot;
+use crate::files::kept::{CopySummary, Damage, KeepRequest, Trimmed};
 use crate::files::upload::Blob;
 use crate::id::{JobId, LogIndex, NodeId};
 use crate::unit::Bytes;
@@ -42,6 +44,11 @@ pub enum ResultsChange {
     Withdraw(Vec<String>),
     /// Records that its owner changes files of a finished attempt.
     Edit,
+    /// Records that its owner removes kept files from a node.
+    Trim(#[serde(with = "versioned::VariantSince::<4>")] Trimmed),
+    /// Lets its uploaded files, its environment and its images expire. Its sheet stays.
+    #[serde(with = "versioned::UnitVariantSince::<4>")]
+    ReleaseInputs,
 }
 
 /// See [`super::Command::RecordCopy`]. The index in a step is that of the entry with its `Begin`.
@@ -62,4 +69,24 @@ pub enum CopyStep {
     Fail(LogIndex, String),
     /// The bucket no longer has this discarded copy.
     Deleted(LogIndex),
+}
+
+/// See [`super::Command::RecordRepair`]. A repair leaves the request and the status as they are.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum RepairStep {
+    /// A part of this copy is missing or has other bytes.
+    Damaged(LogIndex, String),
+    /// All of this copy could be read.
+    Intact(LogIndex),
+    /// Begins a draft with the paths of the damaged copy. It grows by [`CopyStep::Batch`].
+    Begin {
+        /// True if its blobs go into the bucket.
+        is_in_bucket: bool,
+    },
+    /// Replaces the copy by this draft.
+    Finish(LogIndex, CopySummary),
+    /// Discards this draft.
+    Fail(LogIndex, Damage),
+    /// Replaces the copy by one that was made after the backup from which the cluster is restored.
+    Adopt(Box<CopyRoot>),
 }

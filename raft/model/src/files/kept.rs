@@ -42,6 +42,55 @@ pub struct KeptJob {
     pub discarded: Vec<LogIndex>,
     /// Its relatives, once the state has dropped those of other jobs of its age.
     pub relatives: Option<Relatives>,
+    /// What is wrong with its copy. Until that is replaced, nodes keep the files of the job.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub damage: Option<Damage>,
+    /// What its owner has removed from the nodes, which therefore cannot answer for the copy.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub trimmed: Trimmed,
+    /// True if its owner has given up its uploaded files, its environment and its images.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub has_released_inputs: bool,
+}
+
+/// See [`KeptJob::damage`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Damage {
+    /// What cannot be read, or why the last repair has failed.
+    pub reason: String,
+    /// Whether a repair can succeed.
+    pub outlook: Outlook,
+}
+
+/// See [`Damage::outlook`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Outlook {
+    /// The leader tries it, and again after a failure.
+    Repairing,
+    /// The nodes lack a part too. The leader tries again only on request.
+    Lost,
+    /// The same, and some files on the nodes are not those that were kept.
+    NodesDiffer,
+}
+
+/// Why a kept job needs an administrator.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Trouble {
+    /// It cannot be copied now.
+    Blocked,
+    /// Its copy waits for a repair.
+    Damaged,
+    /// A part of its copy cannot be repaired.
+    Lost,
+}
+
+/// See [`KeptJob::trimmed`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Trimmed {
+    /// Kept files.
+    pub files: bool,
+    /// Logs.
+    pub logs: bool,
 }
 
 /// What to keep of a job, besides its logs.
@@ -108,6 +157,28 @@ pub struct CopySummary {
     pub empty_paths: Vec<String>,
     /// What it lacks, for its owner.
     pub gap: Option<String>,
+    /// What is needed to make it again without its index.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub recipe: Option<Recipe>,
+}
+
+/// See [`CopySummary::recipe`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Recipe {
+    /// The paths that were requested.
+    pub paths: Vec<String>,
+    /// The digest of the names and bytes of its files, and of its links.
+    pub content: Digest,
+}
+
+impl Damage {
+    /// Damage that has just been found.
+    pub fn new(reason: String) -> Damage {
+        Damage {
+            reason,
+            outlook: Outlook::Repairing,
+        }
+    }
 }
 
 impl KeptJob {
@@ -119,8 +190,47 @@ impl KeptJob {
     }
 
     /// True while the directories on the nodes may have something that its copy lacks.
-    pub fn needs_nodes(&self) -> bool {
+    pub fn awaits_copy(&self) -> bool {
         !matches!(self.status, KeepStatus::Done | KeepStatus::Removed)
+    }
+
+    /// Whether its copy can be repaired; `None` unless it is damaged.
+    pub fn outlook(&self) -> Option<Outlook> {
+        self.damage.as_ref().map(|damage| damage.outlook)
+    }
+
+    /// True if its copy is damaged, and a repair has failed for good.
+    pub fn is_lost(&self) -> bool {
+        matches!(self.outlook(), Some(Outlook::Lost | Outlook::NodesDiffer))
+    }
+
+    /// The worst that is wrong with it.
+    pub fn trouble(&self) -> Option<Trouble> {
+        match (self.outlook(), &self.status) {
+            (Some(Outlook::Repairing), _) => Some(Trouble::Damaged),
+            (Some(Outlook::Lost | Outlook::NodesDiffer), _) => Some(Trouble::Lost),
+            (
+                None,
+                KeepStatus::AwaitsNodes(_) | KeepStatus::OverQuota(_) | KeepStatus::Failed(_),
+            ) => Some(Trouble::Blocked),
+            (None, _) => None,
+        }
+    }
+
+    /// The recipe of its copy.
+    pub fn recipe(&self) -> Option<&Recipe> {
+        self.copy.as_ref()?.summary.recipe.as_ref()
+    }
+
+    /// True if its owner may have removed kept files from the nodes. Version 3 has allowed that for
+    /// a whole working directory, and not recorded it.
+    pub fn may_be_trimmed(&self) -> bool {
+        let is_whole = self
+            .request
+            .paths
+            .iter()
+            .any(|path| path == WHOLE_DIRECTORY);
+        self.trimmed.files || is_whole && self.copy.is_some() && self.recipe().is_none()
     }
 }
 
@@ -134,6 +244,12 @@ impl CopyLocation {
                 .as_flattened(),
         );
         Digest(id)
+    }
+
+    /// The job in a [`CopyLocation::batch_id`].
+    pub(crate) fn job_of_batch(id: Digest) -> JobId {
+        let (numbers, _) = id.0.as_chunks();
+        JobId(u64::from_be_bytes(numbers[1]))
     }
 }
 

@@ -6,11 +6,15 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
-use primitives::LogStream;
+use primitives::{FileKind, LogStream};
 use serde::{Deserialize, Serialize};
 
 use crate::id::AttemptId;
 
+/// Bytes of a file in one record. The rest of a frame has room for the longest escaped path.
+pub const SECTION_BYTES_MAX: usize = 224 << 10;
+/// The path of the script of a job.
+pub const SCRIPT_PATH: &str = "work/cmd.sh";
 /// Bytes that are searched for line ends at once.
 const TAIL_BLOCK_BYTES: u64 = 16 << 10;
 
@@ -37,6 +41,15 @@ pub struct RecordQuery {
     /// Asks for [`Details::is_uploaded`].
     #[serde(default, with = "versioned::Since::<3>")]
     pub marks_uploads: bool,
+    /// Asks for [`RecordKind::Attributes`], and for records of empty logs.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub with_attributes: bool,
+    /// Sends what `only_written` leaves out as [`RecordKind::Omitted`].
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub names_inputs: bool,
+    /// The paths in which written files are sent as [`RecordKind::Omitted`].
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub kept: Vec<String>,
 }
 
 /// See [`RecordQuery::extent`].
@@ -97,6 +110,34 @@ pub enum RecordKind {
     End,
     /// Precedes a file, link or directory if it differs from the default, and is asked for.
     Details(#[serde(with = "versioned::VariantSince::<3>")] Details),
+    /// Precedes the first record of a path, if it is asked for.
+    Attributes(#[serde(with = "versioned::VariantSince::<4>")] Attributes),
+    /// A file whose bytes are not wanted.
+    #[serde(with = "versioned::UnitVariantSince::<4>")]
+    Omitted,
+}
+
+/// What the file system says about a path.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Attributes {
+    /// Its type.
+    pub kind: FileKind,
+    /// Its size.
+    pub size: u64,
+    /// When it was modified, in milliseconds since 1970.
+    pub modified_ms: u64,
+    /// Its permissions, with the set-id and sticky bits.
+    pub mode: u32,
+    /// The user ID of its owner.
+    pub uid: u32,
+    /// Its group ID.
+    pub gid: u32,
+    /// The target of a link, as the job has written it.
+    pub target: Option<String>,
+    /// For a file: a number that changes with its content.
+    pub version: u64,
+    /// True if the user of the job may not read it.
+    pub is_denied: bool,
 }
 
 /// More about a file.
@@ -207,4 +248,15 @@ pub fn log_name(stream: LogStream) -> &'static str {
         LogStream::Stdout => "stdout.log",
         LogStream::Stderr => "stderr.log",
     }
+}
+
+/// The permissions that a copy of a file may have, if it lies in a folder with these. It must not
+/// be open to those whom the job has kept out of the folder.
+pub fn allowed_by_folder(mode: u32) -> u32 {
+    0o700 | ((mode & 0o011) * 0o7)
+}
+
+/// The [`Details::mode`] of a file with these permissions.
+pub fn private_mode(mode: u32) -> Option<u32> {
+    (mode & 0o004 == 0).then_some(mode & 0o777)
 }

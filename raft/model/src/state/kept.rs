@@ -7,7 +7,7 @@ use super::{JobIdBitmap, State, entry};
 use crate::files::kept::{DEFAULT_QUOTA, KeepStatus, KeptJob};
 use crate::files::share::Share;
 use crate::files::upload::Digest;
-use crate::id::{JobId, NodeId};
+use crate::id::{JobId, LogIndex, NodeId};
 use crate::nodes::NodeStatus;
 use crate::unit::Bytes;
 use crate::users::UserName;
@@ -32,7 +32,7 @@ impl KeptJobs {
         }
         entry(&mut self.by_owner, &kept.owner).insert(id);
         *entry(&mut self.usage, &kept.owner) += kept.size().0;
-        if kept.needs_nodes() || !kept.discarded.is_empty() {
+        if kept.awaits_copy() || kept.damage.is_some() || !kept.discarded.is_empty() {
             self.unsettled.insert(id);
         }
         if matches!(kept.status, KeepStatus::OverQuota(_)) {
@@ -57,6 +57,10 @@ impl KeptJobs {
     /// Also returns a record that has been removed, and still has objects in the bucket.
     pub(crate) fn record(&self, id: JobId) -> Option<&KeptJob> {
         self.by_id.get(&id)
+    }
+
+    pub(crate) fn has_upload(&self, user: &UserName, id: Digest) -> bool {
+        self.by_upload.contains_key(&(user.clone(), id))
     }
 
     pub(crate) fn first_over_quota(&self, user: &UserName) -> Option<JobId> {
@@ -88,6 +92,20 @@ impl State {
             .into_iter()
             .flat_map(JobIdBitmap::iter);
         ids.filter_map(|id| Some((id, self.kept_job(id)?)))
+    }
+
+    /// The kept jobs of all users from this ID on.
+    pub fn kept_jobs_from(&self, first: JobId) -> impl Iterator<Item = (JobId, &KeptJob)> {
+        let ids = self.kept.by_id.range(first..).map(|(id, _)| *id);
+        ids.filter_map(|id| Some((id, self.kept_job(id)?)))
+    }
+
+    /// True if a copy of a finished job was begun before the last recovery, and after its own.
+    pub fn may_adopt(&self, job: JobId, copy: LogIndex) -> bool {
+        let is_newer = |kept: &KeptJob| kept.copy.iter().all(|own| own.location.id < copy);
+        self.job(job).is_none()
+            && self.fence().is_some_and(|fence| copy < fence.index)
+            && self.kept_job(job).is_some_and(is_newer)
     }
 
     /// The records for which the leader has something to do, now or later.
@@ -122,7 +140,8 @@ impl State {
         };
         self.job(id).is_none()
             && match &kept.status {
-                KeepStatus::Pending | KeepStatus::Failed(_) => true,
+                KeepStatus::Pending => true,
+                KeepStatus::Failed(_) => !kept.is_lost(),
                 KeepStatus::AwaitsNodes(nodes) => nodes.iter().any(is_settled),
                 KeepStatus::OverQuota(room) => self.room_to_keep(kept) > *room,
                 KeepStatus::Done | KeepStatus::Removed => false,

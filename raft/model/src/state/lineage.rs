@@ -50,15 +50,4 @@ impl State {
             .copied()
             .collect()
     }
-
-    /// The jobs whose directories unfinished consumers need, or that are yet to be kept.
-    pub fn needed_results(&self) -> impl Iterator<Item = JobId> {
-        let uncopied = self
-            .unsettled_kept_jobs()
-            .filter(|(_, kept)| kept.needs_nodes());
-        self.consumer_jobs
-            .keys()
-            .flat_map(|job| self.result_sources(*job, None))
-            .chain(uncopied.map(|(job, _)| job))
-    }
 }

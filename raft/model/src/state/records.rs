@@ -72,6 +72,9 @@ impl State {
             RecordKey::Relatives(id) => self.relatives.get(id).map(encode),
             RecordKey::Kept(id) => self.kept.record(*id).map(encode),
             RecordKey::Share(owner, id) => self.shares.get(&(owner.clone(), *id)).map(encode),
+            RecordKey::SetAsideJob(_) | RecordKey::SetAsideTask(_) => {
+                self.set_aside.get(key).map(encode)
+            }
             RecordKey::Authority => self.stored_authority().map(encode),
         }
     }
@@ -148,6 +151,9 @@ impl State {
             RecordKey::Relatives(id) => self.relatives.insert_mut(id, decode(bytes)?),
             RecordKey::Kept(id) => self.kept.put(id, decode(bytes)?),
             RecordKey::Share(owner, id) => self.shares.insert_mut((owner, id), decode(bytes)?),
+            RecordKey::SetAsideJob(_) | RecordKey::SetAsideTask(_) => {
+                self.set_aside.put(decode(bytes)?)
+            }
             RecordKey::Authority => self.authority = Arc::new(decode(bytes)?),
         }
         Ok(())
@@ -219,6 +225,10 @@ impl State {
             Table::Relatives => keys(&self.relatives, RecordKey::Relatives),
             Table::Kept => keys(&self.kept.by_id, RecordKey::Kept),
             Table::Share => keys(&self.shares, |(owner, id)| RecordKey::Share(owner, id)),
+            Table::SetAsideJob | Table::SetAsideTask => {
+                let keys = self.set_aside.keys();
+                Box::new(keys.filter(move |key| key.table() == table).cloned())
+            }
             Table::Authority => {
                 Box::new((self.stored_authority().into_iter()).map(|_| RecordKey::Authority))
             }

@@ -2,6 +2,7 @@
 
 use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use super::State;
 use crate::command::Rejection;
@@ -49,11 +50,7 @@ impl State {
     }
 
     /// Fails for a stored image that is neither the user's own, nor shared with that user.
-    pub(super) fn check_image_access(
-        &self,
-        user: &UserName,
-        reference: &str,
-    ) -> Result<(), Rejection> {
+    pub fn check_image_access(&self, user: &UserName, reference: &str) -> Result<(), Rejection> {
         let is_allowed = || {
             let (owner, name) = (
                 owner_of(reference)?,
@@ -72,6 +69,30 @@ impl State {
             "image {reference} does not exist, or is not shared with {user}: see goctl images"
         );
         Err(Rejection::Forbidden { what })
+    }
+
+    /// The versions that go when a normalized reference is removed: none if its version has another
+    /// tag, and with the last tag also the earlier ones that their owner does not need.
+    pub fn versions_removed_with(&self, owner: &UserName, reference: &Reference) -> Vec<Digest> {
+        let Some((id, upload)) = self.stored_image(&format!("{reference}")) else {
+            return Vec::new();
+        };
+        if reference.tag().is_some() && upload.image().is_some_and(|image| image.tags.len() > 1) {
+            return Vec::new();
+        }
+        let mut removed = Vec::from([id]);
+        for (other, version, image) in self.uploads.images_of(owner) {
+            if other == id || version.name != upload.name {
+                continue;
+            }
+            if !image.tags.is_empty() {
+                return Vec::from([id]);
+            }
+            if self.own_job_with_image(owner, other).is_none() {
+                removed.push(other);
+            }
+        }
+        removed
     }
 
     /// Names an unfinished job, a kept job or a template of its owner that needs an image.

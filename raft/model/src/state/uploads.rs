@@ -120,6 +120,12 @@ impl Uploads {
         })
     }
 
+    /// The batches of kept results of which the heads have lost a blob.
+    pub fn lost_batches(&self) -> impl Iterator<Item = (&UserName, Digest, &Upload)> {
+        self.all()
+            .filter(|(_, _, upload)| upload.lost_at.is_some() && upload.content == Content::Results)
+    }
+
     /// The number of lost uploads.
     pub fn lost_count(&self) -> usize {
         let lost = self.all().filter(|(_, _, upload)| upload.lost_at.is_some());
@@ -148,6 +154,12 @@ impl Uploads {
     /// What counts against the quota of a user.
     pub fn usage(&self, user: &UserName) -> Bytes {
         Bytes(self.sent.users.get(user).map_or(0, |own| own.usage))
+    }
+
+    /// The size of all kept results and images on each head.
+    pub fn lasting_size(&self) -> Bytes {
+        let users = self.kept.users.values().chain(self.images.users.values());
+        Bytes(users.map(|own| own.usage).sum())
     }
 
     /// True if nothing has changed since `earlier` was cloned.
@@ -319,6 +331,16 @@ impl State {
     /// The uploads of all users.
     pub fn uploads(&self) -> &Uploads {
         &self.uploads
+    }
+
+    /// The unfinished jobs of all users that need an upload.
+    pub fn jobs_with_upload(
+        &self,
+        user: &UserName,
+        id: Digest,
+    ) -> impl Iterator<Item = crate::JobId> {
+        let jobs = self.upload_jobs.get(&(user.clone(), id));
+        jobs.into_iter().flat_map(|jobs| jobs.iter())
     }
 
     /// Names an unfinished job, a kept job or a template that needs an upload.

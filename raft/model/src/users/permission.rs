@@ -48,6 +48,8 @@ impl Command {
                 ResultsChange::Keep(_)
                 | ResultsChange::Share { .. }
                 | ResultsChange::Withdraw(_)
+                | ResultsChange::Trim(_)
+                | ResultsChange::ReleaseInputs
                 | ResultsChange::Edit => own(Scope::Jobs, &results.user),
                 ResultsChange::Release | ResultsChange::Unshare(_) => {
                     managed(Scope::Jobs, &results.user)
@@ -116,6 +118,9 @@ impl Command {
             | Command::SetAlarm(_)
             | Command::RecordBackup(_)
             | Command::RecordCopy(..)
+            | Command::RecordRepair(..)
+            | Command::SetAside(_)
+            | Command::DropSetAside
             | Command::PinImage(..)
             | Command::Observe(..)
             | Command::Recover(_)

@@ -45,7 +45,8 @@ pub(crate) fn commands(samples: &mut Samples) {
         ChangeCa, ReportCertificate,
         AuthorizeBackup, RecordBackup, Recover, ImportJobs, ChangeUpload, SetSoftwarePolicy,
         ChangeSchedule, AdvanceSchedule, SetWebPolicy, SetApp, RebindUser, ExpireBy, ChangeResults,
-        RecordCopy, SetDefaultProject, ChangeImage, PinImage, Observe, DrainGpu, RescanVolume);
+        RecordCopy, SetDefaultProject, ChangeImage, PinImage, Observe, DrainGpu, RescanVolume,
+        RecordRepair, SetAside, DropSetAside);
     samples.put_all(all, &values(), &form());
 }
 

@@ -22,6 +22,9 @@ const TABLE: &str = "
     ChangeResults jobs user
     SetDefaultProject account user
     RecordCopy - -
+    RecordRepair - -
+    SetAside - -
+    DropSetAside - -
     ChangeImage jobs user
     PinImage - -
     Observe - -

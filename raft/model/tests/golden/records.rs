@@ -179,6 +179,8 @@ fn record(samples: &mut Samples, table: Table) {
         Table::Upload => crate::upload_fixtures::records(samples, name),
         Table::Kept => crate::result_fixtures::kept(samples, name),
         Table::Share => crate::result_fixtures::share(samples, name),
+        Table::SetAsideJob => samples.put(name, &crate::result_fixtures::set_aside()[0], &form()),
+        Table::SetAsideTask => samples.put(name, &crate::result_fixtures::set_aside()[1], &form()),
         Table::Relatives => crate::upload_fixtures::lineage(samples, name),
         Table::Task => tasks(samples, name),
         Table::UnsuccessfulJobs | Table::UnneededJobs => samples.put(name, &0x8001_u64, &form()),
@@ -353,7 +355,7 @@ pub(crate) fn keys(samples: &mut Samples) {
         IdempotencyKey, NodeCondition, Project, Queue, UsageHistory, IdentityProvider, SshKey,
         Secret, Task, UnsuccessfulJobs, FinishedParent, DiskUsage, Outbox, Reservation, Association,
         Alarm, Template, Authority, UnneededJobs, Upload, Schedule, UsageProfile, Relatives, Kept,
-        Share);
+        Share, SetAsideJob, SetAsideTask);
     let keys = [
         RecordKey::Meta,
         RecordKey::Policy,
@@ -391,6 +393,8 @@ pub(crate) fn keys(samples: &mut Samples) {
         RecordKey::Relatives(model::JobId(7)),
         RecordKey::Kept(model::JobId(7)),
         RecordKey::Share("alice".into(), model::JobId(7)),
+        RecordKey::SetAsideJob(model::JobId(7)),
+        RecordKey::SetAsideTask(model::JobId(7).task_at(3)),
     ];
     let form = Codec {
         encode: |key: &RecordKey| [key.table().name().as_bytes(), b"=", &key.bytes()].concat(),

@@ -2,13 +2,16 @@
 
 use model::command::{
     AdvanceSchedule, ChangeImage, ChangeResults, ChangeSchedule, ChangeUpload, CopyStep,
-    ImageChange, RemoveTemplate, ResultsChange, RunAction, ScheduleChange, SetApp, UploadChange,
+    ImageChange, RemoveTemplate, RepairStep, ResultsChange, RunAction, ScheduleChange, SetApp,
+    UploadChange,
 };
 use model::files::image_pin::ImagePin;
-use model::files::kept::{CopySummary, KeepRequest};
+use model::files::kept::{CopySummary, Damage, KeepRequest};
 use model::files::stored_image::full_name;
 use model::files::upload::Digest;
+use model::history::{JobHistory, SetAside};
 use model::jobs::schedule::{NextRun, ScheduleSpec};
+use model::jobs::task::FinishedTask;
 use model::users::UserName;
 use model::{Bytes, Command, JobId, LogIndex, Millis, State};
 
@@ -88,9 +91,14 @@ impl CommandGenerator {
         Command::ChangeImage(Box::new(ChangeImage { user, name, change }))
     }
 
-    fn results_command(&mut self, state: &State, user: UserName) -> Command {
-        let unsettled = state.unsettled_kept_jobs().next().map(|(job, _)| job);
-        let job = unsettled.unwrap_or(JobId(1 + self.rng.below(2)));
+    pub(super) fn results_command(&mut self, state: &State, user: UserName) -> Command {
+        let first = state
+            .unsettled_kept_jobs()
+            .chain(state.kept_jobs_from(JobId(0)))
+            .next();
+        let job = first
+            .map(|(job, _)| job)
+            .unwrap_or(JobId(1 + self.rng.below(2)));
         let kept = state.kept_job(job);
         let draft = kept.and_then(|kept| kept.draft).unwrap_or_default().id;
         let change = |change| {
@@ -100,7 +108,7 @@ impl CommandGenerator {
                 change,
             }))
         };
-        let step = match self.rng.below(if kept.is_some() { 16 } else { 6 }) {
+        let step = match self.rng.below(if kept.is_some() { 22 } else { 6 }) {
             0 => {
                 return Command::SetDefaultProject(
                     user,
@@ -122,6 +130,25 @@ impl CommandGenerator {
                 }));
             }
             6 => return change(ResultsChange::Release),
+            16 => return Command::DropSetAside,
+            17 => {
+                let task = FinishedTask {
+                    id: job.task_at(0),
+                    finished_at: self.now,
+                    attempts: Vec::new(),
+                    cancel: None,
+                };
+                let record = JobHistory::Task(task);
+                return Command::SetAside(vec![SetAside {
+                    owner: user,
+                    record,
+                }]);
+            }
+            18.. => {
+                let copy = kept.and_then(|kept| kept.copy.clone()).unwrap_or_default();
+                let step = self.repair_step(copy.location.id, draft);
+                return Command::RecordRepair(job, step.into());
+            }
             7 => CopyStep::Deleted(draft),
             number if number == 8 || draft == LogIndex(0) => CopyStep::Begin {
                 is_in_bucket: self.rng.chance(30),
@@ -138,6 +165,18 @@ impl CommandGenerator {
             ),
         };
         Command::RecordCopy(job, step.into())
+    }
+
+    fn repair_step(&mut self, copy: LogIndex, draft: LogIndex) -> RepairStep {
+        match self.rng.below(6) {
+            0 => RepairStep::Intact(copy),
+            1 => RepairStep::Begin {
+                is_in_bucket: self.rng.chance(30),
+            },
+            2 => RepairStep::Finish(draft, CopySummary::default()),
+            3 => RepairStep::Fail(draft, Damage::new("no node".into())),
+            _ => RepairStep::Damaged(copy, "other bytes".into()),
+        }
     }
 
     fn upload_change(&mut self, state: &State) -> UploadChange {

@@ -18,7 +18,6 @@ const OWNER: &str = "ada";
 impl World {
     pub(super) fn move_blobs(&mut self) -> Result<()> {
         let head = self.rng.index(self.heads.len());
-        self.copy_kept_jobs()?;
         match self.rng.below(40) {
             0..6 => self.fetch_blobs(head),
             6..14 => return self.mark_losses(head),
@@ -134,8 +133,7 @@ impl World {
         Ok(true)
     }
 
-    /// The number of uploads that are neither on all voters nor rightly marked as lost, and of
-    /// the jobs that are yet to be kept.
+    /// The number of uploads that are neither on all voters nor rightly marked as lost.
     pub(super) fn unsettled_uploads(&self) -> usize {
         let uploads = self.log.state().uploads().all();
         let unsettled = uploads.filter(|(user, _, upload)| {
@@ -144,7 +142,7 @@ impl World {
             upload.is_complete && self.log.voters.iter().any(lacks)
                 || upload.lost_at.is_some() && blobs.is_subset(&self.all_blobs())
         });
-        unsettled.count() + self.log.state().unsettled_kept_jobs().count()
+        unsettled.count()
     }
 
     fn census(&self, caller: usize, blobs: Blobs, heads: impl Iterator<Item = usize>) -> Census {

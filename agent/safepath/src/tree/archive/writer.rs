@@ -1,68 +1,57 @@
 //! Adds the entries of a tree to an archive of any format.
 
 use std::ffi::OsString;
+use std::io::{self, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 
+use packer::{Format, Metadata, Packer};
 use rustix::fs::{fstat, readlinkat};
 use rustix::io::Errno;
 
-use super::content::FixedLengthFile;
-use super::{ArchiveFormat, ArchiveSummary, EntryMetadata, SKIPPED_FILES_NAME};
+use super::ArchiveSummary;
+use super::content::{FixedLengthFile, ZeroPadded};
+use crate::entry::size;
 use crate::error::PathError;
 use crate::kind::Kind;
+use crate::limits::ZIP_ENTRIES_MAX;
 use crate::name::RelativePath;
 use crate::openat::{
     O_PATH_FLAGS, READ_DIR_FLAGS, link_error, map_errno, open_beneath, open_with_error, reopen,
 };
-use crate::skipped::SkipReason;
+use crate::skipped::{SkipReason, skip_reason};
 use crate::tree::read::READ_FLAGS;
 use crate::tree::{MOUNT_CROSSING, Root};
-use crate::walk::{WalkEntry, WalkEvent, walk};
+use crate::walk::{WalkEntry, WalkEvent, walk_in_order};
+
+/// In a tar archive, files up to this size are read before their header is written, so that the
+/// size is right even if the file was truncated. Larger files are padded with zeros.
+const BUFFERED_FILE_BYTES_MAX: u64 = 256 << 10;
 
 /// Writes entries to an archive, and counts them.
-pub(super) struct ArchiveWriter<'a, P> {
-    format: P,
+pub(super) struct ArchiveWriter<'a, W: Write> {
+    format: Format,
+    packer: Packer<W>,
     archived: ArchiveSummary,
     path: RelativePath<'a>,
-    entries_max: u64,
     bytes_max: u64,
 }
 
-impl<'a, P: ArchiveFormat> ArchiveWriter<'a, P> {
-    pub(super) fn new(
-        format: P,
-        path: RelativePath<'a>,
-        entries_max: u64,
-        bytes_max: u64,
-    ) -> ArchiveWriter<'a, P> {
+impl<'a, W: Write> ArchiveWriter<'a, W> {
+    pub(super) fn new(format: Format, output: W, path: RelativePath<'a>, bytes_max: u64) -> Self {
         ArchiveWriter {
             format,
+            packer: Packer::new(format, output),
             archived: ArchiveSummary::default(),
             path,
-            entries_max,
             bytes_max,
         }
     }
 
     /// Adds the list of skipped entries and completes the archive.
-    pub(super) fn finish(mut self) -> Result<ArchiveSummary, PathError> {
-        if self.archived.skipped.count > 0 {
-            let text = self.archived.skipped.text();
-            let metadata = EntryMetadata {
-                mode: 0o644,
-                uid: 0,
-                gid: 0,
-                modified: 0,
-                size: text.len() as u64,
-            };
-            let result =
-                self.format
-                    .text(SKIPPED_FILES_NAME.as_bytes(), text.as_bytes(), &metadata);
-            // An inner error means that the user has a file with this name; it takes precedence.
-            let _ = result.map_err(PathError::Writer)?;
-        }
-        self.format.finish().map_err(PathError::Writer)?;
+    pub(super) fn finish(self) -> Result<ArchiveSummary, PathError> {
+        let left_out = self.archived.skipped.text();
+        self.packer.finish(&left_out).map_err(PathError::Writer)?;
         Ok(self.archived)
     }
 
@@ -76,7 +65,7 @@ impl<'a, P: ArchiveFormat> ArchiveWriter<'a, P> {
             Kind::Directory => {
                 let top = open_beneath(fd.as_fd(), b".", READ_DIR_FLAGS, MOUNT_CROSSING)
                     .map_err(failed)?;
-                walk(top, &mut |event| self.handle_event(event)).map(drop)
+                walk_in_order(top, &mut |event| self.handle_event(event))
             }
             Kind::File => {
                 let (_, name) = path.split()?;
@@ -100,20 +89,30 @@ impl<'a, P: ArchiveFormat> ArchiveWriter<'a, P> {
                 return Ok(());
             }
         };
-        if self.archived.entries == self.entries_max {
+        if self.format == Format::Zip && self.archived.entries == ZIP_ENTRIES_MAX {
             return Err(PathError::TooMany {
                 path: self.path.truncated(),
                 what: "entries",
-                limit: self.entries_max,
+                limit: ZIP_ENTRIES_MAX,
             });
         }
-        let metadata = EntryMetadata::new(&found.stat);
+        let metadata = Metadata {
+            mode: found.stat.st_mode,
+            uid: found.stat.st_uid,
+            gid: found.stat.st_gid,
+            modified: u64::try_from(found.stat.st_mtime).unwrap_or(0),
+        };
         let added = match found.kind() {
-            Kind::Directory => self.format.directory(found.path, &metadata),
-            Kind::File => return self.file(found, &metadata),
+            Kind::Directory => self
+                .packer
+                .begin(found.path, packer::Kind::Directory, metadata),
+            Kind::File => return self.file(found, metadata),
             Kind::Link => match target(found) {
-                Ok(target) => self.format.link(found.path, &metadata, target.as_bytes()),
-                Err(errno) => Ok(Err(SkipReason::from_errno(errno))),
+                Ok(target) => {
+                    self.packer
+                        .begin(found.path, packer::Kind::Link(target.as_bytes()), metadata)
+                }
+                Err(errno) => Ok(Err(skip_reason(errno))),
             },
             Kind::Other => Ok(Err(SkipReason::Special)),
         };
@@ -124,25 +123,23 @@ impl<'a, P: ArchiveFormat> ArchiveWriter<'a, P> {
         Ok(())
     }
 
-    fn file(&mut self, found: &WalkEntry<'_>, metadata: &EntryMetadata) -> Result<(), PathError> {
+    fn file(&mut self, found: &WalkEntry<'_>, metadata: Metadata) -> Result<(), PathError> {
         let file = match reopen(found.fd.as_fd(), READ_FLAGS) {
             Ok(file) => file,
             Err(errno) => {
-                self.archived
-                    .skipped
-                    .add(found.path, SkipReason::from_errno(errno));
+                self.archived.skipped.add(found.path, skip_reason(errno));
                 return Ok(());
             }
         };
-        let bytes = self.archived.bytes.saturating_add(metadata.size);
+        let bytes = self.archived.bytes.saturating_add(size(&found.stat));
         if bytes > self.bytes_max {
             return Err(PathError::TooLarge {
                 path: self.path.truncated(),
                 limit: self.bytes_max,
             });
         }
-        let mut content = FixedLengthFile::new(file, metadata.size);
-        let added = self.format.file(found.path, metadata, &mut content);
+        let mut content = FixedLengthFile::new(file, size(&found.stat));
+        let added = self.pack(found.path, metadata, &mut content);
         match added.map_err(PathError::Writer)? {
             Ok(()) => {
                 self.archived.entries += 1;
@@ -155,10 +152,57 @@ impl<'a, P: ArchiveFormat> ArchiveWriter<'a, P> {
         }
         Ok(())
     }
+
+    fn pack(
+        &mut self,
+        name: &[u8],
+        metadata: Metadata,
+        content: &mut FixedLengthFile,
+    ) -> io::Result<Result<(), SkipReason>> {
+        let mut size = content.remaining();
+        let mut bytes: Box<dyn Read> = if self.format == Format::Zip {
+            Box::new(content)
+        } else if size > BUFFERED_FILE_BYTES_MAX {
+            Box::new(ZeroPadded(content))
+        } else {
+            let mut whole = Vec::new();
+            size = content.read_to_end(&mut whole)? as u64;
+            Box::new(io::Cursor::new(whole))
+        };
+        let begun = self
+            .packer
+            .begin(name, packer::Kind::File(size), metadata)?;
+        if begun.is_ok() {
+            io::copy(&mut bytes, &mut self.packer)?;
+        }
+        Ok(begun)
+    }
 }
 
 /// Reads the target of a symbolic link.
 fn target(found: &WalkEntry<'_>) -> Result<OsString, Errno> {
     let target = readlinkat(&found.fd, "", Vec::new())?;
     Ok(OsString::from_vec(target.into_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn truncated_small_file_has_its_new_size() {
+        let mut output = Vec::new();
+        let mut tar = ArchiveWriter::new(Format::Tar, &mut output, RelativePath::TOP, u64::MAX);
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(b"abc").unwrap();
+        io::Seek::rewind(&mut file).unwrap();
+        let mut content = FixedLengthFile::new(file, 5);
+        tar.pack(b"short", Metadata::default(), &mut content)
+            .unwrap()
+            .unwrap();
+        tar.finish().unwrap();
+        assert_eq!((content.skip_reason(), content.remaining()), (None, 2));
+        assert_eq!(output[124..136], *b"00000000003\0", "size in octal");
+        assert_eq!(output[512..516], *b"abc\0");
+    }
 }

@@ -69,7 +69,7 @@ async fn send_range(
 
 /// Returns a hash that changes with the content: of inode, size and times. It includes ctime, which
 /// a job cannot set, unlike mtime.
-fn version(metadata: &Metadata) -> u64 {
+pub(super) fn version(metadata: &Metadata) -> u64 {
     let mut hash = Sha256::new();
     let times = [
         metadata.mtime(),

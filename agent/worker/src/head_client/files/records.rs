@@ -1,5 +1,9 @@
 //! Sends the logs or files of many attempts, or those of a volume, as records in one stream.
 
+mod attributes;
+#[cfg(test)]
+mod tests;
+
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -12,7 +16,8 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use agent_core::error_chain::error_chain;
 use model::AttemptId;
 use model::files::record::{
-    Details, Extent, Record, RecordKind, RecordQuery, Section, Tail, log_name,
+    Attributes, Details, Extent, Record, RecordKind, RecordQuery, SCRIPT_PATH, SECTION_BYTES_MAX,
+    Section, Tail, allowed_by_folder, log_name, private_mode,
 };
 use model::users::FileRoot;
 use safepath::limits::PAGE_MAX;
@@ -31,8 +36,7 @@ use crate::files::uploaded::{Uploaded, all_below};
 use crate::head_client::credit_sender::CreditSender;
 use crate::runner::Runner;
 
-/// Bytes of a file in one record. The rest of a frame has room for the longest escaped path.
-const SECTION_BYTES_MAX: usize = FILE_FRAME_MAX - (32 << 10);
+const _: () = assert!(SECTION_BYTES_MAX + (32 << 10) <= FILE_FRAME_MAX);
 /// A frame that is not full is sent after this time, so that slow storage does not look dead.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 /// Entries of the top directory that one scan keeps. Deeper levels keep fewer, since all are open.
@@ -50,8 +54,7 @@ struct Writer {
     given: Option<Given>,
     /// Set if they are to be marked: the uploads of the current attempt.
     uploaded: Option<Uploaded>,
-    only_written: bool,
-    extent: Extent,
+    query: RecordQuery,
 }
 
 /// The head has stopped reading.
@@ -60,26 +63,17 @@ struct Closed;
 pub(super) async fn send(
     runner: Arc<Runner>,
     request: FilesRequest,
-    query: RecordQuery,
+    mut query: RecordQuery,
     stream: &mut Stream,
 ) -> Result<(), TransportError> {
+    if request.root != FileRoot::Attempt {
+        // Only its own node knows which files a job has written.
+        query.kept.clear();
+    }
     stream.sender.send(&FilesResponse::Archive).await?;
     let (frames, mut queue) = mpsc::channel(1);
     let reader = tokio::task::spawn_blocking(move || {
-        let resume = query
-            .resume
-            .as_ref()
-            .and_then(|at| Some((parse_path(&at.path)?, at.offset)));
-        let mut writer = Writer {
-            frames,
-            frame: Vec::new(),
-            flushed_at: Instant::now(),
-            resume,
-            given: query.with_details.then(Given::default),
-            uploaded: None,
-            only_written: query.only_written,
-            extent: query.extent,
-        };
+        let mut writer = Writer::new(frames, query.clone());
         for attempt in [request.attempt].iter().chain(&query.further) {
             match writer.attempt(&runner, &request, &query, *attempt) {
                 Ok(sent) => sent?,
@@ -104,6 +98,19 @@ pub(super) async fn send(
 }
 
 impl Writer {
+    fn new(frames: mpsc::Sender<Vec<u8>>, query: RecordQuery) -> Writer {
+        let resume = query.resume.as_ref();
+        Writer {
+            frames,
+            frame: Vec::new(),
+            flushed_at: Instant::now(),
+            resume: resume.and_then(|at| Some((parse_path(&at.path)?, at.offset))),
+            given: query.with_details.then(Given::default),
+            uploaded: None,
+            query,
+        }
+    }
+
     /// Sends one attempt, unless its directory cannot be opened.
     fn attempt(
         &mut self,
@@ -119,7 +126,9 @@ impl Writer {
             if !dir.exists() && arrays.is_silent(attempt) {
                 if !query.logs.is_empty() {
                     return self
-                        .logs(query, |stream| arrays.open_log(attempt, stream).map(Some))
+                        .logs(query, false, |stream| {
+                            arrays.open_log(attempt, stream).map(Some)
+                        })
                         .ok_or_else(no_directory);
                 }
                 let path = requested_path(&request.path)?;
@@ -138,7 +147,7 @@ impl Writer {
                 Err(error) if error.kind() == ErrorKind::NotFound && dir.exists() => Ok(None),
                 opened => opened.map(Some),
             };
-            return self.logs(query, open).ok_or_else(no_directory);
+            return self.logs(query, true, open).ok_or_else(no_directory);
         }
         let path = requested_path(&request.path)?;
         let root = open_root(runner.options(), &request.root, &dir, ids)?;
@@ -157,22 +166,36 @@ impl Writer {
                 runtime::names_of_work_dir(&dir.join("work")).into()
             }
         };
-        Ok(as_user(root.ids(), || match root.open_file(&path) {
-            Ok(opened) if self.omits(&path, &opened.file) => self.push(&path, RecordKind::Absent),
-            Ok(opened) => self.file(&path, &opened.file, ALL_PERMISSIONS),
-            Err(PathError::Directory(_)) => {
-                self.mark_if_uploaded(&root, &path, None)?;
-                self.directory(&root, &path, &work, ALL_PERMISSIONS)
+        Ok(as_user(root.ids(), || self.tree(&root, &path, &work))?)
+    }
+
+    /// Sends a path with all that is below it.
+    fn tree(&mut self, root: &Root, path: &Path, work: &[PathBuf]) -> Result<(), Closed> {
+        match root.open_file(path) {
+            Ok(opened) if self.omits(path, &opened.file) => {
+                self.input(path, &opened.file)?;
+                self.push(path, RecordKind::Absent)
             }
-            Err(PathError::Missing(_)) => self.push(&path, RecordKind::Absent),
-            Err(error) => self.unreadable(&path, &error),
-        })?)
+            Ok(opened) => self.file(path, &opened.file, ALL_PERMISSIONS),
+            Err(PathError::Directory(_)) => {
+                if self.query.with_attributes
+                    && let Ok(entry) = root.metadata(path)
+                {
+                    self.describe(|| attributes::of_entry(&entry))?;
+                }
+                self.mark_if_uploaded(root, path, None)?;
+                self.directory(root, path, work, ALL_PERMISSIONS)
+            }
+            Err(PathError::Missing(_)) => self.push(path, RecordKind::Absent),
+            Err(error) => self.inaccessible(root, path, &error),
+        }
     }
 
     /// Sends the logs that are not empty. `None` if the directory does not exist.
     fn logs(
         &mut self,
         query: &RecordQuery,
+        is_in_directory: bool,
         open: impl Fn(LogStream) -> io::Result<Option<File>>,
     ) -> Option<Result<(), Closed>> {
         let names = Vec::from_iter(query.logs.iter().map(|stream| Path::new(log_name(*stream))));
@@ -193,6 +216,9 @@ impl Writer {
                 Ok((file, section))
             });
             let sent = match opened {
+                Ok((file, section)) if query.with_attributes && is_in_directory => self
+                    .describe_file(&file)
+                    .and_then(|()| self.sections(name, &file, section)),
                 Ok((file, section)) if section.offset < section.size => {
                     self.sections(name, &file, section)
                 }
@@ -221,11 +247,10 @@ impl Writer {
         loop {
             let mut page = match root.list_many(dir, after.as_deref(), limit) {
                 Ok(page) => page,
-                Err(error) => return self.unreadable(dir, &error),
+                Err(error) => return self.inaccessible(root, dir, &error),
             };
-            // A copy of a file must not be open to those whom the job has kept out of its folder.
             if !work.is_empty() && dir.components().count() > 1 {
-                allowed &= 0o700 | ((page.mode & 0o011) * 0o7);
+                allowed &= allowed_by_folder(page.mode);
             }
             for entry in &page.entries {
                 let path = dir.join(&entry.name);
@@ -237,10 +262,11 @@ impl Writer {
                     continue;
                 }
                 if entry.kind != Kind::File {
+                    self.describe(|| attributes::of_entry(entry))?;
                     self.mark_if_uploaded(root, &path, entry.target.as_deref())?;
                 }
                 match (entry.kind, &entry.target) {
-                    (Kind::Directory, _) if self.extent == Extent::Children => {
+                    (Kind::Directory, _) if self.query.extent == Extent::Children => {
                         self.push(&path, RecordKind::Directory)?
                     }
                     (Kind::Directory, _) => self.directory(root, &path, work, allowed)?,
@@ -253,9 +279,11 @@ impl Writer {
                         )?
                     }
                     (_, None) => match root.open_file(&path) {
-                        Ok(opened) if self.omits(&path, &opened.file) => self.keep_alive()?,
+                        Ok(opened) if self.omits(&path, &opened.file) => {
+                            self.input(&path, &opened.file)?
+                        }
                         Ok(opened) => self.file(&path, &opened.file, allowed)?,
-                        Err(error) => self.unreadable(&path, &error)?,
+                        Err(error) => self.inaccessible(root, &path, &error)?,
                     },
                 }
             }
@@ -304,7 +332,7 @@ impl Writer {
 
     /// True if only what the job has written is wanted, and this is something else.
     fn omits(&self, path: &Path, file: &File) -> bool {
-        if !self.only_written {
+        if !self.query.only_written {
             return false;
         }
         let path = PathBuf::from_iter(path.components());
@@ -313,12 +341,51 @@ impl Writer {
                 .iter()
                 .all(|log| path != Path::new(log_name(*log)));
         }
-        path == Path::new("work/cmd.sh")
+        path == Path::new(SCRIPT_PATH)
             || self
                 .given
                 .as_ref()
                 .zip(file.metadata().ok())
                 .is_none_or(|(given, metadata)| given.contains(&path, file, &metadata))
+    }
+
+    /// Names a file that the job has not written, if that is asked for.
+    fn input(&mut self, path: &Path, file: &File) -> Result<(), Closed> {
+        if !self.query.names_inputs {
+            return self.keep_alive();
+        }
+        let details = Details {
+            is_input: true,
+            ..Details::default()
+        };
+        self.describe_file(file)?;
+        self.push(Path::new(""), RecordKind::Details(details))?;
+        self.push(path, RecordKind::Omitted)
+    }
+
+    /// Sends the attributes of the next path, if they are asked for.
+    fn describe(&mut self, attributes: impl FnOnce() -> Attributes) -> Result<(), Closed> {
+        if self.query.with_attributes {
+            self.push(Path::new(""), RecordKind::Attributes(attributes()))?;
+        }
+        Ok(())
+    }
+
+    fn describe_file(&mut self, file: &File) -> Result<(), Closed> {
+        match file.metadata() {
+            Ok(metadata) => self.describe(|| attributes::of_file(&metadata)),
+            Err(_) => Ok(()),
+        }
+    }
+
+    fn inaccessible(&mut self, root: &Root, path: &Path, error: &PathError) -> Result<(), Closed> {
+        if let Ok(entry) = root.metadata(path) {
+            self.describe(|| Attributes {
+                is_denied: matches!(error, PathError::Denied(_)),
+                ..attributes::of_entry(&entry)
+            })?;
+        }
+        self.unreadable(path, error)
     }
 
     fn keep_alive(&mut self) -> Result<(), Closed> {
@@ -332,21 +399,27 @@ impl Writer {
         if let Some(given) = &self.given
             && let Ok(metadata) = file.metadata()
         {
+            let is_input = given.contains(path, file, &metadata);
             let details = Details {
-                mode: Some(metadata.mode() & allowed).filter(|mode| mode & 0o004 == 0),
-                is_input: given.contains(path, file, &metadata),
+                mode: private_mode(metadata.mode() & allowed),
+                is_input,
                 is_uploaded: path.starts_with("work")
                     && self
                         .uploaded
                         .as_ref()
                         .is_some_and(|uploaded| uploaded.has_content(file, metadata.len())),
             };
+            self.describe(|| attributes::of_file(&metadata))?;
             if details != Details::default() {
                 self.push(Path::new(""), RecordKind::Details(details))?;
             }
+            let is_written = !is_input && path != Path::new(SCRIPT_PATH);
+            if is_written && self.query.kept.iter().any(|top| path.starts_with(top)) {
+                return self.push(path, RecordKind::Omitted);
+            }
         }
         match whole(file) {
-            Ok(section) if self.extent != Extent::Content => {
+            Ok(section) if self.query.extent != Extent::Content => {
                 self.push(path, RecordKind::File(section))
             }
             Ok(section) => {

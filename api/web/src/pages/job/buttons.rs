@@ -41,7 +41,9 @@ pub(super) async fn buttons(session: &Session, job: &Job) -> Markup {
             (cancel(job))
         }
         @if job.state.is_finished() || count_tasks(job, has_failed) > 0 { (rerun(session, job)) }
-        @if is_whole && job.owner == session.name() { (super::results::access::dialogs(job)) }
+        @if is_whole && (job.owner == session.name() || session.has_role(Role::Admin)) {
+            (super::results::access::dialogs(job))
+        }
         a #copy-job .button href={ "/submit?from=" (job.reference()) } { "Copy to new job" }
     }
 }

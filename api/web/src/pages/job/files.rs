@@ -184,6 +184,9 @@ async fn listing(
     (query.cursor, query.limit) = (page.next_cursor, None);
     html! {
         (header)
+        @if !page.missing.is_empty() {
+            div .alert.warn { @for missing in &page.missing { p { (missing) } } }
+        }
         (ui::table("Files", &columns, &rows, "This directory is empty."))
         div .row.spread {
             p .muted {

@@ -64,6 +64,9 @@ pub(super) async fn card(session: &Session, job: &Job) -> Markup {
     match example(session, job, WORK).await {
         Ok(None) => return html! {},
         Ok(Some(task)) => {
+            if let Some(problem) = &task.problem {
+                sections.push(html! { p .alert.warn { "Not all files can be read: " (problem) } });
+            }
             sections.push(files(session, job, task).await);
             tops.insert(0, WORK.into());
         }

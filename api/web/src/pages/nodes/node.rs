@@ -1,5 +1,6 @@
 //! The page of a node, and what operators do with it.
 
+use api_types::files::storage::LossList;
 use api_types::jobs::JobPage;
 use api_types::nodes::{DrainRequest, LabelRequest, Node};
 use api_types::query::JobQuery;
@@ -15,8 +16,10 @@ use serde::Deserialize;
 use super::{labels, role, state_badge};
 use crate::api::{path, with_query};
 use crate::error::{Error, Result};
+use crate::form::Query;
 use crate::form::{Form, Redirect, parse_field};
 use crate::page::Page;
+use crate::pages::losses::{self, Confirmed};
 use crate::session::Session;
 use crate::ui::{self, field, resources};
 
@@ -26,7 +29,7 @@ pub(super) fn routes() -> Router {
         .route("/nodes/{name}/drain", post(drain))
         .route("/nodes/{name}/undrain", post(undrain))
         .route("/nodes/{name}/labels", post(label))
-        .route("/nodes/{name}/remove", post(remove))
+        .route("/nodes/{name}/remove", get(ask).post(remove))
 }
 
 async fn show(session: Session, Path(name): Path<String>) -> Result<Page> {
@@ -264,7 +267,28 @@ async fn label(
     done(&name, format!("Changed the labels of {name}."))
 }
 
-async fn remove(session: Session, Path(name): Path<String>) -> Result<Redirect> {
+async fn losses_of(session: &Session, name: &str) -> Result<LossList> {
+    session.api.get(&["nodes", name, "losses"]).json().await
+}
+
+async fn ask(session: Session, Path(name): Path<String>) -> Result<Page> {
+    let action = path(&["nodes", &name, "remove"]) + "?confirmed=true";
+    let page = losses::page(
+        &format!("node {name}"),
+        &losses_of(&session, &name).await?,
+        &action,
+    );
+    Ok(page.command(["admin", "node", "remove", &name]))
+}
+
+async fn remove(
+    session: Session,
+    Path(name): Path<String>,
+    Query(query): Query<Confirmed>,
+) -> Result<Redirect> {
+    if !query.confirmed && losses_of(&session, &name).await? != LossList::default() {
+        return Ok(Redirect::to(path(&["nodes", &name, "remove"])));
+    }
     session.api.delete(&["nodes", &name]).send().await?;
     Ok(Redirect::to("/nodes").notice(format!("Removed node {name}.")))
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use api_types::files::kept::{KeptJob, KeptState};
 use api_types::files::record::{FileRecordKind, TaskFilesQuery};
 use api_types::jobs::{Job, JobState};
 use notation::outcome::{count_tasks, has_failed};
@@ -25,12 +26,14 @@ pub(super) async fn select(
     let id = job.id;
     let is_selected = |state| has_failed(state) || with_cancelled && state == JobState::Cancelled;
     let client = session.client()?;
-    let (mut failed, mut gone) = (indices(job, is_selected), without_output(client, id).await?);
+    let (mut failed, mut gone) = (
+        indices(job, is_selected),
+        without_output(client, job).await?,
+    );
     for repair in job.lineage.iter().flat_map(|lineage| &lineage.repaired_by) {
-        let succeeded = indices(&resolve::job(client, (*repair).into()).await?, |state| {
-            state == JobState::Succeeded
-        });
-        let repaired = &succeeded - &without_output(client, *repair).await?;
+        let repair = resolve::job(client, (*repair).into()).await?;
+        let succeeded = indices(&repair, |state| state == JobState::Succeeded);
+        let repaired = &succeeded - &without_output(client, &repair).await?;
         (failed, gone) = (&failed - &repaired, &gone - &repaired);
     }
     let (by_state, lost) = (failed.len() as u64, gone.len() as u64);
@@ -48,9 +51,11 @@ pub(super) async fn select(
             ""
         };
         let message = format!("job {id} has no failed tasks{so_far}, and no output is missing");
-        return Err(
-            CliError::new(ErrorKind::Conflict, message).hint(format!("see goctl show {id}"))
-        );
+        let hint = match kept(job) {
+            Some(_) => format!("for files that were not kept, use goctl rerun {id}"),
+            None => format!("see goctl show {id}"),
+        };
+        return Err(CliError::new(ErrorKind::Conflict, message).hint(hint));
     }
     session.output.status(&format!(
         "tasks without a result: {} that did not succeed, {} whose output is unavailable",
@@ -68,20 +73,53 @@ pub(super) async fn select(
     })
 }
 
-/// The succeeded tasks that `logs` would name as missing.
-async fn without_output(client: &Client, job: u64) -> Result<BTreeSet<u32>, CliError> {
+/// The succeeded tasks that `logs` would name as missing, or whose kept results are.
+async fn without_output(client: &Client, job: &Job) -> Result<BTreeSet<u32>, CliError> {
     let query = TaskFilesQuery {
         state: Some(JobState::Succeeded.as_str().into()),
         logs: Some("stdout".into()),
         tail: Some(0),
         ..TaskFilesQuery::default()
     };
-    let mut stream = RecordStream::open(client, format!("/jobs/{job}/tasks/files"), &query).await?;
+    let mut gone = unavailable(client, job.id, &query).await?;
+    if let Some(kept) = kept(job)
+        && kept.state == KeptState::Incomplete
+    {
+        for path in &kept.paths {
+            let path = if path == "." {
+                "work".into()
+            } else {
+                format!("work/{path}")
+            };
+            let files = TaskFilesQuery {
+                state: query.state.clone(),
+                path: Some(path),
+                ..TaskFilesQuery::default()
+            };
+            gone.extend(unavailable(client, job.id, &files).await?);
+        }
+    }
+    Ok(gone)
+}
+
+fn kept(job: &Job) -> Option<&KeptJob> {
+    job.lineage.as_ref()?.kept.as_ref()
+}
+
+/// The tasks of which a download lacks more than inputs.
+async fn unavailable(
+    client: &Client,
+    job: u64,
+    query: &TaskFilesQuery,
+) -> Result<BTreeSet<u32>, CliError> {
+    let mut stream = RecordStream::open(client, format!("/jobs/{job}/tasks/files"), query).await?;
     let (mut gone, mut index) = (BTreeSet::new(), 0);
     while let Some((record, _)) = stream.next().await? {
         match record.kind {
             FileRecordKind::Task => index = record.task.unwrap_or(0),
-            FileRecordKind::Unavailable | FileRecordKind::Removed => gone.extend([index]),
+            FileRecordKind::Unavailable | FileRecordKind::Removed if !record.input => {
+                gone.extend([index])
+            }
             _ => {}
         }
     }

@@ -8,7 +8,8 @@ use alloc::vec::Vec;
 use crate::apply::{ApplyContext, invalid, limit_exceeded};
 use crate::command::{ChangeResults, CopyStep, Rejection, Reply, ResultsChange};
 use crate::files::kept::{
-    CopyLocation, KEPT_JOBS_PER_USER_MAX, KeepRequest, KeepStatus, KeptCopy, KeptJob, paths_error,
+    CopyLocation, CopySummary, KEPT_JOBS_PER_USER_MAX, KeepRequest, KeepStatus, KeptCopy, KeptJob,
+    Outlook, paths_error,
 };
 use crate::files::share::{GUESTS_MAX, SHARED_JOBS_PER_USER_MAX};
 use crate::files::upload::{Blob, Content, Part, Upload};
@@ -25,7 +26,7 @@ impl ApplyContext<'_> {
         command: ChangeResults,
     ) -> Result<Reply, Rejection> {
         let ChangeResults { user, job, change } = command;
-        self.user(&user)?;
+        self.check_owner(&user)?;
         let owner = self.state.job(job).map(|job| &job.owner).or(self
             .state
             .kept
@@ -44,9 +45,7 @@ impl ApplyContext<'_> {
                 self.keep(job, &user, request);
             }
             ResultsChange::Withdraw(paths) => {
-                let kept = self.state.kept_job(job).map(|kept| kept.request.clone());
-                let mut request =
-                    kept.ok_or_else(|| invalid("id", format!("job {job} is not kept")))?;
+                let mut request = self.kept_job(job)?.request;
                 if let Some(path) = paths.iter().find(|path| !request.paths.contains(path)) {
                     return Err(invalid(
                         "path",
@@ -62,6 +61,22 @@ impl ApplyContext<'_> {
                     own.edited_before = Some(next)
                 });
             }
+            ResultsChange::Trim(trimmed) => {
+                let mut kept = self.kept_job(job)?;
+                kept.trimmed.files |= trimmed.files;
+                kept.trimmed.logs |= trimmed.logs;
+                self.put_kept(job, kept);
+            }
+            ResultsChange::ReleaseInputs => {
+                let mut kept = self.kept_job(job)?;
+                let uploads = &self.state.uploads;
+                kept.request.uploads.retain(|id| {
+                    let upload = uploads.get(&user, *id);
+                    upload.is_some_and(|upload| upload.content == Content::Entries)
+                });
+                kept.has_released_inputs = true;
+                self.put_kept(job, kept);
+            }
             ResultsChange::Release => {
                 if let Some(mut kept) = self.state.kept.take(job) {
                     for location in [
@@ -72,6 +87,8 @@ impl ApplyContext<'_> {
                     }
                     kept.request = KeepRequest::default();
                     kept.status = KeepStatus::Removed;
+                    kept.damage = None;
+                    kept.has_released_inputs = false;
                     self.put_kept(job, kept);
                 }
             }
@@ -105,15 +122,14 @@ impl ApplyContext<'_> {
         let draft = |id: LogIndex| current.filter(|draft| draft.id == id).ok_or_else(outdated);
         match step {
             CopyStep::Begin { is_in_bucket } => {
-                if !kept.needs_nodes() || self.state.job(job).is_some() {
+                if !kept.awaits_copy() || self.state.job(job).is_some() {
                     return Err(outdated());
                 }
-                self.end_draft(job, &mut kept, KeepStatus::Pending);
-                kept.draft = Some(CopyLocation {
-                    id: self.at.index,
-                    is_in_bucket,
-                    batches: 0,
-                });
+                // A job stays blocked while it is tried again, so that its alert does not end.
+                if self.state.meta.version < 4 || !matches!(kept.status, KeepStatus::Failed(_)) {
+                    kept.status = KeepStatus::Pending;
+                }
+                self.begin_draft(job, &mut kept, is_in_bucket);
             }
             CopyStep::Batch(id, blobs) => {
                 kept.draft = Some(self.add_batch(job, &kept.owner, draft(id)?, blobs)?)
@@ -124,14 +140,7 @@ impl ApplyContext<'_> {
                 if summary.size > room {
                     self.end_draft(job, &mut kept, KeepStatus::OverQuota(room));
                 } else {
-                    self.complete_last_batch(job, &kept.owner, location);
-                    let older = kept.copy.replace(KeptCopy {
-                        location,
-                        at: self.now(),
-                        summary,
-                    });
-                    self.discard(job, &mut kept, older.map(|copy| copy.location));
-                    kept.draft = None;
+                    self.finish_draft(job, &mut kept, location, summary);
                     kept.status = if nodes.is_empty() {
                         KeepStatus::Done
                     } else {
@@ -202,6 +211,19 @@ impl ApplyContext<'_> {
         self.mark_dirty(RecordKey::Kept(job));
     }
 
+    /// From version 4 on, the results and images of a disabled account can be changed too.
+    pub(super) fn check_owner(&self, user: &UserName) -> Result<(), Rejection> {
+        if self.state.meta.version >= 4 && self.state.user(&user.0).is_some() {
+            return Ok(());
+        }
+        self.user(user).map(drop)
+    }
+
+    fn kept_job(&self, job: JobId) -> Result<KeptJob, Rejection> {
+        let kept = self.state.kept_job(job).cloned();
+        kept.ok_or_else(|| invalid("id", format!("job {job} is not kept")))
+    }
+
     fn with_kept_paths(
         &self,
         job: Option<JobId>,
@@ -242,14 +264,21 @@ impl ApplyContext<'_> {
         Ok(())
     }
 
-    fn keep(&mut self, job: JobId, owner: &UserName, request: KeepRequest) {
+    fn keep(&mut self, job: JobId, owner: &UserName, mut request: KeepRequest) {
         let is_lost = self.state.is_copy_lost(job);
         let mut kept = self.state.kept.take(job).unwrap_or_default();
+        if kept.has_released_inputs {
+            request.uploads.clone_from(&kept.request.uploads);
+        }
+        if let Some(damage) = &mut kept.damage {
+            damage.outlook = Outlook::Repairing;
+        }
         let needs_copy = match kept.status {
             KeepStatus::Pending => false,
             // Only a new copy shows whether the bucket still has all objects.
             KeepStatus::Done => {
                 is_lost
+                    || kept.damage.is_some()
                     || kept
                         .copy
                         .iter()
@@ -322,9 +351,52 @@ impl ApplyContext<'_> {
     }
 
     fn end_draft(&mut self, job: JobId, kept: &mut KeptJob, status: KeepStatus) {
+        self.discard_draft(job, kept);
+        kept.status = status;
+    }
+
+    pub(super) fn begin_draft(&mut self, job: JobId, kept: &mut KeptJob, is_in_bucket: bool) {
+        self.discard_draft(job, kept);
+        kept.draft = Some(CopyLocation {
+            id: self.at.index,
+            is_in_bucket,
+            batches: 0,
+        });
+    }
+
+    pub(super) fn finish_draft(
+        &mut self,
+        job: JobId,
+        kept: &mut KeptJob,
+        location: CopyLocation,
+        summary: CopySummary,
+    ) {
+        self.complete_last_batch(job, &kept.owner, location);
+        kept.draft = None;
+        let at = self.now();
+        self.replace_copy(
+            job,
+            kept,
+            KeptCopy {
+                location,
+                at,
+                summary,
+            },
+        );
+    }
+
+    pub(super) fn replace_copy(&mut self, job: JobId, kept: &mut KeptJob, copy: KeptCopy) {
+        if copy.summary.recipe.is_some() {
+            kept.trimmed.files = kept.may_be_trimmed();
+        }
+        let older = kept.copy.replace(copy);
+        self.discard(job, kept, older.map(|copy| copy.location));
+        kept.damage = None;
+    }
+
+    pub(super) fn discard_draft(&mut self, job: JobId, kept: &mut KeptJob) {
         let draft = kept.draft.take();
         self.discard(job, kept, draft);
-        kept.status = status;
     }
 
     fn discard(&mut self, job: JobId, kept: &mut KeptJob, location: Option<CopyLocation>) {

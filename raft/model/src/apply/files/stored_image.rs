@@ -21,7 +21,10 @@ impl ApplyContext<'_> {
         command: ChangeImage,
     ) -> Result<Reply, Rejection> {
         let ChangeImage { user, name, change } = command;
-        self.user(&user)?;
+        match change {
+            ImageChange::Remove | ImageChange::Share(..) => self.check_owner(&user)?,
+            ImageChange::Create(..) | ImageChange::Complete(_) => drop(self.user(&user)?),
+        }
         let existing = || {
             Reference::parse(&name)
                 .ok()
@@ -154,7 +157,7 @@ impl ApplyContext<'_> {
     }
 
     fn remove_image(&mut self, user: &UserName, reference: &Reference) -> Result<(), Rejection> {
-        let (whole, name) = (reference.to_string(), reference.name());
+        let whole = reference.to_string();
         let (id, upload) = self
             .state
             .stored_image(&whole)
@@ -170,17 +173,8 @@ impl ApplyContext<'_> {
                 what: format!("{job} needs this image"),
             });
         }
-        self.remove_upload(user.clone(), id);
-        if self
-            .versions(user, &name)
-            .all(|(_, image)| image.tags.is_empty())
-        {
-            let unneeded = self
-                .versions(user, &name)
-                .filter(|(id, _)| self.state.own_job_with_image(user, *id).is_none());
-            for id in Vec::from_iter(unneeded.map(|(id, _)| id)) {
-                self.remove_upload(user.clone(), id);
-            }
+        for version in self.state.versions_removed_with(user, reference) {
+            self.remove_upload(user.clone(), version);
         }
         Ok(())
     }

@@ -58,7 +58,11 @@ impl ApplyContext<'_> {
             }
             UploadChange::Remove => {
                 if let Some(holder) = self.state.upload_needed_by(&user, id) {
-                    let what = format!("{holder} needs this upload");
+                    let mut what = format!("{holder} needs this upload");
+                    let is_kept = self.state.kept.has_upload(&user, id);
+                    if is_kept && self.state.meta.version >= 4 {
+                        what += "; goctl keep --remove-inputs JOB gives up all inputs but a sheet";
+                    }
                     return Err(Rejection::Conflict { what });
                 }
                 self.remove_upload(user, id);
@@ -258,6 +262,9 @@ impl ApplyContext<'_> {
         if is_due && upload.environment().map(|built| built.build) == build {
             upload.is_complete = !is_lost;
             upload.lost_at = is_lost.then_some(now);
+            if upload.content == Content::Results && self.state.meta.version >= 4 {
+                self.note_lost_batch(id, is_lost);
+            }
             self.mark_dirty(RecordKey::Upload(user, id));
         }
     }

@@ -91,7 +91,7 @@ impl ApplyContext<'_> {
 }
 
 /// Formats a rejection for the audit log.
-pub(in crate::apply) fn rejection_message(reason: &Rejection) -> String {
+pub fn rejection_message(reason: &Rejection) -> String {
     match reason {
         Rejection::NotFound { kind, name } => format!("not found: {kind} {name}"),
         Rejection::Conflict { what } => format!("conflict: {what}"),

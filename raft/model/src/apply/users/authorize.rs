@@ -90,6 +90,16 @@ impl ApplyContext<'_> {
                 "removing the key of another user needs cluster version 2".into(),
             ));
         }
+        let is_about_results = match command {
+            Command::ChangeImage(image) => {
+                matches!(image.change, crate::command::ImageChange::Share(..))
+            }
+            other => matches!(other, Command::ChangeResults(_)),
+        };
+        // Results and images outlive the account of their owner.
+        if is_about_results && is_admin && self.state.meta().version >= 4 {
+            return Ok(());
+        }
         match permission.subject {
             Subject::Any => Ok(()),
             Subject::Caller(user) | Subject::Managed(user) if *user == caller.user => Ok(()),

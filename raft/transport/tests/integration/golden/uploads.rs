@@ -12,10 +12,6 @@ use super::harness::{Samples, variants};
 
 pub(super) fn record_query() -> RecordQuery {
     RecordQuery {
-        with_details: false,
-        only_written: false,
-        marks_uploads: false,
-        extent: Default::default(),
         further: vec![fixtures::attempt_id()],
         logs: vec![LogStream::Stderr],
         tail: Some(Tail {
@@ -26,6 +22,7 @@ pub(super) fn record_query() -> RecordQuery {
             path: "work/a".into(),
             offset: 70_000,
         }),
+        ..RecordQuery::default()
     }
 }
 
@@ -130,9 +127,21 @@ fn put_records(samples: &mut Samples) {
             is_input: true,
             is_uploaded: true,
         }),
+        RecordKind::Attributes(Default::default()),
+        RecordKind::Omitted,
     ];
-    let names =
-        variants!(RecordKind: File, Directory, Link, Absent, Removed, Unreadable, End, Details);
+    let names = variants!(RecordKind: File, Directory, Link, Absent, Removed, Unreadable, End,
+        Details, Attributes, Omitted);
+    samples.put(
+        "record_query.with_attributes",
+        &RecordQuery {
+            with_attributes: true,
+            names_inputs: true,
+            kept: vec!["work/out".into()],
+            ..record_query()
+        },
+        &framed(),
+    );
     samples.put_all(names, &kinds, &framed());
     samples.put(
         "record_query.with_details",

@@ -238,7 +238,7 @@ impl World {
                 "results: {own} starts before {unfinished:?} has ended"
             );
             ensure!(
-                state.job(own).is_none() || state.needed_results().any(|job| job == producer),
+                state.job(own).is_none() || state.needed_results().contains(&producer),
                 "results: those of {producer} may be removed before {own} has ended"
             );
             let done = self.ground_truth.stages.get(&assignment.attempt_ref());

@@ -2,16 +2,19 @@
 
 use api_types::files::kept::KeepRequest;
 use api_types::files::share::GuestsRequest;
+use api_types::files::storage::LossList;
 use api_types::jobs::Job;
 use axum::Router;
 use axum::extract::Path;
-use axum::routing::post;
+use axum::routing::{get, post};
 use maud::{Markup, html};
 use serde::Deserialize;
 
 use crate::api::path;
 use crate::error::Result;
-use crate::form::{Form, Redirect};
+use crate::form::{Form, Query, Redirect};
+use crate::page::Page;
+use crate::pages::losses::{self, Confirmed};
 use crate::session::Session;
 use crate::ui::{self, field};
 
@@ -26,11 +29,12 @@ struct Fields {
 pub(super) fn routes() -> Router {
     Router::new()
         .route("/jobs/{id}/keep", post(keep))
-        .route("/jobs/{id}/unkeep", post(release))
+        .route("/jobs/{id}/unkeep", get(ask).post(release))
+        .route("/jobs/{id}/unkeep-inputs", post(release_inputs))
         .route("/jobs/{id}/share", post(share))
 }
 
-/// The dialogs for the owner of a whole job.
+/// The dialogs of a whole job, for its owner and for administrators.
 pub(in crate::pages::job) fn dialogs(job: &Job) -> Markup {
     let keep = html! {
         p { "Kept results stay until you remove them, with the logs, code and environment." }
@@ -73,7 +77,44 @@ async fn keep(
     Ok(Redirect::to("/storage"))
 }
 
-async fn release(session: Session, Path(id): Path<String>) -> Result<Redirect> {
+async fn losses_of(session: &Session, id: &str) -> Result<LossList> {
+    session.api.get(&["jobs", id, "losses"]).json().await
+}
+
+async fn ask(session: Session, Path(id): Path<String>) -> Result<Page> {
+    let action = path(&["jobs", &id, "unkeep"]) + "?confirmed=true";
+    let page = losses::page(
+        &format!("the kept results of job {id}"),
+        &losses_of(&session, &id).await?,
+        &action,
+    );
+    Ok(page.command(["keep", "--remove", &id]))
+}
+
+async fn release_inputs(session: Session, Path(id): Path<String>) -> Result<Redirect> {
+    session
+        .api
+        .delete(&["jobs", &id, "kept", "inputs"])
+        .send()
+        .await?;
+    Ok(Redirect::to("/storage").notice(format!("The inputs of job {id} are no longer kept.")))
+}
+
+async fn release(
+    session: Session,
+    Path(id): Path<String>,
+    Query(query): Query<Confirmed>,
+) -> Result<Redirect> {
+    // The first question has named the job itself.
+    if !query.confirmed
+        && losses_of(&session, &id)
+            .await?
+            .items
+            .iter()
+            .any(|loss| loss.job.to_string() != id)
+    {
+        return Ok(Redirect::to(path(&["jobs", &id, "unkeep"])));
+    }
     session.api.delete(&["jobs", &id, "kept"]).send().await?;
     Ok(Redirect::to("/storage").notice(format!("Job {id} is no longer kept.")))
 }

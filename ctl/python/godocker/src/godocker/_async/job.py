@@ -206,6 +206,8 @@ class AsyncJob:
                 str(self), client=self._rest, path=path, cursor=cursor
             )
             page = parsed(response)
+            for missing in page.missing or []:
+                logging.getLogger("godocker").warning("job %s: missing: %s", self, missing)
             for file in page.items:
                 yield file
             if not page.next_cursor:

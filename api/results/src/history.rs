@@ -1,0 +1,156 @@
+//! The records of finished jobs and tasks: in the history, set aside, or in a kept copy.
+
+use std::collections::BTreeMap;
+
+use model::history::{JobHistory, SetAside};
+use model::jobs::FinishedJob;
+use model::jobs::task::FinishedTask;
+use model::{Command, JobId, NodeId, TaskId};
+
+use crate::cluster::Results;
+use crate::error::ReadError;
+
+/// Tasks that are read from the history at once.
+pub(crate) const BATCH_TASKS_MAX: usize = 512;
+
+impl Results {
+    /// The record of a finished job; `None` if it is purged.
+    pub async fn finished_job(&self, id: JobId) -> Result<Option<FinishedJob>, ReadError> {
+        if let Some(job) = self.log.job(id).await? {
+            return Ok(Some(job));
+        }
+        if let Some(job) = self.log.state().set_aside_job(id) {
+            return Ok(Some(job.clone()));
+        }
+        let copy = self.open_copy(id).await?;
+        Ok(copy.map(|copy| copy.manifest.job.clone()))
+    }
+
+    /// The records of finished tasks of one array; `None` for those that are purged or never ran.
+    pub async fn finished_tasks(
+        &self,
+        ids: &[TaskId],
+    ) -> Result<Vec<Option<FinishedTask>>, ReadError> {
+        let mut records = self.recorded_tasks(ids).await?;
+        if records.contains(&None)
+            && self.may_have_more_in_copy(ids[0].job).await?
+            && let Some(copy) = self.open_copy(ids[0].job).await?
+        {
+            for (id, record) in ids.iter().zip(&mut records) {
+                if record.is_none() {
+                    let task = self.checked(&copy.place, copy.task(id.index).await).await?;
+                    *record = task.and_then(|task| task.record);
+                }
+            }
+        }
+        Ok(records)
+    }
+
+    /// The same without the copy.
+    pub(crate) async fn recorded_tasks(
+        &self,
+        ids: &[TaskId],
+    ) -> Result<Vec<Option<FinishedTask>>, ReadError> {
+        let mut records = self.log.tasks(ids.into()).await?;
+        let state = self.log.state();
+        for (id, record) in ids.iter().zip(&mut records) {
+            if record.is_none() {
+                *record = state.set_aside_task(*id).cloned();
+            }
+        }
+        Ok(records)
+    }
+
+    /// Sets aside those of these records that are needed, before the history drops them.
+    pub async fn set_aside(&self, records: Vec<JobHistory>) -> Result<(), ReadError> {
+        let state = self.log.state();
+        let mut owners = BTreeMap::new();
+        let mut batch = Batch::default();
+        for record in records {
+            let id = record.job();
+            let is_aside = match &record {
+                JobHistory::Job(_) => state.set_aside_job(id).is_some(),
+                JobHistory::Task(task) => state.set_aside_task(task.id).is_some(),
+            };
+            if is_aside || state.need_for(id).is_none() {
+                continue;
+            }
+            let owner = match (owners.remove(&id), state.job(id), state.kept_job(id)) {
+                (Some(known), ..) => known,
+                (None, Some(job), _) => Some(job.owner.clone()),
+                (None, None, Some(kept)) => Some(kept.owner.clone()),
+                (None, None, None) => self.finished_job(id).await?.map(|job| job.owner),
+            };
+            owners.insert(id, owner.clone());
+            if let Some(owner) = owner
+                && let Some(full) = batch.push(SetAside { owner, record })
+            {
+                self.log.commit(Command::SetAside(full)).await?;
+            }
+        }
+        if !batch.records.is_empty() {
+            self.log.commit(Command::SetAside(batch.records)).await?;
+        }
+        Ok(())
+    }
+
+    /// The number of the finished tasks of a job whose last attempt has run on a node.
+    pub async fn tasks_on(&self, id: JobId, node: NodeId) -> Result<usize, ReadError> {
+        let is_there = |attempts: &[model::jobs::attempt::AttemptResult]| {
+            attempts
+                .last()
+                .is_some_and(|last| last.node == node && last.started.is_some())
+        };
+        let active = self.log.state().job(id).map(|job| job.spec.clone());
+        let spec = match active {
+            Some(spec) => spec,
+            None => match self.finished_job(id).await? {
+                Some(job) if job.array.is_none() => return Ok(is_there(&job.attempts).into()),
+                Some(job) => job.spec,
+                None => return Ok(0),
+            },
+        };
+        let Some(array) = &spec.array else {
+            return Ok(0);
+        };
+        let ids = Vec::from_iter(array.tasks().iter().map(|index| id.task_at(index)));
+        let mut count = 0;
+        for batch in ids.chunks(16 * BATCH_TASKS_MAX) {
+            let tasks = self.finished_tasks(batch).await?;
+            count += tasks
+                .iter()
+                .flatten()
+                .filter(|task| is_there(&task.attempts))
+                .count();
+        }
+        Ok(count)
+    }
+
+    /// False if no purge can have reached the tasks of a kept job.
+    async fn may_have_more_in_copy(&self, id: JobId) -> Result<bool, ReadError> {
+        if self.log.state().kept_job(id).is_none() {
+            return Ok(false);
+        }
+        let job = self.log.job(id).await?;
+        let purged_until = self.log.state().meta().purged.jobs.time;
+        Ok(job.is_none_or(|job| job.submitted_at < purged_until))
+    }
+}
+
+/// The records of one entry of the log.
+#[derive(Default)]
+struct Batch {
+    records: Vec<SetAside>,
+    bytes: usize,
+}
+
+impl Batch {
+    const BYTES: usize = 1 << 20;
+
+    /// Returns the records once they fill an entry.
+    fn push(&mut self, record: SetAside) -> Option<Vec<SetAside>> {
+        self.bytes += model::format::encode(&record).len();
+        self.records.push(record);
+        (self.bytes >= Batch::BYTES).then(|| std::mem::take(self).records)
+    }
+}

@@ -1,0 +1,145 @@
+//! Decides whether an owner may remove files of a kept job from their node.
+
+use std::collections::BTreeSet;
+
+use model::command::{ChangeResults, ResultsChange};
+use model::files::kept::Trimmed;
+use model::files::kept::index::EntryKind;
+use model::files::need::Need;
+use model::{AttemptId, Command};
+use notation::result_paths::unescape;
+use primitives::FileKind;
+
+use crate::cluster::Results;
+use crate::copy::{StoredCopy, Walk};
+use crate::error::ReadError;
+use crate::paths::{WORK, covers, log_at, overlaps_kept};
+
+/// Why files must stay on their node.
+#[derive(Debug)]
+pub enum Refusal {
+    /// They are yet to be copied.
+    Uncopied,
+    /// Only some paths are kept, so the folders above them are still read from the node.
+    PartlyKept,
+    /// Their copy is damaged, or cannot be verified now.
+    Unverified(String),
+}
+
+impl Results {
+    /// Fails unless the copy of what is kept at a path of a finished attempt has just been read
+    /// back. Records that the node will then lack it.
+    pub async fn prepare_removal(&self, attempt: AttemptId, path: &str) -> Result<(), Refusal> {
+        let job = attempt.task.job;
+        let Some(kept) = self.log.state().kept_job(job).cloned() else {
+            return Ok(());
+        };
+        let trimmed = Trimmed {
+            files: overlaps_kept(&kept, path),
+            // A log that is too large to be kept must be removable.
+            logs: kept.copy.is_some() && log_at(&unescape(path).to_string_lossy()).is_some(),
+        };
+        if trimmed == Trimmed::default() {
+            return Ok(());
+        }
+        let need = self.log.state().need_for(job);
+        match need {
+            Some(Need::Copy) if trimmed.files => return Err(Refusal::Uncopied),
+            Some(Need::DamagedCopy) => {
+                return Err(Refusal::Unverified(format!(
+                    "the kept copy of job {job} is damaged"
+                )));
+            }
+            Some(Need::Copy | Need::Consumer(_)) | None => {}
+        }
+        if trimmed.files && !covers(&kept, WORK) {
+            return Err(Refusal::PartlyKept);
+        }
+        if let Some(copy) = self.open_copy(job).await? {
+            if trimmed.files
+                && let Some(gap) = &copy.summary.gap
+            {
+                let is_whole = has_all_at(&copy, attempt, path).await;
+                if !self.checked(&copy.place, is_whole).await? {
+                    return Err(Refusal::Unverified(format!(
+                        "its copy is incomplete, as {gap}"
+                    )));
+                }
+            }
+            let blobs = blobs_at(&copy, attempt, path).await;
+            for blob in self.checked(&copy.place, blobs).await? {
+                self.verify_blob(&copy, blob).await?;
+            }
+        }
+        if self.has_attributes() {
+            let change = ChangeResults {
+                user: kept.owner,
+                job,
+                change: ResultsChange::Trim(trimmed),
+            };
+            self.log
+                .commit(Command::ChangeResults(change.into()))
+                .await?;
+        }
+        Ok(())
+    }
+}
+
+/// False if the copy lacks something in a path. What could not be read may be removed by its name.
+async fn has_all_at(copy: &StoredCopy, attempt: AttemptId, path: &str) -> Result<bool, ReadError> {
+    let Some(task) = copy.task(attempt.task.index).await? else {
+        return Ok(false);
+    };
+    if task.attempt != attempt.number {
+        return Ok(true);
+    }
+    let path = unescape(path);
+    let Some((_, tree)) = task.trees.iter().find(|(top, _)| path.starts_with(top)) else {
+        return Ok(false);
+    };
+    let mut walk = Walk::new(*tree, &path);
+    while let Some((below, entry)) = walk.next(copy).await? {
+        let is_special = entry
+            .attributes
+            .is_some_and(|own| own.kind == FileKind::Other);
+        if matches!(entry.kind, EntryKind::Unreadable(_)) && below != path && !is_special {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// The blobs without which a path of an attempt cannot be read.
+async fn blobs_at(
+    copy: &StoredCopy,
+    attempt: AttemptId,
+    path: &str,
+) -> Result<BTreeSet<model::files::upload::Blob>, ReadError> {
+    let mut blobs = BTreeSet::from_iter(copy.index_blobs());
+    for (_, tree) in copy
+        .task(attempt.task.index)
+        .await?
+        .unwrap_or_default()
+        .trees
+    {
+        let mut walk = Walk::new(tree, &unescape(path));
+        while let Some((_, entry)) = walk.next(copy).await? {
+            let EntryKind::File(file) = entry.kind else {
+                continue;
+            };
+            let mut offset = 0;
+            while offset < file.size {
+                let fragment = copy.fragment(&file, offset)?;
+                offset += fragment.in_blob.len() as u64;
+                blobs.insert(fragment.blob);
+            }
+        }
+    }
+    Ok(blobs)
+}
+
+impl From<ReadError> for Refusal {
+    fn from(error: ReadError) -> Refusal {
+        Refusal::Unverified(error.message)
+    }
+}

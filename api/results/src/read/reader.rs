@@ -1,0 +1,392 @@
+//! Reads the attempts of a job and of its repairs, a batch at a time.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{Either, select};
+use model::files::record::{Position, RecordQuery, Tail};
+use model::{AttemptId, JobId};
+use notation::result_paths::unescape;
+use primitives::LogStream;
+use tokio::time::sleep;
+
+use super::content::Content;
+use super::guest::for_guest;
+use super::merge::{Interruption, Merge};
+use super::selection::Selection;
+use super::streams::Streams;
+use super::{Attempt, Audience, PATIENCE, Request};
+use crate::cluster::Results;
+use crate::comparisons::Comparison;
+use crate::copy::StoredCopy;
+use crate::error::{ErrorKind, ReadError};
+use crate::item::{Item, Kind};
+use crate::node::FileRef;
+use crate::paths::{has_logs, log_at, overlaps_kept};
+
+/// The items of attempts, from their kept copies and their nodes.
+pub struct Reader {
+    results: Results,
+    /// Applies to the next batch.
+    pub(crate) request: Request,
+    /// The copies of the jobs so far, or why they cannot be read.
+    pub(crate) copies: BTreeMap<JobId, Result<Option<Arc<StoredCopy>>, ReadError>>,
+    /// Of the jobs whose index could not be read.
+    comparisons: BTreeMap<JobId, Comparison>,
+    nodes: Streams,
+    /// For an attempt whose copy has failed after its batch was requested.
+    late: Streams,
+    content: Content,
+    /// The attempts of the batch for which the node is not the only source.
+    plans: BTreeMap<AttemptId, Plan>,
+    /// The attempt of the last item.
+    reading: Option<AttemptId>,
+}
+
+enum Plan {
+    Merge(Box<Merge>),
+    Fallback(Fallback),
+}
+
+/// The node answers for a copy whose index cannot be read.
+struct Fallback {
+    cause: ReadError,
+    /// The error at the end, if the node may not have what was kept.
+    doubt: Option<String>,
+    is_late: bool,
+    /// The last path that the copy has delivered.
+    after: Option<PathBuf>,
+}
+
+impl Results {
+    /// True if the kept copy of a job may have something at, above or below a path.
+    pub fn has_copy_of(&self, job: JobId, path: &str) -> bool {
+        let state = self.log.state();
+        state.kept_job(job).is_some_and(|kept| {
+            kept.copy.is_some() && (has_logs(path) || overlaps_kept(kept, path))
+        })
+    }
+
+    /// Why the node of a kept job cannot be trusted to have what was kept at a path.
+    fn doubt(
+        &self,
+        job: JobId,
+        request: &Request,
+        comparison: &Comparison,
+    ) -> Option<&'static str> {
+        match comparison {
+            Comparison::Equal(_) | Comparison::Unmodified => None,
+            Comparison::Different => Some("some files on its nodes are not those that were kept"),
+            Comparison::Unknown(reason) => {
+                // Logs are read to find out what is wrong, also while a node of the job is down.
+                let is_log = !request.query.logs.is_empty() || log_at(&request.path).is_some();
+                let state = self.log.state();
+                if is_log && state.kept_job(job).is_some_and(|kept| !kept.trimmed.logs) {
+                    return None;
+                }
+                Some(reason)
+            }
+        }
+    }
+}
+
+impl Reader {
+    /// Sends no request yet.
+    pub fn new(results: &Results, mut request: Request) -> Reader {
+        if request.audience == Audience::Guest {
+            request.query.only_written = true;
+            request.query.marks_uploads = true;
+        }
+        Reader {
+            results: results.clone(),
+            request,
+            copies: BTreeMap::new(),
+            comparisons: BTreeMap::new(),
+            nodes: Streams::new(results),
+            late: Streams::new(results),
+            content: Content::new(results),
+            plans: BTreeMap::new(),
+            reading: None,
+        }
+    }
+
+    /// Sets how long a node may take to accept a request.
+    pub fn set_open_timeout(&mut self, timeout: Duration) {
+        self.nodes.open_timeout = timeout;
+    }
+
+    /// Requests the attempts of a batch from all their nodes at once. They must be read in this
+    /// order. If `resumes`, the position of the query is in the first of them.
+    pub async fn request(&mut self, attempts: &[Attempt], resumes: bool) {
+        if !resumes {
+            self.request.query.resume = None;
+        }
+        self.plans.clear();
+        let mut requests = BTreeMap::<_, (FileRef, RecordQuery)>::new();
+        for attempt in attempts {
+            if let Some(query) = Box::pin(self.plan(*attempt)).await {
+                requests
+                    .entry((attempt.node, query.with_attributes))
+                    .and_modify(|(_, first)| {
+                        first.further.push(attempt.id);
+                        first.kept.retain(|path| query.kept.contains(path));
+                    })
+                    .or_insert_with(|| (self.request.file_of(*attempt), query));
+            }
+            self.request.query.resume = None;
+        }
+        Box::pin(self.nodes.request(requests.into_values().collect())).await;
+    }
+
+    /// The next item of an attempt; `None` at its end. An error concerns only this attempt.
+    pub async fn next(&mut self, attempt: Attempt) -> Result<Option<Item>, ReadError> {
+        while let Some(item) = self.next_unfiltered(attempt).await? {
+            if self.request.audience != Audience::Guest {
+                return Ok(Some(item));
+            }
+            let is_first = self.reading.replace(attempt.id) != Some(attempt.id);
+            let is_top = is_first && unescape(&item.path) == unescape(&self.request.path);
+            if let Some(item) = for_guest(item, is_top) {
+                return Ok(Some(item));
+            }
+        }
+        Ok(None)
+    }
+
+    /// True if [`Reader::next`] must wait for the node.
+    pub fn must_wait(&self, attempt: AttemptId) -> bool {
+        self.nodes.must_wait(attempt)
+    }
+
+    /// Why the node of an attempt has added nothing to its copy, once an item has been read.
+    pub fn node_failure(&self, attempt: AttemptId) -> Option<&ReadError> {
+        self.merge(attempt)?.node_failure()
+    }
+
+    /// True if the requested path is, or is in, a kept one of this attempt.
+    pub(crate) fn is_covered(&self, attempt: AttemptId) -> bool {
+        self.merge(attempt)
+            .is_some_and(|merge| merge.selection.is_covered)
+    }
+
+    /// What the copy has for an attempt. An index that cannot be read is made again, if possible.
+    pub(super) async fn select(
+        &mut self,
+        attempt: Attempt,
+    ) -> Result<Option<Selection>, ReadError> {
+        let job = attempt.id.task.job;
+        let selected = self.select_once(attempt).await;
+        if selected.is_err()
+            && let Some(Comparison::Equal(copy)) = self.compare(job, false).await
+        {
+            self.copies.insert(job, Ok(Some(copy)));
+            return self.select_once(attempt).await;
+        }
+        selected
+    }
+
+    /// Why its node cannot answer for a job whose index could not be read.
+    pub(super) fn doubt(&self, job: JobId) -> Option<&'static str> {
+        self.results
+            .doubt(job, &self.request, self.comparisons.get(&job)?)
+    }
+
+    /// Compares a job with its nodes, once for all its tasks. The copier never does.
+    async fn compare(&mut self, job: JobId, needs_new: bool) -> Option<Comparison> {
+        if self.request.audience != Audience::Copier && !self.comparisons.contains_key(&job) {
+            let comparison = Box::pin(self.results.compare_with_nodes(job, needs_new)).await;
+            self.comparisons.insert(job, comparison);
+        }
+        self.comparisons.get(&job).cloned()
+    }
+
+    /// A slow store is given up if the node can answer.
+    async fn select_once(&mut self, attempt: Attempt) -> Result<Option<Selection>, ReadError> {
+        let job = attempt.id.task.job;
+        let Reader {
+            results,
+            request,
+            copies,
+            comparisons,
+            late,
+            ..
+        } = self;
+        if !copies.contains_key(&job) && !results.has_copy_of(job, &request.path) {
+            return Ok(None);
+        }
+        let is_edited = results
+            .log
+            .state()
+            .relatives_of(job)
+            .is_some_and(|own| own.edited_before.is_some());
+        let of_copy = async {
+            let copy = match copies.get(&job) {
+                Some(known) => known.clone(),
+                None => results.open_copy(job).await,
+            };
+            copies.insert(job, copy.clone());
+            let Some(copy) = copy? else {
+                return Ok(None);
+            };
+            let selection = Selection::new(copy.clone(), attempt.id, request, is_edited).await;
+            results.checked(&copy.place, selection).await
+        };
+        let can_do_without = async {
+            sleep(PATIENCE).await;
+            if request.audience == Audience::Copier || !has_directory(late, request, attempt).await
+            {
+                return false;
+            }
+            let comparison = Box::pin(results.compare_with_nodes(job, false)).await;
+            let doubt = results.doubt(job, request, &comparison);
+            comparisons.insert(job, comparison);
+            doubt.is_none()
+        };
+        let selected = match select(pin!(of_copy), pin!(can_do_without)).await {
+            Either::Left((selected, _)) => selected,
+            Either::Right((false, of_copy)) => of_copy.await,
+            Either::Right((true, _)) => {
+                let message = format!("the store of the kept copy of job {job} does not respond");
+                Err(ErrorKind::StoreUnavailable.because(message))
+            }
+        };
+        if let Err(error) = &selected
+            && !error.is_damage()
+        {
+            copies.insert(job, Err(error.clone()));
+        }
+        selected
+    }
+
+    /// Returns what to ask of the node of an attempt.
+    async fn plan(&mut self, attempt: Attempt) -> Option<RecordQuery> {
+        let mut query = self.request.query.clone();
+        match self.select(attempt).await {
+            Ok(None) => {}
+            Ok(Some(mut selection)) => {
+                let needs_node = selection.needs_node;
+                query.kept = std::mem::take(&mut selection.complete);
+                query.with_attributes = true;
+                let merge = Merge::new(attempt, self.request.clone(), selection);
+                self.plans.insert(attempt.id, Plan::Merge(Box::new(merge)));
+                return needs_node.then_some(query);
+            }
+            Err(cause) => {
+                let fallback = self.fallback(attempt, cause);
+                self.plans.insert(attempt.id, Plan::Fallback(fallback));
+            }
+        }
+        Some(query)
+    }
+
+    async fn next_unfiltered(&mut self, attempt: Attempt) -> Result<Option<Item>, ReadError> {
+        loop {
+            let merge = match self.plans.get_mut(&attempt.id) {
+                None => return self.nodes.next(attempt).await,
+                Some(Plan::Merge(merge)) => merge,
+                Some(Plan::Fallback(fallback)) => {
+                    let nodes = if fallback.is_late {
+                        &mut self.late
+                    } else {
+                        &mut self.nodes
+                    };
+                    return fallback.next(nodes, attempt, &self.request).await;
+                }
+            };
+            let error = match Box::pin(merge.next(&mut self.nodes, &mut self.content)).await {
+                Ok(item) => return Ok(item),
+                Err(Interruption::Other(error)) => return Err(error),
+                Err(Interruption::Index(error)) => error,
+            };
+            let cause = Box::pin(self.results.report(&merge.selection.copy.place, error)).await;
+            let after = merge.last.as_deref().map(unescape);
+            let mut query = merge.request().query.clone();
+            if let Some(path) = merge.last.take()
+                && query
+                    .resume
+                    .iter()
+                    .all(|at| unescape(&at.path) < unescape(&path))
+            {
+                query.resume = Some(Position {
+                    path,
+                    offset: u64::MAX,
+                });
+            }
+            // The rest is not verified file by file, so an earlier comparison does not count.
+            self.compare(attempt.id.task.job, true).await;
+            Box::pin(
+                self.late
+                    .request(vec![(self.request.file_of(attempt), query)]),
+            )
+            .await;
+            let fallback = Fallback {
+                is_late: true,
+                after,
+                ..self.fallback(attempt, cause)
+            };
+            self.plans.insert(attempt.id, Plan::Fallback(fallback));
+        }
+    }
+
+    fn fallback(&self, attempt: Attempt, cause: ReadError) -> Fallback {
+        let doubt = self.doubt(attempt.id.task.job);
+        Fallback {
+            doubt: doubt.map(|doubt| format!("{cause}; {doubt}")),
+            cause,
+            is_late: false,
+            after: None,
+        }
+    }
+
+    fn merge(&self, attempt: AttemptId) -> Option<&Merge> {
+        match self.plans.get(&attempt)? {
+            Plan::Merge(merge) => Some(merge),
+            Plan::Fallback(_) => None,
+        }
+    }
+}
+
+impl Fallback {
+    async fn next(
+        &mut self,
+        nodes: &mut Streams,
+        attempt: Attempt,
+        request: &Request,
+    ) -> Result<Option<Item>, ReadError> {
+        let cause = &self.cause;
+        if request.audience == Audience::Copier {
+            return Err(cause.clone());
+        }
+        // Only a download gets unverified files, and then the error.
+        let is_download = request.audience != Audience::Consumer && request.query.logs.is_empty();
+        if !is_download && let Some(doubt) = &self.doubt {
+            return Err(cause.kind.clone().because(doubt));
+        }
+        let both = |error| cause.kind.clone().because(format!("{cause}; {error}"));
+        while let Some(item) = nodes.next(attempt).await.map_err(both)? {
+            let is_sent = Some(unescape(&item.path)) <= self.after;
+            let is_doubtful = item.kind == Kind::Absent && self.doubt.is_some();
+            if !is_sent && !is_doubtful {
+                return Ok(Some(item));
+            }
+        }
+        match self.doubt.take() {
+            Some(doubt) => Err(cause.kind.clone().because(doubt)),
+            None => Ok(None),
+        }
+    }
+}
+
+/// True if a node responds, and has not removed an attempt.
+async fn has_directory(nodes: &mut Streams, request: &Request, attempt: Attempt) -> bool {
+    let query = RecordQuery {
+        logs: vec![LogStream::Stdout],
+        tail: Some(Tail { lines: 0, bytes: 0 }),
+        ..RecordQuery::default()
+    };
+    nodes.request(vec![(request.file_of(attempt), query)]).await;
+    nodes.next(attempt).await.is_ok()
+}

@@ -1,0 +1,50 @@
+//! What the heads and the bucket store for all users.
+
+use std::collections::BTreeMap;
+
+use api_types::files::storage::{StorageList, UserStorage};
+use model::users::{Role, Scope};
+
+use crate::front_end::extract::Json;
+use crate::service::caller::Caller;
+use crate::service::error::Error;
+
+/// List the kept results, images, uploads and shares of each user. For administrators.
+#[utoipa::path(
+    get, path = "/storage", tag = "files", responses((status = 200, body = StorageList)),
+)]
+pub(crate) async fn list_storage(caller: Caller) -> Result<Json<StorageList>, Error> {
+    caller.require(Scope::Admin, Role::Admin)?;
+    let _permit = caller.permit(&caller.service.admission.overviews)?;
+    let state = caller.service.linearizable_snapshot().await?.data;
+    let mut shares = BTreeMap::new();
+    for (owner, ..) in state.shares() {
+        *shares.entry(owner).or_default() += 1;
+    }
+    let mut items = Vec::new();
+    for user in state.users() {
+        let mut own = UserStorage {
+            upload_bytes: state.uploads().usage(&user.name).0,
+            shared_jobs: shares.get(&user.name).copied().unwrap_or(0),
+            ..UserStorage::default()
+        };
+        for (_, kept) in state.kept_jobs_of(&user.name) {
+            own.kept_jobs += 1;
+            own.kept_bytes += kept.size().0;
+            own.failing_jobs += u64::from(kept.trouble().is_some());
+        }
+        own.image_bytes = state.kept_usage(&user.name).0 - own.kept_bytes;
+        if own != UserStorage::default() {
+            items.push(UserStorage {
+                user: user.name.0.clone(),
+                disabled: user.disabled,
+                ..own
+            });
+        }
+    }
+    Ok(Json(StorageList {
+        items,
+        keep_quota_bytes: state.keep_quota().0,
+        upload_quota_bytes: state.policy().software.upload_quota.0,
+    }))
+}

@@ -1,0 +1,70 @@
+//! What the heads store for each user, and what a removal would take away.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// The storage of all users who have any.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct StorageList {
+    /// The users, by name.
+    pub items: Vec<UserStorage>,
+    /// The quota of each user for kept results and images together.
+    pub keep_quota_bytes: u64,
+    /// The quota of each user for uploads.
+    pub upload_quota_bytes: u64,
+}
+
+/// What the heads or the bucket store for one user.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct UserStorage {
+    /// The user.
+    pub user: String,
+    /// True if the account is disabled.
+    pub disabled: bool,
+    /// The number of kept jobs.
+    pub kept_jobs: u64,
+    /// Their size.
+    pub kept_bytes: u64,
+    /// The number of those whose copy is blocked, damaged or lost.
+    pub failing_jobs: u64,
+    /// The size of the stored images.
+    pub image_bytes: u64,
+    /// The size of the uploads and environments.
+    pub upload_bytes: u64,
+    /// The number of jobs with guests.
+    pub shared_jobs: u64,
+}
+
+/// The jobs that a removal would harm.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct LossList {
+    /// The jobs.
+    pub items: Vec<Loss>,
+    /// The number of further jobs that could not be examined, and may be harmed too.
+    pub unchecked: u64,
+}
+
+/// What one job would lose.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct Loss {
+    /// The job.
+    pub job: u64,
+    /// True if it has not finished, and needs what is removed.
+    pub waiting: bool,
+    /// A sentence that names the job and the loss.
+    pub message: String,
+}
+
+impl LossList {
+    /// One line for each loss.
+    pub fn lines(&self) -> Vec<String> {
+        let mut lines = Vec::from_iter(self.items.iter().map(|loss| loss.message.clone()));
+        if self.unchecked > 0 {
+            lines.push(format!(
+                "further jobs that could not be checked: {}",
+                self.unchecked
+            ));
+        }
+        lines
+    }
+}
