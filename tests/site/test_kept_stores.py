@@ -90,6 +90,7 @@ def test_damaged_copy_is_repaired_only_with_the_bytes_that_were_kept(study):
     assert "bytes that were kept" in study.goctl("files", "get", job, "work/out/r", code=9).stderr
     assert study.goctl("files", "get", job, "work/extra", "-").stdout == "2\n"
 
+    assert "only intact" in study.goctl("files", "rm", job, "stdout.log/.", code=9).stderr
     assert "uploads_lost" not in str(site.api("admin", "GET", "/health"))
     file, key = site.root / "x.snap", ["--passphrase-file", site.root / "passphrase"]
     saved = site.run_goctl("admin", "admin", "snapshot", "save", file, *key, code=1)
@@ -177,8 +178,13 @@ def test_node_answers_for_a_failing_bucket_only_with_the_bytes_that_were_kept(st
         for job in before, after:
             damage(site.root / f"process1/attempts/{job}-0-1/work/out/r", -2)
         for job in before, after:
-            said = study.goctl("files", "get", job, "work/out", f"x{job}", code=1)
+            folder = study.folder / f"x{job}/out"
+            folder.mkdir(parents=True)
+            said = study.goctl("files", "get", job, "work/out", folder, code=1)
             assert "that were kept" in said.stderr
+            # A later download would skip a file with the right size and time.
+            assert not any(folder.iterdir())
+        assert "that were kept" in study.goctl("files", "get", before, "work/out", code=9).stderr
 
 
 def test_bucket_outlives_a_backup_and_the_cluster(study):

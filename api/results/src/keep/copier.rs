@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use model::NodeId;
-use model::files::kept::index::{Omission, TaskEntry};
+use model::files::kept::index::{EntryKind, Omission, TaskEntry};
 use model::files::kept::{CopyLocation, CopySummary, KeptCopy, Recipe};
 use model::files::record::{Extent, RecordQuery, Section, log_name};
 use model::files::upload::entries_in;
@@ -22,11 +22,11 @@ use super::Abort;
 use super::tree::{Tree, loose_link};
 use super::writer::CopyWriter;
 use crate::cluster::Results;
-use crate::copy::StoredCopy;
+use crate::copy::{StoredCopy, Walk};
 use crate::error::{ErrorKind, ReadError};
 use crate::history::BATCH_TASKS_MAX;
 use crate::item::{Item, Kind};
-use crate::paths::{LOGS, WORK, record_path};
+use crate::paths::{LOGS, WORK, log_at, record_path};
 use crate::read::{Attempt, Audience, Reader, Request};
 
 /// The files that are named without being kept: in all tasks together, and at least in each.
@@ -75,6 +75,8 @@ struct Copier<'a> {
 struct Task {
     attempt: Attempt,
     has_started: bool,
+    /// True if the earlier copy has such a log. The logs are then requested one by one.
+    has_unreadable_log: bool,
     entry: TaskEntry,
     /// What the earlier copy has of it.
     earlier: TaskEntry,
@@ -251,6 +253,7 @@ impl Copier<'_> {
                     node: last.node,
                 },
                 has_started: last.started.is_some(),
+                has_unreadable_log: self.has_unreadable_log(&earlier).await?,
                 entry: TaskEntry {
                     index: id.index,
                     attempt: last.number,
@@ -264,6 +267,22 @@ impl Copier<'_> {
             });
         }
         Ok(tasks)
+    }
+
+    async fn has_unreadable_log(&mut self, earlier: &TaskEntry) -> Result<bool, ReadError> {
+        let copy = self.order.earlier.as_ref();
+        let Some(copy) = copy.filter(|copy| copy.summary.gap.is_some()) else {
+            return Ok(false);
+        };
+        for (top, tree) in &earlier.trees {
+            if log_at(top).is_some()
+                && let Some((_, entry)) = Walk::new(*tree, Path::new(top)).next(copy).await?
+                && matches!(entry.kind, EntryKind::Unreadable(_))
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// True if a task without a record must have had one.
@@ -309,6 +328,9 @@ impl Copier<'_> {
     async fn request<'t>(&mut self, tasks: &'t mut [&mut Task], path: &str) -> Vec<&'t mut Task> {
         let mut lacking = Vec::from_iter(tasks.iter_mut().map(|task| &mut **task));
         lacking.retain(|task| !has(&task.entry, path));
+        if self.reader.request.query.logs.len() > 1 {
+            lacking.retain(|task| !task.has_unreadable_log);
+        }
         let attempts = Vec::from_iter(lacking.iter().map(|task| task.attempt));
         self.reader.request(&attempts, false).await;
         lacking

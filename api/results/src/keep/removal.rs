@@ -1,6 +1,7 @@
 //! Decides whether an owner may remove files of a kept job from their node.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 use model::command::{ChangeResults, ResultsChange};
 use model::files::kept::Trimmed;
@@ -34,10 +35,12 @@ impl Results {
         let Some(kept) = self.log.state().kept_job(job).cloned() else {
             return Ok(());
         };
+        // A node takes `stdout.log/.` for that log.
+        let plain = PathBuf::from_iter(unescape(path).components());
         let trimmed = Trimmed {
             files: overlaps_kept(&kept, path),
             // A log that is too large to be kept must be removable.
-            logs: kept.copy.is_some() && log_at(&unescape(path).to_string_lossy()).is_some(),
+            logs: kept.copy.is_some() && log_at(&plain.to_string_lossy()).is_some(),
         };
         if trimmed == Trimmed::default() {
             return Ok(());

@@ -11,6 +11,7 @@ use model::{Command, JobId, LogIndex, Millis, State};
 
 use super::Abort;
 use super::copier::{self, Draft, Order};
+use super::writer::TOO_MANY_PATHS;
 use crate::cluster::Results;
 use crate::copy::StoredCopy;
 use crate::error::{ErrorKind, ReadError};
@@ -20,9 +21,15 @@ const ADOPTION_PERIOD: Millis = Millis(24 * 3_600_000);
 
 /// True if [`Results::settle`] has something to do.
 pub(super) fn is_due(state: &State, job: JobId, kept: &KeptJob) -> bool {
-    state.is_copy_due(job, kept)
+    is_copy_due(state, job, kept)
         || kept.outlook() == Some(Outlook::Repairing)
         || !kept.discarded.is_empty()
+}
+
+/// A job with too many paths is tried again only when its owner asks.
+fn is_copy_due(state: &State, job: JobId, kept: &KeptJob) -> bool {
+    let is_refused = matches!(&kept.status, KeepStatus::Failed(reason) if reason == TOO_MANY_PATHS);
+    !is_refused && state.is_copy_due(job, kept)
 }
 
 impl Results {
@@ -203,7 +210,7 @@ impl Results {
         let is_due = |state: Arc<State>| {
             state
                 .kept_job(job)
-                .is_some_and(|kept| state.is_copy_due(job, kept))
+                .is_some_and(|kept| is_copy_due(&state, job, kept))
         };
         if !is_due(self.log.state()) {
             return Ok(());
@@ -239,8 +246,10 @@ impl Results {
             Err(error) => return Err(error.into()),
         }
         let mut written = Box::pin(copier::write(self, &order)).await?;
+        // Without a digest, nothing would show what was removed from the nodes.
+        let is_comparable = kept.recipe().is_some() || !kept.trimmed.files && !kept.trimmed.logs;
         if let Some(error) = unreadable
-            && !written.matches(&old)
+            && !(is_comparable && written.matches(&old))
         {
             return Err(error.into());
         }

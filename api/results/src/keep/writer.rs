@@ -26,6 +26,9 @@ const PAGE_BYTES: usize = 128 << 10;
 const BATCH_BLOBS: usize = 4;
 /// Bytes of the paths in a manifest, which every reader holds.
 const MANIFEST_PATH_BYTES_MAX: usize = 2 << 20;
+/// The reason for which such a copy fails. The state stores it, so it must not change.
+pub(super) const TOO_MANY_PATHS: &str =
+    "it has too many or too long paths: keep an archive instead";
 /// Pages that a comparison holds in memory.
 const HELD_PAGES_MAX: usize = 256;
 
@@ -183,8 +186,7 @@ impl CopyWriter {
         if let Some(page) = self.entries.take_from(bytes_min) {
             self.manifest_path_bytes += page[0].path.len();
             if self.manifest_path_bytes > MANIFEST_PATH_BYTES_MAX {
-                let message = "it has too many or too long paths: keep an archive instead";
-                return Err(ErrorKind::Refused.because(message).into());
+                return Err(ErrorKind::Refused.because(TOO_MANY_PATHS).into());
             }
             let blob = self.add_page(encode(&page)).await?;
             self.manifest

@@ -39,17 +39,10 @@ impl Results {
             Ok(Some(selection)) => selection,
             Ok(None) => return Ok(Answer::AskNode(None)),
             Err(cause) => {
-                let Some(doubt) = reader.doubt(job) else {
-                    return Ok(Answer::AskNode(Some(cause)));
+                return match reader.doubt(job, &cause) {
+                    Some(doubt) => Err(doubt),
+                    None => Ok(Answer::AskNode(Some(cause))),
                 };
-                // The download of a directory still gets what the node has.
-                reader.request.query.extent = Extent::Children;
-                if let Ok(first) = Box::pin(reader.first(attempt)).await
-                    && first.kind == Kind::Directory
-                {
-                    return Err(refusal(&first));
-                }
-                return Err(cause.kind.because(format!("{}; {doubt}", cause.message)));
             }
         };
         let first = selection.next().await;

@@ -1,6 +1,6 @@
 //! Reads the attempts of a job and of its repairs, a batch at a time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::cluster::Results;
 use crate::comparisons::Comparison;
 use crate::copy::StoredCopy;
 use crate::error::{ErrorKind, ReadError};
-use crate::item::{Item, Kind};
+use crate::item::Item;
 use crate::node::FileRef;
 use crate::paths::{has_logs, log_at, overlaps_kept};
 
@@ -36,6 +36,8 @@ pub struct Reader {
     pub(crate) copies: BTreeMap<JobId, Result<Option<Arc<StoredCopy>>, ReadError>>,
     /// Of the jobs whose index could not be read.
     comparisons: BTreeMap<JobId, Comparison>,
+    /// Those of them that were compared for this reader.
+    newly_compared: BTreeSet<JobId>,
     nodes: Streams,
     /// For an attempt whose copy has failed after its batch was requested.
     late: Streams,
@@ -54,8 +56,8 @@ enum Plan {
 /// The node answers for a copy whose index cannot be read.
 struct Fallback {
     cause: ReadError,
-    /// The error at the end, if the node may not have what was kept.
-    doubt: Option<String>,
+    /// Set if the node may not have what was kept. Nothing is then delivered.
+    doubt: Option<ReadError>,
     is_late: bool,
     /// The last path that the copy has delivered.
     after: Option<PathBuf>,
@@ -105,6 +107,7 @@ impl Reader {
             request,
             copies: BTreeMap::new(),
             comparisons: BTreeMap::new(),
+            newly_compared: BTreeSet::new(),
             nodes: Streams::new(results),
             late: Streams::new(results),
             content: Content::new(results),
@@ -189,13 +192,22 @@ impl Reader {
     }
 
     /// Why its node cannot answer for a job whose index could not be read.
-    pub(super) fn doubt(&self, job: JobId) -> Option<&'static str> {
-        self.results
-            .doubt(job, &self.request, self.comparisons.get(&job)?)
+    pub(super) fn doubt(&self, job: JobId, cause: &ReadError) -> Option<ReadError> {
+        let comparison = self.comparisons.get(&job)?;
+        let doubt = self.results.doubt(job, &self.request, comparison)?;
+        let mut kind = cause.kind.clone();
+        // Clients would try again for minutes.
+        if matches!(comparison, Comparison::Different) && !cause.is_damage() {
+            kind = ErrorKind::Damaged;
+        }
+        Some(kind.because(format!("{cause}; {doubt}")))
     }
 
     /// Compares a job with its nodes, once for all its tasks. The copier never does.
     async fn compare(&mut self, job: JobId, needs_new: bool) -> Option<Comparison> {
+        if needs_new && self.newly_compared.insert(job) {
+            self.comparisons.remove(&job);
+        }
         if self.request.audience != Audience::Copier && !self.comparisons.contains_key(&job) {
             let comparison = Box::pin(self.results.compare_with_nodes(job, needs_new)).await;
             self.comparisons.insert(job, comparison);
@@ -332,9 +344,8 @@ impl Reader {
     }
 
     fn fallback(&self, attempt: Attempt, cause: ReadError) -> Fallback {
-        let doubt = self.doubt(attempt.id.task.job);
         Fallback {
-            doubt: doubt.map(|doubt| format!("{cause}; {doubt}")),
+            doubt: self.doubt(attempt.id.task.job, &cause),
             cause,
             is_late: false,
             after: None,
@@ -360,23 +371,16 @@ impl Fallback {
         if request.audience == Audience::Copier {
             return Err(cause.clone());
         }
-        // Only a download gets unverified files, and then the error.
-        let is_download = request.audience != Audience::Consumer && request.query.logs.is_empty();
-        if !is_download && let Some(doubt) = &self.doubt {
-            return Err(cause.kind.clone().because(doubt));
+        if let Some(doubt) = &self.doubt {
+            return Err(doubt.clone());
         }
         let both = |error| cause.kind.clone().because(format!("{cause}; {error}"));
         while let Some(item) = nodes.next(attempt).await.map_err(both)? {
-            let is_sent = Some(unescape(&item.path)) <= self.after;
-            let is_doubtful = item.kind == Kind::Absent && self.doubt.is_some();
-            if !is_sent && !is_doubtful {
+            if Some(unescape(&item.path)) > self.after {
                 return Ok(Some(item));
             }
         }
-        match self.doubt.take() {
-            Some(doubt) => Err(cause.kind.clone().because(doubt)),
-            None => Ok(None),
-        }
+        Ok(None)
     }
 }
 

@@ -121,6 +121,9 @@ impl Selection {
                 return Ok(());
             };
             if let Some((path, entry)) = Walk::new(*tree, Path::new(name)).next(&self.copy).await? {
+                // Two logs are not in the order of their paths, which a merge needs.
+                self.needs_node =
+                    names.len() == 1 && matches!(entry.kind, EntryKind::Unreadable(_));
                 logs.ready.push_back(Selected {
                     path,
                     entry,

@@ -68,7 +68,8 @@ async fn confirm_removal(session: &Session, mut id: JobRef, args: &Keep) -> Resu
         lost.items.retain(|loss| loss.waiting);
         for job in copies {
             print_stderr(&format!(
-                "warning: job {job} loses its kept {what}, unless another kept path has it"
+                "warning: job {job} loses its kept {what}, unless another kept path has it; \
+                 that may be the last copy"
             ));
         }
     }
