@@ -154,11 +154,14 @@ def observe(site):
 
 
 def check(site, expected):
-    seen = observe(site)
+    compare(site, expected, observe(site))
+
+
+def compare(site, expected, seen, whoami="/whoami"):
     # The version rises once all nodes are upgraded.
-    if old := expected["/whoami"].get("cluster_version"):
-        assert old <= seen["/whoami"]["cluster_version"] <= site.cluster_version()
-        seen["/whoami"]["cluster_version"] = old
+    if old := expected[whoami].get("cluster_version"):
+        assert old <= seen[whoami]["cluster_version"] <= site.cluster_version()
+        seen[whoami]["cluster_version"] = old
     assert_none(differences(expected, seen))
 
 

@@ -13,7 +13,6 @@ from pathlib import Path
 
 import scenario
 from package_server import CHANNEL, PackageServer
-from release import assert_none, differences
 from sign_on import CLIENT, CLIENT_SECRET, ISSUER
 from support.processes import wait_until
 
@@ -183,7 +182,7 @@ def observe(site, provider):
 
 
 def check(site, provider, expected):
-    assert_none(differences(expected, observe(site, provider)))
+    scenario.compare(site, expected, observe(site, provider))
     template = site.api("carol", "GET", "/templates/study")["request"]
     file = {"name": "environment.yml", "content": "dependencies: [base]\n"}
     assert site.api("carol", "POST", "/environments", file)["id"] == template["environment"]

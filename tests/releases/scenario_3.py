@@ -12,7 +12,6 @@ import scenario_2
 import stored_image
 import workstation
 from nodes import PASSWORD
-from release import assert_none, differences
 from support.processes import wait_until
 
 # With his sheet and script, and later with downloaded results and their receipt.
@@ -172,7 +171,7 @@ def observe(site, jobs):
 
 
 def check(site, jobs, expected):
-    assert_none(differences(expected, observe(site, jobs)))
+    scenario.compare(site, expected, observe(site, jobs), "dave /whoami")
 
 
 def continue_work(site, jobs):
