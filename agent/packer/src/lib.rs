@@ -12,6 +12,10 @@ pub use left_out::{LEFT_OUT_LINES_MAX, LEFT_OUT_NAME, SkipReason, left_out_text}
 /// blocks. So a node and a head make the same archive.
 const BLOCK_BYTES: usize = 8 << 10;
 
+/// Begins the name of the group in a tar header if the nanoseconds of its time follow. Unlike a
+/// PAX header, this adds no bytes to an archive (ADR 59).
+pub const NANOSECONDS_PREFIX: &str = "ns=";
+
 /// Archive formats.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Format {
@@ -46,6 +50,8 @@ pub struct Metadata {
     pub gid: u32,
     /// When it was modified, in seconds since 1970.
     pub modified: u64,
+    /// The rest of that time, for a tar archive that a node unpacks.
+    pub modified_ns: Option<u32>,
 }
 
 /// Writes one archive. The content of a file goes through [`Write`], after [`Packer::begin`].

@@ -7,7 +7,7 @@ use ::tar::{EntryType, Header};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-use crate::{Kind, Metadata};
+use crate::{Kind, Metadata, NANOSECONDS_PREFIX};
 
 /// Gzip level. Level 1 would make already compressed files 5 % larger.
 const GZIP_LEVEL: Compression = Compression::new(3);
@@ -56,6 +56,9 @@ impl<W: Write> Tar<W> {
         header.set_uid(metadata.uid.into());
         header.set_gid(metadata.gid.into());
         header.set_mtime(metadata.modified);
+        if let Some(nanoseconds) = metadata.modified_ns {
+            header.set_groupname(&format!("{NANOSECONDS_PREFIX}{nanoseconds}"))?;
+        }
         let mut name = name.to_vec();
         let mut size = 0;
         match kind {

@@ -118,7 +118,7 @@ pub(crate) async fn run<T: Send + 'static>(
 
 impl Transfer {
     /// Fetches the uploads and the inputs; stops at the first error. With `layer_owner`, the
-    /// uploads are an input layer. Blocks.
+    /// uploads are an input layer. Returns notes for the user. Blocks.
     pub(crate) fn fetch_inputs(
         &self,
         secrets: &[SecretFile],
@@ -127,7 +127,7 @@ impl Transfer {
         storage: &AttemptDirs,
         layer_owner: Option<&AttemptMeta>,
         quota: &mut QuotaReservation,
-    ) -> Result<(), TransferError> {
+    ) -> Result<Vec<String>, TransferError> {
         if storage.is_low_on_space() {
             return Err(node_fault("the node is short of disk space".into()));
         }
@@ -144,6 +144,7 @@ impl Transfer {
             quota.grow(bytes)
         };
         let mut options = CopyOptions {
+            makes_holes: true,
             temporary_name: &self.temporary_name(),
             // No attempt continues after a power failure with inputs from before it.
             is_durable: false,
@@ -164,8 +165,9 @@ impl Transfer {
         }
         let attachments = self.assignment.spec.attachments();
         let takes_results = !attachments.lineage().inputs.is_empty();
+        let mut taken = results::Taken::default();
         if takes_results {
-            self.fetch_results(
+            taken = self.fetch_results(
                 storage,
                 calls.ok_or("this node cannot fetch results")?,
                 &self.uploads(cache)?,
@@ -174,12 +176,14 @@ impl Transfer {
         }
         if takes_results || layer_owner.is_none() && !attachments.files.is_empty() {
             storage
-                .record_given(&self.attempt_dir, &self.ids)
+                .record_given(&self.attempt_dir, &self.ids, &taken.origins)
                 .map_err(about("inputs"))?;
         }
         let Some(staging) = &self.assignment.spec.staging else {
-            return Ok(());
+            return Ok(taken.notes);
         };
+        // A server can send zeros without end.
+        options.makes_holes = false;
         let mut http = self.http()?;
         for input in &staging.inputs {
             let input = input.for_task(self.assignment.attempt.task);
@@ -193,7 +197,7 @@ impl Transfer {
                 TransferError { message, ..cause }
             })?;
         }
-        Ok(())
+        Ok(taken.notes)
     }
 
     /// Unpacks the environment, unless the node has it. Blocks.

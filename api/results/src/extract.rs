@@ -164,6 +164,7 @@ impl Extracted {
                 }
             }
             EntryKind::Link(target) => symlink(unescape(target), &to)?,
+            EntryKind::Unreadable(_) if Item::of_entry(entry.clone(), "").is_special() => {}
             EntryKind::Unreadable(reason) => return Err(io::Error::other(reason.clone())),
             EntryKind::NotKept(_) => {}
         }

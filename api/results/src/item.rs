@@ -3,7 +3,11 @@
 use api_types::files::record::{FileRecord, FileRecordKind};
 use bytes::Bytes;
 use model::files::kept::index::{Entry, EntryKind, Omission};
-use model::files::record::{Attributes, Details, Section};
+use model::files::record::{Attributes, Details, Origin, Section};
+
+/// How nodes of all releases end the reason for which they cannot read a special file. Copies of
+/// version 3 know such a file only by this text.
+const SPECIAL_REASON: &str = "is not a regular file but a pipe, a socket or a device";
 
 /// A path, or a section of a file. Items come depth first, by the bytes of their names.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -59,6 +63,31 @@ impl Item {
         section.length > 0 && section.offset.saturating_add(section.length as u64) < section.size
     }
 
+    /// True for the first item of something that the task has got and not changed.
+    pub fn is_input(&self) -> bool {
+        self.details.is_input
+            || matches!(self.kind, Kind::NotKept(omission, _) if omission.is_input())
+    }
+
+    /// True for a pipe, a socket or a device, which has no content to miss.
+    pub fn is_special(&self) -> bool {
+        matches!(&self.kind, Kind::Unreadable(reason) if reason.ends_with(SPECIAL_REASON))
+    }
+
+    /// When a file or a directory was modified, if that is known.
+    pub fn modified_ms(&self) -> Option<u64> {
+        match self.kind {
+            Kind::File(section) => Some(section.modified_ms),
+            Kind::Directory => Some(self.attributes.as_ref()?.modified_ms),
+            _ => None,
+        }
+    }
+
+    /// Set for a file that its task has passed on, if attributes were asked for.
+    pub fn origin(&self) -> Option<Origin> {
+        self.attributes.as_ref()?.origin
+    }
+
     /// The permissions of a copy of it.
     pub fn mode(&self) -> u32 {
         let usual = match self.kind {
@@ -97,6 +126,12 @@ impl Item {
         let mut record = FileRecord {
             path: self.path.clone(),
             message: self.complaint(),
+            special: self.is_special(),
+            modified_ms: self.modified_ms().unwrap_or(0),
+            written_by: self.origin().map(|origin| match origin.index {
+                Some(index) => format!("{}_{index}", origin.job),
+                None => origin.job.to_string(),
+            }),
             ..FileRecord::default()
         };
         record.kind = match &self.kind {
@@ -104,7 +139,6 @@ impl Item {
                 record.offset = section.offset;
                 record.length = section.length;
                 record.size_bytes = section.size;
-                record.modified_ms = section.modified_ms;
                 record.executable = section.is_executable;
                 record.mode = self.details.mode;
                 record.input = self.details.is_input;

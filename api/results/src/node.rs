@@ -82,6 +82,7 @@ impl NodeItems {
         if version < 4 {
             query.with_attributes = false;
             query.names_inputs = false;
+            query.follows_links = false;
             query.kept.clear();
         }
         let deadline = Instant::now() + NODE_TIMEOUT;

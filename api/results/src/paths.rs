@@ -9,6 +9,8 @@ use primitives::LogStream;
 
 /// The working directory.
 pub const WORK: &str = "work";
+/// Links that are followed from one to the next. A reader has an open request for each.
+pub(crate) const LINK_DEPTH_MAX: usize = 8;
 pub(crate) const LOGS: [LogStream; 2] = [LogStream::Stdout, LogStream::Stderr];
 
 /// The path in the directory of an attempt for one in the working directory.
@@ -48,4 +50,41 @@ pub(crate) fn log_at(path: &str) -> Option<LogStream> {
 /// True for a log, and for the directory that has the logs.
 pub(crate) fn has_logs(path: &str) -> bool {
     path.is_empty() || log_at(path).is_some()
+}
+
+/// The path in the working directory to which a link there leads. All are escaped. A `..` after a
+/// name is refused, because that name can be another link.
+pub(crate) fn link_target(link: &str, target: &str) -> Option<String> {
+    if target.starts_with('/') {
+        return None;
+    }
+    let mut path = Vec::from_iter(link.split('/'));
+    path.pop();
+    let mut has_name = false;
+    for part in target.split('/') {
+        match part {
+            "" | "." => {}
+            ".." if has_name || path.len() <= 1 => return None,
+            ".." => drop(path.pop()),
+            name => {
+                has_name = true;
+                path.push(name);
+            }
+        }
+    }
+    (path.first() == Some(&WORK)).then(|| path.join("/"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn link_leads_only_into_the_working_directory() {
+        let found = link_target("work/out/l", ".././a//b/");
+        assert_eq!(found.as_deref(), Some("work/a/b"));
+        for target in ["/etc", "../../stdout.log", "../../work/a", "a/../b"] {
+            assert_eq!(link_target("work/out/l", target), None, "{target}");
+        }
+    }
 }

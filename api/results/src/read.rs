@@ -4,6 +4,7 @@
 mod archive;
 mod content;
 mod file;
+mod follower;
 mod guest;
 mod list;
 mod merge;
@@ -20,6 +21,7 @@ use model::{AttemptId, NodeId};
 
 pub use self::archive::Archive;
 pub use self::file::KeptFile;
+pub use self::follower::Follower;
 pub use self::list::Listing;
 pub use self::packing::Packing;
 pub use self::reader::Reader;
@@ -51,7 +53,7 @@ pub enum Audience {
     User,
     /// Somebody who gets only what the job has written, and nothing with the content of an upload.
     Guest,
-    /// A job that takes results, and does not miss the inputs among them.
+    /// A job that takes results, and needs only the names of the inputs among them.
     Consumer,
     /// A new copy, which must not lack anything that the earlier one has.
     Copier,

@@ -156,18 +156,13 @@ async fn write_file<E: Display + Send + 'static>(
     let target = caller
         .find_file(id, query.attempt, query.path, Access::Write)
         .await?;
-    let state = caller.service.state();
-    if state.job(id.job).is_none()
-        && state
-            .kept_job(id.job)
-            .is_some_and(|kept| results::paths::covers(kept, &path))
-    {
+    let has_ended = caller.service.state().job(id.job).is_none();
+    if has_ended && Box::pin(caller.service.results.is_kept(target.file.attempt, &path)).await {
         return Err(Error::conflict(
             format!("{path} is kept as job {} has left it", id.job),
             "use another path, or goctl keep --remove",
         ));
     }
-    drop(state);
     let attempt = target.file.attempt.to_string();
     let limit = FileLimit::new(&target.disk_quotas);
     if limit.bytes == 0 || size.is_some_and(|bytes| bytes > limit.bytes) {

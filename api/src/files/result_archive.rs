@@ -1,12 +1,14 @@
 //! Sends the results of a job to the node of its consumer, as a tar archive (ADR 59).
 
+mod notes;
+
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
 use api_types::files::record::FileRecord;
 use bytes::Bytes;
-use model::files::lineage::{ResultInput, ResultPart, ResultTasks};
-use model::files::record::{Extent, RecordQuery};
+use model::files::lineage::{ESCAPED_COLON, Lineage, ResultInput, ResultPart, ResultTasks};
+use model::files::record::{Extent, Origin, RecordQuery};
 use model::id::AttemptRef;
 use model::text::truncated;
 use model::{AttemptId, JobId, NodeId};
@@ -15,17 +17,14 @@ use results::read::{Audience, Packing, Reader, Request};
 use results::{ErrorKind, Item, Kind, ReadError};
 use tokio::sync::mpsc;
 
+use self::notes::{NAMED_MAX, Notes};
 use super::own_sample;
 use super::task_reader::{Sink, TaskReader};
-use crate::backend::files::ArchiveKind;
 use crate::jobs::record::StoredJob;
 use crate::jobs::tasks::{Selection, Tasks};
 use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
 use crate::service::{Service, Snapshot};
-
-/// Tasks that one message names.
-const NAMED_MAX: usize = 5;
 
 /// The request of a node for one input of an attempt.
 pub struct ResultRequest {
@@ -45,17 +44,26 @@ struct Archive<'a> {
     parts: &'a mpsc::Sender<ResultPart<Bytes>>,
     tar: Packing,
     labels_tasks: bool,
-    allows_missing: bool,
+    /// That of the consumer.
+    lineage: &'a Lineage,
+    notes: Notes,
     task: Option<Task>,
     has_top: bool,
-    has_files: bool,
+    /// True once a task has had files, or an empty result that is accepted.
+    has_result: bool,
 }
 
 /// The task whose records arrive.
 struct Task {
     /// The job or its repair.
     job: JobId,
+    index: Option<u32>,
     name: String,
+    has_succeeded: bool,
+    /// Its folder, which appears with its first entry.
+    folder: Option<Item>,
+    has_folder: bool,
+    has_inputs: bool,
     label: Option<String>,
     has_files: bool,
     /// The current file is one of its inputs.
@@ -140,6 +148,7 @@ impl ResultRequest {
         let indices = index.map(|index| index.to_string());
         let from = format!("work/{}", input.path);
         if let Some(index) = &indices
+            && !lineage.passes_on
             && let Some(local) = Box::pin(local_attempt(
                 caller,
                 snapshot,
@@ -158,25 +167,25 @@ impl ResultRequest {
         let mut reader =
             TaskReader::new(caller, snapshot, producer.into(), selection, &sources).await?;
         reader.reads_only_successes = true;
-        if !lineage.allows_missing {
+        if lineage.allows_failed {
+            Box::pin(reader.accept_failures(selection)).await?;
+        } else if !lineage.allows_missing {
             require_success(&mut reader, producer).await?;
         }
-        let mut archive = Archive {
+        let archive = Archive {
             job: producer,
             input,
             from,
             parts: &self.parts,
-            tar: Packing::new(ArchiveKind::Tar),
+            tar: Packing::for_node(),
             labels_tasks: index.is_none(),
-            allows_missing: lineage.allows_missing,
+            lineage,
+            notes: Box::pin(Notes::new(caller, snapshot, producer, &input.path)).await?,
             task: None,
             has_top: false,
-            has_files: false,
+            has_result: false,
         };
-        reader
-            .send(archive.from.clone(), RecordQuery::default(), &mut archive)
-            .await?;
-        archive.finish().await?;
+        archive.fill(reader, snapshot.data.meta().version).await?;
         Ok(ResultPart::Complete)
     }
 }
@@ -193,8 +202,10 @@ async fn require_success(reader: &mut TaskReader<'_>, job: JobId) -> Result<(), 
     if count > NAMED_MAX {
         names += &format!(" and {} more", count - NAMED_MAX);
     }
-    let hint =
-        format!("use goctl rerun --failed --with-consumers {job}, or --allow-missing-results");
+    let hint = format!(
+        "use goctl rerun --failed --with-consumers {job}, or --allow-missing-results to do without \
+         these files, or --allow-failed-results to take them as they are"
+    );
     Err(Error::new(
         Code::Conflict,
         format!("{names} did not succeed"),
@@ -268,11 +279,16 @@ impl Sink for Archive<'_> {
     const AUDIENCE: Audience = Audience::Consumer;
 
     async fn begin_task(&mut self, header: FileRecord) -> Result<(), Error> {
-        self.end_task()?;
+        self.end_task().await?;
         let job = header.repair.map_or(self.job, JobId);
         self.task = Some(Task {
             job,
             name: task_name(job, header.task, header.entry.as_deref()),
+            index: header.task,
+            has_succeeded: header.job.is_none() && header.attempt.is_some(),
+            folder: None,
+            has_folder: false,
+            has_inputs: false,
             label: task_label(&header).filter(|_| self.labels_tasks),
             has_files: false,
             skips_file: false,
@@ -281,7 +297,13 @@ impl Sink for Archive<'_> {
     }
 
     async fn put(&mut self, item: Item) -> Result<(), Error> {
-        if let Some(complaint) = item.complaint() {
+        if item.is_special() {
+            self.notes.special.add(&item.path);
+            return Ok(());
+        }
+        if !item.is_input()
+            && let Some(complaint) = item.complaint()
+        {
             let kind = match item.kind {
                 Kind::NotKept(..) => ErrorKind::NodeUnavailable,
                 _ => ErrorKind::NotFile,
@@ -289,12 +311,9 @@ impl Sink for Archive<'_> {
             return self.fail(kind.because(complaint)).await;
         }
         let mut task = self.take_task()?;
-        self.add(&mut task, &item).await.map_err(|error| {
-            Error::conflict(
-                format!("{}: {:.200}: {error}", task.name, item.path),
-                "let that job write ordinary files",
-            )
-        })?;
+        self.add(&mut task, &item)
+            .await
+            .map_err(|error| task.refusal(&item, &error))?;
         self.task = Some(task);
         if let Some(chunk) = self.tar.chunk() {
             self.send(ResultPart::Data(chunk)).await;
@@ -320,7 +339,28 @@ impl Sink for Archive<'_> {
     }
 }
 
+impl Task {
+    fn refusal(&self, item: &Item, error: &io::Error) -> Error {
+        Error::conflict(
+            format!("{}: {:.200}: {error}", self.name, item.path),
+            "let that job write ordinary files",
+        )
+    }
+}
+
 impl Archive<'_> {
+    /// Sends the results that a reader has, and then the notes about them.
+    async fn fill(mut self, reader: TaskReader<'_>, version: u8) -> Result<(), Error> {
+        let query = RecordQuery {
+            with_attributes: true,
+            follows_links: true,
+            marks_uploads: self.lineage.passes_on,
+            ..RecordQuery::default()
+        };
+        reader.send(self.from.clone(), query, &mut self).await?;
+        self.finish(version).await
+    }
+
     fn take_task(&mut self) -> Result<Task, Error> {
         self.task
             .take()
@@ -331,14 +371,26 @@ impl Archive<'_> {
         if self.tar.is_in_file() {
             return self.tar.append(item);
         }
-        if task.skips_file || item.details.is_input {
+        if item.is_input() {
+            task.has_inputs = true;
+            self.notes
+                .inputs
+                .add(&format!("{} of {}", item.path, task.name));
+        }
+        if task.skips_file || item.is_input() {
             task.skips_file = item.is_continued();
             return Ok(());
         }
-        // The folder of a task appears with its first entry.
-        let is_top = item.kind == Kind::Directory && unescape(&item.path) == Path::new(&self.from);
-        if is_top || item.kind == Kind::Absent {
+        if item.kind == Kind::Absent {
             return Ok(());
+        }
+        if item.kind == Kind::Directory && unescape(&item.path) == Path::new(&self.from) {
+            task.folder = Some(item.clone());
+            task.has_folder = true;
+            return Ok(());
+        }
+        if let Some(folder) = task.folder.take() {
+            self.begin(task, &folder).await?;
         }
         self.begin(task, item).await
     }
@@ -375,38 +427,93 @@ impl Archive<'_> {
                 "this link leads out of the folder, to {target:.200}"
             )));
         }
+        if self.lineage.passes_on && matches!(item.kind, Kind::File(_)) {
+            let mut origin = item.origin().unwrap_or(Origin {
+                job: task.job,
+                index: task.index,
+                is_uploaded: false,
+            });
+            origin.is_uploaded |= item.details.is_uploaded;
+            let name = path.as_os_str().as_encoded_bytes().into();
+            self.send(ResultPart::Origin(name, origin)).await;
+        }
         self.tar.begin(&path, item)?.map_err(io::Error::other)
     }
 
-    fn end_task(&mut self) -> Result<(), Error> {
-        match self.task.take() {
-            Some(task) if task.has_files => self.has_files = true,
-            Some(task) if !self.allows_missing => {
-                let message = format!(
-                    "{} has written no file at {:.200}",
-                    task.name, self.input.path
-                );
-                return Err(Error::conflict(
-                    message,
-                    "name the path as for --download, or use --allow-missing-results",
-                ));
+    async fn end_task(&mut self) -> Result<(), Error> {
+        let Some(mut task) = self.task.take() else {
+            return Ok(());
+        };
+        if task.has_files {
+            self.has_result = true;
+            if !task.has_succeeded {
+                self.notes.unsuccessful.add(&task.name);
             }
-            Some(_) | None => {}
+        } else if self.lineage.allows_empty && task.has_succeeded && !task.has_inputs {
+            // A path that no task has is probably mistyped.
+            self.has_result |= task.has_folder || self.input.tasks != ResultTasks::All;
+            self.notes.empty.add(&task.name);
+            if let Some(folder) = task.folder.take() {
+                let begun = self.begin(&mut task, &folder).await;
+                begun.map_err(|error| task.refusal(&folder, &error))?;
+            }
+        } else if self.lineage.allows_missing {
+            self.notes.empty.add(&task.name);
+        } else {
+            let message = format!(
+                "{} has written no file at {:.200}",
+                task.name, self.input.path
+            );
+            return Err(Error::new(
+                Code::Conflict,
+                message,
+                self.remedy_for_empty(&task),
+            ));
         }
         Ok(())
     }
 
-    async fn finish(mut self) -> Result<(), Error> {
-        self.end_task()?;
+    fn remedy_for_empty(&self, task: &Task) -> String {
+        let option = if task.has_succeeded {
+            "--allow-empty-results"
+        } else {
+            "--allow-missing-results"
+        };
+        if task.has_inputs {
+            "it has only inputs there, which need --pass-on-results in that job".into()
+        } else if task.has_folder {
+            format!("use {option} to accept that")
+        } else if self.input.to == self.input.path {
+            format!("name the path as for --download, or use {option}")
+        } else {
+            format!(
+                "name the path as for --download, with {ESCAPED_COLON} for `:`, or use {option}"
+            )
+        }
+    }
+
+    async fn finish(mut self, version: u8) -> Result<(), Error> {
+        self.end_task().await?;
         // A task that takes a single sample may do without it.
-        if !self.has_files && (self.labels_tasks || !self.allows_missing) {
+        if !self.has_result && (self.labels_tasks || !self.lineage.allows_missing) {
+            let hint = format!(
+                "see goctl show {}; --allow-failed-results takes the files of unsuccessful tasks, \
+                 and --allow-empty-results empty folders",
+                self.job
+            );
             return Err(Error::new(
                 Code::Conflict,
                 "no such task has succeeded and written that path",
-                format!("see goctl show {}", self.job),
+                hint,
             ));
         }
         self.send_top(Path::new(&self.input.to)).await;
+        // Nodes of earlier releases know no notes.
+        if version >= 4 {
+            for line in self.notes.lines() {
+                self.send(ResultPart::Note(line)).await;
+            }
+        }
         let rest = self
             .tar
             .finish("")

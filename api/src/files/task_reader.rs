@@ -7,7 +7,7 @@ use api_types::jobs::{Job, JobState};
 use model::files::record::RecordQuery;
 use model::jobs::index_set::IndexSet;
 use model::{JobId, JobRef, row};
-use results::read::{Audience, Reader, Request};
+use results::read::{Audience, Follower, Request};
 use results::{ErrorKind, Item, ReadError};
 use sha2::{Digest, Sha256};
 
@@ -121,6 +121,19 @@ impl<'a> TaskReader<'a> {
         })
     }
 
+    /// Reads a task without any success from the first of the sources that has it.
+    pub(super) async fn accept_failures(&mut self, selection: Selection<'_>) -> Result<(), Error> {
+        for job in Vec::from_iter(self.sources.iter().map(|source| source.job)) {
+            let tasks = Tasks::select(self.caller, self.snapshot, job.into(), selection).await?;
+            self.sources.push(Source {
+                job,
+                succeeded: tasks.selected(),
+                tasks,
+            });
+        }
+        Ok(())
+    }
+
     /// The number of the tasks that have succeeded in no source, and the first with their samples.
     pub(super) async fn unsuccessful(
         &mut self,
@@ -165,7 +178,7 @@ impl<'a> TaskReader<'a> {
                 S::AUDIENCE
             },
         };
-        let mut reader = Reader::new(&self.caller.service.results, request);
+        let mut reader = Follower::new(&self.caller.service.results, request);
         let repeated = self.repeated().await.ok();
         loop {
             let (mut batch, mut used_nodes, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
@@ -283,7 +296,11 @@ impl<'a> TaskReader<'a> {
     }
 }
 
-async fn send_task(task: Planned, reader: &mut Reader, sink: &mut impl Sink) -> Result<(), Error> {
+async fn send_task(
+    task: Planned,
+    reader: &mut Follower,
+    sink: &mut impl Sink,
+) -> Result<(), Error> {
     sink.begin_task(task.header).await?;
     let attempt = match task.attempt {
         Ok(Some(attempt)) => attempt,

@@ -39,6 +39,8 @@ const LAST_LINES: Tail = Tail {
     bytes: 2 << 10,
 };
 const LAST_LINE_CHARS_MAX: usize = 300;
+/// The revision of the clients that get the targets of links, and the times of folders.
+const WHOLE_FOLDER_REVISION: u32 = 4;
 
 /// List the tasks of an array, by index.
 ///
@@ -129,6 +131,9 @@ pub(crate) async fn list_tasks(
 /// The response is a sequence of records: one line of JSON each, followed by `length` bytes. Tasks
 /// that cannot be read have a record with the reason, and the others are delivered. If the record
 /// `end` is missing, resume at any head with `from_task`, `from_path` and `from_offset`.
+///
+/// With `GoDocker-Revision: 4` and without `only_names`, a link that leads out of `path` and stays
+/// in the working directory is replaced by its target.
 #[utoipa::path(
     get, path = "/jobs/{id}/tasks/files", tag = "files",
     params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)"), TaskFilesQuery),
@@ -140,7 +145,11 @@ pub(crate) async fn read_task_files(
     Query(query): Query<TaskFilesQuery>,
 ) -> Result<Response, Error> {
     caller.require(Scope::Read, Role::User)?;
-    let node_query = node_query(&query)?;
+    let mut node_query = node_query(&query)?;
+    if caller.revision >= WHOLE_FOLDER_REVISION && query.logs.is_none() {
+        node_query.with_attributes = true;
+        node_query.follows_links = node_query.extent == Extent::Content;
+    }
     let permits = (
         caller.stream_permit()?,
         caller.permit(&caller.service.admission.task_reads)?,

@@ -101,6 +101,7 @@ async fn send(caller: Caller, request: Request, output: Output) -> Result<(), Er
             request.path,
             RecordQuery {
                 only_written: true,
+                follows_links: true,
                 ..RecordQuery::default()
             },
             &mut archive,

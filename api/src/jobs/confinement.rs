@@ -121,7 +121,8 @@ const OPTIONS: &str = "
     requeue retry retry_delay_seconds retry_memory_factor retry_memory_max_bytes
     array entries columns rows only_tasks max_running max_failures
     volumes secrets network ports run_as_root inputs outputs notify mail_user webhook
-    uploads entries_upload environment results_of allow_missing_results keep";
+    uploads entries_upload environment results_of allow_missing_results keep \
+    allow_failed_results allow_empty_results pass_on_results";
 
 /// Middleware of all routes of all front ends: denies a confined job what is not listed.
 pub(crate) async fn check_operation(

@@ -6,12 +6,14 @@
 //! root directory, as those of [`resolve`](crate::resolve()) may.
 
 mod attributes;
+mod holes;
 mod unpack;
 
 use std::fs::File;
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::SystemTime;
 
@@ -48,6 +50,8 @@ pub struct CopyOptions<'a> {
     pub temporary_name: &'a str,
     /// Syncs the copy, so that it survives a power failure.
     pub is_durable: bool,
+    /// Leaves holes for blocks of zeros. They are not reserved, so the source must be finite.
+    pub makes_holes: bool,
     /// Called with the number of bytes that are about to be written. An error aborts the copy, and
     /// is returned as [`PathError::Reader`].
     pub reserve: &'a mut (dyn FnMut(u64) -> io::Result<()> + Send),
@@ -289,24 +293,46 @@ impl<'a> Target<'a> {
     fn write_content(
         &self,
         mut reader: impl Read,
-        file: &mut File,
+        file: &File,
         options: &mut CopyOptions<'_>,
     ) -> Result<(), PathError> {
+        let failed = |source| PathError::System {
+            what: "write",
+            path: self.path.truncated(),
+            source,
+        };
         let mut buffer = vec![0; COPY_BUFFER_BYTES];
+        let mut offset = 0;
+        let mut ends_in_hole = false;
         loop {
-            let count = match reader.read(&mut buffer) {
+            let mut rest = match reader.read(&mut buffer) {
+                Ok(0) if ends_in_hole => return file.set_len(offset).map_err(failed),
                 Ok(0) => return Ok(()),
-                Ok(count) => count,
+                Ok(count) => &buffer[..count],
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
                 Err(error) => return Err(PathError::Reader(error)),
             };
-            options.reserve(count as u64)?;
-            file.write_all(&buffer[..count])
-                .map_err(|source| PathError::System {
-                    what: "write",
-                    path: self.path.truncated(),
-                    source,
-                })?;
+            while !rest.is_empty() {
+                let run = if options.makes_holes {
+                    holes::first_run(rest, offset)
+                } else {
+                    holes::Run {
+                        length: rest.len(),
+                        is_hole: false,
+                    }
+                };
+                if run.is_hole {
+                    // The caller may have given up.
+                    options.reserve(0)?;
+                } else {
+                    options.reserve(run.length as u64)?;
+                    file.write_all_at(&rest[..run.length], offset)
+                        .map_err(failed)?;
+                }
+                ends_in_hole = run.is_hole;
+                offset += run.length as u64;
+                rest = &rest[run.length..];
+            }
         }
     }
 
@@ -328,8 +354,8 @@ impl<'a> Target<'a> {
         let unnamed = openat(&self.dir, ".", flags | OFlags::TMPFILE, mode);
         let (is_unnamed, flags) = (unnamed.is_ok(), flags | OFlags::CREATE | OFlags::EXCL);
         let created = unnamed.or_else(|_| openat(&self.dir, temporary.name, flags, mode));
-        let mut file = File::from(created.map_err(failed)?);
-        self.write_content(reader, &mut file, options)?;
+        let file = File::from(created.map_err(failed)?);
+        self.write_content(reader, &file, options)?;
         attributes::undo_umask(&file, source_mode.unwrap_or(0) & allowed, self.dir.as_fd());
         if let Some(replaced) = &replaced {
             attributes::inherit(&file, replaced, self.dir.as_fd(), self.name);

@@ -40,9 +40,12 @@ impl Root {
         let path = RelativePath::parse(path.as_os_str().as_bytes())?;
         self.as_user(|| {
             let fd = open_with_error(self.fd(), path, O_PATH_FLAGS, self.crossing)?;
-            let stat = rustix::fs::fstat(fd)
+            let stat = rustix::fs::fstat(&fd)
                 .map_err(|errno| map_errno("open", path.bytes(), errno, MOUNT_CROSSING))?;
-            Ok(Entry::new(OsString::new(), &stat, None))
+            // That fails for anything but a link.
+            let target = readlinkat(&fd, "", Vec::new()).ok();
+            let target = target.map(|target| OsString::from_vec(target.into_bytes()));
+            Ok(Entry::new(OsString::new(), &stat, target))
         })
     }
 

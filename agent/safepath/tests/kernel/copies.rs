@@ -14,6 +14,7 @@ use crate::fixture::{directory, file, link, mode, snapshot, user, with_fixture};
 /// Copies from the job directory to the user's home, and allows this many bytes.
 fn copy(fixture: &Fixture, from: &str, to: &str, mut allowed: u64) -> Result<(), PathError> {
     let mut options = CopyOptions {
+        makes_holes: false,
         is_durable: true,
         temporary_name: ".part",
         reserve: &mut |bytes| {

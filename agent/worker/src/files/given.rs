@@ -2,15 +2,17 @@
 //!
 //! A file is given if its path, inode, size and time are those in the input layer, or those that
 //! `ATTEMPT.given` has recorded after the copy. That file is a sorted list of short digests.
+//! `ATTEMPT.passed` lists those that count as results all the same, with their origins.
 
 use std::fs::{self, File, Metadata};
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, MetadataExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use agent_core::attempt_dir::AttemptDir;
 use model::AttemptId;
+use model::files::record::Origin;
 use safepath::{Credentials, PathError, Root, as_user};
 use sha2::{Digest, Sha256};
 
@@ -20,12 +22,15 @@ use super::uploaded::{
 };
 
 pub(super) const EXTENSION: &str = "given";
+pub(super) const PASSED_EXTENSION: &str = "passed";
 
 /// The files that one attempt was given.
 #[derive(Default)]
 pub(crate) struct Given {
     layer: Option<Root>,
     copied: Vec<u8>,
+    /// In the order of the keys.
+    passed: Vec<(Key, Origin)>,
 }
 
 impl AttemptDirs {
@@ -34,8 +39,13 @@ impl AttemptDirs {
         &self,
         dir: &AttemptDir,
         ids: &Credentials,
+        origins: &[(PathBuf, Origin)],
     ) -> Result<(), PathError> {
         let root = Root::open_uncovered(&dir.dir, ids.clone())?;
+        if !origins.is_empty() {
+            let list = self.local_dir(dir.attempt).with_extension(PASSED_EXTENSION);
+            record_passed(&root, origins, &list)?;
+        }
         Given::record(
             &root,
             &self.local_dir(dir.attempt).with_extension(EXTENSION),
@@ -73,9 +83,14 @@ impl AttemptDirs {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             read => read.map_err(PathError::Reader)?,
         };
+        let passed = match fs::read(dir.with_extension(PASSED_EXTENSION)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            read => read.and_then(|json| Ok(serde_json::from_slice(&json)?)),
+        };
         let layer = self.layers.of(&dir).map(|layer| layer.open(ids.clone()));
         Ok(Given {
             layer: layer.transpose()?,
+            passed: passed.map_err(PathError::Reader)?,
             ..Given::of_list(copied)
         })
     }
@@ -99,11 +114,27 @@ impl Given {
         Given {
             layer: None,
             copied,
+            passed: Vec::new(),
         }
+    }
+
+    /// Set for an unchanged result of an earlier job that the attempt passes on.
+    pub(crate) fn origin(&self, path: &Path, metadata: &Metadata) -> Option<Origin> {
+        if self.passed.is_empty() {
+            return None;
+        }
+        let found = self
+            .passed
+            .binary_search_by_key(&identity(path, metadata), |(key, _)| *key);
+        let (_, origin) = self.passed[found.ok()?];
+        Some(origin)
     }
 
     /// `path` is below the job directory. Blocks.
     pub(crate) fn contains(&self, path: &Path, file: &File, metadata: &Metadata) -> bool {
+        if self.origin(path, metadata).is_some() {
+            return false;
+        }
         let is_in_layer = || {
             let given = self
                 .layer
@@ -124,6 +155,22 @@ impl Given {
             .is_ok()
             || is_in_layer() == Some(true)
     }
+}
+
+fn record_passed(root: &Root, origins: &[(PathBuf, Origin)], list: &Path) -> Result<(), PathError> {
+    let mut passed = Vec::new();
+    as_user(root.ids(), || {
+        for (path, origin) in origins {
+            let key = identity_in(root, &Path::new("work").join(path));
+            passed.extend(key.map(|key| (key, *origin)));
+        }
+    })?;
+    passed.sort_unstable_by_key(|(key, _)| *key);
+    let written = File::create(list).and_then(|mut file| {
+        file.write_all(&serde_json::to_vec(&passed)?)?;
+        file.sync_data()
+    });
+    written.map_err(PathError::Reader)
 }
 
 fn begins_alike(one: &File, other: &File) -> bool {

@@ -256,7 +256,10 @@ impl AttemptRunner {
             Action::FetchInputs => Box::pin(self.fetch_inputs()).await?,
             Action::Create => self.create().await?,
             Action::WaitForGang => Box::pin(self.wait_for_gang()).await,
-            Action::Start => self.start().await?,
+            Action::Start => {
+                self.log_input_notes().await;
+                self.start().await?;
+            }
             Action::RecordStarted(started) => self.record_started(started, None).await?,
             Action::Wait => self.watch().await,
             Action::HoldForDebugging(code) => {

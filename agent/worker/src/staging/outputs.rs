@@ -127,6 +127,7 @@ impl Copier<'_> {
     ) -> Result<(), TransferError> {
         let (transfer, total) = (self.transfer, &mut self.total);
         let mut options = CopyOptions {
+            makes_holes: false,
             temporary_name: &transfer.temporary_name(),
             is_durable: true,
             reserve: &mut |bytes| transfer.count(total, bytes),

@@ -1,6 +1,8 @@
 //! Fetches the results that an attempt takes from earlier jobs, through a head (ADR 59).
 
+use std::ffi::OsString;
 use std::io::{self, Read};
+use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -8,7 +10,8 @@ use agent_core::backoff::Backoff;
 use bytes::{Buf, Bytes};
 use model::FencingToken;
 use model::files::lineage::ResultPart;
-use safepath::{CopyOptions, PathError, Root};
+use model::files::record::Origin;
+use safepath::{CopyOptions, Kind, PathError, Root, escape};
 use tokio::sync::mpsc;
 use transport::duplex;
 use transport::message::{CallError, CallRequest, Chunk};
@@ -16,6 +19,7 @@ use transport::message::{CallError, CallRequest, Chunk};
 use super::{Transfer, TransferError, about};
 use crate::calls::CallClient;
 use crate::files::attempt_dirs::AttemptDirs;
+use crate::files::uploaded::all_below;
 use crate::uploads::AttemptUploads;
 
 /// How long a request is repeated while a node with results does not respond.
@@ -24,8 +28,19 @@ const BACKOFF: Backoff = Backoff {
     min: Duration::from_millis(50),
     max: Duration::from_secs(3),
 };
+/// Replaced files that a note names.
+const NAMED_MAX: usize = 5;
 
 type Part = ResultPart<Chunk>;
+
+/// What is known of fetched results besides their files.
+#[derive(Default)]
+pub(super) struct Taken {
+    /// What was left out or replaced.
+    pub(super) notes: Vec<String>,
+    /// The files that the job passes on, by their paths in the working directory.
+    pub(super) origins: Vec<(PathBuf, Origin)>,
+}
 
 /// The response of a head. As a reader, it yields the archive.
 struct Response<'a> {
@@ -34,6 +49,7 @@ struct Response<'a> {
     current: Bytes,
     /// The part that has followed the data.
     end: Option<Part>,
+    taken: Taken,
 }
 
 /// Where the results at one position go.
@@ -46,7 +62,12 @@ struct Place {
 
 impl Place {
     /// Removes what an upload has there, such as older results. Returns why it cannot be used.
-    fn clear(self, work: &Root, used: &mut Vec<Place>) -> Result<Option<String>, PathError> {
+    fn clear(
+        self,
+        work: &Root,
+        used: &mut Vec<Place>,
+        notes: &mut Vec<String>,
+    ) -> Result<Option<String>, PathError> {
         match used
             .iter()
             .find(|other| other.top.starts_with(&self.top) || self.top.starts_with(&other.top))
@@ -60,12 +81,43 @@ impl Place {
                     self.top.display()
                 )));
             }
-            None => match work.remove(&self.top) {
-                Ok(()) | Err(PathError::Missing(_)) => used.push(self),
-                Err(error) => return Err(error),
-            },
+            None => {
+                notes.extend(self.replaced_uploads(work));
+                match work.remove(&self.top) {
+                    Ok(()) | Err(PathError::Missing(_)) => used.push(self),
+                    Err(error) => return Err(error),
+                }
+            }
         }
         Ok(None)
+    }
+
+    /// A note that names the files in this place, unless it has none.
+    fn replaced_uploads(&self, work: &Root) -> Option<String> {
+        let name = |path: &Path| format!("{:.200}", escape(path.as_os_str().as_encoded_bytes()));
+        work.metadata(&self.top).ok()?;
+        let mut names = Vec::new();
+        let has_all = all_below(work, &self.top, |path, entry| {
+            if entry.kind != Kind::Directory {
+                if names.len() == NAMED_MAX {
+                    return Ok(false);
+                }
+                names.push(name(path));
+            }
+            Ok(true)
+        });
+        match has_all {
+            Ok(true) if names.is_empty() => return None,
+            Ok(true) => {}
+            Ok(false) => names.push("and more".into()),
+            // It is a file or a link.
+            Err(_) => names.push(name(&self.top)),
+        }
+        Some(format!(
+            "the results in {} replace the uploaded {}; JOB:PATH:TARGET puts them elsewhere",
+            name(&self.top),
+            names.join(", ")
+        ))
     }
 }
 
@@ -77,8 +129,10 @@ impl Transfer {
         calls: &CallClient,
         transfer: &AttemptUploads,
         options: &mut CopyOptions<'_>,
-    ) -> Result<(), TransferError> {
-        let (work, mut replaced) = (self.work()?, Vec::new());
+    ) -> Result<Taken, TransferError> {
+        let work = self.work()?;
+        let mut replaced = Vec::new();
+        let mut taken = Taken::default();
         for (position, input) in (0..).zip(&self.assignment.spec.attachments().lineage().inputs) {
             let subject = format!("results of {input}");
             let request = CallRequest::Results(self.assignment.attempt_ref(), position);
@@ -102,7 +156,7 @@ impl Transfer {
                     is_shared: top != Path::new(&input.to),
                     top,
                 };
-                if let Some(reason) = place.clear(&work, &mut replaced)? {
+                if let Some(reason) = place.clear(&work, &mut replaced, &mut taken.notes)? {
                     return Ok(Part::Refused(reason));
                 }
                 let mut written = 0_u64;
@@ -113,6 +167,7 @@ impl Transfer {
                     (options.reserve)(more)
                 };
                 let mut options = CopyOptions {
+                    makes_holes: true,
                     reserve,
                     temporary_name: options.temporary_name,
                     is_durable: false,
@@ -128,7 +183,14 @@ impl Transfer {
                 }
                 let unpacked = work.unpack(&mut response, "".as_ref(), &mut options);
                 match response.end {
-                    None | Some(Part::Complete) => unpacked.map(|()| Part::Complete),
+                    None | Some(Part::Complete) => {
+                        unpacked?;
+                        for note in response.taken.notes {
+                            taken.notes.push(format!("{subject}: {note}"));
+                        }
+                        taken.origins.append(&mut response.taken.origins);
+                        Ok(Part::Complete)
+                    }
                     Some(failure) => Ok(failure),
                 }
             };
@@ -138,7 +200,12 @@ impl Transfer {
                     .map_err(about(&subject))?
                 {
                     Part::Complete => break,
-                    Part::Busy | Part::Top(_) | Part::Data(_) | Part::Local(_) => {}
+                    Part::Busy
+                    | Part::Top(_)
+                    | Part::Data(_)
+                    | Part::Local(_)
+                    | Part::Note(_)
+                    | Part::Origin(..) => {}
                     Part::Unavailable(_)
                         if unavailable_since.get_or_insert_with(Instant::now).elapsed()
                             < UNAVAILABLE_TIMEOUT => {}
@@ -149,7 +216,7 @@ impl Transfer {
                 std::thread::sleep(BACKOFF.delay(tries));
             }
         }
-        Ok(())
+        Ok(taken)
     }
 }
 
@@ -167,6 +234,7 @@ impl<'a> Response<'a> {
                 parts,
                 current: Bytes::new(),
                 end: None,
+                taken: Taken::default(),
             })
         })
     }
@@ -185,6 +253,11 @@ impl Read for Response<'_> {
         while self.current.is_empty() && self.end.is_none() {
             match self.receive()? {
                 Part::Data(Chunk(bytes)) => self.current = bytes,
+                Part::Note(line) => self.taken.notes.push(line),
+                Part::Origin(path, origin) => {
+                    let path = OsString::from_vec(path).into();
+                    self.taken.origins.push((path, origin));
+                }
                 end => self.end = Some(end),
             }
         }

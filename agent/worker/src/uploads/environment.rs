@@ -118,6 +118,7 @@ impl AttemptUploads {
             .map_err(PathError::Reader)?;
         let disk = File::open(&unfinished).map_err(PathError::Reader)?;
         let mut options = CopyOptions {
+            makes_holes: false,
             temporary_name: ".go-unpacking",
             is_durable: false,
             reserve: &mut |_| check_space(&disk, self.cache.store.min_free()),

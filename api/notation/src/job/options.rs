@@ -441,8 +441,8 @@ const OPTIONS: &[Declaration] = &[
         .clearable(),
     option("results-of", "results_of", Text)
         .help(
-            "Wait for a job, and take this file or folder from it, laid out as by --download. \
-             With 12_{task}:PATH, each task takes only its own sample. Repeatable",
+            "Wait for a job (ID, last, name:NAME), and take this path from it, laid out as by \
+             --download. With 12_{task}:PATH, each task takes only its own sample. Repeatable",
         )
         .value_name("JOB:PATH[:TARGET]")
         .repeatable()
@@ -452,6 +452,15 @@ const OPTIONS: &[Declaration] = &[
     option("allow-missing-results", "allow_missing_results", Flag)
         .help("Start although tasks of --results-of have failed, or have not written the path")
         .field(FILES, 8, "Start although some of these results are missing"),
+    option("allow-failed-results", "allow_failed_results", Flag)
+        .help("Take the files of unsuccessful tasks of --results-of too, such as a checkpoint")
+        .field(FILES, 9, "Take the files of unsuccessful tasks too"),
+    option("allow-empty-results", "allow_empty_results", Flag)
+        .help("Start although succeeded tasks of --results-of have no file at the path")
+        .field(FILES, 10, "Accept succeeded tasks without a file"),
+    option("pass-on-results", "pass_on_results", Flag)
+        .help("Count the files of --results-of that this job leaves in place among its results")
+        .field(FILES, 11, "Pass on the files that this job leaves in place"),
     option("keep", "keep", Text)
         .help(
             "Store this file or folder with the logs, code and environment when the job has \
@@ -460,7 +469,7 @@ const OPTIONS: &[Declaration] = &[
         .value_name("PATH")
         .repeatable()
         .clearable()
-        .field(FILES, 9, "Results to keep")
+        .field(FILES, 12, "Results to keep")
         .hint("One file or folder per line. They stay until you remove them."),
     option("input", "inputs", Text)
         .help(

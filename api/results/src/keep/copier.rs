@@ -26,12 +26,14 @@ use crate::copy::{StoredCopy, Walk};
 use crate::error::{ErrorKind, ReadError};
 use crate::history::BATCH_TASKS_MAX;
 use crate::item::{Item, Kind};
-use crate::paths::{LOGS, WORK, log_at, record_path};
+use crate::paths::{LINK_DEPTH_MAX, LOGS, WORK, link_target, log_at, record_path};
 use crate::read::{Attempt, Audience, Reader, Request};
 
 /// The files that are named without being kept: in all tasks together, and at least in each.
 const NAMES_MAX: usize = 20_000;
 const TASK_NAMES_MIN: usize = 8;
+/// The targets of links that are kept for one task beside its kept paths.
+const TASK_TARGETS_MAX: usize = 256;
 /// How far the clock of a node may be ahead.
 const CLOCK_SKEW_MS: u64 = 2_000;
 
@@ -80,6 +82,8 @@ struct Task {
     entry: TaskEntry,
     /// What the earlier copy has of it.
     earlier: TaskEntry,
+    /// The targets of its links that are still to be copied, each with the gap if that fails.
+    targets: BTreeMap<String, String>,
     gap: Option<String>,
 }
 
@@ -100,6 +104,7 @@ pub(super) async fn write(results: &Results, order: &Order) -> Result<Draft, Abo
             marks_uploads: true,
             with_attributes: writer.has_attributes,
             names_inputs: writer.has_attributes,
+            follows_links: writer.has_attributes,
             ..RecordQuery::default()
         },
         audience: Audience::Copier,
@@ -195,6 +200,9 @@ impl Copier<'_> {
                 }
             }
         }
+        for task in by_node.values_mut().flatten() {
+            Box::pin(self.copy_targets(task)).await?;
+        }
         if self.writer.has_attributes {
             self.reader.request.path = WORK.into();
             self.reader.request.query.extent = Extent::Children;
@@ -263,6 +271,7 @@ impl Copier<'_> {
                     ..TaskEntry::default()
                 },
                 earlier,
+                targets: BTreeMap::new(),
                 gap: None,
             });
         }
@@ -336,15 +345,72 @@ impl Copier<'_> {
         lacking
     }
 
-    async fn copy_path(&mut self, task: &mut Task, top: &str) -> Result<(), Abort> {
+    /// Adds what the links in the kept paths lead to, as further trees.
+    async fn copy_targets(&mut self, task: &mut Task) -> Result<(), Abort> {
+        for _ in 0..LINK_DEPTH_MAX {
+            for (target, gap) in std::mem::take(&mut task.targets) {
+                if has(&task.entry, &target) {
+                    continue;
+                }
+                let trees = &task.entry.trees;
+                // A tree lies inside another only if the earlier copy would otherwise lose files.
+                let was_kept = task.earlier.trees.iter().any(|(top, _)| *top == target);
+                let overlaps = trees
+                    .iter()
+                    .any(|(top, _)| Path::new(top).starts_with(&target));
+                let has_room = trees.len() < self.targets_max() + self.tops.len() + LOGS.len();
+                // The top of a tree has no escapes.
+                let mut is_whole = was_kept || has_room && !overlaps && !target.contains('\\');
+                if is_whole {
+                    self.reader.request.path.clone_from(&target);
+                    self.reader.request(&[task.attempt], false).await;
+                    is_whole = self.copy_path(task, &target).await?;
+                }
+                if !is_whole {
+                    task.gap.get_or_insert(gap);
+                }
+            }
+        }
+        if let Some((_, gap)) = task.targets.pop_first() {
+            task.gap.get_or_insert(gap);
+        }
+        Ok(())
+    }
+
+    /// Returns false if the path is absent or has inputs.
+    async fn copy_path(&mut self, task: &mut Task, top: &str) -> Result<bool, Abort> {
+        let mut is_written = true;
         let mut tree = self.begin_tree(task, top);
         while let Some(item) = self.next(task, &mut tree).await? {
             if matches!(item.kind, Kind::File(_)) && !self.empty.is_empty() {
                 let path = unescape(&item.path);
                 self.empty.retain(|top| !path.starts_with(top));
             }
-            if tree.gap.is_none() {
-                tree.gap = loose_link(&self.tops, &item);
+            is_written &= item.kind != Kind::Absent && !item.is_input();
+            if let Kind::Link(text) = &item.kind {
+                let target = link_target(&item.path, text);
+                let can_follow =
+                    self.writer.has_attributes && task.targets.len() < self.targets_max();
+                match (loose_link(&self.tops, &item), target) {
+                    (Some(_), Some(target)) if Path::new(&target).starts_with(top) => {}
+                    (Some(gap), Some(target))
+                        if can_follow && !Path::new(top).starts_with(&target) =>
+                    {
+                        self.empty
+                            .retain(|top| !Path::new(&item.path).starts_with(top));
+                        task.targets.insert(target, gap);
+                    }
+                    (Some(gap), _) => {
+                        tree.gap.get_or_insert(gap);
+                    }
+                    (None, None) if item.path == top => {
+                        tree.gap =
+                            Some(format!("the link {top} leads out of the working directory"));
+                    }
+                    (None, _) => {
+                        self.empty.remove(&item.path);
+                    }
+                }
             }
             tree.put(&mut self.writer, item).await?;
         }
@@ -352,7 +418,12 @@ impl Copier<'_> {
             self.files += tree.files;
         }
         task.add(tree);
-        Ok(())
+        Ok(is_written)
+    }
+
+    /// The entry of a task names each target, so the tasks of an array share a limit.
+    fn targets_max(&self) -> usize {
+        self.names_max.min(TASK_TARGETS_MAX)
     }
 
     async fn copy_logs(&mut self, task: &mut Task, logs: &[LogStream]) -> Result<(), Abort> {

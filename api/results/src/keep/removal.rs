@@ -1,4 +1,4 @@
-//! Decides whether an owner may remove files of a kept job from their node.
+//! Decides whether an owner may remove or replace files of a kept job on their node.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -28,6 +28,28 @@ pub enum Refusal {
 }
 
 impl Results {
+    /// True if a path is in a kept one, or in the kept target of a link. Only the copy knows these
+    /// targets; while it cannot be read, none count.
+    pub async fn is_kept(&self, attempt: AttemptId, path: &str) -> bool {
+        let job = attempt.task.job;
+        let is_covered = self
+            .log
+            .state()
+            .kept_job(job)
+            .map(|kept| covers(kept, path));
+        if is_covered != Some(false) || !path.starts_with(WORK) {
+            return is_covered == Some(true);
+        }
+        let Ok(Some(copy)) = self.open_copy(job).await else {
+            return false;
+        };
+        let Ok(Some(task)) = copy.task(attempt.task.index).await else {
+            return false;
+        };
+        let path = unescape(path);
+        task.attempt == attempt.number && task.trees.iter().any(|(top, _)| path.starts_with(top))
+    }
+
     /// Fails unless the copy of what is kept at a path of a finished attempt has just been read
     /// back. Records that the node will then lack it.
     pub async fn prepare_removal(&self, attempt: AttemptId, path: &str) -> Result<(), Refusal> {

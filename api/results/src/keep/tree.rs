@@ -92,6 +92,7 @@ impl Tree {
     }
 
     fn entry_for(&mut self, item: Item, start: u64) -> Option<Entry> {
+        let is_skipped = item.is_special() && item.path != self.top;
         let kind = match item.kind {
             Kind::Absent => return None,
             Kind::File(section) => EntryKind::File(StoredFile {
@@ -111,7 +112,9 @@ impl Tree {
             Kind::Link(target) => EntryKind::Link(target),
             Kind::Unreadable(reason) | Kind::Damaged(reason) => {
                 self.note_partial(&item.path);
-                self.gap.get_or_insert(reason.clone());
+                if !is_skipped {
+                    self.gap.get_or_insert(reason.clone());
+                }
                 EntryKind::Unreadable(reason)
             }
             Kind::NotKept(omission, _) => {

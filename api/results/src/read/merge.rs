@@ -168,7 +168,9 @@ impl Merge {
         let is_on_node = self.shown.as_ref() == Some(&kept.path);
         match kept.entry.kind {
             EntryKind::NotKept(omission) => {
-                !has_node && (self.request.wants_inputs() || !omission.is_input())
+                let names_inputs =
+                    self.request.wants_inputs() || self.request.audience == Audience::Consumer;
+                !has_node && (names_inputs || !omission.is_input())
             }
             EntryKind::Unreadable(_) if !kept.is_kept => !has_node,
             // A folder above the kept paths.

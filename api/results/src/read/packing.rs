@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::mem::take;
 use std::path::{Component, Path};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
 use notation::result_paths::unescape;
@@ -26,6 +27,8 @@ pub struct Packing {
     directory_bytes: Option<usize>,
     /// True if the current file lacks sections.
     is_in_file: bool,
+    /// True for the inputs of a job.
+    is_for_node: bool,
 }
 
 #[derive(Clone, Default)]
@@ -45,6 +48,16 @@ impl Packing {
             output,
             directory_bytes: (format == Format::Zip).then_some(0),
             is_in_file: false,
+            is_for_node: false,
+        }
+    }
+
+    /// Begins an archive for the working directory of another job. Of the attributes of its items,
+    /// it has only the times, and these exactly.
+    pub fn for_node() -> Packing {
+        Packing {
+            is_for_node: true,
+            ..Packing::new(ArchiveKind::Tar)
         }
     }
 
@@ -69,7 +82,11 @@ impl Packing {
                 return Err(io::Error::other("too many files for zip: use tar.gz"));
             }
         }
-        let metadata = metadata(item);
+        let metadata = if self.is_for_node {
+            metadata_for_node(item)
+        } else {
+            metadata(item)
+        };
         match &item.kind {
             Kind::File(section) => {
                 let begun = self
@@ -81,7 +98,10 @@ impl Packing {
             Kind::Directory => self.packer.begin(name, packer::Kind::Directory, metadata),
             Kind::Link(target) => {
                 let as_written = item.attributes.as_ref().and_then(|own| own.target.as_ref());
-                let target = unescape(as_written.unwrap_or(target));
+                let target = match as_written {
+                    Some(as_written) if !self.is_for_node => unescape(as_written),
+                    Some(_) | None => unescape(target),
+                };
                 let link = packer::Kind::Link(target.as_os_str().as_encoded_bytes());
                 self.packer.begin(name, link, metadata)
             }
@@ -111,6 +131,16 @@ impl Packing {
     }
 }
 
+fn metadata_for_node(item: &Item) -> Metadata {
+    let modified = item.modified_ms().map(Duration::from_millis);
+    Metadata {
+        mode: item.mode(),
+        modified: modified.unwrap_or_default().as_secs(),
+        modified_ns: modified.map(|time| time.subsec_nanos()),
+        ..Metadata::default()
+    }
+}
+
 fn metadata(item: &Item) -> Metadata {
     match (&item.attributes, &item.kind) {
         (Some(attributes), _) => Metadata {
@@ -118,6 +148,7 @@ fn metadata(item: &Item) -> Metadata {
             uid: attributes.uid,
             gid: attributes.gid,
             modified: attributes.modified_ms / 1_000,
+            modified_ns: None,
         },
         (None, Kind::File(section)) => Metadata {
             mode: item.mode(),

@@ -116,6 +116,15 @@ impl Reader {
         }
     }
 
+    /// A reader for the target of a link. The copies of this one may have that beside their paths.
+    pub(super) fn for_target(&self, request: Request) -> Reader {
+        Reader {
+            copies: self.copies.clone(),
+            comparisons: self.comparisons.clone(),
+            ..Reader::new(&self.results, request)
+        }
+    }
+
     /// Sets how long a node may take to accept a request.
     pub fn set_open_timeout(&mut self, timeout: Duration) {
         self.nodes.open_timeout = timeout;

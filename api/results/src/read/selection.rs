@@ -179,6 +179,7 @@ impl Selection {
             self.is_covered = true;
             self.needs_node = match first {
                 Some(EntryKind::File(_)) => false,
+                Some(EntryKind::Link(_)) if request.query.follows_links => false,
                 Some(EntryKind::Link(_)) => {
                     let reason = format!("`{}` is a symbolic link", request.path);
                     list = List::default();

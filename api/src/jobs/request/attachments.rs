@@ -57,6 +57,9 @@ pub(super) fn take(request: &mut JobRequest) -> Result<Option<Arc<Attachments>>,
             .collect::<Result<_, String>>()
             .map_err(|message| field_error("results_of", &message, "use for example 12:out"))?,
         allows_missing: request.allow_missing_results,
+        allows_failed: request.allow_failed_results,
+        allows_empty: request.allow_empty_results,
+        passes_on: request.pass_on_results,
         keep: request
             .keep
             .iter()
@@ -115,6 +118,9 @@ pub(super) fn add_to(mut request: JobRequest, spec: &JobSpec) -> JobRequest {
     let lineage = attachments.lineage();
     request.results_of = lineage.inputs.iter().map(ToString::to_string).collect();
     request.allow_missing_results = lineage.allows_missing;
+    request.allow_failed_results = lineage.allows_failed;
+    request.allow_empty_results = lineage.allows_empty;
+    request.pass_on_results = lineage.passes_on;
     request.keep.clone_from(&lineage.keep);
     request.save_image = spec
         .images()

@@ -97,7 +97,8 @@ pub struct FileRecord {
     /// For `file`: its size. It is complete when a record reaches that.
     #[serde(default, skip_serializing_if = "is_default")]
     pub size_bytes: u64,
-    /// For `file`: when it was modified, in milliseconds since 1970.
+    /// For `file`: when it was modified, in milliseconds since 1970. With `GoDocker-Revision: 4`,
+    /// also for `directory`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub modified_ms: u64,
     /// For `file`: true if its owner may execute it.
@@ -109,6 +110,12 @@ pub struct FileRecord {
     /// earlier job, and has not changed it. For `unavailable`: true if only such files are missing.
     #[serde(default, skip_serializing_if = "is_default")]
     pub input: bool,
+    /// For the first record of a `file` that the task has passed on: the job or task that has
+    /// written it. Only requests with `GoDocker-Revision: 4` receive it.
+    pub written_by: Option<String>,
+    /// For `unavailable`: true for a pipe, a socket or a device, which has no content to miss.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub special: bool,
     /// For `link`: its target.
     pub target: Option<String>,
     /// For `unavailable`, `removed` and `purged`: the reason.

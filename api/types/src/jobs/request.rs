@@ -272,6 +272,18 @@ pub struct JobRequest {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[schema(write_only)]
     pub allow_missing_results: bool,
+    /// Take the files of those tasks of `results_of` too that have not succeeded.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[schema(write_only)]
+    pub allow_failed_results: bool,
+    /// Start although succeeded tasks of `results_of` have no file at the path.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[schema(write_only)]
+    pub allow_empty_results: bool,
+    /// The files of `results_of` that the job leaves in place count as its results too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[schema(write_only)]
+    pub pass_on_results: bool,
     /// Paths in the working directory that the cluster keeps once the job has finished, with its
     /// logs, uploads and environment. They outlive its nodes and the history.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -316,6 +328,19 @@ impl JobRequest {
     /// Removes the fields that clients of this [revision](crate::header::REVISION) reject. The job
     /// that remains reaches no more than the complete one.
     pub fn restrict_to(&mut self, revision: u32) {
+        if revision < 4 {
+            let flags = [
+                ("allow_failed_results", &mut self.allow_failed_results),
+                ("allow_empty_results", &mut self.allow_empty_results),
+                ("pass_on_results", &mut self.pass_on_results),
+            ];
+            for (name, flag) in flags {
+                if std::mem::take(flag) {
+                    self.annotations
+                        .insert(INCOMPLETE.into(), format!("it lacks `{name}`"));
+                }
+            }
+        }
         if revision >= 3 {
             return;
         }

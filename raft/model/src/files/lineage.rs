@@ -10,6 +10,7 @@ use core::fmt;
 use core::str::FromStr;
 use serde::{Deserialize, Serialize};
 
+use crate::files::record::Origin;
 use crate::id::JobId;
 use crate::jobs::dependency::Parent;
 
@@ -21,6 +22,8 @@ pub const REPAIRS_MAX: usize = 100;
 pub const CONSUMERS_MAX: usize = 1_000;
 /// Jobs whose [`Relatives`] are in the state. The oldest are forgotten.
 pub const RELATED_JOBS_MAX: usize = 200_000;
+/// How a colon is written in the path of a [`ResultInput`], which a plain one would end.
+pub const ESCAPED_COLON: &str = "\\x3a";
 
 /// What a job has of earlier jobs, and what identifies its study.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -37,6 +40,15 @@ pub struct Lineage {
     pub inputs: Vec<ResultInput>,
     /// True if it starts although tasks have failed, or have not written the path.
     pub allows_missing: bool,
+    /// True if it takes the files of tasks that have not succeeded.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub allows_failed: bool,
+    /// True if it starts although succeeded tasks have no file at the path.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub allows_empty: bool,
+    /// True if the results that it takes and leaves in place count as its own too.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub passes_on: bool,
     /// The paths in its working directory that are kept once it has finished.
     pub keep: Vec<String>,
 }
@@ -95,6 +107,13 @@ pub enum ResultPart<Data> {
     Refused(String),
     /// Replaces all other parts: the node copies the path from this attempt, which it has run.
     Local(crate::AttemptId),
+    /// A line for the error output of the consumer.
+    Note(#[serde(with = "versioned::VariantSince::<4>")] String),
+    /// For a job that passes results on: a file of the archive, and where it comes from.
+    Origin(
+        #[serde(with = "versioned::VariantSince::<4>")] Vec<u8>,
+        Origin,
+    ),
 }
 
 impl Lineage {
@@ -106,6 +125,9 @@ impl Lineage {
         script: None,
         inputs: Vec::new(),
         allows_missing: false,
+        allows_failed: false,
+        allows_empty: false,
+        passes_on: false,
         keep: Vec::new(),
     };
 
@@ -147,7 +169,7 @@ impl fmt::Display for ResultInput {
             ResultTasks::One(index) => write!(f, "_{index}")?,
             ResultTasks::Own => f.write_str("_{task}")?,
         }
-        write!(f, ":{}", self.path)?;
+        write!(f, ":{}", self.path.replace(':', ESCAPED_COLON))?;
         if self.to != self.path {
             write!(f, ":{}", self.to)?;
         }
@@ -174,7 +196,11 @@ impl FromStr for ResultInput {
             Some(position) => position.parse().ok().map(Parent::BatchIndex),
             None => job.parse().ok().map(Parent::Job),
         };
-        let plain = |path: &str| path.trim_start_matches("./").trim_end_matches('/').into();
+        let plain = |path: &str| {
+            path.trim_start_matches("./")
+                .trim_end_matches('/')
+                .replace(ESCAPED_COLON, ":")
+        };
         Ok(ResultInput {
             job: job.ok_or_else(invalid)?,
             tasks,

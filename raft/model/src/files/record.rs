@@ -9,7 +9,7 @@ use core::ops::Range;
 use primitives::{FileKind, LogStream};
 use serde::{Deserialize, Serialize};
 
-use crate::id::AttemptId;
+use crate::id::{AttemptId, JobId};
 
 /// Bytes of a file in one record. The rest of a frame has room for the longest escaped path.
 pub const SECTION_BYTES_MAX: usize = 224 << 10;
@@ -50,6 +50,9 @@ pub struct RecordQuery {
     /// The paths in which written files are sent as [`RecordKind::Omitted`].
     #[serde(default, with = "versioned::Since::<4>")]
     pub kept: Vec<String>,
+    /// Sends the requested path as [`RecordKind::Link`] if it is one, for a head that follows it.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub follows_links: bool,
 }
 
 /// See [`RecordQuery::extent`].
@@ -138,6 +141,19 @@ pub struct Attributes {
     pub version: u64,
     /// True if the user of the job may not read it.
     pub is_denied: bool,
+    /// Set for a result of an earlier job that this one passes on.
+    pub origin: Option<Origin>,
+}
+
+/// The task that has written a file which later jobs pass on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Origin {
+    /// Its job.
+    pub job: JobId,
+    /// Its index, if that job is an array.
+    pub index: Option<u32>,
+    /// True if the file has the content of an upload of any job on its way.
+    pub is_uploaded: bool,
 }
 
 /// More about a file.

@@ -307,6 +307,11 @@ fn version_4(samples: &mut Samples, kept: KeptJob) {
         target: Some("b".into()),
         version: 6,
         is_denied: true,
+        origin: Some(model::files::record::Origin {
+            job: JobId(7),
+            index: Some(8),
+            is_uploaded: true,
+        }),
     };
     let entries = [EntryKind::File(file), EntryKind::NotKept(Omission::Input)].map(|kind| Entry {
         tree: 1,

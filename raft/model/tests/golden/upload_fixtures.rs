@@ -131,12 +131,20 @@ pub(crate) fn lineage(samples: &mut Samples, name: &str) {
             .into(),
         allows_missing: true,
         keep: vec!["out".into()],
+        ..Lineage::default()
     };
     let attachments = Attachments {
         lineage: Some(lineage.into()),
         ..Attachments::default()
     };
     samples.put("attachments.lineage", &attachments, &form());
+    let lenient = Lineage {
+        allows_failed: true,
+        allows_empty: true,
+        passes_on: true,
+        ..Lineage::default()
+    };
+    samples.put("lineage.passes_on", &lenient, &form());
     crate::image_fixtures::records(samples);
     crate::availability_fixtures::records(samples);
 }

@@ -101,6 +101,7 @@ impl<'a, W: Write> ArchiveWriter<'a, W> {
             uid: found.stat.st_uid,
             gid: found.stat.st_gid,
             modified: u64::try_from(found.stat.st_mtime).unwrap_or(0),
+            modified_ns: None,
         };
         let added = match found.kind() {
             Kind::Directory => self

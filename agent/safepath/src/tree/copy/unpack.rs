@@ -1,20 +1,25 @@
 //! Unpacks a tar archive that a user has sent. Its links are created, but never followed.
 
 use std::cell::Cell;
+use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use packer::NANOSECONDS_PREFIX;
 use rustix::fs::{Mode, mkdirat, renameat, symlinkat};
-use tar::{Archive, Entry, EntryType};
+use tar::{Archive, Entry, EntryType, Header};
 
 use super::attributes::MODE_MASK;
-use super::{CopyOptions, ENTRY_BYTES, Target, TemporaryName, create_directories, error_of};
+use super::{
+    CopyOptions, ENTRY_BYTES, MOUNT_CROSSING, Target, TemporaryName, create_directories, error_of,
+};
 use crate::error::PathError;
 use crate::kind::Kind;
 use crate::name::RelativePath;
+use crate::openat::{READ_DIR_FLAGS, open_with_error};
 use crate::tree::Root;
 
 /// Bytes of the headers of one entry. The parser holds long names in memory.
@@ -28,6 +33,12 @@ struct Limited<'a, R> {
 
 /// Fails if the content of a file ends early, so that the file does not get its name.
 struct Exact<R>(io::Take<R>);
+
+/// A directory that gets its time after its contents.
+struct OpenFolder {
+    path: Vec<u8>,
+    modified: SystemTime,
+}
 
 impl Root {
     /// Unpacks files, directories and symbolic links below `to`, with the user's permissions. Files
@@ -48,21 +59,40 @@ impl Root {
                 reader: &mut reader,
                 remaining,
             });
+            let mut folders = Vec::new();
             for entry in archive.entries().map_err(PathError::Reader)? {
                 remaining.set(u64::MAX);
-                self.unpack_entry(entry.map_err(PathError::Reader)?, to, options)?;
+                self.unpack_entry(entry.map_err(PathError::Reader)?, to, &mut folders, options)?;
                 remaining.set(HEADERS_BYTES_MAX);
             }
+            self.leave_folders(&mut folders, b"");
             io::copy(&mut archive.into_inner(), &mut io::sink())
                 .map(drop)
                 .map_err(PathError::Reader)
         })
     }
 
+    /// Sets the times of the folders that `next` is not in.
+    fn leave_folders(&self, folders: &mut Vec<OpenFolder>, next: &[u8]) {
+        let has_next = |folder: &[u8]| {
+            next.strip_prefix(folder)
+                .is_some_and(|rest| rest.starts_with(b"/"))
+        };
+        while let Some(folder) = folders.pop_if(|folder| !has_next(&folder.path)) {
+            if let Ok(path) = RelativePath::parse(&folder.path)
+                && let Ok(dir) = open_with_error(self.fd(), path, READ_DIR_FLAGS, MOUNT_CROSSING)
+            {
+                // Only its owner may do that.
+                let _ = File::from(dir).set_modified(folder.modified);
+            }
+        }
+    }
+
     fn unpack_entry(
         &self,
         entry: Entry<'_, impl Read>,
         to: RelativePath<'_>,
+        folders: &mut Vec<OpenFolder>,
         options: &mut CopyOptions<'_>,
     ) -> Result<(), PathError> {
         let name = entry.path_bytes().into_owned();
@@ -70,6 +100,7 @@ impl Root {
         let name = RelativePath::parse(name.strip_suffix(b"/").unwrap_or(name))?;
         let path = Vec::from_iter(to.components().chain(name.components())).join(&b'/');
         let path = RelativePath::parse(&path)?;
+        self.leave_folders(folders, path.bytes());
         let header = entry.header();
         match header.entry_type() {
             EntryType::Directory if path.bytes().is_empty() => Ok(()),
@@ -81,12 +112,19 @@ impl Root {
                 if mkdirat(&dir, name, mode | Mode::RWXU).is_ok() {
                     options.sync_directory(dir.as_fd(), path.bytes())?;
                 }
+                if let Some(modified) = exact_time(header) {
+                    folders.push(OpenFolder {
+                        path: path.bytes().into(),
+                        modified,
+                    });
+                }
                 create_directories(self.fd(), path, options).map(drop)
             }
             EntryType::Regular => {
                 let mode = header.mode().map_err(PathError::Reader)? & MODE_MASK;
                 let seconds = header.mtime().map_err(PathError::Reader)?;
-                let modified = UNIX_EPOCH.checked_add(Duration::from_secs(seconds));
+                let modified =
+                    exact_time(header).or(UNIX_EPOCH.checked_add(Duration::from_secs(seconds)));
                 let size = entry.size();
                 let target = Target::create_parents(self.fd(), path, options)?;
                 target.write_file(Exact(entry.take(size)), Some(mode), modified, options)?;
@@ -108,6 +146,15 @@ impl Root {
             }),
         }
     }
+}
+
+/// `None` for an entry of an earlier release, which gives directories no time.
+fn exact_time(header: &Header) -> Option<SystemTime> {
+    let group = header.groupname().ok()??;
+    let nanoseconds = group.strip_prefix(NANOSECONDS_PREFIX)?.parse().ok()?;
+    UNIX_EPOCH
+        .checked_add(Duration::from_secs(header.mtime().ok()?))?
+        .checked_add(Duration::from_nanos(nanoseconds))
 }
 
 impl<R: Read> Read for Limited<'_, R> {

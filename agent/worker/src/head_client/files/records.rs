@@ -187,8 +187,27 @@ impl Writer {
                 self.directory(root, path, work, ALL_PERMISSIONS)
             }
             Err(PathError::Missing(_)) => self.push(path, RecordKind::Absent),
-            Err(error) => self.inaccessible(root, path, &error),
+            Err(error) => {
+                if self.query.follows_links
+                    && path.starts_with("work")
+                    && let Ok(entry) = root.metadata(path)
+                    && let Some(target) = &entry.target
+                {
+                    self.describe(|| attributes::of_entry(&entry))?;
+                    self.mark_if_uploaded(root, path, Some(target))?;
+                    return self.link(path, target.as_ref(), work);
+                }
+                self.inaccessible(root, path, &error)
+            }
         }
+    }
+
+    fn link(&mut self, path: &Path, target: &Path, work: &[PathBuf]) -> Result<(), Closed> {
+        let target = relative_target(path, target, work).unwrap_or(target.into());
+        self.push(
+            path,
+            RecordKind::Link(escape(target.as_os_str().as_bytes())),
+        )
     }
 
     /// Sends the logs that are not empty. `None` if the directory does not exist.
@@ -270,14 +289,7 @@ impl Writer {
                         self.push(&path, RecordKind::Directory)?
                     }
                     (Kind::Directory, _) => self.directory(root, &path, work, allowed)?,
-                    (_, Some(target)) => {
-                        let target = relative_target(&path, Path::new(target), work)
-                            .unwrap_or(target.into());
-                        self.push(
-                            &path,
-                            RecordKind::Link(escape(target.as_os_str().as_bytes())),
-                        )?
-                    }
+                    (_, Some(target)) => self.link(&path, target.as_ref(), work)?,
                     (_, None) => match root.open_file(&path) {
                         Ok(opened) if self.omits(&path, &opened.file) => {
                             self.input(&path, &opened.file)?
@@ -400,16 +412,23 @@ impl Writer {
             && let Ok(metadata) = file.metadata()
         {
             let is_input = given.contains(path, file, &metadata);
+            let origin = given.origin(path, &metadata);
+            let is_earlier_upload =
+                self.query.marks_uploads && origin.is_some_and(|origin| origin.is_uploaded);
             let details = Details {
                 mode: private_mode(metadata.mode() & allowed),
                 is_input,
-                is_uploaded: path.starts_with("work")
-                    && self
-                        .uploaded
-                        .as_ref()
-                        .is_some_and(|uploaded| uploaded.has_content(file, metadata.len())),
+                is_uploaded: is_earlier_upload
+                    || path.starts_with("work")
+                        && self
+                            .uploaded
+                            .as_ref()
+                            .is_some_and(|uploaded| uploaded.has_content(file, metadata.len())),
             };
-            self.describe(|| attributes::of_file(&metadata))?;
+            self.describe(|| Attributes {
+                origin,
+                ..attributes::of_file(&metadata)
+            })?;
             if details != Details::default() {
                 self.push(Path::new(""), RecordKind::Details(details))?;
             }

@@ -233,7 +233,7 @@ impl AttemptRunner {
     }
 
     /// Appends a line to the attempt's standard error.
-    async fn log_error(&self, line: String) {
+    pub(super) async fn log_error(&self, line: String) {
         let path = self.attempt_dir.stderr();
         let written = blocking("write the log", move || {
             let mut options = files::log_options();

@@ -25,6 +25,8 @@ pub(super) struct FetchedInputs {
     duration: Duration,
     /// Counts them against the disk quotas until the directory has been measured.
     _quota: QuotaReservation,
+    /// What was left out or replaced, until the log has it.
+    notes: Vec<String>,
 }
 
 impl AttemptRunner {
@@ -34,6 +36,15 @@ impl AttemptRunner {
         duration.map_or(0, |duration| {
             u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
         })
+    }
+
+    /// Writes the notes about the inputs to the log. Creating the container would remove them.
+    pub(super) async fn log_input_notes(&mut self) {
+        if let Some(inputs) = &mut self.inputs {
+            for note in std::mem::take(&mut inputs.notes) {
+                Box::pin(self.log_error(format!("goagent: {note}"))).await;
+            }
+        }
     }
 
     /// Fetches the inputs, or finishes the attempt if that fails. Returns early on a stop request.
@@ -78,7 +89,7 @@ impl AttemptRunner {
         let calls = self.shared.options.calls.clone();
         let started = Instant::now();
         let fetched = self.transfer(limit, move |transfer| {
-            transfer.fetch_inputs(
+            let notes = transfer.fetch_inputs(
                 &secrets,
                 uploads.as_ref(),
                 calls.as_deref(),
@@ -86,13 +97,17 @@ impl AttemptRunner {
                 owner.as_ref(),
                 &mut quota,
             )?;
-            Ok(quota)
+            Ok((quota, notes))
         });
         match fetched.await {
-            Some(Ok(_quota)) => {
+            Some(Ok((_quota, notes))) => {
                 let duration = started.elapsed();
                 self.run.stages.inputs = false;
-                self.inputs = Some(FetchedInputs { duration, _quota });
+                self.inputs = Some(FetchedInputs {
+                    duration,
+                    _quota,
+                    notes,
+                });
                 Ok(())
             }
             Some(Err(error)) => self.fail_inputs(error).await,
@@ -131,6 +146,7 @@ impl AttemptRunner {
             let _quota = self.shared.disk_usage.reservation(Vec::new());
             self.run.stages.inputs = false;
             self.inputs = Some(FetchedInputs {
+                notes: Vec::new(),
                 duration: Duration::ZERO,
                 _quota,
             });

@@ -33,9 +33,18 @@ pub(super) fn put(samples: &mut Samples) {
         Part::Unavailable("down".into()),
         Part::Refused("failed".into()),
         Part::Local(model::JobId(7).task().attempt(2)),
+        Part::Note("left out".into()),
+        Part::Origin(
+            b"out/a".into(),
+            model::files::record::Origin {
+                job: model::JobId(7),
+                index: Some(1),
+                is_uploaded: true,
+            },
+        ),
     ];
     samples.put_all(
-        variants!(Part: Top, Data, Complete, Busy, Unavailable, Refused, Local),
+        variants!(Part: Top, Data, Complete, Busy, Unavailable, Refused, Local, Note, Origin),
         &parts,
         &framed(),
     );

@@ -137,6 +137,7 @@ fn put_records(samples: &mut Samples) {
         &RecordQuery {
             with_attributes: true,
             names_inputs: true,
+            follows_links: true,
             kept: vec!["work/out".into()],
             ..record_query()
         },

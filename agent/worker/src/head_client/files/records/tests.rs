@@ -18,7 +18,7 @@ use model::files::kept::{KeepStatus, paths_error};
 use model::files::record::{Extent, Position, RecordQuery, Tail};
 use model::users::FileRoot;
 use results::node::FileRef;
-use results::read::{Answer, Attempt, Audience, Reader, Request};
+use results::read::{Answer, Attempt, Audience, Follower, Request};
 use results::store::{Memory, Stores};
 use results::{ErrorKind, Item, Kind, Log, Results};
 use safepath::{Format, escape};
@@ -314,11 +314,17 @@ impl Case {
 
     async fn read_all(&self) -> Replies {
         let plain = RecordQuery::default;
+        let following = || RecordQuery {
+            follows_links: true,
+            ..plain()
+        };
         let mut replies = Replies::new();
         for path in &self.paths {
             let mut streams = vec![
                 ("download", plain(), Audience::User),
                 ("guest", plain(), Audience::Guest),
+                ("followed", following(), Audience::User),
+                ("followed for a guest", following(), Audience::Guest),
                 (
                     "written",
                     RecordQuery {
@@ -382,7 +388,7 @@ impl Case {
             query,
             audience,
         };
-        let mut reader = Reader::new(&self.head(), request);
+        let mut reader = Follower::new(&self.head(), request);
         reader.request(&[self.attempt], true).await;
         let mut items = Vec::new();
         while let Some(item) = reader.next(self.attempt).await? {
