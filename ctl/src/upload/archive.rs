@@ -7,7 +7,7 @@ use std::fs;
 use std::io::{self, Read, Seek};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use api_types::limits::PART_BYTES_MAX;
 use bytes::Bytes;
@@ -21,6 +21,11 @@ use crate::error::CliError;
 const BLOCK_BYTES: u64 = 512;
 /// The average size of a part with small files.
 const PART_BYTES_MEAN: u32 = 1 << 20;
+/// Begins the name of the group in a header if the nanoseconds of its time follow (ADR 59).
+const NANOSECONDS_PREFIX: &str = "ns=";
+/// How much newer than the newest file a directory can be. Files that are not sent change its time
+/// again and again, which must not change the upload each time.
+const DIRECTORY_LEAD_MAX: Duration = Duration::from_millis(1);
 
 /// The layout of the archive.
 pub struct Archive {
@@ -31,6 +36,7 @@ pub struct Archive {
 struct Member {
     name: PathBuf,
     item: Item,
+    modified: Option<SystemTime>,
     /// The offset of its header.
     start: u64,
     /// Where its content is, with the padding.
@@ -45,9 +51,16 @@ impl Archive {
     pub fn new(folder: &Folder) -> Result<Archive, CliError> {
         let mut members = Vec::new();
         let mut end = 0;
+        let newest = folder.files().map(|(_, file)| file.modified).max();
+        let latest = newest.and_then(|time| time.checked_add(DIRECTORY_LEAD_MAX));
         for (name, item) in folder.items.clone() {
+            let modified = match &item {
+                Item::File(file) => Some(file.modified),
+                Item::Directory(_) => folder.directory_times.get(&name).copied().min(latest),
+                Item::Link(_) => None,
+            };
             let start = end;
-            let content_start = start + header(&name, &item)?.len() as u64;
+            let content_start = start + header(&name, &item, modified)?.len() as u64;
             end = content_start;
             if let Item::File(file) = &item {
                 end += file.size.next_multiple_of(BLOCK_BYTES);
@@ -55,6 +68,7 @@ impl Archive {
             members.push(Member {
                 name,
                 item,
+                modified,
                 start,
                 content: content_start..end,
             });
@@ -117,12 +131,13 @@ impl Archive {
             item,
             start,
             content,
+            modified,
         } in self.members[first..]
             .iter()
             .take_while(|member| member.start < range.end)
         {
             if range.start < content.start {
-                let mut header = io::Cursor::new(header(name, item)?);
+                let mut header = io::Cursor::new(header(name, item, *modified)?);
                 header.set_position(range.start.saturating_sub(*start));
                 header.read_exact(&mut bytes[index(*start)..index(content.start)])?;
             }
@@ -152,21 +167,21 @@ fn read_file(listed: &File, offset: u64, section: &mut [u8]) -> Result<(), CliEr
 }
 
 /// The blocks before the content of a member.
-fn header(name: &Path, item: &Item) -> Result<Vec<u8>, CliError> {
+fn header(name: &Path, item: &Item, modified: Option<SystemTime>) -> Result<Vec<u8>, CliError> {
     let mut header = Header::new_gnu();
     header.set_mode(0o755);
     header.set_size(0);
+    if let Some(modified) = modified {
+        let time = modified.duration_since(UNIX_EPOCH).unwrap_or_default();
+        header.set_mtime(time.as_secs());
+        header.set_groupname(&format!("{NANOSECONDS_PREFIX}{}", time.subsec_nanos()))?;
+    }
     let mut builder = Builder::new(Vec::new());
     let appended = match item {
         Item::File(file) => {
             header.set_entry_type(EntryType::Regular);
             header.set_mode(file.mode);
             header.set_size(file.size);
-            header.set_mtime(
-                file.modified
-                    .duration_since(UNIX_EPOCH)
-                    .map_or(0, |since| since.as_secs()),
-            );
             builder.append_data(&mut header, name, io::empty())
         }
         Item::Directory(mode) => {

@@ -226,6 +226,7 @@ async fn add_local_files(
         .try_for_each(|(path, _)| check_place(path, base))?;
     let mut folder = Folder::with_names(&paths, downloads).map_err(|error| error.field(OPTION))?;
     // Each change would cause another build.
+    folder.directory_times.clear();
     let is_output = |name: &Path| {
         name.ends_with("nohup.out") || name.extension().is_some_and(|end| end == "log")
     };

@@ -40,6 +40,8 @@ const GROWING_BYTES_MAX: u64 = 1 << 20;
 pub struct Folder {
     /// By their path at the destination.
     pub(super) items: BTreeMap<PathBuf, Item>,
+    /// When the directories among them were modified, unless that is not sent.
+    pub(super) directory_times: BTreeMap<PathBuf, SystemTime>,
     /// The reason for each path that is not sent.
     omitted: BTreeMap<PathBuf, &'static str>,
     /// See [`Verdict::KeptByGit`].
@@ -223,7 +225,7 @@ impl Folder {
         Vec::from_iter(largest).join(", ")
     }
 
-    fn files(&self) -> impl Iterator<Item = (&Path, &File)> {
+    pub(super) fn files(&self) -> impl Iterator<Item = (&Path, &File)> {
         self.items.iter().filter_map(|(name, item)| match item {
             Item::File(file) => Some((name.as_path(), file)),
             Item::Directory(_) | Item::Link(_) => None,
@@ -289,6 +291,9 @@ impl Walk<'_> {
     fn visit(&mut self, path: PathBuf, name: PathBuf, metadata: &Metadata) -> Result<(), CliError> {
         if metadata.is_dir() {
             if name != Path::new("") {
+                if let Ok(modified) = metadata.modified() {
+                    self.folder.directory_times.insert(name.clone(), modified);
+                }
                 self.folder.add(name, Item::Directory(mode(metadata)))?;
             }
             if let Some(rules) = &mut self.rules {
