@@ -32,7 +32,9 @@ pub async fn run(session: &Session, command: Command) -> Result<u8, CliError> {
         Command::Submit(args) => return Box::pin(jobs::submit::submit(session, args)).await,
         Command::Run(args) => return Box::pin(jobs::submit::run(session, args)).await,
         Command::Slurm(args) => return Box::pin(slurm::run(session, &args.words)).await,
-        Command::Wait(args) => return jobs::wait::wait(session, &args).await,
+        Command::Wait(args) => {
+            return Box::pin(jobs::submit::wait_and_download(session, &args)).await;
+        }
         Command::Watch(args) => return jobs::watch::watch(session, &args).await,
         Command::CanI(args) => return users::can_i::can_i(session, &args).await,
         Command::Cancel(args) => return jobs::cancel::cancel(session, args).await,

@@ -4,11 +4,14 @@
 //! created that leads out of it. A file gets its name once it is complete.
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 pub(crate) use notation::result_paths::stays_inside;
+
+/// Zeros that a download turns into a hole.
+static HOLE: [u8; 16 << 10] = [0; _];
 
 /// A file that is being written. It is removed unless it is completed.
 pub(crate) struct NewFile {
@@ -55,6 +58,35 @@ impl Drop for NewFile {
         // Nothing more can be done about a file that stays.
         let _ = self.temporary.take().map(fs::remove_file);
     }
+}
+
+/// Appends to a regular file, with holes in place of long runs of zeros.
+pub(crate) fn append_sparse(file: &mut File, mut bytes: &[u8]) -> io::Result<()> {
+    let is_zero = |block: &[u8]| *block == HOLE[..block.len()];
+    while let Some(first) = bytes.chunks(HOLE.len()).next() {
+        let is_hole = is_zero(first);
+        let alike = bytes
+            .chunks(HOLE.len())
+            .take_while(|block| is_zero(block) == is_hole);
+        let (run, rest) = bytes.split_at(alike.map(<[u8]>::len).sum());
+        // Not all file systems can extend a file in this way.
+        if is_hole
+            && file
+                .set_len(file.metadata()?.len() + run.len() as u64)
+                .is_ok()
+        {
+            file.seek(SeekFrom::End(0))?;
+        } else {
+            file.write_all(run)?;
+        }
+        bytes = rest;
+    }
+    Ok(())
+}
+
+/// Does nothing where users cannot set the time of a directory, as on Windows.
+pub(crate) fn set_directory_time(dir: &Path, modified: SystemTime) {
+    let _ = File::open(dir).and_then(|dir| dir.set_modified(modified));
 }
 
 /// True for a [`NewFile`] that a killed process has left.

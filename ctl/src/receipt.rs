@@ -81,6 +81,9 @@ pub(crate) struct FileEntry {
     pub(crate) sha256: Option<String>,
     /// True if a file of the user was here before, which jobs may need as an input.
     pub(crate) replaces_own: bool,
+    /// The earlier job or task that has written it, if its task has only passed it on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) written_by: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]

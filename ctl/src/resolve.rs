@@ -154,6 +154,48 @@ pub async fn one(client: &Client, selector: &Selector) -> Result<JobRef, CliErro
     }
 }
 
+/// Replaces `last` and `name:NAME` in the values of `--results-of` by IDs. The `names` of the jobs
+/// of a batch take precedence.
+///
+/// # Errors
+/// As [`one`].
+pub async fn producers(
+    client: &Client,
+    inputs: &mut [String],
+    names: &[String],
+) -> Result<(), CliError> {
+    for input in inputs {
+        if let Some((selector, rest)) = split_producer(input, names) {
+            let id = one(client, &selector)
+                .await
+                .map_err(|error| error.field("--results-of"))?;
+            *input = format!("{}{rest}", id.job);
+        }
+    }
+    Ok(())
+}
+
+/// The selector with which a value of `--results-of` begins, and its task and paths.
+fn split_producer<'a>(input: &'a str, names: &[String]) -> Option<(Selector, &'a str)> {
+    let (source, after) = input.split_once(':')?;
+    let is_task = |task: &str| matches!(task, "{task}" | "*") || task.parse::<u32>().is_ok();
+    let word = match source.split_once('_') {
+        Some((word, task)) if is_task(task) => word,
+        Some(_) | None => source,
+    };
+    if word != "last" && source != "name" || names.iter().any(|name| name == source || name == word)
+    {
+        return None;
+    }
+    if word == "last" {
+        return Some((Selector::Last(1), &input[word.len()..]));
+    }
+    // An index would be a part of the name.
+    let (name, _) = after.split_once(':')?;
+    let name = name.strip_suffix("_{task}").unwrap_or(name);
+    Some((Selector::Name(name.into()), &after[name.len()..]))
+}
+
 /// Resolves a selector; also returns the log index of the list, if one was requested.
 async fn find(
     client: &Client,

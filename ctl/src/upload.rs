@@ -56,6 +56,7 @@ struct Sent {
 }
 
 /// Uploads the local paths and the long entries of a request. `downloads` are left out of folders.
+/// Selectors among the results that it takes become IDs.
 ///
 /// # Errors
 /// Returns an error if a file cannot be read, or the cluster has no room.
@@ -64,6 +65,14 @@ pub async fn attach(
     request: &mut JobRequest,
     downloads: &[String],
 ) -> Result<(), CliError> {
+    if !request.results_of.is_empty() {
+        Box::pin(crate::resolve::producers(
+            session.client()?,
+            &mut request.results_of,
+            &[],
+        ))
+        .await?;
+    }
     Box::pin(image::attach(session, request, false)).await?;
     attach_with_limit(session, request, downloads, INLINE_ENTRIES_BYTES_MAX).await
 }

@@ -33,7 +33,7 @@ pub struct Submit {
     /// Submit all jobs in the list `jobs` of this file, or none; `afterok:@0` names its first job.
     /// A `script` of one word is a file beside it. Job options apply to every job
     #[arg(long, value_name = "FILE")]
-    #[arg(conflicts_with_all = ["wait", "wrap", "file", "argv", "dependency", "download"])]
+    #[arg(conflicts_with_all = ["wrap", "file", "argv", "dependency"])]
     pub batch: Option<PathBuf>,
     /// What to download at the end.
     #[command(flatten)]

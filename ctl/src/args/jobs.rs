@@ -207,6 +207,9 @@ pub struct Wait {
     /// Of jobs selected by name or tag, ignore those finished before: -6h, 2026-11-01
     #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
     pub since: Option<String>,
+    /// What to download at the end.
+    #[command(flatten)]
+    pub results: super::job::Results,
 }
 
 /// `goctl watch`.

@@ -65,9 +65,13 @@ impl<'a> Target<'a> {
         } else {
             MIXED_MARKER
         });
+        let modified = self.path.metadata().and_then(|folder| folder.modified());
         let _ = fs::remove_file(&marker);
         let _ = fs::File::create_new(marker)
             .and_then(|mut file| std::io::Write::write_all(&mut file, text.as_bytes()));
+        if let Ok(modified) = modified {
+            crate::local_files::set_directory_time(self.path, modified);
+        }
     }
 }
 

@@ -1,9 +1,11 @@
 //! Downloads folders, and the files of many tasks, from one stream.
 
+pub mod awaited;
 mod earlier;
 mod jobs;
+mod names;
 
-use std::io::{self, Write};
+use std::io;
 use std::mem::take;
 use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -16,6 +18,7 @@ use sha2::{Digest, Sha256};
 
 use self::earlier::Earlier;
 use self::jobs::Jobs;
+use self::names::Names;
 use super::missing::Missing;
 use crate::args::job::Results;
 use crate::client::records::RecordStream;
@@ -78,6 +81,14 @@ struct Writer<'a> {
     inputs: usize,
     /// True if the script of a task is not delivered, because only its results are kept.
     lacks_script: bool,
+    /// The pipes, sockets and devices, which are left out.
+    special: Vec<String>,
+    /// The paths of the current task, and the times that its folders get at its end.
+    names: Names,
+    folder_times: Vec<(PathBuf, SystemTime)>,
+    /// The paths that could not be written: all, and those before the current task.
+    refused: usize,
+    refused_before: usize,
 }
 
 /// A file whose last section has not arrived.
@@ -94,28 +105,38 @@ struct Unfinished {
 /// # Errors
 /// Returns the last error, after all that is available was downloaded.
 pub async fn results(session: &Session, job: JobRef, wanted: &Results) -> Result<(), CliError> {
+    results_since(session, job, None, wanted, session.output.view.now).await
+}
+
+/// Like [`results`], for these tasks of a job that was submitted at that time.
+async fn results_since(
+    session: &Session,
+    job: JobRef,
+    tasks: Option<&str>,
+    wanted: &Results,
+    submitted_at: jiff::Timestamp,
+) -> Result<(), CliError> {
     let mut result = Ok(());
+    let mut names = Names::default();
     for path in &wanted.download {
-        let from = if path == "." {
-            "work".into()
-        } else {
-            format!("work/{}", path.replace('\\', "\\x5c"))
-        };
+        if let Err(error) = names.claim(Path::new(path)) {
+            result = Err(CliError::failed(error.to_string()));
+            continue;
+        }
         let download = Download {
-            from,
+            from: record_path(path),
             to: path.into(),
             moves_others: wanted.move_aside,
             overwrite: Overwrite::UnlessEdited(
-                UNIX_EPOCH
-                    + Duration::from_millis(
-                        session.output.view.now.as_millisecond().unsigned_abs(),
-                    ),
+                UNIX_EPOCH + submitted_at.as_duration().unsigned_abs(),
             ),
         };
+        let query = TaskFilesQuery {
+            tasks: tasks.map(String::from),
+            ..TaskFilesQuery::default()
+        };
         let target = (path != ".").then(|| Target::before_download(&download.to));
-        let downloaded = download
-            .of_tasks(session, job, TaskFilesQuery::default())
-            .await;
+        let downloaded = download.of_tasks(session, job, query).await;
         if let Some(target) = target {
             target.mark();
         }
@@ -136,6 +157,15 @@ pub async fn results(session: &Session, job: JobRef, wanted: &Results) -> Result
         }
     }
     result
+}
+
+/// The path in records for one of `--download`.
+fn record_path(path: &str) -> String {
+    if path == "." {
+        "work".into()
+    } else {
+        format!("work/{}", path.replace('\\', "\\x5c"))
+    }
 }
 
 /// Records the origin of a single file, if it is a result and its task has finished.
@@ -197,8 +227,10 @@ impl Download {
             .iter()
             .any(|lineage| !lineage.repaired_by.is_empty());
         let is_array = whole.array.is_some() && job.task.is_none();
-        query.repaired = (is_repaired && is_array && query.attempt.is_none() && self.is_in_work())
-            .then_some(true);
+        let takes_repairs = is_array || matches!(self.overwrite, Overwrite::UnlessEdited(_));
+        query.repaired =
+            (is_repaired && takes_repairs && query.attempt.is_none() && self.is_in_work())
+                .then_some(true);
         let jobs = Box::pin(Jobs::new(session.client()?, &whole, &self.from)).await;
         let stream = Box::pin(RecordStream::open(
             session.client()?,
@@ -254,6 +286,11 @@ impl<'a> Writer<'a> {
             has_directory: false,
             inputs: 0,
             lacks_script: false,
+            special: Vec::new(),
+            names: Names::default(),
+            folder_times: Vec::new(),
+            refused: 0,
+            refused_before: 0,
         }
     }
 
@@ -282,6 +319,7 @@ impl<'a> Writer<'a> {
             if let Some((earlier, (_, jobs))) = self.earlier.as_mut().zip(job.as_ref())
                 && self.download.moves_others
                 && self.files > 0
+                && self.refused == 0
             {
                 earlier.clear_others(&jobs.own)?;
             }
@@ -306,6 +344,10 @@ impl<'a> Writer<'a> {
         if self.lacks_script {
             print_stderr("warning: work/cmd.sh is left out; the record of the job has its script");
         }
+        if !self.special.is_empty() {
+            let names = format::paths(&self.special);
+            print_stderr(&format!("  left out as pipes, sockets or devices: {names}"));
+        }
         if self.inputs > 0 {
             let fate = if self.is_of_run() {
                 "left out"
@@ -316,6 +358,11 @@ impl<'a> Writer<'a> {
                 "  {fate}: {} that the job has got and not written",
                 self.inputs
             ));
+            if self.is_of_run() && jobs.iter().any(|jobs| !jobs.own.results_of.is_empty()) {
+                session
+                    .output
+                    .status("  with --pass-on-results, a job delivers the results that it takes");
+            }
         }
         for id in jobs.iter().flat_map(|jobs| jobs.repairs.keys()) {
             session
@@ -349,11 +396,10 @@ impl<'a> Writer<'a> {
             );
         }
         if let Some(earlier) = &mut self.earlier {
-            earlier.task = TaskEntry {
+            earlier.begin_task(TaskEntry {
                 label: task_label(&record),
                 ..entry
-            }
-            .into();
+            });
         }
         self.task = record;
     }
@@ -377,10 +423,15 @@ impl<'a> Writer<'a> {
             FileRecordKind::File => self.section(&record, content),
             FileRecordKind::Directory => self.directory(&record),
             FileRecordKind::Link => self.link(&record),
+            FileRecordKind::Unavailable if record.special && self.has_directory => {
+                self.special.push(record.path.clone());
+                Ok(())
+            }
             // An input of a kept job whose node is gone.
             FileRecordKind::Unavailable
                 if record.input && self.has_directory && self.is_of_run() =>
             {
+                self.inputs += usize::from(record.path != "work/cmd.sh");
                 Ok(())
             }
             FileRecordKind::Unavailable
@@ -409,6 +460,10 @@ impl<'a> Writer<'a> {
             return Err(CliError::failed(message));
         }
         self.open.take_if(|open| open.record.path == record.path);
+        // A link that leads out of the folder replaces nothing.
+        if record.kind != FileRecordKind::Link || error.kind() == io::ErrorKind::AlreadyExists {
+            self.refused += 1;
+        }
         self.skipped = Some(record.path);
         self.missing.add(self.task.task, ErrorKind::Failed, message);
         Ok(())
@@ -423,7 +478,11 @@ impl<'a> Writer<'a> {
                 self.record(&path, FileEntry::default())?;
             }
         }
-        self.create_directory(&path, depth)
+        self.create_directory(&path, depth)?;
+        if record.modified_ms > 0 && path.file_name().is_some() {
+            self.folder_times.push((path, modified(record)));
+        }
+        Ok(())
     }
 
     fn record(&mut self, path: &Path, entry: FileEntry) -> io::Result<()> {
@@ -447,7 +506,7 @@ impl<'a> Writer<'a> {
         });
         let mut open =
             open.ok_or_else(|| io::Error::other("it has changed during the download"))?;
-        open.new.file.write_all(content)?;
+        local_files::append_sparse(&mut open.new.file, content)?;
         if self.earlier.is_some() {
             open.hash.update(content);
         }
@@ -488,7 +547,7 @@ impl<'a> Writer<'a> {
         let replaced = path.symlink_metadata().ok();
         if let Some(local) = &replaced {
             let changed_at = local.modified()?;
-            // Uploads round times down to seconds.
+            // Nodes of earlier releases round the times of uploads down to seconds.
             let lead = changed_at.duration_since(modified(record));
             let is_newer = lead.is_ok_and(|lead| lead >= Duration::from_secs(1));
             let is_same = changed_at == modified(record) && local.len() == record.size_bytes;
@@ -586,7 +645,11 @@ impl<'a> Writer<'a> {
         } else {
             self.missing.note_state(&self.task);
         }
-        if let Some(earlier) = self.earlier.as_mut().filter(|_| is_filled || has_directory)
+        // An older result stays unless the new one has taken its place.
+        let is_delivered = (is_filled || has_directory) && self.refused == self.refused_before;
+        self.refused_before = self.refused;
+        if is_delivered
+            && let Some(earlier) = &mut self.earlier
             && let Err(error) = earlier.supersede()
         {
             self.missing.add(
@@ -597,6 +660,12 @@ impl<'a> Writer<'a> {
         }
         // That may have removed it.
         self.checked.clear();
+        self.names = Names::default();
+        for (folder, time) in take(&mut self.folder_times) {
+            if is_delivered && is_filled {
+                local_files::set_directory_time(&folder, time);
+            }
+        }
     }
 
     /// Gives up a file whose last section has not arrived.
@@ -657,10 +726,9 @@ impl<'a> Writer<'a> {
             self.relative(record)?,
         );
         self.top = top;
-        Ok((
-            self.top.iter().chain(&below).collect(),
-            below.components().count(),
-        ))
+        let path = PathBuf::from_iter(self.top.iter().chain(&below));
+        self.names.claim(&path)?;
+        Ok((path, below.components().count()))
     }
 
     fn place_in_directory(&mut self, record: &FileRecord) -> io::Result<PathBuf> {
@@ -685,6 +753,7 @@ fn file_entry(record: &FileRecord, sha256: String) -> FileEntry {
         size_bytes: record.size_bytes,
         modified_ms: record.modified_ms,
         sha256: Some(sha256),
+        written_by: record.written_by.clone(),
         ..FileEntry::default()
     }
 }

@@ -4,6 +4,7 @@
 //! (`NAME.VERSION.part`), so that it can be resumed, also by a later command, and never mixes two
 //! versions of the file.
 
+use std::ffi::OsString;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -19,6 +20,9 @@ use crate::limits::{DOWNLOAD_RESTARTS_MAX, OUTAGE_TIMEOUT, POLL_INTERVAL_MAX, PO
 use crate::output::progress::Progress;
 use crate::output::write_stdout;
 use crate::output::{format, print_stderr};
+
+/// A longer name leaves no room for a version, so its digest stands for it.
+const NAME_BYTES_MAX: usize = 180;
 
 /// A partial download.
 struct Part {
@@ -185,7 +189,7 @@ impl Part {
             .await
             .map_err(|error| response_interrupted(&error))?
         {
-            file.write_all(&chunk)
+            crate::local_files::append_sparse(&mut file, &chunk)
                 .map_err(|error| failed(&self.path, &error))?;
             self.bytes += chunk.len() as u64;
             progress.show(self.bytes);
@@ -196,7 +200,7 @@ impl Part {
 
 /// Finds a partial file of an earlier download.
 fn find_partial(to: &Path) -> Option<Part> {
-    let name = format!("{}.", to.file_name()?.to_str()?);
+    let name = format!("{}.", stem(to).to_str()?);
     let dir = to.parent().filter(|dir| !dir.as_os_str().is_empty());
     let entries = fs::read_dir(dir.unwrap_or(Path::new("."))).ok()?;
     entries.flatten().find_map(|entry| {
@@ -233,10 +237,19 @@ fn rename(from: &Path, to: &Path) -> Result<(), CliError> {
 }
 
 fn sibling(to: &Path, suffix: &str) -> PathBuf {
-    let mut name = to.file_name().unwrap_or_default().to_os_string();
+    let mut name = stem(to);
     name.push(".");
     name.push(suffix);
     to.with_file_name(name)
+}
+
+/// How the names of the partial files of a download begin.
+fn stem(to: &Path) -> OsString {
+    let name = to.file_name().unwrap_or_default();
+    if name.len() <= NAME_BYTES_MAX {
+        return name.into();
+    }
+    format!(".goctl-{}", crate::receipt::sha256(name.as_encoded_bytes())).into()
 }
 
 fn failed(path: &Path, error: &std::io::Error) -> CliError {

@@ -1,6 +1,9 @@
 //! `keep`: store the results of jobs beyond their nodes, list them, and remove them.
 
+use std::path::Path;
+
 use api_types::files::kept::{KeepRequest, KeptJob, KeptList, KeptQuery, KeptState};
+use api_types::jobs::request::JobRequest;
 use api_types::jobs::{Job, JobRef};
 use notation::kept::describe;
 use reqwest::Method;
@@ -45,7 +48,36 @@ pub async fn run(session: &Session, args: Keep) -> Result<(), CliError> {
         settled.push(until_settled(client, kept.job).await?);
     }
     session.output.list(&settled, &columns())?;
+    if !args.remove
+        && let Ok(job) = resolve::job(client, id).await
+        && let Some(request) = job.full_request()
+    {
+        let paths = if args.paths.is_empty() {
+            &[".".into()][..]
+        } else {
+            &args.paths
+        };
+        warn_of_taken_results(request, paths);
+    }
     check(&settled, if args.remove { &[] } else { &args.paths })
+}
+
+/// Warns if a job takes results into these kept paths, and does not pass them on.
+pub(in crate::commands) fn warn_of_taken_results(request: &JobRequest, paths: &[String]) {
+    let is_in_kept = |input: &&String| {
+        let to = Path::new(".").join(input.splitn(3, ':').last().unwrap_or_default());
+        let mut kept = paths.iter().map(|path| Path::new(".").join(path));
+        kept.any(|path| path.starts_with(&to) || to.starts_with(&path))
+    };
+    if !request.pass_on_results
+        && let Some(input) = request.results_of.iter().find(is_in_kept)
+    {
+        crate::output::warn_once(&format!(
+            "the kept copy leaves out the files of {} that the job does not change; \
+             a job with --pass-on-results keeps them",
+            format::sanitize(input)
+        ));
+    }
 }
 
 async fn confirm_removal(session: &Session, mut id: JobRef, args: &Keep) -> Result<(), CliError> {

@@ -15,6 +15,8 @@ struct Origin<'a> {
     changed: bool,
     /// Of the file as it was downloaded.
     sha256: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    written_by: Option<&'a str>,
     job: &'a JobEntry,
     task: &'a TaskEntry,
 }
@@ -76,6 +78,7 @@ pub fn run(session: &Session, file: &Path) -> Result<(), CliError> {
         downloaded_as: path,
         changed: entry.sha256 != digest,
         sha256: entry.sha256.as_deref(),
+        written_by: entry.written_by.as_deref(),
         job: &entry.task.job,
         task: &entry.task,
     };
@@ -99,6 +102,12 @@ fn describe(origin: &Origin<'_>) -> String {
     };
     fields::format_fields(&[
         ("content", Some(content.into())),
+        (
+            "written by",
+            origin
+                .written_by
+                .map(|first| format!("job {}, and passed on by {id}", format::sanitize(first))),
+        ),
         (
             "job",
             text(&Some(format!(

@@ -18,10 +18,10 @@ use serde::de::DeserializeOwned;
 
 use super::{outcome, wait};
 use crate::args::job::{JobArgs, Results, Run, Submit};
-use crate::args::jobs::Logs;
+use crate::args::jobs::{Logs, Wait};
 use crate::client::{Client, Request, new_idempotency_key};
 use crate::commands::files::download;
-use crate::commands::files::logs;
+use crate::commands::files::{keep, logs};
 use crate::commands::scheduling::{pending, why};
 use crate::error::{CliError, ErrorKind};
 use crate::job_request;
@@ -40,7 +40,7 @@ const ARRAY_REPORT_SECONDS: u32 = 5;
 /// Returns an error if the arguments are invalid or the job is rejected.
 pub async fn submit(session: &Session, args: Submit) -> Result<u8, CliError> {
     if let Some(path) = &args.batch {
-        return batch::submit(session, path, &args).await.map(|()| 0);
+        return Box::pin(batch::submit(session, path, &args)).await;
     }
     let mut request = build_request(session, &args.job)?;
     let downloads = &args.results.download;
@@ -53,6 +53,12 @@ pub async fn submit(session: &Session, args: Submit) -> Result<u8, CliError> {
     if args.check {
         upload::environment::check(session, &request)?;
         upload::omit_local(&mut request)?;
+        Box::pin(crate::resolve::producers(
+            session.client()?,
+            &mut request.results_of,
+            &[],
+        ))
+        .await?;
         let check = Request::new(Method::POST, "/jobs:check").body(&request)?;
         let checked = session.client()?.request_json(&check.idempotent()).await;
         return why::print_check(session, &with_option_names(&args.job, checked)?).map(|()| 0);
@@ -117,9 +123,29 @@ async fn finish(
     }
     let exit_code = outcome::exit_code(job, session.environment.cli_error_code());
     let downloaded = match Box::pin(download::results(session, job.reference(), results)).await {
-        Ok(()) => Box::pin(crate::commands::files::keep::confirm(session, job)).await,
+        Ok(()) => Box::pin(keep::confirm(session, job)).await,
         failed => failed,
     };
+    with_download(exit_code, downloaded)
+}
+
+/// `goctl wait`, which ends as a submission with `--download` does.
+///
+/// # Errors
+/// Returns an error if the wait fails, or the download of jobs that have succeeded.
+pub async fn wait_and_download(session: &Session, args: &Wait) -> Result<u8, CliError> {
+    let selectors = args.jobs.concat();
+    let finished = wait::wait(session, args).await?;
+    let exit_code = wait::exit_code(session, &selectors, &finished, args.any);
+    if args.results.download.is_empty() {
+        return Ok(exit_code);
+    }
+    let download = download::awaited::results(session, &selectors, &finished, &args.results);
+    with_download(exit_code, Box::pin(download).await)
+}
+
+/// The failure of a job takes precedence over that of its download.
+fn with_download(exit_code: u8, downloaded: Result<(), CliError>) -> Result<u8, CliError> {
     match downloaded {
         Err(error) if exit_code == 0 || error.kind == ErrorKind::Interrupted => return Err(error),
         Err(error) if error.kind != ErrorKind::NotFound => {
@@ -305,6 +331,7 @@ fn warn_of_shared_stream(request: &JobRequest) {
 }
 
 fn print_notes(session: &Session, request: &JobRequest, submitted: &SubmitResponse) {
+    keep::warn_of_taken_results(request, &request.keep);
     for note in notation::sizing::notes(request, submitted) {
         session.output.status(&format!("note: {note}"));
     }

@@ -26,11 +26,11 @@ use crate::session::Session;
 /// Minimum interval at which many tasks are checked.
 const TASKS_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// `goctl wait`.
+/// Waits for the jobs of `goctl wait`, and returns them.
 ///
 /// # Errors
 /// Returns an error if a job selected by ID does not exist, or `--timeout` is exceeded.
-pub async fn wait(session: &Session, args: &Wait) -> Result<u8, CliError> {
+pub async fn wait(session: &Session, args: &Wait) -> Result<Vec<Job>, CliError> {
     let client = session.client()?;
     let selectors = args.jobs.concat();
     let since = session.timestamp("--since", args.since.as_deref())?;
@@ -56,8 +56,7 @@ pub async fn wait(session: &Session, args: &Wait) -> Result<u8, CliError> {
             .await?;
         Ok(finished.jobs)
     };
-    let finished = Box::pin(or_interrupt(future, interrupted)).await?;
-    Ok(exit_code(session, &selectors, &finished, args.any))
+    Box::pin(or_interrupt(future, interrupted)).await
 }
 
 /// The exit code for the finished jobs of some selectors. With `any`, only the first was awaited.

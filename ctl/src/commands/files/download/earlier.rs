@@ -24,6 +24,8 @@ pub(super) struct Earlier {
     moved: BTreeMap<PathBuf, BTreeSet<PathBuf>>,
     /// Superseded files that the user has changed.
     edited: BTreeSet<PathBuf>,
+    /// The unsuccessful runs of its script of which the current task has replaced a file.
+    failed_runs: Vec<Arc<TaskEntry>>,
 }
 
 #[derive(PartialEq, Eq, Hash)]
@@ -48,7 +50,13 @@ impl Earlier {
             by_key,
             moved: BTreeMap::new(),
             edited: BTreeSet::new(),
+            failed_runs: Vec::new(),
         })
+    }
+
+    pub(super) fn begin_task(&mut self, task: TaskEntry) {
+        self.task = task.into();
+        self.failed_runs.clear();
     }
 
     /// The task whose unchanged result is at this path.
@@ -74,6 +82,15 @@ impl Earlier {
         if new.sha256.is_some() && path.symlink_metadata().is_ok() {
             let old = self.receipt.files.get(path);
             new.replaces_own = old.is_none_or(|old| old.replaces_own);
+            if let Some(old) = old
+                && follows_failure(&self.task, &old.task)
+                && !self
+                    .failed_runs
+                    .iter()
+                    .any(|run| is_same_attempt(run, &old.task))
+            {
+                self.failed_runs.push(old.task.clone());
+            }
             let old = old.filter(|old| old.is_unchanged(path));
             // A file of a running job is fetched again and again.
             let is_older_state = old.is_some_and(|old| is_same_attempt(&old.task, &self.task));
@@ -106,6 +123,21 @@ impl Earlier {
         let paths = paths.filter(is_superseded).cloned().collect();
         let edited = self.clear(&paths)?;
         self.edited.extend(edited);
+        // What a failed run has left, such as the journal of a database, can change the new files.
+        for run in std::mem::take(&mut self.failed_runs) {
+            let is_of_run = |path: &&PathBuf| {
+                self.receipt
+                    .files
+                    .get(*path)
+                    .is_some_and(|old| is_same_attempt(&run, &old.task))
+            };
+            let paths = self
+                .by_key
+                .get(&Key::Index(run.index))
+                .into_iter()
+                .flatten();
+            self.clear(&paths.filter(is_of_run).cloned().collect())?;
+        }
         Ok(())
     }
 
@@ -288,13 +320,9 @@ fn keys(task: &TaskEntry) -> impl Iterator<Item = Key> + use<> {
 /// True if both are the same row of the same study. A name counts only if it is unique in both.
 fn supersedes(new: &TaskEntry, old: &TaskEntry) -> bool {
     let (job, other) = (&*new.job, &*old.job);
-    let has_same_script = match (&job.script, &other.script) {
-        (Some(script), Some(other)) => script == other,
-        _ => !job.program_sha256.is_empty() && job.program_sha256 == other.program_sha256,
-    };
     let is_same_study = job.rerun_of.unwrap_or(job.id) == other.rerun_of.unwrap_or(other.id)
         && job.id != other.id
-        || has_same_script
+        || has_same_script(job, other)
             && job.owner == other.owner
             && job.sheet.is_some()
             && job.sheet == other.sheet;
@@ -302,6 +330,20 @@ fn supersedes(new: &TaskEntry, old: &TaskEntry) -> bool {
         || new.sample_is_unique && old.sample_is_unique && new.sample == old.sample;
     repairs(new, old)
         || is_same_study && is_same_row && !is_same_job(job, other) && has_same_layout(new, old)
+}
+
+/// True if `old` is an unsuccessful run of the same script. A corrected script keeps only its name.
+fn follows_failure(new: &TaskEntry, old: &TaskEntry) -> bool {
+    !old.has_succeeded()
+        && !is_same_job(&new.job, &old.job)
+        && (has_same_script(&new.job, &old.job) || new.job.name == old.job.name)
+}
+
+fn has_same_script(job: &JobEntry, other: &JobEntry) -> bool {
+    match (&job.script, &other.script) {
+        (Some(script), Some(other)) => script == other,
+        _ => !job.program_sha256.is_empty() && job.program_sha256 == other.program_sha256,
+    }
 }
 
 /// True if both are runs of one task: in a job and its repair, or as attempts.

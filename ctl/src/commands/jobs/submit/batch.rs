@@ -1,6 +1,6 @@
 //! `submit --batch`: submit the jobs of a file, all or none.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use api_types::jobs::request::{BatchSubmitRequest, BatchSubmitResponse, JobRequest};
@@ -10,27 +10,45 @@ use notation::job::{Program, build_request};
 use serde_json::{Value, json};
 
 use crate::args::job::Submit;
+use crate::args::jobs::Wait;
 use crate::client::Request;
+use crate::commands::files::keep;
 use crate::error::CliError;
 use crate::job_request;
 use crate::output::{Format, print_stderr};
+use crate::parse::selector::Selector;
 use crate::session::Session;
 
-/// Submits the jobs and prints their IDs.
-pub(super) async fn submit(session: &Session, path: &Path, args: &Submit) -> Result<(), CliError> {
+/// The scripts as they run, by all that decides that. Finding one lists the uploads of its job.
+#[derive(Default)]
+struct Scripts(BTreeMap<String, Option<String>>);
+
+/// Submits the jobs and prints their IDs. If it waits for them, returns their exit code.
+pub(super) async fn submit(session: &Session, path: &Path, args: &Submit) -> Result<u8, CliError> {
     let mut batch = read(session, path, args)?;
     if args.dry_run {
-        return session.output.print_document(&batch);
+        return session.output.print_document(&batch).map(|()| 0);
     }
     // Jobs with the same paths share one upload, for which the files are read once.
-    let mut sent = std::collections::BTreeMap::new();
-    let mut pushed = std::collections::BTreeMap::new();
+    let mut sent = BTreeMap::new();
+    let mut pushed = BTreeMap::new();
+    let names = Vec::from_iter(batch.jobs.iter().filter_map(|job| job.name.clone()));
     for job in &mut batch.jobs {
+        // `attach` does not know the names of the batch.
+        let mut inputs = std::mem::take(&mut job.results_of);
+        Box::pin(crate::resolve::producers(
+            session.client()?,
+            &mut inputs,
+            &names,
+        ))
+        .await?;
         let image = job.image.clone();
         job.image.clone_from(pushed.get(&image).unwrap_or(&image));
         let paths = job.uploads.clone();
         job.uploads = sent.get(&paths).unwrap_or(&paths).clone();
-        crate::upload::attach(session, job, &[]).await?;
+        crate::upload::attach(session, job, &args.results.download).await?;
+        job.results_of = inputs;
+        keep::warn_of_taken_results(job, &job.keep);
         if image.as_deref().is_some_and(crate::upload::image::is_path) {
             pushed.insert(image, job.image.clone());
         }
@@ -38,7 +56,17 @@ pub(super) async fn submit(session: &Session, path: &Path, args: &Submit) -> Res
     }
     let request = Request::new(reqwest::Method::POST, "/jobs:batch");
     let submitted = super::post(session.client()?, request, &args.job, &batch).await?;
-    print_submitted(session, &submitted)
+    print_submitted(session, &submitted)?;
+    if !args.wait && args.results.download.is_empty() {
+        return Ok(0);
+    }
+    let wait = Wait {
+        jobs: vec![vec![Selector::Range(submitted.first, last_id(&submitted))]],
+        any: false,
+        since: None,
+        results: args.results.clone(),
+    };
+    Box::pin(super::wait_and_download(session, &wait)).await
 }
 
 /// Reads the file and its scripts. Job options take precedence over the fields of a job, and those
@@ -49,20 +77,31 @@ fn read(session: &Session, path: &Path, args: &Submit) -> Result<BatchSubmitRequ
         .map_err(|error| error.field("--batch"))?;
     let (directives, environment) = (!args.job.no_directives, &session.environment);
     let (mut jobs, mut warnings) = (Vec::new(), Vec::new());
+    let mut scripts = Scripts::default();
     for (index, mut job) in batch.jobs.into_iter().enumerate() {
+        let file = job
+            .script
+            .as_deref()
+            .and_then(|script| script_file(script, path));
+        let mut of_script = Vec::new();
         if let Some(script) = job.script.take() {
             let field = format!("jobs[{index}].script");
-            let program = load_script(script, field, path, directives, &mut warnings)?;
+            let program = load_script(script, field, path, directives, &mut of_script)?;
             let options = JobOptions::default();
             let script = build_request(program, &options, directives, environment)?;
             job = with_fields(script, &job)?;
         }
         let program = Program::Description(job.into());
         let request = build_request(program, &args.job.options, false, environment);
-        jobs.push(request.map_err(|mut error| {
+        let mut request = request.map_err(|mut error| {
             error.message = format!("jobs[{index}]: {}", error.message);
             error
-        })?);
+        })?;
+        if let Some(file) = file {
+            warnings.extend(scripts.run_in_place(&mut request, &file, of_script));
+        }
+        super::warn_of_shared_stream(&request);
+        jobs.push(request);
     }
     for warning in BTreeSet::from_iter(warnings) {
         print_stderr(&format!("warning: {warning}"));
@@ -70,7 +109,33 @@ fn read(session: &Session, path: &Path, args: &Submit) -> Result<BatchSubmitRequ
     Ok(BatchSubmitRequest { jobs })
 }
 
-/// Loads the `script` of a job. One word names a file, relative to the directory of the batch.
+impl Scripts {
+    /// See [`job_request::run_in_place`]. Returns those `warnings` that still apply and are new.
+    fn run_in_place(
+        &mut self,
+        request: &mut JobRequest,
+        file: &str,
+        mut warnings: Vec<String>,
+    ) -> Vec<String> {
+        let uploads = Vec::from_iter(request.upload_ids());
+        let key = json!([file, uploads, request.columns]).to_string();
+        if let Some(known) = self.0.get(&key) {
+            request.script.clone_from(known);
+            return Vec::new();
+        }
+        job_request::run_in_place(request, file, &mut warnings);
+        self.0.insert(key, request.script.clone());
+        warnings
+    }
+}
+
+/// A `script` of one word names a file, relative to the directory of the batch.
+fn script_file(script: &str, batch: &Path) -> Option<String> {
+    let is_word = !script.is_empty() && !script.contains(char::is_whitespace);
+    is_word.then(|| batch.with_file_name(script).to_string_lossy().into())
+}
+
+/// Loads the `script` of a job.
 fn load_script(
     script: String,
     field: String,
@@ -78,16 +143,15 @@ fn load_script(
     directives: bool,
     warnings: &mut Vec<String>,
 ) -> Result<Program, CliError> {
-    if script.is_empty() || script.contains(char::is_whitespace) {
+    let Some(path) = script_file(&script, batch) else {
         return Ok(Program::Script {
             origin: field,
             name: None,
             text: script,
             args: Vec::new(),
         });
-    }
-    let path = batch.with_file_name(script);
-    let (path, stdin) = (path.to_string_lossy(), &mut std::io::empty());
+    };
+    let stdin = &mut std::io::empty();
     job_request::load_script(&path, &[], directives, stdin, warnings).map_err(|error| {
         let hint = "a script of one word is a file beside the batch; for a program use argv";
         error.field(&field).hint(hint)
@@ -119,7 +183,7 @@ fn merge(target: &mut Value, patch: Value) {
 /// Prints the range of the IDs, or one ID on each line with `--quiet` or `-o name`.
 fn print_submitted(session: &Session, submitted: &BatchSubmitResponse) -> Result<(), CliError> {
     let (output, first) = (&session.output, submitted.first);
-    let last = first.saturating_add(submitted.count.saturating_sub(1).into());
+    let last = last_id(submitted);
     if (output.quiet || output.format == Format::Name) && !output.is_document() {
         return (first..=last).try_for_each(|id| output.stdout(&format!("{id}\n")));
     }
@@ -131,4 +195,10 @@ fn print_submitted(session: &Session, submitted: &BatchSubmitResponse) -> Result
         true => format!("{jobs} {was} already submitted with this key\n"),
         false => format!("{jobs} submitted\n"),
     })
+}
+
+fn last_id(submitted: &BatchSubmitResponse) -> u64 {
+    submitted
+        .first
+        .saturating_add(submitted.count.saturating_sub(1).into())
 }
