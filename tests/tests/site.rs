@@ -38,7 +38,7 @@ subjects! {
     kept_stores: kept_stores;
     launchers_and_requests: job_control, launchers, several_nodes;
     node_resources: devices, node_resources, workstations;
-    results: results;
+    results: folders, results;
     setup: certificates, setup;
     short_tasks: power_loss, series, short_tasks;
     slurm: beside_slurm, chosen_image, site_software, slurm_reports;
