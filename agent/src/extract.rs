@@ -224,6 +224,7 @@ impl Extraction<'_> {
 
     async fn write_all(&mut self) -> anyhow::Result<()> {
         let clusters = BTreeSet::from_iter(self.copies.iter().map(|found| found.place.cluster.0));
+        let mut sources = BTreeMap::new();
         for Found {
             place,
             summary,
@@ -255,9 +256,13 @@ impl Extraction<'_> {
             let extracted = results::extract::extract(&copy, &dir)
                 .await
                 .with_context(|| name.to_string())?;
-            let role = original
+            let mut role = original
                 .map(|job| format!(", replaces tasks of job {job}"))
                 .unwrap_or_default();
+            for source in job.spec.attachments().lineage().source_jobs() {
+                role += &format!(", inherits tasks of job {source}");
+                sources.insert(source, job.id);
+            }
             writeln!(
                 self.report,
                 "{name}: files: {}, state of the job: {}{role}",
@@ -268,6 +273,13 @@ impl Extraction<'_> {
             for problem in extracted.problems {
                 self.problem(job.id, &problem);
             }
+        }
+        sources.retain(|source, _| !self.seen.contains(source));
+        for (source, heir) in sources {
+            self.problem(
+                heir,
+                &format!("the tasks of job {source}: add that to --job"),
+            );
         }
         for job in &self.jobs - &self.seen {
             self.problem(job, "it is not among these kept jobs");

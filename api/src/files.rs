@@ -1,6 +1,7 @@
 //! Job files, on their node or in a kept copy. Everyone who may see a job can read its files; only
 //! the owner can change them.
 
+pub(crate) mod availability;
 pub(crate) mod changes;
 pub(crate) mod download;
 pub(crate) mod environments;
@@ -10,11 +11,11 @@ pub(crate) mod kept;
 pub(crate) mod logs;
 pub(crate) mod losses;
 pub(crate) mod own_sample;
+mod readings;
 pub(crate) mod records;
 pub(crate) mod result_archive;
 pub(crate) mod results;
 pub(crate) mod shares;
-pub(crate) mod sheet_index;
 pub(crate) mod sheets;
 mod source;
 pub(crate) mod storage;
@@ -170,7 +171,15 @@ impl Caller {
             let detail = format!("a job cannot write into job {id}, which builds an environment");
             return Err(Error::forbidden(detail, "name the package in its file"));
         }
-        let kept = snapshot.data.kept_job(id.job);
+        let task = requested.id.task;
+        if access == Access::Write && task.job != id.job {
+            let detail = format!("task {id} has inherited the files of task {task}");
+            return Err(Error::conflict(
+                detail,
+                "name that task, which changes both",
+            ));
+        }
+        let kept = snapshot.data.kept_job(task.job);
         let is_in_copy =
             kept.is_some_and(|kept| !kept.awaits_copy() && ::results::paths::covers(kept, &path));
         // The limit of a node must not hold up the readers of a copy.

@@ -7,12 +7,13 @@ pub(crate) mod diagnosis;
 pub(crate) mod image_ids;
 pub(crate) mod images;
 pub(crate) mod kept_status;
-mod lineage;
+pub(crate) mod lineage;
 pub(crate) mod list;
 pub(crate) mod overview;
 pub(crate) mod pagination;
 pub(crate) mod record;
 pub(crate) mod request;
+mod result_counts;
 pub(crate) mod schedules;
 mod sizing;
 pub(crate) mod submit;
@@ -70,6 +71,9 @@ pub(crate) async fn show_job(
         Some(false) | None => View::Full,
     };
     let mut job = record.to_api_as(&snapshot.data, caller.service.now(), view);
+    if view == View::Full {
+        caller.add_result_counts(&snapshot, &mut job).await;
+    }
     if let Some(index) = job.task {
         job.entry = tasks::Samples::default().get(&caller, &record, index).await;
     }

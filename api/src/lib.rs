@@ -42,6 +42,7 @@ mod write_timeout;
 
 mod legacy;
 mod ssh;
+mod studies;
 mod tes;
 mod v1;
 

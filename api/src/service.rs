@@ -23,6 +23,7 @@ use axum::response::{AppendHeaders, IntoResponse, Response};
 use model::command::{Command, Precondition, Reply};
 use model::store::{CommitResult, ReplicatedStore, StoreError};
 use model::{LogIndex, NodeId, RecordKey, State, Timestamp};
+use results::study::sheet_index::SheetCache;
 use serde::Serialize;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -32,7 +33,6 @@ use self::error::Error;
 use crate::admission::Admission;
 use crate::backend::Backend;
 use crate::backend::files::BackendNodes;
-use crate::files::sheet_index::SheetCache;
 use crate::history::audit_buffer::AuditBuffer;
 use crate::history::hourly_usage::HourlyUsage;
 use crate::limits::{

@@ -133,6 +133,8 @@ fn job_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(counts::count_jobs))
         .routes(routes!(overview::show_overview))
         .routes(routes!(submit::submit_batch))
+        .routes(routes!(crate::studies::reruns::rerun_job))
+        .routes(routes!(crate::studies::provenance::job_provenance))
         .routes(routes!(import::import_jobs))
         .routes(routes!(control::cancel_jobs))
         .routes(routes!(control::update_jobs))

@@ -12,6 +12,7 @@ pub mod upload;
 pub mod session;
 
 pub mod commands;
+mod provenance;
 mod receipt;
 pub mod resolve;
 

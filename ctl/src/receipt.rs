@@ -37,6 +37,7 @@ pub(crate) struct JobEntry {
     pub(crate) path: String,
     pub(crate) rerun_of: Option<u64>,
     pub(crate) repairs: Option<u64>,
+    pub(crate) corrects: Option<u64>,
     pub(crate) sheet: Option<String>,
     pub(crate) script: Option<String>,
     /// The digest of its script, or of its command with the arguments.
@@ -48,6 +49,8 @@ pub(crate) struct JobEntry {
     pub(crate) results_of: Vec<String>,
     /// True if its owner had changed some of its files in the cluster.
     pub(crate) was_edited: bool,
+    /// What the download has said about outdated results.
+    pub(crate) warnings: Vec<String>,
 }
 
 /// A task of a job.
@@ -65,6 +68,8 @@ pub(crate) struct TaskEntry {
     pub(crate) row_digest: Option<String>,
     pub(crate) state: String,
     pub(crate) image_digest: Option<String>,
+    /// The task that has run. The entry of the job then has the code and the inputs of that.
+    pub(crate) inherited_from: Option<String>,
 }
 
 /// A file, a link, or the directory of a task.

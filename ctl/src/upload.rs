@@ -232,6 +232,21 @@ pub fn local_paths(request: &JobRequest) -> Vec<&Path> {
         .collect()
 }
 
+/// What tells the cluster that jobs upload the same local paths, without naming them.
+pub fn folder_id(request: &JobRequest) -> Option<String> {
+    let mut paths = std::collections::BTreeSet::new();
+    for path in local_paths(request) {
+        let mut bytes = path
+            .canonicalize()
+            .ok()?
+            .into_os_string()
+            .into_encoded_bytes();
+        bytes.push(0);
+        paths.insert(bytes);
+    }
+    (!paths.is_empty()).then(|| crate::receipt::sha256(&Vec::from_iter(paths).concat()))
+}
+
 /// Begins again if a log has grown meanwhile.
 async fn send_folder(
     session: &Session,

@@ -1,6 +1,9 @@
 """A folder with a sample sheet and its script."""
 
 import json
+import subprocess
+
+from support.packages import python_argv
 
 SMALL = ["--cpu", "1", "--mem", "64M"]
 # With 0, it fails after it has written a wrong result. With `x`, it fails at once.
@@ -20,6 +23,13 @@ class Study:
 
     def goctl(self, *args, code=0):
         return self.site.run_goctl("alice", *args, code=code, cwd=self.folder)
+
+    def python(self, program, code=0):
+        """Runs code with `cluster` in the folder. Warnings are in `stderr`."""
+        options = {"cwd": self.folder, "env": self.site.goctl_env("alice"), "timeout": 120}
+        done = subprocess.run(python_argv(program), capture_output=True, text=True, **options)
+        assert done.returncode == code, done.stderr
+        return done
 
     def run(self, *args, code=0):
         return self.goctl("run", *SMALL, *args, code=code)

@@ -31,6 +31,7 @@ macro_rules! subjects {
 
 subjects! {
     accidents: accidents;
+    corrections: corrections;
     environments: environments;
     images: images, registry;
     jobs: jobs, schedules, sizing;

@@ -1,12 +1,15 @@
 //! The request that runs a job, or some of its tasks, again as a new job.
 
+pub mod changes;
 pub mod rows;
 
 use api_types::files::upload::Upload;
 use api_types::jobs::lineage::SubmitQuery;
 use api_types::jobs::request::JobRequest;
+use api_types::jobs::rerun::ResultCounts;
 use api_types::jobs::{Job, JobRef, JobState};
 
+use crate::format::grouped;
 use crate::outcome::has_failed;
 use crate::parse::indices::task_indices;
 use crate::parse::selector::ALL_INDICES;
@@ -71,12 +74,7 @@ impl Refusal {
 /// # Errors
 /// The selected tasks must exist, and must have finished.
 pub fn request(job: &Job, selection: &Selection) -> Result<JobRequest, Refusal> {
-    let mut request = JobRequest {
-        hold: false,
-        max_running: job.array.as_ref().and_then(|array| array.max_running),
-        ..equal_request(job).ok_or(Refusal::NoRequest)?
-    };
-    remove_implied_requeue(&mut request);
+    let mut request = whole_request(job).ok_or(Refusal::NoRequest)?;
     let is_gang = request.nodes.is_some();
     let is_by_state = selection.failed || selection.cancelled;
     match &selection.tasks {
@@ -99,6 +97,17 @@ pub fn request(job: &Job, selection: &Selection) -> Result<JobRequest, Refusal> 
         }
     }
     Ok(request)
+}
+
+/// The request that runs all tasks of a job again; `None` if the job has no `spec`.
+pub fn whole_request(job: &Job) -> Option<JobRequest> {
+    let mut request = JobRequest {
+        hold: false,
+        max_running: job.array.as_ref().and_then(|array| array.max_running),
+        ..equal_request(job)?
+    };
+    remove_implied_requeue(&mut request);
+    Some(request)
 }
 
 /// Links the rerun of a job to it. One of selected tasks is a repair, and so is that of a repair.
@@ -181,4 +190,131 @@ pub fn check_environment(job: &Job, environment: &Upload) -> Result<(), Refusal>
         return Err(Refusal::EnvironmentRebuilt);
     }
     Ok(())
+}
+
+/// The warning for the rerun of a job that has a later repair.
+pub fn lacks_repair(job: u64, repair: u64) -> String {
+    format!(
+        "job {repair} is a repair of job {job}; this rerun lacks any corrections of that, unless \
+         you name them again or use goctl rerun --changed {job}"
+    )
+}
+
+/// The warning for the rerun of a job that has been corrected.
+pub fn lacks_correction(job: u64, correction: u64) -> String {
+    format!(
+        "job {correction} has corrected job {job}; this rerun has the uncorrected sheet and files, \
+         and does not count for that job: use goctl rerun --changed {job}"
+    )
+}
+
+/// The warning for a repair whose results join those of tasks that had other code.
+pub fn older_results(old: &JobRequest, new: &JobRequest, original: u64) -> Option<String> {
+    let changes = [
+        ("script", old.script != new.script || old.args != new.args),
+        ("files", old.uploads != new.uploads),
+        ("packages", old.environment != new.environment),
+        ("image", old.image != new.image),
+    ];
+    let changed = changes.into_iter().filter(|(_, differs)| *differs);
+    let changed = Vec::from_iter(changed.map(|(what, _)| what)).join(" and ");
+    (!changed.is_empty()).then(|| {
+        format!(
+            "the other tasks keep their results from the earlier {changed}; if your change affects \
+             them, rerun all of job {original}"
+        )
+    })
+}
+
+/// Leaves the options that all tasks have in common.
+pub fn remove_sheet(request: &mut JobRequest) {
+    request.array = None;
+    request.only_tasks = None;
+    request.entries_upload = None;
+    request.entries.clear();
+    request.columns.clear();
+    request.rows.clear();
+}
+
+/// Sets the memory and the time limit of a rerun, as far as they are given.
+pub fn resize(request: &mut JobRequest, memory_bytes: Option<u64>, seconds: Option<u64>) {
+    request.memory_bytes = memory_bytes.or(request.memory_bytes);
+    request.time_limit_seconds = seconds.or(request.time_limit_seconds);
+    // The old maximum must not reject more memory.
+    let max = request.retry_memory_max_bytes;
+    request.retry_memory_max_bytes = max.map(|max| max.max(memory_bytes.unwrap_or(0)));
+}
+
+/// False if a client need not ask whether the results of a job are outdated.
+pub fn may_be_outdated(job: &Job) -> bool {
+    let has_later_jobs = job
+        .lineage
+        .iter()
+        .any(|own| own.corrected_by.is_some() || !own.repaired_by.is_empty());
+    // A task does not list the repairs, and a guest does not see the inputs.
+    has_later_jobs || job.task.is_some() || job.is_for_guest() || !job.producers.is_empty()
+}
+
+/// The state of a finished job together with its repairs. A repair has its own.
+pub fn joint_state(job: &Job) -> JobState {
+    let lineage = job.lineage.as_ref().filter(|own| own.repairs.is_none());
+    match lineage.and_then(|own| own.counts) {
+        _ if !job.state.is_finished() => job.state,
+        Some(counts) if counts.unfinished > 0 => JobState::Running,
+        Some(counts) if counts.succeeded == counts.tasks => JobState::Succeeded,
+        Some(_) if job.state == JobState::Succeeded => JobState::Failed,
+        Some(_) | None => job.state,
+    }
+}
+
+/// `12 of 12 tasks done, 2 repaired`.
+pub fn describe_counts(job: &Job, counts: ResultCounts) -> String {
+    if job.array.is_none() {
+        let text = match counts {
+            ResultCounts {
+                unfinished: 1.., ..
+            } => "a repair has not finished",
+            ResultCounts { repaired: 1.., .. } => "a repair has succeeded",
+            _ => "no repair has succeeded",
+        };
+        return text.into();
+    }
+    let mut text = format!(
+        "{} of {} tasks done",
+        grouped(counts.succeeded),
+        grouped(counts.tasks)
+    );
+    for (count, word) in [
+        (counts.repaired, "repaired"),
+        (counts.inherited, "inherited"),
+        (counts.unfinished, "unfinished"),
+    ] {
+        if count > 0 {
+            text += &format!(", {} {word}", grouped(count));
+        }
+    }
+    text
+}
+
+/// What a rerun of only this job leaves out or leaves behind, for those without a terminal.
+pub fn caveats(job: &Job) -> Vec<String> {
+    let lineage = job.lineage.clone().unwrap_or_default();
+    let mut caveats = Vec::new();
+    if let Some(later) = lineage.corrected_by.or(lineage.repaired_by.last().copied()) {
+        caveats.push(format!("a rerun lacks the corrections of job {later}"));
+    }
+    if let Some(producer) = job.producers.last() {
+        caveats.push(format!(
+            "a rerun takes the results of job {producer} and its repairs, not those of a new run"
+        ));
+    }
+    if let Some(consumer) = lineage.consumers.last() {
+        caveats.push(format!(
+            "job {consumer}, which takes its results, is not connected to a rerun"
+        ));
+    }
+    if lineage.edited_before.is_some() {
+        caveats.push("a rerun does not get the files that were put into its directory".into());
+    }
+    caveats
 }

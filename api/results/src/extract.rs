@@ -84,6 +84,17 @@ pub async fn extract(copy: &StoredCopy, dir: &Path) -> io::Result<Extracted> {
             extracted.add_task(copy, task, &dir.join(folder)).await?;
         }
     }
+    let lineage = job.spec.attachments().lineage();
+    for index in succeeded.clone() {
+        if let Some(source) = lineage.source_of(index) {
+            succeeded.remove(&index);
+            tasks.push(json!({
+                "task": index,
+                "state": Outcome::Succeeded.as_str(),
+                "inherited_from": source.to_string(),
+            }));
+        }
+    }
     if is_bare && let Some(first) = succeeded.first() {
         extracted
             .problems

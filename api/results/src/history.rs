@@ -26,8 +26,28 @@ impl Results {
         Ok(copy.map(|copy| copy.manifest.job.clone()))
     }
 
-    /// The records of finished tasks of one array; `None` for those that are purged or never ran.
+    /// The records of finished tasks of arrays; `None` for those that are purged or never ran.
     pub async fn finished_tasks(
+        &self,
+        ids: &[TaskId],
+    ) -> Result<Vec<Option<FinishedTask>>, ReadError> {
+        let is_of_one_job = |one: &TaskId, other: &TaskId| one.job == other.job;
+        if ids.is_sorted() && ids.chunk_by(is_of_one_job).count() == 1 {
+            return self.tasks_of_one_array(ids).await;
+        }
+        // Inherited tasks come from several jobs, in any order.
+        let mut sorted = ids.to_vec();
+        sorted.sort_unstable();
+        let mut found = BTreeMap::new();
+        let arrays = Vec::from_iter(sorted.chunk_by(is_of_one_job));
+        for own in arrays {
+            let records = self.tasks_of_one_array(own).await?;
+            found.extend(own.iter().zip(records));
+        }
+        Ok(ids.iter().map(|id| found.remove(id).flatten()).collect())
+    }
+
+    async fn tasks_of_one_array(
         &self,
         ids: &[TaskId],
     ) -> Result<Vec<Option<FinishedTask>>, ReadError> {

@@ -13,8 +13,10 @@ mod item;
 pub mod keep;
 pub mod node;
 pub mod paths;
+mod presence;
 pub mod read;
 pub mod store;
+pub mod study;
 
 pub use cluster::{Log, Results};
 pub use error::{ErrorKind, ReadError};

@@ -63,7 +63,7 @@ pub(crate) async fn keep_job(
 ) -> Result<Json<KeptList>, Error> {
     let snapshot = caller.service.linearizable_snapshot().await?;
     let state = &snapshot.data;
-    let records = caller.own_results(&snapshot, id, "keep").await?;
+    let mut records = caller.own_results(&snapshot, id, "keep").await?;
     let mut paths = Vec::from_iter(request.paths.iter().map(|path| plain_path(path)));
     let is_removal = request.remove;
     if paths.is_empty() && !is_removal {
@@ -81,6 +81,13 @@ pub(crate) async fn keep_job(
             message,
             "name a file or folder, as for --download",
         ));
+    }
+    if is_removal {
+        // The jobs from which it inherits are kept in their own right.
+        records.retain(|job, _| state.original_of(*job) == state.original_of(id.job));
+        for job in records.keys() {
+            check_heirs(state, *job, |path| paths.contains(path))?;
+        }
     }
     let owner = records
         .values()
@@ -125,7 +132,11 @@ pub(crate) async fn release_job(
             "remove that job, which removes its repairs too",
         ));
     }
-    for (job, kept) in released_with(&caller, &state, job) {
+    let released = released_with(&caller, &state, job);
+    for (job, _) in &released {
+        check_heirs(&state, *job, |_| true)?;
+    }
+    for (job, kept) in released {
         change(&caller, &kept.owner, job, ResultsChange::Release).await?;
         status = Ok(StatusCode::NO_CONTENT);
     }
@@ -157,6 +168,26 @@ pub(crate) async fn release_inputs(
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// Fails if a job that has inherited results of this one keeps a path that is to be removed.
+pub(super) fn check_heirs(
+    state: &State,
+    job: JobId,
+    is_removed: impl Fn(&String) -> bool,
+) -> Result<(), Error> {
+    for heir in state.heirs_of(job) {
+        if state
+            .kept_job(heir)
+            .is_some_and(|kept| kept.request.paths.iter().any(&is_removed))
+        {
+            return Err(Error::conflict(
+                format!("job {heir} is kept, and has inherited results of job {job}"),
+                "remove that job first",
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// The kept job of which a repair is a part, if the caller may remove that.
 pub(super) fn kept_original(caller: &Caller, state: &State, job: JobId) -> Option<JobId> {
     let original = state.original_of(job);
@@ -185,7 +216,7 @@ pub(super) fn released_with<'a>(
 }
 
 /// Changes what is kept or shared of a job, for its owner. Returns the new state.
-pub(super) async fn change(
+pub(crate) async fn change(
     caller: &Caller,
     owner: &UserName,
     job: JobId,
@@ -199,6 +230,7 @@ pub(super) async fn change(
         ResultsChange::Release
         | ResultsChange::ReleaseInputs
         | ResultsChange::Edit
+        | ResultsChange::Read(_)
         | ResultsChange::Trim(_) => format!("job {job}"),
     };
     let change = ChangeResults {

@@ -13,7 +13,7 @@ use model::{JobId, State};
 use notation::format::files_and_size;
 use tokio::time::{Instant, timeout_at};
 
-use super::kept::{kept_original, released_with};
+use super::kept::{check_heirs, kept_original, released_with};
 use crate::front_end::extract::{JobIdPath, Json, PathName, Query};
 use crate::nodes::find_node;
 use crate::service::caller::Caller;
@@ -158,7 +158,10 @@ pub(crate) async fn job_losses(
     let snapshot = caller.service.linearizable_snapshot().await?;
     let state = &snapshot.data;
     let mut released = released_with(&caller, state, id.job);
-    if kept_original(&caller, state, id.job).is_some() {
+    let has_heirs = released
+        .iter()
+        .any(|(job, _)| check_heirs(state, *job, |_| true).is_err());
+    if has_heirs || kept_original(&caller, state, id.job).is_some() {
         released.clear();
     }
     if released.is_empty() {

@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::files::lineage::ResultTasks;
-use model::{JobId, NodeId, TaskId, row};
+use model::files::upload::entries_in;
+use model::jobs::spec::JobSpec;
+use model::users::UserName;
+use model::{JobId, NodeId, TaskId};
+use results::study::sheet_index::{SheetBuilder, SheetIndex, SheetKey};
 
-use super::sheet_index::SheetIndex;
-use crate::jobs::tasks::{Selection, Tasks};
+use crate::jobs::tasks::{Selection, Tasks, UPLOAD_AGAIN};
 use crate::service::caller::Caller;
-use crate::service::error::Error;
+use crate::service::error::{Code, Error};
 use crate::service::{Service, Snapshot};
 
 /// Larger arrays prefer no nodes.
@@ -26,7 +29,7 @@ pub(crate) async fn index_of(
     let own = sheet(caller, snapshot, task.job).await?;
     let mut count = 0;
     for source in sources {
-        match own.find_in(&*sheet(caller, snapshot, *source).await?, task.index) {
+        match own.find_among([&*sheet(caller, snapshot, *source).await?], task.index) {
             Ok(index) => return Ok(index),
             Err(matches) => count = count.max(matches),
         }
@@ -89,21 +92,79 @@ async fn nodes(service: &Service, consumer: JobId) -> Option<BTreeMap<u32, NodeI
     let theirs = sheet(caller, snapshot, producer).await.ok()?;
     Some(
         job.eligible()
-            .filter_map(|index| Some((index, *nodes.get(&own.find_in(&theirs, index).ok()?)?)))
+            .filter_map(|index| {
+                Some((index, *nodes.get(&own.find_among([&*theirs], index).ok()?)?))
+            })
             .collect(),
     )
 }
 
+/// The rows of a spec, which may be that of a job; `None` if their upload has expired.
+pub(crate) async fn index_of_sheet(
+    service: &Service,
+    owner: &UserName,
+    job: Option<JobId>,
+    spec: &JobSpec,
+) -> Result<Option<Arc<SheetIndex>>, Error> {
+    let given = spec.attachments();
+    let mut parts = Arc::default();
+    if let Some(id) = given.entries {
+        match service.state().uploads().get(owner, id) {
+            Some(upload) if upload.is_complete => parts = upload.parts.clone(),
+            Some(_) | None => return Ok(None),
+        }
+    }
+    let has_key = job.is_some() || given.entries.is_some();
+    let key = has_key.then(|| sheet_key(job.unwrap_or_default(), spec));
+    if let Some(known) = key.as_ref().and_then(|key| service.sheets.get(key)) {
+        return Ok(Some(known));
+    }
+    let mut sheet = SheetBuilder::new(&given.columns);
+    for row in spec.array.as_ref().map_or(&[][..], |array| &array.entries) {
+        sheet.push(row);
+        tokio::task::consume_budget().await;
+    }
+    for part in parts.iter() {
+        let content = service
+            .backend()
+            .uploads()
+            .read(owner.clone(), part.blob)
+            .await;
+        let content = content.unwrap_or_default();
+        if entries_in(&content).count() != part.entries as usize {
+            return Err(Error::new(
+                Code::NodeUnreachable,
+                "a sheet cannot be read",
+                UPLOAD_AGAIN,
+            ));
+        }
+        for row in entries_in(&content) {
+            sheet.push(row);
+            tokio::task::consume_budget().await;
+        }
+    }
+    let sheet = sheet.finish();
+    if let Some(key) = key {
+        service.sheets.insert(key, sheet.clone());
+    }
+    Ok(Some(sheet))
+}
+
+/// The steps of a study often have one uploaded sheet, which is then indexed once.
+pub(crate) fn sheet_key(job: JobId, spec: &JobSpec) -> SheetKey {
+    let given = spec.attachments();
+    match given.entries {
+        Some(upload) => SheetKey::Upload(upload, given.columns.clone()),
+        None => SheetKey::Job(job),
+    }
+}
+
 async fn sheet(caller: &Caller, snapshot: &Snapshot, job: JobId) -> Result<Arc<SheetIndex>, Error> {
-    if let Some(known) = caller.service.sheets.get(job) {
+    if let Some(known) = caller.service.sheets.get(&SheetKey::Job(job)) {
         return Ok(known);
     }
-    let mut tasks = Tasks::select(caller, snapshot, job.into(), Selection::ALL).await?;
-    let columns = tasks.record.spec().attachments().columns.clone();
-    let (mut sheet, mut index) = (SheetIndex::new(&columns), 0);
-    while let Some(row) = tasks.known_row(index).await? {
-        sheet.push(&row, row::sample(&columns, &row));
-        index += 1;
-    }
-    Ok(caller.service.sheets.insert(job, sheet))
+    let record = caller.find_results(snapshot, job.into()).await?;
+    let sheet = index_of_sheet(&caller.service, record.owner(), Some(job), record.spec()).await?;
+    let expired = format!("the sheet of job {job} has expired");
+    sheet.ok_or_else(|| Error::new(Code::NotFound, expired, UPLOAD_AGAIN))
 }

@@ -19,6 +19,7 @@ use tokio::sync::mpsc;
 
 use self::notes::{NAMED_MAX, Notes};
 use super::own_sample;
+use super::readings::Delivery;
 use super::task_reader::{Sink, TaskReader};
 use crate::jobs::record::StoredJob;
 use crate::jobs::tasks::{Selection, Tasks};
@@ -58,6 +59,8 @@ struct Task {
     /// The job or its repair.
     job: JobId,
     index: Option<u32>,
+    /// The task from which it has inherited its files.
+    source: Option<model::JobRef>,
     name: String,
     has_succeeded: bool,
     /// Its folder, which appears with its first entry.
@@ -145,6 +148,13 @@ impl ResultRequest {
                 own_sample::index_of(caller, snapshot, self.attempt.attempt.task, &sources).await?,
             ),
         };
+        let delivery = Delivery {
+            task: self.attempt.attempt.task,
+            position: self.position,
+            sources: &sources,
+            index,
+        };
+        Box::pin(delivery.record(caller, snapshot)).await?;
         let indices = index.map(|index| index.to_string());
         let from = format!("work/{}", input.path);
         if let Some(index) = &indices
@@ -234,13 +244,13 @@ async fn local_attempt(
         if source.advance().await.ok()?.is_none() {
             continue;
         }
-        let is_plain =
-            source.record.owner() == caller.name() && snapshot.data.kept_job(job).is_none();
+        let is_own = source.record.owner() == caller.name();
         let attempt = source
             .record
             .attempt(None)
             .ok()?
-            .filter(|attempt| is_plain && attempt.node == node)?;
+            .filter(|attempt| is_own && attempt.node == node)
+            .filter(|attempt| snapshot.data.kept_job(attempt.id.task.job).is_none())?;
         let query = RecordQuery {
             extent: Extent::Names,
             ..RecordQuery::default()
@@ -284,6 +294,10 @@ impl Sink for Archive<'_> {
         self.task = Some(Task {
             job,
             name: task_name(job, header.task, header.entry.as_deref()),
+            source: header
+                .inherited_from
+                .as_deref()
+                .and_then(|task| task.parse().ok()),
             index: header.task,
             has_succeeded: header.job.is_none() && header.attempt.is_some(),
             folder: None,
@@ -429,8 +443,8 @@ impl Archive<'_> {
         }
         if self.lineage.passes_on && matches!(item.kind, Kind::File(_)) {
             let mut origin = item.origin().unwrap_or(Origin {
-                job: task.job,
-                index: task.index,
+                job: task.source.map_or(task.job, |source| source.job),
+                index: task.source.map_or(task.index, |source| source.task),
                 is_uploaded: false,
             });
             origin.is_uploaded |= item.details.is_uploaded;

@@ -74,7 +74,9 @@ pub(crate) async fn change_guests(
         let record = records.get(&job).ok_or_else(|| caller.job_not_found(job))?;
         owner = record.owner().clone();
         let spec = record.spec();
-        if !tells_uploads_apart(&state, job, spec) {
+        let mut all = records.iter();
+        if let Some((job, _)) = all.find(|(id, job)| !tells_uploads_apart(&state, **id, job.spec()))
+        {
             return Err(Error::conflict(
                 format!(
                     "job {job} is from an earlier release, which did not tell uploads from results"

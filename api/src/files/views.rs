@@ -126,13 +126,21 @@ pub(crate) async fn view_job(
     };
     if let Some(path) = query.path {
         let given = job.spec().attachments();
-        let inputs = if given.files.is_empty() && given.lineage().inputs.is_empty() {
-            Inputs::None
-        } else if tells_uploads_apart(&snapshot.data, id.job, job.spec()) {
-            Inputs::Recorded
-        } else {
-            Inputs::Unrecorded
-        };
+        let sources = given.lineage().source_jobs();
+        let mut is_recorded = tells_uploads_apart(&snapshot.data, id.job, job.spec());
+        for source in &sources {
+            let earlier = caller.service.results.finished_job(*source).await?;
+            is_recorded &=
+                earlier.is_some_and(|job| tells_uploads_apart(&snapshot.data, job.id, &job.spec));
+        }
+        let inputs =
+            if given.files.is_empty() && given.lineage().inputs.is_empty() && sources.is_empty() {
+                Inputs::None
+            } else if is_recorded {
+                Inputs::Recorded
+            } else {
+                Inputs::Unrecorded
+            };
         root = Root::OneFile(Box::new(root), ShownFile { path, inputs });
     }
     create(&caller, root)

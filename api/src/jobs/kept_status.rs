@@ -7,7 +7,37 @@ use notation::format::size;
 
 use crate::convert::time;
 
+/// A job is kept only if those are from which it inherits.
 pub(crate) fn to_api(state: &State, job: JobId, kept: &KeptJob) -> api::KeptJob {
+    let mut own = of_own_tasks(state, job, kept);
+    for source in state.inherited_jobs(job) {
+        let other = state.kept_job(source).filter(|other| {
+            own.paths
+                .iter()
+                .all(|path| other.request.paths.contains(path))
+        });
+        let mut status = KeptState::Incomplete;
+        let mut message = Some(format!("it is not kept: use goctl keep {job}"));
+        if let Some(other) = other {
+            // Its results do not need the files that it was given.
+            let mut results = other.clone();
+            results.request.uploads.clear();
+            let other = of_own_tasks(state, source, &results);
+            own.empty_paths
+                .retain(|path| other.empty_paths.contains(path));
+            status = other.state;
+            message = other.message;
+        }
+        if own.state == KeptState::Kept {
+            own.state = status;
+            own.message =
+                message.map(|text| format!("job {source}, from which it inherits: {text}"));
+        }
+    }
+    own
+}
+
+fn of_own_tasks(state: &State, job: JobId, kept: &KeptJob) -> api::KeptJob {
     let summary = kept
         .copy
         .as_ref()

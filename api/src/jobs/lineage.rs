@@ -7,6 +7,7 @@ use api_types::jobs::lineage::SubmitQuery;
 use api_types::jobs::request::JobRequest;
 use model::files::image_pin::ImagePin;
 use model::files::lineage::{Lineage, RESULT_INPUTS_MAX, ResultInput, ResultTasks};
+use model::files::repetition::PLANS_VERSION;
 use model::files::upload::Digest;
 use model::jobs::confinement::refusal;
 use model::jobs::image::normalize;
@@ -41,8 +42,12 @@ impl Caller {
         let mut own = Lineage {
             sheet: query.sheet.filter(is_name),
             script: query.script.filter(is_name),
+            folder: query.folder.filter(is_name),
             ..spec.attachments().lineage().clone()
         };
+        if self.service.state().meta().version < PLANS_VERSION {
+            own.folder = None;
+        }
         if let Some(id) = query.rerun_of.map(JobId) {
             let snapshot = self.service.linearizable_snapshot().await?;
             let earlier = self.find_job(&snapshot, id.into()).await?;
@@ -56,6 +61,12 @@ impl Caller {
                 own.repairs = (query.repair == Some(true) && is_alike).then_some(id);
                 own.sheet = own.sheet.or(old.sheet.clone());
                 own.script = own.script.or(old.script.clone());
+                if earlier.spec().attachments().files == spec.attachments().files {
+                    own.folder = own.folder.or(old.folder.clone());
+                }
+                if own.repairs.is_none() {
+                    check_whole_rerun(id, earlier.spec(), spec.task_count())?;
+                }
             }
         } else if query.exact == Some(true) {
             return Err(Error::invalid(
@@ -127,7 +138,8 @@ impl Caller {
         }
     }
 
-    /// A job of the caller, or for an administrator any job, with its original and all repairs.
+    /// A job of the caller, or for an administrator any job, with its original, all repairs, and
+    /// the jobs from which these inherit.
     pub(crate) async fn own_results<'a>(
         &self,
         snapshot: &'a Snapshot,
@@ -155,7 +167,11 @@ impl Caller {
             ));
         }
         let mut records = BTreeMap::new();
+        let mut jobs = BTreeSet::new();
         for job in snapshot.data.result_sources(id.job, None) {
+            jobs.extend(snapshot.data.inherited_jobs(job).chain([job]));
+        }
+        for job in jobs {
             let record = self.find_job(snapshot, job.into()).await?;
             records.extend((!record.shows_only_status).then_some((job, record)));
         }
@@ -193,7 +209,10 @@ impl Caller {
             }
             for input in inputs {
                 match (input.tasks, &job.spec().array) {
-                    (ResultTasks::One(index), Some(array)) if !array.tasks().contains(index) => {
+                    (ResultTasks::One(index), Some(array))
+                        if !array.tasks().contains(index)
+                            && !job.spec().attachments().lineage().delegates(index) =>
+                    {
                         return Err(task_not_found(id.task_at(index)).with_field(FIELD));
                     }
                     (ResultTasks::One(_) | ResultTasks::Own, None) => {
@@ -251,6 +270,19 @@ impl Caller {
             None => Ok(()),
         }
     }
+}
+
+/// Fails if a rerun with this many tasks would lack those that only the repairs of a job have.
+pub(crate) fn check_whole_rerun(id: JobId, earlier: &JobSpec, tasks: u64) -> Result<(), Error> {
+    let planned = earlier.attachments().lineage().planned.as_ref();
+    let delegated = planned.map_or(0, |planned| planned.delegated.len());
+    if delegated == 0 || tasks >= earlier.task_count() + delegated {
+        return Ok(());
+    }
+    Err(Error::conflict(
+        format!("only the repairs of job {id} have the rows of some of its tasks"),
+        "use goctl rerun --changed with the whole sheet",
+    ))
 }
 
 /// True if a result lies in one of these paths. Each is that of one task, or else of all.

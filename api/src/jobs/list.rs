@@ -97,8 +97,12 @@ pub(crate) async fn list_jobs(
         }
     });
     let items = items.filter(|job| filter.as_ref().is_none_or(|filter| filter.matches(job)));
+    let mut items = Vec::from_iter(items);
+    if query.merge_repairs == Some(true) {
+        items = Box::pin(caller.merge_repairs(&snapshot, items)).await;
+    }
     let page = JobPage {
-        items: items.collect(),
+        items,
         next_cursor: page
             .next
             .map(|next| pagination::cursor(next, &query, &caller.name().0)),

@@ -1,9 +1,12 @@
 //! Finds a job or one of its tasks, active or finished.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use api_types::jobs as api;
 use model::history::PurgedJob;
 use model::jobs::array::Array;
 use model::jobs::attempt::{Attempt, Outcome};
+use model::jobs::index_set::IndexSet;
 use model::jobs::spec::{Compat, JobSpec};
 use model::jobs::task::FinishedTask;
 use model::jobs::{FinishedJob, Job};
@@ -12,7 +15,7 @@ use model::{AttemptId, JobId, JobRef, NodeId, State, TaskId, Timestamp};
 
 use super::confinement::status_of;
 use super::kept_status;
-use super::view::{View, finished_task, from_active, from_finished, is_imported};
+use super::view::{View, finished_task, from_active, from_finished, is_imported, tasks_by_state};
 use crate::convert;
 use crate::notifications::delivery_failures;
 use crate::service::caller::Caller;
@@ -132,12 +135,19 @@ impl Caller {
                     let finished = self
                         .service
                         .results
-                        .finished_tasks(&[id.job.task_at(index)])
+                        .finished_tasks(&[record.run_of(index)])
                         .await?
                         .pop()
                         .flatten();
                     record.select_task(index, finished);
                 }
+            }
+            (Some(index), _) if record.spec().attachments().lineage().delegates(index) => {
+                let hint = format!(
+                    "it runs in one of the repairs that `goctl show {}` names",
+                    id.job
+                );
+                return Err(task_not_found(id).with_hint(hint));
             }
             (Some(_), _) => return Err(task_not_found(id)),
         }
@@ -256,7 +266,7 @@ impl JobRecord<'_> {
         attempt.started || !self.is_for_guest
     }
 
-    fn submitted_at(&self) -> Timestamp {
+    pub(crate) fn submitted_at(&self) -> Timestamp {
         match &self.job {
             StoredJob::Active(job) => job.submitted_at,
             StoredJob::Finished(job) => job.submitted_at,
@@ -279,7 +289,28 @@ impl JobRecord<'_> {
             && self
                 .array()
                 .is_some_and(|array| may_have_run(array, index, has_copy()));
+        self.is_purged |= finished.is_none() && self.run_of(index).job != self.id.job;
         self.finished_task = finished;
+    }
+
+    /// The task that runs for the one with this index: itself, unless it inherits its result.
+    pub(crate) fn run_of(&self, index: u32) -> TaskId {
+        let source = self.spec().attachments().lineage().source_of(index);
+        source.unwrap_or(self.id.job.task_at(index))
+    }
+
+    /// The tasks of the whole job. One that is no array has the task 0.
+    pub(crate) fn tasks_by_state(&self, state: &State) -> BTreeMap<api::JobState, IndexSet> {
+        match (self.spec().array.as_deref().zip(self.array()), &self.job) {
+            (Some((spec, array)), StoredJob::Active(job)) => {
+                tasks_by_state(spec, array, Some((state, job)))
+            }
+            (Some((spec, array)), StoredJob::Finished(_)) => tasks_by_state(spec, array, None),
+            (None, _) => {
+                let job = self.convert(state, self.service.now(), View::Minimal);
+                [(job.state, 0.into())].into()
+            }
+        }
     }
 
     /// True if the job or task has finished and did not succeed.
@@ -382,6 +413,16 @@ impl JobRecord<'_> {
         let share = state
             .share_of(self.owner(), id)
             .filter(|_| self.shows_guests && self.id.task.is_none());
+        let whole = state.relatives_of(id);
+        let mut sources = BTreeSet::new();
+        let mut delegated_tasks = None;
+        if let Some(planned) = &own.planned
+            && self.id.task.is_none()
+        {
+            sources = planned.source_jobs();
+            delegated_tasks =
+                (!planned.delegated.is_empty()).then(|| planned.delegated.to_string());
+        }
         let pin = self.spec().image_pin().unwrap_or_default();
         let lineage = api::lineage::Lineage {
             rerun_of: own.rerun_of.map(|job| job.0),
@@ -392,6 +433,19 @@ impl JobRecord<'_> {
                 .filter(|job| **job > id)
                 .map(|job| job.0)
                 .collect(),
+            corrects: own
+                .planned
+                .as_ref()
+                .and_then(|own| own.corrects)
+                .map(|job| job.0),
+            corrected_by: whole.and_then(|own| own.corrected_by).map(|job| job.0),
+            inherits_from: sources.iter().map(|job| job.0).collect(),
+            inherited_task: self
+                .id
+                .task
+                .and_then(|index| Some(own.source_of(index)?.to_string())),
+            delegated_tasks,
+            counts: None,
             consumers: relatives.consumers.iter().map(|job| job.0).collect(),
             edited_before: state
                 .relatives_of(id)
@@ -432,7 +486,7 @@ impl JobRecord<'_> {
 
     /// Finds an attempt by number. Without one, the last attempt, or `None` if there is none yet.
     pub(crate) fn attempt(&self, number: Option<u32>) -> Result<Option<AttemptInfo>, Error> {
-        let id = self.task_id()?;
+        let id = self.run_of(self.task_id()?.index);
         if self.is_purged {
             return Err(purged_task_error(id));
         }

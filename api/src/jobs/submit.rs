@@ -25,18 +25,20 @@ use model::limits::{
 use model::projects::{DEFAULT, Queue};
 use model::store::{CommitResult, StoreError};
 use model::users::{Role, Scope, User, UserName};
-use model::{JobId, Millis, State, Timestamp};
+use model::{EntryMeta, JobId, LogIndex, Millis, State, Timestamp};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use super::record::StoredJob;
 use super::request;
+use crate::admission::Turn;
 use crate::convert;
 use crate::front_end::extract::{Json, Query};
 use crate::limits::{BATCH_BYTES_MAX, FIELD_ERRORS_MAX, SPEC_BYTES_MAX, SUBMISSION_BYTES_MAX};
 use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
-use crate::service::{Service, blocking};
+use crate::service::{Service, Snapshot, blocking};
+use crate::studies::provenance::Producers;
 
 /// Minimum number of jobs in a batch that is converted on a blocking thread.
 const LARGE_BATCH_JOBS: usize = 100;
@@ -129,9 +131,11 @@ pub(crate) async fn submit_batch(
         prepare(submitter.name(), key, batch, &state, now)
     };
     let (key, specs) = blocking::run_if(large, convert).await??;
-    let submitted = caller
+    let producers = Producers::of(&specs);
+    let mut submitted = caller
         .submit_specs(caller.name(), key, specs, prefix)
         .await?;
+    submitted.warnings = producers.warnings(&caller).await;
     let first = submitted.first;
     let replayed = submitted.replayed;
     Ok(submission_response(first, replayed, axum::Json(submitted)))
@@ -191,16 +195,18 @@ impl Caller {
         let name = spec.name.clone();
         let auto_memory = spec.reruns_for_memory();
         let specs = vec![spec];
+        let producers = Producers::of(&specs);
         let submission = self.submit_specs(owner, key, specs, no_prefix).await?;
         Ok(SubmitResponse {
             id: submission.first,
             name,
             replayed: submission.replayed,
             auto_memory,
+            warnings: producers.warnings(self).await,
         })
     }
 
-    async fn submit_specs(
+    pub(crate) async fn submit_specs(
         &self,
         owner: &UserName,
         key: Option<IdempotencyKey>,
@@ -225,6 +231,39 @@ impl Caller {
             self.propose(Command::SubmitJobs(command)).await?
         };
         fields.response(committed.reply)
+    }
+
+    /// Submits jobs to a copy of the state. `read` gets that, the first job and the time.
+    pub(crate) async fn try_submission<T: Send + 'static>(
+        &self,
+        turn: Turn,
+        specs: Vec<JobSpec>,
+        read: impl FnOnce(&State, JobId, Timestamp) -> T + Send + 'static,
+    ) -> Result<Snapshot<T>, Error> {
+        let mut submit = self.submission(None, specs);
+        Box::pin(self.check_producers(&submit.specs)).await?;
+        self.check_uploads(&submit.specs).await?;
+        if submit
+            .specs
+            .iter()
+            .any(|spec| spec.parents().next().is_some())
+        {
+            submit.finished_parents = self.finished_parents(&submit.specs).await?;
+        }
+        let snapshot = self.service.linearizable_snapshot().await?;
+        let fields = ErrorFields::new(&snapshot.data, &submit.specs, no_prefix);
+        let command = self.audited(Command::SubmitJobs(submit));
+        let at = EntryMeta {
+            index: LogIndex(snapshot.index.0 + 1),
+            time: self.service.now(),
+        };
+        let mut state = State::clone(&snapshot.data);
+        let work = move || {
+            let (reply, _) = state.apply(at, command);
+            let first = JobId(fields.response(reply)?.first);
+            Ok::<_, Error>(read(&state, first, at.time))
+        };
+        Ok(snapshot.with(turn.run(work).await??))
     }
 
     /// See [`Service::single_spec`].
@@ -383,6 +422,7 @@ impl ErrorFields {
                 first: first.0,
                 count,
                 replayed,
+                warnings: Vec::new(),
             }),
             Reply::Rejected(Rejection::Invalid { field, message }) if field == "licenses" => {
                 let hint = "see GET /api/v1/policy (`goctl admin policy show`) for the licenses";
@@ -521,7 +561,7 @@ fn prefix(index: usize) -> String {
 }
 
 /// Rejects jobs that would not fit into a message between heads.
-fn check_sizes(specs: &[JobSpec], prefix: fn(usize) -> String) -> Result<(), Error> {
+pub(crate) fn check_sizes(specs: &[JobSpec], prefix: fn(usize) -> String) -> Result<(), Error> {
     let mut total = 0;
     for (index, spec) in specs.iter().enumerate() {
         let bytes = model::format::encode(spec).len();
@@ -652,7 +692,7 @@ fn rejected(rejection: Rejection, references: &References) -> Error {
 
 /// The client's idempotency key, with a digest of the request in its canonical form: fields in the
 /// order of the schema, without absent ones.
-fn idempotency_key(
+pub(crate) fn idempotency_key(
     key: Option<String>,
     kind: &str,
     request: &impl Serialize,
@@ -692,7 +732,7 @@ fn too_many(what: &str, max: usize) -> Error {
     Error::invalid("dependency", message, "split the submission")
 }
 
-fn key_in_headers(headers: &HeaderMap) -> Option<String> {
+pub(crate) fn key_in_headers(headers: &HeaderMap) -> Option<String> {
     let value = headers.get(IDEMPOTENCY_KEY)?;
     Some(value.to_str().unwrap_or_default().into())
 }

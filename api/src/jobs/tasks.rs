@@ -12,13 +12,15 @@ use model::row;
 
 use super::record::{JobRecord, StoredJob};
 use super::request::INDICES_HINT;
-use super::view::tasks_by_state;
 use crate::service::Snapshot;
 use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
 
 /// Tasks that are read from the history at once.
 const READ_TASKS_MAX: usize = 512;
+
+/// The remedy for a sheet that is gone.
+pub(crate) const UPLOAD_AGAIN: &str = "submit any job with the same sheet, which uploads it again";
 
 /// Which tasks a request selects.
 #[derive(Clone, Copy)]
@@ -62,20 +64,7 @@ impl<'a> Tasks<'a> {
         selection: Selection<'_>,
     ) -> Result<Tasks<'a>, Error> {
         let record = caller.find_results(snapshot, id).await?;
-        let groups = match (
-            record.spec().array.as_deref().zip(record.array()),
-            &record.job,
-        ) {
-            (Some((spec, array)), StoredJob::Active(job)) => {
-                tasks_by_state(spec, array, Some((&snapshot.data, job)))
-            }
-            (Some((spec, array)), StoredJob::Finished(_)) => tasks_by_state(spec, array, None),
-            (None, _) => [(
-                record.to_api(&snapshot.data, caller.service.now()).state,
-                0.into(),
-            )]
-            .into(),
-        };
+        let groups = record.tasks_by_state(&snapshot.data);
         let mut unread = IndexSet::default();
         for (state, tasks) in groups {
             if is_selected(selection.states, state)? {
@@ -125,6 +114,12 @@ impl<'a> Tasks<'a> {
         Ok(Some(index))
     }
 
+    /// The index that [`Tasks::advance`] returns next.
+    pub(crate) fn peek(&self) -> Option<u32> {
+        let read = self.read.front().map(|(index, _)| *index);
+        read.or(self.unread.iter().next())
+    }
+
     /// The sample of the task with this index.
     pub(crate) async fn sample(&mut self, index: u32) -> Option<String> {
         self.samples.get(self.caller, &self.record, index).await
@@ -151,7 +146,7 @@ impl<'a> Tasks<'a> {
             return Err(Error::new(
                 code,
                 format!("the sheet of job {} {cause}", self.id.job),
-                "submit any job with the same sheet, which uploads it again",
+                UPLOAD_AGAIN,
             ));
         }
         Ok(row)
@@ -160,6 +155,11 @@ impl<'a> Tasks<'a> {
     /// The selected indices, before the first [`Tasks::advance`].
     pub(crate) fn selected(&self) -> IndexSet {
         self.unread.clone()
+    }
+
+    /// Leaves out all other tasks, before the first [`Tasks::advance`].
+    pub(crate) fn restrict_to(&mut self, indices: &IndexSet) {
+        self.unread = self.unread.intersection(indices);
     }
 
     async fn read_ahead(&mut self) -> Result<(), Error> {
@@ -174,7 +174,7 @@ impl<'a> Tasks<'a> {
         let ids: Vec<_> = indices
             .iter()
             .filter(|index| is_finished(**index))
-            .map(|index| self.id.job.task_at(*index))
+            .map(|index| self.record.run_of(*index))
             .collect();
         let mut finished = self
             .caller

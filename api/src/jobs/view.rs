@@ -381,6 +381,13 @@ fn from_spec(
             .and_then(|index| entries?.get(index as usize))
             .map(|entry| model::row::sample(&spec.attachments().columns, entry).into()),
         array: None,
+        producers: spec
+            .attachments()
+            .lineage()
+            .producers()
+            .take(PARENTS_MAX)
+            .map(|id| id.0)
+            .collect(),
         parents: spec
             .parents()
             .take(PARENTS_MAX)

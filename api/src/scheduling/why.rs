@@ -5,17 +5,15 @@
 use api_types::jobs::request::JobRequest;
 use api_types::jobs::{JobState, ReasonCode};
 use api_types::scheduling::why as api;
-use model::command::Command;
 use model::jobs::Job;
 use model::scheduling::policy::PolicyKind;
 use model::users::{Role, Scope};
-use model::{EntryMeta, JobId, LogIndex, State, Timestamp};
+use model::{State, Timestamp};
 use scheduler::estimate::StartEstimate;
 use scheduler::why::{Change, Explanation, Suggestion};
 
 use crate::convert::{cpu, time};
 use crate::front_end::extract::{JobIdPath, Json};
-use crate::jobs::submit::{ErrorFields, no_prefix};
 use crate::jobs::view::{View, from_active, reason_code};
 use crate::service::Snapshot;
 use crate::service::caller::Caller;
@@ -71,29 +69,15 @@ pub(crate) async fn check_job(
 ) -> Result<Snapshot<api::Explanation>, Error> {
     caller.require(Scope::Jobs, Role::User)?;
     let turn = caller.simulation_turn().await?;
-    let mut submit = caller.submission(None, vec![caller.single_spec(request)?]);
-    Box::pin(caller.check_producers(&submit.specs)).await?;
-    caller.check_uploads(&submit.specs).await?;
-    if submit.specs.iter().any(|it| it.parents().next().is_some()) {
-        submit.finished_parents = caller.finished_parents(&submit.specs).await?;
-    }
-    let snapshot = caller.service.linearizable_snapshot().await?;
-    let fields = ErrorFields::new(&snapshot.data, &submit.specs, no_prefix);
-    let command = caller.audited(Command::SubmitJobs(submit));
-    let at = EntryMeta {
-        index: LogIndex(snapshot.index.0 + 1),
-        time: caller.service.now(),
-    };
-    let mut state = State::clone(&snapshot.data);
-    let work = move || {
-        let (reply, _) = state.apply(at, command);
-        let id = JobId(fields.response(reply)?.first);
+    let specs = vec![caller.single_spec(request)?];
+    let read = |state: &State, id, now| {
         // Only a failed dependency finishes a job when it is submitted.
-        let failed = || not_pending(JobState::DependencyFailed, at.time);
-        let job = state.job(id);
-        Ok::<_, Error>(job.map_or_else(failed, |job| explain(&state, job, None, at.time)))
+        let failed = || not_pending(JobState::DependencyFailed, now);
+        state
+            .job(id)
+            .map_or_else(failed, |job| explain(state, job, None, now))
     };
-    Ok(snapshot.with(turn.run(work).await??))
+    caller.try_submission(turn, specs, read).await
 }
 
 fn explain(state: &State, job: &Job, index: Option<u32>, now: Timestamp) -> api::Explanation {

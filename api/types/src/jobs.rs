@@ -5,6 +5,7 @@ pub mod init_step;
 pub mod lineage;
 pub mod overview;
 pub mod request;
+pub mod rerun;
 pub mod schedule;
 pub mod sizing;
 mod state;
@@ -40,6 +41,9 @@ pub struct Job {
     /// The jobs in the dependency, at most the first 100.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parents: Vec<u64>,
+    /// The jobs whose results it takes, at most the first 100.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub producers: Vec<u64>,
     /// Job name.
     pub name: String,
     /// Tags, for filtering.

@@ -48,6 +48,9 @@ pub struct JobQuery {
     pub limit: Option<u32>,
     /// Position to continue from: `next_cursor` of the previous page, with the same filters.
     pub cursor: Option<String>,
+    /// List a job with its repairs as one item, which has `lineage.counts`. The filters and the
+    /// order apply to its last repair, once the job itself has finished.
+    pub merge_repairs: Option<bool>,
 }
 
 /// Query parameters of paginated lists.

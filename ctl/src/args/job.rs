@@ -74,7 +74,8 @@ pub struct Run {
 /// `goctl rerun`.
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Tasks keep their indices, and the results of the old job stay. Omitted options \
+    after_help = "Without --changed, tasks keep their indices. The results of the old job stay. \
+    Omitted options \
     have the values of the old job. That includes its dependency and begin time, but not its \
     hold. Repeatable options such as --tag and --input add to the old list; -d, --output, \
     --results-of and --upload replace it. \
@@ -101,10 +102,25 @@ pub struct Rerun {
     /// Run the cancelled tasks; can be combined with --failed or --missing
     #[arg(long)]
     pub cancelled: bool,
+    /// Correct a study: a new job runs the rows that are added, edited, failed, outdated or without
+    /// their result, inherits the results of the others, and omits removed rows
+    #[arg(long, conflicts_with_all = ["failed", "missing", "cancelled", "exact"])]
+    pub changed: bool,
     /// Also repeat your jobs that take its results, and theirs. --wait and --download then apply to
     /// the last of them
     #[arg(long)]
     pub with_consumers: bool,
+    /// Leave out these consumers, and the jobs that take their results
+    #[arg(
+        long,
+        value_name = "JOB",
+        value_delimiter = ',',
+        requires = "with_consumers"
+    )]
+    pub without: Vec<u64>,
+    /// Check and print the plan, and submit nothing; files are uploaded for the comparison
+    #[arg(long, conflicts_with = "exact")]
+    pub dry_run: bool,
     /// Use the same image, files and packages as before, or fail
     #[arg(long, conflicts_with_all = ["script", "with_consumers"])]
     pub exact: bool,

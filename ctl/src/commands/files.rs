@@ -168,13 +168,8 @@ async fn get(session: &Session, mut args: Get) -> Result<(), CliError> {
     };
     let is_result = args.path.starts_with("work");
     let fetched = Box::pin(get_path(session, job, tasks, args)).await;
-    if is_result
-        && fetched.is_ok()
-        && let Some(newer) = Box::pin(repair_of(client, job)).await
-    {
-        print_stderr(&format!(
-            "warning: the newest result of {job} is that of {newer}"
-        ));
+    if is_result && fetched.is_ok() {
+        Box::pin(warn_of_repair(client, job)).await;
     }
     fetched
 }
@@ -238,6 +233,14 @@ async fn get_path(
     })
 }
 
+async fn warn_of_repair(client: &Client, job: JobRef) {
+    if let Some(newer) = repair_of(client, job).await {
+        print_stderr(&format!(
+            "warning: the newest result of {job} is that of {newer}"
+        ));
+    }
+}
+
 /// The repair that has replaced a single task or job. The download of an array takes it itself.
 async fn repair_of(client: &Client, id: JobRef) -> Option<JobRef> {
     let whole = resolve::job(client, id.job.into()).await.ok()?;
@@ -293,6 +296,9 @@ async fn get_file(session: &Session, job: JobRef, args: &Get) -> Result<(), CliE
         false => error,
     })?;
     print_size(session, &target, downloaded);
+    if args.path.starts_with("work/") {
+        Box::pin(crate::provenance::warn(client, job)).await;
+    }
     if let Target::File(to) = &target
         && args.path.starts_with("work/")
     {
@@ -313,6 +319,8 @@ async fn archive(session: &Session, args: Archive) -> Result<(), CliError> {
     };
     let request = Request::get(format!("/jobs/{job}/files/archive")).query(&query)?;
     let only_kept = receive_archive(session, &request, &target).await?;
+    Box::pin(crate::provenance::warn(client, job)).await;
+    Box::pin(warn_of_repair(client, job)).await;
     let lacks_node = only_kept.is_some();
     let has_only_kept = only_kept.is_some_and(|value| value == "paths");
     let is_guest = resolve::job(client, job)

@@ -9,6 +9,7 @@ pub mod lineage;
 pub mod mount;
 pub mod need;
 pub mod record;
+pub mod repetition;
 pub mod results;
 pub mod share;
 pub mod staging;

@@ -8,6 +8,7 @@
 //!     make bench PROFILE=test                 the profile that tests use
 //!     BENCH=submit,failover make bench        only these benchmarks, without a report
 //!     HISTORY_TASKS=100000 make bench         a smaller history than 5,000,000 tasks
+//!     PLAN_SAMPLES=10000 make bench           correct a smaller study than one of 100,000
 //!     READ_TASKS=500 make bench               arrays of 500 and 5,000 tasks, not ten times that
 //!     SAMPLES=300 make bench                  no study of 3,000 samples
 //!     WORKERS=1000 make bench                 fewer simulated workers than 10,000
@@ -20,6 +21,7 @@ mod apps;
 mod array_reads;
 mod arrays;
 mod command;
+mod corrections;
 mod costs;
 mod engine;
 mod etcd;
@@ -48,7 +50,7 @@ use tests::cluster::{Cluster, Layout};
 use tokio::runtime::Runtime;
 
 /// The benchmarks, in order.
-const PARTS: [&str; 21] = [
+const PARTS: [&str; 22] = [
     "plan",
     "start",
     "throughput",
@@ -66,6 +68,7 @@ const PARTS: [&str; 21] = [
     "transfers",
     "reads",
     "results",
+    "corrections",
     "images",
     "gpus",
     "workers",
@@ -146,6 +149,9 @@ fn main() -> anyhow::Result<()> {
     }
     if is_selected("results") {
         results::measure(&mut bench.report)?;
+    }
+    if is_selected("corrections") {
+        corrections::measure(&mut bench.report)?;
     }
     if is_selected("workers") {
         workers::measure(&mut bench.report)?;

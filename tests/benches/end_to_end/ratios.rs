@@ -54,9 +54,12 @@ pub(crate) fn limit(metric: &str) -> Option<Limit> {
         "results_keep_to_plain" => AtMost(1.35),
         "results_keep_per_task_to_100_ms" => AtMost(0.02),
         "results_keep_time_tenfold" | "results_merge_time_tenfold" => LINEAR_GROWTH,
-        "results_kept_reading_to_node" => AtLeast(0.7),
+        "results_kept_reading_to_node" => AtLeast(0.95),
         "results_50_readers_to_4" => AtLeast(0.9),
         "results_head_memory_tenfold" => AtMost(1.7),
+
+        "correction_time_tenfold" => AtMost(11.0),
+        "correction_to_one_second" => AtMost(1.0),
 
         // A processor without SHA instructions reaches about half of the measured speeds.
         "upload_1gb_to_curl" => AtLeast(0.13),

@@ -359,7 +359,7 @@ impl AttemptDirs {
         }
     }
 
-    pub(super) fn local_dir(&self, attempt: AttemptId) -> PathBuf {
+    pub(crate) fn local_dir(&self, attempt: AttemptId) -> PathBuf {
         self.attempts.join(name(attempt))
     }
 

@@ -79,16 +79,21 @@ impl<T: Table> Changes<T> {
     /// Returns an error if `client` lacks a variable or file that an option refers to.
     pub fn merge(&self, object: &mut Value, client: &dyn Client) -> Result<(), UsageError> {
         for given in &self.given {
-            (given.option.merge)(&mut Merge {
-                object,
-                client,
-                option: given.option,
-                values: &given.values,
-                typed: &given.typed,
-                line: &self.given,
-            })?;
+            self.merge_one(given, object, client)?;
         }
         Ok(())
+    }
+
+    /// The value that the options alone give to one key.
+    ///
+    /// # Errors
+    /// As for [`Changes::merge`].
+    pub fn merged_alone(&self, key: &str, client: &dyn Client) -> Result<Value, UsageError> {
+        let mut object = Value::Object(Default::default());
+        for given in self.given.iter().filter(|given| given.option.path == key) {
+            self.merge_one(given, &mut object, client)?;
+        }
+        Ok(object[key].take())
     }
 
     /// Merges the options into an object, and converts it to its type.
@@ -98,6 +103,22 @@ impl<T: Table> Changes<T> {
     pub fn applied(&self, mut object: Value, client: &dyn Client) -> Result<T::Object, UsageError> {
         self.merge(&mut object, client)?;
         Ok(serde_json::from_value(object)?)
+    }
+
+    fn merge_one(
+        &self,
+        given: &Given,
+        object: &mut Value,
+        client: &dyn Client,
+    ) -> Result<(), UsageError> {
+        (given.option.merge)(&mut Merge {
+            object,
+            client,
+            option: given.option,
+            values: &given.values,
+            typed: &given.typed,
+            line: &self.given,
+        })
     }
 }
 

@@ -159,6 +159,32 @@ pub fn align(old: &Rows, request: &mut JobRequest) -> Result<Vec<String>, UsageE
     Ok(warnings)
 }
 
+/// `2 of 12 rows will run: …`, if a request leaves out some of the rows or entries in it.
+pub fn describe_selection(request: &JobRequest) -> Option<String> {
+    let count = request.rows.len() + request.entries.len();
+    if request.entries_upload.is_some() {
+        return Some(format!(
+            "only the rows {:.200} will run",
+            request.only_tasks.as_ref()?
+        ));
+    }
+    let mut request = request.clone();
+    let last = count.checked_sub(1)?;
+    let listed = request
+        .array
+        .as_deref()
+        .and_then(|text| text.split('%').next());
+    request.array = Some(listed.map_or(format!("0-{last}"), String::from));
+    let selected = selected(&request);
+    let running = selected.len();
+    (running < count).then(|| {
+        format!(
+            "{running} of {count} rows will run: {}",
+            Rows::take(&mut request).names(selected)
+        )
+    })
+}
+
 /// The tasks that a request runs.
 fn selected(request: &JobRequest) -> BTreeSet<usize> {
     let array = request

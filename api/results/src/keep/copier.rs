@@ -303,7 +303,7 @@ impl Copier<'_> {
             | Some(Outcome::DependencyFailed | Outcome::QuotaExceeded | Outcome::Cancelled) => {
                 false
             }
-            Some(Outcome::Succeeded) => true,
+            Some(Outcome::Succeeded) => job.spec.attachments().lineage().source_of(index).is_none(),
             Some(_) => is_old,
         }
     }

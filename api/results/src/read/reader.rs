@@ -7,10 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use model::files::record::{Position, RecordQuery, Tail};
+use model::files::record::{Position, RecordQuery};
 use model::{AttemptId, JobId};
 use notation::result_paths::unescape;
-use primitives::LogStream;
 use tokio::time::sleep;
 
 use super::content::Content;
@@ -395,11 +394,7 @@ impl Fallback {
 
 /// True if a node responds, and has not removed an attempt.
 async fn has_directory(nodes: &mut Streams, request: &Request, attempt: Attempt) -> bool {
-    let query = RecordQuery {
-        logs: vec![LogStream::Stdout],
-        tail: Some(Tail { lines: 0, bytes: 0 }),
-        ..RecordQuery::default()
-    };
+    let query = RecordQuery::of_presence();
     nodes.request(vec![(request.file_of(attempt), query)]).await;
     nodes.next(attempt).await.is_ok()
 }

@@ -75,6 +75,8 @@ pub struct FileRecord {
     pub job: Option<Box<Job>>,
     /// For `task`: the repair whose task is read.
     pub repair: Option<u64>,
+    /// For a task that has inherited its result: the one that has run, such as `42_7`.
+    pub inherited_from: Option<String>,
     /// For `task`, with files: the ID of the image of the attempt.
     pub image_digest: Option<String>,
     /// For `task`, with files: true if no other row of the sheet has its `entry`.

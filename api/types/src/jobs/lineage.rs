@@ -18,6 +18,9 @@ pub struct SubmitQuery {
     pub sheet: Option<String>,
     /// The name of the file with the script. Default: that of `rerun_of`.
     pub script: Option<String>,
+    /// Any text that is equal for uploads of the same local paths. A correction of the files then
+    /// reaches this job too. Default: that of `rerun_of`, if the uploads are equal.
+    pub folder: Option<String>,
 }
 
 /// The jobs before and after a job, and the files that identify its study.
@@ -31,6 +34,19 @@ pub struct Lineage {
     /// The later repairs of the same results, the oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub repaired_by: Vec<u64>,
+    /// The job that it has corrected.
+    pub corrects: Option<u64>,
+    /// The job that has corrected it. Its own results are outdated.
+    pub corrected_by: Option<u64>,
+    /// The jobs whose results some of its tasks have, without having run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub inherits_from: Vec<u64>,
+    /// For such a task: the one that has run, such as `42_7`.
+    pub inherited_task: Option<String>,
+    /// The tasks of its results that only its repairs have, because they have other requests.
+    pub delegated_tasks: Option<String>,
+    /// Its tasks together with those of its repairs, if it has repairs or inherits.
+    pub counts: Option<super::rerun::ResultCounts>,
     /// The last 1,000 jobs that take these results, the oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub consumers: Vec<u64>,

@@ -514,6 +514,9 @@ pub struct SubmitResponse {
     /// queue.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub auto_memory: bool,
+    /// Names the outdated results that it takes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// Response of `POST /jobs:batch`. The jobs have the IDs `first`, `first + 1`, and so on.
@@ -526,6 +529,9 @@ pub struct BatchSubmitResponse {
     /// True if the idempotency key was used before. The response then names the jobs of that
     /// request.
     pub replayed: bool,
+    /// Names the outdated results that they take.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// Request body of `POST /jobs/{id}/cancel`. Optional.

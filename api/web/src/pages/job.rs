@@ -8,6 +8,7 @@ mod changes;
 mod dependencies;
 mod events;
 mod files;
+mod lineage;
 mod log;
 mod markdown;
 mod overview;
@@ -113,7 +114,9 @@ async fn frame(session: &Session, job: &Job, tab: Tab, body: Markup) -> Page {
     let links = offered.map(|(_, label, end)| (*label, format!("/jobs/{id}{end}")));
     let current = TABS.iter().find(|(it, ..)| *it == tab);
     let current = current.map_or("", |(_, label, _)| label);
-    let body = html! { (ui::tabs("Job", &links.collect::<Vec<_>>(), current)) (body) };
+    let tabs = ui::tabs("Job", &links.collect::<Vec<_>>(), current);
+    let warnings = Box::pin(lineage::warnings(session, job)).await;
+    let body = html! { (tabs) (ui::live("outdated", warnings)) (body) };
     let kind = if job.task.is_some() { "Task" } else { "Job" };
     let mut title = format!("{kind} {id} · {}", job.name);
     title.extend(
@@ -125,6 +128,7 @@ async fn frame(session: &Session, job: &Job, tab: Tab, body: Markup) -> Page {
         .status(status(job, progress(session, job).await.as_ref()))
         .actions(buttons::buttons(session, job).await);
     match job.state.is_finished() {
+        true if !notation::rerun::joint_state(job).is_finished() => page.stream("/live?type=job"),
         true => page,
         false => page.stream(format!("/jobs/{id}/live")),
     }
@@ -144,7 +148,7 @@ async fn progress(session: &Session, job: &Job) -> Option<Progress> {
 
 fn status(job: &Job, progress: Option<&Progress>) -> Markup {
     html! {
-        (ui::job_state(job.state))
+        (ui::job_state(notation::rerun::joint_state(job)))
         @if let Some(time) = ui::run_time(job) {
             span .muted.run-time {
                 (time)

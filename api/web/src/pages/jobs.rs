@@ -126,7 +126,10 @@ async fn search(
 }
 
 async fn list(session: &Session, filter: &Filter) -> Result<Table> {
-    let (query, mut jobs) = (filter.query(session)?, Vec::new());
+    let mut query = filter.query(session)?;
+    // A filter finds each job by its own state, name or node.
+    query.merge_repairs = (!filter.is_narrow()).then_some(true);
+    let mut jobs = Vec::new();
     // A cursor is valid only for the same times.
     let mut next = Filter {
         since: query.since.clone(),

@@ -2,6 +2,7 @@
 
 pub(super) mod attachment;
 mod choices;
+mod correction;
 mod draft;
 mod editor;
 mod examples;
@@ -37,6 +38,11 @@ pub(super) fn routes() -> Router {
     Router::new()
         .route("/submit", get(show).post(act))
         .route("/submit/check", post(check))
+        .route(
+            "/jobs/{id}/correct",
+            get(correction::show).post(correction::run),
+        )
+        .route("/jobs/{id}/correct/plan", post(correction::preview))
         .layer(DefaultBodyLimit::max(posted::BYTES_MAX))
         .merge(transfer::routes())
 }
@@ -75,6 +81,12 @@ async fn show(session: Session, Query(source): Query<Source>) -> Result<Page> {
             }
             let origin = html! {
                 p .muted { "A copy of job " a href={ "/jobs/" (id) } { (id) } "." }
+                @if job.owner == session.name() && job.state.is_finished() {
+                    p .muted {
+                        "Its results will not count for that job. For that, use "
+                        a href={ "/jobs/" (id.job) "/correct" } { "Correct and run again" } "."
+                    }
+                }
                 @if job.owner != session.name() {
                     p .alert.warn role="alert" {
                         "This job was written by " (job.owner) ". The copy runs as you, with your "
@@ -126,6 +138,14 @@ fn to_run_again(job: &Job, task: Option<u32>) -> JobRequest {
     request.pull.take_if(|pull| *pull == PullPolicy::default());
     (request.grace_period_seconds).take_if(|grace| *grace == DEFAULT_GRACE_SECONDS);
     rerun::remove_implied_requeue(&mut request);
+    // Taking results has added these conditions, and the copy may take others.
+    let implied = Vec::from_iter(job.producers.iter().map(|id| format!("afterany:{id}")));
+    if let Some(dependency) = request.dependency.take() {
+        let own = dependency
+            .split(',')
+            .filter(|one| !implied.iter().any(|other| other == one));
+        request.dependency = Some(Vec::from_iter(own).join(",")).filter(|own| !own.is_empty());
+    }
     request
 }
 
@@ -240,10 +260,13 @@ impl Parsed {
             Err(error) => return Err(self.draft.name_fields(error)),
         };
         let (id, tab) = (submitted.id, request.terminal.map_or("", |_| "/terminal"));
-        let notice = match submitted.replayed {
+        let mut notice = match submitted.replayed {
             true => format!("This form was already submitted, as job {id}."),
             false => format!("Job {id} submitted."),
         };
+        if let Some(warning) = submitted.warnings.first() {
+            notice += &format!(" Note that {warning}.");
+        }
         Ok(Redirect::to(format!("/jobs/{id}{tab}")).notice(notice))
     }
 

@@ -193,7 +193,7 @@ pub(super) async fn add_receipt(
         .next()
         .filter(|record| record.kind == FileRecordKind::File && record.size_bytes == size)?;
     let job = crate::resolve::job(client, id.job.into()).await.ok()?;
-    let task = Jobs::new(client, &job, &file.path)
+    let task = Jobs::new(client, &job, id, None, &file.path)
         .await
         .task(client, &task)
         .await
@@ -231,7 +231,14 @@ impl Download {
         query.repaired =
             (is_repaired && takes_repairs && query.attempt.is_none() && self.is_in_work())
                 .then_some(true);
-        let jobs = Box::pin(Jobs::new(session.client()?, &whole, &self.from)).await;
+        let jobs = Box::pin(Jobs::new(
+            session.client()?,
+            &whole,
+            job,
+            query.tasks.clone(),
+            &self.from,
+        ))
+        .await;
         let stream = Box::pin(RecordStream::open(
             session.client()?,
             format!("/jobs/{job}/tasks/files"),
@@ -247,6 +254,12 @@ impl Download {
                 ));
             })
             .ok();
+        if let Some(earlier) = &mut writer.earlier
+            && jobs.own.corrects.is_some()
+        {
+            earlier.correction = Some(jobs.own.clone());
+            earlier.is_whole = job.task.is_none() && query.tasks.is_none();
+        }
         Box::pin(writer.receive(session, stream, Some((job, jobs)))).await
     }
 
@@ -317,11 +330,13 @@ impl<'a> Writer<'a> {
             }
             self.end_task();
             if let Some((earlier, (_, jobs))) = self.earlier.as_mut().zip(job.as_ref())
-                && self.download.moves_others
                 && self.files > 0
                 && self.refused == 0
             {
-                earlier.clear_others(&jobs.own)?;
+                earlier.clear_corrected()?;
+                if self.download.moves_others {
+                    earlier.clear_others(&jobs.own)?;
+                }
             }
             Ok(())
         };
@@ -364,7 +379,7 @@ impl<'a> Writer<'a> {
                     .status("  with --pass-on-results, a job delivers the results that it takes");
             }
         }
-        for id in jobs.iter().flat_map(|jobs| jobs.repairs.keys()) {
+        for id in jobs.iter().flat_map(|jobs| &jobs.repairs) {
             session
                 .output
                 .status(&format!("  with the tasks that job {id} has repaired"));

@@ -120,6 +120,8 @@ fn describe(origin: &Origin<'_>) -> String {
             job.was_edited
                 .then(|| "its owner has changed some files of the job after its end".into()),
         ),
+        ("warning", lines(&job.warnings)),
+        ("computed by", text(&task.inherited_from)),
         ("submitted", Some(format::sanitize(&job.submitted_at))),
         ("repairs", job.repairs.map(|id| format!("job {id}"))),
         ("sample", text(&task.sample)),

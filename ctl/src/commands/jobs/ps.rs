@@ -193,6 +193,7 @@ fn query(session: &Session, args: &Ps) -> Result<JobQuery, CliError> {
     let names: Vec<&str> = args.state.iter().map(|state| state.as_str()).collect();
     let states = (!names.is_empty()).then(|| names.join(","));
     Ok(JobQuery {
+        merge_repairs: None,
         ids: None,
         state: args.finished.then(resolve::finished_states).or(states),
         user: args.user.clone(),

@@ -3,6 +3,7 @@
 mod consumers;
 mod exact;
 mod missing;
+mod plan;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -39,11 +40,12 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
         let hint = "select tasks as in '42_[1-5]', or use goctl submit";
         return Err(CliError::usage("a rerun cannot change the indices").hint(hint));
     }
-    if let Some(word) = args
-        .script
-        .iter()
-        .find(|word| matches!(word.as_str(), "--failed" | "--missing" | "--cancelled"))
-    {
+    if let Some(word) = args.script.iter().find(|word| {
+        matches!(
+            word.as_str(),
+            "--failed" | "--missing" | "--cancelled" | "--changed"
+        )
+    }) {
         let message = format!("{word} follows the script, so it would not select tasks");
         return Err(CliError::usage(message)
             .field("SCRIPT")
@@ -55,6 +57,15 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
         None => (resolve::one(client, &args.job).await?, None),
     };
     let job = resolve::job(client, id).await?;
+    if args.changed {
+        if selected.is_some() || id.task.is_some() {
+            let hint = format!("name job {} without tasks", id.job);
+            return Err(CliError::usage("--changed selects the tasks itself")
+                .field("JOB")
+                .hint(hint));
+        }
+        return Box::pin(plan::correct(session, &args, job)).await;
+    }
     let selection = if args.missing && selected.is_none() {
         Box::pin(missing::select(session, &job, args.cancelled)).await?
     } else {
@@ -66,21 +77,6 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     };
     let refused = |refusal| refused(refusal, id);
     let mut request = rerun::request(&job, &selection).map_err(refused)?;
-    if options.has("upload") {
-        request.uploads.clear();
-    }
-    if options.has("results-of") {
-        request.results_of.clear();
-    }
-    if options.has("output") {
-        // The old ones would overwrite the results of the old job.
-        request.outputs.clear();
-    }
-    // The old maximum must not reject a larger `--mem`.
-    let raised = options.value("mem").and_then(serde_json::Value::as_u64);
-    request.retry_memory_max_bytes = request
-        .retry_memory_max_bytes
-        .map(|max| max.max(raised.unwrap_or(0)));
     if !options.has("dependency") && !options.has("environment") {
         rerun::check_dependency(&job, &request).map_err(refused)?;
     }
@@ -115,21 +111,54 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     } else {
         None
     };
-    options.apply(&mut request, &session.environment)?;
-    let mut warnings = match old_rows {
+    apply_options(session, &args, &mut request)?;
+    let warnings = match old_rows {
         Some(old) => rows::align(&old, &mut request)?,
         None => Vec::new(),
     };
-    if let [path, script_args @ ..] = &args.script[..] {
-        replace_script(&mut request, path, script_args, &mut warnings)?;
-    } else if options.has("upload") {
-        check_script(session, &request)?;
-    }
+    apply_script(session, &args, &mut request)?;
     for warning in warnings {
         warn_once(&warning);
     }
     Box::pin(exact::check(client, &args, &job, &request)).await?;
     Box::pin(submit_all(session, &args, &job, &selection, request)).await
+}
+
+fn apply_options(
+    session: &Session,
+    args: &Rerun,
+    request: &mut JobRequest,
+) -> Result<(), CliError> {
+    let options = &args.options;
+    if options.has("upload") {
+        request.uploads.clear();
+    }
+    if options.has("results-of") {
+        request.results_of.clear();
+    }
+    if options.has("output") {
+        // The old ones would overwrite the results of the old job.
+        request.outputs.clear();
+    }
+    rerun::resize(
+        request,
+        options.value("mem").and_then(serde_json::Value::as_u64),
+        None,
+    );
+    Ok(options.apply(request, &session.environment)?)
+}
+
+fn apply_script(session: &Session, args: &Rerun, request: &mut JobRequest) -> Result<(), CliError> {
+    let mut warnings = Vec::new();
+    if let [path, script_args @ ..] = &args.script[..] {
+        replace_script(request, path, script_args, &mut warnings)?;
+    } else if args.options.has("upload") {
+        check_script(session, request)?;
+    }
+    for warning in warnings {
+        warn_once(&warning);
+    }
+    Ok(())
 }
 
 /// Submits the rerun, and on request those of its consumers.
@@ -139,6 +168,57 @@ async fn submit_all(
     job: &Job,
     selection: &Selection,
     mut request: JobRequest,
+) -> Result<u8, CliError> {
+    let client = session.client()?;
+    let mut body = plan::request_for(args, &request);
+    plan::attach(session, args, &mut request).await?;
+    if args.with_consumers || args.dry_run {
+        body.tasks.clone_from(&selection.tasks);
+        body.request = Some(request.clone().into());
+        match plan::send(session, args, job.id, &body).await {
+            Ok(plan) => {
+                let is_repair = args.missing || rerun::link(job, selection).repair == Some(true);
+                let own = plan.jobs.first().and_then(|job| job.id);
+                if let Some(own) = own
+                    && is_repair
+                {
+                    keep_original(client, args, own, &request).await?;
+                }
+                if args.with_consumers && plan.jobs.len() == 1 {
+                    warn_of_no_consumers(job);
+                }
+                let code = Box::pin(plan::follow(session, args, &plan)).await?;
+                if let Some(own) = own
+                    && !args.options.has("image")
+                {
+                    Box::pin(exact::compare_after_run(client, job, own)).await;
+                }
+                return Ok(code);
+            }
+            Err(error)
+                if plan::is_unplanned(&error) && !args.dry_run && args.without.is_empty() => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Box::pin(submit_unplanned(
+        session,
+        args,
+        job,
+        selection,
+        request,
+        body.folder,
+    ))
+    .await
+}
+
+/// Submits a rerun without consumers. Until the cluster has version 4, it finds those too.
+async fn submit_unplanned(
+    session: &Session,
+    args: &Rerun,
+    job: &Job,
+    selection: &Selection,
+    mut request: JobRequest,
+    folder: Option<String>,
 ) -> Result<u8, CliError> {
     let client = session.client()?;
     // An exact rerun has the old inputs, and must not undo a correction.
@@ -153,6 +233,7 @@ async fn submit_all(
         rerun_of: Some(job.id),
         repair: Some(is_repair),
         exact: args.exact.then_some(true),
+        folder,
         ..submit::study_files(&args.options, args.script.first())
     };
     let consumers = Box::pin(plan_consumers(session, args, job)).await?;
@@ -164,14 +245,13 @@ async fn submit_all(
         ..JobArgs::default()
     };
     let waits = args.wait || !args.results.download.is_empty();
-    upload::attach(session, &mut request, &args.results.download).await?;
     if is_repair {
         warn_of_older_results(job, &request);
     }
     let mut submitted = submit::send_linked(client, &with_key(""), &request, &link, waits).await?;
     let own = submitted.id;
-    if is_repair && args.options.has("keep") && !request.keep.is_empty() {
-        keep::request(client, own.into(), &request.keep, false).await?;
+    if is_repair {
+        keep_original(client, args, own, &request).await?;
     }
     let mut successors = BTreeMap::from([(consumers::original(job), submitted.id)]);
     for consumer in consumers {
@@ -187,24 +267,10 @@ async fn submit_all(
         .await?;
         successors.insert(consumer.original, submitted.id);
     }
-    // If a correction fails, its consumers take the older success.
-    for id in successors
-        .values()
-        .filter(|id| waits && **id != submitted.id)
-    {
-        let finished = Box::pin(wait::or_interrupt(
-            wait::until_finished(client, (*id).into()),
-            || wait::detached(submitted.id.into()),
-        ))
-        .await?;
-        if finished.state != JobState::Succeeded {
-            submit::print_submitted(session, &submitted, None)?;
-            print_stderr(&outcome::describe(&finished));
-            return Ok(outcome::exit_code(
-                &finished,
-                session.environment.cli_error_code(),
-            ));
-        }
+    let others = Vec::from_iter(successors.into_values().filter(|id| *id != submitted.id));
+    if waits && let Some(code) = wait_for_earlier(session, &others, submitted.id).await? {
+        submit::print_submitted(session, &submitted, None)?;
+        return Ok(code);
     }
     let code = Box::pin(submit::after_submission(
         session,
@@ -220,30 +286,59 @@ async fn submit_all(
     Ok(code)
 }
 
+/// Returns the exit code of the first job that fails. Its consumers may take an older success.
+async fn wait_for_earlier(
+    session: &Session,
+    jobs: &[u64],
+    last: u64,
+) -> Result<Option<u8>, CliError> {
+    for id in jobs {
+        let finished = wait::until_finished(session.client()?, (*id).into());
+        let finished =
+            Box::pin(wait::or_interrupt(finished, || wait::detached(last.into()))).await?;
+        if finished.state != JobState::Succeeded {
+            print_stderr(&outcome::describe(&finished));
+            return Ok(Some(outcome::exit_code(
+                &finished,
+                session.environment.cli_error_code(),
+            )));
+        }
+    }
+    Ok(None)
+}
+
+/// `--keep` of a repair holds for all tasks of its results.
+async fn keep_original(
+    client: &Client,
+    args: &Rerun,
+    repair: u64,
+    request: &JobRequest,
+) -> Result<(), CliError> {
+    if args.options.has("keep") && !request.keep.is_empty() {
+        keep::request(client, repair.into(), &request.keep, false).await?;
+    }
+    Ok(())
+}
+
 /// The results of a repair join those of the other tasks, which may have had other code.
-fn warn_of_older_results(job: &Job, new: &JobRequest) -> Option<()> {
-    let old = job.full_request().filter(|_| new.only_tasks.is_some())?;
-    let changes = [
-        (
-            "script",
-            (&old.script, &old.args) != (&new.script, &new.args),
-        ),
-        ("files", old.uploads != new.uploads),
-        ("packages", old.environment != new.environment),
-        ("image", old.image != new.image),
-    ];
-    let changed = changes
-        .into_iter()
-        .filter_map(|(what, differs)| differs.then_some(what));
-    let (changed, first) = (Vec::from_iter(changed), consumers::original(job));
+fn warn_of_older_results(job: &Job, new: &JobRequest) {
+    let first = consumers::original(job);
     let has_others = first != job.id || rerun::has_tasks(job, JobState::Succeeded, ALL_INDICES);
-    (has_others && !changed.is_empty()).then(|| {
-        warn_once(&format!(
-            "the other tasks keep their results from the earlier {}; if your change affects them, \
-             rerun all of job {first}",
-            changed.join(" and ")
-        ));
-    })
+    if has_others
+        && new.only_tasks.is_some()
+        && let Some(warning) = job
+            .full_request()
+            .and_then(|old| rerun::older_results(old, new, first))
+    {
+        warn_once(&warning);
+    }
+}
+
+fn warn_of_no_consumers(job: &Job) {
+    warn_once(&format!(
+        "no job that takes the results of job {} needs to run again",
+        job.id
+    ));
 }
 
 /// The consumers that run again too. Warns of the repairs and consumers that are left out.
@@ -258,21 +353,17 @@ async fn plan_consumers(
         .as_ref()
         .and_then(|lineage| lineage.repaired_by.last())
     {
-        warn_once(&format!(
-            "job {repair} is a repair of job {}; this rerun lacks any corrections of that, \
-             unless you name them again",
-            job.id
-        ));
+        warn_once(&rerun::lacks_repair(job.id, *repair));
+    }
+    if let Some(correction) = job.lineage.as_ref().and_then(|own| own.corrected_by) {
+        warn_once(&rerun::lacks_correction(job.id, correction));
     }
     let mut consumers = Vec::new();
     if args.with_consumers {
         let only_adds = args.failed || args.missing || args.cancelled;
         consumers = consumers::plan(client, job, only_adds).await?;
         if consumers.is_empty() {
-            warn_once(&format!(
-                "no job that takes the results of job {} needs to run again",
-                job.id
-            ));
+            warn_of_no_consumers(job);
         }
     }
     if let Some(lineage) = job
@@ -282,7 +373,7 @@ async fn plan_consumers(
     {
         let last = lineage.consumers[lineage.consumers.len() - 1];
         session.output.status(&format!(
-            "job {last} takes its earlier results; --with-consumers would repeat that too"
+            "job {last} takes its results; --with-consumers would repeat that too"
         ));
     }
     Ok(consumers)

@@ -58,6 +58,8 @@ struct Details<'a> {
     summary: Option<Summary>,
     #[serde(skip_serializing_if = "Option::is_none")]
     priority: Option<Priority>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    outdated: Vec<String>,
     #[serde(skip)]
     usage_error: Option<String>,
     #[serde(skip)]
@@ -123,6 +125,9 @@ async fn show_one(session: &Session, job: &Selector, only_spec: bool) -> Result<
         progress,
         summary: summary.clone().and_then(Result::ok),
         priority: read_priority(client, &job).await,
+        outdated: Box::pin(crate::provenance::of(client, &job, id, None))
+            .await
+            .warnings,
         usage_error,
         summary_error: summary.and_then(Result::err),
     };
@@ -138,7 +143,14 @@ async fn show_one(session: &Session, job: &Selector, only_spec: bool) -> Result<
             .iter()
             .take_while(|(name, _)| *name != "depends")
             .count();
-        lines.splice(after_outcome..after_outcome, cause);
+        let outdated = details
+            .outdated
+            .iter()
+            .map(|text| ("warning", Some(format::sanitize(text))));
+        lines.splice(
+            after_outcome..after_outcome,
+            cause.into_iter().chain(outdated),
+        );
         lines.extend(job.full_request().into_iter().flat_map(upload_fields));
         lines.push(("hint", entrypoint_hint(&job).map(String::from)));
         lines.extend(step_fields(&job));
@@ -567,7 +579,7 @@ fn container(job: &Job) -> Option<String> {
 }
 
 /// The lines about the jobs before and after it.
-fn lineage_fields(job: &Job) -> [Field; 6] {
+fn lineage_fields(job: &Job) -> [Field; 9] {
     let lineage = job.lineage.clone().unwrap_or_default();
     let list =
         |texts: Vec<String>| (!texts.is_empty()).then(|| format::sanitize(&texts.join(", ")));
@@ -580,6 +592,18 @@ fn lineage_fields(job: &Job) -> [Field; 6] {
         ),
         ("repairs", jobs(lineage.repairs.as_slice())),
         ("rerun as", jobs(&lineage.repaired_by)),
+        ("corrects", jobs(lineage.corrects.as_slice())),
+        (
+            "inherits",
+            jobs(&lineage.inherits_from)
+                .or(lineage.inherited_task.map(|task| format!("task {task}"))),
+        ),
+        (
+            "together",
+            lineage
+                .counts
+                .map(|counts| notation::rerun::describe_counts(job, counts)),
+        ),
         ("consumers", jobs(&lineage.consumers)),
         (
             "kept",

@@ -64,8 +64,9 @@ pub async fn submit(session: &Session, args: Submit) -> Result<u8, CliError> {
         return why::print_check(session, &with_option_names(&args.job, checked)?).map(|()| 0);
     }
     let waits = args.wait || !downloads.is_empty();
+    let link = link_of(&args.job, &request);
     upload::attach(session, &mut request, downloads).await?;
-    let submitted = send(session.client()?, &args.job, &request, waits).await?;
+    let submitted = send_linked(session.client()?, &args.job, &request, &link, waits).await?;
     Box::pin(after_submission(
         session,
         &request,
@@ -163,9 +164,10 @@ fn with_download(exit_code: u8, downloaded: Result<(), CliError>) -> Result<u8, 
 pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
     let mut request = build_request(session, &args.job)?;
     let downloads = &args.results.download;
+    let link = link_of(&args.job, &request);
     upload::attach(session, &mut request, downloads).await?;
     let client = session.client()?;
-    let submitted = send(client, &args.job, &request, true).await?;
+    let submitted = send_linked(client, &args.job, &request, &link, true).await?;
     let (id, name) = (
         JobRef::from(submitted.id),
         format::sanitize(&submitted.name),
@@ -344,18 +346,19 @@ pub(in crate::commands) async fn send(
     request: &JobRequest,
     follows: bool,
 ) -> Result<SubmitResponse, CliError> {
+    send_linked(client, job, request, &link_of(job, request), follows).await
+}
+
+/// The parameters for a new job. Call it while the request still names local paths.
+fn link_of(job: &JobArgs, request: &JobRequest) -> SubmitQuery {
     let script = job
         .argv
         .first()
         .filter(|_| !job.is_command && request.is_array());
-    send_linked(
-        client,
-        job,
-        request,
-        &study_files(&job.options, script),
-        follows,
-    )
-    .await
+    SubmitQuery {
+        folder: upload::folder_id(request),
+        ..study_files(&job.options, script)
+    }
 }
 
 /// The files by which a download knows the jobs of one study.
@@ -395,7 +398,12 @@ pub(super) async fn send_linked(
     if follows {
         submit = submit.header(api_types::header::FOLLOW, "true");
     }
-    with_option_names(job, post(client, submit, job, request).await)
+    let submitted: SubmitResponse =
+        with_option_names(job, post(client, submit, job, request).await)?;
+    for warning in &submitted.warnings {
+        crate::output::warn_once(warning);
+    }
+    Ok(submitted)
 }
 
 /// Makes an error name options instead of fields, unless the job is from a job file.
@@ -408,7 +416,7 @@ fn with_option_names<T>(job: &JobArgs, result: Result<T, CliError>) -> Result<T,
 }
 
 /// Sends a submission, with retries under the same idempotency key.
-async fn post<T: DeserializeOwned>(
+pub(super) async fn post<T: DeserializeOwned>(
     client: &Client,
     submit: Request,
     job: &JobArgs,

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::files::kept::index::CopyRoot;
 use crate::files::kept::{CopySummary, Damage, KeepRequest, Trimmed};
+use crate::files::repetition::Reading;
 use crate::files::upload::Blob;
 use crate::id::{JobId, LogIndex, NodeId};
 use crate::unit::Bytes;
@@ -49,6 +50,8 @@ pub enum ResultsChange {
     /// Lets its uploaded files, its environment and its images expire. Its sheet stays.
     #[serde(with = "versioned::UnitVariantSince::<4>")]
     ReleaseInputs,
+    /// Records what a head is about to send to one of its tasks.
+    Read(#[serde(with = "versioned::VariantSince::<4>")] Reading),
 }
 
 /// See [`super::Command::RecordCopy`]. The index in a step is that of the entry with its `Begin`.

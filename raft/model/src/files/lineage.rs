@@ -3,15 +3,18 @@
 //! A *repair* runs tasks of an earlier job again, its *original*. The results of either job are the
 //! newest success of each task among the original and all its repairs.
 
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use core::str::FromStr;
 use serde::{Deserialize, Serialize};
 
+use super::repetition::{Planned, Reading};
 use crate::files::record::Origin;
-use crate::id::JobId;
+use crate::id::{JobId, TaskId};
 use crate::jobs::dependency::Parent;
 
 /// Results that one job takes.
@@ -36,6 +39,12 @@ pub struct Lineage {
     pub sheet: Option<String>,
     /// The same for its script.
     pub script: Option<String>,
+    /// What identifies the folder of its upload on the computer of its user.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub folder: Option<String>,
+    /// Set if a plan has submitted it.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub planned: Option<Arc<Planned>>,
     /// The results that it takes.
     pub inputs: Vec<ResultInput>,
     /// True if it starts although tasks have failed, or have not written the path.
@@ -88,6 +97,21 @@ pub struct Relatives {
     pub consumers: Vec<JobId>,
     /// The id of the first job that was submitted after the last edit of its results.
     pub edited_before: Option<JobId>,
+    /// The job that it has corrected.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub corrects: Option<JobId>,
+    /// The job that has corrected it.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub corrected_by: Option<JobId>,
+    /// The jobs whose results it has inherited. A repair has its own, as of the next two fields.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub inherits_from: BTreeSet<JobId>,
+    /// The jobs that have inherited results of it.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub heirs: Vec<JobId>,
+    /// What its tasks have read besides the usual; `None` if that was not recorded.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub readings: Option<Vec<Reading>>,
 }
 
 /// What a head sends to a node for one [`ResultInput`].
@@ -123,6 +147,8 @@ impl Lineage {
         repairs: None,
         sheet: None,
         script: None,
+        folder: None,
+        planned: None,
         inputs: Vec::new(),
         allows_missing: false,
         allows_failed: false,
@@ -136,6 +162,23 @@ impl Lineage {
         self.inputs.iter().filter_map(ResultInput::producer)
     }
 
+    /// The task whose result the one with this index has inherited.
+    pub fn source_of(&self, index: u32) -> Option<TaskId> {
+        self.planned.as_ref()?.source_of(index)
+    }
+
+    /// The jobs whose results it has inherited.
+    pub fn source_jobs(&self) -> BTreeSet<JobId> {
+        let planned = self.planned.as_deref();
+        planned.map(Planned::source_jobs).unwrap_or_default()
+    }
+
+    /// True if only its repairs have the task with this index.
+    pub fn delegates(&self, index: u32) -> bool {
+        let planned = self.planned.as_ref();
+        planned.is_some_and(|planned| planned.delegated.contains(index))
+    }
+
     pub(crate) fn texts(&self) -> impl Iterator<Item = &String> {
         let paths = self
             .inputs
@@ -144,6 +187,7 @@ impl Lineage {
         paths
             .chain(&self.sheet)
             .chain(&self.script)
+            .chain(&self.folder)
             .chain(&self.keep)
     }
 }

@@ -55,6 +55,24 @@ pub struct RecordQuery {
     pub follows_links: bool,
 }
 
+impl RecordQuery {
+    /// Asks for no byte of a log, which fails only if the node lacks the attempt.
+    pub fn of_presence() -> RecordQuery {
+        RecordQuery {
+            logs: [LogStream::Stdout].into(),
+            tail: Some(Tail { lines: 0, bytes: 0 }),
+            ..RecordQuery::default()
+        }
+    }
+
+    /// True if an attempt that exists gets no record.
+    pub fn is_of_presence(&self) -> bool {
+        self.tail.is_some_and(|tail| tail.bytes == 0)
+            && !self.logs.is_empty()
+            && !self.with_attributes
+    }
+}
+
 /// See [`RecordQuery::extent`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum Extent {

@@ -37,6 +37,13 @@ impl From<u32> for IndexSet {
     }
 }
 
+impl FromIterator<u32> for IndexSet {
+    fn from_iter<I: IntoIterator<Item = u32>>(indices: I) -> IndexSet {
+        let ranges = indices.into_iter().map(|index| (index, index));
+        IndexSet::from_ranges(NonZeroU32::MIN, ranges.collect())
+    }
+}
+
 impl IndexSet {
     /// Sorts ranges, and merges those that overlap or are adjacent.
     fn from_ranges(step: NonZeroU32, mut ranges: Vec<Range>) -> IndexSet {
@@ -50,6 +57,13 @@ impl IndexSet {
         });
         ranges.shrink_to_fit();
         IndexSet { step, ranges }
+    }
+
+    /// The indices in these ranges, with the step 1.
+    pub fn of_ranges(ranges: impl IntoIterator<Item = core::ops::Range<u32>>) -> IndexSet {
+        let ranges = ranges.into_iter().filter(|range| !range.is_empty());
+        let ranges = ranges.map(|range| (range.start, range.end - 1));
+        IndexSet::from_ranges(NonZeroU32::MIN, ranges.collect())
     }
 
     /// The indices from 0 until before `count`.

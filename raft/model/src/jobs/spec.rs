@@ -515,6 +515,8 @@ impl JobSpec {
         let ranges = self.array.as_deref().map_or(0, ArraySpec::range_bytes_max);
         let steps = self.main_step() * size_of::<InitStep>();
         let text = text + size_of_val(self.attachments().files.as_slice());
+        let planned = self.attachments().lineage().planned.as_ref();
+        let text = text + planned.map_or(0, |planned| planned.heap_bytes());
         let text = text + self.encrypted_env.as_deref().map_or(0, <[u8]>::len);
         text + steps + arrays * ranges + self.condition_count() * limits::CONDITION_BYTES
     }
@@ -591,7 +593,15 @@ impl JobSpec {
         if self.array.is_none() && self.dependency.is_none() && self.annotations.is_empty() {
             return self.clone();
         }
+        let mut attachments = self.attachments.clone();
+        if self.attachments().lineage().planned.is_some()
+            && let Some(attachments) = &mut attachments
+            && let Some(lineage) = &mut Arc::make_mut(attachments).lineage
+        {
+            lineage.planned = None;
+        }
         Arc::new(JobSpec {
+            attachments,
             array: None,
             dependency: None,
             annotations: BTreeMap::new(),

@@ -60,7 +60,8 @@ impl State {
         if let Some(name) = &job.spec.images().save_as {
             entry(&mut self.saving_jobs, name).insert(job.id);
         }
-        for producer in job.spec.attachments().lineage().producers() {
+        let lineage = job.spec.attachments().lineage();
+        for producer in lineage.producers().chain(lineage.source_jobs()) {
             entry(&mut self.consumer_jobs, &producer).insert(job.id);
         }
         for volume in &job.spec.volume_names() {
@@ -127,7 +128,8 @@ impl State {
         if let Some(name) = &spec.images().save_as {
             remove_from(&mut self.saving_jobs, name, id);
         }
-        for producer in spec.attachments().lineage().producers() {
+        let lineage = spec.attachments().lineage();
+        for producer in lineage.producers().chain(lineage.source_jobs()) {
             remove_from(&mut self.consumer_jobs, &producer, id);
         }
         for volume in &spec.volume_names() {

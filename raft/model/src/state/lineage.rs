@@ -29,7 +29,20 @@ impl State {
         self.own_relatives(self.original_of(job))
     }
 
-    pub(crate) fn own_relatives(&self, job: JobId) -> Option<&Relatives> {
+    /// The jobs that have inherited results of this one.
+    pub fn heirs_of(&self, job: JobId) -> impl Iterator<Item = JobId> {
+        let own = self.own_relatives(job).into_iter();
+        own.flat_map(|own| own.heirs.iter().copied())
+    }
+
+    /// The jobs whose results this one has inherited.
+    pub fn inherited_jobs(&self, job: JobId) -> impl Iterator<Item = JobId> {
+        let own = self.own_relatives(job).into_iter();
+        own.flat_map(|own| own.inherits_from.iter().copied())
+    }
+
+    /// The record of the job itself, also if it is a repair.
+    pub fn own_relatives(&self, job: JobId) -> Option<&Relatives> {
         self.relatives
             .get(&job)
             .or_else(|| self.kept_job(job)?.relatives.as_ref())

@@ -26,6 +26,9 @@ impl State {
     pub fn needed_results(&self) -> BTreeSet<JobId> {
         let producers = self.consumer_jobs.keys();
         let producers = producers.flat_map(|job| self.result_sources(*job, None));
+        let producers = producers
+            .flat_map(|job| self.inherited_jobs(job).chain([job]))
+            .filter(|job| self.waiting_consumers(*job).next().is_some());
         let unsettled = self.unsettled_kept_jobs().map(|(job, _)| job);
         // Until version 4, only the marks of its batches tell that a copy is damaged.
         let lost = self
@@ -41,9 +44,14 @@ impl State {
             .collect()
     }
 
-    /// The unfinished jobs that take the results of a job, or of the one that it repairs.
+    /// The unfinished jobs that inherit or take the results of a job: directly, through the job
+    /// that it repairs, or through an heir.
     pub fn waiting_consumers(&self, job: JobId) -> impl Iterator<Item = JobId> {
-        let consumers = self.consumer_jobs.get(&self.original_of(job));
-        consumers.into_iter().flat_map(|jobs| jobs.iter())
+        let holders = self.heirs_of(job).chain([job]);
+        let named = BTreeSet::from_iter(holders.map(|job| self.original_of(job)).chain([job]));
+        let consumers = named
+            .into_iter()
+            .filter_map(|job| self.consumer_jobs.get(&job));
+        consumers.flat_map(|jobs| jobs.iter())
     }
 }

@@ -62,6 +62,7 @@ pub(crate) fn commands() -> Vec<Command> {
         ResultsChange::Edit,
         ResultsChange::Trim(TRIMMED),
         ResultsChange::ReleaseInputs,
+        ResultsChange::Read(crate::upload_fixtures::reading()),
     ];
     let changes = changes.map(|change| {
         Command::ChangeResults(Box::new(ChangeResults {

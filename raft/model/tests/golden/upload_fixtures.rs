@@ -119,6 +119,7 @@ pub(crate) fn lineage(samples: &mut Samples, name: &str) {
         repairs: vec![JobId(300)],
         consumers: vec![JobId(301)],
         edited_before: Some(JobId(302)),
+        ..Relatives::default()
     };
     samples.put(name, &relatives, &form());
     let lineage = Lineage {
@@ -126,6 +127,8 @@ pub(crate) fn lineage(samples: &mut Samples, name: &str) {
         repairs: Some(JobId(7)),
         sheet: Some("s.csv".into()),
         script: Some("qc.py".into()),
+        folder: None,
+        planned: None,
         inputs: ["3:out", "3_1:a:b", "@0_{task}:c"]
             .map(|text| text.parse().unwrap())
             .into(),
@@ -147,4 +150,40 @@ pub(crate) fn lineage(samples: &mut Samples, name: &str) {
     samples.put("lineage.passes_on", &lenient, &form());
     crate::image_fixtures::records(samples);
     crate::availability_fixtures::records(samples);
+    corrections(samples);
+}
+
+fn corrections(samples: &mut Samples) {
+    use model::files::lineage::{Lineage, Relatives};
+    let relatives = Relatives {
+        corrects: Some(JobId(5)),
+        corrected_by: Some(JobId(303)),
+        inherits_from: [JobId(6)].into(),
+        heirs: vec![JobId(304)],
+        readings: Some(vec![reading()]),
+        ..Relatives::default()
+    };
+    samples.put("relatives.corrected", &relatives, &form());
+    let mut planned = model::files::repetition::Planned {
+        horizon: JobId(9),
+        corrects: Some(JobId(5)),
+        part_of: Some(1),
+        delegated: 4.into(),
+        inherited: Vec::new(),
+    };
+    planned.inherit(2, JobId(6).task_at(3));
+    let lineage = Lineage {
+        folder: Some("9f".into()),
+        planned: Some(planned.into()),
+        ..Lineage::default()
+    };
+    samples.put("lineage.planned", &lineage, &form());
+}
+
+pub(crate) fn reading() -> model::files::repetition::Reading {
+    model::files::repetition::Reading {
+        input: 1,
+        tasks: 2.into(),
+        sources: Some(vec![JobId(8)]),
+    }
 }

@@ -17,7 +17,8 @@ use simulation::seeds::for_each_seed;
 const STEPS: usize = 120;
 
 /// What the seeds together must have reached.
-const SITUATIONS: [&str; 9] = [
+const SITUATIONS: [&str; 10] = [
+    "a consumer waited for inherited results",
     "a copy was blocked",
     "a copy was damaged",
     "a copy was lost",

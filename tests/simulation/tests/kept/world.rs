@@ -9,9 +9,11 @@ use model::command::{RemoveNode, ResultsChange};
 use model::files::kept::Trouble;
 use model::files::lineage::Lineage;
 use model::files::need::{Answer, removable};
+use model::files::repetition::Planned;
 use model::files::upload::Attachments;
 use model::jobs::array::ArraySpec;
 use model::jobs::index_set::IndexSet;
+use model::jobs::spec::JobSpec;
 use model::{Bytes, Command, JobId, LogIndex, NodeId, TaskId};
 use results::keep::{BucketCheck, Keeper};
 use results::store::{Bucket, Memory, Stores};
@@ -372,8 +374,14 @@ impl World {
                 .take_if(|consumer| self.log.run(consumer.task_at(0), node));
             return;
         }
+        let mut producer = id;
+        if self.log.state().job(id).is_none() && self.rng.chance(50) {
+            producer = self.log.submit(heir_of(id));
+            self.reached
+                .insert("a consumer waited for inherited results");
+        }
         let lineage = Lineage {
-            inputs: vec![format!("{id}:out").parse().unwrap()],
+            inputs: vec![format!("{producer}:out").parse().unwrap()],
             ..Lineage::default()
         };
         let mut spec = spec();
@@ -575,5 +583,28 @@ impl World {
         } else {
             download(&self.head(), &state, job).await;
         }
+    }
+}
+
+/// A job that inherits all tasks of another in the reverse order, and so finishes at once.
+fn heir_of(job: JobId) -> JobSpec {
+    let mut planned = Planned::default();
+    for index in 0..TASKS {
+        planned.inherit(index, job.task_at(TASKS - 1 - index));
+    }
+    let lineage = Lineage {
+        planned: Some(planned.into()),
+        ..Lineage::default()
+    };
+    JobSpec {
+        array: Some(Arc::new(ArraySpec {
+            indices: IndexSet::below(TASKS),
+            ..ArraySpec::default()
+        })),
+        attachments: Some(Arc::new(Attachments {
+            lineage: Some(lineage.into()),
+            ..Attachments::default()
+        })),
+        ..spec()
     }
 }

@@ -119,6 +119,17 @@ impl Writer {
         query: &RecordQuery,
         attempt: AttemptId,
     ) -> Result<Result<(), Closed>, FileErrorResponse> {
+        if query.is_of_presence()
+            && request.root == FileRoot::Attempt
+            && runner
+                .options()
+                .storage
+                .local_dir(attempt)
+                .join("work")
+                .exists()
+        {
+            return Ok(Ok(()));
+        }
         let (dir, ids) = locate(runner.options(), request, attempt)?;
         if request.root == FileRoot::Attempt {
             let arrays = &runner.options().storage.arrays;

@@ -216,18 +216,19 @@ async fn run_again(
     }
     let memory = parse_field("Memory", form.memory.as_deref(), parse::memory)?;
     let time = parse_field("Time limit", form.time.as_deref(), parse::positive_seconds)?;
-    request.memory_bytes = memory.or(request.memory_bytes);
-    request.time_limit_seconds = time.or(request.time_limit_seconds);
-    // The old maximum must not reject more memory.
-    let max = request.retry_memory_max_bytes;
-    request.retry_memory_max_bytes = max.map(|max| max.max(memory.unwrap_or(0)));
+    rerun::resize(&mut request, memory, time);
     let call = session
         .api
         .post(&["jobs"])
         .query(&rerun::link(&job, &selection))
         .body(&request);
     let new: SubmitResponse = call.header(IDEMPOTENCY_KEY, form.key).json().await?;
-    Ok(back(new.id, format!("Job {} is a rerun of {id}.", new.id)))
+    let mut notice = format!("Job {} is a rerun of {id}.", new.id);
+    // The page of a task does not know the repairs of its job.
+    if let Some(warning) = new.warnings.first().or(rerun::caveats(&job).first()) {
+        notice += &format!(" Note that {warning}.");
+    }
+    Ok(back(new.id, notice))
 }
 
 async fn mark_lost(session: Session, Path(id): Path<String>) -> Result<Redirect> {

@@ -41,6 +41,9 @@ pub(super) async fn buttons(session: &Session, job: &Job) -> Markup {
             (cancel(job))
         }
         @if job.state.is_finished() || count_tasks(job, has_failed) > 0 { (rerun(session, job)) }
+        @if job.state.is_finished() && job.owner == session.name() {
+            a #correct .button href={ "/jobs/" (job.id) "/correct" } { "Correct and run again" }
+        }
         @if is_whole && (job.owner == session.name() || session.has_role(Role::Admin)) {
             (super::results::access::dialogs(job))
         }
@@ -192,6 +195,9 @@ fn rerun(session: &Session, job: &Job) -> Markup {
     let key = format!("web-{:x}", getrandom::u64().unwrap_or_default());
     let fields = html! {
         p { "This submits a new job with the same specification." }
+        @for caveat in notation::rerun::caveats(job) {
+            p .alert.warn { span .sentence { (caveat) "." } }
+        }
         @if job.owner != session.name() {
             p .alert.warn { "It runs a program of " (job.owner) " with your permissions." }
         }

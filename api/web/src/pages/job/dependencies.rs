@@ -150,19 +150,14 @@ fn status(kind: &str, parent: &Job) -> Markup {
 impl Graph {
     /// Reads each generation of parents in one request.
     async fn add_earlier(&mut self, session: &Session, job: &Job) -> Result<()> {
-        let mut next = BTreeSet::from_iter(job.parents.iter().copied());
+        let mut next = BTreeSet::from_iter(before(job).copied());
         while !next.is_empty() {
             let room = JOBS_MAX.saturating_sub(self.jobs.len());
             self.is_cut |= next.len() > room;
             let ids = Vec::from_iter(std::mem::take(&mut next).into_iter().take(room));
             self.jobs.extend(ids.iter().map(|id| (*id, None)));
             for parent in session.api.jobs(&ids).await? {
-                next.extend(
-                    parent
-                        .parents
-                        .iter()
-                        .filter(|id| !self.jobs.contains_key(id)),
-                );
+                next.extend(before(&parent).filter(|id| !self.jobs.contains_key(id)));
                 self.jobs.insert(parent.id, Some(parent));
             }
         }
@@ -185,7 +180,7 @@ impl Graph {
         page.items.sort_by_key(|job| job.id);
         let mut found = BTreeSet::from([job.id]);
         for later in page.items {
-            if !later.parents.iter().any(|parent| found.contains(parent)) {
+            if !before(&later).any(|parent| found.contains(parent)) {
                 continue;
             }
             if found.len() > JOBS_MAX {
@@ -209,7 +204,7 @@ impl Graph {
         let (mut places, mut rows) = (BTreeMap::<u64, [usize; 2]>::new(), BTreeMap::new());
         let mut edges = Vec::new();
         for (id, job) in &jobs {
-            let parents = job.iter().flat_map(|job| &job.parents);
+            let parents = job.iter().flat_map(|job| before(job));
             let parents: BTreeSet<_> = parents.filter_map(|it| places.get(it)).copied().collect();
             let column = parents.iter().map(|[it, _]| it + 1).max().unwrap_or(0);
             let row = rows.entry(column).or_insert(0);
@@ -229,6 +224,11 @@ impl Graph {
             }
         }
     }
+}
+
+/// The jobs for which a job waits, and those whose results it takes.
+fn before(job: &Job) -> impl Iterator<Item = &u64> {
+    job.parents.iter().chain(&job.producers)
 }
 
 /// The upper left corner of the box in a column and row.

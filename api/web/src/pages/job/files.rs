@@ -268,6 +268,7 @@ fn upload_dialog(id: &str, directory: &Location) -> Markup {
             input type="file" name="file" aria-label="Files to upload" multiple required;
             p .muted {
                 "They are put into " code { (target.path) } ", and replace files of the same name."
+                " A rerun does not get them: attach inputs with Correct and run again."
             }
             progress aria-label="Upload" hidden {}
             div { button .primary { "Upload" } }

@@ -35,9 +35,16 @@ pub(super) async fn show(session: Session, Path(id): Path<String>) -> Result<Pag
         Box::pin(output::cards(&session, &job)),
         Box::pin(super::results::card(&session, &job))
     );
-    let has_failed = job.state != JobState::Succeeded;
+    let state = notation::rerun::joint_state(&job);
+    let has_failed = state != JobState::Succeeded;
+    // The failures of a repaired job are no longer its outcome.
+    let is_repaired = job
+        .lineage
+        .iter()
+        .any(|own| own.repairs.is_none() && own.counts.is_some_and(|counts| counts.repaired > 0));
     let content = html! {
-        (explanation::notices(&job))
+        @if let Some(banner) = super::lineage::banner(&job) { (banner) }
+        @if state == job.state && !is_repaired { (explanation::notices(&job)) }
         (explanation::why(&session, &job).await)
         @if has_failed { (output) (results) } @else { (results) (output) }
         (Box::pin(explanation::diagnosis(&session, &job)).await)
@@ -111,7 +118,7 @@ fn details(job: &Job) -> Markup {
     let lineage = job.lineage.clone().unwrap_or_default();
     let project = path(&["projects", &job.project]);
     let tags = html! { @for tag in &job.tags { (filter("tag", tag)) " " } };
-    ui::facts([
+    let own = [
         ("Sample", text(job.entry.as_deref().unwrap_or_default())),
         ("Owner", text(&job.owner)),
         ("Project", html! { a href=(project) { (job.project) } }),
@@ -148,7 +155,8 @@ fn details(job: &Job) -> Markup {
             html! { @if let Some(kept) = &lineage.kept { (notation::kept::describe(kept)) } },
         ),
         ("Shared with", text(&lineage.guests.join(", "))),
-    ])
+    ];
+    ui::facts(own.into_iter().chain(super::lineage::facts(job)))
 }
 
 /// The published ports and the SSH command of a running job.

@@ -50,10 +50,11 @@ pub(super) fn routes() -> Router {
 
 /// The files that a finished job has written. For an array, those of one task stand for all.
 pub(super) async fn card(session: &Session, job: &Job) -> Markup {
-    if !job.state.is_finished() || job.started_at.is_none() {
+    let lineage = job.lineage.clone().unwrap_or_default();
+    let has_others = job.array.is_some() && lineage.counts.is_some();
+    if !job.state.is_finished() || job.started_at.is_none() && !has_others {
         return html! {};
     }
-    let lineage = job.lineage.clone().unwrap_or_default();
     let kept = lineage.kept.iter().flat_map(|kept| {
         kept.paths
             .iter()
@@ -86,7 +87,8 @@ pub(super) async fn card(session: &Session, job: &Job) -> Markup {
             sections.push(html! { p .muted { (what) " cannot be listed here: " (reason) } });
         }
     }
-    let is_partial = job.array.is_some() && job.state != JobState::Succeeded;
+    let is_partial =
+        job.array.is_some() && notation::rerun::joint_state(job) != JobState::Succeeded;
     let downloads = tops
         .iter()
         .filter(|_| job.array.is_some() || job.state == JobState::Succeeded);
@@ -106,7 +108,7 @@ pub(super) async fn card(session: &Session, job: &Job) -> Markup {
             }
             @if is_partial {
                 p .alert.warn { "A download names the tasks without success in god.left-out." }
-            } @else if job.state != JobState::Succeeded {
+            } @else if job.array.is_none() && job.state != JobState::Succeeded {
                 p .alert.warn { "It did not succeed, so its files may be incomplete or wrong." }
             }
             @for section in sections { (section) }

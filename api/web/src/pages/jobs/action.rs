@@ -50,6 +50,7 @@ pub(super) struct Outcome {
     pub(super) text: String,
     /// The job that runs it again.
     pub(super) new_job: Option<u64>,
+    pub(super) warnings: Vec<String>,
 }
 
 impl Outcome {
@@ -59,6 +60,7 @@ impl Outcome {
             is_done,
             text: ui::line(text),
             new_job: None,
+            warnings: Vec::new(),
         }
     }
 }
@@ -97,7 +99,10 @@ impl Action {
             Action::Suspend => "They are paused, and keep their memory until you resume them.",
             Action::Resume => "Suspended jobs continue as soon as their CPUs are free.",
             Action::Requeue => "They are stopped, and later start again from the beginning.",
-            Action::Rerun => "Each finished job is submitted again as a new job.",
+            Action::Rerun => {
+                "Each finished job is submitted again as a new job, by itself. For the steps of a \
+                 pipeline, use Correct and run again on the page of the first."
+            }
             Action::Priority => "A higher nice value lets other jobs start first.",
         }
     }
@@ -239,6 +244,7 @@ async fn run_again(session: &Session, id: u64, options: &Options) -> Result<Outc
     let submitted: SubmitResponse = call.json().await?;
     Ok(Outcome {
         new_job: Some(submitted.id),
+        warnings: [rerun::caveats(&job), submitted.warnings].concat(),
         ..Outcome::new(id, true, Action::Rerun.words().2)
     })
 }

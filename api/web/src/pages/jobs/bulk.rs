@@ -267,6 +267,9 @@ fn outcome_row(outcome: &Outcome) -> Markup {
                 @if let Some(id) = outcome.new_job {
                     " as " a .underlined href={ "/jobs/" (id) } { "job " (id) }
                 }
+                @for warning in &outcome.warnings {
+                    p .alert.warn { span .sentence { (warning) "." } }
+                }
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use api_types::jobs::{Job, JobState, ReasonCode};
 use maud::{Markup, html};
-use notation::{format, outcome};
+use notation::{format, outcome, rerun};
 
 use crate::error::with_code;
 use crate::ui::{self, Tone};
@@ -98,7 +98,7 @@ fn state(job: &Job) -> Markup {
             @if is_refused && job.state == JobState::Pending {
                 (ui::badge(Tone::Bad, "pending, cannot start"))
             } @else {
-                (ui::job_state(job.state))
+                (ui::job_state(rerun::joint_state(job)))
             }
         }
     }
@@ -120,6 +120,11 @@ fn run_time(job: &Job) -> Markup {
 
 /// Why a job waits, where it runs, or why it has failed.
 pub(crate) fn details(job: &Job) -> String {
+    if let Some(counts) = job.lineage.as_ref().and_then(|own| own.counts)
+        && job.state.is_finished()
+    {
+        return rerun::describe_counts(job, counts);
+    }
     let is_running = job.state == JobState::Running;
     let exit = outcome::describe_exit(job.state, job.exit_code, job.signal, job.oom_killed);
     let cancel = job.cancel.as_ref().map(|cancel| cancel.reason.clone());

@@ -131,6 +131,7 @@ impl Filter {
         };
         let states = self.states()?;
         Ok(JobQuery {
+            merge_repairs: None,
             ids: None,
             state: self.state.is_some().then(|| state_list(states)),
             user: self.user.clone(),

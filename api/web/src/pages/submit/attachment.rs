@@ -57,6 +57,12 @@ pub(super) struct Sheet {
     pub(super) upload: Option<String>,
     /// The number of rows; 0 if it is unknown.
     pub(super) count: usize,
+    /// The fields `array` and `only_tasks` of a copied job. In another sheet, they would select
+    /// other samples.
+    #[serde(default)]
+    pub(super) indices: Option<String>,
+    #[serde(default)]
+    pub(super) only: Option<String>,
 }
 
 /// Reads the attachments of a form.
@@ -80,7 +86,6 @@ pub(super) fn take(request: &mut JobRequest) -> Vec<Attachment> {
             Some(_) => selected.unwrap_or(0),
             None => request.rows.len(),
         };
-        // Indices that stayed in the form would cut off a longer sheet that replaces this one.
         request.array.take_if(|_| selected == Some(count));
         attachments.push(Attachment::Sheet(Sheet {
             name: String::new(),
@@ -88,6 +93,8 @@ pub(super) fn take(request: &mut JobRequest) -> Vec<Attachment> {
             rows: mem::take(&mut request.rows),
             upload: request.entries_upload.take(),
             count,
+            indices: request.array.take(),
+            only: request.only_tasks.take(),
         }));
     }
     attachments.extend(request.environment.take().map(Attachment::Environment));
@@ -203,6 +210,8 @@ impl Attachment {
                 request.columns.clone_from(&sheet.columns);
                 request.rows.clone_from(&sheet.rows);
                 request.entries_upload.clone_from(&sheet.upload);
+                request.array = request.array.take().or(sheet.indices.clone());
+                request.only_tasks = request.only_tasks.take().or(sheet.only.clone());
                 if sheet.upload.is_some() && sheet.count > 0 {
                     request
                         .array
@@ -248,6 +257,9 @@ impl Sheet {
                 count => { " " (format::grouped(count as u64)) " rows" },
             }
             @if !variables.is_empty() { " with " code { (resources::names(&variables)) } }
+            @if let Some(tasks) = self.only.as_ref().or(self.indices.as_ref()) {
+                ", of which only the tasks " (ui::line(tasks)) " run"
+            }
         }
     }
 }

@@ -100,7 +100,7 @@ async fn attach_sheet(
         count: read.rows.len(),
         columns: read.columns,
         rows: read.rows,
-        upload: None,
+        ..Sheet::default()
     };
     upload_long_rows(&session, &mut sheet, INLINE_ROWS_BYTES_MAX).await?;
     Ok(Fragment(

@@ -12,7 +12,7 @@ use crate::page::Page;
 use crate::session::Session;
 use crate::ui::{self, field};
 
-const ENCODING: &str = "multipart/form-data";
+pub(super) const ENCODING: &str = "multipart/form-data";
 
 /// `message` is the result of the last button.
 pub(super) async fn page(

@@ -18,6 +18,9 @@ pub(super) struct Earlier {
     receipt: Receipt,
     /// The task that is being downloaded.
     pub(super) task: Arc<TaskEntry>,
+    /// The job of the download if it is a correction, and whether all its tasks are downloaded.
+    pub(super) correction: Option<Arc<JobEntry>>,
+    pub(super) is_whole: bool,
     /// The earlier files, by all that may identify their task.
     by_key: HashMap<Key, Vec<PathBuf>>,
     /// What was moved aside, by the directory that has it now.
@@ -47,6 +50,8 @@ impl Earlier {
         Ok(Earlier {
             receipt,
             task: Arc::default(),
+            correction: None,
+            is_whole: false,
             by_key,
             moved: BTreeMap::new(),
             edited: BTreeSet::new(),
@@ -74,7 +79,7 @@ impl Earlier {
     /// True if the file is of an earlier run of the current task.
     pub(super) fn is_repaired(&self, path: &Path) -> bool {
         self.writer_of(path)
-            .is_some_and(|old| repairs(&self.task, old))
+            .is_some_and(|old| repairs(&self.task, old) || self.is_corrected(old))
     }
 
     /// Records what the current task is about to put at `path`. Other content is moved aside.
@@ -141,6 +146,20 @@ impl Earlier {
         Ok(())
     }
 
+    /// Moves aside what is left of the jobs before a correction, such as its removed samples.
+    pub(super) fn clear_corrected(&mut self) -> io::Result<()> {
+        if self.is_whole {
+            let files = self
+                .receipt
+                .files
+                .iter()
+                .filter(|(_, file)| self.is_corrected(&file.task));
+            let edited = self.clear(&files.map(|(path, _)| path.clone()).collect())?;
+            self.edited.extend(edited);
+        }
+        Ok(())
+    }
+
     /// Moves aside the results of all other jobs.
     pub(super) fn clear_others(&mut self, job: &JobEntry) -> io::Result<()> {
         self.clear(&self.others(job).map(|(path, _)| path.clone()).collect())
@@ -189,6 +208,16 @@ impl Earlier {
         }
         self.receipt.close()?;
         Ok((!self.edited.is_empty()).then(|| format::paths(&self.edited)))
+    }
+
+    fn is_corrected(&self, old: &TaskEntry) -> bool {
+        let other = &old.job;
+        self.correction.as_ref().is_some_and(|new| {
+            new.rerun_of == other.rerun_of.or(Some(other.id))
+                && other.repairs.unwrap_or(other.id) < new.id
+                && has_same_layout(&self.task, old)
+                && (self.is_whole || self.task.sample == old.sample)
+        })
     }
 
     /// A repair and its original have the same results, except for tasks without success.

@@ -1,28 +1,59 @@
 //! What a receipt says about the jobs of a download.
 
-use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api_types::files::record::FileRecord;
 use api_types::files::upload::Upload;
-use api_types::jobs::{Job, JobState};
+use api_types::jobs::rerun::{Provenance, TaskReads};
+use api_types::jobs::{Job, JobRef, JobState};
 
 use crate::client::{Client, Request};
-use crate::error::CliError;
+use crate::error::{CliError, ErrorKind};
+use crate::output::warn_once;
 use crate::receipt::{JobEntry, TaskEntry, sha256};
-use crate::{job_request, resolve};
+use crate::{job_request, provenance, resolve};
 
-/// The job of a download, and those of its repairs that have delivered tasks.
+/// The job of a download, and the jobs that have delivered or computed its tasks.
 pub(super) struct Jobs {
     pub(super) own: Arc<JobEntry>,
-    pub(super) repairs: BTreeMap<u64, Arc<JobEntry>>,
+    pub(super) repairs: BTreeSet<u64>,
+    /// `None` for one that the user may not see.
+    known: BTreeMap<u64, Option<Described>>,
+    /// For inherited tasks, by the delivering job, the computing job, and what that has read.
+    inherited: BTreeMap<(u64, u64, Vec<String>), Arc<JobEntry>>,
+}
+
+/// The entries of one job.
+struct Described {
+    usual: Arc<JobEntry>,
+    /// For the tasks that have read repairs.
+    by_task: BTreeMap<u32, Arc<JobEntry>>,
 }
 
 impl Jobs {
-    pub(super) async fn new(client: &Client, job: &Job, path: &str) -> Jobs {
+    /// Warns if the results of the job, or of the tasks in `id` and `tasks`, are outdated.
+    pub(super) async fn new(
+        client: &Client,
+        job: &Job,
+        id: JobRef,
+        tasks: Option<String>,
+        path: &str,
+    ) -> Jobs {
+        let mut found = provenance::of(client, job, id, tasks).await;
+        if !path.is_empty() && !path.starts_with("work") {
+            found.warnings.clear();
+        }
+        for warning in &found.warnings {
+            warn_once(warning);
+        }
+        let own = Described::new(client, job, found, path).await;
         Jobs {
-            own: describe(client, job, path).await,
-            repairs: BTreeMap::new(),
+            own: own.usual.clone(),
+            repairs: BTreeSet::new(),
+            known: [(job.id, Some(own))].into(),
+            inherited: BTreeMap::new(),
         }
     }
 
@@ -32,10 +63,19 @@ impl Jobs {
         client: &Client,
         record: &FileRecord,
     ) -> Result<TaskEntry, CliError> {
-        if let Some(id) = record.repair.filter(|id| !self.repairs.contains_key(id)) {
-            let job = Box::pin(resolve::job(client, id.into())).await?;
-            self.repairs
-                .insert(id, Box::pin(describe(client, &job, &self.own.path)).await);
+        self.repairs.extend(record.repair);
+        let id = record.repair.unwrap_or(self.own.id);
+        let job = self.entry(client, id, record.task.unwrap_or(0)).await?;
+        let mut job = job.ok_or_else(|| CliError::failed(format!("job {id} cannot be read")))?;
+        if let Some((source, index)) = record.inherited_from.as_deref().and_then(parse_task)
+            && let Some(source) = self.entry(client, source, index).await?
+        {
+            let key = (id, source.id, source.results_of.clone());
+            job = self
+                .inherited
+                .entry(key)
+                .or_insert_with(|| with_code_of(&job, &source))
+                .clone();
         }
         let state = match &record.job {
             Some(task) => task.state,
@@ -43,10 +83,8 @@ impl Jobs {
             None => JobState::Succeeded,
         };
         Ok(TaskEntry {
-            job: record
-                .repair
-                .map_or(&self.own, |id| &self.repairs[&id])
-                .clone(),
+            job,
+            inherited_from: record.inherited_from.clone(),
             index: record.task,
             attempt: record.attempt,
             label: None,
@@ -57,9 +95,73 @@ impl Jobs {
             image_digest: record.image_digest.clone(),
         })
     }
+
+    async fn entry(
+        &mut self,
+        client: &Client,
+        id: u64,
+        index: u32,
+    ) -> Result<Option<Arc<JobEntry>>, CliError> {
+        if let Entry::Vacant(place) = self.known.entry(id) {
+            place.insert(match Box::pin(resolve::job(client, id.into())).await {
+                Ok(job) => {
+                    let mut found = provenance::of(client, &job, id.into(), None).await;
+                    found.warnings.clone_from(&self.own.warnings);
+                    Some(Box::pin(Described::new(client, &job, found, &self.own.path)).await)
+                }
+                Err(error) if error.kind == ErrorKind::NotFound => None,
+                Err(error) => return Err(error),
+            });
+        }
+        let job = self.known[&id].as_ref();
+        Ok(job.map(|job| job.by_task.get(&index).unwrap_or(&job.usual).clone()))
+    }
 }
 
-async fn describe(client: &Client, job: &Job, path: &str) -> Arc<JobEntry> {
+impl Described {
+    async fn new(client: &Client, job: &Job, found: Provenance, path: &str) -> Described {
+        let usual = JobEntry {
+            warnings: found.warnings,
+            ..describe(client, job, path).await
+        };
+        let mut by_task = BTreeMap::new();
+        for TaskReads { tasks, results_of } in found.reads {
+            let entry = Arc::new(JobEntry {
+                results_of,
+                ..usual.clone()
+            });
+            for range in notation::parse::indices::parse(&tasks).unwrap_or_default() {
+                by_task.extend((range.first..=range.last).map(|index| (index, entry.clone())));
+            }
+        }
+        Described {
+            usual: usual.into(),
+            by_task,
+        }
+    }
+}
+
+fn parse_task(text: &str) -> Option<(u64, u32)> {
+    let (job, index) = text.split_once('_')?;
+    job.parse().ok().zip(index.parse().ok())
+}
+
+/// The name of the script stays, because it identifies the study.
+fn with_code_of(job: &JobEntry, source: &JobEntry) -> Arc<JobEntry> {
+    let source = source.clone();
+    Arc::new(JobEntry {
+        program_sha256: source.program_sha256,
+        image: source.image,
+        uploads: source.uploads,
+        environment: source.environment,
+        packages: source.packages,
+        results_of: source.results_of,
+        was_edited: source.was_edited,
+        ..job.clone()
+    })
+}
+
+async fn describe(client: &Client, job: &Job, path: &str) -> JobEntry {
     let request = job.full_request().cloned().unwrap_or_default();
     let lineage = job.lineage.clone().unwrap_or_default();
     let mut packages = Vec::new();
@@ -73,16 +175,16 @@ async fn describe(client: &Client, job: &Job, path: &str) -> Arc<JobEntry> {
         packages = upload.packages;
     }
     let mut results_of = request.results_of;
-    for input in &mut results_of {
-        let repairs = Box::pin(repairs_before(client, job, input))
-            .await
-            .unwrap_or_default();
-        if !repairs.is_empty() {
-            *input += &format!(", repaired by job {}", repairs.join(", "));
+    // Only a head of an earlier release omits the producers, and it has recorded nothing.
+    if job.producers.is_empty() {
+        for input in &mut results_of {
+            if Box::pin(is_repaired(client, input)).await {
+                *input += ", and the cluster cannot tell with which repairs";
+            }
         }
     }
     let program = request.script.unwrap_or(request.argv.join("\0"));
-    Arc::new(JobEntry {
+    JobEntry {
         id: job.id,
         name: job.name.clone(),
         owner: job.owner.clone(),
@@ -104,28 +206,15 @@ async fn describe(client: &Client, job: &Job, path: &str) -> Arc<JobEntry> {
         environment: request.environment,
         packages,
         results_of,
-    })
+        corrects: lineage.corrects,
+        warnings: Vec::new(),
+    }
 }
 
-/// The repairs of an input that had a success when its consumer started.
-async fn repairs_before(client: &Client, consumer: &Job, input: &str) -> Option<Vec<String>> {
-    let (producer, _) = job_request::producer(input)?;
-    let time = |text: &Option<String>| text.as_ref()?.parse::<jiff::Timestamp>().ok();
-    let mut repairs = Vec::new();
-    for id in resolve::job(client, producer.into())
-        .await
-        .ok()?
-        .lineage?
-        .repaired_by
-    {
-        let repair = resolve::job(client, id.into()).await.ok()?;
-        let had_ended = id < consumer.id
-            || time(&repair.finished_at).is_some_and(|end| Some(end) <= time(&consumer.started_at));
-        if had_ended
-            && notation::outcome::count_tasks(&repair, |state| state == JobState::Succeeded) > 0
-        {
-            repairs.push(id.to_string());
-        }
-    }
-    Some(repairs)
+async fn is_repaired(client: &Client, input: &str) -> bool {
+    let Some((id, _)) = job_request::producer(input) else {
+        return false;
+    };
+    let producer = resolve::job(client, id.into()).await;
+    producer.is_ok_and(|job| job.lineage.is_some_and(|own| !own.repaired_by.is_empty()))
 }

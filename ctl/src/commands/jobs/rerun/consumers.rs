@@ -1,4 +1,4 @@
-//! `rerun --with-consumers`: finds what must run again after a job, before anything is submitted.
+//! `rerun --with-consumers` where the cluster makes no plan, as before its version 4.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,6 +70,7 @@ pub(super) async fn plan(
         let mut request = rerun::request(&newest, &Selection::default()).map_err(refused)?;
         let first = resolve::job(client, id.into()).await?;
         let is_outdated = request.allow_missing_results
+            || request.allow_failed_results
             || request
                 .results_of
                 .iter()

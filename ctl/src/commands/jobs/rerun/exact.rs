@@ -13,6 +13,7 @@ use crate::resolve;
 
 /// The fields that decide what a job computes.
 const FIXED: &str = "image uploads environment entries rows results_of allow_missing_results \
+    allow_failed_results allow_empty_results pass_on_results \
     inputs volumes mounts env entrypoint workdir stdin init_steps";
 
 /// Warns if the tag of the job's image has moved. With `--exact`, fails if anything else differs.
@@ -46,6 +47,11 @@ pub(super) async fn check(
             "the sources of its --input may have changed".into(),
         ));
     }
+    let recorded =
+        crate::provenance::read(client, job.id.into(), request.only_tasks.clone()).await?;
+    if let Some(cause) = recorded.as_ref().and_then(|found| found.inexact.clone()) {
+        return Err(refused(cause));
+    }
     for (id, _) in request.results_of.iter().filter_map(|text| producer(text)) {
         let lineage = resolve::job(client, id.into())
             .await?
@@ -58,6 +64,7 @@ pub(super) async fn check(
             .repaired_by
             .last()
             .filter(|repair| **repair > job.id)
+            && recorded.is_none()
         {
             return Err(refused(format!(
                 "job {repair} has since repaired the results of job {id}"

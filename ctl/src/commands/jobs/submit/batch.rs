@@ -182,6 +182,9 @@ fn merge(target: &mut Value, patch: Value) {
 
 /// Prints the range of the IDs, or one ID on each line with `--quiet` or `-o name`.
 fn print_submitted(session: &Session, submitted: &BatchSubmitResponse) -> Result<(), CliError> {
+    for warning in &submitted.warnings {
+        crate::output::warn_once(warning);
+    }
     let (output, first) = (&session.output, submitted.first);
     let last = last_id(submitted);
     if (output.quiet || output.format == Format::Name) && !output.is_document() {

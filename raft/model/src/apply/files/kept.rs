@@ -61,6 +61,7 @@ impl ApplyContext<'_> {
                     own.edited_before = Some(next)
                 });
             }
+            ResultsChange::Read(reading) => self.record_reading(job, reading),
             ResultsChange::Trim(trimmed) => {
                 let mut kept = self.kept_job(job)?;
                 kept.trimmed.files |= trimmed.files;

@@ -8,10 +8,11 @@ use crate::apply::{ApplyContext, invalid, limit_exceeded};
 use crate::command::Rejection;
 use crate::files::kept::KeptJob;
 use crate::files::lineage::{CONSUMERS_MAX, RELATED_JOBS_MAX, REPAIRS_MAX, Relatives, ResultTasks};
+use crate::files::repetition::{PLANS_VERSION, Reading, add_reading};
 use crate::id::JobId;
 use crate::jobs::dependency::{After, Condition, Parent};
 use crate::jobs::spec::JobSpec;
-use crate::limits::{CONDITIONS_MAX, SUBMIT_CONDITIONS_MAX};
+use crate::limits::{CONDITIONS_MAX, INDEX_RANGES_MAX, SUBMIT_CONDITIONS_MAX};
 use crate::table::RecordKey;
 use crate::users::UserName;
 
@@ -31,6 +32,7 @@ impl ApplyContext<'_> {
             .filter(|spec| spec.attachments().lineage.is_some())
         {
             self.resolve_lineage(spec)?;
+            self.check_planned(spec)?;
             conditions += spec.condition_count();
             if conditions > SUBMIT_CONDITIONS_MAX {
                 return Err(limit_exceeded(
@@ -51,6 +53,9 @@ impl ApplyContext<'_> {
         let Some(lineage) = attachments.and_then(|own| Arc::make_mut(own).lineage.as_mut()) else {
             return Ok(());
         };
+        if let Some(position) = lineage.planned.as_ref().and_then(|own| own.part_of) {
+            lineage.repairs = Some(JobId(self.state.meta.next_job + u64::from(position)));
+        }
         if let Some(job) = &mut lineage.repairs {
             *job = self.state.original_of(*job);
             if self.state.result_sources(*job, None).len() > REPAIRS_MAX {
@@ -109,6 +114,29 @@ impl ApplyContext<'_> {
         Ok(())
     }
 
+    /// Rejects a job whose plan has missed a repair or a correction.
+    fn check_planned(&self, spec: &JobSpec) -> Result<(), Rejection> {
+        let lineage = spec.attachments().lineage();
+        let Some(planned) = &lineage.planned else {
+            return Ok(());
+        };
+        for job in lineage.producers().chain(planned.corrects) {
+            if let Some(known) = self.state.relatives_of(job)
+                && known.repairs.last().copied().max(known.corrected_by) >= Some(planned.horizon)
+            {
+                let what = format!("job {job} was repaired or corrected during the submission");
+                return Err(Rejection::Changed { what });
+            }
+        }
+        if planned.inherited_tasks().range_count() > INDEX_RANGES_MAX {
+            return Err(limit_exceeded(
+                "ranges of inherited tasks",
+                INDEX_RANGES_MAX,
+            ));
+        }
+        Ok(())
+    }
+
     /// Records a new job among the relatives of earlier ones.
     pub(in crate::apply) fn record_lineage(&mut self, id: JobId, owner: &UserName, spec: &JobSpec) {
         self.keep_new(id, owner, spec);
@@ -116,6 +144,20 @@ impl ApplyContext<'_> {
         if let Some(original) = lineage.repairs {
             self.change_relatives(original, |own| own.repairs.push(id));
             self.change_relatives(id, |own| own.original = Some(original));
+        }
+        if let Some(earlier) = lineage.planned.as_ref().and_then(|own| own.corrects) {
+            self.change_relatives(earlier, |own| own.corrected_by = Some(id));
+            self.change_relatives(id, |own| own.corrects = Some(earlier));
+        }
+        let sources = lineage.source_jobs();
+        for source in &sources {
+            self.add_heir(*source, id);
+        }
+        if !sources.is_empty() {
+            self.change_relatives(id, |own| own.inherits_from = sources);
+        }
+        if !lineage.inputs.is_empty() && self.state.meta.version >= PLANS_VERSION {
+            self.change_relatives(id, |own| own.readings = Some(Vec::new()));
         }
         for producer in lineage.producers() {
             self.change_relatives(producer, |own| {
@@ -125,6 +167,26 @@ impl ApplyContext<'_> {
                     .drain(..own.consumers.len().saturating_sub(CONSUMERS_MAX));
             });
         }
+    }
+
+    /// Of too many heirs, the oldest that is not kept is forgotten.
+    fn add_heir(&mut self, source: JobId, heir: JobId) {
+        let mut heirs = Vec::from_iter(self.state.heirs_of(source));
+        if heirs.len() >= CONSUMERS_MAX
+            && let Some(at) = heirs
+                .iter()
+                .position(|job| self.state.kept_job(*job).is_none())
+        {
+            heirs.remove(at);
+        }
+        heirs.push(heir);
+        self.change_relatives(source, |own| own.heirs = heirs);
+    }
+
+    pub(super) fn record_reading(&mut self, job: JobId, reading: Reading) {
+        self.change_relatives(job, |own| {
+            own.readings.take_if(|all| !add_reading(all, reading));
+        });
     }
 
     fn known_original(&self, job: JobId) -> Result<JobId, Rejection> {

@@ -99,7 +99,7 @@ impl ApplyContext<'_> {
     }
 
     /// Finishes the array if no task is left. Cancels it at a limit, and a gang that lost a task.
-    fn on_tasks_finished(&mut self, id: JobId) {
+    pub(super) fn on_tasks_finished(&mut self, id: JobId) {
         self.notify_dependents(id, Trigger::TaskEnd);
         let Some(job) = self.state.job(id) else {
             return;

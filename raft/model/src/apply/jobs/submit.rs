@@ -165,6 +165,7 @@ impl ApplyContext<'_> {
         self.state.meta.next_job += u64::from(count);
         self.mark_dirty(RecordKey::Meta);
         let mut waiting = Vec::new();
+        let mut inherited = Vec::new();
         let mut shared_spec: Arc<JobSpec> = Arc::default();
         for (id, spec) in (first.0..).zip(submit.specs) {
             // Jobs of a batch often have equal specs, which they then share.
@@ -176,6 +177,13 @@ impl ApplyContext<'_> {
             self.record_lineage(JobId(id), &submit.by, &shared_spec);
             let job = new_job(JobId(id), &submit.by, &shared_spec, now);
             waiting.extend(job.wait.as_ref().map(|_| job.id));
+            if job
+                .array
+                .as_ref()
+                .is_some_and(|array| array.unfinished == 0)
+            {
+                inherited.push(job.id);
+            }
             self.state.insert_job(job);
         }
         if let Some(key) = submit.key {
@@ -201,6 +209,9 @@ impl ApplyContext<'_> {
         for (id, parent) in submit.finished_parents {
             self.keep_parent(id, || parent);
         }
+        for id in inherited {
+            self.on_tasks_finished(id);
+        }
         self.evaluate_jobs(&waiting);
         Reply::Submitted {
             first,
@@ -225,10 +236,15 @@ impl ApplyContext<'_> {
 fn new_job(id: JobId, owner: &UserName, spec: &Arc<JobSpec>, now: Timestamp) -> Job {
     let waits = spec.dependency.is_some() || spec.begin_at.is_some();
     let array = spec.array.as_ref().map(|array| {
-        let (all, none) = (array.tasks().clone(), IndexSet::default());
+        let mut all = array.tasks().clone();
+        if let Some(planned) = &spec.attachments().lineage().planned {
+            all = all.difference(&planned.inherited_tasks());
+        }
+        let unfinished = all.len();
+        let none = IndexSet::default();
         let (waiting, eligible) = if waits { (all, none) } else { (none, all) };
         Box::new(Array {
-            unfinished: spec.task_count(),
+            unfinished,
             waiting,
             eligible,
             max_running: array.max_running,

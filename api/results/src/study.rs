@@ -1,0 +1,184 @@
+//! The jobs of a study, and what follows from them: the current result of each sample, whether it
+//! is outdated, and what a repetition must run (ADR 65). Nothing here does I/O.
+//!
+//! A *step* is a job with its repairs, named by that job. A correction makes a new step.
+
+mod options;
+pub mod plan;
+mod provenance;
+mod reads;
+mod scope;
+mod sheet;
+pub mod sheet_index;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use api_types::jobs::request::JobRequest;
+use model::files::lineage::{Lineage, Relatives};
+use model::jobs::index_set::IndexSet;
+use model::{JobId, TaskId, Timestamp};
+
+pub use self::options::{Changes, patched};
+pub use self::sheet::Sheet;
+
+/// What the cluster has recorded about some related jobs.
+#[derive(Clone, Default)]
+pub struct Study {
+    /// The jobs that the caller may read.
+    pub jobs: BTreeMap<JobId, Arc<StudyJob>>,
+    /// The records of these, of the jobs that they name, and of all corrections in between.
+    pub relatives: BTreeMap<JobId, Relatives>,
+    /// The tasks of steps whose results cannot be read.
+    pub missing: BTreeSet<TaskId>,
+}
+
+/// One job. A job that is no array has the task 0.
+#[derive(Clone, Default)]
+pub struct StudyJob {
+    /// Its id.
+    pub id: JobId,
+    /// True if the caller may repeat it.
+    pub is_own: bool,
+    /// The request that repeats it, without its tasks and rows.
+    pub options: JobRequest,
+    /// Its indices and rows.
+    pub sheet: Arc<Sheet>,
+    /// That of its spec.
+    pub lineage: Lineage,
+    /// Its tasks.
+    pub tasks: IndexSet,
+    /// Those that have succeeded.
+    pub succeeded: IndexSet,
+    /// Those that were cancelled.
+    pub cancelled: IndexSet,
+    /// True if somebody has cancelled it as a whole.
+    pub is_cancelled: bool,
+    /// When it was submitted.
+    pub submitted_at: Timestamp,
+    /// When it has finished.
+    pub finished_at: Option<Timestamp>,
+    /// The paths that are kept of it.
+    pub kept_paths: Vec<String>,
+}
+
+/// A task of a step.
+#[derive(Clone, Copy)]
+struct Task<'a> {
+    index: u32,
+    /// The last job that has it, except for repairs in which it was cancelled.
+    newest: &'a StudyJob,
+    /// The last job in which it has succeeded.
+    result: Option<&'a StudyJob>,
+}
+
+impl Study {
+    /// The step of a job.
+    pub fn step_of(&self, job: JobId) -> JobId {
+        let own = self.relatives.get(&job);
+        own.and_then(|own| own.original).unwrap_or(job)
+    }
+
+    /// The last correction of the step of a job, or that step.
+    pub fn newest(&self, job: JobId) -> JobId {
+        let mut step = self.step_of(job);
+        while let Some(next) = self.relatives.get(&step).and_then(|own| own.corrected_by) {
+            step = next;
+        }
+        step
+    }
+
+    /// A step and its repairs, the newest first.
+    pub fn members(&self, step: JobId) -> impl Iterator<Item = JobId> {
+        let repairs = self
+            .relatives
+            .get(&step)
+            .map_or(&[][..], |own| &own.repairs);
+        repairs.iter().rev().copied().chain([step])
+    }
+
+    /// True if nothing was repaired or corrected, so that no result is outdated.
+    pub fn is_first_run(&self) -> bool {
+        self.relatives.values().all(|own| {
+            own.repairs.is_empty()
+                && own.corrected_by.is_none()
+                && own.readings.iter().all(Vec::is_empty)
+        })
+    }
+
+    /// The tasks of a step that have failed in all its jobs, or whose results cannot be read.
+    pub fn without_result(&self, step: JobId, with_cancelled: bool) -> IndexSet {
+        let mut tasks = self.tasks(step).unwrap_or_default();
+        tasks.retain(|task| match task.result {
+            Some(_) => self.missing.contains(&step.task_at(task.index)),
+            None => with_cancelled || !task.newest.cancelled.contains(task.index),
+        });
+        tasks.iter().map(|task| task.index).collect()
+    }
+
+    /// The run with the result of each task of a step, and the number of the tasks without one.
+    pub fn runs(&self, step: JobId) -> (Vec<(u32, TaskId)>, usize) {
+        let tasks = self.tasks(step).unwrap_or_default();
+        let run = |task: &Task<'_>| Some((task.index, task.result?.run_of(task.index)));
+        let runs = Vec::from_iter(tasks.iter().filter_map(run));
+        let lacking = tasks.len() - runs.len();
+        (runs, lacking)
+    }
+
+    fn job(&self, id: JobId) -> Option<&StudyJob> {
+        self.jobs.get(&id).map(Arc::as_ref)
+    }
+
+    /// `None` if one of them cannot be read.
+    fn jobs_of(&self, step: JobId) -> Option<Vec<&StudyJob>> {
+        self.members(step).map(|id| self.job(id)).collect()
+    }
+
+    /// In the order of their indices; `None` if a job of the step cannot be read.
+    fn tasks(&self, step: JobId) -> Option<Vec<Task<'_>>> {
+        let jobs = self.jobs_of(step)?;
+        let task = |index| {
+            let holders = jobs.iter().filter(|job| job.tasks.contains(index));
+            let wanted = holders.clone().find(|job| !job.cancelled.contains(index));
+            Some(Task {
+                index,
+                newest: wanted.or(holders.clone().next_back())?,
+                result: holders.copied().find(|job| job.succeeded.contains(index)),
+            })
+        };
+        let indices = self.job(step)?.indices();
+        indices.into_iter().map(task).collect()
+    }
+
+    /// The first job of the reruns and corrections to which a job belongs.
+    fn family(&self, job: JobId) -> JobId {
+        let first = self.job(job).and_then(|job| job.lineage.rerun_of);
+        first.unwrap_or(job)
+    }
+}
+
+impl StudyJob {
+    /// The tasks of its step, in ascending order.
+    fn indices(&self) -> Vec<u32> {
+        let mut all = Vec::from_iter(self.tasks.iter());
+        if let Some(planned) = &self.lineage.planned {
+            all.extend(planned.delegated.iter());
+            all.sort();
+        }
+        all
+    }
+
+    /// The task that has computed the result of one of its own.
+    fn run_of(&self, index: u32) -> TaskId {
+        let source = self.lineage.source_of(index);
+        source.unwrap_or(self.id.task_at(index))
+    }
+
+    /// `job 12 "qc"`.
+    fn title(&self) -> String {
+        let name = self.options.name.as_deref().unwrap_or_default();
+        format!("job {} \"{name:.40}\"", self.id)
+    }
+}

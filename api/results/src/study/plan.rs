@@ -1,0 +1,330 @@
+//! Plans the repetition of a job and of its consumers.
+//!
+//! Each planned job enters the study as if it had succeeded. So its consumers are compared with it
+//! by the same rules as with a job that has run.
+
+mod correction;
+mod draft;
+mod rerun;
+mod rows;
+mod shared_inputs;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use api_types::jobs::request::JobRequest;
+use model::JobId;
+use model::files::repetition::Planned;
+
+use super::provenance::Outdated;
+use super::{Changes, Sheet, Study, StudyJob, Task};
+
+/// The id of the first planned job while it is planned. No cluster reaches it.
+const FIRST_PLANNED: u64 = 1 << 62;
+/// Jobs of one plan.
+const JOBS_MAX: usize = 2_000;
+
+/// What a user asks for.
+pub struct Order {
+    /// The job that is named.
+    pub job: JobId,
+    /// What becomes of it.
+    pub kind: Kind,
+    /// True if its consumers are planned too.
+    pub with_consumers: bool,
+    /// The consumers that stay out.
+    pub without: BTreeSet<JobId>,
+    /// The names of the corrected files.
+    pub files: StudyFiles,
+}
+
+/// See [`Order::kind`].
+pub enum Kind {
+    /// A new step runs what is needed, and inherits the rest.
+    Correction {
+        /// Applies to the newest request of each task.
+        changes: Changes,
+        /// The corrected rows.
+        sheet: Option<Arc<Sheet>>,
+    },
+    /// A given request runs.
+    Rerun {
+        /// Its options, sheet and tasks.
+        job: Box<StudyJob>,
+        /// True if its results replace those of the named job.
+        is_repair: bool,
+        /// True if its tasks are selected because they have no result.
+        only_adds: bool,
+    },
+}
+
+/// As the fields of [`model::files::lineage::Lineage`].
+#[derive(Clone, Default)]
+#[allow(missing_docs, reason = "they are described there")]
+pub struct StudyFiles {
+    pub sheet: Option<String>,
+    pub script: Option<String>,
+    pub folder: Option<String>,
+}
+
+/// The jobs to submit together.
+#[derive(Default)]
+pub struct Plan {
+    /// They name each other by their positions.
+    pub jobs: Vec<NewJob>,
+    /// The step at the end, before this plan.
+    pub last_step: JobId,
+    /// The position of the job that repeats it.
+    pub last_position: Option<usize>,
+    /// What was decided.
+    pub notes: Vec<String>,
+    /// Where the results may differ from those of a fresh run.
+    pub warnings: Vec<String>,
+}
+
+/// A job of a plan.
+pub struct NewJob {
+    /// Its request.
+    pub request: JobRequest,
+    /// The job from which it has its request.
+    pub repeats: JobId,
+    /// The first job of their reruns.
+    pub family: JobId,
+    /// The earlier job that it repairs.
+    pub repairs: Option<JobId>,
+    /// The names of its files.
+    pub files: StudyFiles,
+    /// Without its horizon.
+    pub planned: Planned,
+    /// What runs and why.
+    pub summary: String,
+}
+
+/// Why there is no plan.
+#[derive(Debug)]
+pub struct Refusal {
+    /// The place and the cause.
+    pub message: String,
+    /// The remedy.
+    pub hint: String,
+}
+
+struct Planner {
+    /// With the planned jobs.
+    study: Study,
+    /// The new jobs of each step that is repeated.
+    successors: BTreeMap<JobId, Vec<JobId>>,
+    is_correction: bool,
+    plan: Plan,
+}
+
+impl Study {
+    /// The steps that an order covers, in their order.
+    pub fn steps_of(&self, order: &Order) -> Vec<JobId> {
+        let root = self.root_of(order);
+        let mut steps = vec![root];
+        if order.with_consumers {
+            let (study, _) = self.with_reruns(order);
+            steps.extend(
+                study
+                    .scope(root, &order.without, order.is_correction())
+                    .steps,
+            );
+        }
+        steps
+    }
+
+    /// Decides what runs.
+    ///
+    /// # Errors
+    /// If a job that it covers has not finished, or cannot be read or changed.
+    pub fn plan(&self, order: &Order) -> Result<Plan, Refusal> {
+        let (study, reruns) = self.with_reruns(order);
+        let mut plan = study.plan_steps(order)?;
+        for (step, rerun) in reruns {
+            let title = self.known(step)?.title();
+            plan.warnings.push(format!(
+                "{title} stays out: its rerun, job {rerun}, takes its place"
+            ));
+        }
+        Ok(plan)
+    }
+
+    /// For a correction, the rerun of a whole consumer counts as a correction of that.
+    fn with_reruns(&self, order: &Order) -> (Study, BTreeMap<JobId, JobId>) {
+        let mut study = self.clone();
+        let mut reruns = BTreeMap::new();
+        if order.is_correction() && order.with_consumers {
+            reruns = self.scope(self.root_of(order), &order.without, true).reruns;
+        }
+        for (step, rerun) in &reruns {
+            study.relatives.entry(*step).or_default().corrected_by = Some(*rerun);
+        }
+        (study, reruns)
+    }
+
+    fn plan_steps(&self, order: &Order) -> Result<Plan, Refusal> {
+        let root = self.root_of(order);
+        let mut scope = self.scope(root, &order.without, order.is_correction());
+        let mut planner = Planner {
+            study: self.clone(),
+            successors: BTreeMap::new(),
+            is_correction: order.is_correction(),
+            plan: Plan::default(),
+        };
+        if let Some(job) = order
+            .without
+            .iter()
+            .find(|job| !scope.abandoned.contains_key(&self.newest(**job)))
+        {
+            return Err(Refusal::new(
+                format!("job {job} is none of your jobs that take results of job {root}"),
+                "a dry run lists these",
+            ));
+        }
+        let mut unplanned = Vec::new();
+        if !order.with_consumers {
+            unplanned = std::mem::take(&mut scope).steps;
+        }
+        match &order.kind {
+            Kind::Correction { changes, sheet } => {
+                planner.correct(self, order, changes, sheet.as_ref(), &scope.steps)?;
+            }
+            Kind::Rerun {
+                job,
+                is_repair,
+                only_adds,
+            } => {
+                planner.rerun_named(self, order, job, *is_repair)?;
+                planner.rerun_consumers(self, order.job, job, *only_adds, &scope.steps)?;
+            }
+        }
+        for (step, reason) in &scope.abandoned {
+            planner.name_abandoned(self.known(*step)?, reason, root, scope.steps.contains(step));
+        }
+        if let Some(last) = unplanned.last() {
+            planner.warn(format!(
+                "{} is not repeated, and may then be outdated; --with-consumers would repeat it",
+                self.known(*last)?.title()
+            ));
+        }
+        planner.warn_of_outdated_inputs(self, &scope.steps, root);
+        let mut steps = scope.steps;
+        steps.retain(|step| order.is_correction() || planner.successors.contains_key(step));
+        Ok(planner.finish(steps.pop().unwrap_or(root)))
+    }
+
+    fn root_of(&self, order: &Order) -> JobId {
+        if order.is_correction() {
+            self.newest(order.job)
+        } else {
+            self.step_of(order.job)
+        }
+    }
+
+    fn known(&self, id: JobId) -> Result<&StudyJob, Refusal> {
+        self.job(id).ok_or_else(|| {
+            Refusal::new(
+                format!("job {id} has been purged from the history, or you may not read it"),
+                "submit the study again",
+            )
+        })
+    }
+
+    /// Fails unless all jobs of the step have finished.
+    fn finished_tasks(&self, step: JobId) -> Result<Vec<Task<'_>>, Refusal> {
+        self.require_finished(step)?;
+        Ok(self.tasks(step).unwrap_or_default())
+    }
+
+    fn require_finished(&self, step: JobId) -> Result<(), Refusal> {
+        for id in self.members(step) {
+            if self.known(id)?.finished_at.is_none() {
+                return Err(Refusal::new(
+                    format!("job {id} has not finished"),
+                    "wait for it, or cancel it first",
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Planner {
+    fn warn(&mut self, warning: String) {
+        if !self.plan.warnings.contains(&warning) {
+            self.plan.warnings.push(warning);
+        }
+    }
+
+    fn name_abandoned(&mut self, job: &StudyJob, reason: &str, root: JobId, is_covered: bool) {
+        let title = job.title();
+        if self.successors.contains_key(&job.id) {
+            self.warn(format!(
+                "{title} runs again although {reason}; --without {} leaves it out, and so does \
+                 goctl rerun --changed {root} --with-consumers",
+                job.id
+            ));
+        } else if self.is_correction {
+            self.warn(format!("{title} stays out: {reason}"));
+        } else if !is_covered {
+            self.plan.notes.push(format!("{title} stays out: {reason}"));
+        }
+    }
+
+    /// Names the steps before the plan whose results do not reach it in their current form.
+    fn warn_of_outdated_inputs(&mut self, before: &Study, steps: &[JobId], root: JobId) {
+        let mut producers = BTreeSet::new();
+        for (_, job) in self.study.jobs.range(JobId(FIRST_PLANNED)..) {
+            producers.extend(
+                job.lineage
+                    .producers()
+                    .filter(|id| position_of(*id).is_none()),
+            );
+        }
+        for step in steps.iter().chain([&root]) {
+            if !self.successors.contains_key(step) {
+                producers.insert(*step);
+            }
+        }
+        if !self.is_correction {
+            producers.extend(self.plan.jobs.iter().skip(1).filter_map(|job| job.repairs));
+        }
+        if producers.is_empty() || before.is_first_run() {
+            return;
+        }
+        let outdated = Outdated::new(before);
+        for step in producers {
+            for warning in outdated.warnings(step, None) {
+                self.warn(warning);
+            }
+        }
+    }
+
+    fn finish(mut self, last: JobId) -> Plan {
+        let first = self.successors.get(&last).and_then(|jobs| jobs.first());
+        self.plan.last_position = first.and_then(|id| position_of(*id)).map(|at| at as usize);
+        self.plan.last_step = last;
+        self.plan
+    }
+}
+
+impl Order {
+    fn is_correction(&self) -> bool {
+        matches!(self.kind, Kind::Correction { .. })
+    }
+}
+
+impl Refusal {
+    fn new(message: String, hint: impl Into<String>) -> Refusal {
+        Refusal {
+            message,
+            hint: hint.into(),
+        }
+    }
+}
+
+/// The position of a planned job.
+fn position_of(id: JobId) -> Option<u32> {
+    u32::try_from(id.0.checked_sub(FIRST_PLANNED)?).ok()
+}

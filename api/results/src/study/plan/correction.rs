@@ -1,0 +1,429 @@
+//! Plans a correction: each step runs the tasks whose results a fresh run would not have, and
+//! inherits the others.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use model::JobId;
+use model::files::lineage::ResultTasks;
+
+use super::draft::{Draft, Fate, NewTask, Relation, Variant, holders, usual_first};
+use super::shared_inputs::Versions;
+use super::{Order, Planner, Refusal, StudyFiles, position_of, rows};
+use crate::study::options::differences;
+use crate::study::reads::Reads;
+use crate::study::sheet::Names;
+use crate::study::{Changes, Sheet, Study, StudyJob, Task, patched};
+
+/// What changes for one step.
+#[derive(Default)]
+struct Edit {
+    changes: Changes,
+    sheet: Option<Arc<Sheet>>,
+    files: StudyFiles,
+}
+
+/// What the consumers get of the first step.
+struct Corrected<'a> {
+    versions: Versions<'a>,
+    /// The sheets that its tasks have now, and their uploads.
+    sheets: Vec<Arc<Sheet>>,
+    uploads: BTreeSet<Vec<String>>,
+    /// What the user has named. That also replaces the repairs of consumers.
+    edit: Edit,
+}
+
+impl Planner {
+    pub(super) fn correct(
+        &mut self,
+        study: &Study,
+        order: &Order,
+        changes: &Changes,
+        sheet: Option<&Arc<Sheet>>,
+        consumers: &[JobId],
+    ) -> Result<(), Refusal> {
+        let root = study.newest(order.job);
+        if root != study.step_of(order.job) {
+            let note = format!(
+                "job {root} has corrected job {}, so this corrects that",
+                order.job
+            );
+            self.plan.notes.push(note);
+        }
+        if sheet.is_some() && !study.known(root)?.sheet.has_rows() {
+            let message = format!("job {root} has no rows or entries to correct");
+            return Err(Refusal::new(
+                message,
+                "name the first job that has the sheet",
+            ));
+        }
+        let edit = Edit {
+            changes: changes.clone(),
+            sheet: sheet.cloned(),
+            files: order.files.clone(),
+        };
+        let draft = self.correct_step(study, root, &edit, true)?;
+        let corrected = Corrected {
+            versions: Versions::of(study, root),
+            uploads: draft
+                .variants
+                .iter()
+                .map(|one| one.options.uploads.clone())
+                .collect(),
+            sheets: draft.sheets,
+            edit,
+        };
+        let mut producers = producers_of(&draft.variants);
+        for &step in consumers {
+            let jobs = holders(&study.finished_tasks(step)?);
+            let mut edit = Edit::default();
+            self.pass_sheet(&corrected, &jobs, &mut edit);
+            self.pass_files(&corrected, &jobs, &mut edit);
+            let draft = self.correct_step(study, step, &edit, false)?;
+            producers.extend(producers_of(&draft.variants));
+        }
+        producers.retain(|step| *step != root && !consumers.contains(step));
+        for job in producers.iter().filter_map(|step| study.job(*step)) {
+            self.warn_of_producer(&corrected, job);
+        }
+        if self.plan.jobs.is_empty() {
+            self.plan
+                .notes
+                .push("all results are current, so nothing runs".into());
+        }
+        Ok(())
+    }
+
+    /// An array that the user has named gets a new job also if nothing changes.
+    fn correct_step<'a>(
+        &mut self,
+        study: &'a Study,
+        step: JobId,
+        edit: &Edit,
+        is_named: bool,
+    ) -> Result<Draft<'a>, Refusal> {
+        let main = study.known(step)?;
+        let tasks = study.finished_tasks(step)?;
+        let mut draft = Draft {
+            files: edit.files.clone(),
+            ..Draft::default()
+        };
+        for job in usual_first(main, &tasks) {
+            if job.sheet.index.is_none() {
+                self.warn(format!(
+                    "the sheet of job {} has expired, so all its rows run",
+                    job.id
+                ));
+            }
+            let mut options = job.options.clone();
+            options.keep.clone_from(&main.kept_paths);
+            let options = patched(&options, &edit.changes)
+                .map_err(|error| Refusal::new(error, "correct the changes"))?;
+            draft.add_variant(self.connect(job, options)?);
+        }
+        for producer in producers_of(&draft.variants) {
+            if study.jobs_of(producer).is_some() {
+                study.require_finished(producer)?;
+            }
+        }
+        let earlier = place_tasks(&mut draft, &tasks, edit.sheet.as_ref());
+        let mut reads = Reads::new(&self.study);
+        let mut is_changed = !draft.omitted.is_empty();
+        let mut has_moved = false;
+        for (task, earlier) in draft.tasks.iter_mut().zip(earlier) {
+            if let Some(earlier) = earlier {
+                let variant = &draft.variants[task.variant];
+                let sheet = &draft.sheets[task.sheet];
+                task.fate = fate(study, &mut reads, earlier, variant, sheet, task.index);
+                has_moved |= earlier.index != task.index;
+            }
+            is_changed |= has_moved || matches!(task.fate, Fate::Run(_));
+        }
+        let is_array = main.sheet.indices.is_some();
+        if !is_array && is_changed {
+            run_together(&mut draft.tasks);
+        }
+        self.warn_of_inherited(study, main, &draft, has_moved);
+        let has_new_request = draft
+            .variants
+            .iter()
+            .any(|variant| !differences(&variant.job.options, &variant.options).is_empty());
+        if is_changed || is_array && (is_named || has_new_request) {
+            self.add(step, &draft, Relation::Correction)?;
+        }
+        Ok(draft)
+    }
+
+    fn pass_sheet(&mut self, corrected: &Corrected<'_>, jobs: &[&StudyJob], edit: &mut Edit) {
+        let versions = &corrected.versions;
+        let is_named = corrected.edit.sheet.is_some();
+        let (Some(first), Some(sheet)) = (jobs.first(), corrected.sheets.first()) else {
+            return;
+        };
+        let is_whole = corrected.sheets.len() == 1;
+        if !jobs.iter().any(|job| versions.share_sheet_with(job)) {
+            let mut inputs = first.lineage.inputs.iter();
+            if is_named && inputs.any(|input| input.tasks == ResultTasks::Own) {
+                self.warn(format!(
+                    "{} has its own sheet or indices, which stay as they were",
+                    first.title()
+                ));
+            }
+        } else if is_named {
+            edit.sheet = Some(sheet.clone());
+            edit.files.sheet.clone_from(&corrected.edit.files.sheet);
+        } else if is_whole && jobs.iter().all(|job| versions.had_rows_of(job)) {
+            // A pilot stays one until its user names the sheet.
+            let is_equal = |job: &&StudyJob| {
+                job.sheet.indices == sheet.indices
+                    && job.tasks.iter().all(|index| job.sheet.agrees(sheet, index))
+            };
+            edit.sheet = (!jobs.iter().all(is_equal)).then(|| sheet.clone());
+        } else {
+            self.warn(format!(
+                "{} has other rows of the same sheet; name that with --each-row",
+                first.title()
+            ));
+        }
+    }
+
+    fn pass_files(&mut self, corrected: &Corrected<'_>, jobs: &[&StudyJob], edit: &mut Edit) {
+        let versions = &corrected.versions;
+        let is_named = corrected.edit.changes.contains_key("uploads");
+        let (Some(first), Some(uploads)) = (jobs.first(), corrected.uploads.first()) else {
+            return;
+        };
+        let is_shared = jobs.iter().any(|job| versions.share_folder_with(job));
+        let has_old_version = jobs.iter().all(|job| versions.had_files_of(job));
+        let is_clear = corrected.uploads.len() == 1;
+        if !uploads.is_empty() && (is_named && is_shared || is_clear && has_old_version) {
+            edit.changes
+                .insert("uploads".into(), uploads.clone().into());
+            edit.files.folder = corrected
+                .edit
+                .files
+                .folder
+                .clone()
+                .or(first.lineage.folder.clone());
+        } else if is_named && !first.options.uploads.is_empty() {
+            self.warn(format!(
+                "{} has its own upload, which stays as it was; to correct it too, use goctl rerun \
+                 --changed {} --upload PATH --with-consumers",
+                first.title(),
+                first.id
+            ));
+        } else if is_shared && (!is_clear || versions.have_several_uploads()) {
+            self.warn(format!(
+                "{} may have the uncorrected files; name their folder with --upload",
+                first.title()
+            ));
+        }
+    }
+
+    /// Names a job before the plan that has the sheet or the folder which the user corrects.
+    fn warn_of_producer(&mut self, corrected: &Corrected<'_>, job: &StudyJob) {
+        let versions = &corrected.versions;
+        let mut warn = |what: &str, option: &str| {
+            self.warn(format!(
+                "{} is no consumer, and keeps the uncorrected {what}; if your change affects it, \
+                 also use goctl rerun --changed {} {option} --with-consumers",
+                job.title(),
+                job.id
+            ));
+        };
+        if let Some(sheet) = &corrected.edit.sheet
+            && versions.share_sheet_with(job)
+            && !job.sheet.has_rows_of(sheet)
+        {
+            warn("sheet", "--each-row FILE");
+        }
+        if corrected.edit.changes.contains_key("uploads")
+            && versions.share_folder_with(job)
+            && !corrected.uploads.contains(&job.options.uploads)
+        {
+            warn("files", "--upload PATH");
+        }
+    }
+
+    /// Names the samples whose results are not those of the request of the step.
+    fn warn_of_inherited(
+        &mut self,
+        study: &Study,
+        main: &StudyJob,
+        draft: &Draft<'_>,
+        has_moved: bool,
+    ) {
+        let Some(usual) = draft.variants.first() else {
+            return;
+        };
+        let title = main.title();
+        let mut inherited = BTreeMap::<_, Names>::new();
+        let mut running = BTreeMap::<_, Names>::new();
+        for task in &draft.tasks {
+            let names = match task.fate {
+                Fate::Inherit(source) => inherited.entry(source.job),
+                Fate::Run(_) => running.entry(draft.variants[task.variant].job.id),
+            };
+            names
+                .or_default()
+                .add(&draft.sheets[task.sheet], task.index);
+        }
+        for (job, names) in inherited
+            .iter()
+            .filter_map(|(id, names)| Some((study.job(*id)?, names)))
+        {
+            let what = differences(&job.options, &usual.options).join(" and ");
+            if !what.is_empty() {
+                self.warn(format!(
+                    "{title}: the results for {names} stay those of the {what} of job {}; if the \
+                     difference affects them, rerun these tasks of the new job",
+                    job.id
+                ));
+            }
+        }
+        for variant in &draft.variants {
+            let what = differences(&variant.options, &usual.options).join(" and ");
+            if let Some(names) = running.get(&variant.job.id)
+                && !what.is_empty()
+            {
+                let repair = variant.job.id;
+                self.warn(format!(
+                    "{title}: the tasks for {names} run with the {what} of job {repair}"
+                ));
+            }
+        }
+        let options = &usual.options;
+        let writes_elsewhere =
+            !options.outputs.is_empty() || options.volumes.iter().any(|one| !one.read_only);
+        if writes_elsewhere && (has_moved || !draft.omitted.is_empty()) {
+            self.warn(format!(
+                "{title}: its rows have other indices now, but what it has written to volumes or \
+                 with --output stays under the old ones"
+            ));
+        }
+        for producer in producers_of(&draft.variants)
+            .into_iter()
+            .chain(main.lineage.producers())
+        {
+            let edited = study
+                .relatives
+                .get(&producer)
+                .and_then(|own| own.edited_before);
+            if inherited.keys().any(|job| Some(*job) < edited) {
+                self.warn(format!(
+                    "{title}: files of job {producer} were changed by hand, which repeats nothing"
+                ));
+            }
+        }
+    }
+}
+
+/// Gives a draft its tasks, and returns the earlier task of each.
+fn place_tasks<'a>(
+    draft: &mut Draft<'_>,
+    tasks: &[Task<'a>],
+    sheet: Option<&Arc<Sheet>>,
+) -> Vec<Option<Task<'a>>> {
+    let added = Fate::Run("added");
+    let Some((sheet, new)) = sheet.and_then(|sheet| Some((sheet, sheet.index.as_ref()?))) else {
+        draft.choose_sheet(tasks);
+        draft.tasks = tasks
+            .iter()
+            .map(|task| draft.repeat(*task, added))
+            .collect();
+        return tasks.iter().copied().map(Some).collect();
+    };
+    let indices = Vec::from_iter(sheet.indices.iter().flat_map(|all| all.iter()));
+    let pairs = rows::pair(tasks, new, &indices);
+    for (task, is_paired) in tasks.iter().zip(pairs.is_paired) {
+        if !is_paired {
+            draft.omitted.add(&task.newest.sheet, task.index);
+        }
+    }
+    let earlier = Vec::from_iter(pairs.earlier.into_iter().map(|at| Some(tasks[at?])));
+    draft.sheets.push(sheet.clone());
+    for (index, task) in indices.into_iter().zip(&earlier) {
+        draft.tasks.push(NewTask {
+            index,
+            variant: task.map_or(0, |task| draft.variant_of[&task.newest.id]),
+            sheet: 0,
+            fate: added,
+        });
+    }
+    earlier
+}
+
+/// Decides whether the task at `index` of a sheet can have the result of an earlier one.
+fn fate(
+    study: &Study,
+    reads: &mut Reads<'_>,
+    earlier: Task<'_>,
+    variant: &Variant<'_>,
+    sheet: &Sheet,
+    index: u32,
+) -> Fate {
+    let has_row = |job: &StudyJob| match (&job.sheet.index, &sheet.index) {
+        (Some(old), Some(new)) => old.exact_row(earlier.index) == new.exact_row(index),
+        _ => false,
+    };
+    let has_failed = !earlier.newest.succeeded.contains(earlier.index);
+    if has_failed && has_row(earlier.newest) {
+        return Fate::Run("failed");
+    }
+    let Some(job) = earlier.result.filter(|job| has_row(job)) else {
+        return Fate::Run("edited");
+    };
+    if has_failed && !differences(&job.options, &earlier.newest.options).is_empty() {
+        return Fate::Run("failed");
+    }
+    let run = job.run_of(earlier.index);
+    let task = study.step_of(job.id).task_at(earlier.index);
+    if study.missing.contains(&task) || study.job(run.job).is_none() {
+        return Fate::Run("without result");
+    }
+    if sheet.indices.is_none() && !differences(&job.options, &variant.options).is_empty() {
+        return Fate::Run("changed");
+    }
+    if job.lineage.inputs.len() != variant.inputs.len() {
+        return Fate::Run("outdated");
+    }
+    for (position, (old, new)) in job.lineage.inputs.iter().zip(&variant.inputs).enumerate() {
+        let producer = new.producer().unwrap_or_default();
+        // It has continued from its own earlier run, or its producer is hidden and unchanged.
+        let is_settled = study.newest(producer) == task.job
+            || study.job(producer).is_none() && study.members(producer).all(|id| id < job.id);
+        if old == new && is_settled {
+            continue;
+        }
+        let past = reads.past(job, position, earlier.index);
+        let current = reads.current(new, variant.options.allow_failed_results, sheet, index);
+        let is_equal = past
+            .zip(current)
+            .is_some_and(|(past, current)| past.equals(&current));
+        if !is_equal || old.path != new.path || old.to != new.to {
+            return Fate::Run("outdated");
+        }
+    }
+    Fate::Inherit(run)
+}
+
+/// The tasks of a gang have one request, and all run if one must.
+fn run_together(tasks: &mut [NewTask]) {
+    let running = tasks.iter().find(|task| matches!(task.fate, Fate::Run(_)));
+    let Some(running) = running.copied() else {
+        return;
+    };
+    for task in tasks {
+        *task = NewTask {
+            index: task.index,
+            ..running
+        };
+    }
+}
+
+/// The steps before the plan that these requests name.
+fn producers_of(variants: &[Variant<'_>]) -> BTreeSet<JobId> {
+    let inputs = variants.iter().flat_map(|variant| &variant.inputs);
+    let producers = inputs.filter_map(|input| input.producer());
+    producers.filter(|id| position_of(*id).is_none()).collect()
+}

@@ -1,0 +1,378 @@
+//! Turns the tasks of a new step into jobs: one for each request that they have.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use api_types::jobs::request::JobRequest;
+use model::files::lineage::{Lineage, ResultInput};
+use model::files::repetition::Planned;
+use model::jobs::dependency::{After, Condition, Dependency, Parent};
+use model::jobs::index_set::IndexSet;
+use model::{JobId, TaskId};
+
+use super::{FIRST_PLANNED, JOBS_MAX, NewJob, Planner, Refusal, StudyFiles, position_of};
+use crate::study::options::differences;
+use crate::study::sheet::Names;
+use crate::study::{Sheet, StudyJob, Task};
+
+/// The new jobs of one step, before they are divided.
+#[derive(Default)]
+pub(super) struct Draft<'a> {
+    /// The different requests, the usual one first.
+    pub(super) variants: Vec<Variant<'a>>,
+    /// The variant for the request of each earlier job.
+    pub(super) variant_of: BTreeMap<JobId, usize>,
+    /// The different sheets, the usual one first.
+    pub(super) sheets: Vec<Arc<Sheet>>,
+    /// In the order of their indices.
+    pub(super) tasks: Vec<NewTask>,
+    /// The rows that it no longer has.
+    pub(super) omitted: Names,
+    pub(super) files: StudyFiles,
+}
+
+/// A request without its sheet, which names the planned jobs.
+pub(super) struct Variant<'a> {
+    pub(super) job: &'a StudyJob,
+    pub(super) options: JobRequest,
+    pub(super) inputs: Vec<ResultInput>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct NewTask {
+    pub(super) index: u32,
+    pub(super) variant: usize,
+    pub(super) sheet: usize,
+    pub(super) fate: Fate,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Fate {
+    /// It runs for this reason.
+    Run(&'static str),
+    Inherit(TaskId),
+}
+
+/// How new jobs relate to the step that they repeat.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Relation {
+    Repair,
+    Rerun,
+    Correction,
+}
+
+impl<'a> Draft<'a> {
+    pub(super) fn add_variant(&mut self, variant: Variant<'a>) {
+        let same = self
+            .variants
+            .iter()
+            .position(|other| other.options == variant.options);
+        self.variant_of
+            .insert(variant.job.id, same.unwrap_or(self.variants.len()));
+        if same.is_none() {
+            self.variants.push(variant);
+        }
+    }
+
+    /// Begins with the sheet that has the newest rows of most of these tasks.
+    pub(super) fn choose_sheet(&mut self, tasks: &[Task<'_>]) {
+        let sheets = holders(tasks).into_iter().map(|job| &job.sheet);
+        let best = sheets.max_by_key(|sheet| {
+            let agreeing = tasks
+                .iter()
+                .filter(|task| sheet.agrees(&task.newest.sheet, task.index));
+            agreeing.count()
+        });
+        self.sheets.extend(best.cloned());
+    }
+
+    /// A task with its index, and with the request and the row of its newest job.
+    pub(super) fn repeat(&mut self, task: Task<'_>, fate: Fate) -> NewTask {
+        let own = &task.newest.sheet;
+        let mut sheets = self.sheets.iter();
+        let found =
+            sheets.position(|sheet| Arc::ptr_eq(sheet, own) || sheet.agrees(own, task.index));
+        let sheet = found.unwrap_or(self.sheets.len());
+        if found.is_none() {
+            self.sheets.push(own.clone());
+        }
+        NewTask {
+            index: task.index,
+            variant: self.variant_of[&task.newest.id],
+            sheet,
+            fate,
+        }
+    }
+}
+
+impl Planner {
+    /// Lets a request of a step take the results of the planned jobs, and wait for them.
+    pub(super) fn connect<'a>(
+        &self,
+        job: &'a StudyJob,
+        mut options: JobRequest,
+    ) -> Result<Variant<'a>, Refusal> {
+        let invalid =
+            |error| Refusal::new(format!("{}: {error}", job.title()), "correct that option");
+        let mut dependency = Dependency::default();
+        if let Some(text) = &options.dependency {
+            dependency = text.parse().map_err(invalid)?;
+        }
+        let conditions = std::mem::take(&mut dependency.conditions);
+        let mut inputs = Vec::new();
+        let mut producers = Vec::new();
+        for text in &mut options.results_of {
+            let old: ResultInput = text.parse().map_err(invalid)?;
+            let input = self.connect_input(job, &old)?;
+            let step = input.producer().unwrap_or_default();
+            producers.extend(old.producer().map(|id| self.study.newest(id)));
+            // The state machine does not know the repairs in the same submission.
+            for id in self
+                .study
+                .members(step)
+                .filter(|id| position_of(*id).is_some())
+            {
+                dependency
+                    .conditions
+                    .push(Condition::After(parent(id), After::Any));
+            }
+            *text = ResultInput {
+                job: parent(step),
+                ..input.clone()
+            }
+            .to_string();
+            inputs.push(input);
+        }
+        for condition in conditions {
+            dependency
+                .conditions
+                .extend(self.connect_condition(condition, &producers));
+        }
+        dependency.conditions.sort_unstable();
+        dependency.conditions.dedup();
+        options.dependency = (!dependency.conditions.is_empty()).then(|| dependency.to_string());
+        Ok(Variant {
+            job,
+            options,
+            inputs,
+        })
+    }
+
+    /// Adds the jobs of a step to the plan and to the study.
+    pub(super) fn add(
+        &mut self,
+        step: JobId,
+        draft: &Draft<'_>,
+        relation: Relation,
+    ) -> Result<(), Refusal> {
+        let mut groups = BTreeMap::<_, Vec<NewTask>>::new();
+        for task in &draft.tasks {
+            groups
+                .entry((task.variant, task.sheet))
+                .or_default()
+                .push(*task);
+        }
+        if self.plan.jobs.len() + groups.len() > JOBS_MAX {
+            let message = format!("the plan has more than {JOBS_MAX} jobs");
+            return Err(Refusal::new(message, "repeat the consumers one by one"));
+        }
+        let main = JobId(FIRST_PLANNED + self.plan.jobs.len() as u64);
+        for (number, ((variant, sheet), mut tasks)) in groups.into_iter().enumerate() {
+            let mut planned = Planned::default();
+            let mut original = None;
+            if relation == Relation::Repair {
+                original = Some(step);
+            } else if number > 0 {
+                original = Some(main);
+                planned.part_of = position_of(main);
+            } else {
+                // It has all inherited results. The other jobs also remember their requests.
+                let is_own = |task: &NewTask| {
+                    let is_inherited = matches!(task.fate, Fate::Inherit(_));
+                    task.sheet == sheet && (task.variant == variant || is_inherited)
+                };
+                let others: Vec<_>;
+                (tasks, others) = draft.tasks.iter().copied().partition(is_own);
+                planned.delegated = others.iter().map(|task| task.index).collect();
+                planned.corrects = (relation == Relation::Correction).then_some(step);
+            }
+            let variant = &draft.variants[variant];
+            let sheet = &draft.sheets[sheet];
+            let mut summary = summary(sheet, &tasks);
+            if number > 0 {
+                summary += &format!("; with the request of job {}", variant.job.id);
+            } else if !draft.omitted.is_empty() {
+                summary += &format!("; omitted: {}", draft.omitted);
+            }
+            for task in &tasks {
+                if let Fate::Inherit(source) = task.fate {
+                    planned.inherit(task.index, source);
+                }
+            }
+            let indices = tasks.iter().map(|task| task.index);
+            let tasks = match &sheet.indices {
+                Some(all) => all.subset(indices),
+                None => indices.collect(),
+            };
+            let id = self.assume_success(variant, sheet, &tasks, &planned, original);
+            self.successors.entry(step).or_default().push(id);
+            self.plan.jobs.push(NewJob {
+                request: sheet.request(variant.options.clone(), &tasks),
+                repeats: variant.job.id,
+                family: self.study.family(step),
+                repairs: (relation == Relation::Repair).then_some(step),
+                files: files_of(variant, &draft.files),
+                planned,
+                summary,
+            });
+        }
+        Ok(())
+    }
+
+    fn connect_input(&self, job: &StudyJob, old: &ResultInput) -> Result<ResultInput, Refusal> {
+        let Some(named) = old.producer() else {
+            let message = format!("{old} is not the result of an earlier job");
+            return Err(Refusal::new(message, "use for example 12:out"));
+        };
+        let mut step = self.study.step_of(named);
+        let is_own = self.study.newest(step) == self.study.newest(job.id);
+        if self.is_correction && !is_own {
+            return self.study.corrected_input(old).ok_or_else(|| {
+                Refusal::new(
+                    format!(
+                        "{} takes {old}, and the corrected sheet lacks that sample",
+                        job.title()
+                    ),
+                    format!("leave it out with --without {}", job.id),
+                )
+            });
+        }
+        if let Some(new) = self.successors.get(&step).and_then(|jobs| jobs.first()) {
+            step = self.study.step_of(*new);
+        }
+        Ok(ResultInput {
+            job: Parent::Job(step),
+            ..old.clone()
+        })
+    }
+
+    fn connect_condition(&self, condition: Condition, producers: &[JobId]) -> Vec<Condition> {
+        let Condition::After(Parent::Job(id), mut after) = condition else {
+            return vec![condition];
+        };
+        let newest = self.study.newest(id);
+        // A new job may have only some of the tasks, or other indices.
+        if after == After::Corresponding {
+            after = After::Ok;
+        }
+        let mut step = self.study.step_of(id);
+        if self.is_correction {
+            step = self
+                .study
+                .relatives
+                .get(&newest)
+                .and_then(|own| own.corrects)
+                .unwrap_or(step);
+        }
+        if let Some(jobs) = self.successors.get(&step) {
+            return jobs
+                .iter()
+                .map(|id| Condition::After(parent(*id), after))
+                .collect();
+        }
+        // Taking its results waits for it, and requires a success, which a repair may have had.
+        let is_implied = after == After::Any || after == After::Ok && self.is_correction;
+        if is_implied && producers.contains(&newest) {
+            return Vec::new();
+        }
+        vec![condition]
+    }
+
+    fn assume_success(
+        &mut self,
+        variant: &Variant<'_>,
+        sheet: &Arc<Sheet>,
+        tasks: &IndexSet,
+        planned: &Planned,
+        original: Option<JobId>,
+    ) -> JobId {
+        let id = JobId(FIRST_PLANNED + self.plan.jobs.len() as u64);
+        let relatives = &mut self.study.relatives;
+        if let Some(original) = original {
+            relatives.entry(original).or_default().repairs.push(id);
+        }
+        if let Some(earlier) = planned.corrects {
+            relatives.entry(earlier).or_default().corrected_by = Some(id);
+        }
+        let own = relatives.entry(id).or_default();
+        own.original = original;
+        own.corrects = planned.corrects;
+        let job = StudyJob {
+            id,
+            sheet: sheet.clone(),
+            lineage: Lineage {
+                inputs: variant.inputs.clone(),
+                planned: Some(planned.clone().into()),
+                ..Lineage::default()
+            },
+            tasks: tasks.clone(),
+            succeeded: tasks.clone(),
+            finished_at: Some(Default::default()),
+            ..StudyJob::default()
+        };
+        self.study.jobs.insert(id, job.into());
+        id
+    }
+}
+
+/// The jobs with the newest requests of these tasks, the oldest first.
+pub(super) fn holders<'a>(tasks: &[Task<'a>]) -> Vec<&'a StudyJob> {
+    let mut jobs = BTreeMap::new();
+    jobs.extend(tasks.iter().map(|task| (task.newest.id, task.newest)));
+    jobs.into_values().collect()
+}
+
+/// The same, beginning with those that compute as the first job of their step does.
+pub(super) fn usual_first<'a>(main: &StudyJob, tasks: &[Task<'a>]) -> Vec<&'a StudyJob> {
+    let mut jobs = holders(tasks);
+    jobs.sort_by_cached_key(|job| differences(&main.options, &job.options).len());
+    jobs
+}
+
+fn parent(id: JobId) -> Parent {
+    position_of(id).map_or(Parent::Job(id), Parent::BatchIndex)
+}
+
+fn files_of(variant: &Variant<'_>, new: &StudyFiles) -> StudyFiles {
+    let old = &variant.job.lineage;
+    let mut folder = new.folder.clone();
+    if variant.options.uploads == variant.job.options.uploads {
+        folder = old.folder.clone().or(folder);
+    }
+    StudyFiles {
+        sheet: new.sheet.clone().or(old.sheet.clone()),
+        script: new.script.clone().or(old.script.clone()),
+        folder,
+    }
+}
+
+/// `runs 2 of 12 tasks; added: skin; edited: lung`.
+fn summary(sheet: &Sheet, tasks: &[NewTask]) -> String {
+    let mut by_reason = BTreeMap::<_, Names>::new();
+    let mut running = 0;
+    for task in tasks {
+        if let Fate::Run(reason) = task.fate {
+            if sheet.indices.is_none() {
+                return format!("runs again: {reason}");
+            }
+            by_reason.entry(reason).or_default().add(sheet, task.index);
+            running += 1;
+        }
+    }
+    let noun = if tasks.len() == 1 { "task" } else { "tasks" };
+    let mut text = format!("runs {running} of {} {noun}", tasks.len());
+    for (reason, names) in by_reason {
+        text += &format!("; {reason}: {names}");
+    }
+    text
+}

@@ -1,0 +1,136 @@
+//! Plans a rerun whose tasks the user has selected. Its consumers keep their sheets and files.
+
+use std::collections::BTreeSet;
+
+use model::JobId;
+
+use super::draft::{Draft, Fate, NewTask, Relation, holders, usual_first};
+use super::shared_inputs::Versions;
+use super::{Order, Planner, Refusal};
+use crate::study::{Study, StudyJob};
+
+impl Planner {
+    pub(super) fn rerun_named(
+        &mut self,
+        study: &Study,
+        order: &Order,
+        new: &StudyJob,
+        is_repair: bool,
+    ) -> Result<(), Refusal> {
+        let named = study.known(order.job)?;
+        let step = study.step_of(named.id);
+        let tasks = new.tasks.iter().map(|index| NewTask {
+            index,
+            variant: 0,
+            sheet: 0,
+            fate: Fate::Run("selected"),
+        });
+        let draft = Draft {
+            variants: vec![self.connect(named, new.options.clone())?],
+            sheets: vec![new.sheet.clone()],
+            tasks: tasks.collect(),
+            files: order.files.clone(),
+            ..Draft::default()
+        };
+        if let Some(repair) = study.members(step).next().filter(|id| *id > named.id) {
+            self.warn(notation::rerun::lacks_repair(named.id.0, repair.0));
+        }
+        if study.newest(step) != step {
+            self.warn(notation::rerun::lacks_correction(
+                step.0,
+                study.newest(step).0,
+            ));
+        }
+        let has_others = step != named.id || !named.succeeded.difference(&new.tasks).is_empty();
+        if is_repair && has_others && new.sheet.indices.is_some() {
+            let warning = notation::rerun::older_results(&named.options, &new.options, step.0);
+            self.plan.warnings.extend(warning);
+        }
+        let relation = if is_repair {
+            Relation::Repair
+        } else {
+            Relation::Rerun
+        };
+        self.add(step, &draft, relation)
+    }
+
+    /// With `only_adds`, a task that has succeeded with all its inputs need not run again.
+    pub(super) fn rerun_consumers(
+        &mut self,
+        study: &Study,
+        named: JobId,
+        new: &StudyJob,
+        only_adds: bool,
+        steps: &[JobId],
+    ) -> Result<(), Refusal> {
+        let root = study.step_of(named);
+        let named = study.known(named)?;
+        // A task that another job of the step has mended gets another result.
+        let mut earlier = study.tasks(root).unwrap_or_default();
+        earlier.retain(|task| new.tasks.contains(task.index) && task.result.is_some());
+        let replaces = earlier
+            .iter()
+            .any(|task| !named.succeeded.contains(task.index));
+        let mut changed = BTreeSet::new();
+        if replaces || !only_adds {
+            changed.insert(root);
+        }
+        for &step in steps {
+            let mut tasks = study.finished_tasks(step)?;
+            let jobs = holders(&tasks);
+            self.warn_of_uncorrected(study, named, new, &jobs);
+            let is_outdated = jobs.iter().any(|job| {
+                job.lineage.allows_missing
+                    || job.lineage.allows_failed
+                    || job.lineage.producers().any(|id| changed.contains(&id))
+            });
+            let mut fate = Fate::Run("failed");
+            let mut relation = Relation::Repair;
+            if is_outdated {
+                changed.insert(step);
+                fate = Fate::Run("outdated");
+                relation = Relation::Rerun;
+            } else {
+                tasks.retain(|task| task.result.is_none());
+            }
+            let mut draft = Draft::default();
+            for job in usual_first(study.known(step)?, &tasks) {
+                draft.add_variant(self.connect(job, job.options.clone())?);
+            }
+            draft.choose_sheet(&tasks);
+            draft.tasks = tasks.iter().map(|task| draft.repeat(*task, fate)).collect();
+            self.add(step, &draft, relation)?;
+        }
+        Ok(())
+    }
+
+    /// Names a consumer that keeps the sheet or the files which this or an earlier repair corrects.
+    fn warn_of_uncorrected(
+        &mut self,
+        study: &Study,
+        named: &StudyJob,
+        new: &StudyJob,
+        consumers: &[&StudyJob],
+    ) {
+        let root = study.step_of(named.id);
+        let versions = Versions::of(study, root);
+        let first = study.job(root).unwrap_or(named);
+        for job in consumers {
+            let mut warn = |what: &str, option: &str| {
+                self.warn(format!(
+                    "{} keeps the uncorrected {what}; use goctl rerun --changed {root} {option} \
+                     --with-consumers",
+                    job.title()
+                ));
+            };
+            if versions.share_sheet_with(job) && !job.sheet.has_rows_of(&new.sheet) {
+                warn("sheet", "--each-row FILE");
+            }
+            let uploads = &new.options.uploads;
+            let is_corrected = *uploads != first.options.uploads;
+            if is_corrected && !job.options.uploads.is_empty() && job.options.uploads != *uploads {
+                warn("files", "--upload PATH");
+            }
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! Tells whether another job has the sheet or the folder of the step that is repeated.
+
+use model::JobId;
+
+use crate::study::{Study, StudyJob};
+
+/// The known jobs of a step and of its earlier versions.
+pub(super) struct Versions<'a>(Vec<&'a StudyJob>);
+
+impl<'a> Versions<'a> {
+    pub(super) fn of(study: &'a Study, step: JobId) -> Versions<'a> {
+        let newest = study.newest(step);
+        let jobs = study
+            .jobs
+            .values()
+            .filter(|job| study.newest(job.id) == newest);
+        Versions(jobs.map(AsRef::as_ref).collect())
+    }
+
+    /// True if a job has just the rows that one of them had.
+    pub(super) fn had_rows_of(&self, job: &StudyJob) -> bool {
+        self.0.iter().any(|own| own.sheet.has_rows_of(&job.sheet))
+    }
+
+    /// True if a job has these rows, or those of the same file at another time.
+    pub(super) fn share_sheet_with(&self, job: &StudyJob) -> bool {
+        let is_same_file = |own: &&StudyJob| {
+            own.lineage.sheet == job.lineage.sheet && own.sheet.has_columns_of(&job.sheet)
+        };
+        self.had_rows_of(job) || job.lineage.sheet.is_some() && self.0.iter().any(is_same_file)
+    }
+
+    pub(super) fn have_several_uploads(&self) -> bool {
+        let mut pairs = self.0.windows(2);
+        pairs.any(|pair| pair[0].options.uploads != pair[1].options.uploads)
+    }
+
+    /// True if a job has just the files that one of them had.
+    pub(super) fn had_files_of(&self, job: &StudyJob) -> bool {
+        let uploads = &job.options.uploads;
+        !uploads.is_empty() && self.0.iter().any(|own| own.options.uploads == *uploads)
+    }
+
+    /// True if a job has these files, or those of the same folder at another time.
+    pub(super) fn share_folder_with(&self, job: &StudyJob) -> bool {
+        let is_same_folder = |own: &&StudyJob| own.lineage.folder == job.lineage.folder;
+        // Further uploads, which are named by their ids, would be lost.
+        let has_one = job.lineage.folder.is_some() && job.options.uploads.len() == 1;
+        self.had_files_of(job) || has_one && self.0.iter().any(is_same_folder)
+    }
+}

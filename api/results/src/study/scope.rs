@@ -1,0 +1,183 @@
+//! Finds the consumers that a plan covers, in their order, and those that stay out.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::JobId;
+
+use super::{Study, StudyJob};
+
+/// The steps after the one that is repeated.
+#[derive(Default)]
+pub(super) struct Scope {
+    /// Each comes after those whose results it takes.
+    pub(super) steps: Vec<JobId>,
+    /// Why steps are no longer wanted. They are among `steps` only outside a correction.
+    pub(super) abandoned: BTreeMap<JobId, String>,
+    /// The steps that were rerun as a whole, each with its last rerun.
+    pub(super) reruns: BTreeMap<JobId, JobId>,
+}
+
+/// A step that takes results.
+struct Consumer<'a> {
+    main: &'a StudyJob,
+    /// The steps that the newest requests of its tasks name.
+    producers: BTreeSet<JobId>,
+    /// The first jobs of these.
+    families: BTreeSet<JobId>,
+    has_results: bool,
+    is_complete: bool,
+    is_cancelled: bool,
+}
+
+impl Study {
+    /// A correction follows earlier ones, and leaves out the consumers that are abandoned.
+    pub(super) fn scope(
+        &self,
+        root: JobId,
+        without: &BTreeSet<JobId>,
+        is_correction: bool,
+    ) -> Scope {
+        let steps = self.jobs.keys().copied();
+        let steps = steps.filter(|id| *id != root && self.newest(*id) == *id);
+        let consumers = steps.filter_map(|step| self.consumer(step, is_correction));
+        let consumers = downstream(root, consumers.collect());
+        let without = BTreeSet::from_iter(without.iter().map(|job| self.newest(*job)));
+        let mut waiting = BTreeMap::new();
+        for consumer in &consumers {
+            let id = consumer.main.id;
+            let rank = if is_correction { self.family(id) } else { id };
+            waiting.insert((rank, id), consumer);
+        }
+        let mut undecided = BTreeSet::from_iter(consumers.iter().map(|one| one.main.id));
+        let mut covered = BTreeSet::from([root]);
+        let mut scope = Scope::default();
+        while let Some(&first) = waiting.keys().next() {
+            // Repairs can make two steps take results of each other.
+            let ready = waiting
+                .iter()
+                .find(|(_, one)| one.producers.is_disjoint(&undecided));
+            let key = ready.map_or(first, |(key, _)| *key);
+            let Some(consumer) = waiting.remove(&key) else {
+                break;
+            };
+            let step = consumer.main.id;
+            undecided.remove(&step);
+            let mut producers = consumer.producers.iter();
+            let lacking =
+                producers.find(|id| scope.abandoned.contains_key(id) && !covered.contains(id));
+            let is_reached = !consumer.producers.is_disjoint(&covered);
+            let rerun = self.rerun_of(consumer, &consumers);
+            scope.reruns.extend(rerun.map(|rerun| (step, rerun)));
+            let reason = if without.contains(&step) {
+                "you have left it out".into()
+            } else if let Some(rerun) = rerun {
+                format!("job {rerun} has replaced it")
+            } else if let Some(other) = lacking
+                && (is_correction || !is_reached)
+            {
+                format!("it takes results of job {other}")
+            } else {
+                let reason = self.why_abandoned(consumer, &consumers);
+                if reason.is_none() || !is_correction {
+                    scope.steps.push(step);
+                    covered.insert(step);
+                }
+                let Some(reason) = reason else { continue };
+                reason
+            };
+            scope.abandoned.insert(step, reason);
+        }
+        scope
+    }
+
+    fn consumer(&self, step: JobId, is_correction: bool) -> Option<Consumer<'_>> {
+        let main = self.job(step).filter(|job| job.is_own)?;
+        let tasks = self.tasks(step).unwrap_or_default();
+        let mut holders = BTreeMap::new();
+        holders.extend(tasks.iter().map(|task| (task.newest.id, task.newest)));
+        if holders.is_empty() {
+            holders.insert(step, main);
+        }
+        let mut producers = BTreeSet::new();
+        for producer in holders.values().flat_map(|job| job.lineage.producers()) {
+            producers.insert(if is_correction {
+                self.newest(producer)
+            } else {
+                producer
+            });
+        }
+        producers.remove(&step);
+        Some(Consumer {
+            main,
+            families: producers.iter().map(|id| self.family(*id)).collect(),
+            producers,
+            has_results: tasks.iter().any(|task| task.result.is_some()),
+            is_complete: tasks.iter().all(|task| task.result.is_some()),
+            is_cancelled: tasks
+                .iter()
+                .any(|task| task.newest.is_cancelled && task.newest.cancelled.contains(task.index)),
+        })
+    }
+
+    /// The last rerun of a whole consumer, for the same producers.
+    fn rerun_of(&self, consumer: &Consumer<'_>, all: &[Consumer<'_>]) -> Option<JobId> {
+        let own = consumer.main.id;
+        let family = self.family(own);
+        let reruns = all.iter().filter(|other| {
+            other.main.lineage.rerun_of == Some(family) && other.families == consumer.families
+        });
+        reruns
+            .map(|other| other.main.id)
+            .max()
+            .filter(|id| *id > own)
+    }
+
+    fn why_abandoned(&self, consumer: &Consumer<'_>, all: &[Consumer<'_>]) -> Option<String> {
+        if consumer.is_cancelled {
+            return Some("it was cancelled".into());
+        }
+        let main = consumer.main;
+        // A plan repeats only what is wanted, so its jobs are no first tries.
+        if consumer.has_results || main.lineage.planned.is_some() {
+            return None;
+        }
+        let end = self.job(self.members(main.id).next()?)?.finished_at?;
+        let successor = all.iter().find(|other| {
+            let first = self.job(self.family(other.main.id)).unwrap_or(other.main);
+            first.id > main.id
+                && first.submitted_at >= end
+                && (other.is_complete || !first.succeeded.is_empty())
+                && other.families == consumer.families
+                && first.sheet.indices.is_some() == main.sheet.indices.is_some()
+        })?;
+        let mut producers = main.lineage.producers();
+        let had_inputs = producers.all(|step| self.was_complete_before(step, main.id));
+        had_inputs.then(|| {
+            format!(
+                "it has failed, and job {} has replaced it",
+                successor.main.id
+            )
+        })
+    }
+
+    fn was_complete_before(&self, step: JobId, consumer: JobId) -> bool {
+        let mut jobs = self.jobs_of(step).unwrap_or_default();
+        jobs.retain(|job| job.id < consumer);
+        let has_result = |index| jobs.iter().any(|job| job.succeeded.contains(index));
+        jobs.last()
+            .is_some_and(|main| main.indices().into_iter().all(has_result))
+    }
+}
+
+/// Those that take results of `root`, also through others.
+fn downstream(root: JobId, mut others: Vec<Consumer<'_>>) -> Vec<Consumer<'_>> {
+    let mut found = Vec::new();
+    let mut unvisited = vec![root];
+    while let Some(step) = unvisited.pop() {
+        for consumer in others.extract_if(.., |one| one.producers.contains(&step)) {
+            unvisited.push(consumer.main.id);
+            found.push(consumer);
+        }
+    }
+    found
+}

@@ -1,0 +1,124 @@
+//! The indices and rows of a job, apart from its other options.
+
+use std::mem::take;
+use std::sync::Arc;
+
+use api_types::jobs::request::JobRequest;
+use model::jobs::index_set::IndexSet;
+
+use super::sheet_index::SheetIndex;
+
+/// Samples that one message names.
+const NAMED_MAX: usize = 5;
+
+/// The fields of a request that say which tasks it has.
+#[derive(Clone, Default)]
+pub struct Sheet {
+    /// `None` if its tasks run only together: for a gang, and for a job that is no array.
+    pub indices: Option<IndexSet>,
+    /// `None` if its rows cannot be read.
+    pub index: Option<Arc<SheetIndex>>,
+    columns: Vec<String>,
+    rows: Vec<Vec<String>>,
+    entries: Vec<String>,
+    upload: Option<String>,
+}
+
+impl Sheet {
+    /// The names of these fields.
+    pub const FIELDS: [&str; 5] = ["array", "columns", "rows", "entries", "entries_upload"];
+
+    /// Moves them out of a request. The caller adds the index.
+    pub fn take(request: &mut JobRequest) -> Sheet {
+        let count = u32::try_from(request.rows.len() + request.entries.len()).unwrap_or(u32::MAX);
+        let listed = request.array.take().and_then(|text| text.parse().ok());
+        request.only_tasks = None;
+        Sheet {
+            indices: listed.or((count > 0).then(|| IndexSet::below(count))),
+            index: None,
+            columns: take(&mut request.columns),
+            rows: take(&mut request.rows),
+            entries: take(&mut request.entries),
+            upload: request.entries_upload.take(),
+        }
+    }
+
+    /// True if it has rows or entries.
+    pub fn has_rows(&self) -> bool {
+        !self.rows.is_empty() || !self.entries.is_empty() || self.upload.is_some()
+    }
+
+    pub(super) fn has_columns_of(&self, other: &Sheet) -> bool {
+        self.columns == other.columns
+    }
+
+    /// The request for some of its tasks.
+    pub(super) fn request(&self, options: JobRequest, tasks: &IndexSet) -> JobRequest {
+        let is_part = self.indices.iter().any(|all| all.len() != tasks.len());
+        JobRequest {
+            array: self.indices.as_ref().map(IndexSet::to_string),
+            only_tasks: is_part.then(|| tasks.to_string()),
+            columns: self.columns.clone(),
+            rows: self.rows.clone(),
+            entries: self.entries.clone(),
+            entries_upload: self.upload.clone(),
+            ..options
+        }
+    }
+
+    /// True if both have this task, with the same row.
+    pub(super) fn agrees(&self, other: &Sheet, index: u32) -> bool {
+        let has_task = |sheet: &Sheet| sheet.indices.iter().all(|all| all.contains(index));
+        let is_equal = match (&self.index, &other.index) {
+            (Some(own), Some(other)) => own.exact_row(index) == other.exact_row(index),
+            _ => self.upload.is_some() && self.upload == other.upload,
+        };
+        is_equal && has_task(self) && has_task(other)
+    }
+
+    /// True if both have the same rows, in any order.
+    pub(super) fn has_rows_of(&self, other: &Sheet) -> bool {
+        match (&self.index, &other.index) {
+            (Some(own), Some(other)) => self.has_rows() && own.has_rows_of(other),
+            _ => self.upload.is_some() && self.upload == other.upload,
+        }
+    }
+
+    /// The sample of a task, or its index.
+    pub(super) fn name(&self, index: u32) -> String {
+        match self.index.as_ref().and_then(|rows| rows.name(index)) {
+            Some(name) if !name.is_empty() => name.into(),
+            Some(_) | None => format!("task {index}"),
+        }
+    }
+}
+
+/// The samples for a message: `liver, lung and 3 more`.
+#[derive(Default)]
+pub(super) struct Names {
+    first: Vec<String>,
+    count: usize,
+}
+
+impl Names {
+    pub(super) fn add(&mut self, sheet: &Sheet, index: u32) {
+        self.count += 1;
+        if self.count <= NAMED_MAX {
+            self.first.push(sheet.name(index));
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+}
+
+impl std::fmt::Display for Names {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.first.join(", "))?;
+        if self.count > NAMED_MAX {
+            write!(f, " and {} more", self.count - NAMED_MAX)?;
+        }
+        Ok(())
+    }
+}

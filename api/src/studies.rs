@@ -1,0 +1,7 @@
+//! Plans repetitions, and tells whether results are outdated (ADR 65). [`results::study`] decides;
+//! this module reads what that needs with the permissions of the caller, and submits the plan.
+
+pub(crate) mod provenance;
+mod records;
+pub(crate) mod reruns;
+mod submission;

@@ -1,0 +1,143 @@
+//! Tells what the tasks of a job have read, and whether their results are outdated.
+
+use std::collections::BTreeMap;
+
+use api_types::jobs::rerun::{Provenance, ProvenanceQuery};
+use model::JobId;
+use model::files::lineage::ResultTasks;
+use model::jobs::index_set::IndexSet;
+use model::jobs::spec::JobSpec;
+use results::study::Study;
+
+use super::records::Records;
+use crate::front_end::extract::{JobIdPath, Json, Query};
+use crate::jobs::request::INDICES_HINT;
+use crate::service::caller::Caller;
+use crate::service::error::Error;
+
+/// A study with at most this many tasks and inputs is judged without waiting for a turn.
+const SMALL_STUDY_TASKS: u64 = 1_000;
+
+/// The producers of new jobs, each with the tasks that are taken, or else with all.
+pub(crate) struct Producers(BTreeMap<JobId, Option<IndexSet>>);
+
+/// Tell what a job has read, and whether its results are outdated.
+///
+/// A result is outdated if a correction has replaced its job, or if it was computed, also through
+/// other jobs, from results that a repair or a correction has replaced.
+#[utoipa::path(
+    get, path = "/jobs/{id}/provenance", tag = "jobs",
+    params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)"), ProvenanceQuery),
+    responses((status = 200, body = Provenance)),
+)]
+pub(crate) async fn job_provenance(
+    caller: Caller,
+    JobIdPath(id): JobIdPath,
+    Query(query): Query<ProvenanceQuery>,
+) -> Result<Json<Provenance>, Error> {
+    caller.require_reading()?;
+    let listed = query.tasks.map(|text| text.parse::<IndexSet>()).transpose();
+    let listed = listed.map_err(|message| Error::invalid("tasks", message, INDICES_HINT))?;
+    let selected = id.task.map(IndexSet::from).or(listed);
+    let _permit = caller.permit(&caller.service.admission.task_reads)?;
+    let snapshot = caller.service.linearizable_snapshot().await?;
+    let record = caller.find_results(&snapshot, id).await?;
+    let is_for_guest = record.is_for_guest;
+    let mut reader = caller.clone();
+    if is_for_guest {
+        reader = Caller::on_behalf_of(&caller.service, record.owner())?;
+    }
+    let is_array = record.array().is_some();
+    drop(record);
+    let mut records = Records::new(&reader, &snapshot);
+    Box::pin(records.add_with_producers(vec![id.job])).await?;
+    let mut newer = None;
+    if id.task.is_some() || !is_array {
+        let repair = records
+            .study
+            .newer_result(id.job.task_at(id.task.unwrap_or(0)));
+        newer = repair.map(|job| model::JobRef { job, ..id }.to_string());
+    }
+    let work = move |study: Study| study.provenance(id.job, selected.as_ref());
+    let found = Box::pin(judge(&caller, records, work)).await?;
+    if !is_for_guest {
+        return Ok(Json(Provenance { newer, ..found }));
+    }
+    // A guest learns nothing about the other jobs.
+    let warning = format!(
+        "the results of job {id} are outdated, or may be: {} has corrected the study since",
+        reader.name()
+    );
+    Ok(Json(Provenance {
+        warnings: Vec::from_iter((!found.warnings.is_empty()).then_some(warning)),
+        newer,
+        ..Provenance::default()
+    }))
+}
+
+impl Producers {
+    pub(crate) fn of(specs: &[JobSpec]) -> Producers {
+        let mut all = BTreeMap::new();
+        for input in specs
+            .iter()
+            .flat_map(|spec| &spec.attachments().lineage().inputs)
+        {
+            let Some(job) = input.producer() else {
+                continue;
+            };
+            let taken = all.entry(job).or_insert(Some(IndexSet::default()));
+            match (input.tasks, &mut *taken) {
+                (ResultTasks::One(index), Some(tasks)) => tasks.extend(&index.into()),
+                _ => *taken = None,
+            }
+        }
+        Producers(all)
+    }
+
+    /// Names their outdated results. The jobs that take them are submitted in any case.
+    pub(crate) async fn warnings(self, caller: &Caller) -> Vec<String> {
+        if self.0.is_empty() {
+            return Vec::new();
+        }
+        let snapshot = caller.service.local_snapshot();
+        let judged = async {
+            let mut records = Records::new(caller, &snapshot);
+            records
+                .add_with_producers(self.0.keys().copied().collect())
+                .await?;
+            judge(caller, records, move |study| study.warnings_for(&self.0)).await
+        };
+        Box::pin(judged).await.unwrap_or_else(|error| {
+            vec![format!(
+                "the results that it takes may be outdated: {}",
+                error.detail
+            )]
+        })
+    }
+}
+
+async fn judge<T: Send + 'static>(
+    caller: &Caller,
+    mut records: Records<'_>,
+    work: impl FnOnce(Study) -> T + Send + 'static,
+) -> Result<T, Error> {
+    if records.study.is_first_run() {
+        return Ok(work(records.study));
+    }
+    let size_of = |spec: &JobSpec| {
+        let indices = spec.array.as_ref().map_or(1, |array| array.indices.len());
+        let uploaded = SMALL_STUDY_TASKS * u64::from(spec.attachments().entries.is_some());
+        uploaded + indices * (1 + spec.attachments().lineage().inputs.len() as u64)
+    };
+    let size: u64 = records.stored.values().map(|job| size_of(&job.spec)).sum();
+    if size <= SMALL_STUDY_TASKS {
+        records.add_sheets().await?;
+        return Ok(work(records.study));
+    }
+    let turn = caller.simulation_turn().await?;
+    let timer = turn.timer();
+    records.add_sheets().await?;
+    drop(timer);
+    let study = records.study;
+    turn.run(move || work(study)).await
+}

@@ -1,0 +1,258 @@
+//! Reads the jobs of a study, as far as the caller may, and within the limits of one request.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use api_types::jobs::JobState;
+use model::JobId;
+use model::files::repetition::PLANNED_TASKS_MAX;
+use model::jobs::index_set::IndexSet;
+use model::jobs::spec::JobSpec;
+use model::users::UserName;
+use results::study::{Sheet, Study, StudyJob};
+
+use crate::files::own_sample::{index_of_sheet, sheet_key};
+use crate::jobs::record::{JobRecord, StoredJob};
+use crate::service::Snapshot;
+use crate::service::caller::Caller;
+use crate::service::error::{Code, Error};
+
+/// The jobs of a study, and the size of their specs.
+const JOBS_MAX: usize = 5_000;
+const BYTES_MAX: usize = 64 << 20;
+/// The rows of its different sheets.
+const ROWS_MAX: u64 = 4_000_000;
+/// Its tasks, each counted once for each of its inputs, and for each job that may deliver that.
+const COMPARISONS_MAX: u64 = 100_000_000;
+/// Its tasks.
+const TASKS_MAX: u64 = 10_000_000;
+
+pub(super) struct Records<'a> {
+    pub(super) study: Study,
+    pub(super) stored: BTreeMap<JobId, Stored>,
+    caller: Caller,
+    snapshot: &'a Snapshot,
+    /// The jobs that were looked for.
+    sought: BTreeSet<JobId>,
+    /// The steps that were read with their producers.
+    steps: BTreeSet<JobId>,
+    bytes: usize,
+}
+
+/// What only the API needs of a job.
+pub(super) struct Stored {
+    owner: UserName,
+    pub(super) spec: Arc<JobSpec>,
+    pub(super) has_started: bool,
+}
+
+impl<'a> Records<'a> {
+    pub(super) fn new(caller: &Caller, snapshot: &'a Snapshot) -> Records<'a> {
+        Records {
+            study: Study::default(),
+            stored: BTreeMap::new(),
+            caller: with_whole_requests(caller),
+            snapshot,
+            sought: BTreeSet::new(),
+            steps: BTreeSet::new(),
+            bytes: 0,
+        }
+    }
+
+    /// Reads the steps of these jobs, their last corrections, and all whose results these take.
+    pub(super) async fn add_with_producers(&mut self, mut jobs: Vec<JobId>) -> Result<(), Error> {
+        while let Some(id) = jobs.pop() {
+            self.add_relatives(id)?;
+            let step = self.study.step_of(id);
+            if !self.steps.insert(step) {
+                continue;
+            }
+            jobs.push(self.study.newest(step));
+            for member in Vec::from_iter(self.study.members(step)) {
+                let Some(spec) = self.add(member).await? else {
+                    continue;
+                };
+                let lineage = spec.attachments().lineage();
+                jobs.extend(lineage.producers());
+                for (parent, _) in spec.parents() {
+                    self.add_relatives(parent)?;
+                }
+                for earlier in lineage.source_jobs() {
+                    self.add(earlier).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads a job and the caller's consumers of all its versions, and theirs.
+    pub(super) async fn add_with_consumers(&mut self, root: JobId) -> Result<(), Error> {
+        let state = &self.snapshot.data;
+        self.add_with_producers(vec![root]).await?;
+        let mut visited = BTreeSet::new();
+        let mut jobs = vec![root];
+        while let Some(id) = jobs.pop() {
+            self.add_relatives(id)?;
+            let step = self.study.newest(id);
+            if !visited.insert(step) {
+                continue;
+            }
+            self.add(step).await?;
+            let Some(job) = self.study.jobs.get(&step).filter(|job| job.is_own) else {
+                continue;
+            };
+            self.add(job.lineage.rerun_of.unwrap_or(step)).await?;
+            self.add_with_producers(vec![step]).await?;
+            let mut version = state.relatives_of(step);
+            while let Some(own) = version {
+                jobs.extend(&own.consumers);
+                version = own.corrects.and_then(|earlier| state.relatives_of(earlier));
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the rows of the jobs. Call it before anything looks at their tasks.
+    pub(super) async fn add_sheets(&mut self) -> Result<(), Error> {
+        self.check_work()?;
+        let mut sheets = BTreeMap::new();
+        let mut rows = 0;
+        for (id, Stored { owner, spec, .. }) in &self.stored {
+            if !self.steps.contains(&self.study.step_of(*id)) {
+                continue;
+            }
+            let key = sheet_key(*id, spec);
+            if !sheets.contains_key(&key) {
+                rows += row_count(self.snapshot, owner, spec);
+                check("rows", rows, ROWS_MAX)?;
+                let index = index_of_sheet(&self.caller.service, owner, Some(*id), spec).await?;
+                sheets.insert(key.clone(), index);
+            }
+            if let Some(job) = self.study.jobs.get_mut(id) {
+                Arc::make_mut(&mut Arc::make_mut(job).sheet).index = sheets[&key].clone();
+            }
+        }
+        Ok(())
+    }
+
+    fn check_work(&self) -> Result<(), Error> {
+        let study = &self.study;
+        let mut tasks = 0;
+        let mut comparisons = 0;
+        for job in study.jobs.values() {
+            check("tasks in one job", job.tasks.len(), PLANNED_TASKS_MAX)?;
+            tasks += job.tasks.len();
+            for step in job.lineage.producers().chain([job.id]) {
+                comparisons += job.tasks.len() * study.members(step).count() as u64;
+            }
+        }
+        check("tasks", tasks, TASKS_MAX)?;
+        check("inputs of tasks", comparisons, COMPARISONS_MAX)
+    }
+
+    /// Copies the records of a job, of its original and of the corrections of that.
+    fn add_relatives(&mut self, job: JobId) -> Result<(), Error> {
+        let all = &mut self.study.relatives;
+        let mut next = Some(job);
+        while let Some(id) = next
+            && !all.contains_key(&id)
+            && let Some(own) = self.snapshot.data.own_relatives(id)
+        {
+            all.insert(id, own.clone());
+            next = own.original.or(own.corrected_by);
+            check("related jobs", all.len() as u64, 4 * JOBS_MAX as u64)?;
+        }
+        Ok(())
+    }
+
+    /// `None` if it is purged, or the caller may not read it.
+    async fn add(&mut self, id: JobId) -> Result<Option<Arc<JobSpec>>, Error> {
+        if self.sought.insert(id) {
+            check("jobs", self.sought.len() as u64, JOBS_MAX as u64)?;
+            self.add_relatives(id)?;
+            match self.caller.find_results(self.snapshot, id.into()).await {
+                Ok(record) if !record.shows_only_status => self.insert(id, &record),
+                Err(error) if !matches!(error.code, Code::NotFound | Code::Purged) => {
+                    return Err(error);
+                }
+                Ok(_) | Err(_) => {}
+            }
+            check("bytes of requests", self.bytes as u64, BYTES_MAX as u64)?;
+        }
+        Ok(self.stored.get(&id).map(|job| job.spec.clone()))
+    }
+
+    fn insert(&mut self, id: JobId, record: &JobRecord<'_>) {
+        let state = &self.snapshot.data;
+        let shown = record.to_api(state, self.caller.service.now());
+        let (spec, finished) = match &record.job {
+            StoredJob::Active(job) => (&job.spec, None),
+            StoredJob::Finished(job) => (&job.spec, Some(job)),
+        };
+        let mut options = notation::rerun::whole_request(&shown).unwrap_or_default();
+        let mut sheet = Sheet::take(&mut options);
+        // A guest gets no request.
+        if spec.placement().nodes.is_none() {
+            sheet.indices = spec.array.as_ref().map(|array| array.indices.clone());
+        }
+        let tasks = match &spec.array {
+            Some(array) if !spec.placement().first_node_only => array.tasks().clone(),
+            Some(_) | None => IndexSet::from(0),
+        };
+        let groups = record.tasks_by_state(state);
+        let in_state = |wanted| groups.get(&wanted).map(|own| own.intersection(&tasks));
+        let cancel = finished.and_then(|job| job.cancel.as_ref());
+        let kept = state.kept_job(id).map(|kept| kept.request.paths.clone());
+        let job = StudyJob {
+            id,
+            is_own: record.owner() == self.caller.name(),
+            options,
+            sheet: sheet.into(),
+            lineage: spec.attachments().lineage().clone(),
+            succeeded: in_state(JobState::Succeeded).unwrap_or_default(),
+            cancelled: in_state(JobState::Cancelled).unwrap_or_default(),
+            is_cancelled: cancel.is_some_and(|cancel| cancel.by.is_some())
+                || in_state(JobState::Cancelled).is_some_and(|own| own.len() == tasks.len()),
+            tasks,
+            submitted_at: record.submitted_at(),
+            finished_at: finished.map(|job| job.finished_at),
+            kept_paths: kept.unwrap_or_default(),
+        };
+        self.study.jobs.insert(id, job.into());
+        self.bytes += spec.heap_bytes();
+        let stored = Stored {
+            owner: record.owner().clone(),
+            spec: spec.clone(),
+            has_started: shown.started_at.is_some(),
+        };
+        self.stored.insert(id, stored);
+    }
+}
+
+/// The caller as a client that gets all fields of a request, whatever its revision is.
+pub(super) fn with_whole_requests(caller: &Caller) -> Caller {
+    Caller {
+        revision: u32::MAX,
+        ..caller.clone()
+    }
+}
+
+pub(super) fn row_count(snapshot: &Snapshot, owner: &UserName, spec: &JobSpec) -> u64 {
+    let upload = spec.attachments().entries;
+    match upload.and_then(|id| snapshot.data.uploads().get(owner, id)) {
+        Some(upload) => upload.entry_count(),
+        None => spec
+            .array
+            .as_ref()
+            .map_or(0, |array| array.entries.len() as u64),
+    }
+}
+
+pub(super) fn check(what: &str, count: u64, max: u64) -> Result<(), Error> {
+    if count <= max {
+        return Ok(());
+    }
+    let detail = format!("the study has more than {max} {what}");
+    Err(Error::conflict(detail, "repeat its jobs one by one")
+        .with_field(api_types::jobs::rerun::NO_PLAN))
+}

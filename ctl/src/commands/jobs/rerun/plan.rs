@@ -1,0 +1,214 @@
+//! Lets the cluster plan and submit a repetition, and shows and follows that plan.
+
+use api_types::jobs::request::{JobRequest, SubmitResponse};
+use api_types::jobs::rerun::{NO_PLAN, RerunPlan, RerunRequest};
+use api_types::jobs::{Job, JobRef};
+use notation::rerun::{self, changes};
+use reqwest::Method;
+use serde_json::json;
+
+use super::{apply_options, apply_script, exact, wait_for_earlier};
+use crate::args::job::{JobArgs, Rerun};
+use crate::client::Request;
+use crate::commands::jobs::submit;
+use crate::error::{CliError, ErrorKind};
+use crate::output::{format, warn_once};
+use crate::session::Session;
+use crate::{job_request, resolve, upload};
+
+/// `goctl rerun --changed`.
+pub(super) async fn correct(session: &Session, args: &Rerun, mut job: Job) -> Result<u8, CliError> {
+    let named = job.id;
+    // Options that add to a list must begin with the list of the last correction.
+    while let Some(next) = job.lineage.as_ref().and_then(|own| own.corrected_by)
+        && args.idempotency_key.is_none()
+    {
+        job = resolve::job(session.client()?, next.into()).await?;
+    }
+    let hidden = || super::refused(rerun::Refusal::NoRequest, named.into());
+    let mut old = rerun::whole_request(&job).ok_or_else(hidden)?;
+    rerun::remove_sheet(&mut old);
+    let mut new = old.clone();
+    apply_options(session, args, &mut new)?;
+    apply_script(session, args, &mut new)?;
+    let mut body = request_for(args, &new);
+    attach(session, args, &mut new).await?;
+    let new = json!(new);
+    // What the user has typed holds for all tasks, also if only their repairs had another value.
+    let mut typed = json!({});
+    for (field, value) in new.as_object().into_iter().flatten() {
+        if args.options.touches(field) && !value.is_object() {
+            typed[field] = true.into();
+        }
+    }
+    typed["env"] = args.options.merged_alone("env", &session.environment)?;
+    if !args.script.is_empty() {
+        typed["script"] = true.into();
+    }
+    body.changes = Some(changes::between(&json!(old), &new, &typed));
+    let plan = send(session, args, named, &body).await?;
+    Box::pin(follow(session, args, &plan)).await
+}
+
+/// All of a request for a plan but the job. Call it while that still names local paths.
+pub(super) fn request_for(args: &Rerun, job: &JobRequest) -> RerunRequest {
+    let files = submit::study_files(&args.options, args.script.first());
+    RerunRequest {
+        changed: args.changed,
+        failed: args.failed,
+        cancelled: args.cancelled,
+        missing: args.missing,
+        with_consumers: args.with_consumers,
+        without: args.without.clone(),
+        sheet: files.sheet,
+        script: files.script,
+        folder: upload::folder_id(job),
+        dry_run: args.dry_run,
+        ..RerunRequest::default()
+    }
+}
+
+/// Uploads what a request names, also for a dry run, since the cluster compares it.
+pub(super) async fn attach(
+    session: &Session,
+    args: &Rerun,
+    job: &mut JobRequest,
+) -> Result<(), CliError> {
+    let builds = job.environment.as_deref().is_some_and(upload::is_local)
+        || job.image.as_deref().is_some_and(upload::image::is_path);
+    if args.dry_run && builds {
+        return Err(
+            CliError::usage("a dry run builds no environment, and pushes no image")
+                .field("--dry-run")
+                .hint("leave out --environment and --image for it"),
+        );
+    }
+    upload::attach(session, job, &args.results.download).await
+}
+
+pub(super) async fn send(
+    session: &Session,
+    args: &Rerun,
+    job: u64,
+    body: &RerunRequest,
+) -> Result<RerunPlan, CliError> {
+    let request = Request::new(Method::POST, format!("/jobs/{job}/reruns")).slow();
+    let key = JobArgs {
+        idempotency_key: args.idempotency_key.clone(),
+        ..JobArgs::default()
+    };
+    let sent = Box::pin(submit::post(session.client()?, request, &key, body)).await;
+    sent.map_err(|error| {
+        if is_unplanned(&error) && error.kind == ErrorKind::NotFound {
+            return error
+                .hint("the heads must have release 0.4.0 for --changed, --without and --dry-run");
+        }
+        job_request::name_options(error)
+    })
+}
+
+/// True if the cluster makes no plan, so that this client must repeat the job by itself.
+pub(super) fn is_unplanned(error: &CliError) -> bool {
+    match error
+        .problem
+        .as_ref()
+        .and_then(|problem| problem.field.as_deref())
+    {
+        Some(field) => field == NO_PLAN,
+        None => error.has_code(api_types::problem::code::NOT_FOUND),
+    }
+}
+
+/// Prints a plan. On request, waits for its jobs, and returns the first exit code but 0.
+pub(super) async fn follow(
+    session: &Session,
+    args: &Rerun,
+    plan: &RerunPlan,
+) -> Result<u8, CliError> {
+    let client = session.client()?;
+    for note in &plan.notes {
+        session.output.status(&format::sanitize(note));
+    }
+    for warning in &plan.warnings {
+        warn_once(warning);
+    }
+    let mut lines = String::new();
+    let mut steps = 0;
+    for job in plan.jobs.iter().filter(|job| !job.summary.is_empty()) {
+        steps += usize::from(!job.is_part);
+        let has_new_image = steps == 1 && args.options.has("image");
+        if job.running > 0
+            && !has_new_image
+            && let Ok(earlier) = resolve::job(client, job.repeats.into()).await
+        {
+            Box::pin(exact::warn_of_moved_tag(client, &earlier)).await;
+        }
+        let name = match job.id {
+            Some(id) => format!("job {id}"),
+            None => format!("the repetition of job {}", job.repeats),
+        };
+        lines += &format::sanitize(&format!("{name} \"{}\" {}", job.name, job.summary));
+        lines.push('\n');
+    }
+    let Some(last) = plan.last else {
+        return session.output.print_one(plan, |_| lines).map(|()| 0);
+    };
+    if args.changed || plan.jobs.iter().any(|job| job.is_part) {
+        lines.lines().for_each(|line| session.output.status(line));
+    }
+    Box::pin(print_and_wait(session, args, plan, last)).await
+}
+
+async fn print_and_wait(
+    session: &Session,
+    args: &Rerun,
+    plan: &RerunPlan,
+    last: u64,
+) -> Result<u8, CliError> {
+    let client = session.client()?;
+    let mut newest = None;
+    for job in plan.jobs.iter().filter(|job| !job.is_part) {
+        let submitted = SubmitResponse {
+            id: job.id.unwrap_or_default(),
+            name: job.name.clone(),
+            replayed: plan.replayed,
+            auto_memory: job.auto_memory,
+            warnings: Vec::new(),
+        };
+        if submitted.id == last {
+            newest = Some(submitted);
+        } else {
+            submit::print_submitted(session, &submitted, None)?;
+        }
+    }
+    let others = Vec::from_iter(
+        plan.jobs
+            .iter()
+            .filter_map(|job| job.id)
+            .filter(|id| *id != last),
+    );
+    let waits = args.wait || !args.results.download.is_empty();
+    if waits && let Some(code) = wait_for_earlier(session, &others, last).await? {
+        if let Some(submitted) = &newest {
+            submit::print_submitted(session, submitted, None)?;
+        }
+        return Ok(code);
+    }
+    let job = resolve::job(client, last.into()).await?;
+    if let Some(submitted) = newest {
+        let request = job.full_request().cloned().unwrap_or_default();
+        let followed =
+            submit::after_submission(session, &request, &submitted, waits, &args.results);
+        return Box::pin(followed).await;
+    }
+    // The last line of `--quiet` always names the final results.
+    if session.output.quiet && !session.output.is_document() {
+        session.output.stdout(&format!("{last}\n"))?;
+    }
+    session
+        .output
+        .status(&format!("the results of job {last} are current"));
+    let downloaded =
+        crate::commands::files::download::results(session, JobRef::from(last), &args.results);
+    Box::pin(downloaded).await.map(|()| 0)
+}

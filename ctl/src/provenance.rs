@@ -1,0 +1,57 @@
+//! Asks the cluster what a job has read, and whether its results are outdated.
+
+use api_types::jobs::rerun::{Provenance, ProvenanceQuery};
+use api_types::jobs::{Job, JobRef};
+
+use crate::client::{Client, Request};
+use crate::error::{CliError, ErrorKind};
+use crate::output::warn_once;
+use crate::resolve;
+
+/// `None` for a head of an earlier release.
+pub(crate) async fn read(
+    client: &Client,
+    id: JobRef,
+    tasks: Option<String>,
+) -> Result<Option<Provenance>, CliError> {
+    // An address has no room for a longer list. All tasks include the listed ones.
+    const LIST_BYTES_MAX: usize = 4_000;
+    let tasks = tasks.filter(|list| list.len() <= LIST_BYTES_MAX);
+    let request =
+        Request::get(format!("/jobs/{id}/provenance")).query(&ProvenanceQuery { tasks })?;
+    match Box::pin(client.request_json(&request.slow())).await {
+        Err(error) if error.kind == ErrorKind::NotFound => Ok(None),
+        found => found.map(Some),
+    }
+}
+
+/// That of a job, or of its task `id`. A failure to ask becomes a warning.
+pub(crate) async fn of(
+    client: &Client,
+    job: &Job,
+    id: JobRef,
+    tasks: Option<String>,
+) -> Provenance {
+    if !notation::rerun::may_be_outdated(job) {
+        return Provenance::default();
+    }
+    match read(client, id, tasks).await {
+        Ok(found) => found.unwrap_or_default(),
+        Err(error) => Provenance {
+            warnings: vec![format!(
+                "the results of job {id} may be outdated: {}",
+                error.message
+            )],
+            ..Provenance::default()
+        },
+    }
+}
+
+/// Warns if the results that were just delivered of a single job or task are outdated.
+pub(crate) async fn warn(client: &Client, id: JobRef) {
+    if let Ok(job) = Box::pin(resolve::job(client, id.job.into())).await {
+        for warning in of(client, &job, id, None).await.warnings {
+            warn_once(&warning);
+        }
+    }
+}

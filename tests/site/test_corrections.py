@@ -1,0 +1,240 @@
+"""A corrected study equals a fresh run, and results that are outdated say so."""
+
+import json
+import os
+import random
+import shutil
+
+import pytest
+
+from keeping import kept, small_site
+from nodes import PASSWORD
+from study import SMALL, Study
+
+ALIGN = 'mkdir out; echo "$sample $n $Q $(cat index)" > out/n; [ $n != 0 ]'
+CALL = 'mkdir call; echo "$(cat out/n) called $n" > call/n'
+MERGE = "grep . call/*/n > table"
+ROWS = "liver,1 lung,0 brain,3"
+
+
+@pytest.fixture(scope="module")
+def site():
+    with small_site() as site:
+        site.api("admin", "PUT", "/users/bob", {"uid": 4400, "gid": 4400})
+        site.api("admin", "PUT", "/users/bob/password", {"password": PASSWORD})
+        site.login("bob")
+        yield site
+
+
+@pytest.fixture
+def study(site, tmp_path):
+    return Study(site, tmp_path)
+
+
+def finish(study, job):
+    assert study.site.api("alice", "GET", f"/jobs/{job}/wait?timeout=60")["finished_at"]
+    return job
+
+
+def step(study, name, script, *options):
+    return finish(study, study.submit("--name", name, *options, "--wrap", script))
+
+
+def pipeline(study, rows, *options):
+    sheet = [*study.sheet(rows), *options]
+    index = step(study, "index", "echo hg19 > index")
+    align = step(study, "align", ALIGN, *sheet, "-e", "Q=30", "--results-of", f"{index}:index")
+    call = step(study, "call", CALL, *sheet, "--results-of", f"{align}_{{task}}:out")
+    return index, align, call, step(study, "merge", MERGE, "--results-of", f"{call}:call")
+
+
+def correct(study, job, rows, *options, code=0):
+    sheet = study.sheet(rows)
+    return study.goctl("rerun", "--changed", job, *sheet, "--with-consumers", *options, code=code)
+
+
+def table(study, job):
+    return study.goctl("files", "get", job, "work/table", "-").stdout
+
+
+def ran(study, job):
+    """The samples that have run in a job."""
+    tasks = study.site.api("alice", "GET", f"/jobs/{job}/tasks")["items"]
+    return {task["entry"] for task in tasks if task["attempt"].startswith(f"{job}_")}
+
+
+def with_goctl(study, job, rows):
+    return correct(study, job, rows, "-q").stdout.split()
+
+
+def with_python(study, job, rows):
+    study.sheet(rows)
+    plan = f"cluster.job({job}).rerun(changed=True, sheet='s.csv', with_consumers=True)"
+    return study.python(f"print(*{plan}.jobs)").stdout.split()
+
+
+@pytest.mark.parametrize("client", [with_goctl, with_python])
+def test_random_corrections_equal_a_fresh_run(study, client):
+    seed = int(os.environ.get("SEED", random.randrange(10**6)))
+    rng = random.Random(seed)
+    rows = [f"s{number},{rng.randrange(4)}" for number in range(5)]
+    _, align, _, _ = pipeline(study, " ".join(rows))
+    for round in range(3):
+        done = {row for row in rows if not row.endswith(",0")}
+        rng.shuffle(rows)
+        rows[0] = f"new{round},{rng.randrange(4)}"
+        rows[1] = f"{rows[1][:-1]}{rng.randrange(4)}"
+        if round == 2:
+            rows = [row.replace(",0", ",9") for row in rows]
+        *arrays, merge = client(study, align, " ".join(rows))
+        finish(study, merge)
+        needed = {row.split(",")[0] for row in set(rows) - done}
+        assert [ran(study, job) for job in arrays] == [needed, needed], f"SEED={seed}"
+    assert table(study, merge) == table(study, pipeline(study, " ".join(rows))[3]), f"SEED={seed}"
+
+
+def test_plan_is_shown_checked_and_submitted_whole(study):
+    _, align, _, merge = pipeline(study, ROWS)
+    rows = "skin,4 lung,2 liver,1"
+    shown = correct(study, align, rows, "--dry-run").stdout
+    assert "runs 2 of 3 tasks; added: skin; edited: lung; omitted: brain" in shown
+    correct(study, align, rows, "--queue", "none", "--dry-run", code=3)
+    study.site.run_goctl("bob", "rerun", "--changed", align, code=3)
+    assert str(study.last()) == merge
+    once = ["-q", "--idempotency-key", f"fix{align}", "--download", "table"]
+    first = correct(study, align, rows, *once).stdout
+    assert correct(study, align, rows, *once).stdout == first
+    again = correct(study, align, rows, "-q", "--download", "table").stdout.split()
+    assert ran(study, again[0]) == set()
+    assert again[1:] == first.split()[2:]
+    assert "call/1_lung/n:lung 2 30 hg19 called 2" in (study.folder / "table").read_text()
+
+
+def test_each_task_repeats_its_own_newest_request(study):
+    index, align, _, _ = pipeline(study, "liver,1 lung,2 brain,3")
+    (study.folder / "one.csv").write_text("sample,n,note\nlung,7,x\n")
+    study.goctl("rerun", f"{align}_1", "--each-row", "one.csv", "--wait")
+    study.goctl("rerun", f"{align}_2", "-e", "Q=5", "--wait")
+    new = study.goctl("rerun", "-q", index, "--with-consumers", "--wait").stdout.split()
+    assert len(new) == 4
+    study.goctl("files", "get", new[1], "work/out")
+    expected = ["brain 3 5 hg19", "liver 1 30 hg19", "lung 7 30 hg19"]
+    assert sorted(study.files().values()) == expected
+    assert all(line in table(study, new[3]) for line in expected)
+
+    said = correct(study, new[1], "brain,3 liver,1 skin,4", "--wait").stderr
+    assert "the results for brain stay those of the variables of job" in said
+    *_, merge = correct(study, new[1], "brain,8 skin,4", "--wait", "-q").stdout.split()
+    assert table(study, merge).splitlines() == [
+        "call/0_brain/n:brain 8 5 hg19 called 8",
+        "call/1_skin/n:skin 4 30 hg19 called 4",
+    ]
+
+
+def test_consumers_get_the_corrected_folder_or_a_warning(study):
+    design = study.folder / "design"
+    design.write_text("control")
+    first = step(
+        study, "a", "mkdir out; touch out/n; [ $n != 0 ]", *study.sheet(ROWS), "--upload", "."
+    )
+    (study.folder / "later.sh").touch()
+    step(study, "own", "true", *study.sheet(ROWS), "--results-of", f"{first}_{{task}}:out")
+    step(study, "report", "cp design table", "--upload", ".", "--results-of", f"{first}:out")
+    design.write_text("treated")
+    rows = ROWS.replace(",0", ",2")
+    options = ["--failed", first, *study.sheet(rows), "--upload", ".", "--with-consumers"]
+    said = study.goctl("rerun", *options, "--wait").stderr
+    assert f'"own" keeps the uncorrected sheet; use goctl rerun --changed {first}' in said
+    assert '"report" keeps the uncorrected files' in said
+    said = correct(study, first, rows, "--upload", ".", "--download", "table").stderr
+    assert f"the results for liver, brain stay those of the files of job {first}" in said
+    assert (study.folder / "table").read_text() == "treated"
+
+
+def test_cancelled_and_replaced_consumers_stay_out(study):
+    first = step(study, "a", "mkdir out; echo $n > out/n", *study.sheet(ROWS))
+    takes = ["--results-of", f"{first}:out"]
+    mistyped = step(study, "m", "cta out/*/n > table", *takes)
+    cancelled = study.submit(*takes, "--hold", "--wrap", "true")
+    assert "has not finished" in correct(study, first, ROWS, code=9).stderr
+    study.goctl("cancel", cancelled)
+    good = step(study, "m", "cat out/*/n > table", *takes)
+    said = study.goctl("rerun", f"{first}_0", "--with-consumers", "--dry-run").stderr
+    assert f"runs again although it was cancelled; --without {cancelled}" in said
+    for value in "78":
+        said = correct(study, first, f"liver,{value}", "--download", "table").stderr
+        assert f'job {mistyped} "m" stays out' in said
+        assert "stays out: it was cancelled" in said
+        assert (study.folder / "table").read_text() == f"{value}\n"
+    assert len(correct(study, first, "liver,9", "-q", "--without", good).stdout.split()) == 1
+
+
+def test_outdated_results_say_so(study):
+    _, align, call, merge = pipeline(study, "liver,1 lung,2")
+    study.goctl("share", merge, "bob")
+    study.goctl("rerun", f"{align}_1", *study.sheet("liver,1 lung,20"), "--wait")
+    warning = f"the results of job {call} for lung are outdated"
+    assert warning in study.goctl("show", call).stdout
+    assert "outdated" not in study.goctl("show", f"{call}_0").stdout
+    assert warning in study.goctl("files", "get", call, "work/call").stderr
+    assert "outdated" in study.goctl("origin", "call/1_lung/n").stdout
+    assert warning in study.run("--results-of", f"{call}:call", "--", "true").stderr
+    assert "are outdated" in study.goctl("files", "get", merge, "work/table").stderr
+    assert "are outdated" in study.goctl("files", "archive", merge).stderr
+    assert "outdated" in study.site.goctl("bob", "show", merge)
+
+
+def test_origin_and_exact_use_what_was_read(study):
+    first = step(study, "a", "mkdir out; echo $GO_JOB_ID > out/n", "--array", "0-1")
+    held = ["--hold", "--wrap", "mkdir got; cat $(find out -type f | sort) > got/n"]
+    array = study.submit("--array", "0-1", "--results-of", f"{first}_{{task}}:out", *held)
+    single = study.submit("--results-of", f"{first}:out", *held)
+    repair = study.goctl("rerun", "-q", "--wait", f"{first}_0").stdout.strip()
+    study.goctl("release", array, single)
+    study.goctl("wait", array, single)
+    assert "outdated" in study.goctl("files", "get", array, "work/got", "array").stderr
+    assert "outdated" not in study.goctl("files", "get", single, "work/got", "single").stderr
+    assert study.files("array")["0/n"] == first
+    assert study.files("single")["n"] == f"{repair}\n{first}"
+    assert "repaired by" not in study.goctl("origin", "array/0/n").stdout
+    assert f"repaired by job {repair}" in study.goctl("origin", "single/n").stdout
+    study.goctl("rerun", "--exact", "--wait", single)
+    assert "has since repaired" in study.goctl("rerun", "--exact", array, code=9).stderr
+
+
+def test_whole_rows_of_an_uploaded_sheet_are_compared(study):
+    rows = [f"s{number},{'x' * 30_000}{number}" for number in range(80)]
+    first = step(study, "a", "true", *study.sheet(" ".join(rows)))
+    assert study.site.job(first)["request"]["entries_upload"]
+    rows[7] += "x"
+    new = correct(study, first, " ".join(reversed(rows)), "-q", "--wait").stdout.strip()
+    assert ran(study, new) == {"s7"}
+
+
+def test_inherited_results_are_downloaded_kept_and_shared(study):
+    site = study.site
+    study.download("liver,1 lung,2 brain,3 skin,4")
+    first = study.last()
+    shutil.rmtree(site.root / f"process1/attempts/{first}-3-1")
+    said = correct(study, first, "skin,4 lung,5 liver,1", "--download", "out").stderr
+    assert "edited: lung; without result: skin" in said
+    new = study.last()
+    expected = {"0_skin/n.txt": "skin 4", "1_lung/n.txt": "lung 5", "2_liver/n.txt": "liver 1"}
+    assert study.files() == expected
+    origin = json.loads(study.goctl("origin", "out/2_liver/n.txt", "-o", "json").stdout)
+    assert origin["task"]["inherited_from"] == f"{first}_0"
+
+    whole = study.goctl("submit", "-q", *SMALL, "--wait", *study.sheet("a,1 b,2"), "one.sh")
+    whole = whole.stdout.strip()
+    new = correct(study, whole, "c,3 a,1", "-q", "--keep", "out", "--wait").stdout.strip()
+    assert kept(site, new)["state"] == "kept"
+    assert "has inherited" in study.goctl("keep", "--remove", whole, code=9).stderr
+    assert "has inherited" in study.goctl("files", "rm", f"{new}_1", "work/out", code=9).stderr
+    study.goctl("share", new, "bob")
+    site.stop("process1")
+    try:
+        site.run_goctl("bob", "files", "get", new, "work/out", "bob", cwd=study.folder)
+        assert study.files("bob") == {"0_c/n.txt": "c 3", "1_a/n.txt": "a 1"}
+        site.goctl("bob", "files", "get", f"{whole}_1", "work/out/n.txt", "-", code=3)
+    finally:
+        site.start("process1")
