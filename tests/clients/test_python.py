@@ -45,6 +45,11 @@ def test_tasks_logs_and_downloads_of_arrays(cluster, python):
     assert faults["interrupted"] == 2 * 6 + 3
 
 
+def test_plans_and_corrections_with_a_scripted_head(venv, tmp_path):
+    argv = [venv("tools") / "bin/python", PROGRAMS / "plans.py"]
+    subprocess.run(argv, env={"PYTHONPATH": str(packages.installed())}, cwd=tmp_path, check=True)
+
+
 def test_goctl_copies_and_forwards_once_a_job_starts(cluster):
     script = "exec sleep 600"
     job = cluster.api("POST", "/jobs", {"image": cluster.image, "script": script, "hold": True})

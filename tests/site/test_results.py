@@ -1,6 +1,7 @@
 """Results: in a folder that several jobs fill, as the inputs of later jobs, and their origin."""
 
 import functools
+import itertools
 import json
 import os
 import random
@@ -13,9 +14,11 @@ import pytest
 from lab import PROGRAMS, Lab
 from nodes import PASSWORD
 from study import Study
+from support.packages import python_argv
 from support.processes import wait_until
 
 MERGE = ["--wrap", "cat out/*/n.txt"]
+PYTHON_STUDY = "sheet='s.csv', script_file='one.sh', uploads='.', cpu=1, memory_bytes=64 << 20"
 
 
 @pytest.fixture(scope="module")
@@ -34,6 +37,18 @@ def site():
 @pytest.fixture
 def study(site, tmp_path):
     return Study(site, tmp_path)
+
+
+def python_download(study, rows, options="supersede=True", code=0):
+    study.sheet(rows)
+    program = f"job = cluster.submit({PYTHON_STUDY}); job.wait(); "
+    return study.python(f"{program}job.download('work/out', 'out', {options})", code).stderr
+
+
+def test_python_names_a_sample_that_it_leaves_twice_by_default(study):
+    python_download(study, "liver,1 lung,2", "")
+    assert "twice: out/0_liver, out/1_lung" in python_download(study, "lung,2 liver,3", "")
+    assert len(study.files()) == 4
 
 
 def test_sorted_sheet_leaves_each_sample_once_and_loses_nothing(study):
@@ -340,10 +355,115 @@ def test_origin_needs_only_the_receipt(study):
     study.goctl("origin", "s.csv", code=3)
 
 
+def test_python_names_what_it_moves_leaves_and_does_not_upload(study):
+    assert python_download(study, "liver,1 lung,2 brain,3") == ""
+    first, before = study.last(), study.files()
+    said = python_download(study, "brain,3 liver,4")
+    assert "left out as earlier downloads, unless uploads names them: out" in said
+    assert f"moved aside to .goctl-results/job-{first}: out/0_liver, out/2_brain" in said
+    assert "a sample may be there twice: out/1_lung" in said
+    python_download(study, "brain,3 liver,4", "move_aside=True")
+    assert study.files(f".goctl-results/job-{first}/out") == before
+    assert study.run("--upload", ".", "--", "ls", "-A").stdout.split() == ["one.sh", "s.csv"]
+    (study.folder / "out/1_liver/n.txt").write_text("mine")
+    assert "1_liver/n.txt: it was changed here" in python_download(study, "liver,5", code=1)
+    (study.folder / ".goctl-results/out.jsonl").unlink()
+    assert "twice: out/0_brain/n.txt, out/1_liver/n.txt" in python_download(study, "liver,5")
+
+
+def test_python_names_unchanged_inputs(study):
+    python_download(study, "liver,1")
+    program = """job = cluster.submit(script='touch out/new', uploads=['.', 'out']); job.wait()
+job.download('work/out', 'second'); job.download('work/s.csv', 'copy.csv')"""
+    folder, file = study.python(program).stderr.splitlines()
+    assert folder.endswith("not written them: second/0_liver/n.txt")
+    assert file.endswith("not written them: copy.csv")
+    study.goctl("origin", "second/0_liver/n.txt", code=3)
+
+
+def test_python_writes_the_receipt_of_goctl_and_names_repairs(study):
+    job = study.submit(*study.sheet("liver,1 lung,0"), "--upload", ".", "one.sh")
+    study.goctl("wait", job, code=1)
+    study.goctl("rerun", "--failed", "--wait", *study.sheet("liver,1 lung,2"), job)
+    repair = study.last()
+    script = r"""mkdir out; cd out; cat ../in/*/n.txt > "$(printf 'caf\351\\x')"; ln -s caf* l"""
+    merge = study.submit("--wait", "--results-of", f"{job}:out:in", "--wrap", script)
+
+    def receipt(folder):
+        def without_nulls(fields):
+            return {name: value for name, value in fields.items() if value is not None}
+
+        lines = (study.folder / folder / ".goctl-results/out.jsonl").read_text().splitlines()
+        return [json.loads(line, object_hook=without_nulls) for line in lines]
+
+    for id in job, merge:
+        study.goctl("files", "get", id, "work/out", f"goctl{id}/out")
+        assert not study.python(f"cluster.job({id}).download('work/out', 'py{id}/out')").stderr
+        assert receipt(f"py{id}") == receipt(f"goctl{id}")
+    long = "n" * 255
+    for call in "read_file('work/out/n.txt')", f"download('work/out/n.txt', '{long}')":
+        assert f"is that of {repair}_1" in study.python(f"cluster.job({job}, 1).{call}").stderr
+        assert not study.python(f"cluster.job({job}, 0).{call}").stderr
+    assert f'{job}_0 "one" of alice, succeeded' in study.goctl("origin", long).stdout
+
+
+def test_python_moves_all_remains_of_a_failed_run(study):
+    program = """for n in '01':
+    job = cluster.submit(script_file='one.sh', env={'n': n}); job.wait()
+    job.download('work/out', 'out')"""
+    assert "did not succeed" in study.python(program).stderr
+    assert study.files() == {"n.txt": "1"}
+
+
+class Goctl:
+    """The steps of the model that fill the folder. `status` is the exit code of goctl."""
+
+    def __init__(self, study):
+        self.study = study
+
+    def run(self, rows, has_failure):
+        self.study.download(rows, code=int(has_failure))
+
+    def get_argv(self, job):
+        return [PROGRAMS / "goctl", "files", "get", "--force", job, "work/out"]
+
+    def get(self, job, status):
+        self.study.goctl(*self.get_argv(job)[1:], code=status)
+
+    def repair(self, job, rows):
+        self.study.goctl("rerun", "--failed", *self.study.sheet(rows), "--download", "out", job)
+
+
+class Python:
+    """The same steps with the package, which raises an error if a result is missing."""
+
+    GET = "cluster.job({}).download('work/out', 'out', supersede=True)"
+
+    def __init__(self, study):
+        self.study = study
+
+    def run(self, rows, has_failure):
+        said = python_download(self.study, rows, code=int(",x" in rows))
+        assert ("did not succeed" in said) == has_failure
+
+    def get_argv(self, job):
+        return python_argv(self.GET.format(job))
+
+    def get(self, job, status):
+        said = self.study.python(self.GET.format(job), code=min(status, 1)).stderr
+        assert ("IncompleteError" in said) == bool(status)
+
+    def repair(self, job, rows):
+        self.study.sheet(rows)
+        self.study.python(f"cluster.job({job}).rerun(failed=True, sheet='s.csv').wait(check=True)")
+        self.get(self.study.last(), 0)
+
+
 class Model:
     """What a folder and a merge must have. Each step changes it and the real ones."""
 
-    def __init__(self, study, seed):
+    def __init__(self, study, seed, clients):
+        self.clients = itertools.cycle([client(study) for client in clients])
         self.study, self.random = study, random.Random(seed)
         self.rows = {"a": "1", "b": "2", "c": "3"}
         # By sample: the index and the value in the folder, and in the last job with its repairs.
@@ -364,7 +484,7 @@ class Model:
 
     def run(self):
         self.begin()
-        self.study.download(self.text(self.rows), code=int(bool(self.failed())))
+        next(self.clients).run(self.text(self.rows), bool(self.failed()))
         self.job = self.study.last()
         self.deliver()
 
@@ -372,12 +492,12 @@ class Model:
         self.begin()
         self.job = self.study.submit(*self.study.sheet(self.text(self.rows)), "one.sh")
         self.study.goctl("wait", self.job, code=int(bool(self.failed())))
-        get = ["files", "get", "--force", self.job, "work/out"]
+        get = next(self.clients).get_argv(self.job)
         # strace kills it when a file is about to get its name, or to be moved aside.
         kill = f"--inject=rename:signal={signal.SIGKILL:d}:when={self.random.randint(1, 4)}"
-        argv = ["strace", "-fo/dev/null", "--trace=rename", kill, PROGRAMS / "goctl", *get]
+        argv = ["strace", "-fo/dev/null", "--trace=rename", kill, *get]
         subprocess.run(argv, cwd=self.study.folder, env=self.study.site.goctl_env("alice"))
-        self.study.goctl(*get, code=3 * ("x" in self.rows.values()))
+        next(self.clients).get(self.job, 3 * ("x" in self.rows.values()))
         self.deliver()
 
     def edit(self):
@@ -393,8 +513,8 @@ class Model:
     def repair(self):
         if failed := self.failed():
             self.results |= {name: (self.results[name][0], "9") for name in failed}
-            sheet = self.study.sheet(self.text({name: n for name, (_, n) in self.results.items()}))
-            self.study.goctl("rerun", "--failed", *sheet, "--download", "out", self.job)
+            rows = self.text({name: n for name, (_, n) in self.results.items()})
+            next(self.clients).repair(self.job, rows)
             self.deliver()
 
     def merge(self):
@@ -412,7 +532,7 @@ class Model:
             site.stop(task["node"])
             other = ["--exclude-nodes", task["node"], "--results-of", f"{self.job}:out", *MERGE]
             assert task["node"] in self.study.run(*other, code=125).stderr
-            self.study.goctl("files", "get", "--force", self.job, "work/out", code=1)
+            next(self.clients).get(self.job, 1)
             site.start(task["node"])
             site.wait_ready()
 
@@ -423,12 +543,14 @@ class Model:
         assert len(list(self.study.folder.glob("out/[!.]*"))) == len(self.folder)
 
 
+CLIENTS = {"goctl": [Goctl], "python": [Python], "alternating": [Python, Goctl]}
 LONG_SEEDS = [pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 10)]
 
 
 @pytest.mark.parametrize("seed", [0, 1, *LONG_SEEDS])
-def test_folder_equals_a_model_after_each_step(study, seed):
-    model = Model(study, seed)
+@pytest.mark.parametrize("clients", CLIENTS)
+def test_folder_equals_a_model_after_each_step(study, seed, clients):
+    model = Model(study, seed, CLIENTS[clients])
     steps = "run run edit edit sort remove repair interrupt merge".split() * 4
     steps += ["lose_node"] * (seed > 1)
     for step in model.random.sample(steps, len(steps)):

@@ -26,6 +26,7 @@ SYNC_NAMES = {
     "AsyncCluster": "Cluster",
     "AsyncHTTPTransport": "HTTPTransport",
     "AsyncJob": "Job",
+    "AsyncPlan": "Plan",
     "aclose": "close",
     "aiter_bytes": "iter_bytes",
     "anext": "next",

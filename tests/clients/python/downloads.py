@@ -14,8 +14,10 @@ SCRIPT = r"""
 seq 40000; mkdir -p out/sub out/empty links; cd out
 seq 40000 >numbers.txt; : >zero; echo "$GO_ENTRY" >sub/run; chmod +x sub/run
 echo odd >"$(printf 'caf\351 \\x41')"; ln -s ../zero sub/link
-cd ../links; ln -s /tmp absolute; ln -s .. up; ln -s . self; ln -s self/.. around; echo ok >z
+cd ../links; ln -s /tmp absolute; ln -s ../.. up; ln -s . self; ln -s self/../.. around
+echo ok >z
 """
+MARKERS = (".goctl-download", ".goctl-directories")
 NUMBERS = "".join(f"{number}\n" for number in range(1, 40_001)).encode()
 
 
@@ -25,7 +27,8 @@ def tree(top: str) -> dict[str, object]:
             return path.readlink()
         return path.is_dir() or (path.read_bytes(), path.stat().st_mode, path.stat().st_mtime_ns)
 
-    return {str(path.relative_to(top)): describe(path) for path in Path(top).rglob("*")}
+    paths = [path for path in Path(top).rglob("*") if path.name not in MARKERS]
+    return {str(path.relative_to(top)): describe(path) for path in paths}
 
 
 def incomplete(job: godocker.Job, path: str, target: str) -> godocker.IncompleteError:
@@ -79,7 +82,7 @@ held = cluster.submit(image=image, script="true", array="4", hold=True)
 assert incomplete(held, "work", "no").missing == [godocker.Missing(4, "", "it has not started")]
 held.cancel()
 refused = [Path(it.path).name for it in incomplete(task, "work/links", "links").missing]
-assert refused == ["absolute", "around", "up"] and sorted(os.listdir("links")) == ["self", "z"]
+assert refused == ["absolute", "around", "up"] and sorted(tree("links")) == ["self", "z"]
 
 # Local links are not followed, and newer files stay.
 os.makedirs("local")

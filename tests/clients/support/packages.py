@@ -40,6 +40,13 @@ def installed(repository: Path = REPOSITORY) -> Path:
     return environments.cached("godocker", [tools.name.encode(), *inputs], create)
 
 
+def python_argv(program: str) -> list[str | Path]:
+    """Returns a command that runs Python code with `godocker` and a connected `cluster`."""
+    python = environments.environment("tools") / "bin/python"
+    prelude = "import godocker\ncluster = godocker.Cluster()\n"
+    return ["env", f"PYTHONPATH={installed()}", python, "-B", "-c", prelude + program]
+
+
 def examples(language: str) -> list[str]:
     """Returns the code blocks in this language of the packages' page in the handbook."""
     page = (REPOSITORY / "docs/src/user/python.md").read_text()

@@ -2,11 +2,13 @@
 
 from ._async.cluster import AsyncCluster
 from ._async.job import AsyncJob
+from ._async.plan import AsyncPlan
 from ._config import Config
 from ._records import LogPart
 from ._responses import is_finished, parsed
 from ._sync.cluster import Cluster
 from ._sync.job import Job
+from ._sync.plan import Plan
 from .errors import (
     ApiError,
     ConfigError,
@@ -23,6 +25,7 @@ __all__ = [
     "ApiError",
     "AsyncCluster",
     "AsyncJob",
+    "AsyncPlan",
     "Cluster",
     "Config",
     "ConfigError",
@@ -34,6 +37,7 @@ __all__ = [
     "JobStatus",
     "LogPart",
     "Missing",
+    "Plan",
     "UnavailableError",
     "is_finished",
     "parsed",

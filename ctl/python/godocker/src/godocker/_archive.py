@@ -11,12 +11,17 @@ from bisect import bisect_left, bisect_right
 from itertools import pairwise
 from typing import NamedTuple
 
-from ._folder import File, Folder, Item, Link
+from ._folder import File, Folder, Item, Link, Name
 from .errors import InputError
 
 PART_BYTES_MAX = 4 << 20
 # The average size of a part with small files.
 PART_BYTES_MEAN = 1 << 20
+# Begins the name of the group in a header if the nanoseconds of its time follow.
+NANOSECONDS_PREFIX = "ns="
+# How much newer than the newest file a directory can be. Files that are not sent change its time
+# again and again, which must not change the upload each time.
+DIRECTORY_LEAD_MAX_NS = 10**6
 
 
 class Member(NamedTuple):
@@ -24,6 +29,7 @@ class Member(NamedTuple):
 
     name: str
     item: Item
+    modified_ns: int | None
     start: int
     content_start: int
 
@@ -35,9 +41,13 @@ class Archive:
         self._members: list[Member] = []
         cuts = [0]
         end = 0
+        times_ns = _times_ns(folder)
         for components, item in sorted(folder.items.items()):
             name = "/".join(components)
-            member = Member(name, item, end, end + len(_header(name, item)))
+            modified_ns = times_ns.get(components)
+            member = Member(
+                name, item, modified_ns, end, end + len(_header(name, item, modified_ns))
+            )
             self._members.append(member)
             end = member.content_start
             if isinstance(item, File):
@@ -63,13 +73,24 @@ class Archive:
         first = bisect_right(self._members, start, key=lambda member: member.start) - 1
         last = bisect_left(self._members, stop, key=lambda member: member.start)
         part = bytearray()
-        for name, item, header_start, content_start in self._members[first:last]:
-            part += _header(name, item)[max(0, start - header_start) : stop - header_start]
+        for name, item, modified_ns, header_start, content_start in self._members[first:last]:
+            header = _header(name, item, modified_ns)
+            part += header[max(0, start - header_start) : stop - header_start]
             if isinstance(item, File):
                 part += _read(item, max(0, start - content_start), stop - start - len(part))
                 part += bytes(-len(part) % tarfile.BLOCKSIZE)
         part += bytes(stop - start - len(part))
         return bytes(part)
+
+
+def _times_ns(folder: Folder) -> dict[Name, int]:
+    files = {
+        name: item.modified_ns for name, item in folder.items.items() if isinstance(item, File)
+    }
+    if not files:
+        return {}
+    latest = max(files.values()) + DIRECTORY_LEAD_MAX_NS
+    return files | {name: min(time, latest) for name, time in folder.directory_times_ns.items()}
 
 
 def _read(listed: File, offset: int, bytes_max: int) -> bytes:
@@ -85,13 +106,15 @@ def _read(listed: File, offset: int, bytes_max: int) -> bytes:
     return content
 
 
-def _header(name: str, item: Item) -> bytes:
+def _header(name: str, item: Item, modified_ns: int | None) -> bytes:
     header = tarfile.TarInfo(name)
     header.mode = 0o755
+    if modified_ns is not None:
+        header.mtime, nanoseconds = divmod(max(0, modified_ns), 10**9)
+        header.gname = f"{NANOSECONDS_PREFIX}{nanoseconds}"
     if isinstance(item, File):
         header.mode = item.mode
         header.size = item.size
-        header.mtime = max(0, item.modified_ns // 10**9)
     elif isinstance(item, Link):
         header.type = tarfile.SYMTYPE
         header.linkname = item.target

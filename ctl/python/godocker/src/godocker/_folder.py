@@ -13,17 +13,16 @@ from pathlib import Path
 
 from ._git import Repository, open_repository
 from ._ignore import Rule, last_match, outer_rules, rules_of
+from ._marker import MARKER, own_directories
+from ._names import is_link
+from ._receipt import DIRECTORY
 from .errors import InputError
 
 # What version control, editors and interpreters keep for themselves.
 TOOL_FILES = ".git .hg .svn .pixi __pycache__ .ipynb_checkpoints .Rproj.user .DS_Store".split()
-TOOL_FILES.append(".goctl-results")
 # A directory with one of these is an environment of Python or conda, which works only in place.
 ENVIRONMENT_MARKERS = ("pyvenv.cfg", "conda-meta")
-# The file in a folder that goctl has downloaded, and its first line if the user had made that.
-MARKER = ".goctl-download"
-EXISTED = "This folder existed before the download."
-PLACEHOLDERS = {".gitkeep", ".keep", ".gitignore", ".DS_Store"}
+EARLIER_DOWNLOADS = "as earlier downloads"
 # Logs and files up to this size may change while they are sent.
 GROWING_BYTES_MAX = 1 << 20
 LOG = re.compile(r"(?<![a-z])(logs?|err|typescript)(?![a-z])|\.out$", re.IGNORECASE)
@@ -31,8 +30,6 @@ ITEMS_MAX = 2_000_000
 DEPTH_MAX = 120
 # Paths that one message names.
 NAMED_MAX = 8
-# The reparse tag of a junction, which is a link to a directory on Windows.
-JUNCTION = 0xA0000003
 
 log = logging.getLogger("godocker")
 
@@ -80,6 +77,8 @@ class Folder:
     def __init__(self, paths: list[Path], places: list[Name] | None = None) -> None:
         places = places or list(map(_name_in_job, paths))
         self.items: dict[Name, Item] = {}
+        # When the directories among the items were modified, unless that is not sent.
+        self.directory_times_ns: dict[Name, int] = {}
         self.label = ", ".join(map(_own_name, paths)).encode(errors="replace").decode()
         self._named = set(places)
         self._omitted: dict[str, list[Name]] = defaultdict(list)
@@ -93,7 +92,11 @@ class Folder:
         for reason, names in self._omitted.items():
             shown = ", ".join(map("/".join, sorted(names, key=len)[:NAMED_MAX]))
             more = f", and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
-            log.info("left out %s: %s%s", reason, shown, more)
+            if reason == EARLIER_DOWNLOADS:
+                # The job may be meant to read them, and no rule of the user has left them out.
+                log.warning("left out %s, unless uploads names them: %s%s", reason, shown, more)
+            else:
+                log.info("left out %s: %s%s", reason, shown, more)
 
     def copy_changed(self, directory: str) -> bool:
         """Replaces logs and small files that have changed by copies. Returns whether any has."""
@@ -129,6 +132,7 @@ class Folder:
         if is_link(status):
             self._link(path, name)
         elif stat.S_ISDIR(status.st_mode):
+            self.directory_times_ns[name] = status.st_mtime_ns
             with ExitStack() as stack:
                 self._directory(path, name, _enter(path, level, path == self._top, stack))
         elif stat.S_ISREG(status.st_mode):
@@ -142,6 +146,8 @@ class Folder:
         if parent:
             self._add(parent, Directory())
         for path in directory.iterdir():
+            if path.name == DIRECTORY:
+                continue
             name = (*parent, path.name)
             status = path.lstat()
             reason = _reason_to_omit(path, stat.S_ISDIR(status.st_mode), level)
@@ -150,7 +156,7 @@ class Folder:
             if reason:
                 self._omitted[reason].append(name)
                 if stat.S_ISDIR(status.st_mode) and os.path.isfile(path / MARKER):
-                    for own in _own_directories(path):
+                    for own in own_directories(path):
                         self._add(name + own.parts, Directory())
             else:
                 self._visit(path, name, status, level)
@@ -180,11 +186,6 @@ class Folder:
             )
 
 
-def is_link(status: os.stat_result) -> bool:
-    """Returns whether a result of `lstat` is that of a symbolic link or a junction."""
-    return stat.S_ISLNK(status.st_mode) or getattr(status, "st_reparse_tag", 0) == JUNCTION
-
-
 def _enter(directory: Path, parent: Level, is_top: bool, stack: ExitStack) -> Level:
     roots = [directory, *directory.parents] if is_top else [directory]
     root = next((root for root in roots if (root / ".git").exists()), None)
@@ -198,21 +199,6 @@ def _enter(directory: Path, parent: Level, is_top: bool, stack: ExitStack) -> Le
         is_own = rule is not None and rule.source == ".goignore"
         overrides = parent.overrides_git or (is_own and bool(git.rule(directory)))
     return Level(parent.rules + rules_of(directory), git, overrides)
-
-
-def _own_directories(folder: Path) -> set[Path]:
-    """Returns the directories among downloaded results that the user has made."""
-    lines = (folder / MARKER).read_text("utf-8", "replace").splitlines()
-    if lines[:1] != [EXISTED]:
-        return set()
-    found, filled = set[Path](), set[Path]()
-    for directory, _, files in os.walk(folder):
-        found.add(path := Path(directory).relative_to(folder))
-        if set(files) - PLACEHOLDERS:
-            filled.update([path], path.parents)
-    signs = {Path(line[1:]): line[:1] for line in lines[1:]}
-    own = [path for path in found if signs.get(path, "-" if path in filled else "+") == "+"]
-    return {Path(), *own, *(parent for path in own for parent in path.parents)}
 
 
 def _reason_to_omit(path: Path, is_directory: bool, level: Level) -> str | None:
@@ -231,7 +217,7 @@ def _reason_to_omit(path: Path, is_directory: bool, level: Level) -> str | None:
     if path.name in TOOL_FILES:
         return "as files of local tools"
     if is_directory and (path / MARKER).exists():
-        return "as earlier downloads"
+        return EARLIER_DOWNLOADS
     if is_directory and any((path / marker).exists() for marker in ENVIRONMENT_MARKERS):
         return "as local environments"
     return None

@@ -3,7 +3,7 @@
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from .errors import Error, Missing
 
@@ -26,7 +26,7 @@ class Record(NamedTuple):
     task: int | None = None
     entry: str | None = None
     attempt: int | None = None
-    job: object = None
+    job: dict[str, Any] | None = None
     path: str = ""
     offset: int = 0
     length: int = 0
@@ -38,6 +38,20 @@ class Record(NamedTuple):
     content: bytes = b""
     mode: int = 0o777
     repair: int | None = None
+    inherited_from: str | None = None
+    image_digest: str | None = None
+    entry_is_unique: bool = False
+    row_digest: str | None = None
+    unfinished: bool = False
+    input: bool = False
+    written_by: str | None = None
+    special: bool = False
+
+    def state(self) -> str:
+        """Returns the state of the task that this record begins."""
+        if self.job:
+            return str(self.job["state"])
+        return "running" if self.unfinished else "succeeded"
 
     def missing(self, task: "Record") -> Missing:
         """Returns what a record of a failure says."""
@@ -103,8 +117,11 @@ class Decoder:
                 self._was_replaced = False
                 return record
             is_same = (previous.repair, previous.attempt) == (record.repair, record.attempt)
-            if is_same or not self._position:
+            if is_same:
                 return None
+            if not self._position:
+                # The receipt must name the attempt that delivers the files.
+                return record
             self._was_replaced = True
             return Record("unavailable", message="it was started again while it was read")
         if self._was_replaced and record.kind != "end":

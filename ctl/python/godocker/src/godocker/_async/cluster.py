@@ -1,5 +1,6 @@
 """The connection to a cluster."""
 
+import logging
 import uuid
 from collections.abc import AsyncIterator, Iterable
 from typing import Self, Unpack
@@ -9,13 +10,14 @@ import httpx
 from .. import fields
 from .._config import Config
 from .._responses import parsed
-from .._rows import Row, add_rows
+from .._rows import Row
 from ..rest import AuthenticatedClient, models
 from ..rest.api.jobs import cancel_jobs, list_jobs
 from ..rest.types import UNSET, Unset
 from .job import AsyncJob
+from .request import LocalInputs, complete
 from .transport import Failover
-from .upload import PathName, add_sheet, attach
+from .upload import PathName
 
 RETRY_SECONDS = 120.0
 TIMEOUT = httpx.Timeout(30, connect=5)
@@ -23,6 +25,7 @@ TIMEOUT = httpx.Timeout(30, connect=5)
 PAGE_JOBS_MAX = 1000
 IDS_MAX = 300
 CANCEL_JOBS_MAX = 10_000
+SUBMIT_PATHS = ("/api/v1/jobs", "/api/v1/jobs:batch")
 
 
 class AsyncCluster:
@@ -48,6 +51,7 @@ class AsyncCluster:
             timeout=TIMEOUT,
             transport=Failover(config, retry_seconds),
             trust_env=False,
+            event_hooks={"response": [_log_warnings]},
         )
         # `_http` has the token, so it does not appear in the `repr` of this object.
         self.rest = AuthenticatedClient(config.heads[0], token="")
@@ -71,6 +75,7 @@ class AsyncCluster:
         rows: Iterable[Row] | None = None,
         sheet: PathName | None = None,
         sheet_options: dict[str, str | int] | None = None,
+        script_file: PathName | None = None,
         idempotency_key: str | None = None,
         **request: Unpack[fields.JobRequest],
     ) -> AsyncJob:
@@ -82,17 +87,22 @@ class AsyncCluster:
             rows: the variables of each task: dictionaries, or lists in the order of `columns`
             sheet: a file with the rows, as with `goctl --each-row`
             sheet_options: its `worksheet`, `header_row`, `separator` and `keep`
+            script_file: a file with the text for `script`, whose name identifies the study
             idempotency_key: with the same key and request, returns the same job for 24 hours
             request: the fields of `JobRequest` in the REST API, such as `image`, `argv` and `cpu`
         """
         body = dict(request)
-        if rows is not None:
-            add_rows(body, rows)
-        if sheet is not None:
-            await add_sheet(self._http, body, sheet, sheet_options or {})
-        await attach(self._http, body, uploads, environment)
+        inputs = LocalInputs(
+            uploads=uploads,
+            environment=environment,
+            rows=rows,
+            sheet=sheet,
+            sheet_options=sheet_options,
+            script_file=script_file,
+        )
+        study = await complete(self._http, body, inputs, {})
         headers = {"Idempotency-Key": idempotency_key or str(uuid.uuid4())}
-        response = await self._http.post("/api/v1/jobs", json=body, headers=headers)
+        response = await self._http.post("/api/v1/jobs", params=study, json=body, headers=headers)
         return self.job(models.SubmitResponse.from_dict(response.json()).id)
 
     def job(self, id: int, task: int | None = None) -> AsyncJob:
@@ -154,3 +164,10 @@ class AsyncCluster:
             results += parsed(await cancel_jobs.asyncio_detailed(client=self.rest, body=body)).items
             del remaining[:CANCEL_JOBS_MAX]
         return results
+
+
+async def _log_warnings(response: httpx.Response) -> None:
+    """Logs the warnings about a submission, also about one through `godocker.rest`."""
+    if response.request.method == "POST" and response.request.url.path in SUBMIT_PATHS:
+        for warning in response.json().get("warnings", ()):
+            logging.getLogger("godocker").warning("%s", warning)

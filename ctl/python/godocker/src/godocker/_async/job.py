@@ -5,30 +5,27 @@ import math
 import os
 from asyncio import sleep
 from collections.abc import AsyncIterator, Iterable
-from contextlib import closing, suppress
 from pathlib import Path
 from time import monotonic
-from typing import Literal
+from typing import Literal, Self, Unpack
 
 import httpx
 
-from .._records import Decoder, LogPart, Record
+from .. import fields
+from .._records import LogPart, Record
 from .._responses import is_finished, parsed
-from .._writer import Writer
-from ..errors import ApiError, Error, IncompleteError, JobFailedError, UnavailableError
+from .._rows import Row
+from ..errors import ApiError, Error, IncompleteError, InputError, JobFailedError
 from ..rest import AuthenticatedClient, models
 from ..rest.api.files import list_files
 from ..rest.api.jobs import cancel_job, list_tasks, show_job, wait_job
 from ..rest.types import UNSET, Unset
-from .transport import STREAM
+from .download import Source, check_file, save
+from .plan import AsyncPlan, describe_changes, request_plan
+from .request import LocalInputs
+from .streams import LONG_POLL_SECONDS, LogStream, read_records
+from .upload import PathName
 
-# Shorter than the read timeout of the cluster.
-LONG_POLL_SECONDS = 20
-# A head waits up to 60 s for the start of a job before it responds with its output.
-STREAM_TIMEOUT = httpx.Timeout(75, connect=5)
-RESUME_DELAY_SECONDS = 0.5
-# Interruptions in a row without a new byte.
-RESUMES_MAX = 20
 PAGE_TASKS_MAX = 5000
 
 # `any_failure` stands for all final states but `succeeded` and `cancelled`.
@@ -95,6 +92,69 @@ class AsyncJob:
         body = models.CancelRequest(reason=reason)
         await cancel_job.asyncio_detailed(str(self), client=self._rest, body=body)
 
+    async def rerun(
+        self,
+        *,
+        changed: bool = False,
+        failed: bool = False,
+        cancelled: bool = False,
+        missing: bool = False,
+        indices: str | None = None,
+        with_consumers: bool = False,
+        without: Iterable[int | Self] = (),
+        dry_run: bool = False,
+        uploads: PathName | Iterable[PathName] | None = None,
+        environment: PathName | None = None,
+        rows: Iterable[Row] | None = None,
+        sheet: PathName | None = None,
+        sheet_options: dict[str, str | int] | None = None,
+        script_file: PathName | None = None,
+        idempotency_key: str | None = None,
+        **changes: Unpack[fields.JobRequest],
+    ) -> AsyncPlan:
+        """Runs the job or the selected tasks again, as `goctl rerun` does.
+
+        The arguments from `uploads` on are those of `submit`. Each replaces what the job had,
+        except that dictionaries such as `env` are merged.
+
+        Args:
+            changed: run the rows that are added, edited, failed, outdated or without their result,
+                and inherit the others; excludes the other selections
+            failed: select the finished tasks that neither succeeded nor were cancelled
+            cancelled: select the cancelled tasks
+            missing: select the tasks that no repair has mended, or whose output is unavailable
+            indices: select these tasks, such as `1-5,9`
+            with_consumers: also run your jobs that take its results, and theirs
+            without: the consumers that stay out, with the jobs that take their results
+            dry_run: send the local files and return the plan, but submit none of its jobs
+        """
+        if self.task is not None and indices is not None:
+            raise InputError(f"indices: {self} is one task: select from cluster.job({self.id})")
+        inputs = LocalInputs(
+            uploads=() if uploads is None else uploads,
+            environment=environment,
+            rows=rows,
+            sheet=sheet,
+            sheet_options=sheet_options,
+            script_file=script_file,
+        )
+        patch = dict(changes)
+        if uploads is not None:
+            patch["uploads"] = []
+        body = await describe_changes(self._http, self.id, patch, inputs)
+        body.update(
+            changed=changed,
+            failed=failed,
+            cancelled=cancelled,
+            missing=missing,
+            tasks=indices if self.task is None else str(self.task),
+            with_consumers=with_consumers,
+            without=[job.id if isinstance(job, AsyncJob) else job for job in without],
+            dry_run=dry_run,
+        )
+        plan = await request_plan(self._http, self.id, body, idempotency_key)
+        return AsyncPlan(plan, lambda id: AsyncJob(self._http, self._rest, id, None))
+
     async def tasks(
         self,
         *,
@@ -149,7 +209,10 @@ class AsyncJob:
         task = Record("task")
         missing = []
         state = ",".join(states) or None
-        async for record in self._records(logs=stream, tail=tail, tasks=indices, state=state):
+        records = read_records(
+            self._http, self._url, logs=stream, tail=tail, tasks=indices, state=state
+        )
+        async for record in records:
             if record.kind == "task":
                 task = record
             elif record.kind != "file":
@@ -184,7 +247,7 @@ class AsyncJob:
             has_ended = attempt is not None and is_finished(attempt.state)
             if attempt:
                 query = httpx.QueryParams(stream=stream, attempt=attempt.number, follow=follow)
-                log = _Log(self._http, f"{self._url}/logs", query, offset)
+                log = LogStream(self._http, f"{self._url}/logs", query, offset)
                 try:
                     async for part in log.read():
                         yield part
@@ -215,8 +278,9 @@ class AsyncJob:
             cursor = page.next_cursor
 
     async def read_file(self, path: str) -> bytes:
-        """Returns the content of a file, such as `work/result.txt`."""
+        """Returns the content of a file, such as `work/result.txt`. Warns if it is outdated."""
         response = await self._http.get(f"{self._url}/files/content", params={"path": path})
+        await check_file(Source(self._http, self.id, self.task, path))
         return response.content
 
     async def write_file(self, path: str, content: bytes) -> None:
@@ -236,159 +300,25 @@ class AsyncJob:
         indices: str | None = None,
         states: States = (),
         force: bool = False,
+        supersede: bool = False,
+        move_aside: bool = False,
     ) -> None:
         """Saves a file or folder as `target`, and resumes if interrupted.
 
         For an array, `target` is a folder with an entry for each task, such as `0_liver`; for the
         selection, see `tasks`. Each file appears when it is complete. Within a folder, a local
-        file that is newer is replaced only with `force`. A task that `goctl rerun` has repaired
-        comes from that rerun. Results of other jobs stay in the folder, and cause a warning.
+        file that is newer is replaced only with `force`. A task that a rerun has repaired comes
+        from that rerun. Results of other jobs stay, and cause a warning. `supersede` moves those of
+        the same samples into `.goctl-results` beside the folder, and `move_aside` moves all.
 
         Raises:
             IncompleteError: after all else was saved, if something of a folder or array is missing
         """
         state = ",".join(states) or None
-        path = "/".join(part for part in path.split("/") if part not in ("", "."))
-        if path and indices is None and not state and await self._download_file(path, target):
-            return
-        writer = Writer(path, Path(target), labels_tasks=self.task is None, force=force)
-        repaired = None
-        if self.task is None and not state and path.split("/")[0] == "work":
-            job = await self.status()
-            repaired = "true" if job.array and job.lineage and job.lineage.repaired_by else None
-        records = self._records(path=path, tasks=indices, state=state, repaired=repaired)
-        with closing(writer):
-            async for record in records:
-                writer.write(record)
-        if writer.unsuccessful and not state:
-            message = "tasks %s of job %s did not succeed, so their files may be wrong"
-            logging.getLogger("godocker").warning(message, writer.unsuccessful, self)
-        if indices is None and not state and (others := writer.leftovers()):
-            message = "%d files, such as %s, are not from job %s: a sample may be there twice"
-            logging.getLogger("godocker").warning(message, len(others), others[0], self)
-        if writer.missing:
-            raise IncompleteError(writer.missing)
-
-    async def _download_file(self, path: str, target: str | os.PathLike[str]) -> bool:
-        """Returns False for a folder or an array. Also works with heads that have no records."""
-        file = _File(self._http, f"{self._url}/files/content", httpx.QueryParams(path=path), 0)
-        parts = file.read()
-        try:
-            first = await anext(parts, b"")
-        except ApiError as error:
-            if error.code == "IS_A_DIRECTORY" or (error.code, error.field) == ("INVALID", "id"):
-                return False
-            raise
-        partial = Path(f"{os.fspath(target)}.part")
-        try:
-            # An earlier download may have left a link with this name.
-            partial.unlink(missing_ok=True)
-            with partial.open("xb") as output:
-                output.write(first)
-                async for part in parts:
-                    output.write(part)
-            partial.replace(target)
-        finally:
-            partial.unlink(missing_ok=True)
-        return True
-
-    async def _records(self, **options: str | int | None) -> AsyncIterator[Record]:
-        """Reads a stream of file records to its end, from any head."""
-        url = f"{self._url}/tasks/files"
-        query = {name: value for name, value in options.items() if value is not None}
-        decoder = Decoder()
-        position = decoder.resume()
-        resumes = 0
-        while resumes <= RESUMES_MAX:
-            with suppress(httpx.TransportError):
-                async with self._http.stream(
-                    "GET",
-                    url,
-                    params=query | position,
-                    timeout=STREAM_TIMEOUT,
-                    extensions={STREAM: True},
-                ) as response:
-                    async for part in response.aiter_bytes():
-                        for record in decoder.feed(part):
-                            if record.kind == "end":
-                                return
-                            yield record
-            previous, position = position, decoder.resume()
-            resumes = resumes + 1 if position == previous else 0
-            if resumes:
-                await sleep(RESUME_DELAY_SECONDS)
-        raise UnavailableError(f"{url} is interrupted again and again")
+        source = Source(self._http, self.id, self.task, path, indices, state)
+        await save(source, Path(target), force=force, supersede=supersede, move_aside=move_aside)
 
     async def _poll(self, seconds: int) -> models.Job:
         return parsed(
             await wait_job.asyncio_detailed(str(self), client=self._rest, timeout=seconds)
         )
-
-
-class _Download:
-    """The body of a response, which is requested again from `offset` if it is interrupted."""
-
-    def __init__(
-        self, http: httpx.AsyncClient, url: str, query: httpx.QueryParams, offset: int
-    ) -> None:
-        self.offset = offset
-        self._http = http
-        self._url = url
-        self._query = query
-        self._headers: dict[str, str] = {}
-
-    async def read(self) -> AsyncIterator[bytes]:
-        resumes = 0
-        while True:
-            self._prepare()
-            began = monotonic()
-            try:
-                async with self._http.stream(
-                    "GET",
-                    self._url,
-                    params=self._query,
-                    headers=self._headers,
-                    timeout=STREAM_TIMEOUT,
-                    extensions={STREAM: True},
-                ) as response:
-                    self._opened(response)
-                    async for part in response.aiter_bytes():
-                        self.offset += len(part)
-                        resumes = 0
-                        yield part
-                return
-            except httpx.TransportError as error:
-                # The output of a quiet job ends with a timeout, here or in a load balancer.
-                resumes = 0 if monotonic() - began > LONG_POLL_SECONDS else resumes + 1
-                if resumes > RESUMES_MAX:
-                    raise UnavailableError(f"{self._url} is interrupted: {error!r}") from error
-                await sleep(RESUME_DELAY_SECONDS)
-
-    def _prepare(self) -> None:
-        """Adds `offset` to the request."""
-        raise NotImplementedError
-
-    def _opened(self, response: httpx.Response) -> None:
-        """Reads the headers of a response."""
-        raise NotImplementedError
-
-
-class _Log(_Download):
-    def _prepare(self) -> None:
-        self._query = self._query.set("offset", self.offset)
-
-    def _opened(self, response: httpx.Response) -> None:
-        # Without an attempt, the response is empty and its offset has no meaning.
-        if "GoDocker-Log-Attempt" in response.headers:
-            self.offset = int(response.headers["GoDocker-Log-Offset"])
-
-
-class _File(_Download):
-    def _prepare(self) -> None:
-        if self.offset:
-            self._headers["Range"] = f"bytes={self.offset}-"
-
-    def _opened(self, response: httpx.Response) -> None:
-        if self.offset and response.status_code != httpx.codes.PARTIAL_CONTENT:
-            raise Error(f"{self._query['path']} has changed during the download: try again")
-        self._headers["If-Range"] = response.headers["ETag"]

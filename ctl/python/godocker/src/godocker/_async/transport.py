@@ -17,6 +17,8 @@ BACKOFF_MAX_SECONDS = 2.0
 STREAM = "godocker.stream"
 # Extension of a request that has no further effect when it is sent again.
 REPEATABLE = "godocker.repeatable"
+# Asks for the fields of jobs and file records that earlier clients do not get.
+REVISION_HEADERS = {"GoDocker-Revision": "4"}
 # The request has changed nothing.
 REFUSED_STATUSES = (429, 503)
 # The request may have taken effect.

@@ -40,8 +40,13 @@ async def attach(
     request: dict[str, Any],
     uploads: PathName | Iterable[PathName],
     environment: PathName | None,
-) -> None:
-    """Completes a request. Lists the files and checks the entries before it sends anything."""
+    earlier: dict[str, Any],
+) -> list[Path]:
+    """Completes a request, or the changes to an `earlier` one. Returns the uploaded local paths.
+
+    Lists the files and checks the entries before it sends anything.
+    """
+    whole = earlier | request
     names = [uploads] if isinstance(uploads, str | os.PathLike) else list(uploads)
     if "" in names:
         raise InputError('uploads: a path is empty: the current directory is "."')
@@ -50,17 +55,17 @@ async def attach(
     entries = await call_in_thread(lambda: take_long_entries(request))
     try:
         folder = await call_in_thread(lambda: Folder(paths)) if paths else None
-        if folder and request.get("script") and ("cmd.sh",) in folder.items:
+        if folder and whole.get("script") and ("cmd.sh",) in folder.items:
             raise InputError(
                 "uploads: the script of the job would replace the file cmd.sh: "
                 "rename it, or name it in .goignore"
             )
         if folder:
             await _check_quota(http, folder)
-        if folder and _is_id(environment or request.get("environment", "")):
-            await _check_code_is_current(http, str(environment or request["environment"]))
+        if folder and _is_id(environment or whole.get("environment", "")):
+            await _check_code_is_current(http, str(environment or whole["environment"]))
         if environment is not None:
-            request["environment"] = await _environment(http, request, environment, paths)
+            request["environment"] = await _environment(http, whole, environment, paths)
         if folder:
             ids.append(await _send_folder(http, folder))
     except OSError as error:
@@ -70,6 +75,7 @@ async def attach(
     if entries:
         count = sum(part.count(0) for part in entries)
         request["entries_upload"] = await _send(http, f"{count} entries", "entries", entries)
+    return paths
 
 
 async def add_sheet(
@@ -158,6 +164,8 @@ async def _add_local_files(
     body["beside"] = beside
     if paths := checked["local_paths"]:
         folder = await call_in_thread(lambda: local_files(file, paths, uploads))
+        # Each change would cause another build.
+        folder.directory_times_ns.clear()
         body["local_files"] = await _send_folder(http, folder)
 
 

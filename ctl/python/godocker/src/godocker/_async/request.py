@@ -1,0 +1,64 @@
+"""Completes the request of a submission, or the changes of a rerun, from local files."""
+
+import logging
+import os
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import httpx
+
+from .._rows import Row, add_rows
+from .._study import file_name, folder_key
+from ..errors import InputError
+from .upload import PathName, add_sheet, attach
+
+DIRECTIVE = re.compile(r"^#(GO|SBATCH)\s", re.MULTILINE)
+
+log = logging.getLogger("godocker")
+
+
+@dataclass(frozen=True, kw_only=True)
+class LocalInputs:
+    """The arguments of `submit` and `rerun` that are not sent as they are."""
+
+    uploads: PathName | Iterable[PathName]
+    environment: PathName | None
+    rows: Iterable[Row] | None
+    sheet: PathName | None
+    sheet_options: dict[str, str | int] | None
+    script_file: PathName | None
+
+
+async def complete(
+    http: httpx.AsyncClient, request: dict[str, Any], inputs: LocalInputs, earlier: dict[str, Any]
+) -> dict[str, str]:
+    """Adds the inputs to `request`, and returns the parameters `sheet`, `script` and `folder`.
+
+    `earlier` is the request that a rerun changes, and is empty for a submission.
+    """
+    if inputs.script_file is not None:
+        _add_script(request, Path(inputs.script_file))
+    if inputs.rows is not None:
+        add_rows(request, inputs.rows)
+    if inputs.sheet is not None:
+        await add_sheet(http, request, inputs.sheet, inputs.sheet_options or {})
+    paths = await attach(http, request, inputs.uploads, inputs.environment, earlier)
+    study = {"folder": folder_key(paths)} if paths else {}
+    for parameter, file in ("sheet", inputs.sheet), ("script", inputs.script_file):
+        if file is not None and os.path.isfile(file):
+            study[parameter] = file_name(Path(file))
+    return study
+
+
+def _add_script(request: dict[str, Any], path: Path) -> None:
+    if request.get("script") or request.get("argv"):
+        raise InputError("script_file excludes script and argv: use one of them")
+    try:
+        request["script"] = path.read_text("utf-8-sig")
+    except (OSError, UnicodeError) as error:
+        raise InputError(f"script_file: cannot read {path}: {error}") from error
+    if directive := DIRECTIVE.search(request["script"]):
+        log.warning("%s: #%s lines are ignored: pass the options as arguments", path, directive[1])

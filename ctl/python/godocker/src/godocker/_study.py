@@ -1,0 +1,34 @@
+"""The local files by which the cluster and receipts recognize the jobs of one study."""
+
+import hashlib
+import os
+import re
+import shlex
+from collections.abc import Iterable
+from pathlib import Path
+
+# The script with which goctl runs a script that is part of the upload.
+IN_PLACE = re.compile(r'#!/bin/sh\nexec .*? "\$GO_JOBDIR"/(.*) "\$@"\n', re.DOTALL)
+
+
+def file_name(path: Path) -> str:
+    """Returns the parameter `sheet` or `script` for a file, as goctl does."""
+    path, here = path.resolve(), Path.cwd().resolve()
+    name = path.relative_to(here) if path.is_relative_to(here) else path
+    return os.fsencode(name).decode(errors="replace")
+
+
+def folder_key(uploads: Iterable[Path]) -> str:
+    """Returns the parameter `folder`, which is equal for uploads of the same local paths."""
+    paths = sorted({os.fsencode(path.resolve()) + b"\0" for path in uploads})
+    return hashlib.sha256(b"".join(paths)).hexdigest()
+
+
+def name_in_place(script: str) -> str | None:
+    """Returns the name of the uploaded script that this one only starts."""
+    match = IN_PLACE.fullmatch(script)
+    try:
+        [name] = shlex.split(match[1] if match else "")
+    except ValueError:
+        return None
+    return name
