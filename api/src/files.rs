@@ -173,7 +173,7 @@ impl Caller {
         }
         let task = requested.id.task;
         if access == Access::Write && task.job != id.job {
-            let detail = format!("task {id} has inherited the files of task {task}");
+            let detail = format!("the files of task {id} are those of task {task}");
             return Err(Error::conflict(
                 detail,
                 "name that task, which changes both",

@@ -160,16 +160,6 @@ pub fn run_in_place(request: &mut JobRequest, path: &str, warnings: &mut Vec<Str
     });
 }
 
-/// The name of the uploaded script, if `script` is what [`run_in_place`] writes to start one.
-pub fn name_in_place(script: &str) -> Option<String> {
-    let line = script
-        .strip_prefix("#!/bin/sh\nexec ")?
-        .strip_suffix(" \"$@\"\n")?;
-    let (_, name) = line.split_once(" \"$GO_JOBDIR\"/")?;
-    let [name] = shlex::split(name)?.try_into().ok()?;
-    Some(name)
-}
-
 /// Splits the id off an entry of `results_of`, as the cluster returns it.
 pub fn producer(text: &str) -> Option<(u64, &str)> {
     let (id, rest) = text.split_at(text.find(['_', ':'])?);

@@ -5,8 +5,6 @@ use api_types::jobs::{Job, JobRef};
 
 use crate::client::{Client, Request};
 use crate::error::{CliError, ErrorKind};
-use crate::output::warn_once;
-use crate::resolve;
 
 /// `None` for a head of an earlier release.
 pub(crate) async fn read(
@@ -44,14 +42,5 @@ pub(crate) async fn of(
             )],
             ..Provenance::default()
         },
-    }
-}
-
-/// Warns if the results that were just delivered of a single job or task are outdated.
-pub(crate) async fn warn(client: &Client, id: JobRef) {
-    if let Ok(job) = Box::pin(resolve::job(client, id.job.into())).await {
-        for warning in of(client, &job, id, None).await.warnings {
-            warn_once(&warning);
-        }
     }
 }

@@ -105,8 +105,7 @@ def test_plan_is_shown_checked_and_submitted_whole(study):
     first = correct(study, align, rows, *once).stdout
     assert correct(study, align, rows, *once).stdout == first
     again = correct(study, align, rows, "-q", "--download", "table").stdout.split()
-    assert ran(study, again[0]) == set()
-    assert again[1:] == first.split()[2:]
+    assert again == first.split()[2:]
     assert "call/1_lung/n:lung 2 30 hg19 called 2" in (study.folder / "table").read_text()
 
 
@@ -131,6 +130,20 @@ def test_each_task_repeats_its_own_newest_request(study):
     ]
 
 
+def test_job_waits_fails_and_is_cancelled_with_its_part(study):
+    first = step(study, "a", "echo $n $Q; sleep $n", *study.sheet("liver,0 lung,x"))
+    study.goctl("rerun", f"{first}_1", "-e", "Q=5", "--wait", code=1)
+    new = correct(study, first, "lung,y liver,0", "-q").stdout.strip()
+    study.goctl("wait", new, code=1)
+    assert study.goctl("logs", f"{new}_0").stdout == "y 5\n"
+    new = int(correct(study, first, "lung,600 liver,0", "-q").stdout)
+    assert f"afterany:{new + 1}" in study.site.job(new)["reason"]
+    study.goctl("cancel", new)
+    assert study.site.job(finish(study, new + 1))["state"] == "cancelled"
+    new = correct(study, first, "lung,0 liver,0", "-q", "--wait").stdout.strip()
+    assert study.goctl("logs", f"{new}_0").stdout == "0 5\n"
+
+
 def test_consumers_get_the_corrected_folder_or_a_warning(study):
     design = study.folder / "design"
     design.write_text("control")
@@ -146,6 +159,7 @@ def test_consumers_get_the_corrected_folder_or_a_warning(study):
     said = study.goctl("rerun", *options, "--wait").stderr
     assert f'"own" keeps the uncorrected sheet; use goctl rerun --changed {first}' in said
     assert '"report" keeps the uncorrected files' in said
+    assert "reads the sheet as a file" in correct(study, first, rows, "--dry-run").stderr
     said = correct(study, first, rows, "--upload", ".", "--download", "table").stderr
     assert f"the results for liver, brain stay those of the files of job {first}" in said
     assert (study.folder / "table").read_text() == "treated"
@@ -229,7 +243,7 @@ def test_inherited_results_are_downloaded_kept_and_shared(study):
     new = correct(study, whole, "c,3 a,1", "-q", "--keep", "out", "--wait").stdout.strip()
     assert kept(site, new)["state"] == "kept"
     assert "has inherited" in study.goctl("keep", "--remove", whole, code=9).stderr
-    assert "has inherited" in study.goctl("files", "rm", f"{new}_1", "work/out", code=9).stderr
+    assert "are those of" in study.goctl("files", "rm", f"{new}_1", "work/out", code=9).stderr
     study.goctl("share", new, "bob")
     site.stop("process1")
     try:
@@ -238,3 +252,47 @@ def test_inherited_results_are_downloaded_kept_and_shared(study):
         site.goctl("bob", "files", "get", f"{whole}_1", "work/out/n.txt", "-", code=3)
     finally:
         site.start("process1")
+
+
+def test_each_path_comes_from_the_branch_that_wrote_it(study):
+    _, align, _, _ = pipeline(study, "liver,1 lung,2")
+    step(study, "plot", "cat out/*/n > plot", "--results-of", f"{align}:out")
+    correct(study, align, "liver,1 lung,5", "--download", "table", "--download", "plot")
+    for name in ("table", "plot"):
+        assert "lung 5" in (study.folder / name).read_text()
+
+
+def test_array_without_a_sheet_gets_added_samples(study):
+    first = step(study, "a", "echo $sample > n", *study.sheet("liver,1 lung,2"))
+    second = step(study, "b", "cp n m", "--array", "0-1", "--results-of", f"{first}_{{task}}:n")
+    step(study, "c", "cat m/* > table", "--results-of", f"{second}:m")
+    correct(study, first, "liver,1 skin,3 lung,2", "--download", "table")
+    assert (study.folder / "table").read_text().split() == ["liver", "skin", "lung"]
+
+
+def test_emptied_folder_is_no_result(study):
+    _, align, _, _ = pipeline(study, "liver,1 lung,2")
+    study.goctl("files", "rm", f"{align}_1", "work/out/n")
+    assert "without result: lung" in correct(study, align, "liver,1 lung,2", "--wait").stderr
+
+
+def test_other_analysis_does_not_replace_a_failed_one(study):
+    first = step(study, "a", "echo $n > n", *study.sheet("liver,0"))
+    step(study, "stats", "grep -h 1 n/* > table", "--results-of", f"{first}:n")
+    step(study, "plot", "true", "--results-of", f"{first}:n")
+    correct(study, first, "liver,1", "--download", "table")
+    assert (study.folder / "table").read_text() == "1\n"
+
+
+def test_what_stays_uncorrected_is_named(study):
+    (study.folder / "a.sh").write_text("cat data > n")
+    (study.folder / "data").write_text("1")
+    options = ["--upload", "data", "-e", "Q=1"]
+    first = finish(study, study.submit(*study.sheet("liver,0"), *options, "a.sh"))
+    step(study, "b", "true", "-e", "Q=1", "--results-of", f"{first}:n")
+    rerun = study.goctl("rerun", "-q", first, "--wait").stdout.strip()
+    (study.folder / "data").write_text("22")
+    changes = ["--upload", "data", "-e", "Q=2", "--with-consumers", "--dry-run"]
+    said = study.goctl("rerun", "--changed", first, *changes).stderr
+    for text in (f"job {rerun} is a later", "own copy of a.sh", "earlier Q", "the rows of job"):
+        assert text in said

@@ -76,6 +76,7 @@ def test_links_arrive_usable_and_pipes_are_skipped(study, is_kept):
     if is_kept:
         study.goctl("keep", job, "out", "latest")
         study.goctl("files", "put", job, "one.sh", "work/runs/7/m", code=9)
+        assert "through the link" in study.goctl("files", "rm", job, "work/runs", code=9).stderr
         remove_from_node(study, job)
     done = take(study, f"{job}:out", "cat out/log out/run/m")
     assert done.stdout == "log\nmodel\n"
@@ -109,6 +110,17 @@ def test_guest_gets_no_upload_through_a_link_or_a_later_job(study):
         get = ["files", "get", job, "work/out", job]
         assert "out/l" in study.site.run_goctl("bob", *get, code=1, cwd=study.folder).stderr
         assert study.files(job) == {"n": "1"}
+
+
+def test_guest_learns_that_a_linked_folder_lacks_its_inputs(study):
+    (study.folder / "ref").mkdir()
+    (study.folder / "ref/patient").write_text("x")
+    job = finished(study, "mkdir out; echo 1 > ref/n; ln -s ../ref out/ref", "--upload=ref")
+    study.goctl("share", job, "bob")
+    said = study.site.run_goctl("bob", "files", "get", job, "work/out", code=1, cwd=study.folder)
+    assert "out/ref is a link to inputs" in said.stderr
+    assert "patient" not in said.stderr
+    assert study.files() == {"ref/n": "1"}
 
 
 def test_order_of_times_and_holes_survive_each_transfer(study):

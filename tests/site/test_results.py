@@ -51,6 +51,13 @@ def test_python_names_a_sample_that_it_leaves_twice_by_default(study):
     assert len(study.files()) == 4
 
 
+def test_python_names_the_results_that_it_uploads_among_own_files(study):
+    (study.folder / "out").mkdir()
+    (study.folder / "out/README").touch()
+    python_download(study, "liver,1")
+    assert "earlier downloads are sent" in study.python(f"cluster.submit({PYTHON_STUDY})").stderr
+
+
 def test_sorted_sheet_leaves_each_sample_once_and_loses_nothing(study):
     study.download("liver,1 lung,2 brain,3")
     first, before = study.last(), study.files()

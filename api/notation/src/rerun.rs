@@ -204,7 +204,8 @@ pub fn lacks_repair(job: u64, repair: u64) -> String {
 pub fn lacks_correction(job: u64, correction: u64) -> String {
     format!(
         "job {correction} has corrected job {job}; this rerun has the uncorrected sheet and files, \
-         and does not count for that job: use goctl rerun --changed {job}"
+         and does not count for that job: use goctl rerun --changed {job}, or rerun tasks of job \
+         {correction} with --with-consumers"
     )
 }
 
@@ -224,6 +225,21 @@ pub fn older_results(old: &JobRequest, new: &JobRequest, original: u64) -> Optio
              them, rerun all of job {original}"
         )
     })
+}
+
+/// The name of the uploaded script, if `script` is what `goctl` writes to start one.
+pub fn name_in_place(script: &str) -> Option<String> {
+    let line = script
+        .strip_prefix("#!/bin/sh\nexec ")?
+        .strip_suffix(" \"$@\"\n")?;
+    let (_, name) = line.split_once(" \"$GO_JOBDIR\"/")?;
+    let [name] = shlex::split(name)?.try_into().ok()?;
+    Some(name)
+}
+
+/// True if the code of a job is in its upload, and not in this script.
+pub fn runs_in_place(script: &str) -> bool {
+    name_in_place(script).is_some()
 }
 
 /// Leaves the options that all tasks have in common.

@@ -86,7 +86,8 @@ pub async fn extract(copy: &StoredCopy, dir: &Path) -> io::Result<Extracted> {
     }
     let lineage = job.spec.attachments().lineage();
     for index in succeeded.clone() {
-        if let Some(source) = lineage.source_of(index) {
+        let source = lineage.run_of(job.id.task_at(index));
+        if source.job != job.id {
             succeeded.remove(&index);
             tasks.push(json!({
                 "task": index,

@@ -56,6 +56,8 @@ pub struct StudyJob {
     pub cancelled: IndexSet,
     /// True if somebody has cancelled it as a whole.
     pub is_cancelled: bool,
+    /// True if it has ended because an input or its program was not found.
+    pub could_not_run: bool,
     /// When it was submitted.
     pub submitted_at: Timestamp,
     /// When it has finished.
@@ -102,9 +104,7 @@ impl Study {
     /// True if nothing was repaired or corrected, so that no result is outdated.
     pub fn is_first_run(&self) -> bool {
         self.relatives.values().all(|own| {
-            own.repairs.is_empty()
-                && own.corrected_by.is_none()
-                && own.readings.iter().all(Vec::is_empty)
+            own.repairs.is_empty() && own.corrected_by.is_none() && own.readings.is_empty()
         })
     }
 
@@ -141,15 +141,16 @@ impl Study {
         let jobs = self.jobs_of(step)?;
         let task = |index| {
             let holders = jobs.iter().filter(|job| job.tasks.contains(index));
-            let wanted = holders.clone().find(|job| !job.cancelled.contains(index));
+            let wanted = holders.clone().find(|job| {
+                !job.cancelled.contains(index) || job.lineage.main_job(job.id) == Some(step)
+            });
             Some(Task {
                 index,
                 newest: wanted.or(holders.clone().next_back())?,
                 result: holders.copied().find(|job| job.succeeded.contains(index)),
             })
         };
-        let indices = self.job(step)?.indices();
-        indices.into_iter().map(task).collect()
+        self.job(step)?.tasks.iter().map(task).collect()
     }
 
     /// The first job of the reruns and corrections to which a job belongs.
@@ -160,20 +161,9 @@ impl Study {
 }
 
 impl StudyJob {
-    /// The tasks of its step, in ascending order.
-    fn indices(&self) -> Vec<u32> {
-        let mut all = Vec::from_iter(self.tasks.iter());
-        if let Some(planned) = &self.lineage.planned {
-            all.extend(planned.delegated.iter());
-            all.sort();
-        }
-        all
-    }
-
     /// The task that has computed the result of one of its own.
     fn run_of(&self, index: u32) -> TaskId {
-        let source = self.lineage.source_of(index);
-        source.unwrap_or(self.id.task_at(index))
+        self.lineage.run_of(self.id.task_at(index))
     }
 
     /// `job 12 "qc"`.

@@ -27,6 +27,8 @@ struct Survey {
     unavailable: BTreeSet<u32>,
     absent: BTreeSet<u32>,
     has_files: bool,
+    /// True once the current task has had a folder at the path.
+    is_in_folder: bool,
 }
 
 /// What a plan needs of a job with its repairs.
@@ -50,11 +52,7 @@ pub(crate) async fn unavailable_tasks(
     let sources = state.result_sources(job, None);
     let mut holders = sources.clone();
     holders.extend(sources.iter().flat_map(|job| state.inherited_jobs(*job)));
-    let is_edited = holders.iter().any(|job| {
-        state
-            .relatives_of(*job)
-            .is_some_and(|own| own.edited_before.is_some())
-    });
+    let is_edited = state.edited_before(job).is_some();
     let is_thorough = needs.runs.len() <= LISTED_TASKS_MAX || is_edited || needs.is_suspect;
     let mut paths = Vec::new();
     for (path, is_required) in &needs.paths {
@@ -121,6 +119,7 @@ fn is_safely_kept(state: &State, job: JobId, path: &str) -> bool {
 impl Sink for Survey {
     async fn begin_task(&mut self, header: FileRecord) -> Result<(), Error> {
         self.index = header.task.unwrap_or(0);
+        self.is_in_folder = false;
         Ok(())
     }
 
@@ -129,7 +128,14 @@ impl Sink for Survey {
             Kind::NotKept(omission, _) if omission.is_input() => {}
             Kind::NotKept(..) | Kind::Damaged(_) => self.unavailable.extend([self.index]),
             Kind::Absent => self.absent.extend([self.index]),
-            _ => self.has_files = true,
+            Kind::Directory if !self.is_in_folder => {
+                self.is_in_folder = true;
+                self.absent.insert(self.index);
+            }
+            _ => {
+                self.has_files = true;
+                self.absent.remove(&self.index);
+            }
         }
         Ok(())
     }

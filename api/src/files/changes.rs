@@ -14,6 +14,7 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use model::command::{ChangeResults, ResultsChange};
 use model::files::disk_usage::RemainingQuota;
+use model::files::repetition::PLANS_VERSION;
 use model::projects::quota::QuotaSubject;
 use model::{Command, JobRef};
 use tokio::time::{Instant, timeout};
@@ -100,7 +101,7 @@ impl Caller {
             .is_some_and(|own| own.edited_before.as_ref() > own.consumers.last());
         if target.is_finished
             && target.file.path.starts_with("work")
-            && !is_known
+            && (!is_known || state.heirs_of(job).next().is_some())
             && state.meta().version >= 3
         {
             let change = ChangeResults {
@@ -127,6 +128,9 @@ impl Caller {
         if state
             .relatives_of(id.job)
             .is_some_and(|own| !own.consumers.is_empty())
+            || state.heirs_of(id.job).next().is_some()
+            // A correction may inherit what is left of it.
+            || id.task.is_some() && state.meta().version >= PLANS_VERSION
         {
             self.record_edit(&target).await?;
         }

@@ -247,11 +247,11 @@ pub(crate) async fn change(
 /// Fails if the removal of a path from its node could lose what is kept, or is to be kept.
 pub(super) async fn prepare_removal(caller: &Caller, file: &FileRef) -> Result<(), Error> {
     let path = &file.path;
-    let prepared = caller
-        .service
-        .results
-        .prepare_removal(file.attempt, path)
-        .await;
+    let results = &caller.service.results;
+    let prepared = match results.check_links_to(file).await {
+        Ok(()) => results.prepare_removal(file.attempt, path).await,
+        refused => refused,
+    };
     let hint = "see goctl keep, or give it up with goctl keep --remove JOB";
     prepared.map_err(|refusal| match refusal {
         Refusal::Uncopied => {
@@ -261,6 +261,9 @@ pub(super) async fn prepare_removal(caller: &Caller, file: &FileRef) -> Result<(
             format!("its node may have the only intact {path}: {reason}"),
             hint,
         ),
+        Refusal::Linked(link) => {
+            Error::conflict(format!("{path} is kept through the link {link:.200}"), hint)
+        }
         Refusal::PartlyKept => Error::conflict(
             format!("the folders above {path} would then lack files that are kept"),
             "remove what you do not need, keep all the rest with goctl keep JOB . and then \

@@ -30,12 +30,14 @@ impl Delivery<'_> {
             .sources
             .iter()
             .any(|job| *job < consumer && is_running(job));
-        let Some(known) = state
-            .own_relatives(consumer)
-            .and_then(|own| own.readings.as_ref())
-        else {
+        let own = state.own_relatives(consumer);
+        let is_recorded = state
+            .job(consumer)
+            .is_some_and(|job| job.spec.attachments().lineage().records_readings);
+        if !is_recorded || own.is_some_and(|own| own.has_lost_readings) {
             return Ok(());
-        };
+        }
+        let known = own.map_or(&[][..], |own| &own.readings);
         let is_usual = |jobs: &[JobId]| !is_early && jobs.iter().all(|job| *job < consumer);
         if known.is_empty() && is_usual(self.sources) {
             return Ok(());

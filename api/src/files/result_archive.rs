@@ -82,7 +82,9 @@ impl ResultRequest {
         };
         let last = sent.unwrap_or_else(|error| {
             let message = truncated(format!("{}; {}", error.detail, error.hint));
-            if error.code.is_server_error() {
+            if error.code == Code::Overloaded {
+                ResultPart::Busy
+            } else if error.code.is_server_error() {
                 ResultPart::Unavailable(message)
             } else {
                 ResultPart::Refused(message)
@@ -341,6 +343,7 @@ impl Sink for Archive<'_> {
             ErrorKind::Removed | ErrorKind::Purged | ErrorKind::NotFile | ErrorKind::Lost => {
                 Code::NotFound
             }
+            ErrorKind::NodeBusy => Code::Overloaded,
             _ => Code::NodeUnreachable,
         };
         let hint = match error.kind {

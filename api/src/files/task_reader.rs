@@ -56,8 +56,6 @@ pub(super) struct TaskReader<'a> {
     first: u32,
     tasks: Tasks<'a>,
     sources: Vec<Source<'a>>,
-    /// The repairs with the tasks that the job has delegated.
-    parts: Vec<(JobId, Tasks<'a>)>,
 }
 
 /// The succeeded tasks of the job or of a repair.
@@ -110,28 +108,7 @@ impl<'a> TaskReader<'a> {
                 tasks,
             });
         }
-        let mut parts = Vec::new();
-        if let Some(planned) = &tasks.record.spec().attachments().lineage().planned
-            && id.task.is_none()
-        {
-            // They follow it in its submission.
-            let mut rest = planned.delegated.clone();
-            let mut job = id.job;
-            while !rest.is_empty() {
-                job = JobId(job.0 + 1);
-                let mut part = Tasks::select(caller, snapshot, job.into(), selection).await?;
-                part.restrict_to(&rest);
-                let spec = part.record.spec();
-                let is_part = spec.attachments().lineage().repairs == Some(id.job);
-                let (Some(array), true) = (&spec.array, is_part) else {
-                    return Err(Error::internal("a delegated task has no job"));
-                };
-                rest = rest.difference(array.tasks());
-                parts.push((job, part));
-            }
-        }
         Ok(TaskReader {
-            parts,
             attempt: None,
             has_details: false,
             reads_only_successes: false,
@@ -163,16 +140,7 @@ impl<'a> TaskReader<'a> {
         named_max: usize,
     ) -> (usize, Vec<(u32, Option<String>)>) {
         let (mut count, mut named) = (0, Vec::new());
-        let mut selected = self.tasks.selected();
-        if !self.parts.is_empty() {
-            let delegated = Vec::from_iter(self.parts.iter().map(|(_, part)| part.selected()));
-            selected = delegated
-                .iter()
-                .chain([&selected])
-                .flat_map(IndexSet::iter)
-                .collect();
-        }
-        for index in selected.iter() {
+        for index in self.tasks.selected().iter() {
             if !self
                 .sources
                 .iter()
@@ -217,9 +185,9 @@ impl<'a> TaskReader<'a> {
             while batch.len() < BATCH_TASKS_MAX
                 && used_nodes.len() < TASK_READ_NODES_MAX
                 && bytes < BATCH_BYTES_MAX
-                && let Some((index, part)) = self.advance().await?
+                && let Some(index) = self.tasks.advance().await?
             {
-                let task = self.plan(index, part, repeated.as_ref()).await?;
+                let task = self.plan(index, repeated.as_ref()).await?;
                 bytes += task.header.entry.as_ref().map_or(0, String::len)
                     + task.header.job.as_deref().map_or(0, estimated_bytes);
                 used_nodes.extend(task.attempt.iter().flatten().map(|attempt| attempt.node));
@@ -245,28 +213,7 @@ impl<'a> TaskReader<'a> {
         }
     }
 
-    /// Moves to the next task. Returns its index, and the part that has it if it is delegated.
-    async fn advance(&mut self) -> Result<Option<(u32, Option<usize>)>, Error> {
-        let mut next = self.tasks.peek().map(|index| (index, None));
-        for (at, (_, part)) in self.parts.iter().enumerate() {
-            next = next
-                .into_iter()
-                .chain(part.peek().map(|index| (index, Some(at))))
-                .min();
-        }
-        match next {
-            Some((_, Some(at))) => self.parts[at].1.advance().await?,
-            Some(_) | None => self.tasks.advance().await?,
-        };
-        Ok(next)
-    }
-
-    async fn plan(
-        &mut self,
-        index: u32,
-        part: Option<usize>,
-        repeated: Option<&Repeated>,
-    ) -> Result<Planned, Error> {
+    async fn plan(&mut self, index: u32, repeated: Option<&Repeated>) -> Result<Planned, Error> {
         let source = self
             .sources
             .iter_mut()
@@ -277,10 +224,7 @@ impl<'a> TaskReader<'a> {
                 while source.tasks.advance().await?.is_some_and(|at| at < index) {}
                 (Some(source.job.0), &mut source.tasks)
             }
-            None => match part.map(|at| &mut self.parts[at]) {
-                Some((job, tasks)) => (Some(job.0), tasks),
-                None => (None, &mut self.tasks),
-            },
+            None => (None, &mut self.tasks),
         };
         let row = if self.reads_only_successes {
             tasks.known_row(index).await?

@@ -7,7 +7,7 @@ use notation::format::size;
 
 use crate::convert::time;
 
-/// A job is kept only if those are from which it inherits.
+/// A job is kept only if its parts are, and the jobs from which it inherits.
 pub(crate) fn to_api(state: &State, job: JobId, kept: &KeptJob) -> api::KeptJob {
     let mut own = of_own_tasks(state, job, kept);
     for source in state.inherited_jobs(job) {
@@ -31,7 +31,7 @@ pub(crate) fn to_api(state: &State, job: JobId, kept: &KeptJob) -> api::KeptJob 
         if own.state == KeptState::Kept {
             own.state = status;
             own.message =
-                message.map(|text| format!("job {source}, from which it inherits: {text}"));
+                message.map(|text| format!("job {source}, which has some of its results: {text}"));
         }
     }
     own

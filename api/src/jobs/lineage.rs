@@ -20,7 +20,7 @@ use super::record::{JobRecord, task_not_found};
 use crate::files::own_sample;
 use crate::service::Snapshot;
 use crate::service::caller::Caller;
-use crate::service::error::Error;
+use crate::service::error::{Code, Error};
 
 const FIELD: &str = "results_of";
 /// Results that all jobs of one submission take.
@@ -63,9 +63,6 @@ impl Caller {
                 own.script = own.script.or(old.script.clone());
                 if earlier.spec().attachments().files == spec.attachments().files {
                     own.folder = own.folder.or(old.folder.clone());
-                }
-                if own.repairs.is_none() {
-                    check_whole_rerun(id, earlier.spec(), spec.task_count())?;
                 }
             }
         } else if query.exact == Some(true) {
@@ -172,7 +169,12 @@ impl Caller {
             jobs.extend(snapshot.data.inherited_jobs(job).chain([job]));
         }
         for job in jobs {
-            let record = self.find_job(snapshot, job.into()).await?;
+            let is_inherited = snapshot.data.original_of(job) != snapshot.data.original_of(id.job);
+            let record = match self.find_job(snapshot, job.into()).await {
+                // Its results are gone, and those of the other tasks are still wanted.
+                Err(error) if is_inherited && error.code == Code::Purged => continue,
+                found => found?,
+            };
             records.extend((!record.shows_only_status).then_some((job, record)));
         }
         Ok(records)
@@ -209,10 +211,7 @@ impl Caller {
             }
             for input in inputs {
                 match (input.tasks, &job.spec().array) {
-                    (ResultTasks::One(index), Some(array))
-                        if !array.tasks().contains(index)
-                            && !job.spec().attachments().lineage().delegates(index) =>
-                    {
+                    (ResultTasks::One(index), Some(array)) if !array.tasks().contains(index) => {
                         return Err(task_not_found(id.task_at(index)).with_field(FIELD));
                     }
                     (ResultTasks::One(_) | ResultTasks::Own, None) => {
@@ -270,19 +269,6 @@ impl Caller {
             None => Ok(()),
         }
     }
-}
-
-/// Fails if a rerun with this many tasks would lack those that only the repairs of a job have.
-pub(crate) fn check_whole_rerun(id: JobId, earlier: &JobSpec, tasks: u64) -> Result<(), Error> {
-    let planned = earlier.attachments().lineage().planned.as_ref();
-    let delegated = planned.map_or(0, |planned| planned.delegated.len());
-    if delegated == 0 || tasks >= earlier.task_count() + delegated {
-        return Ok(());
-    }
-    Err(Error::conflict(
-        format!("only the repairs of job {id} have the rows of some of its tasks"),
-        "use goctl rerun --changed with the whole sheet",
-    ))
 }
 
 /// True if a result lies in one of these paths. Each is that of one task, or else of all.

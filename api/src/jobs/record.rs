@@ -142,13 +142,6 @@ impl Caller {
                     record.select_task(index, finished);
                 }
             }
-            (Some(index), _) if record.spec().attachments().lineage().delegates(index) => {
-                let hint = format!(
-                    "it runs in one of the repairs that `goctl show {}` names",
-                    id.job
-                );
-                return Err(task_not_found(id).with_hint(hint));
-            }
             (Some(_), _) => return Err(task_not_found(id)),
         }
         Ok(record)
@@ -289,14 +282,16 @@ impl JobRecord<'_> {
             && self
                 .array()
                 .is_some_and(|array| may_have_run(array, index, has_copy()));
-        self.is_purged |= finished.is_none() && self.run_of(index).job != self.id.job;
+        self.is_purged |= finished.is_none() && self.run_of(index).job < self.id.job;
         self.finished_task = finished;
     }
 
-    /// The task that runs for the one with this index: itself, unless it inherits its result.
+    /// The task that runs for this index: itself, unless it is inherited or delegated.
     pub(crate) fn run_of(&self, index: u32) -> TaskId {
-        let source = self.spec().attachments().lineage().source_of(index);
-        source.unwrap_or(self.id.job.task_at(index))
+        self.spec()
+            .attachments()
+            .lineage()
+            .run_of(self.id.job.task_at(index))
     }
 
     /// The tasks of the whole job. One that is no array has the task 0.
@@ -415,13 +410,8 @@ impl JobRecord<'_> {
             .filter(|_| self.shows_guests && self.id.task.is_none());
         let whole = state.relatives_of(id);
         let mut sources = BTreeSet::new();
-        let mut delegated_tasks = None;
-        if let Some(planned) = &own.planned
-            && self.id.task.is_none()
-        {
-            sources = planned.source_jobs();
-            delegated_tasks =
-                (!planned.delegated.is_empty()).then(|| planned.delegated.to_string());
+        if self.id.task.is_none() {
+            sources = own.source_jobs();
         }
         let pin = self.spec().image_pin().unwrap_or_default();
         let lineage = api::lineage::Lineage {
@@ -444,13 +434,9 @@ impl JobRecord<'_> {
                 .id
                 .task
                 .and_then(|index| Some(own.source_of(index)?.to_string())),
-            delegated_tasks,
             counts: None,
             consumers: relatives.consumers.iter().map(|job| job.0).collect(),
-            edited_before: state
-                .relatives_of(id)
-                .and_then(|own| own.edited_before)
-                .map(|job| job.0),
+            edited_before: state.edited_before(id).map(|job| job.0),
             pinned_image: pin.digest.or(pin.id).map(|digest| digest.to_string()),
             image_is_earlier_copy: pin.is_earlier_copy,
             nodes_without_image: self

@@ -71,9 +71,9 @@ impl Caller {
             }
             let lineage = spec.attachments().lineage();
             let planned = lineage.planned.clone().unwrap_or_default();
-            counts.tasks = spec.task_count() + planned.delegated.len();
+            counts.tasks = spec.task_count();
             for (state, tasks) in record.tasks_by_state(&snapshot.data) {
-                if !state.is_finished() {
+                if !state.is_finished() && planned.part_number.is_none() {
                     counts.unfinished += tasks.len();
                 }
                 if state != JobState::Succeeded {
@@ -85,7 +85,7 @@ impl Caller {
                 let inherited = own.intersection(&planned.inherited_tasks()).len();
                 counts.succeeded += own.len();
                 counts.inherited += inherited;
-                if lineage.repairs.is_some() && planned.part_of.is_none() {
+                if lineage.repairs.is_some() && lineage.repairs != lineage.main_job(job) {
                     counts.repaired += own.len() - inherited;
                 }
                 succeeded.push(own);

@@ -114,12 +114,6 @@ impl<'a> Tasks<'a> {
         Ok(Some(index))
     }
 
-    /// The index that [`Tasks::advance`] returns next.
-    pub(crate) fn peek(&self) -> Option<u32> {
-        let read = self.read.front().map(|(index, _)| *index);
-        read.or(self.unread.iter().next())
-    }
-
     /// The sample of the task with this index.
     pub(crate) async fn sample(&mut self, index: u32) -> Option<String> {
         self.samples.get(self.caller, &self.record, index).await
@@ -155,11 +149,6 @@ impl<'a> Tasks<'a> {
     /// The selected indices, before the first [`Tasks::advance`].
     pub(crate) fn selected(&self) -> IndexSet {
         self.unread.clone()
-    }
-
-    /// Leaves out all other tasks, before the first [`Tasks::advance`].
-    pub(crate) fn restrict_to(&mut self, indices: &IndexSet) {
-        self.unread = self.unread.intersection(indices);
     }
 
     async fn read_ahead(&mut self) -> Result<(), Error> {

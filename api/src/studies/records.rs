@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use api_types::jobs::JobState;
 use model::JobId;
+use model::files::lineage::{Relatives, ResultTasks};
 use model::files::repetition::PLANNED_TASKS_MAX;
 use model::jobs::index_set::IndexSet;
 use model::jobs::spec::JobSpec;
@@ -24,7 +25,7 @@ const BYTES_MAX: usize = 64 << 20;
 const ROWS_MAX: u64 = 4_000_000;
 /// Its tasks, each counted once for each of its inputs, and for each job that may deliver that.
 const COMPARISONS_MAX: u64 = 100_000_000;
-/// Its tasks.
+/// Its tasks, each counted again for each job that takes all of its array.
 const TASKS_MAX: u64 = 10_000_000;
 
 pub(super) struct Records<'a> {
@@ -101,7 +102,14 @@ impl<'a> Records<'a> {
             let Some(job) = self.study.jobs.get(&step).filter(|job| job.is_own) else {
                 continue;
             };
-            self.add(job.lineage.rerun_of.unwrap_or(step)).await?;
+            let first = job.lineage.rerun_of.unwrap_or(step);
+            self.add(first).await?;
+            if let Some(rerun) = state.own_relatives(first).and_then(|own| own.rerun_by) {
+                self.add(rerun).await?;
+            }
+            // Its repairs may be later than the correction.
+            let earlier = state.own_relatives(step).and_then(|own| own.corrects);
+            self.add_relatives(earlier.unwrap_or(step))?;
             self.add_with_producers(vec![step]).await?;
             let mut version = state.relatives_of(step);
             while let Some(own) = version {
@@ -142,8 +150,25 @@ impl<'a> Records<'a> {
         for job in study.jobs.values() {
             check("tasks in one job", job.tasks.len(), PLANNED_TASKS_MAX)?;
             tasks += job.tasks.len();
-            for step in job.lineage.producers().chain([job.id]) {
-                comparisons += job.tasks.len() * study.members(step).count() as u64;
+            let members = |job| study.members(study.step_of(job)).count() as u64;
+            comparisons += job.tasks.len() * members(job.id);
+            for input in &job.lineage.inputs {
+                let named = input.producer().unwrap_or_default();
+                for step in BTreeSet::from([named, study.newest(named)]) {
+                    let mut size = job.tasks.len();
+                    if input.tasks == ResultTasks::All
+                        && let Some(producer) = study.jobs.get(&step)
+                    {
+                        let readings = study
+                            .relatives
+                            .get(&job.id)
+                            .map_or(0, |own| own.readings.len());
+                        let taken = producer.tasks.len() * (1 + readings as u64);
+                        size += taken;
+                        tasks += taken;
+                    }
+                    comparisons += size * members(step);
+                }
             }
         }
         check("tasks", tasks, TASKS_MAX)?;
@@ -158,7 +183,14 @@ impl<'a> Records<'a> {
             && !all.contains_key(&id)
             && let Some(own) = self.snapshot.data.own_relatives(id)
         {
-            all.insert(id, own.clone());
+            let edited_before = self.snapshot.data.edited_before(id);
+            all.insert(
+                id,
+                Relatives {
+                    edited_before,
+                    ..own.clone()
+                },
+            );
             next = own.original.or(own.corrected_by);
             check("related jobs", all.len() as u64, 4 * JOBS_MAX as u64)?;
         }
@@ -203,16 +235,23 @@ impl<'a> Records<'a> {
         let in_state = |wanted| groups.get(&wanted).map(|own| own.intersection(&tasks));
         let cancel = finished.and_then(|job| job.cancel.as_ref());
         let kept = state.kept_job(id).map(|kept| kept.request.paths.clone());
+        let mut lineage = spec.attachments().lineage().clone();
+        lineage.records_readings &= !state.has_forgotten_repairs(id)
+            && state
+                .own_relatives(id)
+                .is_none_or(|own| !own.has_lost_readings);
         let job = StudyJob {
             id,
             is_own: record.owner() == self.caller.name(),
             options,
             sheet: sheet.into(),
-            lineage: spec.attachments().lineage().clone(),
+            lineage,
             succeeded: in_state(JobState::Succeeded).unwrap_or_default(),
             cancelled: in_state(JobState::Cancelled).unwrap_or_default(),
             is_cancelled: cancel.is_some_and(|cancel| cancel.by.is_some())
                 || in_state(JobState::Cancelled).is_some_and(|own| own.len() == tasks.len()),
+            could_not_run: groups.contains_key(&JobState::InputFailed)
+                || matches!(shown.exit_code, Some(126 | 127)),
             tasks,
             submitted_at: record.submitted_at(),
             finished_at: finished.map(|job| job.finished_at),

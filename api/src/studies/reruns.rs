@@ -80,9 +80,9 @@ pub(crate) async fn rerun_job(
     {
         if request.changed {
             let study = planning.records.study;
-            plan.last = turn
-                .run(move || study.steps_of(&order).pop().map(|step| step.0))
-                .await?;
+            let steps = turn.run(move || study.steps_of(&order)).await?;
+            plan.steps = steps.iter().map(|step| step.0).collect();
+            plan.last = plan.steps.last().copied();
         }
         return Ok(Json(plan));
     }
@@ -96,8 +96,14 @@ pub(crate) async fn rerun_job(
     }
     let Records { study, stored, .. } = planning.records;
     let planned = turn.run(move || study.plan(&order)).await?;
-    let mut plan =
-        planned.map_err(|refusal| Error::new(Code::Conflict, refusal.message, refusal.hint))?;
+    let mut plan = planned.map_err(|refusal| {
+        let error = Error::new(Code::Conflict, refusal.message, refusal.hint);
+        if refusal.is_limit {
+            error.with_field(NO_PLAN)
+        } else {
+            error
+        }
+    })?;
     plan.warnings.extend(planning.warnings);
     let submitted = submission::submit(&caller, &snapshot, &stored, plan, key, is_dry_run);
     Box::pin(submitted).await.map(Json)
@@ -222,9 +228,6 @@ impl<'a> Planning<'a> {
             return Err(Error::conflict(message, "submit a new job").with_field(NO_PLAN));
         }
         let job = self.describe(new).await?;
-        if !is_repair && let Some(earlier) = self.records.stored.get(&JobId(id.job)) {
-            crate::jobs::lineage::check_whole_rerun(JobId(id.job), &earlier.spec, job.tasks.len())?;
-        }
         Ok(Kind::Rerun {
             job: job.into(),
             is_repair,

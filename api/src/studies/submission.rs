@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api_types::jobs::rerun::{PlannedJob, RerunPlan};
+use api_types::jobs::rerun::{NO_PLAN, PlannedJob, RerunPlan};
 use model::command::{IdempotencyKey, ResultsChange};
 use model::files::kept::KeepRequest;
+use model::jobs::dependency::Parent;
 use model::jobs::spec::JobSpec;
 use model::{JobId, State};
 use results::study::plan::{NewJob, Plan};
@@ -30,7 +31,6 @@ pub(super) async fn submit(
     let mut response = RerunPlan {
         notes: plan.notes,
         warnings: plan.warnings,
-        last: (!is_dry_run).then_some(plan.last_step.0),
         ..RerunPlan::default()
     };
     let mut specs: Vec<JobSpec> = Vec::new();
@@ -51,17 +51,22 @@ pub(super) async fn submit(
         response.jobs.push(PlannedJob {
             repeats: repeats.0,
             summary,
-            ..describe(&spec, specs.last())
+            ..describe(&spec)
         });
         specs.push(spec);
         tokio::task::consume_budget().await;
     }
     if specs.is_empty() {
+        if !is_dry_run {
+            name_steps(&mut response, &plan.steps, 0);
+        }
         return Ok(response);
     }
     let specs = blocking::run_if(true, move || check_sizes(&specs, no_prefix).map(|()| specs));
     let specs = specs.await?.map_err(|error| {
-        error.with_hint("leave the rows in their order, or repeat the consumers one by one")
+        error
+            .with_hint("leave the rows in their order, or repeat the consumers one by one")
+            .with_field(NO_PLAN)
     })?;
     let unkept = unkept_sources(state, &specs);
     if is_dry_run || !unkept.is_empty() {
@@ -95,9 +100,7 @@ pub(super) async fn submit(
     for (id, job) in (submitted.first..).zip(&mut response.jobs) {
         job.id = Some(id);
     }
-    if let Some(position) = plan.last_position {
-        response.last = Some(submitted.first + position as u64);
-    }
+    name_steps(&mut response, &plan.steps, submitted.first);
     response.replayed = submitted.replayed;
     Ok(response)
 }
@@ -124,22 +127,21 @@ pub(super) async fn replayed(
         warnings: vec!["this plan was submitted before, and its warnings are not repeated".into()],
         ..RerunPlan::default()
     };
-    let mut previous = None;
     for id in earlier.first.0..earlier.first.0 + u64::from(earlier.count) {
         let spec = caller
             .find_job(snapshot, JobId(id).into())
             .await?
             .spec()
             .clone();
-        let job = describe(&spec, previous.as_ref());
+        let job = describe(&spec);
         if !job.is_part {
             plan.last = Some(id);
+            plan.steps.push(id);
         }
         plan.jobs.push(PlannedJob {
             id: Some(id),
             ..job
         });
-        previous = Some(spec);
     }
     Ok(Some(plan))
 }
@@ -158,16 +160,15 @@ fn to_spec(caller: &Caller, state: &State, mut job: NewJob) -> Result<JobSpec, E
     Ok(spec)
 }
 
-fn describe(spec: &JobSpec, previous: Option<&JobSpec>) -> PlannedJob {
+fn describe(spec: &JobSpec) -> PlannedJob {
     let lineage = spec.attachments().lineage();
     let planned = lineage.planned.clone().unwrap_or_default();
     let inherited = planned.inherited_tasks().len();
-    let repaired = previous.and_then(|spec| spec.attachments().lineage().repairs);
     PlannedJob {
         id: None,
         name: spec.name.clone(),
         repeats: lineage.rerun_of.unwrap_or_default().0,
-        is_part: planned.part_of.is_some() || repaired.is_some() && repaired == lineage.repairs,
+        is_part: planned.part_number.is_some(),
         running: spec.task_count().saturating_sub(inherited),
         inherited,
         summary: String::new(),
@@ -224,4 +225,15 @@ fn unkept_sources(state: &State, specs: &[JobSpec]) -> BTreeMap<JobId, BTreeSet<
         }
     }
     all
+}
+
+/// `first` is the id of the first new job.
+fn name_steps(response: &mut RerunPlan, steps: &[Parent], first: u64) {
+    for step in steps {
+        response.steps.push(match step {
+            Parent::Job(id) => id.0,
+            Parent::BatchIndex(position) => first + u64::from(*position),
+        });
+    }
+    response.last = response.steps.last().copied();
 }

@@ -93,6 +93,20 @@ const ROWS: &[Row] = &[
     ("GET", "/jobs/{id}/why", "/jobs/3/why", "", Operators),
     (
         "GET",
+        "/jobs/{id}/provenance",
+        "/jobs/1/provenance",
+        "",
+        Users,
+    ),
+    (
+        "GET",
+        "/jobs/{id}/provenance",
+        "/jobs/3/provenance",
+        "",
+        Operators,
+    ),
+    (
+        "GET",
         "/jobs/{id}/diagnosis",
         "/jobs/1/diagnosis",
         "",
@@ -582,7 +596,7 @@ const TIMEOUTS: &str = concat!(
 );
 
 /// Operations that succeed only once or need other setup. They are tested elsewhere.
-const ONCE: [(&str, &str); 32] = [
+const ONCE: [(&str, &str); 33] = [
     ("GET", "/stored-images:archive"),
     ("DELETE", "/jobs/{id}/kept/inputs"),
     ("POST", "/stored-images"),
@@ -591,6 +605,7 @@ const ONCE: [(&str, &str); 32] = [
     ("POST", "/jobs/{id}/kept"),
     ("DELETE", "/jobs/{id}/kept"),
     ("POST", "/jobs/{id}/guests"),
+    ("POST", "/jobs/{id}/reruns"),
     ("GET", "/volumes/{name}/view"),
     ("PUT", "/users/{name}/default-project"),
     ("POST", "/login:begin"),

@@ -169,7 +169,7 @@ async fn get(session: &Session, mut args: Get) -> Result<(), CliError> {
     let is_result = args.path.starts_with("work");
     let fetched = Box::pin(get_path(session, job, tasks, args)).await;
     if is_result && fetched.is_ok() {
-        Box::pin(warn_of_repair(client, job)).await;
+        Box::pin(warn_of_newer(client, job)).await;
     }
     fetched
 }
@@ -233,30 +233,32 @@ async fn get_path(
     })
 }
 
-async fn warn_of_repair(client: &Client, job: JobRef) {
-    if let Some(newer) = repair_of(client, job).await {
-        print_stderr(&format!(
-            "warning: the newest result of {job} is that of {newer}"
-        ));
+/// Warns if a single task or job is outdated or repaired. An array has its own warnings.
+async fn warn_of_newer(client: &Client, id: JobRef) {
+    let Ok(whole) = resolve::job(client, id.job.into()).await else {
+        return;
+    };
+    if id.task.is_none() && whole.array.is_some() {
+        return;
     }
-}
-
-/// The repair that has replaced a single task or job. The download of an array takes it itself.
-async fn repair_of(client: &Client, id: JobRef) -> Option<JobRef> {
-    let whole = resolve::job(client, id.job.into()).await.ok()?;
-    let lineage = whole
-        .lineage
-        .filter(|_| id.task.is_some() || whole.array.is_none())?;
+    for warning in crate::provenance::of(client, &whole, id, None)
+        .await
+        .warnings
+    {
+        crate::output::warn_once(&warning);
+    }
+    let lineage = whole.lineage.unwrap_or_default();
     for job in lineage.repaired_by.into_iter().rev() {
         let newer = JobRef { job, ..id };
         if resolve::job(client, newer)
             .await
             .is_ok_and(|task| task.state == JobState::Succeeded)
         {
-            return Some(newer);
+            return print_stderr(&format!(
+                "warning: the newest result of {id} is that of {newer}"
+            ));
         }
     }
-    None
 }
 
 fn is_folder_or_array(error: &CliError) -> bool {
@@ -296,9 +298,6 @@ async fn get_file(session: &Session, job: JobRef, args: &Get) -> Result<(), CliE
         false => error,
     })?;
     print_size(session, &target, downloaded);
-    if args.path.starts_with("work/") {
-        Box::pin(crate::provenance::warn(client, job)).await;
-    }
     if let Target::File(to) = &target
         && args.path.starts_with("work/")
     {
@@ -319,8 +318,7 @@ async fn archive(session: &Session, args: Archive) -> Result<(), CliError> {
     };
     let request = Request::get(format!("/jobs/{job}/files/archive")).query(&query)?;
     let only_kept = receive_archive(session, &request, &target).await?;
-    Box::pin(crate::provenance::warn(client, job)).await;
-    Box::pin(warn_of_repair(client, job)).await;
+    Box::pin(warn_of_newer(client, job)).await;
     let lacks_node = only_kept.is_some();
     let has_only_kept = only_kept.is_some_and(|value| value == "paths");
     let is_guest = resolve::job(client, job)

@@ -211,6 +211,9 @@ fn wait_reasons(state: &State, job: &Job, now: Timestamp) -> impl Iterator<Item 
     let mut parents = job.spec.parents();
     let corresponding =
         parents.find(|(id, after)| *after == After::Corresponding && state.job(*id).is_some());
+    let mut parts = job.spec.attachments().lineage().parts(job.id);
+    let part = parts.find(|(id, _)| state.job(*id).is_some());
+    let corresponding = corresponding.or(part.map(|(id, _)| (id, After::Any)));
     let corresponding = corresponding.map(|(id, after)| Condition::After(Parent::Job(id), after));
     let (condition, from) = match state.dependency_status(job) {
         DependencyStatus::Satisfied(from) => (corresponding, Some(from)),

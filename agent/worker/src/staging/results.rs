@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use transport::duplex;
 use transport::message::{CallError, CallRequest, Chunk};
 
-use super::{Transfer, TransferError, about};
+use super::{TRANSFER_BYTES_MAX, Transfer, TransferError, about};
 use crate::calls::CallClient;
 use crate::files::attempt_dirs::AttemptDirs;
 use crate::files::uploaded::all_below;
@@ -30,6 +30,8 @@ const BACKOFF: Backoff = Backoff {
 };
 /// Replaced files that a note names.
 const NAMED_MAX: usize = 5;
+
+const TOO_LARGE: &str = "with their holes, they exceed the limit of inputs; raise --disk-limit";
 
 type Part = ResultPart<Chunk>;
 
@@ -181,7 +183,18 @@ impl Transfer {
                         .copy_from(&source.root, &from, input.to.as_ref(), &mut options)
                         .map(|()| Part::Complete);
                 }
-                let unpacked = work.unpack(&mut response, "".as_ref(), &mut options);
+                // Holes need no room, but pass the head as zeros.
+                let limit = self
+                    .assignment
+                    .spec
+                    .disk_limit
+                    .unwrap_or_default()
+                    .max(TRANSFER_BYTES_MAX);
+                let mut limited = (&mut response).take(limit.0);
+                let unpacked = work.unpack(&mut limited, "".as_ref(), &mut options);
+                if limited.limit() == 0 {
+                    return Ok(Part::Refused(TOO_LARGE.into()));
+                }
                 match response.end {
                     None | Some(Part::Complete) => {
                         unpacked?;

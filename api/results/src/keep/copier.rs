@@ -297,13 +297,23 @@ impl Copier<'_> {
     /// True if a task without a record must have had one.
     fn is_purged(&self, index: u32) -> bool {
         let job = &self.order.job;
+        if job
+            .spec
+            .attachments()
+            .lineage()
+            .run_of(job.id.task_at(index))
+            .job
+            != job.id
+        {
+            return false;
+        }
         let is_old = job.submitted_at < self.results.log.state().meta().purged.jobs.time;
         match job.array.as_ref().map(|array| array.outcome_of(index)) {
             None
             | Some(Outcome::DependencyFailed | Outcome::QuotaExceeded | Outcome::Cancelled) => {
                 false
             }
-            Some(Outcome::Succeeded) => job.spec.attachments().lineage().source_of(index).is_none(),
+            Some(Outcome::Succeeded) => true,
             Some(_) => is_old,
         }
     }
@@ -389,8 +399,11 @@ impl Copier<'_> {
             is_written &= item.kind != Kind::Absent && !item.is_input();
             if let Kind::Link(text) = &item.kind {
                 let target = link_target(&item.path, text);
-                let can_follow =
-                    self.writer.has_attributes && task.targets.len() < self.targets_max();
+                let is_known = target.as_ref().is_some_and(|target| {
+                    has(&task.earlier, target) || task.targets.contains_key(target)
+                });
+                let has_room = is_known || task.targets.len() < self.targets_max();
+                let can_follow = self.writer.has_attributes && has_room;
                 match (loose_link(&self.tops, &item), target) {
                     (Some(_), Some(target)) if Path::new(&target).starts_with(top) => {}
                     (Some(gap), Some(target))

@@ -7,6 +7,7 @@ use model::command::{ChangeResults, ResultsChange};
 use model::files::kept::Trimmed;
 use model::files::kept::index::EntryKind;
 use model::files::need::Need;
+use model::files::record::{Extent, RecordQuery};
 use model::{AttemptId, Command};
 use notation::result_paths::unescape;
 use primitives::FileKind;
@@ -14,7 +15,12 @@ use primitives::FileKind;
 use crate::cluster::Results;
 use crate::copy::{StoredCopy, Walk};
 use crate::error::ReadError;
-use crate::paths::{WORK, covers, log_at, overlaps_kept};
+use crate::item::Kind;
+use crate::node::{FileRef, Received};
+use crate::paths::{WORK, covers, link_target, log_at, overlap, overlaps_kept, record_path};
+
+/// The targets in which further links are sought. A copy has fewer for each task.
+const TARGETS_MAX: usize = 1_000;
 
 /// Why files must stay on their node.
 #[derive(Debug)]
@@ -23,6 +29,8 @@ pub enum Refusal {
     Uncopied,
     /// Only some paths are kept, so the folders above them are still read from the node.
     PartlyKept,
+    /// This kept link leads to them.
+    Linked(String),
     /// Their copy is damaged, or cannot be verified now.
     Unverified(String),
 }
@@ -48,6 +56,53 @@ impl Results {
         };
         let path = unescape(path);
         task.attempt == attempt.number && task.trees.iter().any(|(top, _)| path.starts_with(top))
+    }
+
+    /// Fails if a link in a kept path leads to this path, which is then kept too. The node is
+    /// asked, because the copy may be unfinished or damaged.
+    pub async fn check_links_to(&self, file: &FileRef) -> Result<(), Refusal> {
+        let kept = self
+            .log
+            .state()
+            .kept_job(file.attempt.task.job)
+            .cloned()
+            .unwrap_or_default();
+        if !self.has_attributes()
+            || overlaps_kept(&kept, &file.path)
+            || !file.path.starts_with(WORK)
+        {
+            return Ok(());
+        }
+        let mut unread = Vec::from_iter(kept.request.paths.iter().map(|path| record_path(path)));
+        let mut known = BTreeSet::from_iter(unread.clone());
+        while let Some(path) = unread.pop() {
+            let query = RecordQuery {
+                extent: Extent::Names,
+                follows_links: true,
+                ..RecordQuery::default()
+            };
+            let at = FileRef {
+                path: path.clone(),
+                ..file.clone()
+            };
+            let mut items = self.read_node(at, query).await?;
+            while let Received::Item(item) = items.next(file.attempt).await? {
+                let Kind::Link(text) = &item.kind else {
+                    continue;
+                };
+                let Some(target) = link_target(&item.path, text) else {
+                    continue;
+                };
+                if overlap(&unescape(&target), &unescape(&file.path)) {
+                    return Err(Refusal::Linked(item.path));
+                }
+                let is_read = unescape(&target).starts_with(unescape(&path));
+                if !is_read && known.len() < TARGETS_MAX && known.insert(target.clone()) {
+                    unread.push(target);
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Fails unless the copy of what is kept at a path of a finished attempt has just been read

@@ -40,6 +40,8 @@ struct Target {
     shown: String,
     /// Whether the link is an upload, once that has mattered.
     is_link_uploaded: Option<bool>,
+    /// True once an input in it was left out.
+    has_withheld: bool,
 }
 
 /// A link, and the real path of what is to be read through it.
@@ -106,6 +108,11 @@ impl Follower {
                     Box::pin(self.follow(detour, &item, attempt)).await
                 }
                 _ if self.targets.is_empty() => return Ok(Some(item)),
+                _ if item.is_input() && self.reader.request.query.only_written => {
+                    if let Some(note) = Box::pin(self.withhold(attempt)).await? {
+                        return Ok(Some(note));
+                    }
+                }
                 _ => return Box::pin(self.deliver(item, attempt)).await.map(Some),
             }
         }
@@ -195,6 +202,7 @@ impl Follower {
             path: detour.target,
             ..self.reader.request.clone()
         };
+        request.query.names_inputs = request.query.only_written;
         if request.audience == Audience::Consumer {
             // It needs the bytes of inputs too.
             request.audience = Audience::User;
@@ -216,7 +224,19 @@ impl Follower {
             link: detour.link,
             shown,
             is_link_uploaded: None,
+            has_withheld: false,
         });
+    }
+
+    /// Says once for a link of the job that it leads to inputs. Guests must not learn their names.
+    async fn withhold(&mut self, attempt: Attempt) -> Result<Option<Item>, ReadError> {
+        let is_said = std::mem::replace(&mut self.targets[0].has_withheld, true);
+        if is_said || self.is_link_uploaded(attempt).await? {
+            return Ok(None);
+        }
+        let shown = &self.targets[0].shown;
+        let reason = format!("{shown} is a link to inputs of the job, which are left out");
+        Ok(Some(Item::new(shown, Kind::Unreadable(reason))))
     }
 
     /// Moves an item of a target to the place of its link.

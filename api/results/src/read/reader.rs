@@ -155,7 +155,9 @@ impl Reader {
     /// The next item of an attempt; `None` at its end. An error concerns only this attempt.
     pub async fn next(&mut self, attempt: Attempt) -> Result<Option<Item>, ReadError> {
         while let Some(item) = self.next_unfiltered(attempt).await? {
-            if self.request.audience != Audience::Guest {
+            // Only a `Follower` asks a guest's reader for the names of inputs, and withholds them.
+            let is_named_input = self.request.query.names_inputs && item.is_input();
+            if self.request.audience != Audience::Guest || is_named_input {
                 return Ok(Some(item));
             }
             let is_first = self.reading.replace(attempt.id) != Some(attempt.id);

@@ -8,6 +8,7 @@ mod draft;
 mod rerun;
 mod rows;
 mod shared_inputs;
+mod uncorrected;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,14 +16,17 @@ use std::sync::Arc;
 use api_types::jobs::request::JobRequest;
 use model::JobId;
 use model::files::repetition::Planned;
+use model::jobs::dependency::Parent;
 
 use super::provenance::Outdated;
 use super::{Changes, Sheet, Study, StudyJob, Task};
 
 /// The id of the first planned job while it is planned. No cluster reaches it.
 const FIRST_PLANNED: u64 = 1 << 62;
-/// Jobs of one plan.
+/// The jobs of one plan, their size, and the results that it compares.
 const JOBS_MAX: usize = 2_000;
+const BYTES_MAX: usize = 24 << 20;
+const COMPARISONS_MAX: u64 = 30_000_000;
 
 /// What a user asks for.
 pub struct Order {
@@ -72,10 +76,8 @@ pub struct StudyFiles {
 pub struct Plan {
     /// They name each other by their positions.
     pub jobs: Vec<NewJob>,
-    /// The step at the end, before this plan.
-    pub last_step: JobId,
-    /// The position of the job that repeats it.
-    pub last_position: Option<usize>,
+    /// The job with the results of each step, in their order.
+    pub steps: Vec<Parent>,
     /// What was decided.
     pub notes: Vec<String>,
     /// Where the results may differ from those of a fresh run.
@@ -107,6 +109,8 @@ pub struct Refusal {
     pub message: String,
     /// The remedy.
     pub hint: String,
+    /// True if the plan would only be too large.
+    pub is_limit: bool,
 }
 
 struct Planner {
@@ -116,6 +120,9 @@ struct Planner {
     successors: BTreeMap<JobId, Vec<JobId>>,
     is_correction: bool,
     plan: Plan,
+    /// What counts against the limits so far.
+    bytes: usize,
+    comparisons: u64,
 }
 
 impl Study {
@@ -171,6 +178,8 @@ impl Study {
             successors: BTreeMap::new(),
             is_correction: order.is_correction(),
             plan: Plan::default(),
+            bytes: 0,
+            comparisons: 0,
         };
         if let Some(job) = order
             .without
@@ -211,7 +220,8 @@ impl Study {
         planner.warn_of_outdated_inputs(self, &scope.steps, root);
         let mut steps = scope.steps;
         steps.retain(|step| order.is_correction() || planner.successors.contains_key(step));
-        Ok(planner.finish(steps.pop().unwrap_or(root)))
+        steps.insert(0, root);
+        Ok(planner.finish(&steps))
     }
 
     fn root_of(&self, order: &Order) -> JobId {
@@ -266,7 +276,10 @@ impl Planner {
                 job.id
             ));
         } else if self.is_correction {
-            self.warn(format!("{title} stays out: {reason}"));
+            self.warn(format!(
+                "{title} stays out: {reason}; goctl rerun --changed {} would correct it",
+                job.id
+            ));
         } else if !is_covered {
             self.plan.notes.push(format!("{title} stays out: {reason}"));
         }
@@ -301,10 +314,11 @@ impl Planner {
         }
     }
 
-    fn finish(mut self, last: JobId) -> Plan {
-        let first = self.successors.get(&last).and_then(|jobs| jobs.first());
-        self.plan.last_position = first.and_then(|id| position_of(*id)).map(|at| at as usize);
-        self.plan.last_step = last;
+    fn finish(mut self, steps: &[JobId]) -> Plan {
+        for step in steps {
+            let new = self.successors.get(step).and_then(|jobs| jobs.first());
+            self.plan.steps.push(draft::parent(*new.unwrap_or(step)));
+        }
         self.plan
     }
 }
@@ -320,6 +334,17 @@ impl Refusal {
         Refusal {
             message,
             hint: hint.into(),
+            is_limit: false,
+        }
+    }
+
+    fn limit(limit: &str) -> Refusal {
+        Refusal {
+            is_limit: true,
+            ..Refusal::new(
+                format!("the plan has more than {limit}"),
+                "repeat the consumers one by one",
+            )
         }
     }
 }

@@ -272,7 +272,7 @@ impl<'a> Outdated<'a> {
     /// Set if a job had the sheet of a producer or as many tasks, which has more samples now.
     fn added_samples(&self, job: &StudyJob) -> Option<Cause> {
         let study = self.study;
-        let count = |job: &StudyJob| job.indices().len();
+        let count = |job: &StudyJob| job.tasks.len();
         let inputs = job
             .lineage
             .inputs
@@ -288,7 +288,7 @@ impl<'a> Outdated<'a> {
                     .sheet
                     .index
                     .as_ref()
-                    .is_some_and(|rows| rows.row_count() == count(job));
+                    .is_some_and(|rows| rows.row_count() as u64 == count(job));
                 if count(job) != count(old) && !(has_same_file && is_whole) {
                     return None;
                 }

@@ -44,7 +44,7 @@ pub(super) struct Whole {
     pub(super) tasks: Vec<TaskId>,
     jobs: BTreeSet<JobId>,
     /// The number of all tasks, also of those without a result.
-    size: usize,
+    size: u64,
     /// Of the indices, which are in the names of the folders, and of the runs.
     digest: [u8; 32],
 }
@@ -64,7 +64,8 @@ impl<'a> Reads<'a> {
         let step = input.producer()?;
         let mut sources = Vec::from_iter(study.members(step).filter(|id| *id < job.id));
         let relatives = study.relatives.get(&job.id);
-        if let Some(readings) = relatives.and_then(|own| own.readings.as_ref()) {
+        if job.lineage.records_readings {
+            let readings = relatives.map_or(&[][..], |own| &own.readings);
             let mut readings = readings.iter().filter(|one| one.input as usize == position);
             if let Some(reading) = readings.find(|one| one.tasks.contains(index)) {
                 sources = reading.sources.clone()?;
@@ -189,8 +190,7 @@ impl Whole {
         let mut tasks = Vec::new();
         let mut jobs = BTreeSet::new();
         let mut digest = Sha256::new();
-        let indices = main.indices();
-        for &index in &indices {
+        for index in main.tasks.iter() {
             if let Some(job) = deliverer(sources, index, with_failed) {
                 let run = job.run_of(index);
                 let numbers = [index.into(), run.job.0, run.index.into()];
@@ -205,7 +205,7 @@ impl Whole {
             number,
             tasks,
             jobs,
-            size: indices.len(),
+            size: main.tasks.len(),
             digest: digest.finalize().into(),
         }
     }

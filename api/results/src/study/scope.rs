@@ -133,7 +133,7 @@ impl Study {
     }
 
     fn why_abandoned(&self, consumer: &Consumer<'_>, all: &[Consumer<'_>]) -> Option<String> {
-        if consumer.is_cancelled {
+        if consumer.is_cancelled && !self.was_cancelled_with_its_plan(consumer.main) {
             return Some("it was cancelled".into());
         }
         let main = consumer.main;
@@ -144,7 +144,9 @@ impl Study {
         let end = self.job(self.members(main.id).next()?)?.finished_at?;
         let successor = all.iter().find(|other| {
             let first = self.job(self.family(other.main.id)).unwrap_or(other.main);
-            first.id > main.id
+            // Another analysis of the same results replaces nothing.
+            (main.could_not_run || first.options.name == main.options.name)
+                && first.id > main.id
                 && first.submitted_at >= end
                 && (other.is_complete || !first.succeeded.is_empty())
                 && other.families == consumer.families
@@ -160,12 +162,20 @@ impl Study {
         })
     }
 
+    /// True if its producer in the same plan was cancelled, so that the user has stopped the plan.
+    fn was_cancelled_with_its_plan(&self, job: &StudyJob) -> bool {
+        let horizon = |job: &StudyJob| job.lineage.planned.as_ref().map(|own| own.horizon);
+        let mut producers = job.lineage.producers().filter_map(|id| self.job(id));
+        horizon(job).is_some()
+            && producers.any(|other| other.is_cancelled && horizon(other) == horizon(job))
+    }
+
     fn was_complete_before(&self, step: JobId, consumer: JobId) -> bool {
         let mut jobs = self.jobs_of(step).unwrap_or_default();
         jobs.retain(|job| job.id < consumer);
         let has_result = |index| jobs.iter().any(|job| job.succeeded.contains(index));
         jobs.last()
-            .is_some_and(|main| main.indices().into_iter().all(has_result))
+            .is_some_and(|main| main.tasks.iter().all(has_result))
     }
 }
 

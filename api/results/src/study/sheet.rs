@@ -52,6 +52,22 @@ impl Sheet {
         self.columns == other.columns
     }
 
+    /// A sheet without rows, with the indices of another.
+    pub(super) fn with_indices_of(&self, other: &Sheet) -> Sheet {
+        Sheet {
+            indices: other.indices.clone(),
+            ..self.clone()
+        }
+    }
+
+    /// These tasks, with the step of its indices.
+    pub(super) fn subset(&self, tasks: impl Iterator<Item = u32>) -> IndexSet {
+        match &self.indices {
+            Some(all) => all.subset(tasks),
+            None => tasks.collect(),
+        }
+    }
+
     /// The request for some of its tasks.
     pub(super) fn request(&self, options: JobRequest, tasks: &IndexSet) -> JobRequest {
         let is_part = self.indices.iter().any(|all| all.len() != tasks.len());

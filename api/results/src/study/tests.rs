@@ -26,9 +26,10 @@ const FIRST: Step = ("align", true, &[]);
 const ALIGN: Step = ("align", true, &["index"]);
 const CALL: Step = ("call", true, &["align_{task}"]);
 const MERGE: Step = ("merge", false, &["align"]);
-const PIPELINES: [&[Step]; 7] = [
+const PIPELINES: [&[Step]; 8] = [
     &[FIRST],
     &[FIRST, MERGE],
+    &[FIRST, CALL, ("qc", true, &["call_{task}"])],
     &[INDEX, ALIGN, MERGE, ("plot", false, &["align", "index"])],
     &[INDEX, ALIGN, CALL, ("merge", false, &["call"])],
     &[
@@ -353,7 +354,7 @@ impl Case {
         };
         let plan = self.cluster.study.plan(&order).unwrap();
         for (id, job) in self.cluster.run_plan(&plan).into_iter().zip(&plan.jobs) {
-            if job.repairs.is_none() && job.planned.part_of.is_none() {
+            if job.repairs.is_none() && job.planned.part_number.is_none() {
                 self.jobs.insert(job.request.name.clone().unwrap(), id);
             }
             self.reached

@@ -127,14 +127,6 @@ pub(super) fn add_to(mut request: JobRequest, spec: &JobSpec) -> JobRequest {
         .save_as
         .as_deref()
         .map(model::jobs::image::familiar);
-    // A copy of the job has all tasks of its results.
-    if let Some((array, planned)) = spec.array.as_ref().zip(lineage.planned.as_ref())
-        && !planned.delegated.is_empty()
-    {
-        let mut tasks = array.indices.intersection(&planned.delegated);
-        tasks.extend(array.tasks());
-        request.only_tasks = (tasks.len() < array.indices.len()).then(|| tasks.to_string());
-    }
     if spec.array.is_some() {
         request.entries_upload = attachments.entries.map(|id| id.to_string());
         request.columns.clone_from(&attachments.columns);

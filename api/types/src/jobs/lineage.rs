@@ -43,8 +43,6 @@ pub struct Lineage {
     pub inherits_from: Vec<u64>,
     /// For such a task: the one that has run, such as `42_7`.
     pub inherited_task: Option<String>,
-    /// The tasks of its results that only its repairs have, because they have other requests.
-    pub delegated_tasks: Option<String>,
     /// Its tasks together with those of its repairs, if it has repairs or inherits.
     pub counts: Option<super::rerun::ResultCounts>,
     /// The last 1,000 jobs that take these results, the oldest first.

@@ -52,6 +52,8 @@ pub struct RerunPlan {
     pub jobs: Vec<PlannedJob>,
     /// The job with the results of the last step, which may be an earlier one. Not in a dry run.
     pub last: Option<u64>,
+    /// The same for each step, in their order. Empty in a dry run.
+    pub steps: Vec<u64>,
     /// What the plan has decided, for users.
     pub notes: Vec<String>,
     /// Where the results may differ from those of a fresh run. Clients must show these.
@@ -70,7 +72,7 @@ pub struct PlannedJob {
     pub name: String,
     /// The job whose request it repeats.
     pub repeats: u64,
-    /// True if it belongs to the step of the job before it, and has tasks with another request.
+    /// True if it runs tasks of the last job before it that is no part, with another request.
     pub is_part: bool,
     /// The number of the tasks that run.
     pub running: u64,

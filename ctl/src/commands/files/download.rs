@@ -83,6 +83,8 @@ struct Writer<'a> {
     lacks_script: bool,
     /// The pipes, sockets and devices, which are left out.
     special: Vec<String>,
+    /// The links that were written.
+    links: Vec<PathBuf>,
     /// The paths of the current task, and the times that its folders get at its end.
     names: Names,
     folder_times: Vec<(PathBuf, SystemTime)>,
@@ -300,6 +302,7 @@ impl<'a> Writer<'a> {
             inputs: 0,
             lacks_script: false,
             special: Vec::new(),
+            links: Vec::new(),
             names: Names::default(),
             folder_times: Vec::new(),
             refused: 0,
@@ -362,6 +365,14 @@ impl<'a> Writer<'a> {
         if !self.special.is_empty() {
             let names = format::paths(&self.special);
             print_stderr(&format!("  left out as pipes, sockets or devices: {names}"));
+        }
+        let dangling = self.links.iter().filter(|link| !link.exists());
+        let dangling = Vec::from_iter(dangling.map(|link| link.display().to_string()));
+        if !dangling.is_empty() {
+            let names = format::paths(&dangling);
+            print_stderr(&format!(
+                "warning: the targets of these links are missing: {names}"
+            ));
         }
         if self.inputs > 0 {
             let fate = if self.is_of_run() {
@@ -715,7 +726,9 @@ impl<'a> Writer<'a> {
                 ),
             )?;
         }
-        local_files::create_link(&target, &path, replaces)
+        local_files::create_link(&target, &path, replaces)?;
+        self.links.push(path);
+        Ok(())
     }
 
     /// The path of a record below the one that is downloaded.

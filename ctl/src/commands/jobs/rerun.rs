@@ -94,18 +94,7 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
             .map_err(|error| error.hint(BUILD_AGAIN))?;
         rerun::check_environment(&job, &upload).map_err(refused)?;
     }
-    let kept = [
-        ("upload", "files", !request.uploads.is_empty()),
-        ("each-row", "rows", !request.columns.is_empty()),
-        ("environment", "packages", request.environment.is_some()),
-    ];
-    for (option, what, exists) in kept {
-        if exists && !args.exact && !options.has(option) {
-            session.output.status(&format!(
-                "the {what} stay as they were; to correct them, add --{option}"
-            ));
-        }
-    }
+    name_what_stays(session, &args, &request);
     let old_rows = if options.touches("entries") || options.touches("rows") {
         Some(Box::pin(take_rows(client, id, &mut request)).await?)
     } else {
@@ -122,6 +111,21 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     }
     Box::pin(exact::check(client, &args, &job, &request)).await?;
     Box::pin(submit_all(session, &args, &job, &selection, request)).await
+}
+
+fn name_what_stays(session: &Session, args: &Rerun, request: &JobRequest) {
+    let kept = [
+        ("upload", "files", !request.uploads.is_empty()),
+        ("each-row", "rows", !request.columns.is_empty()),
+        ("environment", "packages", request.environment.is_some()),
+    ];
+    for (option, what, exists) in kept {
+        if exists && !args.exact && !args.options.has(option) {
+            session.output.status(&format!(
+                "the {what} stay as they were; to correct them, add --{option}"
+            ));
+        }
+    }
 }
 
 fn apply_options(
@@ -431,7 +435,7 @@ fn replace_script(
             "a rerun ignores the #GO lines of {path}: type changed options before it"
         ));
     }
-    let was_in_folder = job_request::name_in_place(&old).is_some_and(|name| name.contains('/'));
+    let was_in_folder = rerun::name_in_place(&old).is_some_and(|name| name.contains('/'));
     if was_in_folder && upload::local_paths(request).is_empty() {
         warnings.push(format!(
             "{path} finds the files beside it only with a new --upload"
@@ -452,7 +456,7 @@ fn check_script(session: &Session, request: &JobRequest) -> Result<(), CliError>
     let Some(script) = &request.script else {
         return Ok(());
     };
-    let Some(name) = job_request::name_in_place(script) else {
+    let Some(name) = rerun::name_in_place(script) else {
         session
             .output
             .status("the script stays as it was; to change it, name it after the job");

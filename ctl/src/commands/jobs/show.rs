@@ -351,8 +351,7 @@ fn command(spec: &JobRequest) -> String {
             };
             let lines = script.lines().count();
             let plural = if lines == 1 { "line" } else { "lines" };
-            let name =
-                crate::job_request::name_in_place(script).map(|name| format::sanitize(&name));
+            let name = notation::rerun::name_in_place(script).map(|name| format::sanitize(&name));
             let name = name.unwrap_or_else(|| format!("script with {lines} {plural}"));
             format!("{name}{args}{}", quoted(&spec.args))
         }

@@ -146,7 +146,10 @@ pub async fn wait_and_download(session: &Session, args: &Wait) -> Result<u8, Cli
 }
 
 /// The failure of a job takes precedence over that of its download.
-fn with_download(exit_code: u8, downloaded: Result<(), CliError>) -> Result<u8, CliError> {
+pub(super) fn with_download(
+    exit_code: u8,
+    downloaded: Result<(), CliError>,
+) -> Result<u8, CliError> {
     match downloaded {
         Err(error) if exit_code == 0 || error.kind == ErrorKind::Interrupted => return Err(error),
         Err(error) if error.kind != ErrorKind::NotFound => {

@@ -16,6 +16,7 @@ use super::repetition::{Planned, Reading};
 use crate::files::record::Origin;
 use crate::id::{JobId, TaskId};
 use crate::jobs::dependency::Parent;
+use crate::jobs::index_set::IndexSet;
 
 /// Results that one job takes.
 pub const RESULT_INPUTS_MAX: usize = 1_000;
@@ -45,6 +46,9 @@ pub struct Lineage {
     /// Set if a plan has submitted it.
     #[serde(default, with = "versioned::Since::<4>")]
     pub planned: Option<Arc<Planned>>,
+    /// True if heads record its [`Relatives::readings`]. Set by `apply`.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub records_readings: bool,
     /// The results that it takes.
     pub inputs: Vec<ResultInput>,
     /// True if it starts although tasks have failed, or have not written the path.
@@ -103,15 +107,21 @@ pub struct Relatives {
     /// The job that has corrected it.
     #[serde(default, with = "versioned::Since::<4>")]
     pub corrected_by: Option<JobId>,
-    /// The jobs whose results it has inherited. A repair has its own, as of the next two fields.
+    /// The last rerun of its family that is neither a repair nor a correction.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub rerun_by: Option<JobId>,
+    /// The jobs from which it inherits, and its parts. From here on, a repair has its own fields.
     #[serde(default, with = "versioned::Since::<4>")]
     pub inherits_from: BTreeSet<JobId>,
     /// The jobs that have inherited results of it.
     #[serde(default, with = "versioned::Since::<4>")]
     pub heirs: Vec<JobId>,
-    /// What its tasks have read besides the usual; `None` if that was not recorded.
+    /// What its tasks have read besides the usual.
     #[serde(default, with = "versioned::Since::<4>")]
-    pub readings: Option<Vec<Reading>>,
+    pub readings: Vec<Reading>,
+    /// True once these were too many, so that none is known.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub has_lost_readings: bool,
 }
 
 /// What a head sends to a node for one [`ResultInput`].
@@ -149,6 +159,7 @@ impl Lineage {
         script: None,
         folder: None,
         planned: None,
+        records_readings: false,
         inputs: Vec::new(),
         allows_missing: false,
         allows_failed: false,
@@ -173,10 +184,25 @@ impl Lineage {
         planned.map(Planned::source_jobs).unwrap_or_default()
     }
 
-    /// True if only its repairs have the task with this index.
-    pub fn delegates(&self, index: u32) -> bool {
-        let planned = self.planned.as_ref();
-        planned.is_some_and(|planned| planned.delegated.contains(index))
+    /// The parts of the job with this id, each with the tasks that it runs for that job.
+    pub fn parts(&self, own: JobId) -> impl Iterator<Item = (JobId, &IndexSet)> {
+        let delegated = self.planned.iter().flat_map(|planned| &planned.delegated);
+        (own.0 + 1..).map(JobId).zip(delegated)
+    }
+
+    /// For a part with this id, the job whose tasks it has.
+    pub fn main_job(&self, own: JobId) -> Option<JobId> {
+        let number = self.planned.as_ref()?.part_number?;
+        own.0.checked_sub(number.into()).map(JobId)
+    }
+
+    /// The task that runs for one of its job: itself, unless it is inherited or delegated.
+    pub fn run_of(&self, task: TaskId) -> TaskId {
+        let part = self
+            .parts(task.job)
+            .find(|(_, tasks)| tasks.contains(task.index));
+        let delegate = part.map(|(job, _)| job.task_at(task.index));
+        self.source_of(task.index).or(delegate).unwrap_or(task)
     }
 
     pub(crate) fn texts(&self) -> impl Iterator<Item = &String> {

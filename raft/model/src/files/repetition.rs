@@ -23,10 +23,11 @@ pub struct Planned {
     pub horizon: JobId,
     /// The job whose results are outdated by those of this one.
     pub corrects: Option<JobId>,
-    /// The position in its submission of the job that it repairs.
-    pub part_of: Option<u32>,
-    /// The tasks of its results that only its repairs have, because they have other requests.
-    pub delegated: IndexSet,
+    /// Set for a *part*, which has tasks of an earlier job of its submission with another request,
+    /// and counts as a repair: by how much its id is higher.
+    pub part_number: Option<u32>,
+    /// For each of its parts, the tasks that run there. Here they wait for the end of that job.
+    pub delegated: Vec<IndexSet>,
     /// The tasks that succeed without running, in ascending order.
     pub inherited: Vec<Inherited>,
 }
@@ -92,12 +93,13 @@ impl Planned {
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
-        size_of_val(self.inherited.as_slice()) + self.delegated.range_count() * size_of::<u64>()
+        let ranges: usize = self.delegated.iter().map(IndexSet::range_count).sum();
+        size_of_val(self.inherited.as_slice()) + ranges * size_of::<u64>()
     }
 }
 
 /// Adds a reading, which replaces that of an earlier attempt. Returns false beyond the limits.
-pub fn add_reading(all: &mut Vec<Reading>, mut new: Reading) -> bool {
+pub(crate) fn add_reading(all: &mut Vec<Reading>, mut new: Reading) -> bool {
     let readers = new.tasks.clone();
     for other in all.iter_mut().filter(|other| other.input == new.input) {
         if other.sources == new.sources {

@@ -35,10 +35,17 @@ impl State {
         own.flat_map(|own| own.heirs.iter().copied())
     }
 
-    /// The jobs whose results this one has inherited.
+    /// The jobs whose results this one has inherited, and its parts.
     pub fn inherited_jobs(&self, job: JobId) -> impl Iterator<Item = JobId> {
         let own = self.own_relatives(job).into_iter();
         own.flat_map(|own| own.inherits_from.iter().copied())
+    }
+
+    /// [`Relatives::edited_before`] of the results of a job, also of the inherited ones.
+    pub fn edited_before(&self, job: JobId) -> Option<JobId> {
+        let jobs = self.inherited_jobs(self.original_of(job)).chain([job]);
+        jobs.filter_map(|job| self.relatives_of(job)?.edited_before)
+            .max()
     }
 
     /// The record of the job itself, also if it is a repair.

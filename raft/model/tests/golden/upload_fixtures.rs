@@ -129,6 +129,7 @@ pub(crate) fn lineage(samples: &mut Samples, name: &str) {
         script: Some("qc.py".into()),
         folder: None,
         planned: None,
+        records_readings: false,
         inputs: ["3:out", "3_1:a:b", "@0_{task}:c"]
             .map(|text| text.parse().unwrap())
             .into(),
@@ -160,21 +161,24 @@ fn corrections(samples: &mut Samples) {
         corrected_by: Some(JobId(303)),
         inherits_from: [JobId(6)].into(),
         heirs: vec![JobId(304)],
-        readings: Some(vec![reading()]),
+        readings: vec![reading()],
+        has_lost_readings: true,
+        rerun_by: Some(JobId(9)),
         ..Relatives::default()
     };
     samples.put("relatives.corrected", &relatives, &form());
     let mut planned = model::files::repetition::Planned {
         horizon: JobId(9),
         corrects: Some(JobId(5)),
-        part_of: Some(1),
-        delegated: 4.into(),
+        part_number: Some(1),
+        delegated: vec![4.into()],
         inherited: Vec::new(),
     };
     planned.inherit(2, JobId(6).task_at(3));
     let lineage = Lineage {
         folder: Some("9f".into()),
         planned: Some(planned.into()),
+        records_readings: true,
         ..Lineage::default()
     };
     samples.put("lineage.planned", &lineage, &form());

@@ -9,7 +9,7 @@ use model::files::lineage::ResultTasks;
 
 use super::draft::{Draft, Fate, NewTask, Relation, Variant, holders, usual_first};
 use super::shared_inputs::Versions;
-use super::{Order, Planner, Refusal, StudyFiles, position_of, rows};
+use super::{COMPARISONS_MAX, Order, Planner, Refusal, StudyFiles, position_of, rows};
 use crate::study::options::differences;
 use crate::study::reads::Reads;
 use crate::study::sheet::Names;
@@ -19,6 +19,8 @@ use crate::study::{Changes, Sheet, Study, StudyJob, Task, patched};
 #[derive(Default)]
 struct Edit {
     changes: Changes,
+    /// Unpacked over the uploads that each job has.
+    added_uploads: Vec<String>,
     sheet: Option<Arc<Sheet>>,
     files: StudyFiles,
 }
@@ -57,12 +59,18 @@ impl Planner {
                 "name the first job that has the sheet",
             ));
         }
+        let mut changes = changes.clone();
         let edit = Edit {
-            changes: changes.clone(),
+            added_uploads: take_added_uploads(&mut changes, &study.known(root)?.options.uploads),
+            changes,
             sheet: sheet.cloned(),
             files: order.files.clone(),
         };
         let draft = self.correct_step(study, root, &edit, true)?;
+        self.warn_of_later_runs(study, root);
+        if sheet.is_none() && draft.variants.iter().any(Variant::has_new_uploads) {
+            self.warn_of_old_rows(study, [root].iter().chain(consumers));
+        }
         let corrected = Corrected {
             versions: Versions::of(study, root),
             uploads: draft
@@ -79,6 +87,10 @@ impl Planner {
             let mut edit = Edit::default();
             self.pass_sheet(&corrected, &jobs, &mut edit);
             self.pass_files(&corrected, &jobs, &mut edit);
+            self.warn_of_uploaded_sheet(study.known(root)?, &corrected.edit, &jobs);
+            if let (Some(changed), Some(job)) = (draft.variants.first(), jobs.first()) {
+                self.warn_of_old_options(changed, job);
+            }
             let draft = self.correct_step(study, step, &edit, false)?;
             producers.extend(producers_of(&draft.variants));
         }
@@ -94,7 +106,7 @@ impl Planner {
         Ok(())
     }
 
-    /// An array that the user has named gets a new job also if nothing changes.
+    /// An array that the user has named gets a new job for any changed option.
     fn correct_step<'a>(
         &mut self,
         study: &'a Study,
@@ -116,9 +128,13 @@ impl Planner {
                 ));
             }
             let mut options = job.options.clone();
-            options.keep.clone_from(&main.kept_paths);
-            let options = patched(&options, &edit.changes)
+            options.keep.clear();
+            options.uploads.extend(edit.added_uploads.clone());
+            let mut options = patched(&options, &edit.changes)
                 .map_err(|error| Refusal::new(error, "correct the changes"))?;
+            options.keep.extend(main.kept_paths.clone());
+            options.keep.sort();
+            options.keep.dedup();
             draft.add_variant(self.connect(job, options)?);
         }
         for producer in producers_of(&draft.variants) {
@@ -126,7 +142,8 @@ impl Planner {
                 study.require_finished(producer)?;
             }
         }
-        let earlier = place_tasks(&mut draft, &tasks, edit.sheet.as_ref());
+        let earlier = place_tasks(&mut draft, main, &tasks, edit.sheet.as_ref());
+        self.count_comparisons(&draft)?;
         let mut reads = Reads::new(&self.study);
         let mut is_changed = !draft.omitted.is_empty();
         let mut has_moved = false;
@@ -140,18 +157,56 @@ impl Planner {
             is_changed |= has_moved || matches!(task.fate, Fate::Run(_));
         }
         let is_array = main.sheet.indices.is_some();
-        if !is_array && is_changed {
-            run_together(&mut draft.tasks);
-        }
+        draft.run_gang_together();
         self.warn_of_inherited(study, main, &draft, has_moved);
         let has_new_request = draft
             .variants
             .iter()
             .any(|variant| !differences(&variant.job.options, &variant.options).is_empty());
-        if is_changed || is_array && (is_named || has_new_request) {
+        let has_new_options = is_named
+            && draft.variants.iter().any(|variant| {
+                let own = &variant.job.options;
+                patched(own, &edit.changes).is_ok_and(|new| new != *own)
+            });
+        for variant in &draft.variants {
+            self.warn_of_old_script(step, variant, &edit.changes);
+        }
+        if is_changed || is_array && (has_new_options || has_new_request) {
             self.add(step, &draft, Relation::Correction)?;
+        } else if draft
+            .variants
+            .iter()
+            .any(|one| one.options.keep != main.kept_paths)
+        {
+            let message = format!("job {step} is current, so no new job would keep its results");
+            return Err(Refusal::new(message, format!("use goctl keep {step}")));
         }
         Ok(draft)
+    }
+
+    /// A corrected sheet can be much longer than the old one.
+    fn count_comparisons(&mut self, draft: &Draft<'_>) -> Result<(), Refusal> {
+        let tasks = draft.tasks.len() as u64;
+        let mut most = 0;
+        for variant in &draft.variants {
+            let mut count = tasks;
+            for input in &variant.inputs {
+                let producer = input.producer().unwrap_or_default();
+                let mut size = tasks;
+                if input.tasks == ResultTasks::All {
+                    size += self.study.job(producer).map_or(0, |job| job.tasks.len());
+                }
+                count += size * self.study.members(producer).count() as u64;
+            }
+            most = most.max(count);
+        }
+        self.comparisons += most;
+        if self.comparisons > COMPARISONS_MAX {
+            return Err(Refusal::limit(&format!(
+                "{COMPARISONS_MAX} inputs of tasks"
+            )));
+        }
+        Ok(())
     }
 
     fn pass_sheet(&mut self, corrected: &Corrected<'_>, jobs: &[&StudyJob], edit: &mut Edit) {
@@ -161,11 +216,14 @@ impl Planner {
             return;
         };
         let is_whole = corrected.sheets.len() == 1;
-        if !jobs.iter().any(|job| versions.share_sheet_with(job)) {
+        if let Some(producer) = self.producer_with_indices_of(first) {
+            edit.sheet = Some(first.sheet.with_indices_of(&producer.sheet).into());
+        } else if !jobs.iter().any(|job| versions.share_sheet_with(job)) {
             let mut inputs = first.lineage.inputs.iter();
             if is_named && inputs.any(|input| input.tasks == ResultTasks::Own) {
                 self.warn(format!(
-                    "{} has its own sheet or indices, which stay as they were",
+                    "{} has its own sheet or indices, which stay as they were, so it gets no added \
+                     sample",
                     first.title()
                 ));
             }
@@ -187,16 +245,37 @@ impl Planner {
         }
     }
 
+    /// For an array without rows that has a task for each one of its producer: that job as it is
+    /// corrected.
+    fn producer_with_indices_of(&self, job: &StudyJob) -> Option<&StudyJob> {
+        let mut inputs = job.lineage.inputs.iter();
+        let input = inputs.find(|input| input.tasks == ResultTasks::Own)?;
+        let old = self.study.job(input.producer()?)?;
+        let own = self.study.job(self.study.step_of(job.id))?;
+        if job.sheet.has_rows() {
+            return None;
+        }
+        let is_whole = own.sheet.indices.as_ref() == Some(&own.tasks);
+        if !is_whole || own.sheet.indices != old.sheet.indices {
+            return None;
+        }
+        self.study.job(self.study.newest(old.id))
+    }
+
     fn pass_files(&mut self, corrected: &Corrected<'_>, jobs: &[&StudyJob], edit: &mut Edit) {
         let versions = &corrected.versions;
-        let is_named = corrected.edit.changes.contains_key("uploads");
+        let added = &corrected.edit.added_uploads;
+        let is_named = corrected.edit.changes.contains_key("uploads") || !added.is_empty();
         let (Some(first), Some(uploads)) = (jobs.first(), corrected.uploads.first()) else {
             return;
         };
         let is_shared = jobs.iter().any(|job| versions.share_folder_with(job));
         let has_old_version = jobs.iter().all(|job| versions.had_files_of(job));
         let is_clear = corrected.uploads.len() == 1;
-        if !uploads.is_empty() && (is_named && is_shared || is_clear && has_old_version) {
+        if is_shared && !added.is_empty() {
+            edit.added_uploads.clone_from(added);
+            edit.files.folder.clone_from(&first.lineage.folder);
+        } else if !uploads.is_empty() && (is_named && is_shared || is_clear && has_old_version) {
             edit.changes
                 .insert("uploads".into(), uploads.clone().into());
             edit.files.folder = corrected
@@ -220,6 +299,21 @@ impl Planner {
         }
     }
 
+    /// A job may read the sheet as a file. The cluster does not look into uploads.
+    fn warn_of_uploaded_sheet(&mut self, old: &StudyJob, edit: &Edit, jobs: &[&StudyJob]) {
+        if let Some(sheet) = &edit.sheet
+            && !old.sheet.has_rows_of(sheet)
+            && !edit.changes.contains_key("uploads")
+            && let Some(job) = jobs.iter().find(|job| !job.options.uploads.is_empty())
+        {
+            self.warn(format!(
+                "{} keeps its earlier upload; if it reads the sheet as a file from that, upload \
+                 the corrected one too, as with --upload .",
+                job.title()
+            ));
+        }
+    }
+
     /// Names a job before the plan that has the sheet or the folder which the user corrects.
     fn warn_of_producer(&mut self, corrected: &Corrected<'_>, job: &StudyJob) {
         let versions = &corrected.versions;
@@ -237,7 +331,8 @@ impl Planner {
         {
             warn("sheet", "--each-row FILE");
         }
-        if corrected.edit.changes.contains_key("uploads")
+        if (corrected.edit.changes.contains_key("uploads")
+            || !corrected.edit.added_uploads.is_empty())
             && versions.share_folder_with(job)
             && !corrected.uploads.contains(&job.options.uploads)
         {
@@ -276,7 +371,8 @@ impl Planner {
             if !what.is_empty() {
                 self.warn(format!(
                     "{title}: the results for {names} stay those of the {what} of job {}; if the \
-                     difference affects them, rerun these tasks of the new job",
+                     difference affects them, use goctl rerun JOB_TASK --with-consumers with these \
+                     tasks of the new job, or with all of it",
                     job.id
                 ));
             }
@@ -304,6 +400,7 @@ impl Planner {
         for producer in producers_of(&draft.variants)
             .into_iter()
             .chain(main.lineage.producers())
+            .chain([main.id])
         {
             let edited = study
                 .relatives
@@ -318,15 +415,29 @@ impl Planner {
     }
 }
 
+/// A list that only adds to the old one must not undo the later uploads of repairs and consumers.
+fn take_added_uploads(changes: &mut Changes, old: &[String]) -> Vec<String> {
+    let listed = changes.get("uploads").cloned().unwrap_or_default();
+    let new: Vec<String> = serde_json::from_value(listed).unwrap_or_default();
+    match new.strip_prefix(old) {
+        Some(added) if !old.is_empty() && !added.is_empty() => {
+            changes.remove("uploads");
+            added.into()
+        }
+        Some(_) | None => Vec::new(),
+    }
+}
+
 /// Gives a draft its tasks, and returns the earlier task of each.
 fn place_tasks<'a>(
     draft: &mut Draft<'_>,
+    main: &StudyJob,
     tasks: &[Task<'a>],
     sheet: Option<&Arc<Sheet>>,
 ) -> Vec<Option<Task<'a>>> {
     let added = Fate::Run("added");
     let Some((sheet, new)) = sheet.and_then(|sheet| Some((sheet, sheet.index.as_ref()?))) else {
-        draft.choose_sheet(tasks);
+        draft.choose_sheet(main, tasks);
         draft.tasks = tasks
             .iter()
             .map(|task| draft.repeat(*task, added))
@@ -405,20 +516,6 @@ fn fate(
         }
     }
     Fate::Inherit(run)
-}
-
-/// The tasks of a gang have one request, and all run if one must.
-fn run_together(tasks: &mut [NewTask]) {
-    let running = tasks.iter().find(|task| matches!(task.fate, Fate::Run(_)));
-    let Some(running) = running.copied() else {
-        return;
-    };
-    for task in tasks {
-        *task = NewTask {
-            index: task.index,
-            ..running
-        };
-    }
 }
 
 /// The steps before the plan that these requests name.

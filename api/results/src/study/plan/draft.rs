@@ -10,7 +10,9 @@ use model::jobs::dependency::{After, Condition, Dependency, Parent};
 use model::jobs::index_set::IndexSet;
 use model::{JobId, TaskId};
 
-use super::{FIRST_PLANNED, JOBS_MAX, NewJob, Planner, Refusal, StudyFiles, position_of};
+use super::{
+    BYTES_MAX, FIRST_PLANNED, JOBS_MAX, NewJob, Planner, Refusal, StudyFiles, position_of,
+};
 use crate::study::options::differences;
 use crate::study::sheet::Names;
 use crate::study::{Sheet, StudyJob, Task};
@@ -53,12 +55,25 @@ pub(super) enum Fate {
     Inherit(TaskId),
 }
 
+/// The tasks of one new job.
+struct Group<'a> {
+    variant: &'a Variant<'a>,
+    sheet: &'a Arc<Sheet>,
+    tasks: &'a [NewTask],
+}
+
 /// How new jobs relate to the step that they repeat.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Relation {
     Repair,
     Rerun,
     Correction,
+}
+
+impl Variant<'_> {
+    pub(super) fn has_new_uploads(&self) -> bool {
+        self.options.uploads != self.job.options.uploads
+    }
 }
 
 impl<'a> Draft<'a> {
@@ -74,9 +89,12 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Begins with the sheet that has the newest rows of most of these tasks.
-    pub(super) fn choose_sheet(&mut self, tasks: &[Task<'_>]) {
-        let sheets = holders(tasks).into_iter().map(|job| &job.sheet);
+    /// Begins with the sheet that has all these tasks, and the newest rows of most of them.
+    pub(super) fn choose_sheet(&mut self, main: &StudyJob, tasks: &[Task<'_>]) {
+        let jobs = [main].into_iter().chain(holders(tasks));
+        let sheets = jobs
+            .map(|job| &job.sheet)
+            .filter(|sheet| sheet.indices == main.sheet.indices);
         let best = sheets.max_by_key(|sheet| {
             let agreeing = tasks
                 .iter()
@@ -84,6 +102,25 @@ impl<'a> Draft<'a> {
             agreeing.count()
         });
         self.sheets.extend(best.cloned());
+    }
+
+    /// The tasks of a gang have one request, and all run if one must.
+    pub(super) fn run_gang_together(&mut self) {
+        let running = self
+            .tasks
+            .iter()
+            .find(|task| matches!(task.fate, Fate::Run(_)));
+        if let Some(running) = running.copied()
+            && self.sheets[0].indices.is_none()
+        {
+            for task in &mut self.tasks {
+                *task = NewTask {
+                    index: task.index,
+                    sheet: 0,
+                    ..running
+                };
+            }
+        }
     }
 
     /// A task with its index, and with the request and the row of its newest job.
@@ -158,74 +195,109 @@ impl Planner {
         })
     }
 
-    /// Adds the jobs of a step to the plan and to the study.
+    /// Adds a job with all tasks of a draft, and a part for each further request. A part also has
+    /// the inherited tasks with its request, so that the next plan finds that.
     pub(super) fn add(
         &mut self,
         step: JobId,
         draft: &Draft<'_>,
         relation: Relation,
     ) -> Result<(), Refusal> {
-        let mut groups = BTreeMap::<_, Vec<NewTask>>::new();
-        for task in &draft.tasks {
-            groups
+        let Some(usual) = draft.tasks.iter().map(|task| task.variant).min() else {
+            return Ok(());
+        };
+        let mut parts = BTreeMap::<_, Vec<NewTask>>::new();
+        for task in draft
+            .tasks
+            .iter()
+            .filter(|task| task.variant != usual || task.sheet != 0)
+        {
+            parts
                 .entry((task.variant, task.sheet))
                 .or_default()
                 .push(*task);
         }
-        if self.plan.jobs.len() + groups.len() > JOBS_MAX {
-            let message = format!("the plan has more than {JOBS_MAX} jobs");
-            return Err(Refusal::new(message, "repeat the consumers one by one"));
+        let mut planned = Planned {
+            corrects: (relation == Relation::Correction).then_some(step),
+            ..Planned::default()
+        };
+        for tasks in parts.values() {
+            let running = tasks
+                .iter()
+                .filter(|task| matches!(task.fate, Fate::Run(_)));
+            planned
+                .delegated
+                .push(draft.sheets[0].subset(running.map(|task| task.index)));
         }
-        let main = JobId(FIRST_PLANNED + self.plan.jobs.len() as u64);
-        for (number, ((variant, sheet), mut tasks)) in groups.into_iter().enumerate() {
-            let mut planned = Planned::default();
-            let mut original = None;
-            if relation == Relation::Repair {
-                original = Some(step);
-            } else if number > 0 {
-                original = Some(main);
-                planned.part_of = position_of(main);
-            } else {
-                // It has all inherited results. The other jobs also remember their requests.
-                let is_own = |task: &NewTask| {
-                    let is_inherited = matches!(task.fate, Fate::Inherit(_));
-                    task.sheet == sheet && (task.variant == variant || is_inherited)
-                };
-                let others: Vec<_>;
-                (tasks, others) = draft.tasks.iter().copied().partition(is_own);
-                planned.delegated = others.iter().map(|task| task.index).collect();
-                planned.corrects = (relation == Relation::Correction).then_some(step);
-            }
-            let variant = &draft.variants[variant];
-            let sheet = &draft.sheets[sheet];
-            let mut summary = summary(sheet, &tasks);
-            if number > 0 {
-                summary += &format!("; with the request of job {}", variant.job.id);
-            } else if !draft.omitted.is_empty() {
-                summary += &format!("; omitted: {}", draft.omitted);
-            }
-            for task in &tasks {
-                if let Fate::Inherit(source) = task.fate {
-                    planned.inherit(task.index, source);
-                }
-            }
-            let indices = tasks.iter().map(|task| task.index);
-            let tasks = match &sheet.indices {
-                Some(all) => all.subset(indices),
-                None => indices.collect(),
+        let repairs = (relation == Relation::Repair).then_some(step);
+        let main = Group {
+            variant: &draft.variants[usual],
+            sheet: &draft.sheets[0],
+            tasks: &draft.tasks,
+        };
+        self.add_job(step, draft, &main, planned, repairs)?;
+        for (number, ((variant, sheet), tasks)) in (1..).zip(&parts) {
+            let part = Group {
+                variant: &draft.variants[*variant],
+                sheet: &draft.sheets[*sheet],
+                tasks,
             };
-            let id = self.assume_success(variant, sheet, &tasks, &planned, original);
-            self.successors.entry(step).or_default().push(id);
-            self.plan.jobs.push(NewJob {
-                request: sheet.request(variant.options.clone(), &tasks),
-                repeats: variant.job.id,
-                family: self.study.family(step),
-                repairs: (relation == Relation::Repair).then_some(step),
-                files: files_of(variant, &draft.files),
-                planned,
-                summary,
-            });
+            let planned = Planned {
+                part_number: Some(number),
+                ..Planned::default()
+            };
+            self.add_job(step, draft, &part, planned, repairs)?;
         }
+        Ok(())
+    }
+
+    fn add_job(
+        &mut self,
+        step: JobId,
+        draft: &Draft<'_>,
+        group: &Group<'_>,
+        mut planned: Planned,
+        repairs: Option<JobId>,
+    ) -> Result<(), Refusal> {
+        let Group {
+            variant,
+            sheet,
+            tasks,
+        } = *group;
+        let mut summary = summary(sheet, tasks);
+        if planned.part_number.is_some() {
+            summary += &format!(
+                "; a part of the job before, with the request of job {}",
+                variant.job.id
+            );
+        } else if !draft.omitted.is_empty() {
+            summary += &format!("; omitted: {}", draft.omitted);
+        }
+        for task in tasks {
+            if let Fate::Inherit(source) = task.fate {
+                planned.inherit(task.index, source);
+            }
+        }
+        let tasks = sheet.subset(tasks.iter().map(|task| task.index));
+        let request = sheet.request(variant.options.clone(), &tasks);
+        self.bytes += serde_json::to_vec(&request).map_or(0, |json| json.len());
+        self.bytes += size_of_val(planned.inherited.as_slice());
+        if self.plan.jobs.len() >= JOBS_MAX || self.bytes > BYTES_MAX {
+            return Err(Refusal::limit(&format!(
+                "{JOBS_MAX} jobs or {BYTES_MAX} bytes"
+            )));
+        }
+        let id = self.assume_success(variant, sheet, &tasks, &planned, repairs);
+        self.successors.entry(step).or_default().push(id);
+        self.plan.jobs.push(NewJob {
+            request,
+            repeats: variant.job.id,
+            family: self.study.family(step),
+            repairs,
+            files: files_of(variant, &draft.files),
+            planned,
+            summary,
+        });
         Ok(())
     }
 
@@ -294,9 +366,12 @@ impl Planner {
         sheet: &Arc<Sheet>,
         tasks: &IndexSet,
         planned: &Planned,
-        original: Option<JobId>,
+        repairs: Option<JobId>,
     ) -> JobId {
         let id = JobId(FIRST_PLANNED + self.plan.jobs.len() as u64);
+        let original = repairs.or(planned
+            .part_number
+            .map(|number| JobId(id.0 - u64::from(number))));
         let relatives = &mut self.study.relatives;
         if let Some(original) = original {
             relatives.entry(original).or_default().repairs.push(id);
@@ -339,7 +414,7 @@ pub(super) fn usual_first<'a>(main: &StudyJob, tasks: &[Task<'a>]) -> Vec<&'a St
     jobs
 }
 
-fn parent(id: JobId) -> Parent {
+pub(super) fn parent(id: JobId) -> Parent {
     position_of(id).map_or(Parent::Job(id), Parent::BatchIndex)
 }
 

@@ -97,8 +97,9 @@ impl Planner {
             for job in usual_first(study.known(step)?, &tasks) {
                 draft.add_variant(self.connect(job, job.options.clone())?);
             }
-            draft.choose_sheet(&tasks);
+            draft.choose_sheet(study.known(step)?, &tasks);
             draft.tasks = tasks.iter().map(|task| draft.repeat(*task, fate)).collect();
+            draft.run_gang_together();
             self.add(step, &draft, relation)?;
         }
         Ok(())

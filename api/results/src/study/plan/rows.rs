@@ -25,10 +25,8 @@ pub(super) fn pair(tasks: &[Task<'_>], new: &SheetIndex, indices: &[u32]) -> Pai
     let new_row = |at: usize| new.exact_row(indices[at]);
     // Most rows have not moved.
     for (at, task) in tasks.iter().enumerate().take(indices.len()) {
-        if task
-            .result
-            .is_some_and(|job| row_in(job, at) == new_row(at))
-        {
+        let has_row = |job| row_in(job, at) == new_row(at);
+        if new.row_count() == 0 || task.result.is_some_and(has_row) {
             pairs.earlier[at] = Some(at);
             pairs.is_paired[at] = true;
         }

@@ -48,6 +48,7 @@ impl Cluster {
         first: JobId,
     ) -> JobId {
         let id = self.next_id();
+        lineage.records_readings = true;
         lineage.allows_missing = request.allow_missing_results;
         let mut request = JobRequest {
             dependency: None,
@@ -76,12 +77,18 @@ impl Cluster {
                     job.cancelled.extend(&index.into());
                     None
                 }
+                None if job.run_of(index).job != id => None,
                 None => self.compute(&request, &job.lineage.inputs, id.task_at(index)),
             };
             if let Some(output) = output {
                 job.succeeded.extend(&index.into());
                 self.outputs.insert(id.task_at(index), output);
             }
+        }
+        if let Some(main) = job.lineage.main_job(id) {
+            Arc::make_mut(self.study.jobs.get_mut(&main).unwrap())
+                .succeeded
+                .extend(&job.succeeded);
         }
         self.link(&job);
         self.study.jobs.insert(id, job.into());
@@ -94,7 +101,10 @@ impl Cluster {
         let first = self.next_id();
         let mut ids = Vec::new();
         for job in &plan.jobs {
-            let main = job.planned.part_of.map(|at| JobId(first.0 + u64::from(at)));
+            let main = job
+                .planned
+                .part_number
+                .map(|number| JobId(self.next_id().0 - u64::from(number)));
             let lineage = Lineage {
                 rerun_of: Some(job.family),
                 repairs: job.repairs.or(main),
@@ -143,7 +153,6 @@ impl Cluster {
         let all = &mut self.study.relatives;
         let corrects = job.lineage.planned.as_ref().and_then(|own| own.corrects);
         let own = all.entry(job.id).or_default();
-        own.readings = Some(Vec::new());
         own.original = job.lineage.repairs;
         own.corrects = corrects;
         if let Some(original) = job.lineage.repairs {

@@ -46,8 +46,11 @@ pub(super) async fn show(session: Session, Path(id): Path<String>) -> Result<Pag
         @if let Some(banner) = super::lineage::banner(&job) { (banner) }
         @if state == job.state && !is_repaired { (explanation::notices(&job)) }
         (explanation::why(&session, &job).await)
-        @if has_failed { (output) (results) } @else { (results) (output) }
-        (Box::pin(explanation::diagnosis(&session, &job)).await)
+        @if has_failed { (output) (results) } @else { (results) }
+        @if !has_failed && state == job.state { (output) }
+        @if has_failed || state == job.state {
+            (Box::pin(explanation::diagnosis(&session, &job)).await)
+        }
         @if job.array.is_some() { (ui::card("Tasks", tasks::states(&job))) }
         (result(&job))
         (summary(&session, &job).await)

@@ -37,11 +37,14 @@ pub(super) async fn show(session: Session, Path(id): Path<u64>) -> Result<Page> 
             (field::hidden("key", &new_key()?))
             section .card.stack aria-label="Corrections" {
                 p {
-                    "Attach the whole corrected sheet, and the files that have changed. A new job "
-                    "runs the samples that are added, edited or failed, and has the results of "
-                    "the others from job " a href={ "/jobs/" (job.id) } { (job.id) } "."
+                    "Attach the whole corrected sheet. If files have changed, attach the whole "
+                    "folder of the study. A new job runs the samples that are added, edited or "
+                    "failed, and has the results of the others from job " a href={ "/jobs/" (job.id) } { (job.id) } "."
                 }
                 (attachment::fieldset(&session, &uploads).await)
+                @if let Some(script) = request.script.filter(|text| !rerun::runs_in_place(text)) {
+                    (field::text("Script", "script").value(&script).rows(8))
+                }
                 div .fields {
                     (field::text("Memory", "memory").hint("Empty: as before."))
                     (field::text("Time limit", "time").hint("Empty: as before."))
@@ -122,6 +125,16 @@ async fn send(session: &Session, id: u64, draft: &Draft, dry_run: bool) -> Resul
         }
     }
     let typed = |name| Some(draft.get(name).trim()).filter(|text| !text.is_empty());
+    // Browsers change the ends of lines, and drop an empty first line.
+    let plain = |text: &str| text.replace("\r\n", "\n").trim().to_owned();
+    if let Some(script) = typed("script").map(plain)
+        && old
+            .script
+            .as_deref()
+            .is_some_and(|old| plain(old) != script)
+    {
+        new.script = Some(script + "\n");
+    }
     let memory = parse_field("Memory", typed("memory"), parse::memory)?;
     let time = parse_field("Time limit", typed("time"), parse::positive_seconds)?;
     rerun::resize(&mut new, memory, time);

@@ -67,7 +67,7 @@ class Earlier:
 
     def add(self, path: Path, record: Record, sha256: str | None) -> None:
         """Records what the current task is about to put at `path`. Moves other content aside."""
-        new = FileEntry(self._task, record.size_bytes, record.modified_ms, sha256)
+        new = FileEntry(self._task, record.size_bytes, record.modified_ms if sha256 else 0, sha256)
         new.written_by = record.written_by
         if sha256 and os.path.lexists(path):
             old = self._files.get(path)

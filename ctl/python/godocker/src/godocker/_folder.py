@@ -14,8 +14,8 @@ from pathlib import Path
 from ._git import Repository, open_repository
 from ._ignore import Rule, last_match, outer_rules, rules_of
 from ._marker import MARKER, own_directories
-from ._names import is_link
-from ._receipt import DIRECTORY
+from ._names import is_link, listed
+from ._receipt import DIRECTORY, results_in
 from .errors import InputError
 
 # What version control, editors and interpreters keep for themselves.
@@ -97,6 +97,7 @@ class Folder:
                 log.warning("left out %s, unless uploads names them: %s%s", reason, shown, more)
             else:
                 log.info("left out %s: %s%s", reason, shown, more)
+        self._warn_of_results({path.resolve() for path in paths})
 
     def copy_changed(self, directory: str) -> bool:
         """Replaces logs and small files that have changed by copies. Returns whether any has."""
@@ -115,6 +116,22 @@ class Folder:
                 log.warning("%s is being written: the job gets it as it is now", text)
                 has_copied = True
         return has_copied
+
+    def _warn_of_results(self, named: set[Path]) -> None:
+        """Names the downloads that are sent because they lie among the user's own files."""
+        sent = {Path(item.path) for item in self.items.values() if isinstance(item, File)}
+        folders = {path.parent for path in sent}
+        bases = {base for folder in folders for base in (folder, *folder.parents)}
+        results = [
+            path
+            for base in bases
+            for path in results_in(base) & sent
+            if not any(path.is_relative_to(top) and base in top.parents for top in named)
+        ]
+        if results:
+            log.warning(
+                "earlier downloads are sent, unless .goignore has them: %s", listed(results)
+            )
 
     def remedy(self) -> str:
         """Says how to send less, with the largest entries of the first level that has several."""

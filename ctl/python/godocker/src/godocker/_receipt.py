@@ -10,7 +10,7 @@ import json
 import os
 import stat
 import sys
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, BinaryIO, TypeVar
@@ -221,6 +221,17 @@ def _lock(file: BinaryIO) -> None:
         # Other errors come from network file systems that have no locks.
         if isinstance(error, PermissionError if os.name == "nt" else BlockingIOError):
             raise BusyError from error
+
+
+def results_in(base: Path) -> set[Path]:
+    """Returns the unchanged downloaded files that the receipts in a directory know."""
+    results: set[Path] = set()
+    with suppress(OSError):
+        for receipt in (base / DIRECTORY).glob("*.jsonl"):
+            with receipt.open("rb") as file:
+                files = _read(base, file).items()
+            results.update(path for path, one in files if one.sha256 and one.is_unchanged(path))
+    return results
 
 
 def _read(base: Path, file: BinaryIO) -> dict[Path, FileEntry]:

@@ -42,6 +42,27 @@ pub async fn results(
                 .hint("name a finished job by its ID"),
         );
     }
+    download(session, &sources, wanted).await
+}
+
+/// The same for the finished steps of a plan, which are in their order.
+///
+/// # Errors
+/// As [`results`].
+pub async fn results_of_steps(
+    session: &Session,
+    steps: Vec<Job>,
+    wanted: &Results,
+) -> Result<(), CliError> {
+    let sources = steps.into_iter().map(|job| Source {
+        id: job.id.into(),
+        job,
+        tasks: None,
+    });
+    download(session, &Vec::from_iter(sources), wanted).await
+}
+
+async fn download(session: &Session, sources: &[Source], wanted: &Results) -> Result<(), CliError> {
     let now = session.output.view.now;
     let mut result = Ok(());
     let mut names = Names::default();
@@ -51,7 +72,7 @@ pub async fn results(
             download: vec![path.clone()],
             move_aside: wanted.move_aside,
         };
-        for source in Box::pin(writers(session.client()?, &sources, path)).await? {
+        for source in Box::pin(writers(session.client()?, sources, path)).await? {
             if sources.len() > 1 {
                 session.output.status(&format!("from job {}:", source.id));
             }
@@ -155,11 +176,18 @@ async fn writers<'a>(
             .full_request()
             .into_iter()
             .flat_map(|request| &request.results_of);
-        earlier_steps.extend(
-            inputs
-                .filter_map(|input| job_request::producer(input))
-                .map(|(id, _)| id),
-        );
+        for (id, _) in inputs.filter_map(|input| job_request::producer(input)) {
+            // A step that a correction has not repeated names the job before that correction.
+            let mut next = Some(id);
+            while let Some(id) = next.take()
+                && earlier_steps.insert(id)
+                && sources.len() > 1
+                && sources.iter().all(|other| other.job.id != id)
+                && let Ok(job) = resolve::job(client, id.into()).await
+            {
+                next = job.lineage.and_then(|own| own.corrected_by);
+            }
+        }
     }
     if writers.is_empty() {
         writers.extend(sources.last());

@@ -194,7 +194,7 @@ async fn describe(client: &Client, job: &Job, path: &str) -> JobEntry {
         rerun_of: lineage.rerun_of,
         repairs: lineage.repairs,
         sheet: lineage.sheet,
-        script: lineage.script.or(job_request::name_in_place(&program)),
+        script: lineage.script.or(notation::rerun::name_in_place(&program)),
         program_sha256: job
             .full_request()
             .map(|_| sha256(program.as_bytes()))

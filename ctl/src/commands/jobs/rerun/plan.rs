@@ -8,8 +8,9 @@ use reqwest::Method;
 use serde_json::json;
 
 use super::{apply_options, apply_script, exact, wait_for_earlier};
-use crate::args::job::{JobArgs, Rerun};
+use crate::args::job::{JobArgs, Rerun, Results};
 use crate::client::Request;
+use crate::commands::files::download;
 use crate::commands::jobs::submit;
 use crate::error::{CliError, ErrorKind};
 use crate::output::{format, warn_once};
@@ -29,6 +30,7 @@ pub(super) async fn correct(session: &Session, args: &Rerun, mut job: Job) -> Re
     let mut old = rerun::whole_request(&job).ok_or_else(hidden)?;
     rerun::remove_sheet(&mut old);
     let mut new = old.clone();
+    super::name_what_stays(session, args, &old);
     apply_options(session, args, &mut new)?;
     apply_script(session, args, &mut new)?;
     let mut body = request_for(args, &new);
@@ -192,23 +194,42 @@ async fn print_and_wait(
         if let Some(submitted) = &newest {
             submit::print_submitted(session, submitted, None)?;
         }
+        if args.changed && plan.steps.len() > 2 {
+            let hint = "to leave out a consumer that you no longer need, add --without JOB";
+            session.output.status(hint);
+        }
         return Ok(code);
     }
-    let job = resolve::job(client, last.into()).await?;
+    let no_results = Results::default();
+    let covers_steps = args.changed && !args.results.download.is_empty();
+    let wanted = if covers_steps {
+        &no_results
+    } else {
+        &args.results
+    };
+    let mut code = 0;
     if let Some(submitted) = newest {
+        let job = resolve::job(client, last.into()).await?;
         let request = job.full_request().cloned().unwrap_or_default();
-        let followed =
-            submit::after_submission(session, &request, &submitted, waits, &args.results);
-        return Box::pin(followed).await;
+        let followed = submit::after_submission(session, &request, &submitted, waits, wanted);
+        code = Box::pin(followed).await?;
+    } else {
+        // The last line of `--quiet` always names the final results.
+        if session.output.quiet && !session.output.is_document() {
+            session.output.stdout(&format!("{last}\n"))?;
+        }
+        session
+            .output
+            .status(&format!("the results of job {last} are current"));
+        Box::pin(download::results(session, JobRef::from(last), wanted)).await?;
     }
-    // The last line of `--quiet` always names the final results.
-    if session.output.quiet && !session.output.is_document() {
-        session.output.stdout(&format!("{last}\n"))?;
+    if !covers_steps {
+        return Ok(code);
     }
-    session
-        .output
-        .status(&format!("the results of job {last} are current"));
-    let downloaded =
-        crate::commands::files::download::results(session, JobRef::from(last), &args.results);
-    Box::pin(downloaded).await.map(|()| 0)
+    let mut steps = Vec::new();
+    for step in &plan.steps {
+        steps.push(resolve::job(client, (*step).into()).await?);
+    }
+    let downloaded = download::awaited::results_of_steps(session, steps, &args.results);
+    submit::with_download(code, Box::pin(downloaded).await)
 }

@@ -27,11 +27,11 @@ impl ApplyContext<'_> {
     ) -> Result<(), Rejection> {
         self.check_images_are_saved(specs)?;
         let mut conditions = 0;
-        for spec in specs
-            .iter_mut()
-            .filter(|spec| spec.attachments().lineage.is_some())
-        {
-            self.resolve_lineage(spec)?;
+        for (id, spec) in (self.state.meta.next_job..).zip(specs.iter_mut()) {
+            if spec.attachments().lineage.is_none() {
+                continue;
+            }
+            self.resolve_lineage(JobId(id), spec)?;
             self.check_planned(spec)?;
             conditions += spec.condition_count();
             if conditions > SUBMIT_CONDITIONS_MAX {
@@ -48,14 +48,14 @@ impl ApplyContext<'_> {
         self.check_spec_bytes_limit(by, specs.iter().map(JobSpec::reserved_bytes).sum())
     }
 
-    fn resolve_lineage(&self, spec: &mut JobSpec) -> Result<(), Rejection> {
+    fn resolve_lineage(&self, id: JobId, spec: &mut JobSpec) -> Result<(), Rejection> {
         let attachments = spec.attachments.as_mut();
         let Some(lineage) = attachments.and_then(|own| Arc::make_mut(own).lineage.as_mut()) else {
             return Ok(());
         };
-        if let Some(position) = lineage.planned.as_ref().and_then(|own| own.part_of) {
-            lineage.repairs = Some(JobId(self.state.meta.next_job + u64::from(position)));
-        }
+        lineage.repairs = lineage.repairs.or(lineage.main_job(id));
+        lineage.records_readings =
+            !lineage.inputs.is_empty() && self.state.meta.version >= PLANS_VERSION;
         if let Some(job) = &mut lineage.repairs {
             *job = self.state.original_of(*job);
             if self.state.result_sources(*job, None).len() > REPAIRS_MAX {
@@ -148,16 +148,20 @@ impl ApplyContext<'_> {
         if let Some(earlier) = lineage.planned.as_ref().and_then(|own| own.corrects) {
             self.change_relatives(earlier, |own| own.corrected_by = Some(id));
             self.change_relatives(id, |own| own.corrects = Some(earlier));
+        } else if let Some(first) = lineage.rerun_of
+            && lineage.repairs.is_none()
+            && self.state.meta.version >= PLANS_VERSION
+            && !self.state.has_forgotten_repairs(first)
+        {
+            self.change_relatives(first, |own| own.rerun_by = Some(id));
         }
-        let sources = lineage.source_jobs();
+        let mut sources = lineage.source_jobs();
         for source in &sources {
             self.add_heir(*source, id);
         }
+        sources.extend(lineage.parts(id).map(|(part, _)| part));
         if !sources.is_empty() {
             self.change_relatives(id, |own| own.inherits_from = sources);
-        }
-        if !lineage.inputs.is_empty() && self.state.meta.version >= PLANS_VERSION {
-            self.change_relatives(id, |own| own.readings = Some(Vec::new()));
         }
         for producer in lineage.producers() {
             self.change_relatives(producer, |own| {
@@ -185,7 +189,10 @@ impl ApplyContext<'_> {
 
     pub(super) fn record_reading(&mut self, job: JobId, reading: Reading) {
         self.change_relatives(job, |own| {
-            own.readings.take_if(|all| !add_reading(all, reading));
+            if own.has_lost_readings || !add_reading(&mut own.readings, reading) {
+                own.has_lost_readings = true;
+                own.readings.clear();
+            }
         });
     }
 

@@ -49,7 +49,14 @@ impl ApplyContext<'_> {
         for id in &command.jobs {
             let job = self.controlled_job(*id, &command.by, is_operator).cloned();
             let result = match (&job, &command.tasks) {
-                (Some(job), Some(tasks)) => self.cancel_tasks(job, tasks, &cancel)?,
+                (Some(job), Some(tasks)) => {
+                    let result = self.cancel_tasks(job, tasks, &cancel)?;
+                    for part in self.unfinished_parts(job) {
+                        // The job has changed, so the command must not be rejected any more.
+                        let _ = self.cancel_tasks(&part, tasks, &cancel);
+                    }
+                    result
+                }
                 (Some(job), None) => self.cancel_job(job, &cancel),
                 (None, _) => self.uncancellable(*id),
             };
@@ -86,6 +93,13 @@ impl ApplyContext<'_> {
         }
     }
 
+    fn unfinished_parts(&self, job: &Job) -> Vec<Job> {
+        let parts = job.spec.attachments().lineage().parts(job.id);
+        parts
+            .filter_map(|(id, _)| self.state.job(id).cloned())
+            .collect()
+    }
+
     /// The owner of a finished job is known on disk only; the API checks access there.
     fn uncancellable(&self, id: JobId) -> CancelResult {
         match self.state.was_issued(id) && self.state.job(id).is_none() {
@@ -100,6 +114,9 @@ impl ApplyContext<'_> {
             self.announce_cancel(job, cancel, None);
         }
         self.finish_pending_tasks(job.id, None, Outcome::Cancelled, String::new());
+        for part in self.unfinished_parts(job) {
+            self.cancel_job(&part, cancel);
+        }
         match job.placed_count {
             0 => CancelResult::Cancelled,
             1.. => CancelResult::Stopping,

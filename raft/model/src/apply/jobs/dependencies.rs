@@ -257,9 +257,11 @@ impl ApplyContext<'_> {
             return self.set_wait(id, Some(Wait { until }));
         }
         let parents = corresponding_parents(&spec).filter_map(|parent| self.state.job(parent));
-        let eligible = parents.fold(self.waiting_tasks(id), |tasks, parent| {
-            tasks.difference(&parent.unfinished())
-        });
+        let mut own = self.waiting_tasks(id);
+        for (_, delegated) in spec.attachments().lineage().parts(id) {
+            own = own.difference(delegated);
+        }
+        let eligible = parents.fold(own, |tasks, parent| tasks.difference(&parent.unfinished()));
         if spec.array.is_none() || !eligible.is_empty() {
             let now = self.now();
             self.update_job(id, |job| {

@@ -9,6 +9,7 @@ use crate::apply::ApplyContext;
 use crate::change::Event;
 use crate::id::JobId;
 use crate::jobs::FinishedJob;
+use crate::jobs::array::Array;
 use crate::jobs::attempt::Outcome;
 use crate::jobs::dependency::Trigger;
 use crate::jobs::index_set::IndexSet;
@@ -185,11 +186,37 @@ impl ApplyContext<'_> {
         self.record_for_dependents(&finished);
         self.notify_of_end(&finished);
         self.record_for_schedule(&finished);
+        let main = finished.spec.attachments().lineage().main_job(id);
+        let part = main.and_then(|main| Some((main, finished.array.clone()?)));
         self.changes.finished_jobs.push(finished);
         self.emit(Event::JobFinished {
             job: id,
             owner: job.owner,
             outcome,
         });
+        if let Some((main, array)) = part {
+            self.finish_delegated(main, id, &array);
+        }
+    }
+
+    /// Gives the tasks that a job has delegated the outcomes that they have had in its part.
+    fn finish_delegated(&mut self, main: JobId, part: JobId, ended: &Array) {
+        let Some(spec) = self.state.job(main).map(|job| job.spec.clone()) else {
+            return;
+        };
+        let mut parts = spec.attachments().lineage().parts(main);
+        let Some((_, tasks)) = parts.find(|(id, tasks)| *id == part && !tasks.is_empty()) else {
+            return;
+        };
+        self.update_array(main, |array| {
+            array.exit_code_max = array.exit_code_max.max(ended.exit_code_max);
+            array.started_at = array.started_at.or(ended.started_at);
+        });
+        self.notify_dependents(main, Trigger::Start);
+        for (outcome, failed) in &ended.unsuccessful {
+            let failed = tasks.intersection(failed);
+            self.finish_pending_tasks(main, Some(&failed), *outcome, ended.message.clone());
+        }
+        self.finish_pending_tasks(main, Some(tasks), Outcome::Succeeded, String::new());
     }
 }

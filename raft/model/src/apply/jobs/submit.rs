@@ -232,9 +232,10 @@ impl ApplyContext<'_> {
     }
 }
 
-/// Creates a job. If it has a dependency or a begin time, it waits until that is evaluated.
+/// Creates a job. With parts, a dependency or a begin time, it waits until that is evaluated.
 fn new_job(id: JobId, owner: &UserName, spec: &Arc<JobSpec>, now: Timestamp) -> Job {
-    let waits = spec.dependency.is_some() || spec.begin_at.is_some();
+    let has_parts = spec.attachments().lineage().parts(id).next().is_some();
+    let waits = has_parts || spec.dependency.is_some() || spec.begin_at.is_some();
     let array = spec.array.as_ref().map(|array| {
         let mut all = array.tasks().clone();
         if let Some(planned) = &spec.attachments().lineage().planned {

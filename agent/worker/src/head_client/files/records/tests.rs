@@ -417,7 +417,7 @@ impl Case {
                     ))
                 });
             };
-            assert_eq!(page.missing, Vec::<String>::new());
+            assert_eq!(page.missing, [""; 0], "a list lacks files");
             entries.extend(page.entries);
             if !page.more {
                 return Reply::List(entries);

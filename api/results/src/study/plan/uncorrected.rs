@@ -1,0 +1,93 @@
+//! Warnings about what a correction leaves as it was, although its user may have changed it.
+
+use model::JobId;
+use notation::rerun::runs_in_place;
+
+use super::Planner;
+use super::draft::Variant;
+use crate::study::{Changes, Study, StudyJob};
+
+impl Planner {
+    /// Names the later runs of the study from which a correction of this step inherits nothing.
+    pub(super) fn warn_of_later_runs(&mut self, study: &Study, step: JobId) {
+        let family = study.relatives.get(&study.family(step));
+        if let Some(rerun) = family.and_then(|own| study.job(own.rerun_by?))
+            && rerun.is_own
+            && study.newest(rerun.id) != step
+        {
+            self.warn(format!(
+                "job {0} is a later rerun of this study, whose changes and results do not count \
+                 here; to correct that one, use goctl rerun --changed {0}",
+                rerun.id
+            ));
+        }
+        if let Some(earlier) = study.relatives.get(&step).and_then(|own| own.corrects)
+            && let Some(repair) = study.members(earlier).find(|id| *id > step)
+        {
+            self.warn(format!(
+                "job {repair} has repaired job {earlier} after its correction, and does not count \
+                 here; repeat that repair with the tasks of the newest job"
+            ));
+        }
+    }
+
+    /// An uploaded sheet is only a file. The rows of a job are part of its request.
+    pub(super) fn warn_of_old_rows<'a>(
+        &mut self,
+        study: &Study,
+        steps: impl Iterator<Item = &'a JobId>,
+    ) {
+        let mut jobs = steps.filter_map(|step| study.job(*step));
+        if let Some(job) = jobs.find(|job| job.sheet.has_rows()) {
+            self.warn(format!(
+                "the rows of {} stay as they were; if you have edited them, use goctl rerun \
+                 --changed {} --each-row FILE --with-consumers",
+                job.title(),
+                job.id
+            ));
+        }
+    }
+
+    /// A job has a copy of its script, unless it runs the file of its upload.
+    pub(super) fn warn_of_old_script(&mut self, step: JobId, new: &Variant<'_>, changes: &Changes) {
+        if let Some(name) = &new.job.lineage.script
+            && new.has_new_uploads()
+            && !changes.contains_key("script")
+            && !new.options.script.as_deref().is_none_or(runs_in_place)
+        {
+            self.warn(format!(
+                "{} runs its own copy of {name:.200}, which stays as it was; if you have edited \
+                 that, use goctl rerun --changed --with-consumers {step} {name:.200}",
+                new.job.title()
+            ));
+        }
+    }
+
+    /// Names a consumer that has the old value of an option which changes for the first step.
+    pub(super) fn warn_of_old_options(&mut self, first: &Variant<'_>, consumer: &StudyJob) {
+        let old = &first.job.options;
+        let new = &first.options;
+        let own = &consumer.options;
+        let mut kept = Vec::new();
+        if old.image != new.image && own.image == old.image {
+            kept.push("image");
+        }
+        if old.environment != new.environment && own.environment == old.environment {
+            kept.push("packages");
+        }
+        for (name, value) in &old.env {
+            if new.env.get(name) != Some(value) && own.env.get(name) == Some(value) {
+                kept.push(name);
+            }
+        }
+        if !kept.is_empty() {
+            self.warn(format!(
+                "{} keeps its earlier {:.200}; to change that too, give the option to goctl rerun \
+                 --changed {} --with-consumers",
+                consumer.title(),
+                kept.join(" and "),
+                consumer.id
+            ));
+        }
+    }
+}
