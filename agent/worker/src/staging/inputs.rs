@@ -1,0 +1,149 @@
+//! Fetches the inputs that a job names on volumes and servers.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use model::files::staging::{Input, Location, S3Object};
+use safepath::CopyOptions;
+use sha2::{Digest, Sha256};
+use transport::message::SecretFile;
+
+use super::http::{Http, Target, parse_url};
+use super::s3::Bucket;
+use super::{Transfer, TransferError, describe, without_query};
+
+/// Pages of the listing of an S3 prefix. A page usually has 1,000 keys.
+const LISTING_PAGES_MAX: usize = 2_000;
+/// Keys of one page.
+const PAGE_KEYS_MAX: usize = 10_000;
+
+impl Transfer {
+    /// Stops at the first error. Blocks.
+    pub(super) fn fetch_named_inputs(
+        &self,
+        secrets: &[SecretFile],
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), TransferError> {
+        let Some(staging) = &self.assignment.spec.staging else {
+            return Ok(());
+        };
+        // A server can send zeros without end.
+        options.makes_holes = false;
+        let mut http = self.http()?;
+        for input in &staging.inputs {
+            let input = input.for_task(self.assignment.attempt.task);
+            let fetched = self.fetch(&input, secrets, &mut http, options);
+            fetched.map_err(|cause| {
+                let source = match input.source.as_str() {
+                    "" => input.path.as_str(),
+                    source => without_query(source),
+                };
+                let message = format!("input {source}: {}", cause.message);
+                TransferError { message, ..cause }
+            })?;
+        }
+        Ok(())
+    }
+
+    fn fetch(
+        &self,
+        input: &Input,
+        secrets: &[SecretFile],
+        http: &mut Http<'_>,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), TransferError> {
+        let (work, to) = (self.work()?, Path::new(&input.path));
+        if let Some(content) = &input.content {
+            let written = work.copy_stream(content.as_bytes(), None, to, options);
+            return written.map_err(describe);
+        }
+        if input.empty_directory {
+            return work.create_directories(to, options).map_err(describe);
+        }
+        let source = Location::parse(&input.source)?;
+        match source {
+            Location::Volume(found) => {
+                let volume = self.volume(found.volume, false)?;
+                let copied = work.copy_from(&volume, Path::new(found.path), to, options);
+                copied.map_err(describe)
+            }
+            Location::Http(url) => {
+                let url = parse_url(url)?;
+                self.download(&|| url.clone(), to, http, options)
+            }
+            Location::S3(object) if source.is_directory() => {
+                self.download_all(object, secrets, to, http, options)
+            }
+            Location::S3(object) => {
+                let bucket = Bucket::of(object, secrets)?;
+                self.download(&|| bucket.download_url(object.key), to, http, options)
+            }
+        }
+    }
+
+    /// Downloads all objects whose keys begin with that of `prefix`.
+    fn download_all(
+        &self,
+        prefix: S3Object<'_>,
+        secrets: &[SecretFile],
+        to: &Path,
+        http: &mut Http<'_>,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), TransferError> {
+        let (bucket, mut token, mut is_empty) = (Bucket::of(prefix, secrets)?, None, true);
+        let mut last_keys = BTreeSet::new();
+        for _ in 0..LISTING_PAGES_MAX {
+            let (keys, next) = bucket.list(http, prefix.key, token)?;
+            if keys.len() > PAGE_KEYS_MAX {
+                return Err("the server has listed more keys than were requested".into());
+            }
+            if keys
+                .last()
+                .is_some_and(|key| !last_keys.insert(Sha256::digest(key)))
+            {
+                return Err("the server repeats its listing".into());
+            }
+            is_empty &= keys.is_empty();
+            for key in &keys {
+                // Such a key would have the node sign a request for an object outside the prefix.
+                let name = key.strip_prefix(prefix.key);
+                let name = name.filter(|name| name.split('/').all(|part| part != ".."));
+                let name = name.ok_or("the server has listed a key outside the prefix")?;
+                let path = format!("{}/{name}", to.display());
+                let path = Path::new(path.trim_end_matches('/'));
+                // Some tools store directories as empty objects.
+                if key.ends_with('/') {
+                    let created = self.work()?.create_directories(path, options);
+                    created.map_err(describe)?;
+                } else {
+                    self.download(&|| bucket.download_url(key), path, http, options)?;
+                }
+            }
+            token = match next {
+                Some(_) => next,
+                None if is_empty => return Err("no object has this prefix".into()),
+                None => return Ok(()),
+            };
+        }
+        Err(
+            format!("the listing has more than {LISTING_PAGES_MAX} pages: use a longer prefix")
+                .into(),
+        )
+    }
+
+    fn download(
+        &self,
+        url: Target<'_>,
+        to: &Path,
+        http: &mut Http<'_>,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), TransferError> {
+        let download = http.get(url)?;
+        if let Some(length) = download.length() {
+            self.check_size(length).map_err(|error| error.to_string())?;
+        }
+        let modified = download.modified();
+        let copied = self.work()?.copy_stream(download, modified, to, options);
+        copied.map_err(describe)
+    }
+}
