@@ -153,6 +153,8 @@ impl Planner {
                 let sheet = &draft.sheets[task.sheet];
                 task.fate = fate(study, &mut reads, earlier, variant, sheet, task.index);
                 has_moved |= earlier.index != task.index;
+                // A row that is restored after a failed repair must become the newest request.
+                is_changed |= !earlier.newest.succeeded.contains(earlier.index);
             }
             is_changed |= has_moved || matches!(task.fate, Fate::Run(_));
         }

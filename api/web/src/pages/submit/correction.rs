@@ -39,7 +39,8 @@ pub(super) async fn show(session: Session, Path(id): Path<u64>) -> Result<Page> 
                 p {
                     "Attach the whole corrected sheet. If files have changed, attach the whole "
                     "folder of the study. A new job runs the samples that are added, edited or "
-                    "failed, and has the results of the others from job " a href={ "/jobs/" (job.id) } { (job.id) } "."
+                    "failed, and has the results of the others from job "
+                    a href={ "/jobs/" (job.id) } { (job.id) } "."
                 }
                 (attachment::fieldset(&session, &uploads).await)
                 @if let Some(script) = request.script.filter(|text| !rerun::runs_in_place(text)) {
