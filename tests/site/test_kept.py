@@ -160,7 +160,8 @@ def test_copy_names_what_it_lacks_and_never_shrinks(study):
         blob.unlink()
     restart_head(site)
     wait_until(lambda: kept(site, job)["state"] == "incomplete", "the loss is known", 90)
-    assert "cannot be read" in study.goctl("keep", job, code=1).stderr
+    assert "only partly kept" in study.goctl("keep", job, code=1).stderr
+    wait_until(lambda: "cannot be read" in kept(site, job)["message"], "the repair has failed", 90)
     assert kept(site, job)["files"] == 2
 
 
