@@ -296,3 +296,38 @@ def test_what_stays_uncorrected_is_named(study):
     said = study.goctl("rerun", "--changed", first, *changes).stderr
     for text in (f"job {rerun} is a later", "own copy of a.sh", "earlier Q", "the rows of job"):
         assert text in said
+
+
+def test_other_sheet_with_the_same_name_stays(study):
+    first = step(study, "normals", "echo $n > n", *study.sheet("a,1 b,2"))
+    takes = ["--results-of", f"{first}:n"]
+    step(study, "tumours", "echo $sample $n $(cat n/*) > t", *study.sheet("a,7 c,8"), *takes)
+    said = correct(study, first, "a,1 b,3", "--download", "t").stderr
+    assert '"tumours" has other rows of a sheet with this name, and keeps them' in said
+    assert sorted(study.files("t").values()) == ["a 7 1 3", "c 8 1 3"]
+
+
+def test_rerun_finds_the_consumers_that_a_correction_has_left(study):
+    first = step(study, "a", "echo $Q > n", *study.sheet("liver,1"), "-e", "Q=1")
+    step(study, "b", "cat n/* > table", "--results-of", f"{first}:n")
+    changed = ["rerun", "-q", "--changed", first, "-e", "Q=2", "--with-consumers", "--wait"]
+    new, _ = study.goctl(*changed).stdout.split()
+    study.goctl("rerun", new, "--with-consumers", "--download", "table")
+    assert (study.folder / "table").read_text() == "2\n"
+
+
+def test_consumer_that_is_corrected_alone_names_its_old_sheet(study):
+    _, align, call, _ = pipeline(study, "liver,1 lung,2")
+    said = correct(study, align, "liver,1 lung,5", "--without", call, "--wait").stderr
+    assert f"--changed {call} --each-row FILE would correct it" in said
+    said = study.goctl("rerun", "-q", "--changed", call, "--dry-run").stderr
+    assert '"call" keeps the uncorrected sheet' in said
+
+
+def test_final_results_are_those_of_the_repair(study):
+    first = step(study, "a", "echo $n > n", *study.sheet("liver,1"))
+    merge = step(study, "b", "echo $Q > table; [ $Q ]", "--results-of", f"{first}:n")
+    study.goctl("rerun", merge, "-e", "Q=whole", "--wait")
+    assert table(study, with_goctl(study, first, "liver,1")[-1]) == "whole\n"
+    said = study.goctl("rerun", "--changed", merge, "--mem", "70M").stderr
+    assert "does not run again" in said

@@ -116,6 +116,11 @@ def test_push_survives_a_head_and_sends_only_a_changed_layer(site, tmp_path):
     assert on_each_node(site, f"{OWN}/tool") == ["second"] * 2
     site.goctl("alice", "release", held)
     assert site.goctl("alice", "logs", "-f", held) == "first"
+    site.goctl("alice", "wait", held)
+    plan = site.api("alice", "POST", f"/jobs/{held}/reruns", {"changed": True, "dry_run": True})
+    assert "those of the earlier image" in plan["warnings"][0]
+    again = ["rerun", "--changed", held, "--image", f"{OWN}/tool", "--dry-run"]
+    assert "runs again: changed" in site.goctl("alice", *again)
     for options, version in ([], "second"), (["--exact"], "first"):
         said = site.run_goctl("alice", "rerun", *options, held).stderr
         assert ("now names another image" in said) == (version == "second")

@@ -60,3 +60,13 @@ test("a job and its repair are one row, and a copy runs the sheet that it shows 
   await page.waitForURL(/jobs\/\d+$/);
   expect((await user.api("GET", new URL(page.url()).pathname)).array.count).toBe(3);
 });
+
+test("the row of a job selects its unfinished repair @short", async ({ page, user, cluster }) => {
+  const { array } = await study(cluster, user, "liver,1 lung,0");
+  const repair = (await user.goctl("rerun", "-q", "--hold", "--failed", array)).trim();
+  await page.goto("/jobs");
+  await expect(page.locator(`#select-${array}`)).toHaveValue(repair);
+  await user.goctl("cancel", repair);
+  await page.reload();
+  await expect(page.locator(`#select-${array}`)).toHaveValue(`${array}`);
+});

@@ -75,7 +75,9 @@ test("an array has a gallery and one download, and is kept and shared @short", a
 
   await logIn(context, user);
   await page.goto("/storage");
-  await confirm(page.getByRole("row").filter({ has: page.getByRole("link", { name: `${id}`, exact: true }) }).first(), "Remove");
+  const kept = page.getByRole("table", { name: "Kept results" }).locator("tbody tr");
+  await expect(kept).toHaveCount(1);
+  await confirm(kept, "Remove");
   await expect(page.getByText(/its repair \d+ loses its kept results/)).toBeVisible();
   await page.getByRole("button", { name: "Remove anyway" }).click();
   await expect(page.getByText("Nothing is kept.")).toBeVisible();

@@ -1,5 +1,7 @@
 //! Says what is kept of a job, and when other files are deleted.
 
+use std::collections::BTreeMap;
+
 use api_types::files::kept::{KeptJob, KeptState};
 use api_types::nodes::Node;
 
@@ -23,6 +25,26 @@ pub fn describe(kept: &KeptJob) -> String {
         ""
     };
     format!("{}: {state}{inputs}", kept.paths.join(", "))
+}
+
+/// One item for each job together with its repairs, which are removed with it.
+pub fn with_repairs(items: &[KeptJob]) -> Vec<KeptJob> {
+    let mut merged = BTreeMap::<u64, KeptJob>::new();
+    for item in items {
+        let Some(original) = item.repairs.and_then(|job| merged.get_mut(&job)) else {
+            merged.insert(item.job, item.clone());
+            continue;
+        };
+        original.files += item.files;
+        original.size_bytes += item.size_bytes;
+        original.inputs_removed &= item.inputs_removed;
+        if original.state == KeptState::Kept {
+            original.state = item.state;
+            let of_repair = |text| format!("its repair {}: {text}", item.job);
+            original.message = item.message.as_ref().map(of_repair);
+        }
+    }
+    merged.into_values().collect()
 }
 
 /// When these nodes delete the directory of a job, as the end of a sentence.

@@ -33,6 +33,8 @@ pub struct Study {
     pub relatives: BTreeMap<JobId, Relatives>,
     /// The tasks of steps whose results cannot be read.
     pub missing: BTreeSet<TaskId>,
+    /// The jobs whose tag now names another image than they have run with.
+    pub moved_images: BTreeSet<JobId>,
 }
 
 /// One job. A job that is no array has the task 0.
@@ -99,6 +101,13 @@ impl Study {
             .get(&step)
             .map_or(&[][..], |own| &own.repairs);
         repairs.iter().rev().copied().chain([step])
+    }
+
+    /// The job to read for the results of a step: an array, or else its last success.
+    pub fn job_with_results(&self, step: JobId) -> JobId {
+        let mut jobs = self.members(step).filter_map(|id| self.job(id));
+        let success = jobs.find(|job| job.sheet.indices.is_none() && job.succeeded == job.tasks);
+        success.map_or(step, |job| job.id)
     }
 
     /// True if nothing was repaired or corrected, so that no result is outdated.

@@ -34,10 +34,19 @@ pub(crate) async fn job_image(
     caller.require_reading()?;
     let _permit = caller.permit(&caller.service.admission.task_reads)?;
     let snapshot = caller.service.linearizable_snapshot().await?;
-    let record = caller.find_job(&snapshot, id).await?;
+    compare(&caller, &snapshot, id).await.map(Json)
+}
+
+/// The images of a job or task, and the places at which its tag names another.
+pub(crate) async fn compare(
+    caller: &Caller,
+    snapshot: &Snapshot,
+    id: JobRef,
+) -> Result<JobImage, Error> {
+    let record = caller.find_job(snapshot, id).await?;
     let reference = &record.spec().image;
     let mut image = JobImage {
-        ids: used_by(&caller, &snapshot, id, None).await?,
+        ids: used_by(caller, snapshot, id, None).await?,
         ..JobImage::default()
     };
     if let Some((current, _)) = snapshot.data.stored_image(reference) {
@@ -45,10 +54,10 @@ pub(crate) async fn job_image(
         image
             .moved_on
             .extend((pinned != Some(current)).then(|| "heads".into()));
-        return Ok(Json(image));
+        return Ok(image);
     }
     if image.ids.is_empty() || snapshot.data.meta().version < 3 {
-        return Ok(Json(image));
+        return Ok(image);
     }
     let (names, backend) = (std::slice::from_ref(reference), caller.service.backend());
     let nodes = snapshot.data.nodes().filter(|node| {
@@ -73,7 +82,7 @@ pub(crate) async fn job_image(
             );
         }
     }
-    Ok(Json(image))
+    Ok(image)
 }
 
 /// The IDs of the images of the last attempts of a job: of all tasks, or of these.

@@ -88,6 +88,7 @@ fn of_own_tasks(state: &State, job: JobId, kept: &KeptJob) -> api::KeptJob {
     api::KeptJob {
         job: job.0,
         name: kept.request.name.clone(),
+        repairs: Some(state.original_of(job).0).filter(|original| *original != job.0),
         paths: kept.request.paths.clone(),
         state: status,
         message,

@@ -75,6 +75,7 @@ impl Caller {
             for (state, tasks) in record.tasks_by_state(&snapshot.data) {
                 if !state.is_finished() && planned.part_number.is_none() {
                     counts.unfinished += tasks.len();
+                    counts.unfinished_job.get_or_insert(job.0);
                 }
                 if state != JobState::Succeeded {
                     continue;

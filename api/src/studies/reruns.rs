@@ -7,12 +7,13 @@ use api_types::jobs::Job;
 use api_types::jobs::request::JobRequest;
 use api_types::jobs::rerun::{NO_PLAN, RerunPlan, RerunRequest};
 use axum::http::HeaderMap;
-use model::JobId;
+use futures_util::future::join_all;
 use model::files::lineage::{ResultInput, ResultTasks};
 use model::files::repetition::{PLANNED_TASKS_MAX, PLANS_VERSION};
 use model::jobs::index_set::IndexSet;
 use model::limits::PATH_BYTES_MAX;
 use model::users::{Role, Scope};
+use model::{JobId, JobRef};
 use notation::rerun::rows::{self, Rows};
 use notation::rerun::{self, Selection};
 use results::study::plan::{Kind, Order, StudyFiles};
@@ -23,10 +24,14 @@ use super::submission;
 use crate::files::availability::{Needs, unavailable_tasks};
 use crate::files::own_sample::index_of_sheet;
 use crate::front_end::extract::{JobIdPath, Json};
+use crate::jobs::image_ids;
 use crate::jobs::submit::{idempotency_key, key_in_headers};
 use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
 use crate::service::{Snapshot, blocking};
+
+/// The jobs of a study for which the nodes are asked about an image.
+const COMPARED_IMAGES_MAX: usize = 16;
 
 /// Reads what one order needs.
 struct Planning<'a> {
@@ -80,7 +85,11 @@ pub(crate) async fn rerun_job(
     {
         if request.changed {
             let study = planning.records.study;
-            let steps = turn.run(move || study.steps_of(&order)).await?;
+            let steps = turn.run(move || {
+                let steps = study.steps_of(&order).into_iter();
+                Vec::from_iter(steps.map(|step| study.job_with_results(step)))
+            });
+            let steps = steps.await?;
             plan.steps = steps.iter().map(|step| step.0).collect();
             plan.last = plan.steps.last().copied();
         }
@@ -94,6 +103,7 @@ pub(crate) async fn rerun_job(
     } else {
         order.kind = Box::pin(planning.rerun(request)).await?;
     }
+    Box::pin(planning.find_moved_images()).await;
     let Records { study, stored, .. } = planning.records;
     let planned = turn.run(move || study.plan(&order)).await?;
     let mut plan = planned.map_err(|refusal| {
@@ -281,6 +291,41 @@ impl<'a> Planning<'a> {
             sheet: Arc::new(sheet),
             ..StudyJob::default()
         })
+    }
+
+    /// Compares the images of the caller's jobs with what their tags name now. Those of a
+    /// registry need a request to the nodes, which only the newest jobs get.
+    async fn find_moved_images(&mut self) {
+        let state = &self.snapshot.data;
+        let study = &mut self.records.study;
+        let mut asked = Vec::new();
+        for (id, stored) in self.records.stored.iter().rev() {
+            let job = study.jobs.get(id).filter(|job| job.is_own);
+            let Some(job) = job.filter(|job| !job.succeeded.is_empty()) else {
+                continue;
+            };
+            if let Some((current, _)) = state.stored_image(&stored.spec.image) {
+                if stored.spec.image_pin().and_then(|pin| pin.digest) != Some(current) {
+                    study.moved_images.insert(*id);
+                }
+            } else if !stored.spec.image.is_empty() && asked.len() < COMPARED_IMAGES_MAX {
+                // All tasks that have run in a job have one image.
+                let mut own = job.succeeded.iter();
+                let task = own.find(|index| job.lineage.source_of(*index).is_none());
+                asked.extend(task.map(|index| JobRef {
+                    job: *id,
+                    task: stored.spec.array.as_ref().map(|_| index),
+                }));
+            }
+        }
+        let compared = asked
+            .iter()
+            .map(|id| Box::pin(image_ids::compare(self.caller, self.snapshot, *id)));
+        for (id, image) in asked.iter().zip(join_all(compared).await) {
+            if image.is_ok_and(|image| !image.moved_on.is_empty()) {
+                study.moved_images.insert(id.job);
+            }
+        }
     }
 
     /// Asks the nodes and the kept copies for the results of these steps.

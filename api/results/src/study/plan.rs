@@ -218,6 +218,9 @@ impl Study {
             ));
         }
         planner.warn_of_outdated_inputs(self, &scope.steps, root);
+        if order.with_consumers {
+            planner.warn_of_forgotten_consumers(self, &[&[root], &scope.steps[..]].concat());
+        }
         let mut steps = scope.steps;
         steps.retain(|step| order.is_correction() || planner.successors.contains_key(step));
         steps.insert(0, root);
@@ -276,8 +279,15 @@ impl Planner {
                 job.id
             ));
         } else if self.is_correction {
+            let mut options = String::new();
+            if job.sheet.has_rows() {
+                options += " --each-row FILE";
+            }
+            if !job.options.uploads.is_empty() {
+                options += " --upload PATH";
+            }
             self.warn(format!(
-                "{title} stays out: {reason}; goctl rerun --changed {} would correct it",
+                "{title} stays out: {reason}; goctl rerun --changed {}{options} would correct it",
                 job.id
             ));
         } else if !is_covered {
@@ -317,7 +327,8 @@ impl Planner {
     fn finish(mut self, steps: &[JobId]) -> Plan {
         for step in steps {
             let new = self.successors.get(step).and_then(|jobs| jobs.first());
-            self.plan.steps.push(draft::parent(*new.unwrap_or(step)));
+            let job = new.copied().unwrap_or(self.study.job_with_results(*step));
+            self.plan.steps.push(draft::parent(job));
         }
         self.plan
     }

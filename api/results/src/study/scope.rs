@@ -100,11 +100,11 @@ impl Study {
         }
         let mut producers = BTreeSet::new();
         for producer in holders.values().flat_map(|job| job.lineage.producers()) {
-            producers.insert(if is_correction {
-                self.newest(producer)
-            } else {
-                producer
-            });
+            // It may have stayed current through a correction of its producer.
+            producers.insert(self.newest(producer));
+            if !is_correction {
+                producers.insert(producer);
+            }
         }
         producers.remove(&step);
         Some(Consumer {

@@ -100,6 +100,14 @@ impl Sheet {
         }
     }
 
+    /// True if more than half of the rows of the longer one are in the other.
+    pub(super) fn shares_most_rows_with(&self, other: &Sheet) -> bool {
+        let (Some(own), Some(other)) = (&self.index, &other.index) else {
+            return false;
+        };
+        2 * own.count_rows_in(other) > own.row_count().max(other.row_count())
+    }
+
     /// The sample of a task, or its index.
     pub(super) fn name(&self, index: u32) -> String {
         match self.index.as_ref().and_then(|rows| rows.name(index)) {

@@ -149,6 +149,12 @@ impl SheetIndex {
         self.columns == other.columns && self.content == other.content
     }
 
+    /// The number of its rows that another sheet has too.
+    pub(super) fn count_rows_in(&self, other: &SheetIndex) -> usize {
+        let rows = self.rows.digests.iter();
+        rows.filter(|row| !other.rows.with(row).is_empty()).count()
+    }
+
     fn find_in(&self, other: &SheetIndex, index: u32) -> Result<u32, usize> {
         let at = index as usize;
         let Some(row) = self.rows.digests.get(at).filter(|row| {

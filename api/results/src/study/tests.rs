@@ -320,13 +320,9 @@ impl Case {
         let Some(&step) = self.jobs.get("index") else {
             return;
         };
-        let is_connected = self.jobs.values().all(|job| {
-            let mut producers = self.cluster.study.jobs[job].lineage.producers();
-            producers.all(|id| self.jobs.values().any(|known| *known == id))
-        });
         let was_current = self.differences().is_empty();
         self.genome += 1;
-        if !is_connected || self.rng.bool() {
+        if self.rng.bool() {
             self.correct("index", true);
             return;
         }

@@ -45,6 +45,8 @@ pub struct KeptJob {
     pub job: u64,
     /// Its name.
     pub name: String,
+    /// The job that it repairs.
+    pub repairs: Option<u64>,
     /// The paths in its working directory.
     pub paths: Vec<String>,
     /// How much of them is stored.

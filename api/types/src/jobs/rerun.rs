@@ -130,4 +130,7 @@ pub struct ResultCounts {
     pub inherited: u64,
     /// Those that have not finished in one of these jobs.
     pub unfinished: u64,
+    /// The last of these jobs that has not finished.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unfinished_job: Option<u64>,
 }

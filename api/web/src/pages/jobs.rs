@@ -125,6 +125,12 @@ async fn search(
     }
 }
 
+/// The job that an action on a row concerns: its repair, while that has not finished.
+fn selected_job(job: &Job) -> u64 {
+    let counts = job.lineage.as_ref().and_then(|lineage| lineage.counts);
+    counts.and_then(|own| own.unfinished_job).unwrap_or(job.id)
+}
+
 async fn list(session: &Session, filter: &Filter) -> Result<Table> {
     let mut query = filter.query(session)?;
     // A filter finds each job by its own state, name or node.
@@ -143,8 +149,8 @@ async fn list(session: &Session, filter: &Filter) -> Result<Table> {
             // With IDs, a checked box stays with its job when rows move.
             tr id={ "job-" (job.id) } {
                 td .job-id {
-                    input id={ "select-" (job.id) } type="checkbox" name="id" value=(job.id)
-                        aria-label={ "Select job " (job.id) };
+                    input id={ "select-" (job.id) } type="checkbox" name="id"
+                        value=(selected_job(job)) aria-label={ "Select job " (job.id) };
                     a href={ "/jobs/" (job.id) } { (job.id) }
                 }
                 @for column in &columns { ((column.cell)(job)) }

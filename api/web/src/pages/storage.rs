@@ -193,8 +193,9 @@ async fn remove_image(
 fn kept_table(list: &KeptList, skip: usize) -> Markup {
     let consequence = html! { p { "What its nodes no longer have is then lost." } };
     let without_inputs = html! { p { "Its results stay. Its uploads expire, and a rerun fails." } };
+    let items = notation::kept::with_repairs(&list.items);
     let rows = html! {
-        @for kept in list.items.iter().rev().skip(skip).take(ROWS) { tr {
+        @for kept in items.iter().rev().skip(skip).take(ROWS) { tr {
             td { a href={ "/jobs/" (kept.job) } { (kept.job) } }
             td .clip { (kept.name) }
             td .sentence { (notation::kept::describe(kept)) }

@@ -1,6 +1,8 @@
 //! Plans a correction: each step runs the tasks whose results a fresh run would not have, and
 //! inherits the others.
 
+mod consumers;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -68,6 +70,12 @@ impl Planner {
         };
         let draft = self.correct_step(study, root, &edit, true)?;
         self.warn_of_later_runs(study, root);
+        if sheet.is_none() {
+            self.warn_of_earlier_sheet(study, study.known(root)?);
+        }
+        if !draft.variants.iter().any(Variant::has_new_uploads) {
+            self.warn_of_earlier_files(study, study.known(root)?);
+        }
         if sheet.is_none() && draft.variants.iter().any(Variant::has_new_uploads) {
             self.warn_of_old_rows(study, [root].iter().chain(consumers));
         }
@@ -147,18 +155,26 @@ impl Planner {
         let mut reads = Reads::new(&self.study);
         let mut is_changed = !draft.omitted.is_empty();
         let mut has_moved = false;
+        let is_array = main.sheet.indices.is_some();
+        // Its user has named the tag again.
+        let has_new_image = !is_array && edit.changes.contains_key("image");
         for (task, earlier) in draft.tasks.iter_mut().zip(earlier) {
             if let Some(earlier) = earlier {
                 let variant = &draft.variants[task.variant];
                 let sheet = &draft.sheets[task.sheet];
                 task.fate = fate(study, &mut reads, earlier, variant, sheet, task.index);
+                if let Fate::Inherit(run) = task.fate
+                    && has_new_image
+                    && study.moved_images.contains(&run.job)
+                {
+                    task.fate = Fate::Run("changed");
+                }
                 has_moved |= earlier.index != task.index;
                 // A row that is restored after a failed repair must become the newest request.
                 is_changed |= !earlier.newest.succeeded.contains(earlier.index);
             }
             is_changed |= has_moved || matches!(task.fate, Fate::Run(_));
         }
-        let is_array = main.sheet.indices.is_some();
         draft.run_gang_together();
         self.warn_of_inherited(study, main, &draft, has_moved);
         let has_new_request = draft
@@ -182,6 +198,12 @@ impl Planner {
         {
             let message = format!("job {step} is current, so no new job would keep its results");
             return Err(Refusal::new(message, format!("use goctl keep {step}")));
+        } else if has_new_options {
+            self.warn(format!(
+                "{} does not run again, since these options change no result; goctl rerun {step} \
+                 runs it with them",
+                main.title()
+            ));
         }
         Ok(draft)
     }
@@ -211,137 +233,6 @@ impl Planner {
         Ok(())
     }
 
-    fn pass_sheet(&mut self, corrected: &Corrected<'_>, jobs: &[&StudyJob], edit: &mut Edit) {
-        let versions = &corrected.versions;
-        let is_named = corrected.edit.sheet.is_some();
-        let (Some(first), Some(sheet)) = (jobs.first(), corrected.sheets.first()) else {
-            return;
-        };
-        let is_whole = corrected.sheets.len() == 1;
-        if let Some(producer) = self.producer_with_indices_of(first) {
-            edit.sheet = Some(first.sheet.with_indices_of(&producer.sheet).into());
-        } else if !jobs.iter().any(|job| versions.share_sheet_with(job)) {
-            let mut inputs = first.lineage.inputs.iter();
-            if is_named && inputs.any(|input| input.tasks == ResultTasks::Own) {
-                self.warn(format!(
-                    "{} has its own sheet or indices, which stay as they were, so it gets no added \
-                     sample",
-                    first.title()
-                ));
-            }
-        } else if is_named {
-            edit.sheet = Some(sheet.clone());
-            edit.files.sheet.clone_from(&corrected.edit.files.sheet);
-        } else if is_whole && jobs.iter().all(|job| versions.had_rows_of(job)) {
-            // A pilot stays one until its user names the sheet.
-            let is_equal = |job: &&StudyJob| {
-                job.sheet.indices == sheet.indices
-                    && job.tasks.iter().all(|index| job.sheet.agrees(sheet, index))
-            };
-            edit.sheet = (!jobs.iter().all(is_equal)).then(|| sheet.clone());
-        } else {
-            self.warn(format!(
-                "{} has other rows of the same sheet; name that with --each-row",
-                first.title()
-            ));
-        }
-    }
-
-    /// For an array without rows that has a task for each one of its producer: that job as it is
-    /// corrected.
-    fn producer_with_indices_of(&self, job: &StudyJob) -> Option<&StudyJob> {
-        let mut inputs = job.lineage.inputs.iter();
-        let input = inputs.find(|input| input.tasks == ResultTasks::Own)?;
-        let old = self.study.job(input.producer()?)?;
-        let own = self.study.job(self.study.step_of(job.id))?;
-        if job.sheet.has_rows() {
-            return None;
-        }
-        let is_whole = own.sheet.indices.as_ref() == Some(&own.tasks);
-        if !is_whole || own.sheet.indices != old.sheet.indices {
-            return None;
-        }
-        self.study.job(self.study.newest(old.id))
-    }
-
-    fn pass_files(&mut self, corrected: &Corrected<'_>, jobs: &[&StudyJob], edit: &mut Edit) {
-        let versions = &corrected.versions;
-        let added = &corrected.edit.added_uploads;
-        let is_named = corrected.edit.changes.contains_key("uploads") || !added.is_empty();
-        let (Some(first), Some(uploads)) = (jobs.first(), corrected.uploads.first()) else {
-            return;
-        };
-        let is_shared = jobs.iter().any(|job| versions.share_folder_with(job));
-        let has_old_version = jobs.iter().all(|job| versions.had_files_of(job));
-        let is_clear = corrected.uploads.len() == 1;
-        if is_shared && !added.is_empty() {
-            edit.added_uploads.clone_from(added);
-            edit.files.folder.clone_from(&first.lineage.folder);
-        } else if !uploads.is_empty() && (is_named && is_shared || is_clear && has_old_version) {
-            edit.changes
-                .insert("uploads".into(), uploads.clone().into());
-            edit.files.folder = corrected
-                .edit
-                .files
-                .folder
-                .clone()
-                .or(first.lineage.folder.clone());
-        } else if is_named && !first.options.uploads.is_empty() {
-            self.warn(format!(
-                "{} has its own upload, which stays as it was; to correct it too, use goctl rerun \
-                 --changed {} --upload PATH --with-consumers",
-                first.title(),
-                first.id
-            ));
-        } else if is_shared && (!is_clear || versions.have_several_uploads()) {
-            self.warn(format!(
-                "{} may have the uncorrected files; name their folder with --upload",
-                first.title()
-            ));
-        }
-    }
-
-    /// A job may read the sheet as a file. The cluster does not look into uploads.
-    fn warn_of_uploaded_sheet(&mut self, old: &StudyJob, edit: &Edit, jobs: &[&StudyJob]) {
-        if let Some(sheet) = &edit.sheet
-            && !old.sheet.has_rows_of(sheet)
-            && !edit.changes.contains_key("uploads")
-            && let Some(job) = jobs.iter().find(|job| !job.options.uploads.is_empty())
-        {
-            self.warn(format!(
-                "{} keeps its earlier upload; if it reads the sheet as a file from that, upload \
-                 the corrected one too, as with --upload .",
-                job.title()
-            ));
-        }
-    }
-
-    /// Names a job before the plan that has the sheet or the folder which the user corrects.
-    fn warn_of_producer(&mut self, corrected: &Corrected<'_>, job: &StudyJob) {
-        let versions = &corrected.versions;
-        let mut warn = |what: &str, option: &str| {
-            self.warn(format!(
-                "{} is no consumer, and keeps the uncorrected {what}; if your change affects it, \
-                 also use goctl rerun --changed {} {option} --with-consumers",
-                job.title(),
-                job.id
-            ));
-        };
-        if let Some(sheet) = &corrected.edit.sheet
-            && versions.share_sheet_with(job)
-            && !job.sheet.has_rows_of(sheet)
-        {
-            warn("sheet", "--each-row FILE");
-        }
-        if (corrected.edit.changes.contains_key("uploads")
-            || !corrected.edit.added_uploads.is_empty())
-            && versions.share_folder_with(job)
-            && !corrected.uploads.contains(&job.options.uploads)
-        {
-            warn("files", "--upload PATH");
-        }
-    }
-
     /// Names the samples whose results are not those of the request of the step.
     fn warn_of_inherited(
         &mut self,
@@ -369,7 +260,11 @@ impl Planner {
             .iter()
             .filter_map(|(id, names)| Some((study.job(*id)?, names)))
         {
-            let what = differences(&job.options, &usual.options).join(" and ");
+            let mut what = differences(&job.options, &usual.options);
+            if study.moved_images.contains(&job.id) && !what.contains(&"image") {
+                what.push("earlier image");
+            }
+            let what = what.join(" and ");
             if !what.is_empty() {
                 self.warn(format!(
                     "{title}: the results for {names} stay those of the {what} of job {}; if the \

@@ -308,8 +308,10 @@ impl Planner {
         };
         let mut step = self.study.step_of(named);
         let is_own = self.study.newest(step) == self.study.newest(job.id);
-        if self.is_correction && !is_own {
-            return self.study.corrected_input(old).ok_or_else(|| {
+        let mut input = old.clone();
+        let is_rerun = self.successors.contains_key(&self.study.newest(step));
+        if !is_own && (self.is_correction || is_rerun) {
+            input = self.study.corrected_input(old).ok_or_else(|| {
                 Refusal::new(
                     format!(
                         "{} takes {old}, and the corrected sheet lacks that sample",
@@ -317,14 +319,18 @@ impl Planner {
                     ),
                     format!("leave it out with --without {}", job.id),
                 )
-            });
+            })?;
+            if self.is_correction {
+                return Ok(input);
+            }
+            step = self.study.newest(step);
         }
         if let Some(new) = self.successors.get(&step).and_then(|jobs| jobs.first()) {
             step = self.study.step_of(*new);
         }
         Ok(ResultInput {
             job: Parent::Job(step),
-            ..old.clone()
+            ..input
         })
     }
 

@@ -45,6 +45,11 @@ impl Planner {
         if is_repair && has_others && new.sheet.indices.is_some() {
             let warning = notation::rerun::older_results(&named.options, &new.options, step.0);
             self.plan.warnings.extend(warning);
+            if study.moved_images.contains(&step) && new.options.image == named.options.image {
+                self.warn(format!(
+                    "the other results of job {step} stay those of its earlier image"
+                ));
+            }
         }
         let relation = if is_repair {
             Relation::Repair
@@ -79,10 +84,11 @@ impl Planner {
             let mut tasks = study.finished_tasks(step)?;
             let jobs = holders(&tasks);
             self.warn_of_uncorrected(study, named, new, &jobs);
+            let has_changed = |id| changed.contains(&id) || changed.contains(&study.newest(id));
             let is_outdated = jobs.iter().any(|job| {
                 job.lineage.allows_missing
                     || job.lineage.allows_failed
-                    || job.lineage.producers().any(|id| changed.contains(&id))
+                    || job.lineage.producers().any(has_changed)
             });
             let mut fate = Fate::Run("failed");
             let mut relation = Relation::Repair;
@@ -124,7 +130,8 @@ impl Planner {
                     job.title()
                 ));
             };
-            if versions.share_sheet_with(job) && !job.sheet.has_rows_of(&new.sheet) {
+            let may_share = versions.share_sheet_with(job) || versions.have_sheet_name_of(job);
+            if may_share && !job.sheet.has_rows_of(&new.sheet) {
                 warn("sheet", "--each-row FILE");
             }
             let uploads = &new.options.uploads;

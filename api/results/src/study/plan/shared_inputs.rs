@@ -22,12 +22,18 @@ impl<'a> Versions<'a> {
         self.0.iter().any(|own| own.sheet.has_rows_of(&job.sheet))
     }
 
-    /// True if a job has these rows, or those of the same file at another time.
+    /// True if a job has these rows, or those of the same file at another time. Another folder can
+    /// have a sheet with that name, so most rows must be equal too.
     pub(super) fn share_sheet_with(&self, job: &StudyJob) -> bool {
         let is_same_file = |own: &&StudyJob| {
-            own.lineage.sheet == job.lineage.sheet && own.sheet.has_columns_of(&job.sheet)
+            has_same_sheet_name(own, job) && own.sheet.shares_most_rows_with(&job.sheet)
         };
-        self.had_rows_of(job) || job.lineage.sheet.is_some() && self.0.iter().any(is_same_file)
+        self.had_rows_of(job) || self.0.iter().any(is_same_file)
+    }
+
+    /// True if the sheet of a job has the name and the columns of one of theirs.
+    pub(super) fn have_sheet_name_of(&self, job: &StudyJob) -> bool {
+        self.0.iter().any(|own| has_same_sheet_name(own, job))
     }
 
     pub(super) fn have_several_uploads(&self) -> bool {
@@ -48,4 +54,10 @@ impl<'a> Versions<'a> {
         let has_one = job.lineage.folder.is_some() && job.options.uploads.len() == 1;
         self.had_files_of(job) || has_one && self.0.iter().any(is_same_folder)
     }
+}
+
+fn has_same_sheet_name(one: &StudyJob, other: &StudyJob) -> bool {
+    one.lineage.sheet.is_some()
+        && one.lineage.sheet == other.lineage.sheet
+        && one.sheet.has_columns_of(&other.sheet)
 }

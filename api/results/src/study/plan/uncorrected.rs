@@ -1,10 +1,14 @@
 //! Warnings about what a correction leaves as it was, although its user may have changed it.
 
+use std::collections::BTreeSet;
+
 use model::JobId;
+use model::files::lineage::CONSUMERS_MAX;
 use notation::rerun::runs_in_place;
 
 use super::Planner;
 use super::draft::Variant;
+use super::shared_inputs::Versions;
 use crate::study::{Changes, Study, StudyJob};
 
 impl Planner {
@@ -28,6 +32,65 @@ impl Planner {
                 "job {repair} has repaired job {earlier} after its correction, and does not count \
                  here; repeat that repair with the tasks of the newest job"
             ));
+        }
+    }
+
+    /// Names a step whose rows a producer had before its correction.
+    pub(super) fn warn_of_earlier_sheet(&mut self, study: &Study, job: &StudyJob) {
+        let has_others = |producer: &StudyJob| {
+            Versions::of(study, producer.id).had_rows_of(job)
+                && !producer.sheet.has_rows_of(&job.sheet)
+        };
+        self.warn_of_corrected_producer(study, job, ("sheet", "--each-row FILE"), has_others);
+    }
+
+    /// The same for its uploaded files.
+    pub(super) fn warn_of_earlier_files(&mut self, study: &Study, job: &StudyJob) {
+        let has_others = |producer: &StudyJob| {
+            Versions::of(study, producer.id).had_files_of(job)
+                && producer.options.uploads != job.options.uploads
+        };
+        self.warn_of_corrected_producer(study, job, ("files", "--upload PATH"), has_others);
+    }
+
+    fn warn_of_corrected_producer(
+        &mut self,
+        study: &Study,
+        job: &StudyJob,
+        (what, option): (&str, &str),
+        has_others: impl Fn(&StudyJob) -> bool,
+    ) {
+        let mut visited = BTreeSet::from([job.id]);
+        let mut unvisited = Vec::from_iter(job.lineage.producers());
+        while let Some(id) = unvisited.pop() {
+            let newest = study.newest(id);
+            let Some(producer) = study.job(newest) else {
+                continue;
+            };
+            if !visited.insert(newest) {
+                continue;
+            }
+            if producer.lineage.planned.is_some() && has_others(producer) {
+                return self.warn(format!(
+                    "{} keeps the uncorrected {what} that job {newest} has replaced; use goctl \
+                     rerun --changed {} {option} --with-consumers",
+                    job.title(),
+                    job.id
+                ));
+            }
+            unvisited.extend(producer.lineage.producers());
+        }
+    }
+
+    /// The state forgets the oldest consumers of a job.
+    pub(super) fn warn_of_forgotten_consumers(&mut self, study: &Study, steps: &[JobId]) {
+        for (job, own) in &study.relatives {
+            if own.consumers.len() >= CONSUMERS_MAX && steps.contains(&study.newest(*job)) {
+                self.warn(format!(
+                    "the cluster knows only the last {CONSUMERS_MAX} jobs that take results of job \
+                     {job}; repeat any earlier ones with goctl rerun --changed"
+                ));
+            }
         }
     }
 

@@ -139,7 +139,8 @@ pub(super) async fn follow(
     for job in plan.jobs.iter().filter(|job| !job.summary.is_empty()) {
         steps += usize::from(!job.is_part);
         let has_new_image = steps == 1 && args.options.has("image");
-        if job.running > 0
+        // The plan names the samples that keep the results of an earlier image.
+        if job.inherited == 0
             && !has_new_image
             && let Ok(earlier) = resolve::job(client, job.repeats.into()).await
         {

@@ -1,0 +1,170 @@
+//! Gives the other steps of a study the corrected sheet and files, or names those that keep theirs.
+
+use model::files::lineage::ResultTasks;
+
+use super::{Corrected, Edit};
+use crate::study::StudyJob;
+use crate::study::plan::Planner;
+
+impl Planner {
+    pub(super) fn pass_sheet(
+        &mut self,
+        corrected: &Corrected<'_>,
+        jobs: &[&StudyJob],
+        edit: &mut Edit,
+    ) {
+        let versions = &corrected.versions;
+        let is_named = corrected.edit.sheet.is_some();
+        let (Some(first), Some(sheet)) = (jobs.first(), corrected.sheets.first()) else {
+            return;
+        };
+        let is_whole = corrected.sheets.len() == 1;
+        if let Some(producer) = self.producer_with_indices_of(first) {
+            edit.sheet = Some(first.sheet.with_indices_of(&producer.sheet).into());
+        } else if !jobs.iter().any(|job| versions.share_sheet_with(job)) {
+            let mut inputs = first.lineage.inputs.iter();
+            if is_named && jobs.iter().any(|job| versions.have_sheet_name_of(job)) {
+                self.warn(format!(
+                    "{} has other rows of a sheet with this name, and keeps them; if it is the \
+                     same file, also use goctl rerun --changed {} --each-row FILE --with-consumers",
+                    first.title(),
+                    first.id
+                ));
+            } else if is_named && inputs.any(|input| input.tasks == ResultTasks::Own) {
+                self.warn(format!(
+                    "{} has its own sheet or indices, which stay as they were, so it gets no added \
+                     sample",
+                    first.title()
+                ));
+            }
+        } else if is_named {
+            if !jobs.iter().any(|job| versions.had_rows_of(job)) {
+                self.warn(format!(
+                    "{} has had some other rows of a sheet with this name, and gets the corrected \
+                     one; --without {} leaves it as it is",
+                    first.title(),
+                    first.id
+                ));
+            }
+            edit.sheet = Some(sheet.clone());
+            edit.files.sheet.clone_from(&corrected.edit.files.sheet);
+        } else if is_whole && jobs.iter().all(|job| versions.had_rows_of(job)) {
+            // A pilot stays one until its user names the sheet.
+            let is_equal = |job: &&StudyJob| {
+                job.sheet.indices == sheet.indices
+                    && job.tasks.iter().all(|index| job.sheet.agrees(sheet, index))
+            };
+            edit.sheet = (!jobs.iter().all(is_equal)).then(|| sheet.clone());
+        } else {
+            self.warn(format!(
+                "{} has other rows of the same sheet; name that with --each-row",
+                first.title()
+            ));
+        }
+    }
+
+    /// For an array without rows that has a task for each one of its producer: that job as it is
+    /// corrected.
+    fn producer_with_indices_of(&self, job: &StudyJob) -> Option<&StudyJob> {
+        let mut inputs = job.lineage.inputs.iter();
+        let input = inputs.find(|input| input.tasks == ResultTasks::Own)?;
+        let old = self.study.job(input.producer()?)?;
+        let own = self.study.job(self.study.step_of(job.id))?;
+        if job.sheet.has_rows() {
+            return None;
+        }
+        let is_whole = own.sheet.indices.as_ref() == Some(&own.tasks);
+        if !is_whole || own.sheet.indices != old.sheet.indices {
+            return None;
+        }
+        self.study.job(self.study.newest(old.id))
+    }
+
+    pub(super) fn pass_files(
+        &mut self,
+        corrected: &Corrected<'_>,
+        jobs: &[&StudyJob],
+        edit: &mut Edit,
+    ) {
+        let versions = &corrected.versions;
+        let added = &corrected.edit.added_uploads;
+        let is_named = corrected.edit.changes.contains_key("uploads") || !added.is_empty();
+        let (Some(first), Some(uploads)) = (jobs.first(), corrected.uploads.first()) else {
+            return;
+        };
+        let is_shared = jobs.iter().any(|job| versions.share_folder_with(job));
+        let has_old_version = jobs.iter().all(|job| versions.had_files_of(job));
+        let is_clear = corrected.uploads.len() == 1;
+        if is_shared && !added.is_empty() {
+            edit.added_uploads.clone_from(added);
+            edit.files.folder.clone_from(&first.lineage.folder);
+        } else if !uploads.is_empty() && (is_named && is_shared || is_clear && has_old_version) {
+            edit.changes
+                .insert("uploads".into(), uploads.clone().into());
+            edit.files.folder = corrected
+                .edit
+                .files
+                .folder
+                .clone()
+                .or(first.lineage.folder.clone());
+        } else if is_named && !first.options.uploads.is_empty() {
+            self.warn(format!(
+                "{} has its own upload, which stays as it was; to correct it too, use goctl rerun \
+                 --changed {} --upload PATH --with-consumers",
+                first.title(),
+                first.id
+            ));
+        } else if is_shared && (!is_clear || versions.have_several_uploads()) {
+            self.warn(format!(
+                "{} may have the uncorrected files; name their folder with --upload",
+                first.title()
+            ));
+        }
+    }
+
+    /// A job may read the sheet as a file. The cluster does not look into uploads.
+    pub(super) fn warn_of_uploaded_sheet(
+        &mut self,
+        old: &StudyJob,
+        edit: &Edit,
+        jobs: &[&StudyJob],
+    ) {
+        if let Some(sheet) = &edit.sheet
+            && !old.sheet.has_rows_of(sheet)
+            && !edit.changes.contains_key("uploads")
+            && let Some(job) = jobs.iter().find(|job| !job.options.uploads.is_empty())
+        {
+            self.warn(format!(
+                "{} keeps its earlier upload; if it reads the sheet as a file from that, upload \
+                 the corrected one too, as with --upload .",
+                job.title()
+            ));
+        }
+    }
+
+    /// Names a job before the plan that has the sheet or the folder which the user corrects.
+    pub(super) fn warn_of_producer(&mut self, corrected: &Corrected<'_>, job: &StudyJob) {
+        let versions = &corrected.versions;
+        let mut warn = |what: &str, option: &str| {
+            self.warn(format!(
+                "{} is no consumer, and keeps the uncorrected {what}; if your change affects it, \
+                 also use goctl rerun --changed {} {option} --with-consumers",
+                job.title(),
+                job.id
+            ));
+        };
+        if let Some(sheet) = &corrected.edit.sheet
+            && (versions.share_sheet_with(job) || versions.have_sheet_name_of(job))
+            && !job.sheet.has_rows_of(sheet)
+        {
+            warn("sheet", "--each-row FILE");
+        }
+        if (corrected.edit.changes.contains_key("uploads")
+            || !corrected.edit.added_uploads.is_empty())
+            && versions.share_folder_with(job)
+            && !corrected.uploads.contains(&job.options.uploads)
+        {
+            warn("files", "--upload PATH");
+        }
+    }
+}
