@@ -331,3 +331,11 @@ def test_final_results_are_those_of_the_repair(study):
     assert table(study, with_goctl(study, first, "liver,1")[-1]) == "whole\n"
     said = study.goctl("rerun", "--changed", merge, "--mem", "70M").stderr
     assert "does not run again" in said
+
+
+def test_removal_of_a_path_warns_although_a_correction_keeps_another(study):
+    keeps = ["--keep", "out", "--keep", "raw"]
+    first = step(study, "a", "echo $n | tee out > raw", *study.sheet("liver,1"), *keeps)
+    new = correct(study, first, "liver,1 lung,2", "-q", "--wait").stdout.strip()
+    study.goctl("keep", "--remove", new, "raw")
+    assert "may be the last copy" in study.goctl("keep", "--remove", first, "raw").stderr

@@ -78,6 +78,7 @@ def test_links_arrive_usable_and_pipes_are_skipped(study, is_kept):
         study.goctl("files", "put", job, "one.sh", "work/runs/7/m", code=9)
         assert "through the link" in study.goctl("files", "rm", job, "work/runs", code=9).stderr
         remove_from_node(study, job)
+        assert study.goctl("files", "get", job, "work/runs/7/m", "-").stdout == "model\n"
     done = take(study, f"{job}:out", "cat out/log out/run/m")
     assert done.stdout == "log\nmodel\n"
     assert "devices: out/p" in done.stderr
@@ -85,6 +86,19 @@ def test_links_arrive_usable_and_pipes_are_skipped(study, is_kept):
     assert "out/p" in study.goctl("wait", job, "--download=out", "--download=latest").stderr
     assert study.files() == {"log": "log", "run/m": "model"}
     assert study.files("latest") == {"m": "model"}
+
+
+def test_target_that_waits_for_its_copy_cannot_be_replaced(study):
+    job = finished(study, LINKS + "; seq 400000 > out/n; echo log")
+    study.site.admin("policy", "set", "--keep-quota", "1M")
+    try:
+        study.goctl("keep", job, "out", code=1)
+        said = study.goctl("files", "put", job, "one.sh", "work/.cache/log", code=9).stderr
+        assert "through the link" in said
+        assert "may be lost" in study.goctl("files", "rm", job, "stdout.log").stderr
+    finally:
+        study.goctl("keep", "--remove", job)
+        study.site.admin("policy", "set", "--keep-quota", "50G")
 
 
 @pytest.mark.parametrize("target", ["..", "../../stdout.log", "../absent", "../loop"])

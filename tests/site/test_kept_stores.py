@@ -187,7 +187,8 @@ def test_node_answers_for_a_failing_bucket_only_with_the_bytes_that_were_kept(st
         assert "that were kept" in study.goctl("files", "get", before, "work/out", code=9).stderr
 
 
-def test_bucket_outlives_a_backup_and_the_cluster(study):
+@pytest.mark.parametrize("has_root", [True, False])
+def test_bucket_outlives_a_backup_and_the_cluster(study, has_root):
     site = study.site
     with bucket_of(site) as objects:
         job = study.submit("--wait", "--keep", "out", *WRITE)
@@ -196,7 +197,11 @@ def test_bucket_outlives_a_backup_and_the_cluster(study):
         wait_until(lambda: len(list(objects.glob(f"*/{job}/*"))) == 1, "the first copy is deleted")
         later = study.submit("--wait", "--keep", "extra", *WRITE)
         site.stop("process1")
+        if not has_root:
+            shutil.rmtree(next(objects.glob(f"*/{job}/*/root")))
         restore(site, backup)
+        wait_until(lambda: kept(site, job)["paths"] == ["extra", "out"], "it is found", 60)
+        wait_kept(site, job)
         assert has_numbers(study, job)
         assert study.goctl("files", "get", job, "work/extra", "-").stdout == "2\n"
 

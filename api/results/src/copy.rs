@@ -17,6 +17,9 @@ pub use self::walk::Walk;
 use crate::error::{ErrorKind, ReadError};
 use crate::store::{CachedStore, Place};
 
+/// How far the clock of a node may be ahead of the time of a copy.
+pub(crate) const CLOCK_SKEW_MS: u64 = 2_000;
+
 /// Decoded pages of each kind that a reader holds: for a path, the outline, and the logs.
 const PAGES_MAX: usize = 3;
 

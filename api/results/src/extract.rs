@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use crate::copy::{StoredCopy, Walk};
 use crate::error::ReadError;
 use crate::item::Item;
-use crate::paths::WORK;
+use crate::paths::{WORK, link_target};
 
 /// What has been written of a copy.
 #[derive(Default)]
@@ -27,6 +27,8 @@ pub struct Extracted {
     pub files: u64,
     /// What is missing, each with its cause.
     pub problems: Vec<String>,
+    /// The links of the current task, each with the path in `work` to which it leads.
+    links: Vec<(String, String)>,
 }
 
 /// Creates `dir` with `job.json`, and the logs and `work` of the job or of each of its tasks.
@@ -36,8 +38,8 @@ pub struct Extracted {
 pub async fn extract(copy: &StoredCopy, dir: &Path) -> io::Result<Extracted> {
     let job = &copy.manifest.job;
     let mut extracted = Extracted {
-        files: 0,
         problems: Vec::from_iter(copy.summary.gap.clone()),
+        ..Extracted::default()
     };
     // A copy of version 3 that is found without a backup does not say what it lacks.
     let is_bare = copy.summary.size.0 == 0;
@@ -81,7 +83,15 @@ pub async fn extract(copy: &StoredCopy, dir: &Path) -> io::Result<Extracted> {
                     .problems
                     .push(format!("the files of task {}", task.index));
             }
-            extracted.add_task(copy, task, &dir.join(folder)).await?;
+            let dir = dir.join(folder);
+            extracted.add_task(copy, task, &dir).await?;
+            for (link, target) in std::mem::take(&mut extracted.links) {
+                if is_bare && dir.join(unescape(&target)).symlink_metadata().is_err() {
+                    let link = dir.join(link);
+                    let problem = format!("{}: the target of this link", link.display());
+                    extracted.problems.push(problem);
+                }
+            }
         }
     }
     let lineage = job.spec.attachments().lineage();
@@ -175,7 +185,12 @@ impl Extracted {
                     )?;
                 }
             }
-            EntryKind::Link(target) => symlink(unescape(target), &to)?,
+            EntryKind::Link(target) => {
+                symlink(unescape(target), &to)?;
+                if let Some(target) = link_target(&entry.path, target) {
+                    self.links.push((entry.path.clone(), target));
+                }
+            }
             EntryKind::Unreadable(_) if Item::of_entry(entry.clone(), "").is_special() => {}
             EntryKind::Unreadable(reason) => return Err(io::Error::other(reason.clone())),
             EntryKind::NotKept(_) => {}

@@ -22,6 +22,14 @@ pub fn record_path(path: &str) -> String {
     }
 }
 
+/// The reverse of [`record_path`]; `None` for a log.
+pub(crate) fn kept_path(top: &str) -> Option<String> {
+    match top.strip_prefix(WORK)? {
+        "" => Some(WHOLE_DIRECTORY.into()),
+        rest => rest.strip_prefix('/').map(String::from),
+    }
+}
+
 /// True if a path is, or is in, one that its owner wants to keep.
 pub fn covers(kept: &KeptJob, path: &str) -> bool {
     let path = unescape(path);

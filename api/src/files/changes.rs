@@ -161,11 +161,8 @@ async fn write_file<E: Display + Send + 'static>(
         .find_file(id, query.attempt, query.path, Access::Write)
         .await?;
     let has_ended = caller.service.state().job(id.job).is_none();
-    if has_ended && Box::pin(caller.service.results.is_kept(target.file.attempt, &path)).await {
-        return Err(Error::conflict(
-            format!("{path} is kept as job {} has left it", id.job),
-            "use another path, or goctl keep --remove",
-        ));
+    if has_ended {
+        Box::pin(super::kept::check_replacement(caller, &target.file)).await?;
     }
     let attempt = target.file.attempt.to_string();
     let limit = FileLimit::new(&target.disk_quotas);

@@ -252,8 +252,29 @@ pub(super) async fn prepare_removal(caller: &Caller, file: &FileRef) -> Result<(
         Ok(()) => results.prepare_removal(file.attempt, path).await,
         refused => refused,
     };
+    prepared.map_err(|refusal| refused(refusal, path))
+}
+
+/// Fails if a new file would change what is kept, or is to be kept, of a finished job.
+pub(super) async fn check_replacement(caller: &Caller, file: &FileRef) -> Result<(), Error> {
+    let path = &file.path;
+    let results = &caller.service.results;
+    if results.is_kept(file.attempt, path).await {
+        return Err(Error::conflict(
+            format!(
+                "{path} is kept as job {} has left it",
+                file.attempt.task.job
+            ),
+            "use another path, or goctl keep --remove",
+        ));
+    }
+    let checked = results.check_links_to(file).await;
+    checked.map_err(|refusal| refused(refusal, path))
+}
+
+fn refused(refusal: Refusal, path: &str) -> Error {
     let hint = "see goctl keep, or give it up with goctl keep --remove JOB";
-    prepared.map_err(|refusal| match refusal {
+    match refusal {
         Refusal::Uncopied => {
             Error::conflict(format!("{path} is yet to be copied from its node"), hint)
         }
@@ -269,7 +290,7 @@ pub(super) async fn prepare_removal(caller: &Caller, file: &FileRef) -> Result<(
             "remove what you do not need, keep all the rest with goctl keep JOB . and then \
              remove it",
         ),
-    })
+    }
 }
 
 fn whole_job(id: JobRef) -> Result<JobId, Error> {

@@ -158,9 +158,11 @@ pub(crate) async fn job_losses(
     let snapshot = caller.service.linearizable_snapshot().await?;
     let state = &snapshot.data;
     let mut released = released_with(&caller, state, id.job);
-    let has_heirs = released
-        .iter()
-        .any(|(job, _)| check_heirs(state, *job, |_| true).is_err());
+    // Single paths can be removed, unless a correction keeps them.
+    let has_heirs = released.iter().any(|(job, kept)| {
+        let mut paths = kept.request.paths.iter();
+        paths.all(|path| check_heirs(state, *job, |other| other == path).is_err())
+    });
     if has_heirs || kept_original(&caller, state, id.job).is_some() {
         released.clear();
     }

@@ -16,6 +16,7 @@ pub mod volume_admin;
 pub mod volume_files;
 pub mod volumes;
 
+use api_types::files::kept::KeptState;
 use api_types::files::record::TaskFilesQuery;
 use api_types::files::{
     ArchiveQuery, File, FileKind, FileListQuery, FilePage, FileQuery, FileWriteResponse,
@@ -484,7 +485,13 @@ async fn remove(session: &Session, args: Rm) -> Result<(), CliError> {
         lost.items.retain(|loss| loss.waiting);
         crate::losses::warn(&lost);
     }
-    if lineage.kept.is_some() {
+    let is_complete = lineage
+        .kept
+        .as_ref()
+        .map(|kept| kept.state == KeptState::Kept);
+    if is_complete == Some(false) && !query.path.starts_with("work") {
+        print_stderr("warning: the job is not kept completely, so this log may be lost");
+    } else if is_complete.is_some() {
         print_stderr(&format!(
             "warning: what is kept of the job stays, until goctl keep --remove {}",
             job.job

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use model::State;
 use model::files::upload::Blob;
 use model::store::ReplicatedStore;
 use model::users::UserName;
@@ -37,11 +38,23 @@ impl Uploads {
         if state.uploads().is_only_kept(user, blob)
             && !self.store.has(user, blob)
             && !self.store.has_room(reserve + u64::from(blob.size))
+            && !replaces_a_copy(&state, user)
         {
             return Err(UploadError::NoSpace);
         }
         self.write_local(user, blob, content).await
     }
+}
+
+/// True while a copy of this user is repaired or made smaller, which frees what it takes.
+fn replaces_a_copy(state: &State, user: &UserName) -> bool {
+    state.unsettled_kept_jobs().any(|(_, kept)| {
+        let shrinks = kept.recipe().is_some_and(|copied| {
+            let wanted = &kept.request.paths;
+            wanted.len() < copied.paths.len() && wanted.iter().all(|one| copied.paths.contains(one))
+        });
+        kept.owner == *user && kept.draft.is_some() && (kept.damage.is_some() || shrinks)
+    })
 }
 
 #[async_trait::async_trait]

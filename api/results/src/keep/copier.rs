@@ -22,7 +22,7 @@ use super::Abort;
 use super::tree::{Tree, loose_link};
 use super::writer::CopyWriter;
 use crate::cluster::Results;
-use crate::copy::{StoredCopy, Walk};
+use crate::copy::{CLOCK_SKEW_MS, StoredCopy, Walk};
 use crate::error::{ErrorKind, ReadError};
 use crate::history::BATCH_TASKS_MAX;
 use crate::item::{Item, Kind};
@@ -34,8 +34,6 @@ const NAMES_MAX: usize = 20_000;
 const TASK_NAMES_MIN: usize = 8;
 /// The targets of links that are kept for one task beside its kept paths.
 const TASK_TARGETS_MAX: usize = 256;
-/// How far the clock of a node may be ahead.
-const CLOCK_SKEW_MS: u64 = 2_000;
 
 /// What to copy.
 pub(super) struct Order {
@@ -69,6 +67,7 @@ struct Copier<'a> {
     names_max: usize,
     trees: u64,
     files: u64,
+    has_targets: bool,
     /// The number of tasks that lack something, and the cause for the first.
     gaps: u64,
     first_gap: Option<String>,
@@ -123,6 +122,7 @@ pub(super) async fn write(results: &Results, order: &Order) -> Result<Draft, Abo
         names_max: (NAMES_MAX / indices.len().max(1)).max(TASK_NAMES_MIN),
         trees: 0,
         files: 0,
+        has_targets: false,
         gaps: 0,
         first_gap: None,
     };
@@ -132,6 +132,7 @@ pub(super) async fn write(results: &Results, order: &Order) -> Result<Draft, Abo
     let recipe = Recipe {
         paths: order.paths.clone(),
         content: copier.writer.end_content().await?,
+        has_targets: copier.has_targets,
     };
     let mut empty_paths = order.paths.clone();
     empty_paths.retain(|path| copier.empty.contains(&record_path(path)));
@@ -372,6 +373,7 @@ impl Copier<'_> {
                 // The top of a tree has no escapes.
                 let mut is_whole = was_kept || has_room && !overlaps && !target.contains('\\');
                 if is_whole {
+                    self.has_targets = true;
                     self.reader.request.path.clone_from(&target);
                     self.reader.request(&[task.attempt], false).await;
                     is_whole = self.copy_path(task, &target).await?;

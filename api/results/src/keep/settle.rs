@@ -1,5 +1,6 @@
 //! Does what is due for one kept job: a repair, a copy, and the deletion of discarded copies.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::command::{CopyStep, RepairStep};
@@ -15,7 +16,8 @@ use super::writer::TOO_MANY_PATHS;
 use crate::cluster::Results;
 use crate::copy::StoredCopy;
 use crate::error::{ErrorKind, ReadError};
-use crate::store::Place;
+use crate::paths::kept_path;
+use crate::store::{CachedStore, Place};
 
 const ADOPTION_PERIOD: Millis = Millis(24 * 3_600_000);
 
@@ -30,6 +32,27 @@ pub(super) fn is_due(state: &State, job: JobId, kept: &KeptJob) -> bool {
 fn is_copy_due(state: &State, job: JobId, kept: &KeptJob) -> bool {
     let is_refused = matches!(&kept.status, KeepStatus::Failed(reason) if reason == TOO_MANY_PATHS);
     !is_refused && state.is_copy_due(job, kept)
+}
+
+/// Opens a copy. A root that was made from a manifest gets the paths of its tasks, and a gap, so
+/// that it is copied again with a complete record.
+async fn open_as_root(
+    store: Arc<CachedStore>,
+    place: Place,
+    root: &mut CopyRoot,
+) -> Result<Arc<StoredCopy>, ReadError> {
+    let copy = StoredCopy::open(store, place, root.copy.summary.clone()).await?;
+    if root.paths.is_empty() {
+        let mut paths = BTreeSet::new();
+        for (_, page) in &copy.manifest.tasks {
+            for task in copy.task_page(*page).await?.iter() {
+                paths.extend(task.trees.iter().filter_map(|(top, _)| kept_path(top)));
+            }
+        }
+        root.paths = paths.into_iter().collect();
+        root.copy.summary.gap = Some("it is not known whether it has all tasks".into());
+    }
+    Ok(copy)
 }
 
 impl Results {
@@ -95,15 +118,25 @@ impl Results {
         let copies = bucket
             .copies(&format!("{}/{job}/", state.meta().cluster))
             .await?;
-        for (place, _) in copies.into_iter().rev() {
+        // What has no root may be half deleted, and must not replace a copy that still exists.
+        let has_own = kept.copy.as_ref().is_some_and(|own| {
+            let mut places = copies.iter();
+            !own.location.is_in_bucket || places.any(|(place, _)| place.copy == own.location.id)
+        });
+        for (place, listed) in copies.into_iter().rev() {
             if !state.may_adopt(job, place.copy) {
                 continue;
             }
-            let Some(root) = bucket.root(&place).await? else {
+            let root = if has_own {
+                bucket.root(&place).await?
+            } else {
+                bucket.find_root(&place, &listed).await?
+            };
+            let Some(mut root) = root else {
                 continue;
             };
             let store = self.store_of(root.copy.location)?;
-            let copy = match StoredCopy::open(store, place, root.copy.summary.clone()).await {
+            let copy = match open_as_root(store, place, &mut root).await {
                 Err(error) if error.is_damage() => continue,
                 opened => opened?,
             };

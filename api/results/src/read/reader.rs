@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::{Either, select};
 use model::files::record::{Position, RecordQuery};
-use model::{AttemptId, JobId};
+use model::{AttemptId, JobId, Timestamp};
 use notation::result_paths::unescape;
 use tokio::time::sleep;
 
@@ -20,11 +20,11 @@ use super::streams::Streams;
 use super::{Attempt, Audience, PATIENCE, Request};
 use crate::cluster::Results;
 use crate::comparisons::Comparison;
-use crate::copy::StoredCopy;
+use crate::copy::{CLOCK_SKEW_MS, StoredCopy};
 use crate::error::{ErrorKind, ReadError};
-use crate::item::Item;
+use crate::item::{Item, Kind};
 use crate::node::FileRef;
-use crate::paths::{has_logs, log_at, overlaps_kept};
+use crate::paths::{WORK, has_logs, log_at, overlaps_kept};
 
 /// The items of attempts, from their kept copies and their nodes.
 pub struct Reader {
@@ -58,6 +58,8 @@ struct Fallback {
     /// Set if the node may not have what was kept. Nothing is then delivered.
     doubt: Option<ReadError>,
     is_late: bool,
+    /// For the logs of a copy of version 3, which has no record of their removal: when it was made.
+    logs_kept_at: Option<Timestamp>,
     /// The last path that the copy has delivered.
     after: Option<PathBuf>,
 }
@@ -67,7 +69,9 @@ impl Results {
     pub fn has_copy_of(&self, job: JobId, path: &str) -> bool {
         let state = self.log.state();
         state.kept_job(job).is_some_and(|kept| {
-            kept.copy.is_some() && (has_logs(path) || overlaps_kept(kept, path))
+            let has_targets = kept.recipe().is_some_and(|recipe| recipe.has_targets);
+            let may_be_target = has_targets && path.starts_with(WORK);
+            kept.copy.is_some() && (has_logs(path) || overlaps_kept(kept, path) || may_be_target)
         })
     }
 
@@ -298,6 +302,7 @@ impl Reader {
             }
             Err(cause) => {
                 let fallback = self.fallback(attempt, cause);
+                query.with_attributes |= fallback.logs_kept_at.is_some();
                 self.plans.insert(attempt.id, Plan::Fallback(fallback));
             }
         }
@@ -354,7 +359,17 @@ impl Reader {
     }
 
     fn fallback(&self, attempt: Attempt, cause: ReadError) -> Fallback {
+        let state = self.results.log.state();
+        let mut logs_kept_at = None;
+        if let Some(kept) = state.kept_job(attempt.id.task.job)
+            && kept.recipe().is_none()
+            && !self.request.query.logs.is_empty()
+            && self.results.has_attributes()
+        {
+            logs_kept_at = kept.copy.as_ref().map(|copy| copy.at);
+        }
         Fallback {
+            logs_kept_at,
             doubt: self.doubt(attempt.id.task.job, &cause),
             cause,
             is_late: false,
@@ -386,6 +401,14 @@ impl Fallback {
         }
         let both = |error| cause.kind.clone().because(format!("{cause}; {error}"));
         while let Some(item) = nodes.next(attempt).await.map_err(both)? {
+            if let (Some(kept_at), Kind::File(log)) = (self.logs_kept_at, &item.kind) {
+                if log.modified_ms > kept_at.0 + CLOCK_SKEW_MS {
+                    return Err(cause.clone());
+                }
+                if log.length == 0 && !request.query.with_attributes {
+                    continue;
+                }
+            }
             if Some(unescape(&item.path)) > self.after {
                 return Ok(Some(item));
             }

@@ -92,7 +92,7 @@ async fn confirm_removal(session: &Session, mut id: JobRef, args: &Keep) -> Resu
     let copies = lost.items.iter().filter(|loss| !loss.waiting);
     let copies = Vec::from_iter(copies.map(|loss| loss.job.to_string()));
     if copies.is_empty() {
-        return Ok(());
+        lost.items.clear();
     }
     let mut what = "results".to_owned();
     if !args.paths.is_empty() {

@@ -169,6 +169,8 @@ pub struct Recipe {
     pub paths: Vec<String>,
     /// The digest of the names and bytes of its files, and of its links.
     pub content: Digest,
+    /// True if it also has the targets of links, outside these paths.
+    pub has_targets: bool,
 }
 
 impl Damage {

@@ -233,6 +233,7 @@ fn root() -> CopyRoot {
     let recipe = Some(Recipe {
         paths: vec!["out".into()],
         content: Digest([2; 32]),
+        has_targets: true,
     });
     CopyRoot {
         owner: "alice".into(),
