@@ -12,7 +12,7 @@ use agent_core::limit::{ConcurrencyLimit, Permit};
 use api::{JobConnection, JobPeer};
 use bytes::Bytes;
 use model::command::DrainNode;
-use model::files::lineage::ResultPart;
+use model::files::lineage::{ResultPart, ResultSelection};
 use model::files::volume_view::{MountPoints, VolumeOrder};
 use model::jobs::Job;
 use model::jobs::assignment::AttemptRef;
@@ -145,7 +145,10 @@ impl Calls {
             }
             CallRequest::Barrier(attempt) => self.wait_for_gang(node, attempt).await,
             CallRequest::Results(attempt, position) => {
-                self.request_results(node, attempt, position)
+                self.request_results(node, attempt, position, None)
+            }
+            CallRequest::SelectedResults(attempt, position, selection) => {
+                self.request_results(node, attempt, position, Some(selection))
             }
             CallRequest::Observe(observation) => self.observe(node, observation).await,
             CallRequest::Volumes => self.require_leader().map(|()| Target::Volumes),
@@ -197,12 +200,14 @@ impl Calls {
         node: NodeId,
         attempt: AttemptRef,
         position: u32,
+        selection: Option<ResultSelection>,
     ) -> Result<Target, CallError> {
         job_on(&self.raft.read(), node, attempt)?;
         let (parts, response) = mpsc::channel(1);
         let request = api::ResultRequest {
             attempt,
             position: position as usize,
+            selection,
             parts,
         };
         self.api

@@ -29,6 +29,9 @@ pub enum SkipReason {
     /// The file was truncated while it was archived.
     #[error("truncated while it was read; the rest is filled with zeros")]
     Shorter,
+    /// Its node has given up its copy of an input.
+    #[error("an unchanged input, which its node has removed to free space")]
+    Evicted,
     /// Any other error of the operating system.
     #[error("cannot be read")]
     Unreadable,

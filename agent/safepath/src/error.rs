@@ -46,6 +46,9 @@ pub enum PathError {
     /// The user lacks the permission.
     #[error("`{0}`: permission denied")]
     Denied(String),
+    /// The content of an input was removed by [`Root::evict_files`](crate::Root::evict_files).
+    #[error("`{0}` was {reason}", reason = packer::SkipReason::Evicted)]
+    Evicted(String),
     /// The path leads out of the root directory.
     #[error("`{0}` is outside of the root directory")]
     Outside(String),

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 use rustix::io::Errno;
@@ -31,16 +31,17 @@ const OPTIONS: [(&str, &str); 4] = [
 pub struct Overlay(OwnedFd);
 
 impl Overlay {
-    /// Shows what a writable overlay of both directories has shown. It needs no free space.
+    /// The directories whose names fit into one option of the kernel.
+    pub const DIRECTORIES_MAX: usize = 11;
+
+    /// Shows the directories, of which the first is on top. With the upper directory of a writable
+    /// overlay in front of its lower ones, it shows what that has shown. It needs no free space.
     ///
     /// # Errors
-    /// Those of the kernel.
-    pub fn read_only(lower: &Path, upper: &Path) -> io::Result<Overlay> {
-        let (lower, upper) = (File::open(lower)?, File::open(upper)?);
-        mount(
-            &[("lowerdir", format!("{}:{}", name(&upper), name(&lower)))],
-            false,
-        )
+    /// Those of the kernel, which wants at least two directories.
+    pub fn read_only(dirs: &[PathBuf]) -> io::Result<Overlay> {
+        let dirs = open_all(dirs)?;
+        mount(&[("lowerdir", names(&dirs))], false)
     }
 
     /// `scratch` is an empty directory on the file system of `upper`. A volatile overlay omits all
@@ -49,20 +50,20 @@ impl Overlay {
     /// # Errors
     /// Those of the kernel.
     pub fn writable(
-        lower: &Path,
+        lower: &[PathBuf],
         upper: &Path,
         scratch: &Path,
         is_volatile: bool,
     ) -> io::Result<Overlay> {
+        let lower = open_all(lower)?;
+        let upper = File::open(upper)?;
+        let scratch = File::open(scratch)?;
         let dirs = [
-            ("lowerdir", File::open(lower)?),
-            ("upperdir", File::open(upper)?),
-            ("workdir", File::open(scratch)?),
+            ("lowerdir", names(&lower)),
+            ("upperdir", name(&upper)),
+            ("workdir", name(&scratch)),
         ];
-        mount(
-            &dirs.each_ref().map(|(key, dir)| (*key, name(dir))),
-            is_volatile,
-        )
+        mount(&dirs, is_volatile)
     }
 
     /// What is attached to a directory, if anything.
@@ -124,6 +125,14 @@ impl Overlay {
     pub fn root(&self, ids: Credentials) -> io::Result<Root> {
         Ok(Root::of(self.0.try_clone()?, ids))
     }
+}
+
+fn open_all(dirs: &[PathBuf]) -> io::Result<Vec<File>> {
+    dirs.iter().map(File::open).collect()
+}
+
+fn names(dirs: &[File]) -> String {
+    Vec::from_iter(dirs.iter().map(name)).join(":")
 }
 
 /// The options have a limited length, and their own syntax for paths.

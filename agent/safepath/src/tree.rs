@@ -8,6 +8,7 @@
 mod archive;
 mod chown;
 mod copy;
+mod layer;
 mod list;
 mod read;
 mod remove;
@@ -31,7 +32,8 @@ use crate::openat::{
 use crate::resolve::open_root;
 
 pub use archive::{ArchiveSummary, Format, SKIPPED_FILES_NAME};
-pub use copy::CopyOptions;
+pub use copy::{CopyOptions, MemberHeader};
+pub(crate) use layer::is_evicted;
 pub use list::Page;
 pub use read::OpenedFile;
 pub use remove::remove_all;

@@ -527,6 +527,9 @@ impl Runner {
         if let Some(uploads) = &self.shared.options.uploads {
             uploads.gc(age, || self.is_active_name());
         }
+        if self.shared.options.storage.take_has_evicted() {
+            self.shared.disk_usage.prune();
+        }
     }
 
     /// Removes unused images while the engine's disk is nearly full.

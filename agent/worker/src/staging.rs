@@ -74,6 +74,17 @@ pub(crate) struct Transfer {
     abort: watch::Receiver<Option<String>>,
 }
 
+/// Where a node gets the uploads and results of an attempt, and how it stores them.
+pub(crate) struct InputStorage<'a> {
+    pub(crate) cache: Option<&'a Arc<UploadCache>>,
+    pub(crate) calls: Option<&'a CallClient>,
+    pub(crate) storage: &'a AttemptDirs,
+    /// Set if the attempt can have input layers.
+    pub(crate) layer_owner: Option<&'a AttemptMeta>,
+    /// True from cluster version 4 on: heads list results, and layers can have others below them.
+    pub(crate) shares_copies: bool,
+}
+
 /// Runs `work` on a new thread for at most `limit`. Returns `None` if `stopped` completes first.
 pub(crate) async fn run<T: Send + 'static>(
     (assignment, attempt_dir, ids): (Arc<Assignment>, AttemptDir, Credentials),
@@ -111,17 +122,16 @@ pub(crate) async fn run<T: Send + 'static>(
 }
 
 impl Transfer {
-    /// Fetches the uploads and the inputs; stops at the first error. With `layer_owner`, the
-    /// uploads are an input layer. Returns notes for the user. Blocks.
+    /// Fetches the uploads and the inputs; stops at the first error. Returns notes for the user.
+    /// Blocks.
     pub(crate) fn fetch_inputs(
         &self,
         secrets: &[SecretFile],
-        cache: Option<&Arc<UploadCache>>,
-        calls: Option<&CallClient>,
-        storage: &AttemptDirs,
-        layer_owner: Option<&AttemptMeta>,
+        node: &InputStorage<'_>,
         quota: &mut QuotaReservation,
     ) -> Result<Vec<String>, TransferError> {
+        let storage = node.storage;
+        storage.evict_inputs(0);
         if storage.is_low_on_space() {
             return Err(node_fault("the node is short of disk space".into()));
         }
@@ -144,37 +154,48 @@ impl Transfer {
             is_durable: false,
             reserve: &mut reserve,
         };
-        if !self.assignment.spec.attachments().files.is_empty() {
-            let (uploads, dir) = (self.uploads(cache)?, &self.attempt_dir.dir);
-            let unpacked = match layer_owner {
-                Some(meta) => uploads.unpack_once(&storage.layers, dir, meta, &mut options),
-                None => uploads.unpack(&self.work()?, true, &mut options),
-            };
-            unpacked.map_err(about("upload"))?;
-            if layer_owner.is_none() {
-                storage
-                    .record_uploaded(&self.attempt_dir, &self.ids)
-                    .map_err(about("upload"))?;
-            }
-        }
         let attachments = self.assignment.spec.attachments();
+        if !attachments.files.is_empty() {
+            let uploads = self.uploads(node.cache)?;
+            self.unpack_uploads(node, &uploads, &mut options)
+                .map_err(about("upload"))?;
+        }
         let takes_results = !attachments.lineage().inputs.is_empty();
         let mut taken = results::Taken::default();
         if takes_results {
-            taken = self.fetch_results(
-                storage,
-                calls.ok_or("this node cannot fetch results")?,
-                &self.uploads(cache)?,
-                &mut options,
-            )?;
+            taken = self.fetch_results(node, &mut options)?;
+        } else {
+            self.mount(storage).map_err(about("upload"))?;
         }
-        if takes_results || layer_owner.is_none() && !attachments.files.is_empty() {
+        if takes_results || node.layer_owner.is_none() && !attachments.files.is_empty() {
             storage
                 .record_given(&self.attempt_dir, &self.ids, &taken.origins)
                 .map_err(about("inputs"))?;
         }
         self.fetch_named_inputs(secrets, &mut options)?;
         Ok(taken.notes)
+    }
+
+    fn unpack_uploads(
+        &self,
+        node: &InputStorage<'_>,
+        uploads: &AttemptUploads,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), PathError> {
+        if let Some(meta) = node.layer_owner {
+            let dir = &self.attempt_dir.dir;
+            return uploads.unpack_once(node.storage, dir, meta, node.shares_copies, options);
+        }
+        let work = Root::open(&self.attempt_dir.work(), self.ids.clone())?;
+        uploads.unpack(&work, true, options)?;
+        node.storage.record_uploaded(&self.attempt_dir, &self.ids)
+    }
+
+    /// Shows the layers of the job directory in it, if it has any.
+    fn mount(&self, storage: &AttemptDirs) -> Result<(), PathError> {
+        let is_volatile = self.assignment.chain().is_some();
+        let mounted = storage.layers.mount(&self.attempt_dir.dir, is_volatile);
+        mounted.map_err(PathError::Reader)
     }
 
     /// Unpacks the environment, unless the node has it. Blocks.
@@ -302,13 +323,22 @@ fn node_fault(message: String) -> TransferError {
 /// Describes an error, and says what it is about.
 fn about(subject: &str) -> impl Fn(PathError) -> TransferError {
     move |error| {
-        let is_outage = matches!(&error, PathError::Reader(cause)
-            if cause.kind() == ErrorKind::HostUnreachable);
-        let cause = describe(error);
+        let cause = describe_fetch(error);
         TransferError {
             message: format!("{subject}: {}", cause.message),
-            is_node_fault: cause.is_node_fault || is_outage,
+            ..cause
         }
+    }
+}
+
+/// Describes an error of a transfer from the heads, whose outage is not the fault of the job.
+fn describe_fetch(error: PathError) -> TransferError {
+    let is_outage = matches!(&error, PathError::Reader(cause)
+        if cause.kind() == ErrorKind::HostUnreachable);
+    let cause = describe(error);
+    TransferError {
+        is_node_fault: cause.is_node_fault || is_outage,
+        ..cause
     }
 }
 

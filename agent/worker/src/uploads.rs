@@ -2,13 +2,15 @@
 
 mod environment;
 mod image_source;
+mod layer;
+mod manifest;
 mod saved_image;
 mod spool;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::{self, Read};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
@@ -20,7 +22,6 @@ use model::files::image_pin::ImagePin;
 use model::files::upload::{Blob, Digest, Upload};
 use model::jobs::assignment::{Assignment, AttemptRef};
 use model::users::UserName;
-use runtime::attempt_meta::AttemptMeta;
 use safepath::{CopyOptions, PathError, Root};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedMutexGuard, mpsc, watch};
@@ -28,7 +29,6 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use transport::message::{HeadAddr, UploadError, UploadOperation, UploadRequest, UploadResponse};
 
-use crate::files::layers::Layers;
 use crate::secrets::SecretsClient;
 
 /// How long a blob stays in the cache without a use.
@@ -218,31 +218,20 @@ impl AttemptUploads {
         Ok(())
     }
 
-    /// Unpacks them into a layer for the job directory `dir`, unless the node has that. Blocks.
-    pub(crate) fn unpack_once(
-        &self,
-        layers: &Layers,
-        dir: &Path,
-        meta: &AttemptMeta,
-        options: &mut CopyOptions<'_>,
-    ) -> Result<(), PathError> {
-        let key = Layers::key(&self.assignment, meta);
-        let layer = layers.link(dir, key).map_err(PathError::Reader)?;
-        let _unpacking = self
-            .block_on(self.cache.lock(&self.assignment.owner, key))
-            .map_err(PathError::Reader)?;
-        if !layer.is_complete() {
-            layer.create(meta, |root| self.unpack(root, false, options))?;
-        }
-        layers
-            .mount(dir, self.assignment.chain().is_some())
+    /// Waits until no other attempt of the owner fetches what has this key. Blocks.
+    pub(crate) fn lock(&self, key: Digest) -> Result<OwnedMutexGuard<()>, PathError> {
+        self.block_on(self.cache.lock(&self.assignment.owner, key))
             .map_err(PathError::Reader)
     }
 
     /// Begins to fetch the content of an upload. That ends when the reader is dropped.
     pub(crate) fn read(&self, upload: &Upload, is_cached: bool) -> UploadReader {
+        self.read_blobs(upload.blobs().collect(), is_cached)
+    }
+
+    fn read_blobs(&self, wanted: Vec<Blob>, is_cached: bool) -> UploadReader {
         let (sender, blobs) = mpsc::channel(1);
-        let wanted = Vec::from_iter(upload.blobs());
+        let remaining = wanted.len();
         let this = self.clone();
         self.cache.runtime.spawn(async move {
             let forward = async {
@@ -258,7 +247,7 @@ impl AttemptUploads {
         });
         UploadReader {
             blobs,
-            remaining: upload.parts.len(),
+            remaining,
             current: Bytes::new(),
         }
     }

@@ -196,6 +196,7 @@ fn describe(omission: Omission) -> &'static str {
             "this input, and any after it in its folder, are not among the kept results"
         }
         Omission::InputsBelow => "any inputs in it are not among the kept results",
+        Omission::Evicted => "its node has removed this input to free space",
         Omission::Other => "it was not kept",
         Omission::OthersBelow => "whatever it has besides the kept paths is not available",
     }

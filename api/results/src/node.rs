@@ -155,6 +155,9 @@ impl NodeItems {
                 RecordKind::Link(target) => Kind::Link(target),
                 RecordKind::Absent => Kind::Absent,
                 RecordKind::Omitted => omitted(&path, details),
+                RecordKind::Evicted => {
+                    Kind::NotKept(Omission::Evicted, "the job had not changed it".into())
+                }
             };
             let item = Item {
                 path,

@@ -1,5 +1,6 @@
 //! Sends the results of a job to the node of its consumer, as a tar archive (ADR 59).
 
+mod local;
 mod notes;
 
 use std::io;
@@ -7,25 +8,38 @@ use std::path::{Component, Path, PathBuf};
 
 use api_types::files::record::FileRecord;
 use bytes::Bytes;
-use model::files::lineage::{ESCAPED_COLON, Lineage, ResultInput, ResultPart, ResultTasks};
+use model::files::lineage::{
+    ESCAPED_COLON, Lineage, ListedResult, ResultInput, ResultPart, ResultSelection, ResultTasks,
+};
 use model::files::record::{Extent, Origin, RecordQuery};
+use model::files::tree_summary::{TreeEntry, TreeSummary};
+use model::files::upload::Digest;
 use model::id::AttemptRef;
+use model::jobs::attempt::Attempt;
+use model::jobs::Job;
 use model::text::truncated;
-use model::{AttemptId, JobId, NodeId};
+use model::JobId;
 use notation::result_paths::{place, stays_inside, task_label, unescape};
-use results::read::{Audience, Packing, Reader, Request};
+use results::read::{Audience, Packing};
 use results::{ErrorKind, Item, Kind, ReadError};
+use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 
+use self::local::local_attempt;
 use self::notes::{NAMED_MAX, Notes};
 use super::own_sample;
 use super::readings::Delivery;
 use super::task_reader::{Sink, TaskReader};
 use crate::jobs::record::StoredJob;
-use crate::jobs::tasks::{Selection, Tasks};
+use crate::jobs::tasks::Selection;
 use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
 use crate::service::{Service, Snapshot};
+
+/// The tasks whose results are listed for a single job, and for the tasks of an array. So many
+/// results are usually small, and a single job would hardly gain from knowing them.
+const LISTED_TASKS_MAX: u64 = 1_000;
+const SHARED_LISTED_TASKS_MAX: u64 = 100_000;
 
 /// The request of a node for one input of an attempt.
 pub struct ResultRequest {
@@ -33,6 +47,8 @@ pub struct ResultRequest {
     pub attempt: AttemptRef,
     /// The position among the results that its job takes.
     pub position: usize,
+    /// `None` for the whole archive.
+    pub selection: Option<ResultSelection>,
     /// Receives the response.
     pub parts: mpsc::Sender<ResultPart<Bytes>>,
 }
@@ -44,6 +60,7 @@ struct Archive<'a> {
     from: String,
     parts: &'a mpsc::Sender<ResultPart<Bytes>>,
     tar: Packing,
+    selection: Option<&'a ResultSelection>,
     labels_tasks: bool,
     /// That of the consumer.
     lineage: &'a Lineage,
@@ -62,6 +79,9 @@ struct Task {
     /// The task from which it has inherited its files.
     source: Option<model::JobRef>,
     name: String,
+    attempt_number: Option<u32>,
+    /// Its entries so far, if they are listed.
+    listed: Option<ListedResult>,
     has_succeeded: bool,
     /// Its folder, which appears with its first entry.
     folder: Option<Item>,
@@ -124,22 +144,7 @@ impl ResultRequest {
                 "run it again",
             ));
         }
-        let mut first_later = job.id;
-        // The tasks of an array must agree, whenever they are placed.
-        for repair in snapshot
-            .data
-            .result_sources(producer, None)
-            .into_iter()
-            .filter(|id| job.array.is_none() && *id > job.id)
-        {
-            if let Some(StoredJob::Finished(ended)) =
-                caller.find_stored(&snapshot.data, repair).await?
-                && ended.finished_at <= attempt.placed_at
-            {
-                first_later = first_later.max(JobId(repair.0 + 1));
-            }
-        }
-        let sources = snapshot.data.result_sources(producer, Some(first_later));
+        let sources = sources_for(caller, snapshot, (job, attempt), producer).await?;
         let index = match input.tasks {
             ResultTasks::All => {
                 let record = caller.find_results(snapshot, producer.into()).await?;
@@ -157,9 +162,10 @@ impl ResultRequest {
             index,
         };
         Box::pin(delivery.record(caller, snapshot)).await?;
-        let indices = index.map(|index| index.to_string());
+        let mut indices = index.map(|index| index.to_string());
         let from = format!("work/{}", input.path);
         if let Some(index) = &indices
+            && self.selection.is_none()
             && !lineage.passes_on
             && let Some(local) = Box::pin(local_attempt(
                 caller,
@@ -172,6 +178,9 @@ impl ResultRequest {
         {
             return Ok(ResultPart::Local(local));
         }
+        if let Some(ResultSelection::Tasks(wanted)) = &self.selection {
+            indices.get_or_insert_with(|| wanted.clone());
+        }
         let selection = Selection {
             indices: indices.as_deref(),
             ..Selection::ALL
@@ -179,6 +188,14 @@ impl ResultRequest {
         let mut reader =
             TaskReader::new(caller, snapshot, producer.into(), selection, &sources).await?;
         reader.reads_only_successes = true;
+        let listed_max = if job.array.is_some() {
+            SHARED_LISTED_TASKS_MAX
+        } else {
+            LISTED_TASKS_MAX
+        };
+        if self.selection == Some(ResultSelection::List) && reader.count() > listed_max {
+            return Ok(ResultPart::Unlisted);
+        }
         if lineage.allows_failed {
             Box::pin(reader.accept_failures(selection)).await?;
         } else if !lineage.allows_missing {
@@ -190,6 +207,7 @@ impl ResultRequest {
             from,
             parts: &self.parts,
             tar: Packing::for_node(),
+            selection: self.selection.as_ref(),
             labels_tasks: index.is_none(),
             lineage,
             notes: Box::pin(Notes::new(caller, snapshot, producer, &input.path)).await?,
@@ -200,6 +218,30 @@ impl ResultRequest {
         archive.fill(reader, snapshot.data.meta().version).await?;
         Ok(ResultPart::Complete)
     }
+}
+
+/// The producer and those of its repairs that count for an attempt of a consumer.
+async fn sources_for(
+    caller: &Caller,
+    snapshot: &Snapshot,
+    (job, attempt): (&Job, &Attempt),
+    producer: JobId,
+) -> Result<Vec<JobId>, Error> {
+    let mut first_later = job.id;
+    // The tasks of an array must agree, whenever they are placed.
+    for repair in snapshot
+        .data
+        .result_sources(producer, None)
+        .into_iter()
+        .filter(|id| job.array.is_none() && *id > job.id)
+    {
+        if let Some(StoredJob::Finished(ended)) = caller.find_stored(&snapshot.data, repair).await?
+            && ended.finished_at <= attempt.placed_at
+        {
+            first_later = first_later.max(JobId(repair.0 + 1));
+        }
+    }
+    Ok(snapshot.data.result_sources(producer, Some(first_later)))
 }
 
 async fn require_success(reader: &mut TaskReader<'_>, job: JobId) -> Result<(), Error> {
@@ -225,60 +267,6 @@ async fn require_success(reader: &mut TaskReader<'_>, job: JobId) -> Result<(), 
     ))
 }
 
-/// The attempt from which the consumer's node can copy a sample itself: one of the same owner on
-/// that node, with a path that has files and nothing to leave out or to refuse.
-async fn local_attempt(
-    caller: &Caller,
-    snapshot: &Snapshot,
-    (sources, index): (&[JobId], &str),
-    node: NodeId,
-    path: String,
-) -> Option<AttemptId> {
-    for &job in sources {
-        let succeeded = Selection {
-            states: Some("succeeded"),
-            indices: Some(index),
-            first: 0,
-        };
-        let mut source = Tasks::select(caller, snapshot, job.into(), succeeded)
-            .await
-            .ok()?;
-        if source.advance().await.ok()?.is_none() {
-            continue;
-        }
-        let is_own = source.record.owner() == caller.name();
-        let attempt = source
-            .record
-            .attempt(None)
-            .ok()?
-            .filter(|attempt| is_own && attempt.node == node)
-            .filter(|attempt| snapshot.data.kept_job(attempt.id.task.job).is_none())?;
-        let query = RecordQuery {
-            extent: Extent::Names,
-            ..RecordQuery::default()
-        };
-        let request = Request {
-            requester: caller.name().clone(),
-            owner: caller.name().clone(),
-            path,
-            query,
-            audience: Audience::Consumer,
-        };
-        let mut names = Reader::new(&caller.service.results, request);
-        let mut has_files = false;
-        names.request(&[attempt.located()], false).await;
-        while let Some(item) = names.next(attempt.located()).await.ok()? {
-            match item.kind {
-                Kind::File(_) if !item.details.is_input => has_files = true,
-                Kind::Directory => {}
-                _ => return None,
-            }
-        }
-        return has_files.then_some(attempt.id);
-    }
-    None
-}
-
 fn task_name(job: JobId, index: Option<u32>, sample: Option<&str>) -> String {
     match (index, sample) {
         (None, _) => format!("job {job}"),
@@ -301,6 +289,8 @@ impl Sink for Archive<'_> {
                 .as_deref()
                 .and_then(|task| task.parse().ok()),
             index: header.task,
+            attempt_number: header.attempt,
+            listed: None,
             has_succeeded: header.job.is_none() && header.attempt.is_some(),
             folder: None,
             has_folder: false,
@@ -357,6 +347,35 @@ impl Sink for Archive<'_> {
 }
 
 impl Task {
+    /// Adds an entry to the list. The first one is its file or folder, at `path`.
+    fn list(&mut self, path: &Path, below: &Path, item: &Item) {
+        let job = self.source.map_or(self.job, |source| source.job);
+        let index = self.source.map_or(self.index, |source| source.task);
+        let run = job.task_at(index.unwrap_or(0));
+        let listed = self.listed.get_or_insert_with(|| ListedResult {
+            index: self.index.unwrap_or(0),
+            attempt: run.attempt(self.attempt_number.unwrap_or(1)),
+            place: path.as_os_str().as_encoded_bytes().into(),
+            summary: TreeSummary::default(),
+        });
+        let target;
+        let entry = match &item.kind {
+            Kind::File(section) => TreeEntry::File {
+                size: section.size,
+                modified_ms: section.modified_ms,
+            },
+            Kind::Link(text) => {
+                target = unescape(text);
+                TreeEntry::Link(target.as_os_str().as_encoded_bytes())
+            }
+            _ => TreeEntry::Directory,
+        };
+        let sha256 = |text: &[u8]| Digest(Sha256::digest(text).into());
+        listed
+            .summary
+            .add(below.as_os_str().as_encoded_bytes(), entry, sha256);
+    }
+
     fn refusal(&self, item: &Item, error: &io::Error) -> Error {
         Error::conflict(
             format!("{}: {:.200}: {error}", self.name, item.path),
@@ -369,6 +388,11 @@ impl Archive<'_> {
     /// Sends the results that a reader has, and then the notes about them.
     async fn fill(mut self, reader: TaskReader<'_>, version: u8) -> Result<(), Error> {
         let query = RecordQuery {
+            extent: if self.is_list() {
+                Extent::Names
+            } else {
+                Extent::Content
+            },
             with_attributes: true,
             follows_links: true,
             marks_uploads: self.lineage.passes_on,
@@ -376,6 +400,10 @@ impl Archive<'_> {
         };
         reader.send(self.from.clone(), query, &mut self).await?;
         self.finish(version).await
+    }
+
+    fn is_list(&self) -> bool {
+        self.selection == Some(&ResultSelection::List)
     }
 
     fn take_task(&mut self) -> Result<Task, Error> {
@@ -454,6 +482,10 @@ impl Archive<'_> {
             let name = path.as_os_str().as_encoded_bytes().into();
             self.send(ResultPart::Origin(name, origin)).await;
         }
+        if self.is_list() {
+            task.list(&path, below, item);
+            return Ok(());
+        }
         self.tar.begin(&path, item)?.map_err(io::Error::other)
     }
 
@@ -487,6 +519,9 @@ impl Archive<'_> {
                 self.remedy_for_empty(&task),
             ));
         }
+        if let Some(listed) = task.listed {
+            self.send(ResultPart::Listed(listed)).await;
+        }
         Ok(())
     }
 
@@ -511,6 +546,8 @@ impl Archive<'_> {
 
     async fn finish(mut self, version: u8) -> Result<(), Error> {
         self.end_task().await?;
+        // The list has shown that the tasks together have a result.
+        self.has_result |= matches!(self.selection, Some(ResultSelection::Tasks(_)));
         // A task that takes a single sample may do without it.
         if !self.has_result && (self.labels_tasks || !self.lineage.allows_missing) {
             let hint = format!(
@@ -530,6 +567,9 @@ impl Archive<'_> {
             for line in self.notes.lines() {
                 self.send(ResultPart::Note(line)).await;
             }
+        }
+        if self.is_list() {
+            return Ok(());
         }
         let rest = self
             .tar

@@ -121,6 +121,11 @@ impl<'a> TaskReader<'a> {
         })
     }
 
+    /// The number of the selected tasks.
+    pub(super) fn count(&self) -> u64 {
+        self.tasks.selected().len()
+    }
+
     /// Reads a task without any success from the first of the sources that has it.
     pub(super) async fn accept_failures(&mut self, selection: Selection<'_>) -> Result<(), Error> {
         for job in Vec::from_iter(self.sources.iter().map(|source| source.job)) {

@@ -8,6 +8,7 @@ use api_types::files::record::FileRecord;
 use axum::body::Body;
 use futures_util::{StreamExt, stream};
 use model::JobRef;
+use model::files::kept::index::Omission;
 use model::files::record::RecordQuery;
 use notation::result_paths::{place, stays_inside, task_label, unescape};
 use results::read::Packing;
@@ -149,6 +150,7 @@ impl Archive {
             Kind::File(_) | Kind::Directory | Kind::Link(_) => self.begin(item)?,
             Kind::Absent => self.leave_out(&format!("it has not written {}", item.path)),
             Kind::Unreadable(_) => self.leave_out(&complaint),
+            Kind::NotKept(Omission::Evicted, _) => self.leave_out(&complaint),
             Kind::NotKept(..) if self.accepts_only_kept => self.leave_out(&complaint),
             Kind::NotKept(..) | Kind::Damaged(_) => return Err(io::Error::other(complaint)),
         }

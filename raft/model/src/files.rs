@@ -14,6 +14,7 @@ pub mod results;
 pub mod share;
 pub mod staging;
 pub mod stored_image;
+pub mod tree_summary;
 pub mod upload;
 pub(crate) mod volume_nodes;
 pub mod volume_view;

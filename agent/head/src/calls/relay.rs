@@ -66,6 +66,8 @@ pub(super) async fn results(node: Stream, mut parts: mpsc::Receiver<ResultPart<B
                 ResultPart::Complete => ResultPart::Complete,
                 ResultPart::Note(line) => ResultPart::Note(line),
                 ResultPart::Origin(path, origin) => ResultPart::Origin(path, origin),
+                ResultPart::Listed(result) => ResultPart::Listed(result),
+                ResultPart::Unlisted => ResultPart::Unlisted,
                 ResultPart::Busy => ResultPart::Busy,
                 ResultPart::Local(attempt) => ResultPart::Local(attempt),
                 ResultPart::Unavailable(reason) => ResultPart::Unavailable(reason),

@@ -7,6 +7,7 @@
 
 mod attributes;
 mod holes;
+mod member;
 mod unpack;
 
 use std::fs::File;
@@ -22,6 +23,7 @@ use rustix::fs::{linkat, mkdirat, openat, readlinkat, renameat, symlinkat, unlin
 use rustix::io::Errno;
 
 use self::attributes::MODE_MASK;
+pub use self::member::MemberHeader;
 use super::Root;
 use super::read::READ_FLAGS;
 use crate::error::PathError;

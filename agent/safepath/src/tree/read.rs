@@ -8,7 +8,7 @@ use std::time::SystemTime;
 
 use rustix::fs::{OFlags, fstat};
 
-use super::{MOUNT_CROSSING, Root};
+use super::{MOUNT_CROSSING, Root, is_evicted};
 use crate::entry::{modified, size};
 use crate::error::PathError;
 use crate::kind::Kind;
@@ -35,7 +35,7 @@ impl Root {
     ///
     /// # Errors
     /// Errors of the path as in [`resolve`](crate::resolve()); [`PathError::Directory`],
-    /// [`PathError::NotFile`].
+    /// [`PathError::NotFile`], [`PathError::Evicted`].
     pub fn open_file(&self, path: &Path) -> Result<OpenedFile, PathError> {
         let path = RelativePath::parse(path.as_os_str().as_bytes())?;
         self.as_user(|| {
@@ -43,6 +43,7 @@ impl Root {
             let fd = open_with_error(self.fd(), path, O_PATH_FLAGS, self.crossing)?;
             let stat = fstat(&fd).map_err(failed)?;
             match Kind::of(&stat) {
+                Kind::File if is_evicted(&stat) => return Err(PathError::Evicted(path.truncated())),
                 Kind::File => {}
                 Kind::Directory => return Err(PathError::Directory(path.truncated())),
                 Kind::Link => return Err(link_error(path.truncated(), &fd)),

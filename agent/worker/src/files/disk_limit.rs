@@ -110,7 +110,7 @@ impl RunningAttempt {
             extra_files::measured(&pids, &self.mount_points, &meta.ids()?, &self.extra_files)?;
         // Inputs count unless the job has deleted them. They are listed only if that can matter.
         let (layers, dir) = (&self.storage.layers, &self.attempt_dir.dir);
-        if let Some(inputs) = layers.of(dir).and_then(|layer| layer.meta()?.bytes)
+        if let Some(inputs) = layers.of(dir).map(|stack| stack.bytes())
             && meta.disk_limit
                 <= Some(
                     inputs

@@ -242,7 +242,8 @@ impl DiskUsageTable {
 
     fn insert(&self, attempt: AttemptId, meta: &AttemptMeta) {
         let mut finished = FinishedAttempt::of(meta);
-        if let Some(layer) = self.storage.layers.of(&self.storage.local_dir(attempt)) {
+        let stack = self.storage.layers.of(&self.storage.local_dir(attempt));
+        for layer in stack.into_iter().flat_map(|stack| stack.0) {
             self.insert_layer(layer);
         }
         let mut table = self.table();
@@ -275,12 +276,20 @@ impl DiskUsageTable {
         // Listed first: an attempt that finishes meanwhile already has metadata.
         let counted: Vec<AttemptId> = self.table().attempts.keys().copied().collect();
         let existing: BTreeSet<AttemptId> = self.storage.list_meta().collect();
-        let mut table = self.table();
-        for (_, removed) in
-            Vec::from_iter(table.layers.extract_if(.., |layer, _| !layer.is_complete()))
-        {
-            table.subtract(&removed);
+        let layers = Vec::from_iter(self.table().layers.keys().cloned());
+        for layer in layers {
+            // An eviction changes its size.
+            let meta = layer.meta().filter(|_| layer.is_complete());
+            let mut table = self.table();
+            if let Some(old) = table.layers.remove(&layer) {
+                table.subtract(&old);
+            }
+            if let Some(usage) = meta.as_ref().map(FinishedAttempt::of) {
+                table.add(&usage);
+                table.layers.insert(layer, usage);
+            }
         }
+        let mut table = self.table();
         for attempt in counted.iter().filter(|attempt| !existing.contains(attempt)) {
             if let Some(removed) = table.attempts.remove(attempt) {
                 table.subtract(&removed);

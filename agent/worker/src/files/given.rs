@@ -1,6 +1,6 @@
 //! Tells the files that an attempt was given from those that it has written (ADR 59).
 //!
-//! A file is given if its path, inode, size and time are those in the input layer, or those that
+//! A file is given if its path, inode, size and time are those in an input layer, or those that
 //! `ATTEMPT.given` has recorded after the copy. That file is a sorted list of short digests.
 //! `ATTEMPT.passed` lists those that count as results all the same, with their origins.
 
@@ -27,7 +27,7 @@ pub(super) const PASSED_EXTENSION: &str = "passed";
 /// The files that one attempt was given.
 #[derive(Default)]
 pub(crate) struct Given {
-    layer: Option<Root>,
+    layers: Vec<Root>,
     copied: Vec<u8>,
     /// In the order of the keys.
     passed: Vec<(Key, Origin)>,
@@ -69,7 +69,7 @@ impl AttemptDirs {
         let dir = self.local_dir(attempt);
         let list = self
             .layers
-            .of(&dir)
+            .linked(&dir)
             .map_or(dir.with_extension(uploaded::EXTENSION), |layer| {
                 layer.list()
             });
@@ -87,9 +87,10 @@ impl AttemptDirs {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
             read => read.and_then(|json| Ok(serde_json::from_slice(&json)?)),
         };
-        let layer = self.layers.of(&dir).map(|layer| layer.open(ids.clone()));
+        let layers = self.layers.of(&dir).map_or(Vec::new(), |stack| stack.0);
+        let layers = layers.iter().map(|layer| layer.open(ids.clone()));
         Ok(Given {
-            layer: layer.transpose()?,
+            layers: layers.collect::<Result<_, _>>()?,
             passed: passed.map_err(PathError::Reader)?,
             ..Given::of_list(copied)
         })
@@ -112,7 +113,7 @@ impl Given {
     /// The files in such a list.
     pub(crate) fn of_list(copied: Vec<u8>) -> Given {
         Given {
-            layer: None,
+            layers: Vec::new(),
             copied,
             passed: Vec::new(),
         }
@@ -135,26 +136,30 @@ impl Given {
         if self.origin(path, metadata).is_some() {
             return false;
         }
-        let is_in_layer = || {
-            let given = self
-                .layer
-                .as_ref()?
-                .open_file(path.strip_prefix("work").ok()?)
-                .ok()?
-                .file;
-            let old = given.metadata().ok()?;
-            let is_alike =
-                old.size() == metadata.size() && old.modified().ok() == metadata.modified().ok();
-            // An overlay gives a file another inode when only its mode changes.
-            Some(is_alike && (old.ino() == metadata.ino() || begins_alike(&given, file)))
-        };
+        let is_in = |layer| is_in_layer(layer, path, file, metadata) == Some(true);
         self.copied
             .as_chunks()
             .0
             .binary_search(&identity(path, metadata))
             .is_ok()
-            || is_in_layer() == Some(true)
+            || self.layers.iter().any(is_in)
     }
+}
+
+fn is_in_layer(layer: &Root, path: &Path, file: &File, metadata: &Metadata) -> Option<bool> {
+    let path = path.strip_prefix("work").ok()?;
+    let modified = metadata.modified().ok()?;
+    let given = match layer.open_file(path) {
+        Err(PathError::Evicted(_)) => {
+            let old = layer.metadata(path).ok()?;
+            return Some(old.size == metadata.size() && old.modified == modified);
+        }
+        opened => opened.ok()?.file,
+    };
+    let old = given.metadata().ok()?;
+    let is_alike = old.size() == metadata.size() && old.modified().ok()? == modified;
+    // An overlay gives a file another inode when only its mode changes.
+    Some(is_alike && (old.ino() == metadata.ino() || begins_alike(&given, file)))
 }
 
 fn record_passed(root: &Root, origins: &[(PathBuf, Origin)], list: &Path) -> Result<(), PathError> {

@@ -1,32 +1,34 @@
-//! Input layers: uploads that a node unpacks once, and shows in many job directories (ADR 58).
+//! Input layers: uploads and results that a node stores once, and shows in many job directories
+//! (ADR 58).
 //!
-//! While an attempt runs, an overlay covers its directory, which receives only what it writes. A
-//! link beside the directory names the layer, and keeps it from being removed. All functions block.
+//! While an attempt runs, an overlay covers its directory, which receives only what it writes. Links
+//! beside the directory name its layers, and keep them from being removed. All functions block.
 
-use std::collections::{BTreeMap, HashMap};
+mod eviction;
+mod layer;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, symlink};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 
 use model::files::upload::Digest;
 use model::jobs::assignment::Assignment;
 use runtime::attempt_meta::AttemptMeta;
 use safepath::{Credentials, Overlay, PathError, Root};
+use serde::Serialize;
 
-use super::measured_usage::measured_usage;
-use super::uploaded::{self, Uploaded};
-use super::{create_work_dir, make_private};
+pub(crate) use self::layer::{BASES_MAX, Layer, Stack};
+use super::make_private;
 
-/// The directory of the layers, in that of the attempts, and the extension of the links to them.
+/// The directory of the layers, in that of the attempts, and the extension of the link to the
+/// uploads of a job directory.
 pub(super) const DIRECTORY: &str = "inputs";
-/// What a job directory shows. It exists once it is complete and durable.
-const FILES: &str = "files";
-/// The owner and the size, as [`AttemptMeta`].
-const META: &str = "meta";
-/// The scratch directories of its overlays.
-const MOUNTS: &str = "mounts";
+/// The layers of results in one job directory. An overlay also has that and those of the uploads.
+pub(crate) const RESULT_LAYERS_MAX: usize = Overlay::DIRECTORIES_MAX - 2 - BASES_MAX;
 
 /// The layers of a node.
 #[derive(Debug)]
@@ -36,11 +38,21 @@ pub(crate) struct Layers {
     linking: RwLock<()>,
     /// The overlays through which the API changes files. A directory must not have two.
     writable: Mutex<HashMap<PathBuf, Weak<Overlay>>>,
+    /// The layer and the place of the large results that were stored since the start, by their keys.
+    results: Mutex<HashMap<Digest, (Layer, PathBuf)>>,
+    /// Held during an eviction.
+    evicting: Mutex<()>,
+    /// True if layers have shrunk since their sizes were last counted.
+    has_evicted: AtomicBool,
 }
 
-/// The directory of a layer, which need not exist.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Layer(PathBuf);
+/// One of the links of a job directory.
+#[derive(Clone, Copy)]
+pub(crate) enum Link {
+    Uploads,
+    /// Numbered from 0 without gaps. Each covers those before it, and the uploads.
+    Results(usize),
+}
 
 /// The files of an attempt, as its job has seen them.
 pub(crate) struct View {
@@ -55,6 +67,9 @@ impl Layers {
             attempts: attempts.into(),
             linking: RwLock::default(),
             writable: Mutex::default(),
+            results: Mutex::default(),
+            evicting: Mutex::default(),
+            has_evicted: AtomicBool::default(),
         }
     }
 
@@ -65,14 +80,15 @@ impl Layers {
         let dir = layer.0.join("job");
         Overlay::detach(&dir)?;
         remove(&layer.0)?;
-        make_private(&layer.0.join(FILES).join("old"))?;
+        make_private(&layer.files().join("old"))?;
         make_private(&dir)?;
-        fs::write(layer.0.join(FILES).join("old/input"), "")?;
+        fs::write(layer.files().join("old/input"), "")?;
         let seen = format!(
             "/proc/{pid}/root{}/new/input",
             dir.canonicalize()?.display()
         );
-        layer.overlay(&dir, true)?.attach(&dir)?;
+        let stack = Stack(vec![layer.clone()]);
+        stack.overlay(&dir, true)?.attach(&dir)?;
         let result = fs::rename(dir.join("old"), dir.join("new")).and_then(|()| fs::metadata(seen));
         Overlay::detach(&dir)?;
         remove(&layer.0)?;
@@ -102,18 +118,56 @@ impl Layers {
         blobs::blob_of(key.to_string().as_bytes()).digest
     }
 
-    /// Gives a job directory the layer with this key, unless it has one.
-    pub(crate) fn link(&self, dir: &Path, key: Digest) -> io::Result<Layer> {
+    /// The key of something else that the jobs of one owner and project share.
+    pub(crate) fn key_of(meta: &AttemptMeta, content: &impl Serialize) -> Digest {
+        let key = (&meta.owner, meta.uid, meta.gid, &meta.project, content);
+        blobs::blob_of(&serde_json::to_vec(&key).unwrap_or_default()).digest
+    }
+
+    /// Gives a job directory the layer with this key, unless it has this link.
+    pub(crate) fn link(&self, dir: &Path, link: Link, key: Digest) -> io::Result<Layer> {
         let _linking = self.linking.read();
         // A link of up to 59 bytes needs no block.
-        let name = format!("{:.48}", key.hex());
-        match symlink(
-            Path::new(DIRECTORY).join(name),
-            dir.with_extension(DIRECTORY),
-        ) {
-            Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
-            Err(_) | Ok(()) => self.linked(dir),
+        let first = format!("{DIRECTORY}/{:.48}", key.hex());
+        let mut name = first.clone();
+        // An evicted layer keeps its name for the job directories that have it.
+        for generation in 1.. {
+            if !Layer(self.attempts.join(&name)).is_evicted() {
+                break;
+            }
+            name = format!("{first}-{generation}");
         }
+        match symlink(name, link.beside(dir)) {
+            Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
+            Err(_) | Ok(()) => self.follow(dir, link),
+        }
+    }
+
+    /// Removes the links to results from a job directory that is not mounted, from this number on.
+    pub(crate) fn unlink_results(&self, dir: &Path, first: usize) -> io::Result<()> {
+        for number in (first..self.result_layers(dir).len()).rev() {
+            fs::remove_file(Link::Results(number).beside(dir))?;
+        }
+        Ok(())
+    }
+
+    /// Puts an unfinished layer that is linked on top of another, or of none. Returns false if
+    /// that has been removed or evicted.
+    pub(crate) fn set_base(&self, layer: &Layer, base: Option<&Layer>) -> io::Result<bool> {
+        let _linking = self.linking.read();
+        let is_usable = base.is_none_or(|base| base.is_complete() && !base.is_evicted());
+        layer.set_base(base.filter(|_| is_usable))?;
+        Ok(is_usable)
+    }
+
+    /// Notes where a layer has the result of a task.
+    pub(crate) fn add_result(&self, key: Digest, layer: &Layer, place: PathBuf) {
+        lock(&self.results).insert(key, (layer.clone(), place));
+    }
+
+    /// What was last noted for this key.
+    pub(crate) fn find_result(&self, key: Digest) -> Option<(Layer, PathBuf)> {
+        lock(&self.results).get(&key).cloned()
     }
 
     /// False for a job directory on shared storage.
@@ -121,31 +175,43 @@ impl Layers {
         dir.parent() == Some(&self.attempts)
     }
 
-    /// The layer of a job directory, complete or not.
+    /// The layer with the uploads of a job directory, complete or not.
     pub(crate) fn linked(&self, dir: &Path) -> io::Result<Layer> {
+        self.follow(dir, Link::Uploads)
+    }
+
+    fn follow(&self, dir: &Path, link: Link) -> io::Result<Layer> {
         if !self.is_local(dir) {
             return Err(ErrorKind::NotFound.into());
         }
-        Ok(Layer(
-            self.attempts
-                .join(fs::read_link(dir.with_extension(DIRECTORY))?),
-        ))
+        Ok(Layer(self.attempts.join(fs::read_link(link.beside(dir))?)))
     }
 
-    /// The complete layer of a job directory.
-    pub(crate) fn of(&self, dir: &Path) -> Option<Layer> {
-        self.linked(dir).ok().filter(Layer::is_complete)
+    fn result_layers(&self, dir: &Path) -> Vec<Layer> {
+        let links = (0..RESULT_LAYERS_MAX).map(Link::Results);
+        links.map_while(|link| self.follow(dir, link).ok()).collect()
     }
 
-    /// Covers a job directory with its overlay, if it has a layer. Can be repeated.
+    /// The layers of a job directory, if it has any and all are complete.
+    pub(crate) fn of(&self, dir: &Path) -> Option<Stack> {
+        let mut layers = self.result_layers(dir);
+        layers.reverse();
+        if let Ok(uploads) = self.linked(dir) {
+            layers.extend(uploads.stack().0);
+        }
+        let is_complete = !layers.is_empty() && layers.iter().all(Layer::is_complete);
+        is_complete.then_some(Stack(layers))
+    }
+
+    /// Covers a job directory with its overlay, if it has layers. Can be repeated.
     pub(crate) fn mount(&self, dir: &Path, is_volatile: bool) -> io::Result<()> {
         // A shim syncs the files of a volatile overlay through its status file.
         let device = |dir: &Path| dir.metadata().map(|dir| dir.dev()).ok();
         let is_volatile =
             is_volatile && device(&self.attempts) == self.attempts.parent().and_then(device);
         match self.of(dir) {
-            Some(layer) if Overlay::attached_to(dir)?.is_none() => {
-                layer.overlay(dir, is_volatile)?.attach(dir)
+            Some(stack) if Overlay::attached_to(dir)?.is_none() => {
+                stack.overlay(dir, is_volatile)?.attach(dir)
             }
             Some(_) | None => Ok(()),
         }
@@ -153,7 +219,7 @@ impl Layers {
 
     /// Undoes [`Layers::mount`].
     pub(crate) fn unmount(&self, dir: &Path) -> io::Result<()> {
-        let Some(layer) = self.of(dir) else {
+        let Some(stack) = self.of(dir) else {
             return Ok(());
         };
         Overlay::detach(dir)?;
@@ -161,7 +227,7 @@ impl Layers {
         if writable.contains_key(dir) {
             Ok(())
         } else {
-            remove(&layer.scratch(dir))
+            remove(&stack.scratch(dir))
         }
     }
 
@@ -172,14 +238,14 @@ impl Layers {
         ids: Credentials,
         is_write: bool,
     ) -> Result<View, PathError> {
-        let Some(layer) = self.of(dir).filter(|_| dir.exists()) else {
+        let Some(stack) = self.of(dir).filter(|_| dir.exists()) else {
             return Ok(View {
                 root: Root::open(dir, ids)?,
                 overlay: None,
             });
         };
         let overlay = self
-            .overlay(&layer, dir, is_write)
+            .overlay(&stack, dir, is_write)
             .map_err(PathError::Reader)?;
         Ok(View {
             root: overlay.root(ids).map_err(PathError::Reader)?,
@@ -187,15 +253,15 @@ impl Layers {
         })
     }
 
-    fn overlay(&self, layer: &Layer, dir: &Path, is_write: bool) -> io::Result<Arc<Overlay>> {
+    fn overlay(&self, stack: &Stack, dir: &Path, is_write: bool) -> io::Result<Arc<Overlay>> {
         let mut writable = self.writable();
         if let Some(overlay) = writable.get(dir).and_then(Weak::upgrade) {
             return Ok(overlay);
         }
         let overlay = Arc::new(match Overlay::attached_to(dir)? {
             Some(overlay) => overlay,
-            None if is_write => layer.overlay(dir, false)?,
-            None => Overlay::read_only(&layer.0.join(FILES), dir)?,
+            None if is_write => stack.overlay(dir, false)?,
+            None => stack.read_only(dir)?,
         });
         if is_write {
             writable.insert(dir.into(), Arc::downgrade(&overlay));
@@ -203,16 +269,17 @@ impl Layers {
         Ok(overlay)
     }
 
-    /// Takes its layer from a finished attempt whose user has emptied `work`. Returns true then.
+    /// Takes its layers from a finished attempt whose user has emptied `work`. Returns true then.
     pub(super) fn release_if_empty(&self, dir: &Path, meta: &AttemptMeta) -> io::Result<bool> {
-        let Some(layer) = self.of(dir) else {
+        let Some(stack) = self.of(dir) else {
             return Ok(false);
         };
         let writable = self.writable();
         if writable.contains_key(dir) || Overlay::attached_to(dir)?.is_some() {
             return Ok(false);
         }
-        let root = Overlay::read_only(&layer.0.join(FILES), dir)?
+        let root = stack
+            .read_only(dir)?
             .root(meta.ids().map_err(io::Error::other)?)?;
         if !root
             .list(Path::new("work"), None, 1)
@@ -222,7 +289,10 @@ impl Layers {
         {
             return Ok(false);
         }
-        fs::remove_file(dir.with_extension(DIRECTORY))?;
+        self.unlink_results(dir, 0)?;
+        if self.linked(dir).is_ok() {
+            fs::remove_file(Link::Uploads.beside(dir))?;
+        }
         // These record which inputs were deleted.
         for entry in fs::read_dir(dir.join("work"))?.flatten() {
             if entry.file_type()?.is_char_device() {
@@ -232,21 +302,27 @@ impl Layers {
         Ok(true)
     }
 
-    /// How many job directories use each layer.
-    pub(super) fn users(&self) -> io::Result<BTreeMap<Layer, u64>> {
-        let mut users = BTreeMap::new();
+    /// The job directories that use each layer.
+    pub(super) fn users(&self) -> io::Result<BTreeMap<Layer, BTreeSet<PathBuf>>> {
+        let mut users = BTreeMap::<_, BTreeSet<_>>::new();
         for entry in fs::read_dir(&self.attempts)? {
-            let link = entry?.path();
-            if link.extension() == Some(DIRECTORY.as_ref())
-                && link.with_extension("").try_exists()?
-            {
-                *users.entry(self.linked(&link)?).or_default() += 1;
+            let entry = entry?;
+            let dir = entry.path().with_extension("");
+            if !entry.file_type()?.is_symlink() || !dir.try_exists()? {
+                continue;
+            }
+            let top = match fs::read_link(entry.path()) {
+                Err(error) if error.kind() == ErrorKind::NotFound => continue,
+                name => Layer(self.attempts.join(name?)),
+            };
+            for layer in top.stack().0 {
+                users.entry(layer).or_default().insert(dir.clone());
             }
         }
         Ok(users)
     }
 
-    pub(super) fn all(&self) -> Vec<Layer> {
+    pub(crate) fn all(&self) -> Vec<Layer> {
         let entries = fs::read_dir(self.attempts.join(DIRECTORY))
             .into_iter()
             .flatten()
@@ -276,91 +352,28 @@ impl Layers {
             fs::rename(&dir, discarded.0.join(dir.file_name().unwrap_or_default()))?;
         }
         drop(linking);
+        lock(&self.results).retain(|_, (layer, _)| layer.is_complete());
         remove(&discarded.0)
     }
 
     fn writable(&self) -> MutexGuard<'_, HashMap<PathBuf, Weak<Overlay>>> {
-        let mut writable = self.writable.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut writable = lock(&self.writable);
         writable.retain(|_, overlay| overlay.strong_count() > 0);
         writable
     }
 }
 
-impl Layer {
-    pub(crate) fn is_complete(&self) -> bool {
-        self.0.join(FILES).exists()
+impl Link {
+    fn beside(self, dir: &Path) -> PathBuf {
+        match self {
+            Link::Uploads => dir.with_extension(DIRECTORY),
+            Link::Results(number) => dir.with_extension(format!("results{number}")),
+        }
     }
+}
 
-    /// Its files, by their paths in a working directory.
-    pub(super) fn open(&self, ids: Credentials) -> Result<Root, PathError> {
-        Root::open(&self.0.join(FILES).join("work"), ids)
-    }
-
-    /// The file of its [`Uploaded`].
-    pub(super) fn list(&self) -> PathBuf {
-        self.0.join(uploaded::EXTENSION)
-    }
-
-    /// Its owner and its size on the disk.
-    pub(crate) fn meta(&self) -> Option<AttemptMeta> {
-        AttemptMeta::read(&self.0.join(META)).ok()?
-    }
-
-    /// Creates it with the files that `fill` writes. Only one caller at a time may do so.
-    pub(crate) fn create(
-        &self,
-        meta: &AttemptMeta,
-        fill: impl FnOnce(&Root) -> Result<(), PathError>,
-    ) -> Result<(), PathError> {
-        let unfinished = self.0.join("unfinished");
-        safepath::remove_all(&unfinished)?;
-        let create = || {
-            let work = unfinished.join("work");
-            create_work_dir(&work, meta).map_err(PathError::Reader)?;
-            // Opened first, so that it reports the errors of all writes.
-            let disk = fs::File::open(&work).map_err(PathError::Reader)?;
-            fill(&Root::open(&work, meta.ids()?)?)?;
-            let root = Root::open(&unfinished, meta.ids()?)?;
-            if !root.sync_singly()? {
-                nix::unistd::syncfs(disk).map_err(|errno| PathError::Reader(errno.into()))?;
-            }
-            Uploaded::record(&Root::open(&work, meta.ids()?)?, &self.list())?;
-            let bytes = Some(measured_usage(&root)?.bytes);
-            self.complete(
-                &unfinished,
-                &AttemptMeta {
-                    bytes,
-                    ..meta.clone()
-                },
-            )
-            .map_err(PathError::Reader)
-        };
-        // What remains after an error is removed with the layer.
-        create().inspect_err(|_| drop(remove(&unfinished)))
-    }
-
-    fn complete(&self, unfinished: &Path, meta: &AttemptMeta) -> io::Result<()> {
-        meta.write(&self.0.join(META))?;
-        fs::rename(unfinished, self.0.join(FILES))?;
-        self.0
-            .ancestors()
-            .take(2)
-            .try_for_each(|dir| fs::File::open(dir)?.sync_all())
-    }
-
-    fn scratch(&self, dir: &Path) -> PathBuf {
-        self.0
-            .join(MOUNTS)
-            .join(dir.file_name().unwrap_or_default())
-    }
-
-    fn overlay(&self, dir: &Path, is_volatile: bool) -> io::Result<Overlay> {
-        let scratch = self.scratch(dir);
-        // A volatile overlay leaves a mark there, which refuses the next one.
-        remove(&scratch)?;
-        make_private(&scratch)?;
-        Overlay::writable(&self.0.join(FILES), dir, &scratch, is_volatile)
-    }
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn remove(dir: &Path) -> io::Result<()> {

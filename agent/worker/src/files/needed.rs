@@ -73,14 +73,15 @@ impl NeededResults {
         })
     }
 
-    /// Removes directories that are not needed and older than `age`, while space is short. Returns
-    /// how many. Blocks.
+    /// While space is short, removes copies of inputs, and then directories that are not needed and
+    /// older than `age`. Returns how many directories. Blocks.
     pub fn free_space(
         needed: Option<&NeededResults>,
         storage: &AttemptDirs,
         age: Duration,
         is_active: impl Fn(&str) -> bool,
     ) -> usize {
+        storage.evict_inputs(0);
         let Some(rule) = removable(needed.map(NeededResults::answer), age) else {
             return 0;
         };

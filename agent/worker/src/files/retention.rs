@@ -12,6 +12,7 @@ use model::{AttemptId, FencingToken};
 use runtime::attempt_meta::{self, AttemptMeta};
 
 use super::attempt_dirs::{AttemptDirs, free_bytes, parse_name};
+use super::layers::Layer;
 
 /// The number that no attempt has. It stands for the records and logs of an array.
 const WHOLE_ARRAY: u32 = 0;
@@ -117,15 +118,14 @@ impl AttemptDirs {
             let dir = self.attempt_dir(attempt, FencingToken(0)).dir;
             // Others are on another file system.
             let dir = dir.starts_with(self.new_dirs()).then_some(dir)?;
-            let inputs = self
-                .layers
-                .of(&dir)
-                .and_then(|layer| Some(layer.meta()?.bytes? / users.get(&layer)?));
+            let layers = self.layers.of(&dir).map_or(Vec::new(), |stack| stack.0);
+            let share = |layer: &Layer| Some(layer.bytes() / users.get(layer)?.len() as u64);
+            let inputs: u64 = layers.iter().filter_map(share).sum();
             Some(FinishedDir {
                 finished_at: finished_at(&dir)?,
                 attempt,
                 owner: meta.owner,
-                bytes: meta.bytes.unwrap_or(0).saturating_add(inputs.unwrap_or(0)),
+                bytes: meta.bytes.unwrap_or(0).saturating_add(inputs),
             })
         });
         let arrays = self
@@ -152,12 +152,15 @@ impl AttemptDirs {
                 removed += usize::from(!records.exists());
                 continue;
             }
-            let layer = self.layers.of(&self.local_dir(attempt));
+            let dir = self.local_dir(attempt);
+            let layers = self.layers.of(&dir).map_or(Vec::new(), |stack| stack.0);
             let result = self.remove(attempt);
             // At once, or more results would be removed than necessary.
-            if let Some(count) = layer.and_then(|layer| users.get_mut(&layer)) {
-                *count = count.saturating_sub(1);
-                if *count == 0 {
+            for layer in layers {
+                if let Some(others) = users.get_mut(&layer)
+                    && others.remove(&dir)
+                    && others.is_empty()
+                {
                     self.layers.gc();
                 }
             }

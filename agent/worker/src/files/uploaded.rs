@@ -3,6 +3,7 @@
 //! They are listed right after they are unpacked, as sorted short digests: of the size and of the
 //! content of each file, and of the path of each directory and link.
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Write};
@@ -22,7 +23,7 @@ pub(super) const COMPARED_BYTES_MAX: u64 = 256 << 20;
 pub(super) const BLOCK_BYTES: usize = 64 << 10;
 
 /// The first bytes of a digest.
-pub(super) type Key = [u8; 8];
+pub(crate) type Key = [u8; 8];
 
 /// The list of one attempt. All methods block, and answer true if they cannot tell.
 pub(crate) struct Uploaded {
@@ -33,6 +34,15 @@ pub(crate) struct Uploaded {
 impl Uploaded {
     /// Writes the list of what is in a working directory.
     pub(crate) fn record(root: &Root, list: &Path) -> Result<(), PathError> {
+        Uploaded::record_with(root, list, &mut BTreeMap::new())
+    }
+
+    /// The same, without reading the files whose keys are in `contents`. Adds those of the others.
+    pub(crate) fn record_with(
+        root: &Root,
+        list: &Path,
+        contents: &mut BTreeMap<Vec<u8>, Key>,
+    ) -> Result<(), PathError> {
         let mut keys = Vec::new();
         as_user(root.ids(), || {
             all_below(root, "".as_ref(), |path, entry| {
@@ -42,11 +52,13 @@ impl Uploaded {
                         entry.target.as_deref(),
                     ));
                 } else if entry.size > 0 {
-                    let file = root.open_file(path)?.file;
-                    keys.extend([
-                        of_size(entry.size),
-                        of_content(&file, entry.size).map_err(PathError::Reader)?,
-                    ]);
+                    let name = path.as_os_str().as_bytes();
+                    if !contents.contains_key(name) {
+                        let file = root.open_file(path)?.file;
+                        let key = of_content(&file, entry.size).map_err(PathError::Reader)?;
+                        contents.insert(name.into(), key);
+                    }
+                    keys.extend([of_size(entry.size), contents[name]]);
                 }
                 Ok(true)
             })

@@ -1,39 +1,36 @@
-//! Fetches the results that an attempt takes from earlier jobs, through a head (ADR 59).
+//! Fetches the results that an attempt takes from earlier jobs (ADR 59).
+//!
+//! A head first lists them. Large ones become input layers, which all tasks of the node share, and
+//! the others are copied into the working directory (ADR 66).
 
-use std::ffi::OsString;
-use std::io::{self, Read};
-use std::os::unix::ffi::OsStringExt;
+mod listed;
+mod place;
+mod response;
+
+use std::cell::RefCell;
+use std::cmp::Reverse;
+use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
-use agent_core::backoff::Backoff;
-use bytes::{Buf, Bytes};
-use model::FencingToken;
-use model::files::lineage::ResultPart;
+use model::files::lineage::{ResultInput, ResultSelection};
 use model::files::record::Origin;
-use safepath::{CopyOptions, Kind, PathError, Root, escape};
-use tokio::sync::mpsc;
-use transport::duplex;
-use transport::message::{CallError, CallRequest, Chunk};
+use model::{AttemptId, FencingToken};
+use runtime::attempt_meta::AttemptMeta;
+use safepath::{CopyOptions, PathError, Root};
+use transport::message::CallRequest;
 
-use super::{TRANSFER_BYTES_MAX, Transfer, TransferError, about};
+use self::listed::List;
+use self::place::{Place, Places, clear};
+use self::response::{Part, Response};
+use super::{InputStorage, TRANSFER_BYTES_MAX, Transfer, TransferError, about, describe_fetch};
 use crate::calls::CallClient;
-use crate::files::attempt_dirs::AttemptDirs;
-use crate::files::uploaded::all_below;
+use crate::files::layers::{Link, RESULT_LAYERS_MAX};
 use crate::uploads::AttemptUploads;
 
-/// How long a request is repeated while a node with results does not respond.
-const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(20);
-const BACKOFF: Backoff = Backoff {
-    min: Duration::from_millis(50),
-    max: Duration::from_secs(3),
-};
-/// Replaced files that a note names.
-const NAMED_MAX: usize = 5;
+/// Smaller results are copied faster than a layer is mounted.
+const LAYER_BYTES_MIN: u64 = 256 << 10;
 
 const TOO_LARGE: &str = "with their holes, they exceed the limit of inputs; raise --disk-limit";
-
-type Part = ResultPart<Chunk>;
 
 /// What is known of fetched results besides their files.
 #[derive(Default)]
@@ -44,238 +41,319 @@ pub(super) struct Taken {
     pub(super) origins: Vec<(PathBuf, Origin)>,
 }
 
-/// The response of a head. As a reader, it yields the archive.
-struct Response<'a> {
-    transfer: &'a AttemptUploads,
-    parts: (mpsc::Sender<()>, duplex::Receiver<Part>),
-    current: Bytes,
-    /// The part that has followed the data.
-    end: Option<Part>,
-    taken: Taken,
+/// The transfer of all results of one attempt.
+struct Fetch<'a> {
+    transfer: &'a Transfer,
+    node: &'a InputStorage<'a>,
+    calls: &'a CallClient,
+    uploads: AttemptUploads,
+    temporary_name: &'a str,
+    reserve: RefCell<&'a mut (dyn FnMut(u64) -> std::io::Result<()> + Send)>,
 }
 
-/// Where the results at one position go.
-struct Place {
+/// One of the results that a job takes.
+#[derive(Clone)]
+struct Input<'a> {
     position: u32,
-    top: PathBuf,
-    /// True if it is `out` for the files `out.txt`, which those of `out.csv` may share.
-    is_shared: bool,
+    spec: &'a ResultInput,
+    /// A repeated request writes the same files again, which are reserved only once.
+    written: u64,
+    reserved: u64,
 }
 
-impl Place {
-    /// Removes what an upload has there, such as older results. Returns why it cannot be used.
-    fn clear(
-        self,
-        work: &Root,
-        used: &mut Vec<Place>,
-        notes: &mut Vec<String>,
-    ) -> Result<Option<String>, PathError> {
-        match used
-            .iter()
-            .find(|other| other.top.starts_with(&self.top) || self.top.starts_with(&other.top))
-        {
-            Some(other)
-                if other.position == self.position
-                    || other.top == self.top && other.is_shared && self.is_shared => {}
-            Some(_) => {
-                return Ok(Some(format!(
-                    "other results are in {}; give each a place of its own",
-                    self.top.display()
-                )));
-            }
-            None => {
-                notes.extend(self.replaced_uploads(work));
-                match work.remove(&self.top) {
-                    Ok(()) | Err(PathError::Missing(_)) => used.push(self),
-                    Err(error) => return Err(error),
-                }
-            }
-        }
-        Ok(None)
-    }
+/// How far an input is.
+enum Progress {
+    Unlisted,
+    Listed(List),
+    Stored(Taken),
+}
 
-    /// A note that names the files in this place, unless it has none.
-    fn replaced_uploads(&self, work: &Root) -> Option<String> {
-        let name = |path: &Path| format!("{:.200}", escape(path.as_os_str().as_encoded_bytes()));
-        work.metadata(&self.top).ok()?;
-        let mut names = Vec::new();
-        let has_all = all_below(work, &self.top, |path, entry| {
-            if entry.kind != Kind::Directory {
-                if names.len() == NAMED_MAX {
-                    return Ok(false);
-                }
-                names.push(name(path));
-            }
-            Ok(true)
-        });
-        match has_all {
-            Ok(true) if names.is_empty() => return None,
-            Ok(true) => {}
-            Ok(false) => names.push("and more".into()),
-            // It is a file or a link.
-            Err(_) => names.push(name(&self.top)),
-        }
-        Some(format!(
-            "the results in {} replace the uploaded {}; JOB:PATH:TARGET puts them elsewhere",
-            name(&self.top),
-            names.join(", ")
-        ))
-    }
+/// Why a layer was not created.
+enum Unstored {
+    /// The results have changed since they were listed.
+    Changed,
+    Failed(TransferError),
 }
 
 impl Transfer {
-    /// Unpacks all results into the working directory. Waits as long as no head serves it. Blocks.
+    /// Puts all results into the working directory, and mounts its layers. Blocks.
     pub(super) fn fetch_results(
         &self,
-        storage: &AttemptDirs,
-        calls: &CallClient,
-        transfer: &AttemptUploads,
+        node: &InputStorage<'_>,
         options: &mut CopyOptions<'_>,
     ) -> Result<Taken, TransferError> {
-        let work = self.work()?;
-        let mut replaced = Vec::new();
-        let mut taken = Taken::default();
-        for (position, input) in (0..).zip(&self.assignment.spec.attachments().lineage().inputs) {
-            let subject = format!("results of {input}");
-            let request = CallRequest::Results(self.assignment.attempt_ref(), position);
-            // A repeated request writes the same files again, which count only once.
-            let mut reserved = 0;
-            let mut fetch = |head| {
-                let mut response = match Response::open(calls, transfer, &request, head)
-                    .map_err(PathError::Reader)?
-                {
-                    Ok(response) => response,
-                    Err(CallError::Unavailable(_)) => return Ok(Part::Busy),
-                    Err(CallError::Refused(reason)) => return Ok(Part::Refused(reason)),
-                };
-                let (top, local) = match response.receive().map_err(PathError::Reader)? {
-                    Part::Top(top) => (PathBuf::from(top), None),
-                    Part::Local(attempt) => (PathBuf::from(&input.to), Some(attempt)),
-                    other => return Ok(other),
-                };
-                let place = Place {
-                    position,
-                    is_shared: top != Path::new(&input.to),
-                    top,
-                };
-                if let Some(reason) = place.clear(&work, &mut replaced, &mut taken.notes)? {
-                    return Ok(Part::Refused(reason));
-                }
-                let mut written = 0_u64;
-                let reserve = &mut |bytes| {
-                    written = written.saturating_add(bytes);
-                    let more = written.saturating_sub(reserved);
-                    reserved += more;
-                    (options.reserve)(more)
-                };
-                let mut options = CopyOptions {
-                    makes_holes: true,
-                    reserve,
-                    temporary_name: options.temporary_name,
-                    is_durable: false,
-                };
-                if let Some(attempt) = local {
-                    tracing::debug!(%attempt, "copying results on this node");
-                    let dir = storage.attempt_dir(attempt, FencingToken(0)).dir;
-                    let source = storage.layers.open(&dir, self.ids.clone(), false)?;
-                    let from = Path::new("work").join(&input.path);
-                    return work
-                        .copy_from(&source.root, &from, input.to.as_ref(), &mut options)
-                        .map(|()| Part::Complete);
-                }
-                // Holes need no room, but pass the head as zeros.
-                let limit = self
-                    .assignment
-                    .spec
-                    .disk_limit
-                    .unwrap_or_default()
-                    .max(TRANSFER_BYTES_MAX);
-                let mut limited = (&mut response).take(limit.0);
-                let unpacked = work.unpack(&mut limited, "".as_ref(), &mut options);
-                if limited.limit() == 0 {
-                    return Ok(Part::Refused(TOO_LARGE.into()));
-                }
-                match response.end {
-                    None | Some(Part::Complete) => {
-                        unpacked?;
-                        for note in response.taken.notes {
-                            taken.notes.push(format!("{subject}: {note}"));
-                        }
-                        taken.origins.append(&mut response.taken.origins);
-                        Ok(Part::Complete)
-                    }
-                    Some(failure) => Ok(failure),
-                }
+        let fetch = Fetch {
+            transfer: self,
+            node,
+            calls: node.calls.ok_or("this node cannot fetch results")?,
+            uploads: self.uploads(node.cache)?,
+            temporary_name: options.temporary_name,
+            reserve: RefCell::new(&mut *options.reserve),
+        };
+        let lineage = self.assignment.spec.attachments().lineage();
+        let mut inputs = Vec::new();
+        for (position, spec) in (0..).zip(&lineage.inputs) {
+            let input = Input {
+                position,
+                spec,
+                written: 0,
+                reserved: 0,
             };
-            let mut unavailable_since = None;
-            for tries in 1.. {
-                match fetch(u64::from(self.assignment.attempt.task.index) + u64::from(tries))
-                    .map_err(about(&subject))?
-                {
-                    Part::Complete => break,
-                    Part::Busy
-                    | Part::Top(_)
-                    | Part::Data(_)
-                    | Part::Local(_)
-                    | Part::Note(_)
-                    | Part::Origin(..) => {}
-                    Part::Unavailable(_)
-                        if unavailable_since.get_or_insert_with(Instant::now).elapsed()
-                            < UNAVAILABLE_TIMEOUT => {}
-                    Part::Unavailable(reason) | Part::Refused(reason) => {
-                        return Err(format!("{subject}: {reason}").into());
+            let mut list = None;
+            if node.shares_copies {
+                list = fetch.list(&input).map_err(input.failure())?;
+            }
+            inputs.push((input, list.map_or(Progress::Unlisted, Progress::Listed)));
+        }
+        let mut places = Places::default();
+        // The files that a job passes on are its results, which belong into its own directory.
+        if let Some(owner) = node.layer_owner
+            && !lineage.passes_on
+        {
+            fetch.link_layers(&mut inputs, owner, &mut places)?;
+        }
+        self.mount(node.storage).map_err(about("inputs"))?;
+        let mut all = Taken::default();
+        for (mut input, progress) in inputs {
+            let mut taken = fetch
+                .copy(&mut input, progress, &mut places)
+                .map_err(input.failure())?;
+            let note = |note| format!("results of {}: {note}", input.spec);
+            all.notes.extend(taken.notes.iter().map(note));
+            all.origins.append(&mut taken.origins);
+        }
+        all.notes.splice(..0, places.notes);
+        Ok(all)
+    }
+}
+
+impl Input<'_> {
+    fn failure(&self) -> impl Fn(TransferError) -> TransferError + use<> {
+        let subject = format!("results of {}", self.spec);
+        move |cause| TransferError {
+            message: format!("{subject}: {}", cause.message),
+            ..cause
+        }
+    }
+}
+
+impl Fetch<'_> {
+    /// Gives the job directory a layer for each of the largest inputs.
+    fn link_layers(
+        &self,
+        inputs: &mut [(Input<'_>, Progress)],
+        owner: &AttemptMeta,
+        places: &mut Places,
+    ) -> Result<(), TransferError> {
+        let layers = &self.node.storage.layers;
+        let dir = &self.transfer.attempt_dir.dir;
+        let failed = |error| about("inputs")(PathError::Reader(error));
+        // An earlier try may have had other results.
+        layers.unmount(dir).map_err(failed)?;
+        layers.unlink_results(dir, 0).map_err(failed)?;
+        let bytes = |progress: &Progress| match progress {
+            Progress::Listed(list) => list.bytes(),
+            Progress::Unlisted | Progress::Stored(_) => 0,
+        };
+        let mut large = Vec::from_iter(inputs.iter_mut());
+        large.retain(|(_, progress)| bytes(progress) >= LAYER_BYTES_MIN);
+        large.sort_by_key(|(_, progress)| Reverse(bytes(progress)));
+        let mut count = 0;
+        for (input, progress) in large.into_iter().take(RESULT_LAYERS_MAX) {
+            let Progress::Listed(list) = std::mem::replace(progress, Progress::Unlisted) else {
+                continue;
+            };
+            match self.link_layer(input, &list, (owner, count), places) {
+                Ok(()) => {
+                    *progress = Progress::Stored(list.taken);
+                    count += 1;
+                }
+                Err(unstored) => {
+                    layers.unlink_results(dir, count).map_err(failed)?;
+                    if let Unstored::Failed(error) = unstored {
+                        return Err(input.failure()(error));
                     }
                 }
-                std::thread::sleep(BACKOFF.delay(tries));
             }
         }
+        Ok(())
+    }
+
+    fn link_layer(
+        &self,
+        input: &mut Input<'_>,
+        list: &List,
+        (owner, number): (&AttemptMeta, usize),
+        places: &mut Places,
+    ) -> Result<(), Unstored> {
+        let failed = |error| Unstored::Failed(describe_fetch(error));
+        let layers = &self.node.storage.layers;
+        let dir = &self.transfer.attempt_dir.dir;
+        let ids = &self.transfer.ids;
+        let place = Place::new(input, list.top.clone());
+        let is_free = places.is_free(&place).map_err(Unstored::refused)?;
+        // What an earlier try has copied there would cover the layer.
+        Root::open(dir, ids.clone())
+            .and_then(|job| clear(&job, &list.top))
+            .map_err(failed)?;
+        let before = layers.open(dir, ids.clone(), false).map_err(failed)?;
+
+        let key = list.key(input, owner, is_free);
+        let layer = layers.link(dir, Link::Results(number), key);
+        let layer = layer.map_err(PathError::Reader).map_err(failed)?;
+        let _storing = self.uploads.lock(key).map_err(failed)?;
+        if layer.is_complete() {
+            let fits = self.transfer.check_size(layer.bytes());
+            fits.map_err(|error| Unstored::refused(error.to_string()))?;
+        } else {
+            layer.create(owner, failed, |work| {
+                if !self.store(input, list, work).map_err(Unstored::Failed)? {
+                    return Err(Unstored::Changed);
+                }
+                if is_free {
+                    work.make_opaque(&list.top).map_err(failed)?;
+                }
+                Ok(())
+            })?;
+        }
+        self.remember(input, list, &layer);
+        if is_free {
+            places.take(place, &before.root);
+        }
+        Ok(())
+    }
+
+    /// Copies the results into the working directory, unless a layer has them.
+    fn copy(
+        &self,
+        input: &mut Input<'_>,
+        progress: Progress,
+        places: &mut Places,
+    ) -> Result<Taken, TransferError> {
+        let work = self.transfer.work()?;
+        match progress {
+            Progress::Stored(taken) => return Ok(taken),
+            Progress::Listed(list) => {
+                let place = Place::new(input, list.top.clone());
+                self.prepare(place, places).map_err(describe_fetch)??;
+                if self.store(input, &list, &work)? {
+                    return Ok(list.taken);
+                }
+                self.discard(&list, &work).map_err(describe_fetch)?;
+            }
+            Progress::Unlisted => {}
+        }
+        let mut taken = Taken::default();
+        self.request(&input.clone(), None, |mut response| {
+            input.written = 0;
+            let (top, local) = match response.receive()? {
+                Part::Top(top) => (PathBuf::from(top), None),
+                Part::Local(attempt) => (PathBuf::from(&input.spec.to), Some(attempt)),
+                other => return Ok(other),
+            };
+            if let Err(reason) = self.prepare(Place::new(input, top), places)? {
+                return Ok(Part::Refused(reason));
+            }
+            if let Some(attempt) = local {
+                return self.copy_attempt(input, attempt, &work);
+            }
+            let last = self.unpack(input, &mut response, &work)?;
+            taken = response.taken;
+            Ok(last)
+        })?;
         Ok(taken)
     }
-}
 
-impl<'a> Response<'a> {
-    fn open(
-        calls: &CallClient,
-        transfer: &'a AttemptUploads,
-        request: &CallRequest,
-        head: u64,
-    ) -> io::Result<Result<Response<'a>, CallError>> {
-        transfer.block_on(async {
-            let parts = duplex::split(calls.call(request, head).await?);
-            Ok(Response {
-                transfer,
-                parts,
-                current: Bytes::new(),
-                end: None,
-                taken: Taken::default(),
-            })
+    /// Removes what an upload has in a place, such as older results. The inner error says why the
+    /// place cannot be used.
+    fn prepare(&self, place: Place, places: &mut Places) -> Result<Result<(), String>, PathError> {
+        match places.is_free(&place) {
+            Ok(true) => {
+                let job = Root::open(&self.transfer.attempt_dir.dir, self.transfer.ids.clone())?;
+                let top = place.top.clone();
+                places.take(place, &job);
+                clear(&job, &top).map(Ok)
+            }
+            Ok(false) => Ok(Ok(())),
+            Err(reason) => Ok(Err(reason)),
+        }
+    }
+
+    fn copy_attempt(
+        &self,
+        input: &mut Input<'_>,
+        attempt: AttemptId,
+        work: &Root,
+    ) -> Result<Part, PathError> {
+        tracing::debug!(%attempt, "copying results on this node");
+        let storage = self.node.storage;
+        let dir = storage.attempt_dir(attempt, FencingToken(0)).dir;
+        let source = storage.layers.open(&dir, self.transfer.ids.clone(), false)?;
+        let spec = input.spec;
+        let from = Path::new("work").join(&spec.path);
+        self.counted(input, |options| {
+            work.copy_from(&source.root, &from, spec.to.as_ref(), options)
+        })?;
+        Ok(Part::Complete)
+    }
+
+    /// Unpacks the archive of a response, and returns how that has ended.
+    fn unpack(
+        &self,
+        input: &mut Input<'_>,
+        response: &mut Response<'_>,
+        work: &Root,
+    ) -> Result<Part, PathError> {
+        // Holes need no room, but pass the head as zeros.
+        let disk_limit = self.transfer.assignment.spec.disk_limit;
+        let limit = disk_limit.unwrap_or_default().max(TRANSFER_BYTES_MAX);
+        let mut limited = response.take(limit.0);
+        let unpacked = self.counted(input, |options| {
+            work.unpack(&mut limited, "".as_ref(), options)
+        });
+        if limited.limit() == 0 {
+            return Ok(Part::Refused(TOO_LARGE.into()));
+        }
+        match limited.into_inner().end.take() {
+            None | Some(Part::Complete) => unpacked.map(|()| Part::Complete),
+            Some(failure) => Ok(failure),
+        }
+    }
+
+    fn request(
+        &self,
+        input: &Input<'_>,
+        selection: Option<ResultSelection>,
+        read: impl FnMut(Response<'_>) -> Result<Part, PathError>,
+    ) -> Result<(), TransferError> {
+        let attempt = self.transfer.assignment.attempt_ref();
+        let request = match selection {
+            Some(selection) => CallRequest::SelectedResults(attempt, input.position, selection),
+            None => CallRequest::Results(attempt, input.position),
+        };
+        response::request(self.calls, &self.uploads, &request, read)
+    }
+
+    /// Runs a copy whose bytes count for this input.
+    fn counted<T>(&self, input: &mut Input<'_>, copy: impl FnOnce(&mut CopyOptions<'_>) -> T) -> T {
+        let mut reserve = self.reserve.borrow_mut();
+        let reserve = &mut **reserve;
+        copy(&mut CopyOptions {
+            makes_holes: true,
+            temporary_name: self.temporary_name,
+            is_durable: false,
+            reserve: &mut |bytes| {
+                input.written = input.written.saturating_add(bytes);
+                let more = input.written.saturating_sub(input.reserved);
+                input.reserved += more;
+                reserve(more)
+            },
         })
     }
-
-    /// A head that has left counts as busy: another one serves the request.
-    fn receive(&mut self) -> io::Result<Part> {
-        Ok(self
-            .transfer
-            .block_on(self.parts.1.receive())?
-            .unwrap_or(Part::Busy))
-    }
 }
 
-impl Read for Response<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.current.is_empty() && self.end.is_none() {
-            match self.receive()? {
-                Part::Data(Chunk(bytes)) => self.current = bytes,
-                Part::Note(line) => self.taken.notes.push(line),
-                Part::Origin(path, origin) => {
-                    let path = OsString::from_vec(path).into();
-                    self.taken.origins.push((path, origin));
-                }
-                end => self.end = Some(end),
-            }
-        }
-        let count = self.current.len().min(buffer.len());
-        self.current.copy_to_slice(&mut buffer[..count]);
-        Ok(count)
+impl Unstored {
+    fn refused(reason: String) -> Unstored {
+        Unstored::Failed(reason.into())
     }
 }

@@ -13,6 +13,7 @@ use core::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::repetition::{Planned, Reading};
+use super::tree_summary::TreeSummary;
 use crate::files::record::Origin;
 use crate::id::{JobId, TaskId};
 use crate::jobs::dependency::Parent;
@@ -148,6 +149,33 @@ pub enum ResultPart<Data> {
         #[serde(with = "versioned::VariantSince::<4>")] Vec<u8>,
         Origin,
     ),
+    /// In a list: what one task delivers.
+    Listed(#[serde(with = "versioned::VariantSince::<4>")] ListedResult),
+    /// Replaces a list that would take as long as the archive.
+    #[serde(with = "versioned::UnitVariantSince::<4>")]
+    Unlisted,
+}
+
+/// What a node wants of a [`ResultInput`], if not the whole archive.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum ResultSelection {
+    /// All parts, with [`ResultPart::Listed`] in place of the data.
+    List,
+    /// The archive of the listed tasks with these indices.
+    Tasks(String),
+}
+
+/// The result of one task, by which a node recognises a copy that it has.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ListedResult {
+    /// Its index among the results.
+    pub index: u32,
+    /// The attempt that has written it.
+    pub attempt: crate::AttemptId,
+    /// Its file or folder in the working directory of the consumer.
+    pub place: Vec<u8>,
+    /// What is there.
+    pub summary: TreeSummary,
 }
 
 impl Lineage {

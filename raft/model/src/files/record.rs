@@ -136,6 +136,9 @@ pub enum RecordKind {
     /// A file whose bytes are not wanted.
     #[serde(with = "versioned::UnitVariantSince::<4>")]
     Omitted,
+    /// An input whose bytes the node has removed to free space.
+    #[serde(with = "versioned::UnitVariantSince::<4>")]
+    Evicted,
 }
 
 /// What the file system says about a path.

@@ -281,9 +281,10 @@ fn version_4(samples: &mut Samples, kept: KeptJob) {
         Omission::InputsBelow,
         Omission::Other,
         Omission::OthersBelow,
+        Omission::Evicted,
     ];
     samples.put_all(
-        variants!(Omission: Script, Input, FirstInput, InputsBelow, Other, OthersBelow),
+        variants!(Omission: Script, Input, FirstInput, InputsBelow, Other, OthersBelow, Evicted),
         &omissions,
         &form(),
     );

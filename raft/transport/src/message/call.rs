@@ -37,6 +37,12 @@ pub enum CallRequest {
     /// the node's [`model::files::volume_view::MountPoints`] in parts, and an empty part.
     #[serde(with = "versioned::UnitVariantSince::<3>")]
     Volumes,
+    /// Like [`CallRequest::Results`], for a node that may have some of them.
+    SelectedResults(
+        #[serde(with = "versioned::VariantSince::<4>")] AttemptRef,
+        u32,
+        model::files::lineage::ResultSelection,
+    ),
 }
 
 /// Why a call has failed, for people.

@@ -21,7 +21,7 @@ use crate::openat::{
 };
 use crate::skipped::{SkipReason, skip_reason};
 use crate::tree::read::READ_FLAGS;
-use crate::tree::{MOUNT_CROSSING, Root};
+use crate::tree::{MOUNT_CROSSING, Root, is_evicted};
 use crate::walk::{WalkEntry, WalkEvent, walk_in_order};
 
 /// In a tar archive, files up to this size are read before their header is written, so that the
@@ -107,6 +107,7 @@ impl<'a, W: Write> ArchiveWriter<'a, W> {
             Kind::Directory => self
                 .packer
                 .begin(found.path, packer::Kind::Directory, metadata),
+            Kind::File if is_evicted(&found.stat) => Ok(Err(SkipReason::Evicted)),
             Kind::File => return self.file(found, metadata),
             Kind::Link => match target(found) {
                 Ok(target) => {

@@ -23,7 +23,7 @@ use crate::openat::{READ_DIR_FLAGS, open_with_error};
 use crate::tree::Root;
 
 /// Bytes of the headers of one entry. The parser holds long names in memory.
-const HEADERS_BYTES_MAX: u64 = 64 << 10;
+pub(super) const HEADERS_BYTES_MAX: u64 = 64 << 10;
 
 /// Reads no more than its owner allows.
 struct Limited<'a, R> {
@@ -96,8 +96,7 @@ impl Root {
         options: &mut CopyOptions<'_>,
     ) -> Result<(), PathError> {
         let name = entry.path_bytes().into_owned();
-        let name = name.strip_prefix(b"./").unwrap_or(&name);
-        let name = RelativePath::parse(name.strip_suffix(b"/").unwrap_or(name))?;
+        let name = RelativePath::parse(plain_name(&name))?;
         let path = Vec::from_iter(to.components().chain(name.components())).join(&b'/');
         let path = RelativePath::parse(&path)?;
         self.leave_folders(folders, path.bytes());
@@ -146,6 +145,11 @@ impl Root {
             }),
         }
     }
+}
+
+pub(super) fn plain_name(name: &[u8]) -> &[u8] {
+    let name = name.strip_prefix(b"./").unwrap_or(name);
+    name.strip_suffix(b"/").unwrap_or(name)
 }
 
 /// `None` for an entry of an earlier release, which gives directories no time.

@@ -26,7 +26,7 @@ impl From<PathError> for FileErrorResponse {
     fn from(error: PathError) -> FileErrorResponse {
         let code = match &error {
             PathError::Name { .. } => FileError::InvalidPath,
-            PathError::Missing(_) => FileError::NotFound,
+            PathError::Missing(_) | PathError::Evicted(_) => FileError::NotFound,
             PathError::Link(..)
             | PathError::NotFile { .. }
             | PathError::Outside(_)

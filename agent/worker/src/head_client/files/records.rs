@@ -198,6 +198,10 @@ impl Writer {
                 self.directory(root, path, work, ALL_PERMISSIONS)
             }
             Err(PathError::Missing(_)) => self.push(path, RecordKind::Absent),
+            Err(PathError::Evicted(_)) if self.query.only_written => {
+                self.evicted(root, path)?;
+                self.push(path, RecordKind::Absent)
+            }
             Err(error) => {
                 if self.query.follows_links
                     && path.starts_with("work")
@@ -337,7 +341,10 @@ impl Writer {
         let is_given = |path: &Path, entry: &Entry| {
             Ok(self.keep_alive().is_ok()
                 && match entry.kind == Kind::File {
-                    true => self.omits(path, &root.open_file(path)?.file),
+                    true => match root.open_file(path) {
+                        Err(PathError::Evicted(_)) => self.query.only_written,
+                        opened => self.omits(path, &opened?.file),
+                    },
                     false => is_listed(self, path, entry.target.as_deref()),
                 })
         };
@@ -386,6 +393,25 @@ impl Writer {
         self.push(path, RecordKind::Omitted)
     }
 
+    /// Names an input whose bytes are gone, unless inputs are left out.
+    fn evicted(&mut self, root: &Root, path: &Path) -> Result<(), Closed> {
+        if self.query.only_written && !self.query.names_inputs {
+            return self.keep_alive();
+        }
+        if let Ok(entry) = root.metadata(path) {
+            self.describe(|| attributes::of_entry(&entry))?;
+        }
+        if !self.query.only_written {
+            return self.push(path, RecordKind::Evicted);
+        }
+        let details = Details {
+            is_input: true,
+            ..Details::default()
+        };
+        self.push(Path::new(""), RecordKind::Details(details))?;
+        self.push(path, RecordKind::Omitted)
+    }
+
     /// Sends the attributes of the next path, if they are asked for.
     fn describe(&mut self, attributes: impl FnOnce() -> Attributes) -> Result<(), Closed> {
         if self.query.with_attributes {
@@ -402,6 +428,9 @@ impl Writer {
     }
 
     fn inaccessible(&mut self, root: &Root, path: &Path, error: &PathError) -> Result<(), Closed> {
+        if let PathError::Evicted(_) = error {
+            return self.evicted(root, path);
+        }
         if let Ok(entry) = root.metadata(path) {
             self.describe(|| Attributes {
                 is_denied: matches!(error, PathError::Denied(_)),

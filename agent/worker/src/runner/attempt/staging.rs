@@ -14,9 +14,9 @@ use transport::message::SecretFile;
 
 use super::AttemptRunner;
 use crate::files::disk_usage::QuotaReservation;
-use crate::files::layers::{Layer, Layers};
+use crate::files::layers::{Layer, Layers, Link};
 use crate::runner::prestart::create_dirs;
-use crate::staging::{self, TRANSFER_TIMEOUT, Transfer, TransferError};
+use crate::staging::{self, InputStorage, TRANSFER_TIMEOUT, Transfer, TransferError};
 use crate::state_db::StateDbError;
 
 /// The inputs of an attempt, once they are in its directory.
@@ -87,16 +87,17 @@ impl AttemptRunner {
             .await
             .then(|| AttemptMeta::of(&self.assignment, self.shared.options.default_ids));
         let calls = self.shared.options.calls.clone();
+        let shares_copies = self.shares_copies();
         let started = Instant::now();
         let fetched = self.transfer(limit, move |transfer| {
-            let notes = transfer.fetch_inputs(
-                &secrets,
-                uploads.as_ref(),
-                calls.as_deref(),
-                &storage,
-                owner.as_ref(),
-                &mut quota,
-            )?;
+            let node = InputStorage {
+                cache: uploads.as_ref(),
+                calls: calls.as_deref(),
+                storage: &storage,
+                layer_owner: owner.as_ref(),
+                shares_copies,
+            };
+            let notes = transfer.fetch_inputs(&secrets, &node, &mut quota)?;
             Ok((quota, notes))
         });
         match fetched.await {
@@ -135,7 +136,7 @@ impl AttemptRunner {
             let key = Layers::key(&assignment, &AttemptMeta::of(&assignment, ids));
             storage
                 .layers
-                .link(&dir.dir, key)
+                .link(&dir.dir, Link::Uploads, key)
                 .ok()
                 .filter(Layer::is_complete)?;
             storage.layers.mount(&dir.dir, true).ok()
@@ -153,10 +154,15 @@ impl AttemptRunner {
         }
     }
 
-    /// False if the attempt gets its own copy of its uploads. ADR 58 has the reasons.
+    fn shares_copies(&self) -> bool {
+        self.shared.cluster_version.load(Ordering::Relaxed) >= 4
+    }
+
+    /// False if the attempt gets its own copy of its uploads and results. ADR 58 has the reasons.
     async fn has_input_layer(&self) -> bool {
         let (shared, spec) = (&self.shared, &self.assignment.spec);
-        if spec.attachments().files.is_empty() {
+        let takes_results = !spec.attachments().lineage().inputs.is_empty();
+        if spec.attachments().files.is_empty() && !(takes_results && self.shares_copies()) {
             return false;
         }
         let layers = &shared.options.storage.layers;

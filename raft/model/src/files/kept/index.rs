@@ -108,6 +108,8 @@ pub enum Omission {
     Other,
     /// Whatever this folder has besides the kept paths.
     OthersBelow,
+    /// An input that the node no longer has either.
+    Evicted,
 }
 
 impl Omission {

@@ -1,5 +1,7 @@
 //! Samples of the calls of a node.
 
+use model::files::lineage::{ListedResult, ResultSelection};
+use model::files::tree_summary::TreeSummary;
 use model::nodes::availability::Observation;
 use transport::message::{CallError, CallRequest};
 
@@ -17,11 +19,17 @@ pub(super) fn put(samples: &mut Samples) {
         CallRequest::NeededResults,
         CallRequest::Observe(Observation::Withheld(Default::default()).into()),
         CallRequest::Volumes,
+        CallRequest::SelectedResults(attempt_ref(), 2, ResultSelection::List),
     ];
     samples.put_all(
         variants!(CallRequest: Api, Step, Barrier, Drain, Results, NeededResults, Observe,
-            Volumes),
+            Volumes, SelectedResults),
         &requests,
+        &framed(),
+    );
+    samples.put_all(
+        variants!(ResultSelection: List, Tasks),
+        &[ResultSelection::List, ResultSelection::Tasks("1-3".into())],
         &framed(),
     );
     type Part = model::files::lineage::ResultPart<transport::message::Chunk>;
@@ -42,9 +50,20 @@ pub(super) fn put(samples: &mut Samples) {
                 is_uploaded: true,
             },
         ),
+        Part::Listed(ListedResult {
+            index: 1,
+            attempt: model::JobId(7).task_at(1).attempt(2),
+            place: b"out/1".into(),
+            summary: TreeSummary {
+                checksum: 5,
+                bytes: 4_096,
+            },
+        }),
+        Part::Unlisted,
     ];
     samples.put_all(
-        variants!(Part: Top, Data, Complete, Busy, Unavailable, Refused, Local, Note, Origin),
+        variants!(Part: Top, Data, Complete, Busy, Unavailable, Refused, Local, Note, Origin,
+            Listed, Unlisted),
         &parts,
         &framed(),
     );

@@ -129,9 +129,10 @@ fn put_records(samples: &mut Samples) {
         }),
         RecordKind::Attributes(Default::default()),
         RecordKind::Omitted,
+        RecordKind::Evicted,
     ];
     let names = variants!(RecordKind: File, Directory, Link, Absent, Removed, Unreadable, End,
-        Details, Attributes, Omitted);
+        Details, Attributes, Omitted, Evicted);
     samples.put(
         "record_query.with_attributes",
         &RecordQuery {

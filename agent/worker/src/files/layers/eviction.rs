@@ -1,0 +1,114 @@
+//! Frees the space of input layers that only finished attempts have, before any result is removed.
+//!
+//! The names stay, so that readers of those attempts learn what is missing. A later attempt fetches
+//! its inputs again.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
+use std::time::SystemTime;
+
+use safepath::Root;
+
+use super::{Layer, lock};
+use crate::files::attempt_dirs::{AttemptDirs, free_bytes, parse_name};
+
+/// Smaller layers stay.
+const LAYER_BYTES_MIN: u64 = 256 << 10;
+
+/// A layer with the job directories that have it.
+struct Candidate {
+    layer: Layer,
+    users: BTreeSet<PathBuf>,
+    used_at: Option<SystemTime>,
+}
+
+impl AttemptDirs {
+    /// Evicts layers until the disk has its minimum and these bytes free, as far as that is
+    /// possible. Begins with the one that was not used for the longest time. Blocks.
+    pub(crate) fn evict_inputs(&self, wanted_bytes: u64) {
+        if self.is_shared() || self.shortage(wanted_bytes) == 0 {
+            return;
+        }
+        let _evicting = lock(&self.layers.evicting);
+        self.layers.gc();
+        if let Err(error) = self.evict(self.shortage(wanted_bytes)) {
+            tracing::warn!(%error, "cannot remove copies of inputs");
+        }
+        self.layers.has_evicted.store(true, Ordering::Relaxed);
+    }
+
+    /// True once after each eviction.
+    pub(crate) fn take_has_evicted(&self) -> bool {
+        self.layers.has_evicted.swap(false, Ordering::Relaxed)
+    }
+
+    fn shortage(&self, wanted_bytes: u64) -> u64 {
+        let free = free_bytes(&self.attempts).unwrap_or(u64::MAX);
+        let needed = self.min_free.saturating_add(wanted_bytes);
+        needed.saturating_sub(free)
+    }
+
+    fn evict(&self, mut shortage: u64) -> io::Result<()> {
+        let mut chosen = Vec::new();
+        for candidate in self.candidates()? {
+            if shortage == 0 {
+                break;
+            }
+            if candidate.users.iter().all(|dir| self.can_do_without(dir)) {
+                shortage = shortage.saturating_sub(candidate.layer.bytes());
+                chosen.push(candidate);
+            }
+        }
+        if chosen.is_empty() {
+            return Ok(());
+        }
+        let linking = self.layers.linking.write();
+        // A new attempt may have taken one of them meanwhile.
+        let users = self.layers.users()?;
+        chosen.retain(|old| users.get(&old.layer) == Some(&old.users));
+        for candidate in &chosen {
+            candidate.layer.mark_evicted()?;
+        }
+        drop(linking);
+        for candidate in &chosen {
+            candidate.layer.empty().map_err(io::Error::other)?;
+        }
+        tracing::info!(
+            layers = chosen.len(),
+            "low disk space: removed copies of inputs"
+        );
+        Ok(())
+    }
+
+    fn candidates(&self) -> io::Result<Vec<Candidate>> {
+        let mut candidates = Vec::new();
+        for (layer, users) in self.layers.users()? {
+            if layer.is_complete() && !layer.is_emptied() && layer.bytes() >= LAYER_BYTES_MIN {
+                let modified = |dir: &PathBuf| dir.metadata().ok()?.modified().ok();
+                candidates.push(Candidate {
+                    used_at: users.iter().filter_map(modified).max(),
+                    layer,
+                    users,
+                });
+            }
+        }
+        candidates.sort_by_key(|candidate| candidate.used_at);
+        Ok(candidates)
+    }
+
+    /// True if an attempt has finished, and none of its results can be a file of a layer.
+    fn can_do_without(&self, dir: &Path) -> bool {
+        let attempt = dir.file_name().and_then(|name| parse_name(name.to_str()?));
+        let Some(Ok(Some(meta))) = attempt.map(|attempt| self.read_meta(attempt)) else {
+            return false;
+        };
+        // A directory is measured after the end of its attempt, when it is no longer mounted.
+        if meta.bytes.is_none() {
+            return false;
+        }
+        let work = meta.ids().and_then(|ids| Root::open(&dir.join("work"), ids));
+        work.is_ok_and(|work| !work.may_expose_lower_files())
+    }
+}
