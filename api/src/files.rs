@@ -22,6 +22,7 @@ pub(crate) mod storage;
 pub(crate) mod stored_images;
 pub(crate) mod stream;
 mod task_reader;
+pub(crate) mod task_removal;
 pub(crate) mod tasks;
 pub(crate) mod uploads;
 pub(crate) mod views;
@@ -92,6 +93,15 @@ pub(crate) async fn list_files(
 }
 
 impl Caller {
+    fn require_owner_of_files(&self, record: &JobRecord<'_>, id: JobRef) -> Result<(), Error> {
+        let owner = record.owner();
+        if self.name() != owner {
+            let detail = format!("only {owner} can change the files of job {id}");
+            return Err(Error::forbidden(detail, "ask the owner, or copy the files"));
+        }
+        Ok(())
+    }
+
     /// Lists the files of a job. Symbolic links are listed but not followed.
     pub(crate) async fn list_files(
         &self,
@@ -145,9 +155,8 @@ impl Caller {
         let snapshot = self.service.linearizable_snapshot().await?;
         let record = self.find_results(&snapshot, id).await?;
         let owner = record.owner().clone();
-        if access == Access::Write && *self.name() != owner {
-            let detail = format!("only {owner} can change the files of job {id}");
-            return Err(Error::forbidden(detail, "ask the owner, or copy the files"));
+        if access == Access::Write {
+            self.require_owner_of_files(&record, id)?;
         }
         let requested = record
             .attempt(number)?

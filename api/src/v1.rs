@@ -325,7 +325,10 @@ fn long_running_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(download::archive_files))
         .routes(routes!(tasks::list_tasks))
         .routes(routes!(jobs::diagnosis::diagnose_job))
-        .routes(routes!(tasks::read_task_files))
+        .routes(routes!(
+            tasks::read_task_files,
+            crate::files::task_removal::remove_task_files
+        ))
         .routes(routes!(download::archive_results))
         .routes(routes!(views::view_volume))
         .routes(routes!(jobs::image_ids::job_image))

@@ -40,6 +40,7 @@ subjects! {
     launchers_and_requests: job_control, launchers, several_nodes;
     node_resources: devices, node_resources, workstations;
     results: folders, results;
+    shared_copies: shared_copies;
     setup: certificates, setup;
     short_tasks: power_loss, series, short_tasks;
     slurm: beside_slurm, chosen_image, site_software, slurm_reports;

@@ -46,6 +46,6 @@ mod tree;
 mod walk;
 pub use error::{InvalidPath, PathError};
 pub use tree::{
-    ArchiveSummary, CopyOptions, Format, MemberHeader, OpenedFile, Page, Root, SKIPPED_FILES_NAME, Usage,
-    remove_all,
+    ArchiveSummary, CopyOptions, Format, MemberHeader, OpenedFile, Page, Root, SKIPPED_FILES_NAME,
+    Usage, remove_all,
 };

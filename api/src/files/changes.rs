@@ -76,7 +76,8 @@ pub(crate) async fn put_file(
 
 /// Remove a file or directory of a job.
 ///
-/// Directories are removed with their content. Requires the permissions of the job's user.
+/// Directories are removed with their content, and `work` of a finished attempt is emptied.
+/// Requires the permissions of the job's user.
 #[utoipa::path(
     delete, path = "/jobs/{id}/files/content", tag = "files",
     params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)"), FileQuery),

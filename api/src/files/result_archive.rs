@@ -8,6 +8,7 @@ use std::path::{Component, Path, PathBuf};
 
 use api_types::files::record::FileRecord;
 use bytes::Bytes;
+use model::JobId;
 use model::files::lineage::{
     ESCAPED_COLON, Lineage, ListedResult, ResultInput, ResultPart, ResultSelection, ResultTasks,
 };
@@ -15,10 +16,9 @@ use model::files::record::{Extent, Origin, RecordQuery};
 use model::files::tree_summary::{TreeEntry, TreeSummary};
 use model::files::upload::Digest;
 use model::id::AttemptRef;
-use model::jobs::attempt::Attempt;
 use model::jobs::Job;
+use model::jobs::attempt::Attempt;
 use model::text::truncated;
-use model::JobId;
 use notation::result_paths::{place, stays_inside, task_label, unescape};
 use results::read::{Audience, Packing};
 use results::{ErrorKind, Item, Kind, ReadError};

@@ -74,6 +74,7 @@ const OPERATIONS: &[(&str, &str, Reach)] = &[
     ("DELETE", "/jobs/{id}/files/content", OwnJobs),
     ("GET", "/jobs/{id}/files/archive", OwnJobs),
     ("GET", "/jobs/{id}/tasks/files", OwnJobs),
+    ("DELETE", "/jobs/{id}/tasks/files", OwnJobs),
     ("GET", "/jobs/{id}/tasks/archive", OwnJobs),
     ("GET", "/jobs/{id}/image", OwnJobs),
     ("POST", "/jobs/{id}/kept", OwnJobs),

@@ -105,6 +105,7 @@ pub const PERMISSIONS: &[Permission] = &[
     row("GET", "/jobs/{id}/files/archive", Read, User, VisibleJobs),
     row("GET", "/jobs/{id}/tasks", Read, User, VisibleJobs),
     row("GET", "/jobs/{id}/tasks/files", Read, User, VisibleJobs),
+    row("DELETE", "/jobs/{id}/tasks/files", Jobs, User, OwnJobs),
     row("GET", "/jobs/{id}/tasks/archive", Read, User, VisibleJobs),
     row("GET", "/jobs/{id}/view", Read, User, VisibleJobs),
     row("GET", "/jobs/{id}/image", Read, User, VisibleJobs),

@@ -596,7 +596,7 @@ const TIMEOUTS: &str = concat!(
 );
 
 /// Operations that succeed only once or need other setup. They are tested elsewhere.
-const ONCE: [(&str, &str); 33] = [
+const ONCE: [(&str, &str); 34] = [
     ("GET", "/stored-images:archive"),
     ("DELETE", "/jobs/{id}/kept/inputs"),
     ("POST", "/stored-images"),
@@ -625,6 +625,7 @@ const ONCE: [(&str, &str); 33] = [
     ("POST", "/logout"),
     ("PUT", "/jobs/{id}/files/content"),
     ("DELETE", "/jobs/{id}/files/content"),
+    ("DELETE", "/jobs/{id}/tasks/files"),
     ("DELETE", "/tokens/{id}"),
     ("POST", "/tokens/{id}/rotate"),
     ("DELETE", "/keys/{fingerprint}"),

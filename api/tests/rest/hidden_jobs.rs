@@ -23,6 +23,7 @@ async fn job_of_another_user_is_not_found() {
         ("GET", "/files/content?path=stdout.log"),
         ("PUT", "/files/content?path=work/a"),
         ("DELETE", "/files/content?path=work/a"),
+        ("DELETE", "/tasks/files?path=work"),
         ("GET", "/usage"),
         ("GET", "/usage/series"),
         ("GET", "/usage/stream"),

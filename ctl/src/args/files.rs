@@ -23,7 +23,7 @@ pub enum Files {
     Archive(Archive),
     /// Upload a file to the directory of your own job, while it runs or afterwards
     Put(Put),
-    /// Remove a file, or a directory with its contents
+    /// Remove a file, or a directory with its contents; with 42_*, in all tasks of an array
     Rm(Rm),
 }
 
@@ -106,7 +106,7 @@ pub struct Rm {
     /// Job and attempt
     #[command(flatten)]
     pub attempt_args: AttemptArgs,
-    /// File or directory to remove, for example work/tmp
+    /// File or directory to remove, for example work/tmp; work itself is emptied
     pub path: String,
 }
 

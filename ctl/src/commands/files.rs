@@ -7,6 +7,7 @@ pub mod keep;
 pub mod logs;
 mod missing;
 pub mod origin;
+mod remove;
 pub mod results;
 pub mod share;
 pub mod storage;
@@ -16,7 +17,6 @@ pub mod volume_admin;
 pub mod volume_files;
 pub mod volumes;
 
-use api_types::files::kept::KeptState;
 use api_types::files::record::TaskFilesQuery;
 use api_types::files::{
     ArchiveQuery, File, FileKind, FileListQuery, FilePage, FileQuery, FileWriteResponse,
@@ -28,7 +28,7 @@ use serde_json::json;
 
 use self::download::{Download, Overwrite};
 use super::jobs::wait::or_interrupt;
-use crate::args::files::{Archive, Files, Get, Listed, Ls, Put, Rm, without_dots};
+use crate::args::files::{Archive, Files, Get, Listed, Ls, Put, without_dots};
 use crate::client::{Client, Request};
 use crate::error::{CliError, ErrorKind};
 use crate::limits::FILES_LISTED_MAX;
@@ -67,7 +67,7 @@ pub async fn run(session: &Session, args: Files) -> Result<(), CliError> {
         Files::Get(args) => get(session, args).await,
         Files::Archive(args) => archive(session, args).await,
         Files::Put(args) => put(session, args).await,
-        Files::Rm(args) => remove(session, args).await,
+        Files::Rm(args) => remove::run(session, args).await,
     };
     let done = done.map_err(|mut error| {
         // Reading a directory as a file is a conflict for the server, but here a usage error.
@@ -465,38 +465,6 @@ async fn put(session: &Session, args: Put) -> Result<(), CliError> {
     session
         .output
         .status(&format!("{}: {size}", format::sanitize(&written.path)));
-    Ok(())
-}
-
-async fn remove(session: &Session, args: Rm) -> Result<(), CliError> {
-    let client: &Client = session.client()?;
-    let job = resolve::one(client, &args.attempt_args.job).await?;
-    let query = FileQuery {
-        path: trimmed(&args.path),
-        attempt: args.attempt_args.attempt,
-    };
-    let request = Request::new(Method::DELETE, format!("/jobs/{job}/files/content"));
-    client.execute(&request.query(&query)?.slow()).await?;
-    let whole = resolve::job(client, job.job.into()).await;
-    let lineage = whole.ok().and_then(|job| job.lineage).unwrap_or_default();
-    if !lineage.consumers.is_empty() {
-        let mut lost =
-            crate::losses::read(session, Request::get(format!("/jobs/{job}/losses"))).await?;
-        lost.items.retain(|loss| loss.waiting);
-        crate::losses::warn(&lost);
-    }
-    let is_complete = lineage
-        .kept
-        .as_ref()
-        .map(|kept| kept.state == KeptState::Kept);
-    if is_complete == Some(false) && !query.path.starts_with("work") {
-        print_stderr("warning: the job is not kept completely, so this log may be lost");
-    } else if is_complete.is_some() {
-        print_stderr(&format!(
-            "warning: what is kept of the job stays, until goctl keep --remove {}",
-            job.job
-        ));
-    }
     Ok(())
 }
 

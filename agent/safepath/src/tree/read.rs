@@ -43,7 +43,9 @@ impl Root {
             let fd = open_with_error(self.fd(), path, O_PATH_FLAGS, self.crossing)?;
             let stat = fstat(&fd).map_err(failed)?;
             match Kind::of(&stat) {
-                Kind::File if is_evicted(&stat) => return Err(PathError::Evicted(path.truncated())),
+                Kind::File if is_evicted(&stat) => {
+                    return Err(PathError::Evicted(path.truncated()));
+                }
                 Kind::File => {}
                 Kind::Directory => return Err(PathError::Directory(path.truncated())),
                 Kind::Link => return Err(link_error(path.truncated(), &fd)),

@@ -189,7 +189,9 @@ impl Layers {
 
     fn result_layers(&self, dir: &Path) -> Vec<Layer> {
         let links = (0..RESULT_LAYERS_MAX).map(Link::Results);
-        links.map_while(|link| self.follow(dir, link).ok()).collect()
+        links
+            .map_while(|link| self.follow(dir, link).ok())
+            .collect()
     }
 
     /// The layers of a job directory, if it has any and all are complete.

@@ -13,7 +13,7 @@ mod target;
 mod write;
 
 use std::os::unix::ffi::OsStrExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
@@ -23,6 +23,7 @@ use model::FencingToken;
 use model::files::record::log_name;
 use model::jobs::assignment::AttemptRef;
 use model::users::FileRoot;
+use safepath::limits::PAGE_MAX;
 use safepath::{Entry, InvalidPath, Kind, PathError, escape};
 use transport::message::{
     FileEntry, FileError, FileKind, FileOperation, FilesRequest, FilesResponse, LogStream,
@@ -238,9 +239,25 @@ fn remove(
                 .open(log);
             emptied.map_err(|error| log_error(&error))?;
         }
+        None if !is_running && target.path == Path::new("work") => empty(target)?,
         Some(_) | None => target.root.remove(&target.path)?,
     }
     Ok(FilesResponse::Done { bytes: 0 })
+}
+
+/// Removes what is in a directory that its user cannot remove.
+fn empty(target: &FileTarget) -> Result<(), PathError> {
+    let mut after = None;
+    loop {
+        let page = target.root.list(&target.path, after.as_deref(), PAGE_MAX)?;
+        for entry in page.entries {
+            target.root.remove(&target.path.join(&entry.name))?;
+            after = Some(entry.name);
+        }
+        if !page.more {
+            return Ok(());
+        }
+    }
 }
 
 /// Erases a log of a silent task. Returns a response if the task has no directory, which would

@@ -288,7 +288,9 @@ impl Fetch<'_> {
         tracing::debug!(%attempt, "copying results on this node");
         let storage = self.node.storage;
         let dir = storage.attempt_dir(attempt, FencingToken(0)).dir;
-        let source = storage.layers.open(&dir, self.transfer.ids.clone(), false)?;
+        let source = storage
+            .layers
+            .open(&dir, self.transfer.ids.clone(), false)?;
         let spec = input.spec;
         let from = Path::new("work").join(&spec.path);
         self.counted(input, |options| {

@@ -148,7 +148,9 @@ fn best_base(layers: &Layers, meta: &AttemptMeta, layouts: &[Layout]) -> Option<
         is_useful.then_some(shared + spare_levels * LEVEL_BYTES)
     };
     let all = layers.all().into_iter();
-    let (_, best) = all.filter_map(|layer| Some((benefit(&layer)?, layer))).max()?;
+    let (_, best) = all
+        .filter_map(|layer| Some((benefit(&layer)?, layer)))
+        .max()?;
     Some(best)
 }
 
@@ -160,7 +162,12 @@ fn create(
     layouts: &[Layout],
     options: &mut CopyOptions<'_>,
 ) -> Result<(), PathError> {
-    let set_base = |base| storage.layers.set_base(layer, base).map_err(PathError::Reader);
+    let set_base = |base| {
+        storage
+            .layers
+            .set_base(layer, base)
+            .map_err(PathError::Reader)
+    };
     let size: u64 = layouts.iter().map(Layout::size).sum();
     let mut delta = None;
     if let Some(base) = &base
@@ -351,7 +358,9 @@ impl<R: Read> Read for Sections<'_, R> {
             }
             Some(Section::Range(range)) => {
                 self.skip_to(range.start)?;
-                let count = (&mut self.blobs).take(range.end - range.start).read(buffer)?;
+                let count = (&mut self.blobs)
+                    .take(range.end - range.start)
+                    .read(buffer)?;
                 self.offset += count as u64;
                 if self.offset < range.end {
                     self.sections

@@ -7,6 +7,33 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::jobs::Job;
 
+/// Query parameters of `DELETE /jobs/{id}/tasks/files`.
+#[serde_with_macros::skip_serializing_none]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub struct TaskRemovalQuery {
+    /// Path below the directory of each attempt. `work` is emptied.
+    pub path: String,
+    /// Only these indices, for example `1-5,9`.
+    pub tasks: Option<String>,
+    /// The `next_cursor` of the previous response.
+    pub cursor: Option<u32>,
+}
+
+/// What one request has removed.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct TaskRemoval {
+    /// The tasks from which the path was removed.
+    pub removed: u64,
+    /// The tasks that did not have it.
+    pub absent: u64,
+    /// For each task in which it stays: the task, the cause and the remedy.
+    pub failures: Vec<String>,
+    /// Set if further tasks remain.
+    pub next_cursor: Option<u32>,
+}
+
 /// Query parameters of `GET /jobs/{id}/tasks/files`.
 #[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]

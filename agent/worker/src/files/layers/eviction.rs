@@ -108,7 +108,9 @@ impl AttemptDirs {
         if meta.bytes.is_none() {
             return false;
         }
-        let work = meta.ids().and_then(|ids| Root::open(&dir.join("work"), ids));
+        let work = meta
+            .ids()
+            .and_then(|ids| Root::open(&dir.join("work"), ids));
         work.is_ok_and(|work| !work.may_expose_lower_files())
     }
 }

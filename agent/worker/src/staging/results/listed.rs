@@ -144,7 +144,9 @@ impl Fetch<'_> {
         let storage = self.node.storage;
         let ids = &self.transfer.ids;
         let written_at = Path::new("work").join(&input.spec.path);
-        let in_layer = storage.layers.find_result(self.key_of_result(input, result));
+        let in_layer = storage
+            .layers
+            .find_result(self.key_of_result(input, result));
         let mut copy = |source: &Root, from: &Path| {
             if summary(source, from)? != result.summary {
                 return None;
@@ -216,7 +218,10 @@ fn summary(root: &Root, top: &Path) -> Option<TreeSummary> {
 fn tree_entry(entry: &Entry) -> Option<TreeEntry<'_>> {
     match entry.kind {
         Kind::File => {
-            let modified = entry.modified.duration_since(UNIX_EPOCH).unwrap_or_default();
+            let modified = entry
+                .modified
+                .duration_since(UNIX_EPOCH)
+                .unwrap_or_default();
             Some(TreeEntry::File {
                 size: entry.size,
                 modified_ms: u64::try_from(modified.as_millis()).unwrap_or(0),

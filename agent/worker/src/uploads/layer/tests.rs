@@ -67,7 +67,10 @@ impl Node {
     }
 
     fn below(&mut self, count: u64) -> u64 {
-        self.seed = self.seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        self.seed = self
+            .seed
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1);
         (self.seed >> 33) % count
     }
 
@@ -119,7 +122,8 @@ impl Node {
         let mut cuts = vec![0];
         let mut start = 0;
         let mut header = Vec::new();
-        while let Some(member) = safepath::MemberHeader::read(&archive[start..], &mut header).unwrap()
+        while let Some(member) =
+            safepath::MemberHeader::read(&archive[start..], &mut header).unwrap()
         {
             let content = start + std::mem::take(&mut header).len();
             start = content + usize::try_from(member.content_bytes).unwrap();
@@ -162,7 +166,15 @@ impl Node {
             reserve: &mut |_| Ok(()),
         };
         let target = (&layer, base);
-        create(&self.heads, &self.storage, target, &meta, layouts, &mut options).unwrap();
+        create(
+            &self.heads,
+            &self.storage,
+            target,
+            &meta,
+            layouts,
+            &mut options,
+        )
+        .unwrap();
         dir
     }
 
@@ -210,7 +222,11 @@ fn layer_on_a_base_equals_the_whole_archive() {
             let layout = node.upload();
             let stacked = node.unpack(&layout, true);
             let whole = node.unpack(&layout, false);
-            assert_eq!(node.seen(&stacked), node.seen(&whole), "seed {seed}, round {round}");
+            assert_eq!(
+                node.seen(&stacked),
+                node.seen(&whole),
+                "seed {seed}, round {round}"
+            );
             depths.insert(node.storage.layers.of(&stacked).unwrap().0.len());
         }
     }
@@ -229,7 +245,14 @@ fn edited_script_costs_only_the_script() {
         let layout = node.upload();
         node.heads.sent.lock().unwrap().clear();
         let dir = node.unpack(&layout, true);
-        let sent: u32 = node.heads.sent.lock().unwrap().iter().map(|blob| blob.size).sum();
+        let sent: u32 = node
+            .heads
+            .sent
+            .lock()
+            .unwrap()
+            .iter()
+            .map(|blob| blob.size)
+            .sum();
         let stored = node.storage.layers.linked(&dir).unwrap().bytes();
         let is_small = sent < 20_000 && stored < 40_000;
         assert_eq!(is_small, version > 0, "version {version}: {sent}, {stored}");
