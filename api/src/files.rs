@@ -7,6 +7,7 @@ pub(crate) mod download;
 pub(crate) mod environments;
 pub(crate) mod image_draft;
 pub(crate) mod image_export;
+pub(crate) mod job_rows;
 pub(crate) mod kept;
 pub(crate) mod logs;
 pub(crate) mod losses;

@@ -14,6 +14,7 @@ pub(crate) mod pagination;
 pub(crate) mod record;
 pub(crate) mod request;
 mod result_counts;
+mod row_checks;
 pub(crate) mod schedules;
 mod sizing;
 pub(crate) mod submit;

@@ -178,7 +178,7 @@ pub async fn producers(
 /// The selector with which a value of `--results-of` begins, and its task and paths.
 fn split_producer<'a>(input: &'a str, names: &[String]) -> Option<(Selector, &'a str)> {
     let (source, after) = input.split_once(':')?;
-    let is_task = |task: &str| matches!(task, "{task}" | "*") || task.parse::<u32>().is_ok();
+    let is_task = |task: &str| task.starts_with('{') || task == "*" || task.parse::<u32>().is_ok();
     let word = match source.split_once('_') {
         Some((word, task)) if is_task(task) => word,
         Some(_) | None => source,
@@ -192,7 +192,10 @@ fn split_producer<'a>(input: &'a str, names: &[String]) -> Option<(Selector, &'a
     }
     // An index would be a part of the name.
     let (name, _) = after.split_once(':')?;
-    let name = name.strip_suffix("_{task}").unwrap_or(name);
+    let name = match name.rsplit_once("_{") {
+        Some((name, task)) if task == "task}" || task.starts_with("row.") => name,
+        Some(_) | None => name,
+    };
     Some((Selector::Name(name.into()), &after[name.len()..]))
 }
 

@@ -161,7 +161,7 @@ def test_one_command_frees_the_files_of_an_array(study):
     script = "[ $GO_TASK_ID = 1 ] || mkdir bam; touch qc"
     job = finished(study, script, "--array=0-2")
     study.goctl("share", job, "bob")
-    study.site.run_goctl("bob", "files", "rm", f"{job}_*", "work/bam", code=3)
+    study.site.run_goctl("bob", "files", "rm", f"{job}_*", "work/bam", code=5)
     assert "from 2 of the tasks" in study.goctl("files", "rm", f"{job}_*", "work/bam").stderr
     study.goctl("files", "rm", f"{job}_*", "work/bam", code=1)
     study.goctl("files", "rm", f"{job}_[0-1]", "work")

@@ -41,6 +41,7 @@ subjects! {
     node_resources: devices, node_resources, workstations;
     results: folders, results;
     shared_copies: shared_copies;
+    rows: rows;
     setup: certificates, setup;
     short_tasks: power_loss, series, short_tasks;
     slurm: beside_slurm, chosen_image, site_software, slurm_reports;

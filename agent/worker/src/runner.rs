@@ -439,6 +439,7 @@ impl Runner {
             tokio::spawn(async move { shared.probe_overlays().await });
         }
         storage.arrays.set_cluster_version(version);
+        storage.layers.set_cluster_version(version);
         if let Some(watcher) = &self.shared.options.watcher {
             watcher.may_report.send_replace(Some(version >= 3));
         }

@@ -21,6 +21,7 @@ use agent_core::attempt_dir::AttemptDir;
 use agent_core::error_chain::error_chain;
 use model::Bytes;
 use model::files::staging::StagingAccess;
+use model::files::staging::rows::TaskRow;
 use model::jobs::assignment::Assignment;
 use nix::errno::Errno;
 use runtime::attempt_meta::AttemptMeta;
@@ -70,6 +71,7 @@ pub(crate) struct Transfer {
     attempt_dir: AttemptDir,
     ids: Credentials,
     watcher: Option<Arc<Watcher>>,
+    runtime: tokio::runtime::Handle,
     /// Set to the reason if the transfer must end.
     abort: watch::Receiver<Option<String>>,
 }
@@ -100,6 +102,7 @@ pub(crate) async fn run<T: Send + 'static>(
         attempt_dir,
         ids,
         watcher,
+        runtime: tokio::runtime::Handle::current(),
         abort,
     };
     let thread = std::thread::Builder::new().name("staging".into());
@@ -131,7 +134,7 @@ impl Transfer {
         quota: &mut QuotaReservation,
     ) -> Result<Vec<String>, TransferError> {
         let storage = node.storage;
-        storage.evict_inputs(0);
+        storage.evict_inputs();
         if storage.is_low_on_space() {
             return Err(node_fault("the node is short of disk space".into()));
         }
@@ -140,7 +143,7 @@ impl Transfer {
             self.count(&mut total, bytes)?;
             if total >= next_check {
                 next_check = total + SPACE_CHECK_BYTES;
-                if storage.is_low_on_space() {
+                if storage.is_low_on_space() && !self.make_room(storage) {
                     let reason = "the inputs do not fit on the disk of the node";
                     return Err(io::Error::new(ErrorKind::StorageFull, reason));
                 }
@@ -172,7 +175,7 @@ impl Transfer {
                 .record_given(&self.attempt_dir, &self.ids, &taken.origins)
                 .map_err(about("inputs"))?;
         }
-        self.fetch_named_inputs(secrets, &mut options)?;
+        self.fetch_named_inputs(secrets, node.cache, &mut options)?;
         Ok(taken.notes)
     }
 
@@ -191,10 +194,27 @@ impl Transfer {
         node.storage.record_uploaded(&self.attempt_dir, &self.ids)
     }
 
+    /// Evicts the inputs of finished attempts. Returns true if there is room then. The calling
+    /// thread may have the credentials of the user, which a thread that it starts would inherit.
+    fn make_room(&self, storage: &AttemptDirs) -> bool {
+        let (done, wait) = std::sync::mpsc::channel::<()>();
+        let evicting = storage.clone();
+        self.runtime.spawn(async move {
+            let _ = tokio::task::spawn_blocking(move || evicting.evict_inputs()).await;
+            drop(done);
+        });
+        let _ = wait.recv();
+        !storage.is_low_on_space()
+    }
+
     /// Shows the layers of the job directory in it, if it has any.
     fn mount(&self, storage: &AttemptDirs) -> Result<(), PathError> {
         let is_volatile = self.assignment.chain().is_some();
-        let mounted = storage.layers.mount(&self.attempt_dir.dir, is_volatile);
+        let dir = &self.attempt_dir.dir;
+        if storage.layers.linked(dir).is_ok() && storage.layers.of(dir).is_none() {
+            return Err(PathError::Reader(Errno::EIO.into()));
+        }
+        let mounted = storage.layers.mount(dir, is_volatile);
         mounted.map_err(PathError::Reader)
     }
 
@@ -235,6 +255,28 @@ impl Transfer {
             assignment: self.assignment.clone(),
             abort: self.abort.clone(),
         })
+    }
+
+    /// The row of the task, if its inputs or outputs name columns. Blocks.
+    fn entry(&self, cache: Option<&Arc<UploadCache>>) -> Result<String, TransferError> {
+        let spec = &self.assignment.spec;
+        if spec.placeholder_columns().is_empty() {
+            return Ok(String::new());
+        }
+        if spec.attachments().entries.is_some() {
+            let entry = self.uploads(cache)?.entry().map_err(PathError::Reader);
+            return entry.map_err(about("the sheet"));
+        }
+        let task = self.assignment.array.as_ref();
+        Ok(task.and_then(|task| task.entry.clone()).unwrap_or_default())
+    }
+
+    fn row<'a>(&'a self, entry: &'a str) -> TaskRow<'a> {
+        TaskRow {
+            task: self.assignment.attempt.task,
+            columns: self.assignment.spec.placeholder_columns(),
+            entry,
+        }
     }
 
     fn work(&self) -> Result<Root, TransferError> {

@@ -204,6 +204,12 @@ impl AttemptUploads {
         }
     }
 
+    /// Requests the entry of the task from the upload of its array. Blocks.
+    pub(crate) fn entry(&self) -> io::Result<String> {
+        self.block_on(self.cache.entry(&self.assignment))?
+            .map_err(to_io)
+    }
+
     /// Unpacks the files of the attempt. With `is_cached`, their blobs stay for the next. Blocks.
     pub(crate) fn unpack(
         &self,

@@ -1,18 +1,17 @@
-//! Finds the task of a producer that has the sample of a consumer's task, and its node.
+//! Finds the tasks of a producer that have the sample of a consumer's task, and their nodes.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
+use api_types::jobs::JobState;
 use model::files::lineage::ResultTasks;
-use model::files::upload::entries_in;
-use model::jobs::spec::JobSpec;
-use model::users::UserName;
+use model::jobs::index_set::IndexSet;
 use model::{JobId, NodeId, TaskId};
-use results::study::sheet_index::{SheetBuilder, SheetIndex, SheetKey};
+use results::study::sheet_index::Holder;
 
-use crate::jobs::tasks::{Selection, Tasks, UPLOAD_AGAIN};
+use super::job_rows::{of_column, sheet};
+use crate::jobs::tasks::{Selection, Tasks};
 use crate::service::caller::Caller;
-use crate::service::error::{Code, Error};
+use crate::service::error::Error;
 use crate::service::{Service, Snapshot};
 
 /// Larger arrays prefer no nodes.
@@ -45,6 +44,47 @@ pub(crate) async fn index_of(
         ),
         "give both jobs the same sheet",
     ))
+}
+
+/// The tasks of a producer whose rows have the value of `task` in a column.
+pub(crate) async fn group_of(
+    caller: &Caller,
+    snapshot: &Snapshot,
+    task: TaskId,
+    sources: &[JobId],
+    column: &str,
+) -> Result<IndexSet, Error> {
+    let own = of_column(caller, snapshot, task.job, column).await?;
+    let mut jobs = Vec::new();
+    for &source in sources {
+        let rows = of_column(caller, snapshot, source, column).await?;
+        let record = caller.find_results(snapshot, source.into()).await?;
+        let tasks = record
+            .spec()
+            .array
+            .as_ref()
+            .map(|array| array.tasks().clone());
+        let succeeded = record
+            .tasks_by_state(&snapshot.data)
+            .remove(&JobState::Succeeded);
+        jobs.push((
+            rows,
+            tasks.unwrap_or_default(),
+            succeeded.unwrap_or_default(),
+        ));
+    }
+    let holders = jobs.iter().map(|(rows, tasks, succeeded)| Holder {
+        rows,
+        tasks,
+        succeeded,
+    });
+    let group = own.group(task.index, &Vec::from_iter(holders));
+    if group.is_empty() {
+        let value = own.name(task.index).unwrap_or_default();
+        let message = format!("none of its tasks has `{value}` in the column {column}");
+        return Err(Error::conflict(message, "correct one of the sheets"));
+    }
+    Ok(group)
 }
 
 /// Sends the node with the sample of each task of a consumer. It only decides a preference.
@@ -97,74 +137,4 @@ async fn nodes(service: &Service, consumer: JobId) -> Option<BTreeMap<u32, NodeI
             })
             .collect(),
     )
-}
-
-/// The rows of a spec, which may be that of a job; `None` if their upload has expired.
-pub(crate) async fn index_of_sheet(
-    service: &Service,
-    owner: &UserName,
-    job: Option<JobId>,
-    spec: &JobSpec,
-) -> Result<Option<Arc<SheetIndex>>, Error> {
-    let given = spec.attachments();
-    let mut parts = Arc::default();
-    if let Some(id) = given.entries {
-        match service.state().uploads().get(owner, id) {
-            Some(upload) if upload.is_complete => parts = upload.parts.clone(),
-            Some(_) | None => return Ok(None),
-        }
-    }
-    let has_key = job.is_some() || given.entries.is_some();
-    let key = has_key.then(|| sheet_key(job.unwrap_or_default(), spec));
-    if let Some(known) = key.as_ref().and_then(|key| service.sheets.get(key)) {
-        return Ok(Some(known));
-    }
-    let mut sheet = SheetBuilder::new(&given.columns);
-    for row in spec.array.as_ref().map_or(&[][..], |array| &array.entries) {
-        sheet.push(row);
-        tokio::task::consume_budget().await;
-    }
-    for part in parts.iter() {
-        let content = service
-            .backend()
-            .uploads()
-            .read(owner.clone(), part.blob)
-            .await;
-        let content = content.unwrap_or_default();
-        if entries_in(&content).count() != part.entries as usize {
-            return Err(Error::new(
-                Code::NodeUnreachable,
-                "a sheet cannot be read",
-                UPLOAD_AGAIN,
-            ));
-        }
-        for row in entries_in(&content) {
-            sheet.push(row);
-            tokio::task::consume_budget().await;
-        }
-    }
-    let sheet = sheet.finish();
-    if let Some(key) = key {
-        service.sheets.insert(key, sheet.clone());
-    }
-    Ok(Some(sheet))
-}
-
-/// The steps of a study often have one uploaded sheet, which is then indexed once.
-pub(crate) fn sheet_key(job: JobId, spec: &JobSpec) -> SheetKey {
-    let given = spec.attachments();
-    match given.entries {
-        Some(upload) => SheetKey::Upload(upload, given.columns.clone()),
-        None => SheetKey::Job(job),
-    }
-}
-
-async fn sheet(caller: &Caller, snapshot: &Snapshot, job: JobId) -> Result<Arc<SheetIndex>, Error> {
-    if let Some(known) = caller.service.sheets.get(&SheetKey::Job(job)) {
-        return Ok(known);
-    }
-    let record = caller.find_results(snapshot, job.into()).await?;
-    let sheet = index_of_sheet(&caller.service, record.owner(), Some(job), record.spec()).await?;
-    let expired = format!("the sheet of job {job} has expired");
-    sheet.ok_or_else(|| Error::new(Code::NotFound, expired, UPLOAD_AGAIN))
 }

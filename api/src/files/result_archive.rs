@@ -145,12 +145,19 @@ impl ResultRequest {
             ));
         }
         let sources = sources_for(caller, snapshot, (job, attempt), producer).await?;
-        let index = match input.tasks {
+        let mut group = None;
+        let index = match &input.tasks {
             ResultTasks::All => {
                 let record = caller.find_results(snapshot, producer.into()).await?;
                 record.spec().placement().first_node_only.then_some(0)
             }
-            ResultTasks::One(index) => Some(index),
+            ResultTasks::One(index) => Some(*index),
+            ResultTasks::Group(column) => {
+                let task = self.attempt.attempt.task;
+                let found = own_sample::group_of(caller, snapshot, task, &sources, column);
+                group = Some(Box::pin(found).await?.to_string());
+                None
+            }
             ResultTasks::Own => Some(
                 own_sample::index_of(caller, snapshot, self.attempt.attempt.task, &sources).await?,
             ),
@@ -181,6 +188,7 @@ impl ResultRequest {
         if let Some(ResultSelection::Tasks(wanted)) = &self.selection {
             indices.get_or_insert_with(|| wanted.clone());
         }
+        let indices = indices.or(group);
         let selection = Selection {
             indices: indices.as_deref(),
             ..Selection::ALL

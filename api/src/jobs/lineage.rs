@@ -210,11 +210,11 @@ impl Caller {
                 Box::pin(self.check_given_results(&snapshot, id, &inputs)).await?;
             }
             for input in inputs {
-                match (input.tasks, &job.spec().array) {
-                    (ResultTasks::One(index), Some(array)) if !array.tasks().contains(index) => {
-                        return Err(task_not_found(id.task_at(index)).with_field(FIELD));
+                match (&input.tasks, &job.spec().array) {
+                    (ResultTasks::One(index), Some(array)) if !array.tasks().contains(*index) => {
+                        return Err(task_not_found(id.task_at(*index)).with_field(FIELD));
                     }
-                    (ResultTasks::One(_) | ResultTasks::Own, None) => {
+                    (ResultTasks::One(_) | ResultTasks::Own | ResultTasks::Group(_), None) => {
                         return Err(Error::invalid(
                             FIELD,
                             format!("job {id} is no array"),
@@ -258,6 +258,7 @@ impl Caller {
                 ResultTasks::All => None,
                 ResultTasks::One(index) => Some(index),
                 ResultTasks::Own => own_index,
+                ResultTasks::Group(_) => continue,
             };
             given.insert((index, input.path.as_str()));
         }
@@ -276,7 +277,7 @@ fn is_among(input: &ResultInput, given: &BTreeSet<(Option<u32>, &str)>) -> bool 
     let index = match input.tasks {
         ResultTasks::One(index) => Some(index),
         // The sheet of the new job may select any task.
-        ResultTasks::All | ResultTasks::Own => None,
+        ResultTasks::All | ResultTasks::Own | ResultTasks::Group(_) => None,
     };
     let path = input.path.as_str();
     let folders = path.match_indices('/').map(|(end, _)| &path[..end]);
@@ -300,7 +301,8 @@ pub(super) fn resolve_names(jobs: &mut [JobRequest]) -> Result<(), Error> {
             else {
                 continue;
             };
-            let name = match source.rsplit_once('_') {
+            // The name of a column can have underscores too.
+            let name = match source.rsplit_once("_{").or(source.rsplit_once('_')) {
                 Some((name, _)) if !positions.contains_key(source) => name,
                 Some(_) | None => source,
             };

@@ -1,14 +1,13 @@
 //! Converts job requests to job specifications, and back.
 
 mod attachments;
+mod staging;
 
-use std::borrow::Cow;
 use std::mem;
 use std::num::NonZeroU32;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use api_types::files::staging;
 use api_types::jobs::init_step;
 use api_types::jobs::request::{
     self as api, DEFAULT_CPU, DEFAULT_GRACE_SECONDS, DEFAULT_MEMORY_BYTES, JobRequest,
@@ -18,7 +17,6 @@ use api_types::problem::FieldError;
 use api_types::sessions::terminal::{
     DEFAULT_COLUMNS, DEFAULT_DETACH_TIMEOUT_SECONDS, DEFAULT_ROWS, JobTerminal,
 };
-use model::files::staging::{Input, Location, Output, Staging};
 use model::files::upload::Attachments;
 use model::jobs::array::ArraySpec;
 use model::jobs::dependency::Dependency;
@@ -37,7 +35,6 @@ use model::scheduling::placement::PlacementSpec;
 use model::sessions::TerminalSpec;
 use model::users::secret::SecretRef;
 use model::{Bytes, Millis, Resources, Timestamp};
-use percent_encoding::percent_decode_str;
 
 use super::sizing;
 use crate::convert::{cpu, milli_cpus, parse_time, time};
@@ -94,7 +91,7 @@ fn checked_spec(mut request: JobRequest) -> Result<JobSpec, Vec<FieldError>> {
     let retry = parsed.retry.as_ref();
     let retries_node = retry.is_some_and(|retry| retry.causes.contains(&Cause::Node));
     let spec = JobSpec {
-        staging: take_staging(&mut request),
+        staging: staging::take(&mut request, parsed.attachments.as_deref()),
         sizing: sizing::from_api(&request),
         name,
         tags: request.tags,
@@ -359,8 +356,8 @@ pub(crate) fn spec_to_api(spec: &JobSpec) -> JobRequest {
                 file: secret.file.clone(),
             })
             .collect(),
-        inputs: inputs_to_api(spec),
-        outputs: outputs_to_api(spec),
+        inputs: staging::inputs_to_api(spec),
+        outputs: staging::outputs_to_api(spec),
         dependency: spec.dependency.as_ref().map(ToString::to_string),
         begin_at: spec.begin_at.map(time),
         hold: spec.hold,
@@ -701,67 +698,6 @@ fn step_to_api(step: InitStep) -> init_step::InitStep {
         stderr: step.paths.stderr,
         ignore_error: step.ignore_error,
     }
-}
-
-/// Takes the inputs and outputs out of a request. Secrets are resolved when the job is submitted.
-fn take_staging(request: &mut JobRequest) -> Option<Arc<Staging>> {
-    let inputs = mem::take(&mut request.inputs)
-        .into_iter()
-        .map(|input| Input {
-            source: input.source,
-            path: input.path,
-            content: input.content,
-            empty_directory: input.empty_directory,
-        });
-    let outputs = mem::take(&mut request.outputs).into_iter();
-    let outputs = outputs.map(|output| Output {
-        path: output.path,
-        destination: output.destination,
-        pattern: output.pattern,
-        optional: output.optional,
-    });
-    let staging = Staging::new(
-        inputs.map(with_decoded_name).collect(),
-        outputs.collect(),
-        Vec::new(),
-    );
-    (staging != Staging::default()).then(|| Arc::new(staging))
-}
-
-/// Names the file of `https://HOST/my%20reads.fq` as a browser does.
-fn with_decoded_name(mut input: Input) -> Input {
-    if input.path.is_empty()
-        && matches!(Location::parse(&input.source), Ok(Location::Http(_)))
-        // It would become a placeholder.
-        && !input.target().to_ascii_uppercase().contains("%7B")
-        && let Ok(Cow::Owned(name)) = percent_decode_str(input.target()).decode_utf8()
-        && !name.contains(|character: char| character == '/' || character.is_control())
-    {
-        input.path = name;
-    }
-    input
-}
-
-fn inputs_to_api(spec: &JobSpec) -> Vec<staging::Input> {
-    let inputs = spec.staging.iter().flat_map(|staging| &staging.inputs);
-    let inputs = inputs.cloned().map(|input| staging::Input {
-        source: input.source,
-        path: input.path,
-        content: input.content,
-        empty_directory: input.empty_directory,
-    });
-    inputs.collect()
-}
-
-fn outputs_to_api(spec: &JobSpec) -> Vec<staging::Output> {
-    let outputs = spec.staging.iter().flat_map(|staging| &staging.outputs);
-    let outputs = outputs.cloned().map(|output| staging::Output {
-        path: output.path,
-        destination: output.destination,
-        pattern: output.pattern,
-        optional: output.optional,
-    });
-    outputs.collect()
 }
 
 /// Fills in the defaults.

@@ -135,7 +135,7 @@ pub(crate) async fn submit_batch(
     let mut submitted = caller
         .submit_specs(caller.name(), key, specs, prefix)
         .await?;
-    submitted.warnings = producers.warnings(&caller).await;
+    submitted.warnings.extend(producers.warnings(&caller).await);
     let first = submitted.first;
     let replayed = submitted.replayed;
     Ok(submission_response(first, replayed, axum::Json(submitted)))
@@ -202,7 +202,7 @@ impl Caller {
             name,
             replayed: submission.replayed,
             auto_memory,
-            warnings: producers.warnings(self).await,
+            warnings: [submission.warnings, producers.warnings(self).await].concat(),
         })
     }
 
@@ -215,6 +215,7 @@ impl Caller {
     ) -> Result<BatchSubmitResponse, Error> {
         self.check_uploads(&specs).await?;
         Box::pin(self.check_producers(&specs)).await?;
+        let warnings = self.check_rows(owner, &specs, prefix).await?;
         let fields = ErrorFields::new(&self.service.state(), &specs, prefix);
         let mut command = self.submission(key, specs);
         command.by = owner.clone();
@@ -230,7 +231,10 @@ impl Caller {
         } else {
             self.propose(Command::SubmitJobs(command)).await?
         };
-        fields.response(committed.reply)
+        Ok(BatchSubmitResponse {
+            warnings,
+            ..fields.response(committed.reply)?
+        })
     }
 
     /// Submits jobs to a copy of the state. `read` gets that, the first job and the time.
@@ -243,6 +247,8 @@ impl Caller {
         let mut submit = self.submission(None, specs);
         Box::pin(self.check_producers(&submit.specs)).await?;
         self.check_uploads(&submit.specs).await?;
+        self.check_rows(self.name(), &submit.specs, no_prefix)
+            .await?;
         if submit
             .specs
             .iter()

@@ -17,6 +17,8 @@ use crate::service::error::Error;
 const HOUR: f64 = 3_600_000.0;
 /// MiB per GiB.
 const GIB: f64 = 1024.0;
+/// The revision of the clients that get the limits of uploads and kept results.
+const STORAGE_REVISION: u32 = 4;
 
 /// Show the quota and usage of a user. Operators can see those of all users, others only their own.
 #[utoipa::path(
@@ -215,7 +217,23 @@ pub(crate) fn quota_status(state: &State, subject: &QuotaSubject, revision: u32)
             )
         }
     };
+    let mut uploads = None;
+    let mut kept = None;
+    if let QuotaSubject::User(name) = subject
+        && revision >= STORAGE_REVISION
+    {
+        uploads = Some(api::StorageQuota {
+            limit_bytes: state.policy().software.upload_quota.0,
+            used_bytes: state.uploads().usage(name).0,
+        });
+        kept = Some(api::StorageQuota {
+            limit_bytes: state.keep_quota().0,
+            used_bytes: state.kept_usage(name).0,
+        });
+    }
     QuotaStatus {
+        uploads,
+        kept,
         subject: subject.to_string(),
         quota: quota_to_api(&effective, revision),
         is_default: is_cluster_default,

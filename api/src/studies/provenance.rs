@@ -86,8 +86,8 @@ impl Producers {
                 continue;
             };
             let taken = all.entry(job).or_insert(Some(IndexSet::default()));
-            match (input.tasks, &mut *taken) {
-                (ResultTasks::One(index), Some(tasks)) => tasks.extend(&index.into()),
+            match (&input.tasks, &mut *taken) {
+                (ResultTasks::One(index), Some(tasks)) => tasks.extend(&(*index).into()),
                 _ => *taken = None,
             }
         }

@@ -5,14 +5,15 @@ use std::sync::Arc;
 
 use api_types::jobs::JobState;
 use model::JobId;
-use model::files::lineage::{Relatives, ResultTasks};
+use model::files::lineage::{Relatives, ResultInput, ResultTasks};
 use model::files::repetition::PLANNED_TASKS_MAX;
 use model::jobs::index_set::IndexSet;
 use model::jobs::spec::JobSpec;
 use model::users::UserName;
+use results::study::sheet_index::SheetIndex;
 use results::study::{Sheet, Study, StudyJob};
 
-use crate::files::own_sample::{index_of_sheet, sheet_key};
+use crate::files::job_rows::Rows;
 use crate::jobs::record::{JobRecord, StoredJob};
 use crate::service::Snapshot;
 use crate::service::caller::Caller;
@@ -31,6 +32,8 @@ const TASKS_MAX: u64 = 10_000_000;
 pub(super) struct Records<'a> {
     pub(super) study: Study,
     pub(super) stored: BTreeMap<JobId, Stored>,
+    /// The columns by which its jobs take groups of results.
+    pub(super) columns: BTreeSet<String>,
     caller: Caller,
     snapshot: &'a Snapshot,
     /// The jobs that were looked for.
@@ -52,6 +55,7 @@ impl<'a> Records<'a> {
         Records {
             study: Study::default(),
             stored: BTreeMap::new(),
+            columns: BTreeSet::new(),
             caller: with_whole_requests(caller),
             snapshot,
             sought: BTreeSet::new(),
@@ -129,18 +133,41 @@ impl<'a> Records<'a> {
             if !self.steps.contains(&self.study.step_of(*id)) {
                 continue;
             }
-            let key = sheet_key(*id, spec);
+            let own = Rows {
+                service: &self.caller.service,
+                owner,
+                job: Some(*id),
+                spec,
+            };
+            let key = own.key();
             if !sheets.contains_key(&key) {
-                rows += row_count(self.snapshot, owner, spec);
+                rows += row_count(self.snapshot, owner, spec) * (1 + self.columns.len() as u64);
                 check("rows", rows, ROWS_MAX)?;
-                let index = index_of_sheet(&self.caller.service, owner, Some(*id), spec).await?;
-                sheets.insert(key.clone(), index);
+                sheets.insert(
+                    key.clone(),
+                    (own.index().await?, self.by_column(own).await?),
+                );
             }
             if let Some(job) = self.study.jobs.get_mut(id) {
-                Arc::make_mut(&mut Arc::make_mut(job).sheet).index = sheets[&key].clone();
+                let sheet = Arc::make_mut(&mut Arc::make_mut(job).sheet);
+                (sheet.index, sheet.by_column) = sheets[&key].clone();
             }
         }
         Ok(())
+    }
+
+    /// The indices of a sheet for the columns of the study.
+    pub(super) async fn by_column(
+        &self,
+        rows: Rows<'_>,
+    ) -> Result<BTreeMap<String, Arc<SheetIndex>>, Error> {
+        let mut indices = BTreeMap::new();
+        for column in &self.columns {
+            if let Some(index) = rows.index_by(column).await? {
+                indices.insert(column.clone(), index);
+            }
+        }
+        Ok(indices)
     }
 
     fn check_work(&self) -> Result<(), Error> {
@@ -156,7 +183,7 @@ impl<'a> Records<'a> {
                 let named = input.producer().unwrap_or_default();
                 for step in BTreeSet::from([named, study.newest(named)]) {
                     let mut size = job.tasks.len();
-                    if input.tasks == ResultTasks::All
+                    if (input.tasks == ResultTasks::All || input.column().is_some())
                         && let Some(producer) = study.jobs.get(&step)
                     {
                         let readings = study
@@ -240,6 +267,8 @@ impl<'a> Records<'a> {
             && state
                 .own_relatives(id)
                 .is_none_or(|own| !own.has_lost_readings);
+        let columns = lineage.inputs.iter().filter_map(ResultInput::column);
+        self.columns.extend(columns.cloned());
         let job = StudyJob {
             id,
             is_own: record.owner() == self.caller.name(),

@@ -22,7 +22,7 @@ use results::study::{Changes, Sheet, Study, StudyJob, patched};
 use super::records::{Records, check, row_count, with_whole_requests};
 use super::submission;
 use crate::files::availability::{Needs, unavailable_tasks};
-use crate::files::own_sample::index_of_sheet;
+use crate::files::job_rows;
 use crate::front_end::extract::{JobIdPath, Json};
 use crate::jobs::image_ids;
 use crate::jobs::submit::{idempotency_key, key_in_headers};
@@ -169,11 +169,10 @@ impl<'a> Planning<'a> {
         let given = request.request.iter().flat_map(|job| &job.results_of);
         let mut producers = Vec::new();
         for text in changed.chain(given.map(String::as_str)) {
-            producers.extend(
-                text.parse::<ResultInput>()
-                    .ok()
-                    .and_then(|input| input.producer()),
-            );
+            if let Ok(input) = text.parse::<ResultInput>() {
+                producers.extend(input.producer());
+                self.records.columns.extend(input.column().cloned());
+            }
         }
         self.records.add_with_producers(producers).await?;
         self.records.add_sheets().await
@@ -275,7 +274,14 @@ impl<'a> Planning<'a> {
         check("tasks in one job", size, PLANNED_TASKS_MAX)?;
         let mut sheet = Sheet::take(&mut request);
         sheet.indices = spec.array.as_ref().map(|array| array.indices.clone());
-        sheet.index = index_of_sheet(&caller.service, caller.name(), None, &spec).await?;
+        let rows = job_rows::Rows {
+            service: &caller.service,
+            owner: caller.name(),
+            job: None,
+            spec: &spec,
+        };
+        sheet.index = rows.index().await?;
+        sheet.by_column = self.records.by_column(rows).await?;
         if sheet.index.is_none() {
             let message = "the cluster no longer has this sheet";
             return Err(Error::invalid(

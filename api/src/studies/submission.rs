@@ -102,6 +102,7 @@ pub(super) async fn submit(
     }
     name_steps(&mut response, &plan.steps, submitted.first);
     response.replayed = submitted.replayed;
+    response.warnings.extend(submitted.warnings);
     Ok(response)
 }
 

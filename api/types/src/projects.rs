@@ -100,6 +100,21 @@ pub struct QuotaStatus {
     pub used: QuotaUsage,
     /// Number of days over which core-hours and GiB-hours are summed, today included.
     pub usage_window_days: u32,
+    /// For a user, with `GoDocker-Revision: 4`: the uploads and environments on the heads.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub uploads: Option<StorageQuota>,
+    /// The same for kept results and stored images.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept: Option<StorageQuota>,
+}
+
+/// A limit of the cluster policy that holds for each user.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct StorageQuota {
+    /// The limit.
+    pub limit_bytes: u64,
+    /// What counts against it.
+    pub used_bytes: u64,
 }
 
 /// A project.

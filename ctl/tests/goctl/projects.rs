@@ -121,6 +121,8 @@ pending         -     1         -          -  -        -
 core-hours    100  1.25         2      96.75  30 days  default
 gib-hours       -     5         8          -  30 days  -
 disk         100G    6G        2G        92G  -        default
+uploads       20G     0         -        20G  -        default
+kept          50G     0         -        50G  -        default
 ";
     let message = "user alice: default limits; hours are summed over 30 days, including today\n";
     cluster.run("quota").assert_output(expected, message);
@@ -128,7 +130,7 @@ disk         100G    6G        2G        92G  -        default
     assert!(project.success().contains("own") && project.stderr.starts_with("project lab: "));
     let quota = cluster.json("quota --user alice");
     assert_eq!(quota["used"]["reserved_core_hours"], 2.0);
-    assert_eq!(cluster.ok("quota -o name").lines().count(), 7);
+    assert_eq!(cluster.ok("quota -o name").lines().count(), 9);
 }
 
 #[test]

@@ -148,16 +148,9 @@ impl Given {
 
 fn is_in_layer(layer: &Root, path: &Path, file: &File, metadata: &Metadata) -> Option<bool> {
     let path = path.strip_prefix("work").ok()?;
-    let modified = metadata.modified().ok()?;
-    let given = match layer.open_file(path) {
-        Err(PathError::Evicted(_)) => {
-            let old = layer.metadata(path).ok()?;
-            return Some(old.size == metadata.size() && old.modified == modified);
-        }
-        opened => opened.ok()?.file,
-    };
+    let given = layer.open_file(path).ok()?.file;
     let old = given.metadata().ok()?;
-    let is_alike = old.size() == metadata.size() && old.modified().ok()? == modified;
+    let is_alike = old.size() == metadata.size() && old.modified().ok() == metadata.modified().ok();
     // An overlay gives a file another inode when only its mode changes.
     Some(is_alike && (old.ino() == metadata.ino() || begins_alike(&given, file)))
 }

@@ -12,7 +12,7 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, symlink};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 
 use model::files::upload::Digest;
@@ -40,6 +40,8 @@ pub(crate) struct Layers {
     writable: Mutex<HashMap<PathBuf, Weak<Overlay>>>,
     /// The layer and the place of the large results that were stored since the start, by their keys.
     results: Mutex<HashMap<Digest, (Layer, PathBuf)>>,
+    /// False while a head or this node could have a release that knows no evicted files.
+    may_evict: AtomicBool,
     /// Held during an eviction.
     evicting: Mutex<()>,
     /// True if layers have shrunk since their sizes were last counted.
@@ -68,9 +70,14 @@ impl Layers {
             linking: RwLock::default(),
             writable: Mutex::default(),
             results: Mutex::default(),
+            may_evict: AtomicBool::default(),
             evicting: Mutex::default(),
             has_evicted: AtomicBool::default(),
         }
+    }
+
+    pub(crate) fn set_cluster_version(&self, version: u8) {
+        self.may_evict.store(version >= 4, Ordering::Relaxed);
     }
 
     /// Fails unless the file system can have overlays, and the process `pid` sees them.
@@ -130,12 +137,16 @@ impl Layers {
         // A link of up to 59 bytes needs no block.
         let first = format!("{DIRECTORY}/{:.48}", key.hex());
         let mut name = first.clone();
-        // An evicted layer keeps its name for the job directories that have it.
+        // A spoilt layer keeps its name for the job directories that have it.
         for generation in 1.. {
-            if !Layer(self.attempts.join(&name)).is_evicted() {
+            if !Layer(self.attempts.join(&name)).is_spoilt() {
                 break;
             }
             name = format!("{first}-{generation}");
+        }
+        // A task that was given back has left its link.
+        if self.follow(dir, link).is_ok_and(|layer| layer.is_spoilt()) {
+            fs::remove_file(link.beside(dir))?;
         }
         match symlink(name, link.beside(dir)) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
@@ -155,7 +166,7 @@ impl Layers {
     /// that has been removed or evicted.
     pub(crate) fn set_base(&self, layer: &Layer, base: Option<&Layer>) -> io::Result<bool> {
         let _linking = self.linking.read();
-        let is_usable = base.is_none_or(|base| base.is_complete() && !base.is_evicted());
+        let is_usable = base.is_none_or(|base| base.is_complete() && !base.is_spoilt());
         layer.set_base(base.filter(|_| is_usable))?;
         Ok(is_usable)
     }

@@ -81,7 +81,7 @@ impl NeededResults {
         age: Duration,
         is_active: impl Fn(&str) -> bool,
     ) -> usize {
-        storage.evict_inputs(0);
+        storage.evict_inputs();
         let Some(rule) = removable(needed.map(NeededResults::answer), age) else {
             return 0;
         };

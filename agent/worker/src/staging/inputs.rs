@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::Arc;
 
 use model::files::staging::{Input, Location, S3Object};
 use safepath::CopyOptions;
@@ -11,6 +12,7 @@ use transport::message::SecretFile;
 use super::http::{Http, Target, parse_url};
 use super::s3::Bucket;
 use super::{Transfer, TransferError, describe, without_query};
+use crate::uploads::UploadCache;
 
 /// Pages of the listing of an S3 prefix. A page usually has 1,000 keys.
 const LISTING_PAGES_MAX: usize = 2_000;
@@ -22,6 +24,7 @@ impl Transfer {
     pub(super) fn fetch_named_inputs(
         &self,
         secrets: &[SecretFile],
+        cache: Option<&Arc<UploadCache>>,
         options: &mut CopyOptions<'_>,
     ) -> Result<(), TransferError> {
         let Some(staging) = &self.assignment.spec.staging else {
@@ -30,8 +33,9 @@ impl Transfer {
         // A server can send zeros without end.
         options.makes_holes = false;
         let mut http = self.http()?;
+        let entry = self.entry(cache)?;
         for input in &staging.inputs {
-            let input = input.for_task(self.assignment.attempt.task);
+            let input = self.row(&entry).input(input)?;
             let fetched = self.fetch(&input, secrets, &mut http, options);
             fetched.map_err(|cause| {
                 let source = match input.source.as_str() {

@@ -14,6 +14,7 @@ use super::matches::{Search, join, parse_pattern};
 use super::s3::Bucket;
 use super::{Transfer, TransferError, describe, without_query};
 use crate::files::replace_json;
+use crate::uploads::UploadCache;
 
 /// Bytes of the list of copied files besides its entries.
 const LIST_OVERHEAD_BYTES: usize = 64;
@@ -36,7 +37,12 @@ type Indexed<'a> = (usize, &'a Output);
 
 impl Transfer {
     /// Copies all outputs, even if one fails. Returns the first error. Blocks.
-    pub(crate) fn copy_outputs(&self, secrets: &[SecretFile]) -> Result<(), TransferError> {
+    pub(crate) fn copy_outputs(
+        &self,
+        secrets: &[SecretFile],
+        cache: Option<&Arc<UploadCache>>,
+    ) -> Result<(), TransferError> {
+        let entry = self.entry(cache)?;
         let search = Search {
             work: &self.work()?,
             check: &|| self.check_abort(),
@@ -53,7 +59,7 @@ impl Transfer {
         let mut first_error = Ok(());
         let staging = self.assignment.spec.staging.iter();
         for (index, output) in staging.flat_map(|staging| &staging.outputs).enumerate() {
-            let output = output.for_task(self.assignment.attempt.task);
+            let output = self.row(&entry).output(output)?;
             let with_pattern = search.split_wildcards(&output);
             let copied = copier.copy_output((index, with_pattern.as_ref().unwrap_or(&output)));
             let copied = copied.map_err(|cause| {

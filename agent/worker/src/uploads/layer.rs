@@ -50,7 +50,6 @@ struct Delta {
     /// For each archive, what is unpacked of it.
     sections: Vec<VecDeque<Section>>,
     removed: BTreeSet<Vec<u8>>,
-    bytes: u64,
 }
 
 enum Section {
@@ -133,7 +132,7 @@ fn best_base(layers: &Layers, meta: &AttemptMeta, layouts: &[Layout]) -> Option<
         let blobs: BTreeSet<Blob> = load(layer, BLOBS)?;
         let stack = layer.stack().0;
         let is_own = Layers::key_of(&layer.meta()?, &()) == owner;
-        if !is_own || stack.len() > BASES_MAX || !layer.is_complete() || layer.is_evicted() {
+        if !is_own || stack.len() > BASES_MAX || !layer.is_complete() || layer.is_spoilt() {
             return None;
         }
         let mut stored = BTreeSet::new();
@@ -184,7 +183,6 @@ fn create(
     if delta.is_none() {
         set_base(None)?;
     }
-    storage.evict_inputs(delta.as_ref().map_or(size, |delta| delta.bytes));
     layer.create(meta, std::convert::identity, |work| {
         let mut manifest = Manifest::default();
         if let Some(delta) = delta {
@@ -268,7 +266,6 @@ impl Delta {
                 member.uploaded = old.uploaded;
             } else {
                 sections.push_back(Section::Range(start..end));
-                self.bytes = self.bytes.saturating_add(length);
             }
             start = end;
         }

@@ -442,7 +442,8 @@ const OPTIONS: &[Declaration] = &[
     option("results-of", "results_of", Text)
         .help(
             "Wait for a job (ID, last, name:NAME), and take this path from it, laid out as by \
-             --download. With 12_{task}:PATH, each task takes only its own sample. Repeatable",
+             --download. With 12_{task}:PATH, each task takes only its own sample, and with \
+             12_{row.COLUMN}:PATH all that have its value in that column. Repeatable",
         )
         .value_name("JOB:PATH[:TARGET]")
         .repeatable()
@@ -474,7 +475,8 @@ const OPTIONS: &[Declaration] = &[
     option("input", "inputs", Text)
         .help(
             "Before the start, fetch https://HOST/PATH, s3+https://HOST/BUCKET/KEY?secret=NAME or \
-             VOLUME/PATH into the working directory; {task} is the index of the task. Repeatable",
+             VOLUME/PATH into the working directory; {task} is the index of the task, and \
+             {row.COLUMN} a value of its row. Repeatable",
         )
         .value_name("SOURCE[:PATH]")
         .repeatable()

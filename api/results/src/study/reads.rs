@@ -4,16 +4,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use model::files::lineage::{ResultInput, ResultTasks};
+use model::jobs::index_set::IndexSet;
 use model::{JobId, TaskId};
 use sha2::{Digest, Sha256};
 
+use super::sheet_index::{self, Holder};
 use super::{Sheet, Study, StudyJob};
 
 /// Answers these questions. `None` means that the cluster cannot tell.
 pub(super) struct Reads<'a> {
     study: &'a Study,
-    wholes: BTreeMap<Sources, Rc<Whole>>,
+    /// Each of all tasks, or of a group of them.
+    wholes: BTreeMap<(Sources, Option<Group>), Rc<Whole>>,
 }
+
+/// A column, and the digest of a value in it.
+type Group = (String, sheet_index::Digest);
 
 /// The jobs of a step in which a consumer looks for each task, in this order.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -36,7 +42,7 @@ pub(super) enum Taken {
     All(Rc<Whole>),
 }
 
-/// The results of all tasks of a step.
+/// The results of all tasks of a step, or of a group of them.
 pub(super) struct Whole {
     /// Differs for each one that is made.
     pub(super) number: usize,
@@ -84,7 +90,7 @@ impl<'a> Reads<'a> {
             jobs: sources,
             with_failed: job.lineage.allows_failed,
         };
-        self.taken(sources, input.tasks, &job.sheet, index)
+        self.taken(sources, &input.tasks, &job.sheet, index)
     }
 
     /// What the task with this row would read in a new job.
@@ -101,13 +107,13 @@ impl<'a> Reads<'a> {
             jobs: self.study.members(step).collect(),
             with_failed,
         };
-        self.taken(sources, input.tasks, sheet, index)
+        self.taken(sources, &input.tasks, sheet, index)
     }
 
     fn taken(
         &mut self,
         sources: Sources,
-        tasks: ResultTasks,
+        tasks: &ResultTasks,
         sheet: &Sheet,
         index: u32,
     ) -> Option<Taken> {
@@ -122,12 +128,22 @@ impl<'a> Reads<'a> {
             ResultTasks::All => {
                 let main = study.job(sources.step)?;
                 let number = self.wholes.len();
-                let whole = self.wholes.entry(sources);
-                let whole =
-                    whole.or_insert_with(|| Whole::new(number, main, &jobs, with_failed).into());
+                let new = || Whole::new(number, &main.tasks, &jobs, with_failed).into();
+                let whole = self.wholes.entry((sources, None)).or_insert_with(new);
                 return Some(Taken::All(whole.clone()));
             }
-            ResultTasks::One(wanted) => wanted,
+            ResultTasks::Group(column) => {
+                let own = sheet.by_column.get(column)?;
+                let key = (sources, Some((column.clone(), own.sample(index)?)));
+                let holders = jobs.iter().map(|job| holder(job, column));
+                let holders = holders.collect::<Option<Vec<_>>>()?;
+                let number = self.wholes.len();
+                let whole = self.wholes.entry(key).or_insert_with(|| {
+                    Whole::new(number, &own.group(index, &holders), &jobs, with_failed).into()
+                });
+                return Some(Taken::All(whole.clone()));
+            }
+            ResultTasks::One(wanted) => *wanted,
             ResultTasks::Own => match own_index(sheet, &jobs, index)? {
                 Ok(wanted) => wanted,
                 Err(_) => return Some(Taken::Nothing),
@@ -186,11 +202,11 @@ impl Taken {
 }
 
 impl Whole {
-    fn new(number: usize, main: &StudyJob, sources: &[&StudyJob], with_failed: bool) -> Whole {
+    fn new(number: usize, indices: &IndexSet, sources: &[&StudyJob], with_failed: bool) -> Whole {
         let mut tasks = Vec::new();
         let mut jobs = BTreeSet::new();
         let mut digest = Sha256::new();
-        for index in main.tasks.iter() {
+        for index in indices.iter() {
             if let Some(job) = deliverer(sources, index, with_failed) {
                 let run = job.run_of(index);
                 let numbers = [index.into(), run.job.0, run.index.into()];
@@ -205,10 +221,18 @@ impl Whole {
             number,
             tasks,
             jobs,
-            size: main.tasks.len(),
+            size: indices.len(),
             digest: digest.finalize().into(),
         }
     }
+}
+
+fn holder<'a>(job: &'a StudyJob, column: &str) -> Option<Holder<'a>> {
+    Some(Holder {
+        rows: job.sheet.by_column.get(column)?,
+        tasks: &job.tasks,
+        succeeded: &job.succeeded,
+    })
 }
 
 fn deliverer<'a>(jobs: &[&'a StudyJob], index: u32, with_failed: bool) -> Option<&'a StudyJob> {

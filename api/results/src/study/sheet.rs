@@ -1,5 +1,6 @@
 //! The indices and rows of a job, apart from its other options.
 
+use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::Arc;
 
@@ -18,6 +19,8 @@ pub struct Sheet {
     pub indices: Option<IndexSet>,
     /// `None` if its rows cannot be read.
     pub index: Option<Arc<SheetIndex>>,
+    /// The same for each of its columns by which a job of the study takes groups of results.
+    pub by_column: BTreeMap<String, Arc<SheetIndex>>,
     columns: Vec<String>,
     rows: Vec<Vec<String>>,
     entries: Vec<String>,
@@ -36,6 +39,7 @@ impl Sheet {
         Sheet {
             indices: listed.or((count > 0).then(|| IndexSet::below(count))),
             index: None,
+            by_column: BTreeMap::new(),
             columns: take(&mut request.columns),
             rows: take(&mut request.rows),
             entries: take(&mut request.entries),

@@ -1,10 +1,11 @@
 //! Digests of the rows and samples of a sheet, so that no task searches the whole sheet.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use icu_normalizer::ComposingNormalizerBorrowed;
 use model::files::upload;
+use model::jobs::index_set::IndexSet;
 use model::{JobId, row};
 use sha2::{Digest as _, Sha256};
 
@@ -30,6 +31,16 @@ pub struct SheetIndex {
     name_ends: Vec<usize>,
 }
 
+/// One of the jobs of a step, for [`SheetIndex::group`].
+pub struct Holder<'a> {
+    /// Its rows.
+    pub rows: &'a SheetIndex,
+    /// Its tasks.
+    pub tasks: &'a IndexSet,
+    /// Those that have succeeded.
+    pub succeeded: &'a IndexSet,
+}
+
 /// Collects rows.
 pub struct SheetBuilder {
     sheet: SheetIndex,
@@ -51,6 +62,8 @@ pub enum SheetKey {
     Job(JobId),
     /// In an upload, with these columns.
     Upload(upload::Digest, Vec<String>),
+    /// The same sheet, with the values of this column as its samples.
+    Column(Box<SheetKey>, String),
 }
 
 /// The sheets that were indexed last.
@@ -67,6 +80,14 @@ impl SheetBuilder {
             },
             sample_column: (!columns.is_empty()).then(|| row::sample_column(columns)),
         }
+    }
+
+    /// Takes the values of this column as the samples. `None` if there is no such column.
+    pub fn by_column(columns: &[String], column: &str) -> Option<SheetBuilder> {
+        Some(SheetBuilder {
+            sample_column: Some(columns.iter().position(|name| name == column)?),
+            ..SheetBuilder::new(columns)
+        })
     }
 
     /// Adds the next row, as it is stored.
@@ -134,6 +155,31 @@ impl SheetIndex {
             }
         }
         Err(count)
+    }
+
+    /// The tasks of a step that have the sample of a row of this sheet. A task has the row of the
+    /// first of these jobs in which it has succeeded, or else of the first that has it.
+    pub fn group(&self, index: u32, holders: &[Holder<'_>]) -> IndexSet {
+        let Some(sample) = self.sample(index) else {
+            return IndexSet::default();
+        };
+        let mut group = BTreeSet::new();
+        for (position, holder) in holders.iter().enumerate() {
+            for &task in holder.rows.samples.with(&sample) {
+                let success = holders.iter().position(|job| job.succeeded.contains(task));
+                let first = || holders.iter().position(|job| job.tasks.contains(task));
+                if success.or_else(first) == Some(position) {
+                    group.insert(task);
+                }
+            }
+        }
+        group.into_iter().collect()
+    }
+
+    /// True if another sheet has the sample of a row.
+    pub fn has_sample_in(&self, index: u32, other: &SheetIndex) -> bool {
+        let sample = self.sample(index);
+        sample.is_some_and(|sample| !other.samples.with(&sample).is_empty())
     }
 
     /// Equal only for the same bytes in the same columns.

@@ -11,7 +11,7 @@ use model::JobId;
 use model::files::lineage::Lineage;
 use notation::rerun::rows::{Rows, align};
 
-use self::cluster::{BROKEN, Cluster, describe};
+use self::cluster::{BROKEN, Cluster, describe, donor};
 use super::Changes;
 use super::plan::{Kind, Order, Plan, StudyFiles};
 
@@ -26,7 +26,7 @@ const FIRST: Step = ("align", true, &[]);
 const ALIGN: Step = ("align", true, &["index"]);
 const CALL: Step = ("call", true, &["align_{task}"]);
 const MERGE: Step = ("merge", false, &["align"]);
-const PIPELINES: [&[Step]; 8] = [
+const PIPELINES: [&[Step]; 9] = [
     &[FIRST],
     &[FIRST, MERGE],
     &[FIRST, CALL, ("qc", true, &["call_{task}"])],
@@ -45,6 +45,11 @@ const PIPELINES: [&[Step]; 8] = [
         ("plot", false, &["scale"]),
     ],
     &[FIRST, CALL, ("merge", false, &["align", "call"])],
+    &[
+        FIRST,
+        ("pool", true, &["align_{row.donor}"]),
+        ("merge", false, &["pool"]),
+    ],
 ];
 
 struct Case {
@@ -184,7 +189,7 @@ impl Case {
                 request.env.insert("G".into(), self.genome.to_string());
             }
             for input in *inputs {
-                let producer = input.trim_end_matches("_{task}");
+                let producer = input.split('_').next().unwrap();
                 let source = input.replace(producer, &jobs[producer].to_string());
                 request.results_of.push(format!("{source}:out:{producer}"));
             }
@@ -473,7 +478,7 @@ impl Case {
         if self.rows.is_empty() {
             sample = "first".into();
         }
-        let row = vec![sample, self.value()];
+        let row = vec![sample.clone(), self.value(), donor(&sample)];
         self.rows.insert(self.rng.usize(..=self.rows.len()), row);
     }
 
@@ -487,7 +492,7 @@ impl Case {
 
     fn sheet(&self) -> JobRequest {
         JobRequest {
-            columns: vec!["sample".into(), "n".into()],
+            columns: vec!["sample".into(), "n".into(), "donor".into()],
             rows: self.rows.clone(),
             ..JobRequest::default()
         }

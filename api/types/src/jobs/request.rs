@@ -198,7 +198,8 @@ pub struct JobRequest {
     /// Default: set by the cluster policy.
     pub disk_limit_bytes: Option<u64>,
     /// Files to put into the working directory before the start. In their fields, `{task}` stands
-    /// for the index of the task and `{job}` for the ID of the job.
+    /// for the index of the task and `{job}` for the ID of the job. In their paths, `{row.COLUMN}`
+    /// stands for a value of its row.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub inputs: Vec<Input>,
     /// Files to copy to volumes or servers when the job ends, with the same placeholders.
@@ -264,7 +265,8 @@ pub struct JobRequest {
     pub entries_upload: Option<String>,
     /// Results of earlier jobs for the working directory, as `JOB:PATH` or `JOB:PATH:TARGET`. The
     /// job waits for them. `JOB` is `12`, the task `12_3`, or `12_{task}` for the task with the
-    /// same sample. In a batch, the name of an earlier job or `@0` can replace the ID.
+    /// same sample, or `12_{row.COLUMN}` for all tasks with the same value in that column. In a
+    /// batch, the name of an earlier job or `@0` can replace the ID.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(write_only)]
     pub results_of: Vec<String>,

@@ -252,6 +252,15 @@ fn lines(view: &QuotaStatus) -> Vec<Line> {
             ));
         }
     }
+    for (resource, storage) in [("uploads", view.uploads), ("kept", view.kept)] {
+        if let Some(storage) = storage {
+            let limit = Some(Amount::Bytes(storage.limit_bytes));
+            lines.push(Line {
+                is_default: true,
+                ..line(resource, limit, Amount::Bytes(storage.used_bytes))
+            });
+        }
+    }
     lines
 }
 

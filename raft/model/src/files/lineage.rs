@@ -13,6 +13,7 @@ use core::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::repetition::{Planned, Reading};
+use super::staging::rows::ROW_PREFIX;
 use super::tree_summary::TreeSummary;
 use crate::files::record::Origin;
 use crate::id::{JobId, TaskId};
@@ -67,7 +68,8 @@ pub struct Lineage {
     pub keep: Vec<String>,
 }
 
-/// The results of a job as an input: `12:out`, `12_3:out` or `12_{task}:out:qc`.
+/// The results of a job as an input: `12:out`, `12_3:out`, `12_{task}:out:qc` or
+/// `12_{row.sample}:out`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ResultInput {
     /// The job. `apply` replaces it by the id of its original.
@@ -81,7 +83,7 @@ pub struct ResultInput {
 }
 
 /// See [`ResultInput::tasks`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ResultTasks {
     /// Those of all tasks.
     All,
@@ -89,6 +91,8 @@ pub enum ResultTasks {
     One(u32),
     /// Those of the task with the sample of the consumer's task.
     Own,
+    /// Those of all tasks whose rows have the value of the consumer's row in this column.
+    Group(#[serde(with = "versioned::VariantSince::<4>")] String),
 }
 
 /// The later jobs that refer to a job.
@@ -239,6 +243,7 @@ impl Lineage {
             .iter()
             .flat_map(|input| [&input.path, &input.to]);
         paths
+            .chain(self.inputs.iter().filter_map(ResultInput::column))
             .chain(&self.sheet)
             .chain(&self.script)
             .chain(&self.folder)
@@ -247,6 +252,14 @@ impl Lineage {
 }
 
 impl ResultInput {
+    /// The column by which it selects a group of tasks.
+    pub fn column(&self) -> Option<&String> {
+        match &self.tasks {
+            ResultTasks::Group(column) => Some(column),
+            ResultTasks::All | ResultTasks::One(_) | ResultTasks::Own => None,
+        }
+    }
+
     /// `None` for a job of the same submission, until that is applied.
     pub fn producer(&self) -> Option<JobId> {
         match self.job {
@@ -262,10 +275,11 @@ impl fmt::Display for ResultInput {
             Parent::Job(id) => write!(f, "{id}")?,
             Parent::BatchIndex(position) => write!(f, "@{position}")?,
         }
-        match self.tasks {
+        match &self.tasks {
             ResultTasks::All => {}
             ResultTasks::One(index) => write!(f, "_{index}")?,
             ResultTasks::Own => f.write_str("_{task}")?,
+            ResultTasks::Group(column) => write!(f, "_{{{ROW_PREFIX}{column}}}")?,
         }
         write!(f, ":{}", self.path.replace(':', ESCAPED_COLON))?;
         if self.to != self.path {
@@ -288,6 +302,9 @@ impl FromStr for ResultInput {
             None => (source, ResultTasks::All),
             Some((job, "*")) => (job, ResultTasks::All),
             Some((job, "{task}")) => (job, ResultTasks::Own),
+            Some((job, tasks)) if let Some(column) = group_column(tasks) => {
+                (job, ResultTasks::Group(column.into()))
+            }
             Some((job, index)) => (job, ResultTasks::One(index.parse().map_err(|_| invalid())?)),
         };
         let job = match job.strip_prefix('@') {
@@ -306,4 +323,10 @@ impl FromStr for ResultInput {
             to: plain(to),
         })
     }
+}
+
+/// The column in `{row.COLUMN}`.
+fn group_column(text: &str) -> Option<&str> {
+    let name = text.strip_prefix('{')?.strip_suffix('}')?;
+    name.strip_prefix(ROW_PREFIX)
 }

@@ -2,6 +2,7 @@
 //! volumes or servers afterwards.
 
 mod location;
+pub mod rows;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
@@ -33,6 +34,9 @@ pub struct Staging {
     pub outputs: Vec<Output>,
     /// The secrets that the URLs name; set when the job is submitted. They are not mounted.
     pub secrets: Vec<SecretRef>,
+    /// True if `{row.COLUMN}` stands for a value of the task's row. Earlier releases took it as text.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub names_rows: bool,
     /// One position among the inputs and outputs for each volume, secret and direction. Every
     /// comparison of job classes reads these, and must not parse thousands of inputs.
     #[serde(skip)]
@@ -48,7 +52,10 @@ impl Serialize for Staging {
 impl<'de> Deserialize<'de> for Staging {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Staging, D::Error> {
         let stored = Staging::deserialize(deserializer)?;
-        Ok(Staging::new(stored.inputs, stored.outputs, stored.secrets))
+        Ok(Staging {
+            names_rows: stored.names_rows,
+            ..Staging::new(stored.inputs, stored.outputs, stored.secrets)
+        })
     }
 }
 
@@ -128,6 +135,7 @@ impl Staging {
             inputs,
             outputs,
             secrets,
+            names_rows: false,
             distinct: Vec::new(),
         };
         let mut seen = BTreeSet::new();
@@ -185,24 +193,36 @@ impl Staging {
             .any(|(at, is_written)| is_written && at.secret().is_some())
     }
 
+    /// The same without its outputs.
+    pub(crate) fn only_inputs(&self) -> Staging {
+        Staging {
+            names_rows: self.names_rows,
+            ..Staging::new(self.inputs.clone(), Vec::new(), self.secrets.clone())
+        }
+    }
+
     /// The contents of the inputs that have one.
     pub fn contents(&self) -> impl Iterator<Item = &String> {
         self.inputs.iter().flat_map(|input| &input.content)
     }
 
-    /// Bytes of all sources, paths, destinations and patterns.
+    /// Bytes of its [paths](Staging::paths).
     pub(crate) fn path_bytes(&self) -> usize {
-        let content: usize = self.contents().map(String::len).sum();
-        self.texts().map(String::len).sum::<usize>() - content
+        self.paths().map(String::len).sum()
     }
 
-    /// All texts that the user supplied.
-    pub fn texts(&self) -> impl Iterator<Item = &String> {
+    /// All sources, paths, destinations and patterns.
+    pub fn paths(&self) -> impl Iterator<Item = &String> {
         let inputs = self.inputs.iter();
         let inputs = inputs.flat_map(|input| [&input.source, &input.path]);
         let outputs = self.outputs.iter();
         let outputs = outputs.flat_map(|it| [&it.path, &it.destination, &it.pattern]);
-        inputs.chain(outputs).chain(self.contents())
+        inputs.chain(outputs)
+    }
+
+    /// All texts that the user supplied.
+    pub fn texts(&self) -> impl Iterator<Item = &String> {
+        self.paths().chain(self.contents())
     }
 }
 
@@ -212,16 +232,6 @@ impl Input {
         match self.path.as_str() {
             "" => Location::parse(&self.source).map_or("", Location::file_name),
             path => path,
-        }
-    }
-
-    /// The input of one task, without placeholders.
-    pub fn for_task(&self, task: TaskId) -> Input {
-        Input {
-            source: expand(&self.source, task, &[]),
-            path: expand(self.target(), task, &[]),
-            content: self.content.clone(),
-            empty_directory: self.empty_directory,
         }
     }
 }
@@ -247,10 +257,15 @@ impl Output {
         }
     }
 
-    /// True if each task copies it to another place.
-    pub(crate) fn differs_by_task(&self) -> bool {
+    /// The texts that decide where its files go, within the volume or on the server.
+    pub fn destination_parts(&self) -> [&str; 3] {
         let path = self.location().map_or("", Location::path);
-        let texts = [path, self.appended_name(), &self.pattern];
+        [path, self.appended_name(), &self.pattern]
+    }
+
+    /// True if each task copies it to another place, whatever its row is.
+    pub(crate) fn differs_by_task(&self) -> bool {
+        let texts = self.destination_parts();
         let mut parts = texts.iter().flat_map(|text| text.split(ESCAPED_BRACE));
         parts.any(|part| part.contains(TASK_PLACEHOLDER))
     }

@@ -302,13 +302,7 @@ impl JobSpec {
             } else {
                 self.program.clone()
             },
-            staging: inputs.map(|staging| {
-                Arc::new(Staging::new(
-                    staging.inputs.clone(),
-                    Vec::new(),
-                    staging.secrets.clone(),
-                ))
-            }),
+            staging: inputs.map(|staging| Arc::new(staging.only_inputs())),
             execution: Some(Arc::new(Execution {
                 paths: Default::default(),
                 init_steps: Vec::new(),

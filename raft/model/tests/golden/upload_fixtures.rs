@@ -149,6 +149,11 @@ pub(crate) fn lineage(samples: &mut Samples, name: &str) {
         ..Lineage::default()
     };
     samples.put("lineage.passes_on", &lenient, &form());
+    let group: model::files::lineage::ResultInput = "7_{row.sample}:out".parse().unwrap();
+    samples.put("result_input.group", &group, &form());
+    let mut staging = model::files::staging::Staging::default();
+    staging.names_rows = true;
+    samples.put("staging.names_rows", &staging, &form());
     crate::image_fixtures::records(samples);
     crate::availability_fixtures::records(samples);
     corrections(samples);

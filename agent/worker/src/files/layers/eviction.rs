@@ -9,10 +9,12 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 
-use safepath::Root;
+use safepath::{Entry, Kind, Root, as_user};
 
+use super::layer::EVICTED_BYTES_MIN;
 use super::{Layer, lock};
 use crate::files::attempt_dirs::{AttemptDirs, free_bytes, parse_name};
+use crate::files::uploaded::all_below;
 
 /// Smaller layers stay.
 const LAYER_BYTES_MIN: u64 = 256 << 10;
@@ -25,16 +27,25 @@ struct Candidate {
 }
 
 impl AttemptDirs {
-    /// Evicts layers until the disk has its minimum and these bytes free, as far as that is
-    /// possible. Begins with the one that was not used for the longest time. Blocks.
-    pub(crate) fn evict_inputs(&self, wanted_bytes: u64) {
-        if self.is_shared() || self.shortage(wanted_bytes) == 0 {
+    /// Evicts layers until the disk has its minimum free, as far as that is possible. Begins with
+    /// the one that was not used for the longest time. Blocks.
+    pub(crate) fn evict_inputs(&self) {
+        let may_evict = self.layers.may_evict.load(Ordering::Relaxed);
+        if !may_evict || self.is_shared() || self.shortage() == 0 {
             return;
         }
         let _evicting = lock(&self.layers.evicting);
         self.layers.gc();
-        if let Err(error) = self.evict(self.shortage(wanted_bytes)) {
-            tracing::warn!(%error, "cannot remove copies of inputs");
+        // Small files stay, so a layer can free less than its size.
+        while self.shortage() > 0 {
+            match self.evict(self.shortage()) {
+                Ok(true) => {}
+                Ok(false) => break,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot remove copies of inputs");
+                    break;
+                }
+            }
         }
         self.layers.has_evicted.store(true, Ordering::Relaxed);
     }
@@ -44,25 +55,26 @@ impl AttemptDirs {
         self.layers.has_evicted.swap(false, Ordering::Relaxed)
     }
 
-    fn shortage(&self, wanted_bytes: u64) -> u64 {
+    fn shortage(&self) -> u64 {
         let free = free_bytes(&self.attempts).unwrap_or(u64::MAX);
-        let needed = self.min_free.saturating_add(wanted_bytes);
-        needed.saturating_sub(free)
+        self.min_free.saturating_sub(free)
     }
 
-    fn evict(&self, mut shortage: u64) -> io::Result<()> {
+    /// Returns false if no layer can be evicted.
+    fn evict(&self, mut shortage: u64) -> io::Result<bool> {
         let mut chosen = Vec::new();
         for candidate in self.candidates()? {
             if shortage == 0 {
                 break;
             }
-            if candidate.users.iter().all(|dir| self.can_do_without(dir)) {
+            let mut users = candidate.users.iter();
+            if users.all(|dir| self.can_do_without(dir, &candidate.layer)) {
                 shortage = shortage.saturating_sub(candidate.layer.bytes());
                 chosen.push(candidate);
             }
         }
         if chosen.is_empty() {
-            return Ok(());
+            return Ok(false);
         }
         let linking = self.layers.linking.write();
         // A new attempt may have taken one of them meanwhile.
@@ -79,7 +91,7 @@ impl AttemptDirs {
             layers = chosen.len(),
             "low disk space: removed copies of inputs"
         );
-        Ok(())
+        Ok(!chosen.is_empty())
     }
 
     fn candidates(&self) -> io::Result<Vec<Candidate>> {
@@ -99,7 +111,7 @@ impl AttemptDirs {
     }
 
     /// True if an attempt has finished, and none of its results can be a file of a layer.
-    fn can_do_without(&self, dir: &Path) -> bool {
+    fn can_do_without(&self, dir: &Path, layer: &Layer) -> bool {
         let attempt = dir.file_name().and_then(|name| parse_name(name.to_str()?));
         let Some(Ok(Some(meta))) = attempt.map(|attempt| self.read_meta(attempt)) else {
             return false;
@@ -108,9 +120,26 @@ impl AttemptDirs {
         if meta.bytes.is_none() {
             return false;
         }
-        let work = meta
-            .ids()
-            .and_then(|ids| Root::open(&dir.join("work"), ids));
-        work.is_ok_and(|work| !work.may_expose_lower_files())
+        let Ok(ids) = meta.ids() else {
+            return false;
+        };
+        let (Ok(work), Ok(layer)) = (Root::open(&dir.join("work"), ids.clone()), layer.open(ids))
+        else {
+            return false;
+        };
+        !work.may_expose_lower_files() && !has_lookalike(&work, &layer)
     }
+}
+
+/// True if only the bytes in the layer tell whether the job has changed one of its files.
+fn has_lookalike(work: &Root, layer: &Root) -> bool {
+    let is_distinct = |path: &Path, own: &Entry| {
+        if own.kind != Kind::File || own.size < EVICTED_BYTES_MIN {
+            return Ok(true);
+        }
+        let is_alike = |given: Entry| given.size == own.size && given.modified == own.modified;
+        Ok(!layer.metadata(path).is_ok_and(is_alike))
+    };
+    let distinct = as_user(work.ids(), || all_below(work, "".as_ref(), is_distinct));
+    !matches!(distinct, Ok(Ok(true)))
 }

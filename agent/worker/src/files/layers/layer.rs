@@ -29,7 +29,7 @@ const EVICTED: &str = "evicted";
 /// Exists after the last.
 const EMPTIED: &str = "emptied";
 /// Smaller files are not evicted.
-const EVICTED_BYTES_MIN: u64 = 16 << 10;
+pub(super) const EVICTED_BYTES_MIN: u64 = 16 << 10;
 
 /// The directory of a layer, which need not exist.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -149,10 +149,10 @@ impl Layer {
         measured.write(&self.file(META)).map_err(PathError::Reader)
     }
 
-    /// True if it or a base may lack the content of files. No new attempt gets it then.
-    pub(crate) fn is_evicted(&self) -> bool {
-        let layers = self.stack().0;
-        layers.iter().any(|layer| layer.file(EVICTED).exists())
+    /// True if it or a base was evicted, or a base is gone. No new attempt gets it then.
+    pub(crate) fn is_spoilt(&self) -> bool {
+        let is_intact = |layer: &Layer| layer.is_complete() && !layer.file(EVICTED).exists();
+        self.is_complete() && !self.stack().0.iter().all(is_intact)
     }
 
     pub(super) fn mark_evicted(&self) -> io::Result<()> {

@@ -238,7 +238,9 @@ impl AttemptRunner {
         match secrets {
             Ok(secrets) => {
                 let limit = limit.saturating_sub(started.elapsed());
-                let copy = move |transfer: &Transfer| transfer.copy_outputs(&secrets);
+                let uploads = self.shared.options.uploads.clone();
+                let copy =
+                    move |transfer: &Transfer| transfer.copy_outputs(&secrets, uploads.as_ref());
                 self.transfer(limit, copy).await
             }
             Err(error) => Some(Err(format!("outputs: {error}").into())),

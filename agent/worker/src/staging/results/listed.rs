@@ -75,7 +75,6 @@ impl Fetch<'_> {
         list: &List,
         work: &Root,
     ) -> Result<bool, TransferError> {
-        self.node.storage.evict_inputs(list.bytes());
         let mut missing = Vec::new();
         for result in &list.results {
             let written = input.written;

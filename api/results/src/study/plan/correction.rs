@@ -217,7 +217,7 @@ impl Planner {
             for input in &variant.inputs {
                 let producer = input.producer().unwrap_or_default();
                 let mut size = tasks;
-                if input.tasks == ResultTasks::All {
+                if input.tasks == ResultTasks::All || input.column().is_some() {
                     size += self.study.job(producer).map_or(0, |job| job.tasks.len());
                 }
                 count += size * self.study.members(producer).count() as u64;

@@ -190,6 +190,13 @@ impl Cluster {
                     .find(|one| one.sample == sample);
                 taken = [(0, own)].into();
             }
+            if input.column().is_some() {
+                let lanes = self.requests[&input.producer()?].rows.clone();
+                taken.retain(|index, _| donor(&lanes[*index as usize][0]) == donor(&sample));
+                if taken.is_empty() {
+                    return None;
+                }
+            }
             for (index, output) in taken {
                 match output {
                     None if request.allow_missing_results => {}
@@ -219,6 +226,12 @@ pub(super) fn describe(request: &JobRequest) -> StudyJob {
     let mut options = request.clone();
     let mut sheet = Sheet::take(&mut options);
     sheet.index = Some(rows.finish());
+    if let Some(mut rows) = SheetBuilder::by_column(&request.columns, "donor") {
+        for row in &request.rows {
+            rows.push(&row.join("\u{1f}"));
+        }
+        sheet.by_column.insert("donor".into(), rows.finish());
+    }
     let only = request
         .only_tasks
         .as_ref()
@@ -229,4 +242,9 @@ pub(super) fn describe(request: &JobRequest) -> StudyJob {
         sheet: Arc::new(sheet),
         ..StudyJob::default()
     }
+}
+
+/// The column by which samples form groups.
+pub(super) fn donor(sample: &str) -> String {
+    (sample.bytes().map(usize::from).sum::<usize>() % 2).to_string()
 }

@@ -1,6 +1,10 @@
 //! Sources of inputs and destinations of outputs. Only their form is checked here; the node parses
 //! URLs completely.
 
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
 use super::last_component;
 use crate::name::is_valid_name;
 
@@ -107,6 +111,18 @@ impl<'a> Location<'a> {
             }
             Location::S3(object) => object.key,
             Location::Volume(found) => found.path,
+        }
+    }
+
+    /// What its path is in: a volume, a server, or a bucket of one.
+    pub fn container(self) -> String {
+        match self {
+            Location::Http(url) => Vec::from_iter(url.split('/').take(3)).join("/"),
+            Location::S3(object) => {
+                let server = object.endpoint.or(object.secret).unwrap_or_default();
+                format!("s3:{server}/{}", object.bucket)
+            }
+            Location::Volume(found) => format!("{}/", found.volume),
         }
     }
 

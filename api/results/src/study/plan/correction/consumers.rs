@@ -30,7 +30,9 @@ impl Planner {
                     first.title(),
                     first.id
                 ));
-            } else if is_named && inputs.any(|input| input.tasks == ResultTasks::Own) {
+            } else if is_named
+                && inputs.any(|input| input.tasks == ResultTasks::Own || input.column().is_some())
+            {
                 self.warn(format!(
                     "{} has its own sheet or indices, which stay as they were, so it gets no added \
                      sample",

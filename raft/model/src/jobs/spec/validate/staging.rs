@@ -5,6 +5,7 @@ use alloc::format;
 use alloc::string::String;
 
 use super::{excerpt, is_relative_subpath};
+use crate::files::staging::rows::{names_column, names_column_outside_path};
 use crate::files::staging::{Input, Location, Output, Staging};
 use crate::jobs::spec::{FieldError, JobSpec, Program, field_error};
 use crate::limits::{
@@ -53,6 +54,7 @@ impl JobSpec {
         if !has_content && !input.empty_directory {
             let source = Location::parse(&input.source);
             let source = source.map_err(|reason| (reason.into(), SOURCE_HINT))?;
+            self.check_placeholders(&input.source, source)?;
             if let Location::Volume(found) = source {
                 check_path(found.path, SOURCE_HINT)?;
             }
@@ -67,6 +69,14 @@ impl JobSpec {
             let hint = "name the file in the working directory: SOURCE:PATH";
             return Err(("the source does not end in a file name".into(), hint));
         }
+        self.check_target(target, targets)
+    }
+
+    fn check_target<'a>(
+        &self,
+        target: &'a str,
+        targets: &mut BTreeSet<&'a str>,
+    ) -> Result<(), Invalid> {
         check_path(target, PATH_HINT)?;
         let is_script = target.split('/').find(|name| *name != ".") == Some(SCRIPT_FILE)
             && matches!(self.program, Program::Script { .. });
@@ -84,6 +94,7 @@ impl JobSpec {
         }
         let location = output.location();
         let location = location.map_err(|reason| (reason.into(), DESTINATION_HINT))?;
+        self.check_placeholders(&output.destination, location)?;
         let target = format!("{}{}", location.path(), output.appended_name());
         if let Some(volume) = location.volume() {
             if !is_valid_name(volume) {
@@ -95,9 +106,41 @@ impl JobSpec {
                 check_path(target.trim_end_matches('/'), DESTINATION_HINT)?;
             }
         }
-        if self.task_count() > 1 && !output.differs_by_task() {
+        // The API compares the rows, which may be in an upload.
+        let mut parts = output.destination_parts().into_iter();
+        let names_row = parts.any(|text| names_column(text, self.placeholder_columns()));
+        if self.task_count() > 1 && !output.differs_by_task() && !names_row {
             let message = format!("all tasks would write to `{}`", excerpt(&target));
             return Err((message, "put {task} into the destination"));
+        }
+        Ok(())
+    }
+
+    fn check_placeholders(&self, text: &str, location: Location<'_>) -> Result<(), Invalid> {
+        if names_column_outside_path(text, location.path(), self.placeholder_columns()) {
+            let message = "a row cannot name the volume, the host, the bucket or the query";
+            return Err((message.into(), "use {row.COLUMN} only in the path"));
+        }
+        Ok(())
+    }
+
+    /// The columns that its inputs and outputs can name.
+    pub fn placeholder_columns(&self) -> &[String] {
+        match &self.staging {
+            Some(staging) if staging.names_rows => &self.attachments().columns,
+            Some(_) | None => &[],
+        }
+    }
+
+    /// Checks the inputs of one task, after their placeholders were replaced.
+    ///
+    /// # Errors
+    /// What is wrong with the first invalid one.
+    pub fn check_task_inputs(&self, inputs: &[Input]) -> Result<(), String> {
+        let mut targets = BTreeSet::new();
+        for input in inputs {
+            let checked = self.check_target(&input.path, &mut targets);
+            checked.map_err(|(message, _)| message)?;
         }
         Ok(())
     }

@@ -1,0 +1,430 @@
+//! Checks at the submission what the rows of a sheet stand for: files, and the results of other jobs.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use model::files::lineage::{ResultInput, ResultTasks};
+use model::files::staging::rows::{ROW_PREFIX, TaskRow, braced_names, names_column};
+use model::files::staging::{Input, Output, Staging};
+use model::jobs::dependency::Parent;
+use model::jobs::spec::JobSpec;
+use model::users::UserName;
+use model::{JobId, row};
+use results::study::sheet_index::SheetIndex;
+use sha2::{Digest, Sha256};
+
+use crate::admission::pool::Permit;
+use crate::files::job_rows::{self, Rows};
+use crate::service::caller::Caller;
+use crate::service::error::Error;
+
+/// The rows of one submission, each counted for every path and result that depends on it.
+const WORK_MAX: u64 = 4_000_000;
+/// Long paths count as several.
+const PATH_BYTES_PER_WORK: usize = 512;
+/// Beyond this, a check counts among the reads of many tasks.
+const SMALL_WORK_MAX: u64 = 10_000;
+/// The destinations of one job, with the folders above them.
+const DESTINATIONS_MAX: usize = 2_000_000;
+const WARNINGS_MAX: usize = 10;
+/// Every job knows these names in braces.
+const BUILT_IN_NAMES: [&str; 2] = ["task", "job"];
+
+/// The checks of one submission.
+struct Checks<'a> {
+    caller: &'a Caller,
+    owner: &'a UserName,
+    specs: &'a [JobSpec],
+    warnings: Vec<String>,
+    work: u64,
+    permit: Option<Permit>,
+    /// The rows of each producer so far, by its samples or by a column.
+    producers: BTreeMap<(Parent, Option<String>), Vec<Arc<SheetIndex>>>,
+}
+
+/// Which row writes to each place, by the digest of its path.
+#[derive(Default)]
+struct Destinations(HashMap<u128, Writer>);
+
+#[derive(Clone, Copy)]
+struct Writer {
+    row: u32,
+    /// False for a folder above destinations.
+    is_destination: bool,
+    /// For such a folder, another row that writes below it.
+    other_row: Option<u32>,
+}
+
+impl Caller {
+    /// Refuses rows that name no file or the same one, and groups without any task. Returns
+    /// warnings for what earlier releases have accepted.
+    pub(crate) async fn check_rows(
+        &self,
+        owner: &UserName,
+        specs: &[JobSpec],
+        prefix: fn(usize) -> String,
+    ) -> Result<Vec<String>, Error> {
+        let mut checks = Checks {
+            caller: self,
+            owner,
+            specs,
+            warnings: Vec::new(),
+            work: 0,
+            permit: None,
+            producers: BTreeMap::new(),
+        };
+        for (position, spec) in specs.iter().enumerate() {
+            if spec.attachments().columns.is_empty() && !takes_groups(spec) {
+                continue;
+            }
+            let in_field = |error: Error| {
+                let field = error.field.as_deref().unwrap_or("results_of");
+                let field = format!("{}{field}", prefix(position));
+                error.with_field(field)
+            };
+            checks.warn_of_names(spec);
+            let is_required = takes_groups(spec) || !spec.placeholder_columns().is_empty();
+            match checks.admit(work_for(spec)) {
+                Ok(()) => {}
+                Err(error) if is_required => return Err(error),
+                Err(_) => continue,
+            }
+            Box::pin(checks.files(spec)).await.map_err(in_field)?;
+            for input in &spec.attachments().lineage().inputs {
+                Box::pin(checks.results(spec, input))
+                    .await
+                    .map_err(in_field)?;
+            }
+        }
+        Ok(checks.warnings)
+    }
+}
+
+impl<'a> Checks<'a> {
+    fn rows(&self, spec: &'a JobSpec) -> Rows<'a> {
+        Rows {
+            service: &self.caller.service,
+            owner: self.owner,
+            job: None,
+            spec,
+        }
+    }
+
+    /// Fails unless this head can do so much more work for the submission now.
+    fn admit(&mut self, work: u64) -> Result<(), Error> {
+        self.work = self.work.saturating_add(work);
+        if self.work > WORK_MAX {
+            let message = format!("the rows name more than {WORK_MAX} paths and results");
+            return Err(Error::invalid("rows", message, "split the sheet"));
+        }
+        if self.work > SMALL_WORK_MAX && self.permit.is_none() {
+            let pool = &self.caller.service.admission.task_reads;
+            self.permit = Some(self.caller.permit(pool)?);
+        }
+        Ok(())
+    }
+
+    fn warn(&mut self, warning: String) {
+        if self.warnings.len() < WARNINGS_MAX && !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
+    }
+
+    /// Names what looks like a placeholder for a column, and is none.
+    fn warn_of_names(&mut self, spec: &JobSpec) {
+        let columns = &spec.attachments().columns;
+        let is_column = |name: &str| columns.iter().any(|column| column == name);
+        let paths = spec.staging.iter().flat_map(|staging| staging.paths());
+        for name in paths.flat_map(|path| braced_names(path)) {
+            if is_column(name) && !BUILT_IN_NAMES.contains(&name) {
+                self.warn(format!(
+                    "{{{name}}} in a path is only text; the value of that column is {{row.{name}}}"
+                ));
+            } else if name
+                .strip_prefix(ROW_PREFIX)
+                .is_some_and(|name| !is_column(name))
+            {
+                self.warn(format!(
+                    "{{{name:.80}}} in a path is only text, because the columns are {:.300}",
+                    columns.join(", ")
+                ));
+            }
+        }
+    }
+
+    /// Replaces the placeholders for each row.
+    async fn files(&self, spec: &'a JobSpec) -> Result<(), Error> {
+        let columns = spec.placeholder_columns();
+        let (Some(staging), Some(array)) = (&spec.staging, &spec.array) else {
+            return Ok(());
+        };
+        if columns.is_empty() {
+            return Ok(());
+        }
+        let mut destinations = Destinations::default();
+        let mut next = 0;
+        let check = |entry: &str| {
+            let index = next;
+            next += 1;
+            if !array.indices.contains(index) {
+                return Ok(());
+            }
+            let row = TaskRow {
+                task: JobId(0).task_at(index),
+                columns,
+                entry,
+            };
+            let invalid = |field: &str, problem| {
+                let sample = row::sample(columns, entry).replace(char::is_control, " ");
+                let message = format!("task {index} ({sample:.40}): {problem}");
+                Error::invalid(field, message, "correct that row, or the path")
+            };
+            check_inputs(spec, staging, row).map_err(|problem| invalid("inputs", problem))?;
+            for output in &staging.outputs {
+                let added = destinations.add(output, row);
+                added.map_err(|problem| invalid("outputs", problem))?;
+            }
+            Ok(())
+        };
+        self.rows(spec).visit(check).await.map(drop)
+    }
+
+    async fn results(&mut self, spec: &'a JobSpec, input: &ResultInput) -> Result<(), Error> {
+        match &input.tasks {
+            ResultTasks::Group(column) => self.groups(spec, input, column).await,
+            ResultTasks::Own => {
+                // Such a job is accepted even if the sheets cannot be compared.
+                if let Ok(Some(warning)) = self.unmatched_samples(spec, input).await {
+                    self.warn(warning);
+                }
+                Ok(())
+            }
+            ResultTasks::All | ResultTasks::One(_) => Ok(()),
+        }
+    }
+
+    async fn groups(
+        &mut self,
+        spec: &'a JobSpec,
+        input: &ResultInput,
+        column: &str,
+    ) -> Result<(), Error> {
+        let invalid = |message, hint| Error::invalid("results_of", message, hint);
+        let Some(own) = self.rows(spec).index_by(column).await? else {
+            let message = format!("this job has no sheet with the column {column:.80}");
+            return Err(invalid(message, "name a column that both sheets have"));
+        };
+        let theirs = self.producer_sheets(input, Some(column)).await?;
+        for index in tasks_of(spec) {
+            let value = own.name(index).unwrap_or_default();
+            if value.is_empty() || !theirs.iter().any(|rows| own.has_sample_in(index, rows)) {
+                let message = format!("no row of {input} has `{value}`, as task {index} has");
+                return Err(invalid(message, "correct one of the sheets"));
+            }
+            tokio::task::consume_budget().await;
+        }
+        // The first of them is the newest.
+        let Some(newest) = theirs.first() else {
+            return Ok(());
+        };
+        let mut rows = (0..).take(newest.row_count());
+        if let Some(index) = rows.find(|index| !newest.has_sample_in(*index, &own)) {
+            let value = newest.name(index).unwrap_or_default();
+            self.warn(format!(
+                "no task takes the results for `{value}` of {input}, which this sheet lacks"
+            ));
+        }
+        Ok(())
+    }
+
+    /// A warning if a task will not find its sample.
+    async fn unmatched_samples(
+        &mut self,
+        spec: &'a JobSpec,
+        input: &ResultInput,
+    ) -> Result<Option<String>, Error> {
+        // A confined job must not learn the samples of another.
+        if self.caller.calling_job().is_some() {
+            return Ok(None);
+        }
+        let own = self.rows(spec).index().await?.unwrap_or_default();
+        let theirs = self.producer_sheets(input, None).await?;
+        for index in tasks_of(spec) {
+            if let Err(count) = own.find_among(theirs.iter().map(AsRef::as_ref), index) {
+                let columns = &spec.attachments().columns;
+                let column = &columns[row::sample_column(columns)];
+                let remedy = match count {
+                    0 => "give both jobs the same sheet".into(),
+                    _ => format!("{{row.{column}}} in place of {{task}} takes all of them"),
+                };
+                let sample = own.name(index).unwrap_or_default();
+                return Ok(Some(format!(
+                    "task {index} will fail, since {count} rows of {input} match `{sample}`; {remedy}"
+                )));
+            }
+            tokio::task::consume_budget().await;
+        }
+        Ok(None)
+    }
+
+    /// The rows of a producer and of its repairs, the newest first.
+    async fn producer_sheets(
+        &mut self,
+        input: &ResultInput,
+        column: Option<&str>,
+    ) -> Result<Vec<Arc<SheetIndex>>, Error> {
+        let key = (input.job, column.map(String::from));
+        if let Some(known) = self.producers.get(&key) {
+            return Ok(known.clone());
+        }
+        let sheets = self.read_sheets(input, column).await?;
+        let rows = sheets.iter().map(|sheet| sheet.row_count() as u64);
+        self.admit(rows.sum::<u64>() + self.specs.len() as u64)?;
+        self.producers.insert(key, sheets.clone());
+        Ok(sheets)
+    }
+
+    async fn read_sheets(
+        &self,
+        input: &ResultInput,
+        column: Option<&str>,
+    ) -> Result<Vec<Arc<SheetIndex>>, Error> {
+        let job = match input.job {
+            Parent::Job(job) => job,
+            Parent::BatchIndex(position) => return self.batch_sheets(position, column).await,
+        };
+        let snapshot = self.caller.service.local_snapshot();
+        let is_repair = |_, spec: &JobSpec| spec.attachments().lineage().repairs == Some(job);
+        let mut all = self.new_sheets(is_repair, column).await?;
+        for source in snapshot.data.result_sources(job, None) {
+            all.push(match column {
+                Some(column) => job_rows::of_column(self.caller, &snapshot, source, column).await?,
+                None => job_rows::sheet(self.caller, &snapshot, source).await?,
+            });
+        }
+        Ok(all)
+    }
+
+    /// Those of a job of this submission and of its parts.
+    async fn batch_sheets(
+        &self,
+        position: u32,
+        column: Option<&str>,
+    ) -> Result<Vec<Arc<SheetIndex>>, Error> {
+        let main = JobId(position.into());
+        let is_member = |at: JobId, spec: &JobSpec| {
+            at == main || spec.attachments().lineage().main_job(at) == Some(main)
+        };
+        self.new_sheets(is_member, column).await
+    }
+
+    /// The rows of some jobs of this submission, which `is_wanted` gets with their positions.
+    async fn new_sheets(
+        &self,
+        is_wanted: impl Fn(JobId, &JobSpec) -> bool,
+        column: Option<&str>,
+    ) -> Result<Vec<Arc<SheetIndex>>, Error> {
+        let mut all = Vec::new();
+        for (position, spec) in (0..).zip(self.specs) {
+            if !is_wanted(JobId(position), spec) {
+                continue;
+            }
+            let rows = self.rows(spec);
+            let index = match column {
+                Some(column) => rows.index_by(column).await?,
+                None => rows.index().await?,
+            };
+            all.push(index.ok_or_else(|| {
+                let column = column.unwrap_or_default();
+                let message = format!("job {} has no column {column:.80}", spec.name);
+                Error::invalid("results_of", message, "name a column that both sheets have")
+            })?);
+        }
+        Ok(all)
+    }
+}
+
+impl Destinations {
+    /// Fails if another row writes to the same place, or above or below it.
+    fn add(&mut self, template: &Output, row: TaskRow<'_>) -> Result<(), String> {
+        let output = row.output(template)?;
+        let mut parts = template.destination_parts().into_iter();
+        if !parts.any(|text| names_column(text, row.columns)) {
+            return Ok(());
+        }
+        let location = output.location()?;
+        let [path, name, pattern] = output.destination_parts();
+        let path = format!("{path}{name}/{pattern}");
+        let mut digest = Sha256::new_with_prefix(location.container());
+        let mut names = path.split('/').filter(|name| !name.is_empty()).peekable();
+        while let Some(name) = names.next() {
+            digest.update([name.as_bytes(), b"/"].concat());
+            let key = digest.clone().finalize().first_chunk().copied();
+            let key = u128::from_le_bytes(key.unwrap_or_default());
+            if let Some(other) = self.claim(key, row.task.index, names.peek().is_none()) {
+                let path = path.trim_end_matches('/');
+                return Err(format!(
+                    "task {other} also writes to or around `{path:.200}`"
+                ));
+            }
+        }
+        if self.0.len() > DESTINATIONS_MAX {
+            return Err(format!("the rows name more than {DESTINATIONS_MAX} places"));
+        }
+        Ok(())
+    }
+
+    /// Returns the other row that is in the way.
+    fn claim(&mut self, place: u128, row: u32, is_destination: bool) -> Option<u32> {
+        let known = self.0.entry(place).or_insert(Writer {
+            row,
+            is_destination,
+            other_row: None,
+        });
+        known.is_destination |= is_destination;
+        if known.row != row {
+            known.other_row = Some(row);
+        }
+        let other = if known.row == row {
+            known.other_row
+        } else {
+            Some(known.row)
+        };
+        if known.is_destination { other } else { None }
+    }
+}
+
+fn check_inputs(spec: &JobSpec, staging: &Staging, row: TaskRow<'_>) -> Result<(), String> {
+    let mut inputs = Vec::new();
+    for input in &staging.inputs {
+        // Its content has no placeholders, and may be long.
+        let paths = Input {
+            source: input.source.clone(),
+            path: input.path.clone(),
+            ..Input::default()
+        };
+        inputs.push(row.input(&paths)?);
+    }
+    spec.check_task_inputs(&inputs)
+}
+
+fn takes_groups(spec: &JobSpec) -> bool {
+    let mut inputs = spec.attachments().lineage().inputs.iter();
+    inputs.any(|input| input.column().is_some())
+}
+
+fn tasks_of(spec: &JobSpec) -> impl Iterator<Item = u32> {
+    spec.array.iter().flat_map(|array| array.tasks().iter())
+}
+
+fn work_for(spec: &JobSpec) -> u64 {
+    let inputs = spec.attachments().lineage().inputs.iter();
+    let by_row = inputs.filter(|input| input.tasks == ResultTasks::Own || input.column().is_some());
+    let mut count = by_row.count();
+    if let Some(staging) = spec.staging.as_ref().filter(|staging| staging.names_rows) {
+        count += staging.inputs.len() + staging.outputs.len();
+        count += staging.paths().map(String::len).sum::<usize>() / PATH_BYTES_PER_WORK;
+    }
+    let rows = spec.array.as_ref().map_or(1, |array| array.indices.len());
+    rows * count as u64
+}
