@@ -4,6 +4,7 @@ import json
 import os
 import random
 import shutil
+import time
 
 import pytest
 
@@ -339,3 +340,22 @@ def test_removal_of_a_path_warns_although_a_correction_keeps_another(study):
     new = correct(study, first, "liver,1 lung,2", "-q", "--wait").stdout.strip()
     study.goctl("keep", "--remove", new, "raw")
     assert "may be the last copy" in study.goctl("keep", "--remove", first, "raw").stderr
+
+
+@pytest.mark.parametrize("upload", [[], ["--upload", "."]])
+def test_edited_script_of_any_step_is_named(study, upload):
+    def warnings():
+        in_python = f"cluster.job({first}).rerun(changed=True, with_consumers=True)"
+        with_options = study.goctl("rerun", "--changed", first, "--with-consumers")
+        return with_options.stderr, study.python(in_python).stderr
+
+    script = study.folder / "sum.sh"
+    script.write_text("cat out/*/n.txt")
+    first = finish(study, study.submit(*study.sheet("a,1 b,2"), "one.sh"))
+    last = finish(study, study.submit(*upload, f"--results-of={first}:out", "sum.sh"))
+    assert not any("sum.sh" in said or "edited" in said for said in warnings())
+    script.write_text("sort out/*/n.txt")
+    os.utime(script, (time.time() + 5,) * 2)
+    from_goctl, from_python = warnings()
+    assert f"sum.sh has changed, and job {last}" in from_goctl
+    assert f"the script of job {last} stays" in from_python

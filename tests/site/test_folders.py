@@ -108,6 +108,27 @@ def test_link_without_a_usable_target_is_an_error(study, target):
     assert "out/l" in study.goctl("wait", job, "--download=out", code=125).stderr
 
 
+@pytest.mark.parametrize("target", ["given", "$PWD/out/given"])
+def test_link_to_an_input_in_the_folder_arrives_as_the_file(study, target):
+    (study.folder / "out").mkdir()
+    (study.folder / "out/given").write_text("reference")
+    (study.folder / "out/own").symlink_to("given")
+    job = finished(study, f"ln -s {target} out/l", "--upload=.")
+    assert take(study, f"{job}:out", "cat out/l").stdout == "reference"
+    assert "out/l is only a link to an input" in study.goctl("keep", job, "out", code=1).stderr
+    study.goctl("keep", "--remove", job)
+    other = finished(study, "echo 1 > out/n", "--upload=.")
+    study.goctl("keep", other, "out")
+
+
+def test_results_that_were_changed_by_hand_say_so(study):
+    job = finished(study, "mkdir out; touch out/a out/b")
+    assert "by hand" not in take(study, f"{job}:out", "true").stderr
+    job = finished(study, "mkdir out; touch out/a out/b")
+    study.goctl("files", "rm", job, "work/out/a")
+    assert f"files of job {job} were changed" in take(study, f"{job}:out", "true").stderr
+
+
 def test_uploaded_link_is_no_result(study):
     (study.folder / "latest").symlink_to("one.sh")
     done = study.run("--upload=.", "--download=latest", "--", "true", code=125)

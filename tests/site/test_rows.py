@@ -55,7 +55,7 @@ def test_each_row_reads_and_writes_its_own_files(study, padding):
 
 def test_rows_name_objects(study):
     site = study.site
-    site.admin("policy", "set", "--input-networks", "127.0.0.1/32")
+    site.admin("policy", "set", "--input-networks", "127.0.0.1")
     site.goctl("alice", "secret", "set", "s3", input=f"{ACCOUNT} region=lab")
     bucket = "s3+http://127.0.0.1:9000/bucket"
     with minio(site) as objects:

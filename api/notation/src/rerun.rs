@@ -242,6 +242,13 @@ pub fn runs_in_place(script: &str) -> bool {
     name_in_place(script).is_some()
 }
 
+/// True if the script of a job is this text, perhaps after the `#!` line that `goctl` adds.
+pub fn is_copy_of(script: &str, text: &str) -> bool {
+    let added = script.strip_prefix("#!/usr/bin/env ");
+    let rest = added.and_then(|added| Some(added.split_once('\n')?.1));
+    script == text || rest == Some(text)
+}
+
 /// Leaves the options that all tasks have in common.
 pub fn remove_sheet(request: &mut JobRequest) {
     request.array = None;

@@ -69,6 +69,11 @@ impl Item {
             || matches!(self.kind, Kind::NotKept(omission, _) if omission.is_input())
     }
 
+    /// See [`Attributes::leads_to_input`].
+    pub fn leads_to_input(&self) -> bool {
+        (self.attributes.as_ref()).is_some_and(|attributes| attributes.leads_to_input)
+    }
+
     /// True for a pipe, a socket or a device, which has no content to miss.
     pub fn is_special(&self) -> bool {
         matches!(&self.kind, Kind::Unreadable(reason) if reason.ends_with(SPECIAL_REASON))

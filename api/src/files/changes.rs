@@ -130,8 +130,8 @@ impl Caller {
             .relatives_of(id.job)
             .is_some_and(|own| !own.consumers.is_empty())
             || state.heirs_of(id.job).next().is_some()
-            // A correction may inherit what is left of it.
-            || id.task.is_some() && state.meta().version >= PLANS_VERSION
+            // A later job may take or inherit what is left of it.
+            || state.meta().version >= PLANS_VERSION
         {
             self.record_edit(&target).await?;
         }

@@ -69,6 +69,10 @@ struct Archive<'a> {
     has_top: bool,
     /// True once a task has had files, or an empty result that is accepted.
     has_result: bool,
+    /// True if the owner of the producer has changed its files by hand.
+    is_edited: bool,
+    /// True if the owner of the consumer may repeat the producer.
+    is_own: bool,
 }
 
 /// The task whose records arrive.
@@ -209,8 +213,11 @@ impl ResultRequest {
         } else if !lineage.allows_missing {
             require_success(&mut reader, producer).await?;
         }
+        let record = caller.find_results(snapshot, producer.into()).await?;
         let archive = Archive {
             job: producer,
+            is_edited: snapshot.data.edited_before(producer).is_some(),
+            is_own: record.owner() == caller.name(),
             input,
             from,
             parts: &self.parts,
@@ -348,6 +355,7 @@ impl Sink for Archive<'_> {
             ErrorKind::StoreUnavailable | ErrorKind::Damaged => {
                 "run this job again when the copy can be read".to_owned()
             }
+            _ if !self.is_own => format!("ask the owner of job {} to repeat it", task.job),
             _ => format!("use goctl rerun --missing --with-consumers {}", task.job),
         };
         Err(Error::new(code, format!("{}: {error}", task.name), hint))
@@ -541,6 +549,11 @@ impl Archive<'_> {
         };
         if task.has_inputs {
             "it has only inputs there, which need --pass-on-results in that job".into()
+        } else if self.is_edited {
+            format!(
+                "files of that job were changed by hand: repeat the task with goctl rerun, or use \
+                 {option}"
+            )
         } else if task.has_folder {
             format!("use {option} to accept that")
         } else if self.input.to == self.input.path {

@@ -4,11 +4,12 @@
 //! `ATTEMPT.given` has recorded after the copy. That file is a sorted list of short digests.
 //! `ATTEMPT.passed` lists those that count as results all the same, with their origins.
 
+use std::ffi::OsStr;
 use std::fs::{self, File, Metadata};
 use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, MetadataExt};
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use agent_core::attempt_dir::AttemptDir;
 use model::AttemptId;
@@ -102,8 +103,11 @@ impl Given {
     pub(crate) fn record(root: &Root, list: &Path) -> Result<(), PathError> {
         let mut all = Vec::new();
         as_user(root.ids(), || {
-            all_below(root, "work".as_ref(), |path, _| {
-                all.extend(identity_in(root, path));
+            all_below(root, "work".as_ref(), |path, entry| {
+                all.extend(match &entry.target {
+                    Some(text) => Some(identity_of_link(path, text)),
+                    None => identity_in(root, path),
+                });
                 Ok(true)
             })
         })??;
@@ -137,12 +141,40 @@ impl Given {
             return false;
         }
         let is_in = |layer| is_in_layer(layer, path, file, metadata) == Some(true);
-        self.copied
-            .as_chunks()
-            .0
-            .binary_search(&identity(path, metadata))
-            .is_ok()
-            || self.layers.iter().any(is_in)
+        self.was_copied(&identity(path, metadata)) || self.layers.iter().any(is_in)
+    }
+
+    /// True if the attempt was given a link with this text. Blocks.
+    pub(crate) fn has_link(&self, path: &Path, text: &OsStr) -> bool {
+        let is_in = |layer: &Root| {
+            let entry = path.strip_prefix("work").map(|path| layer.metadata(path));
+            matches!(entry, Ok(Ok(entry)) if entry.target.as_deref() == Some(text))
+        };
+        self.was_copied(&identity_of_link(path, text)) || self.layers.iter().any(is_in)
+    }
+
+    /// True if the relative target of a link is a file that the attempt was given. Blocks.
+    pub(crate) fn has_target(&self, root: &Root, link: &Path, target: &Path) -> bool {
+        let mut path = link.parent().unwrap_or(link).to_owned();
+        for part in target.components() {
+            match part {
+                Component::ParentDir => drop(path.pop()),
+                Component::CurDir => {}
+                part => path.push(part),
+            }
+        }
+        if !path.starts_with("work") {
+            return false;
+        }
+        match root.open_file(&path) {
+            Ok(opened) => (opened.file.metadata())
+                .is_ok_and(|metadata| self.contains(&path, &opened.file, &metadata)),
+            Err(error) => matches!(error, PathError::Evicted(_)),
+        }
+    }
+
+    fn was_copied(&self, key: &Key) -> bool {
+        self.copied.as_chunks().0.binary_search(key).is_ok()
     }
 }
 
@@ -192,6 +224,11 @@ fn identity_in(root: &Root, path: &Path) -> Option<Key> {
         path,
         &root.open_file(path).ok()?.file.metadata().ok()?,
     ))
+}
+
+fn identity_of_link(path: &Path, text: &OsStr) -> Key {
+    let parts = [b"link", path.as_os_str().as_bytes(), text.as_bytes()];
+    key_of(Sha256::new_with_prefix(parts.join(&0)))
 }
 
 fn identity(path: &Path, file: &Metadata) -> Key {

@@ -31,7 +31,9 @@ const MANIFEST: &str = "manifest";
 /// Smaller uploads are no base and have none.
 const BASE_BYTES_MIN: u64 = 1 << 20;
 /// What a layer must save to be worth one of the few places in a stack.
-const LEVEL_BYTES: u64 = 4 << 20;
+const LEVEL_BYTES: u64 = 256 << 10;
+/// A layer with more than this is no base if it has the last place, so it prefers an earlier one.
+const LAST_BYTES_MAX: u64 = 4 << 20;
 /// The space of a member beyond its bytes in the archive.
 const MEMBER_BYTES: u64 = 4 << 10;
 
@@ -50,6 +52,8 @@ struct Delta {
     /// For each archive, what is unpacked of it.
     sections: Vec<VecDeque<Section>>,
     removed: BTreeSet<Vec<u8>>,
+    /// The size of the members that are unpacked.
+    bytes: u64,
 }
 
 enum Section {
@@ -121,7 +125,7 @@ impl Source for AttemptUploads {
 }
 
 /// The layer that has the most of these archives. At least half of its size must be of use, because
-/// it stays as long as the new one.
+/// it stays as long as the new one. Files may share blobs, so [`cheapest`] has the last word.
 fn best_base(layers: &Layers, meta: &AttemptMeta, layouts: &[Layout]) -> Option<Layer> {
     if layouts.iter().map(Layout::size).sum::<u64>() < BASE_BYTES_MIN {
         return None;
@@ -143,14 +147,40 @@ fn best_base(layers: &Layers, meta: &AttemptMeta, layouts: &[Layout]) -> Option<
         let shared = blobs.iter().filter(|blob| wanted.contains(blob));
         let shared: u64 = shared.map(size).sum();
         let is_useful = 2 * shared >= stored.iter().map(size).sum();
-        let spare_levels = (BASES_MAX - stack.len()) as u64;
-        is_useful.then_some(shared + spare_levels * LEVEL_BYTES)
+        is_useful.then_some((shared, stack.len()))
     };
     let all = layers.all().into_iter();
     let (_, best) = all
         .filter_map(|layer| Some((benefit(&layer)?, layer)))
         .max()?;
     Some(best)
+}
+
+/// Chooses among a layer and its bases by what would be stored on top of each.
+fn cheapest(
+    source: &impl Source,
+    similar: &Layer,
+    layouts: &[Layout],
+) -> io::Result<Option<(Layer, Delta)>> {
+    let mut best: Option<(u64, Layer, Delta)> = None;
+    for base in similar.stack().0 {
+        let Some(old) = load(&base, MANIFEST) else {
+            continue;
+        };
+        let Some(delta) = Delta::plan(source, &Base::new(&old), layouts)? else {
+            continue;
+        };
+        let depth = base.stack().0.len();
+        let mut cost = delta.bytes.saturating_add(depth as u64 * LEVEL_BYTES);
+        if depth == BASES_MAX && delta.bytes > LAST_BYTES_MAX {
+            // The next upload would store it again.
+            cost = cost.saturating_add(delta.bytes);
+        }
+        if best.as_ref().is_none_or(|(least, ..)| cost < *least) {
+            best = Some((cost, base, delta));
+        }
+    }
+    Ok(best.map(|(_, base, delta)| (base, delta)))
 }
 
 fn create(
@@ -161,7 +191,7 @@ fn create(
     layouts: &[Layout],
     options: &mut CopyOptions<'_>,
 ) -> Result<(), PathError> {
-    let set_base = |base| {
+    let set_base = |base: Option<&Layer>| {
         storage
             .layers
             .set_base(layer, base)
@@ -169,11 +199,14 @@ fn create(
     };
     let size: u64 = layouts.iter().map(Layout::size).sum();
     let mut delta = None;
-    if let Some(base) = &base
-        && set_base(Some(base))?
-        && let Some(old) = load(base, MANIFEST)
+    // While it is set, nothing removes a base or those below it.
+    if let Some(similar) = &base
+        && set_base(Some(similar))?
+        && let Some((base, planned)) =
+            cheapest(source, similar, layouts).map_err(PathError::Reader)?
+        && set_base(Some(&base))?
     {
-        delta = Delta::plan(source, &Base::new(&old), layouts).map_err(PathError::Reader)?;
+        delta = Some(planned);
     }
     // Only unpacking all of it tells whether it exceeds the limit.
     delta.take_if(|delta| {
@@ -266,6 +299,7 @@ impl Delta {
                 member.uploaded = old.uploaded;
             } else {
                 sections.push_back(Section::Range(start..end));
+                self.bytes = self.bytes.saturating_add(length);
             }
             start = end;
         }

@@ -126,16 +126,19 @@ impl Follower {
 
     /// A link that leaves the folder only to enter it again is shortened instead.
     fn leaving_link(&self, item: &mut Item) -> Option<Detour> {
+        // A consumer gets no inputs, so the link would lead nowhere.
+        let is_loose = self.reader.request.audience == Audience::Consumer && item.leads_to_input();
         let Kind::Link(text) = &mut item.kind else {
             return None;
         };
         let top = &self.innermost().request.path;
         let depth = below(&item.path, top)?.matches('/').count();
-        if stays_inside(Path::new(text), depth) {
+        if !is_loose && stays_inside(Path::new(text), depth) {
             return None;
         }
         let target = link_target(&item.path, text)?;
-        if depth > 0
+        if !is_loose
+            && depth > 0
             && let Some(rest) = below(&target, top)
         {
             *text = format!(".{}{rest}", "/..".repeat(depth - 1));

@@ -95,14 +95,24 @@ impl Study {
 
     /// The warnings for jobs that are about to take the results of these.
     pub fn warnings_for(&self, producers: &BTreeMap<JobId, Option<IndexSet>>) -> Vec<String> {
-        if self.is_first_run() {
-            return Vec::new();
+        let mut warnings = Vec::new();
+        if !self.is_first_run() {
+            let outdated = Outdated::new(self);
+            for (job, selected) in producers {
+                warnings.extend(outdated.warnings(self.step_of(*job), selected.as_ref()));
+            }
         }
-        let outdated = Outdated::new(self);
-        let warnings = producers
-            .iter()
-            .flat_map(|(job, selected)| outdated.warnings(self.step_of(*job), selected.as_ref()));
-        warnings.take(CAUSES_MAX).collect()
+        for job in producers.keys() {
+            let own = self.relatives.get(&self.step_of(*job));
+            if own.is_some_and(|own| own.edited_before.is_some()) {
+                warnings.push(format!(
+                    "files of job {job} were changed or removed by hand, and are taken as they are \
+                     now"
+                ));
+            }
+        }
+        warnings.truncate(CAUSES_MAX);
+        warnings
     }
 
     fn describe_reads(&self, job: &StudyJob, selected: Option<&IndexSet>) -> Provenance {

@@ -1,6 +1,7 @@
 //! `rerun`: submit a job, or some of its tasks, again as a new job.
 
 mod consumers;
+mod edited;
 mod exact;
 mod missing;
 mod plan;

@@ -164,6 +164,8 @@ pub struct Attributes {
     pub is_denied: bool,
     /// Set for a result of an earlier job that this one passes on.
     pub origin: Option<Origin>,
+    /// True for a link that the job has made to a file which it has got and not changed.
+    pub leads_to_input: bool,
 }
 
 /// The task that has written a file which later jobs pass on.

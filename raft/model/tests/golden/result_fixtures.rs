@@ -310,6 +310,7 @@ fn version_4(samples: &mut Samples, kept: KeptJob) {
         target: Some("b".into()),
         version: 6,
         is_denied: true,
+        leads_to_input: true,
         origin: Some(model::files::record::Origin {
             job: JobId(7),
             index: Some(8),

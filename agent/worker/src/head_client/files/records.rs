@@ -208,7 +208,7 @@ impl Writer {
                     && let Ok(entry) = root.metadata(path)
                     && let Some(target) = &entry.target
                 {
-                    self.describe(|| attributes::of_entry(&entry))?;
+                    self.describe_entry(root, path, &entry, work)?;
                     self.mark_if_uploaded(root, path, Some(target))?;
                     return self.link(path, target.as_ref(), work);
                 }
@@ -296,7 +296,7 @@ impl Writer {
                     continue;
                 }
                 if entry.kind != Kind::File {
-                    self.describe(|| attributes::of_entry(entry))?;
+                    self.describe_entry(root, &path, entry, work)?;
                     self.mark_if_uploaded(root, &path, entry.target.as_deref())?;
                 }
                 match (entry.kind, &entry.target) {
@@ -418,6 +418,24 @@ impl Writer {
             self.push(Path::new(""), RecordKind::Attributes(attributes()))?;
         }
         Ok(())
+    }
+
+    fn describe_entry(
+        &mut self,
+        root: &Root,
+        path: &Path,
+        entry: &Entry,
+        work: &[PathBuf],
+    ) -> Result<(), Closed> {
+        let mut attributes = attributes::of_entry(entry);
+        if self.query.with_attributes
+            && let Some((given, text)) = self.given.as_ref().zip(entry.target.as_ref())
+        {
+            let target = relative_target(path, text.as_ref(), work).unwrap_or(text.into());
+            attributes.leads_to_input =
+                !given.has_link(path, text) && given.has_target(root, path, &target);
+        }
+        self.describe(|| attributes)
     }
 
     fn describe_file(&mut self, file: &File) -> Result<(), Closed> {

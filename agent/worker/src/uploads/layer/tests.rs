@@ -258,3 +258,27 @@ fn edited_script_costs_only_the_script() {
         assert_eq!(is_small, version > 0, "version {version}: {sent}, {stored}");
     }
 }
+
+#[test]
+fn corrected_data_is_stored_once() {
+    if !can_mount() {
+        return;
+    }
+    let mut node = Node::new(1);
+    node.write("reference", 4 * LARGE_BYTES);
+    for version in 0..9 {
+        let corrects_data = version % 4 == 0 && version < 8;
+        if corrects_data {
+            node.write("data", LARGE_BYTES / 2);
+        }
+        node.write("a.sh", 100 + 600 * version);
+        let layout = node.upload();
+        let dir = node.unpack(&layout, true);
+        let stored = node.storage.layers.linked(&dir).unwrap().bytes();
+        assert_eq!(
+            stored > 40_000,
+            corrects_data,
+            "version {version}: {stored}"
+        );
+    }
+}

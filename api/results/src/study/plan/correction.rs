@@ -70,6 +70,13 @@ impl Planner {
         };
         let draft = self.correct_step(study, root, &edit, true)?;
         self.warn_of_later_runs(study, root);
+        if !edit.added_uploads.is_empty() {
+            self.warn(
+                "the new files are added to the earlier ones, so any that you have deleted or \
+                 renamed are still there; to replace all, remove the earlier upload"
+                    .into(),
+            );
+        }
         if sheet.is_none() {
             self.warn_of_earlier_sheet(study, study.known(root)?);
         }

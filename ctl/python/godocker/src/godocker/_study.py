@@ -32,3 +32,9 @@ def name_in_place(script: str) -> str | None:
     except ValueError:
         return None
     return name
+
+
+def is_copy_of(script: str, text: str) -> bool:
+    """True if the script of a job is this text, perhaps after the `#!` line that goctl adds."""
+    first, _, rest = script.partition("\n")
+    return script == text or (first.startswith("#!/usr/bin/env ") and rest == text)

@@ -7,7 +7,7 @@ use notation::rerun::{self, changes};
 use reqwest::Method;
 use serde_json::json;
 
-use super::{apply_options, apply_script, exact, wait_for_earlier};
+use super::{apply_options, apply_script, edited, exact, wait_for_earlier};
 use crate::args::job::{JobArgs, Rerun, Results};
 use crate::client::Request;
 use crate::commands::files::download;
@@ -24,7 +24,14 @@ pub(super) async fn correct(session: &Session, args: &Rerun, mut job: Job) -> Re
     while let Some(next) = job.lineage.as_ref().and_then(|own| own.corrected_by)
         && args.idempotency_key.is_none()
     {
-        job = resolve::job(session.client()?, next.into()).await?;
+        let correction = resolve::job(session.client()?, next.into()).await;
+        match correction {
+            Ok(correction) if correction.owner == job.owner => job = correction,
+            // The cluster decides what becomes of a correction that is hidden from the user.
+            Ok(_) => break,
+            Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Forbidden) => break,
+            Err(error) => return Err(error),
+        }
     }
     let hidden = || super::refused(rerun::Refusal::NoRequest, named.into());
     let mut old = rerun::whole_request(&job).ok_or_else(hidden)?;
@@ -49,6 +56,7 @@ pub(super) async fn correct(session: &Session, args: &Rerun, mut job: Job) -> Re
     }
     body.changes = Some(changes::between(&json!(old), &new, &typed));
     let plan = send(session, args, named, &body).await?;
+    Box::pin(edited::warn(session.client()?, args, job.id, &plan)).await;
     Box::pin(follow(session, args, &plan)).await
 }
 
@@ -202,7 +210,7 @@ async fn print_and_wait(
         return Ok(code);
     }
     let no_results = Results::default();
-    let covers_steps = args.changed && !args.results.download.is_empty();
+    let covers_steps = (args.changed || plan.steps.len() > 2) && !args.results.download.is_empty();
     let wanted = if covers_steps {
         &no_results
     } else {

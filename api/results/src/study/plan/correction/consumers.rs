@@ -134,11 +134,12 @@ impl Planner {
         if let Some(sheet) = &edit.sheet
             && !old.sheet.has_rows_of(sheet)
             && !edit.changes.contains_key("uploads")
+            && edit.added_uploads.is_empty()
             && let Some(job) = jobs.iter().find(|job| !job.options.uploads.is_empty())
         {
             self.warn(format!(
                 "{} keeps its earlier upload; if it reads the sheet as a file from that, upload \
-                 the corrected one too, as with --upload .",
+                 the corrected one too",
                 job.title()
             ));
         }
