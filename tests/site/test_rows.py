@@ -113,3 +113,20 @@ def test_task_takes_the_lanes_of_its_sample_also_after_a_correction(study):
     hidden = [*study.sheet("liver,a"), "--results-of", f"{lanes}_{{row.n}}:n", "--", "true"]
     said = study.site.run_goctl("bob", "submit", *hidden, code=9, cwd=study.folder).stderr
     assert "no column n that you can see" in said
+
+
+def test_added_lane_adds_no_row_to_a_merge_that_had_equal_rows(study):
+    rows = "sample,n\na,1\nb,1\n"
+    lanes = study.submit(*sheet(study, rows, "l.csv"), "--wrap", "echo $n > n")
+    takes = ["--results-of", f"{lanes}_{{row.sample}}:n", "--wrap", "echo $(cat n/*) > m"]
+    study.run(*sheet(study, rows, "p.csv"), *takes)
+    more = sheet(study, rows + "b,2\n", "l.csv")
+    study.goctl("rerun", "--changed", lanes, *more, "--with-consumers", "--download", "m")
+    assert study.files("m") == {"0_a": "1", "1_b": "1 2"}
+
+
+def test_merge_of_lanes_that_have_not_all_run_gets_a_warning(study):
+    lanes = study.submit(*sheet(study, LANES, "l.csv"), "--array=0-1", "--wrap", "echo $n > n")
+    takes = [*study.sheet("liver,0 lung,0"), f"--results-of={lanes}_{{row.sample}}:n:{{row.n}}"]
+    said = submit(study, *takes)
+    assert "runs only 2 of its 3 rows" in said and "is only text" in said

@@ -249,6 +249,15 @@ pub fn is_copy_of(script: &str, text: &str) -> bool {
     script == text || rest == Some(text)
 }
 
+/// The command that runs all of a job with new code. A correction repeats no task of an array for it.
+pub fn command_for_new_code(is_array: bool) -> &'static str {
+    if is_array {
+        "goctl rerun --with-consumers"
+    } else {
+        "goctl rerun --changed --with-consumers"
+    }
+}
+
 /// Leaves the options that all tasks have in common.
 pub fn remove_sheet(request: &mut JobRequest) {
     request.array = None;

@@ -83,6 +83,7 @@ impl Caller {
                 error.with_field(field)
             };
             checks.warn_of_names(spec);
+            checks.warn_of_result_paths(spec);
             let is_required = takes_groups(spec) || !spec.placeholder_columns().is_empty();
             match checks.admit(work_for(spec)) {
                 Ok(()) => {}
@@ -148,6 +149,17 @@ impl<'a> Checks<'a> {
                     "{{{name:.80}}} in a path is only text, because the columns are {:.300}",
                     columns.join(", ")
                 ));
+            }
+        }
+    }
+
+    /// Names a placeholder in the paths of results, where there are none.
+    fn warn_of_result_paths(&mut self, spec: &JobSpec) {
+        let given = spec.attachments();
+        for input in &given.lineage().inputs {
+            if names_column(&input.path, &given.columns) || names_column(&input.to, &given.columns)
+            {
+                self.warn("{row.COLUMN} in a path of --results-of is only text".into());
             }
         }
     }
@@ -218,8 +230,14 @@ impl<'a> Checks<'a> {
         for index in tasks_of(spec) {
             let value = own.name(index).unwrap_or_default();
             if value.is_empty() || !theirs.iter().any(|rows| own.has_sample_in(index, rows)) {
-                let message = format!("no row of {input} has `{value}`, as task {index} has");
-                return Err(invalid(message, "correct one of the sheets"));
+                let message = format!(
+                    "no row of {} has `{value}`, as task {index} of \"{}\" has",
+                    self.title_of(input),
+                    spec.name
+                );
+                let hint = "correct one of the sheets; to omit a sample from both, first correct \
+                            the job that takes the results";
+                return Err(invalid(message, hint));
             }
             tokio::task::consume_budget().await;
         }
@@ -227,14 +245,47 @@ impl<'a> Checks<'a> {
         let Some(newest) = theirs.first() else {
             return Ok(());
         };
-        let mut rows = (0..).take(newest.row_count());
-        if let Some(index) = rows.find(|index| !newest.has_sample_in(*index, &own)) {
+        let producer = self.title_of(input);
+        let rows = (0..).take(newest.row_count());
+        let mut left = rows.filter(|index| !newest.has_sample_in(*index, &own));
+        if let Some(index) = left.next() {
             let value = newest.name(index).unwrap_or_default();
             self.warn(format!(
-                "no task takes the results for `{value}` of {input}, which this sheet lacks"
+                "no task takes the results for `{value}` of {producer}, which this sheet lacks; \
+                 such rows in all: {}",
+                1 + left.count()
+            ));
+        }
+        let count = self.task_count_of(input).await?;
+        if count < newest.row_count() as u64 {
+            self.warn(format!(
+                "{producer} runs only {count} of its {} rows, so a group may be incomplete",
+                newest.row_count()
             ));
         }
         Ok(())
+    }
+
+    fn title_of(&self, input: &ResultInput) -> String {
+        match input.job {
+            Parent::Job(job) => format!("job {job}"),
+            Parent::BatchIndex(position) => {
+                let spec = self.specs.get(position as usize);
+                format!("\"{}\"", spec.map_or("", |spec| &spec.name))
+            }
+        }
+    }
+
+    async fn task_count_of(&self, input: &ResultInput) -> Result<u64, Error> {
+        let count = |spec: &JobSpec| spec.array.as_ref().map_or(1, |array| array.indices.len());
+        match input.job {
+            Parent::Job(job) => {
+                let snapshot = self.caller.service.local_snapshot();
+                let record = self.caller.find_results(&snapshot, job.into()).await?;
+                Ok(count(record.spec()))
+            }
+            Parent::BatchIndex(position) => Ok(self.specs.get(position as usize).map_or(0, count)),
+        }
     }
 
     /// A warning if a task will not find its sample.
@@ -259,7 +310,8 @@ impl<'a> Checks<'a> {
                 };
                 let sample = own.name(index).unwrap_or_default();
                 return Ok(Some(format!(
-                    "task {index} will fail, since {count} rows of {input} match `{sample}`; {remedy}"
+                    "task {index} will fail, since {count} rows of {} match `{sample}`; {remedy}",
+                    self.title_of(input)
                 )));
             }
             tokio::task::consume_budget().await;

@@ -401,8 +401,7 @@ impl Copier<'_> {
             is_written &= item.kind != Kind::Absent && !item.is_input();
             if item.leads_to_input() {
                 tree.gap.get_or_insert(format!(
-                    "{} is only a link to an input: let the job copy that, or use \
-                     --pass-on-results",
+                    "{} is only a link to an input: let the job copy that",
                     item.path
                 ));
             } else if let Kind::Link(text) = &item.kind {

@@ -354,10 +354,7 @@ pub(in crate::commands) async fn send(
 
 /// The parameters for a new job. Call it while the request still names local paths.
 fn link_of(job: &JobArgs, request: &JobRequest) -> SubmitQuery {
-    let script = job
-        .argv
-        .first()
-        .filter(|_| !job.is_command && request.is_array());
+    let script = job.argv.first().filter(|_| !job.is_command);
     SubmitQuery {
         folder: upload::folder_id(request),
         ..study_files(&job.options, script)

@@ -295,10 +295,12 @@ impl Planner {
         let options = &usual.options;
         let writes_elsewhere =
             !options.outputs.is_empty() || options.volumes.iter().any(|one| !one.read_only);
-        if writes_elsewhere && (has_moved || !draft.omitted.is_empty()) {
+        let is_edited = |task: &NewTask| matches!(task.fate, Fate::Run("edited"));
+        let has_new_paths = !options.outputs.is_empty() && draft.tasks.iter().any(is_edited);
+        if has_new_paths || writes_elsewhere && (has_moved || !draft.omitted.is_empty()) {
             self.warn(format!(
-                "{title}: its rows have other indices now, but what it has written to volumes or \
-                 with --output stays under the old ones"
+                "{title}: what it has written to volumes or with --output stays under the earlier \
+                 names, also for rows that are now moved, edited or omitted; remove that yourself"
             ));
         }
         for producer in producers_of(&draft.variants)

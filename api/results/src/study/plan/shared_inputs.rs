@@ -17,9 +17,14 @@ impl<'a> Versions<'a> {
         Versions(jobs.map(AsRef::as_ref).collect())
     }
 
-    /// True if a job has just the rows that one of them had.
+    /// True if a job has just the rows that one of them had. One that merges groups of rows can
+    /// have them by chance, so its file must have the same name too.
     pub(super) fn had_rows_of(&self, job: &StudyJob) -> bool {
-        self.0.iter().any(|own| own.sheet.has_rows_of(&job.sheet))
+        let mut inputs = job.lineage.inputs.iter();
+        let merges = inputs.any(|input| input.column().is_some());
+        self.0.iter().any(|own| {
+            own.sheet.has_rows_of(&job.sheet) && (!merges || has_same_sheet_name(own, job))
+        })
     }
 
     /// True if a job has these rows, or those of the same file at another time. Another folder can

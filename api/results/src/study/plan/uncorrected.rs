@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use model::JobId;
 use model::files::lineage::CONSUMERS_MAX;
-use notation::rerun::runs_in_place;
+use notation::rerun::{command_for_new_code, runs_in_place};
 
 use super::Planner;
 use super::draft::Variant;
@@ -120,8 +120,9 @@ impl Planner {
         {
             self.warn(format!(
                 "{} runs its own copy of {name:.200}, which stays as it was; if you have edited \
-                 that, use goctl rerun --changed --with-consumers {step} {name:.200}",
-                new.job.title()
+                 that, use {} {step} {name:.200}",
+                new.job.title(),
+                command_for_new_code(new.job.sheet.indices.is_some())
             ));
         }
     }

@@ -57,7 +57,9 @@ fn warning_for(job: &Job, has_new_upload: bool) -> Option<String> {
     };
     Some(format!(
         "{name:.200} has changed, and job {} \"{}\" keeps its earlier copy; to run the new one, use \
-         goctl rerun --changed --with-consumers {remedy}",
-        job.id, job.name
+         {} {remedy}",
+        job.id,
+        job.name,
+        rerun::command_for_new_code(job.array.is_some())
     ))
 }
