@@ -94,7 +94,8 @@ def test_damaged_copy_is_repaired_only_with_the_bytes_that_were_kept(study):
     assert "uploads_lost" not in str(site.api("admin", "GET", "/health"))
     file, key = site.root / "x.snap", ["--passphrase-file", site.root / "passphrase"]
     saved = site.run_goctl("admin", "admin", "snapshot", "save", file, *key, code=1)
-    assert "kept results of job" in saved.stderr
+    # A warning names the job only until the leader has recorded the loss.
+    assert "saved, but incomplete: it lacks 1 of" in saved.stderr
     assert "work/out/r" in extract(site, study.folder / "x", file, *key).stderr
 
     # The same change again undoes it.

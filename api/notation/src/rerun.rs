@@ -249,7 +249,7 @@ pub fn is_copy_of(script: &str, text: &str) -> bool {
     script == text || rest == Some(text)
 }
 
-/// The command that runs all of a job with new code. A correction repeats no task of an array for it.
+/// The command that runs all of a job with new code. A correction would inherit an array's tasks.
 pub fn command_for_new_code(is_array: bool) -> &'static str {
     if is_array {
         "goctl rerun --with-consumers"

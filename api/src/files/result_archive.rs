@@ -149,25 +149,10 @@ impl ResultRequest {
             ));
         }
         let sources = sources_for(caller, snapshot, (job, attempt), producer).await?;
-        let mut group = None;
-        let index = match &input.tasks {
-            ResultTasks::All => {
-                let record = caller.find_results(snapshot, producer.into()).await?;
-                record.spec().placement().first_node_only.then_some(0)
-            }
-            ResultTasks::One(index) => Some(*index),
-            ResultTasks::Group(column) => {
-                let task = self.attempt.attempt.task;
-                let found = own_sample::group_of(caller, snapshot, task, &sources, column);
-                group = Some(Box::pin(found).await?.to_string());
-                None
-            }
-            ResultTasks::Own => Some(
-                own_sample::index_of(caller, snapshot, self.attempt.attempt.task, &sources).await?,
-            ),
-        };
+        let task = self.attempt.attempt.task;
+        let (index, group) = Box::pin(wanted(caller, snapshot, task, input, &sources)).await?;
         let delivery = Delivery {
-            task: self.attempt.attempt.task,
+            task,
             position: self.position,
             sources: &sources,
             index,
@@ -233,6 +218,32 @@ impl ResultRequest {
         archive.fill(reader, snapshot.data.meta().version).await?;
         Ok(ResultPart::Complete)
     }
+}
+
+/// The index of the one task whose results a task takes, or else the indices of its group.
+async fn wanted(
+    caller: &Caller,
+    snapshot: &Snapshot,
+    task: model::TaskId,
+    input: &ResultInput,
+    sources: &[JobId],
+) -> Result<(Option<u32>, Option<String>), Error> {
+    Ok(match (&input.tasks, input.producer()) {
+        (ResultTasks::All, Some(producer)) => {
+            let record = caller.find_results(snapshot, producer.into()).await?;
+            (record.spec().placement().first_node_only.then_some(0), None)
+        }
+        (ResultTasks::All, None) => (None, None),
+        (ResultTasks::One(index), _) => (Some(*index), None),
+        (ResultTasks::Group(column), _) => {
+            let found = own_sample::group_of(caller, snapshot, task, sources, column);
+            (None, Some(Box::pin(found).await?.to_string()))
+        }
+        (ResultTasks::Own, _) => {
+            let index = own_sample::index_of(caller, snapshot, task, sources).await?;
+            (Some(index), None)
+        }
+    })
 }
 
 /// The producer and those of its repairs that count for an attempt of a consumer.

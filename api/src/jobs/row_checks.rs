@@ -1,4 +1,4 @@
-//! Checks at the submission what the rows of a sheet stand for: files, and the results of other jobs.
+//! Checks at the submission what the rows of a sheet stand for: files, and results of other jobs.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

@@ -79,7 +79,9 @@ add_job(1, request={"argv": ["true"], "image": "old", "results_of": ["9:in"]})
 add_job(2, "failed")
 add_job(3, request={"image": "new"}, lineage={"rerun_of": 1, "corrects": 1})
 steps = [{"id": 2, "summary": "one"}, {"id": 3, "summary": "two"}]
+steps = [step | {"repeats": 1, "is_part": False} for step in steps]
 responses["/jobs/1/reruns"] = {"jobs": steps, "last": 3, "notes": ["n"], "warnings": ["differs"]}
+responses["/jobs/1/reruns"]["steps"] = [2, 3]
 Path("qc.sh").write_text("date")
 plan = first.rerun(changed=True, entries=["a"], script_file="qc.sh", uploads=[".", Path.cwd()])
 patch = {"entries": ["a"], "script": "date", "argv": None, "uploads": ["sha256:new"]}

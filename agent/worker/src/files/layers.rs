@@ -1,8 +1,9 @@
 //! Input layers: uploads and results that a node stores once, and shows in many job directories
 //! (ADR 58).
 //!
-//! While an attempt runs, an overlay covers its directory, which receives only what it writes. Links
-//! beside the directory name its layers, and keep them from being removed. All functions block.
+//! While an attempt runs, an overlay covers its directory, which receives only what it writes.
+//! Links beside the directory name its layers, and keep them from being removed. All functions
+//! block.
 
 mod eviction;
 mod layer;
@@ -38,7 +39,7 @@ pub(crate) struct Layers {
     linking: RwLock<()>,
     /// The overlays through which the API changes files. A directory must not have two.
     writable: Mutex<HashMap<PathBuf, Weak<Overlay>>>,
-    /// The layer and the place of the large results that were stored since the start, by their keys.
+    /// The layer and the place of each large result that was stored since the start, by its key.
     results: Mutex<HashMap<Digest, (Layer, PathBuf)>>,
     /// False while a head or this node could have a release that knows no evicted files.
     may_evict: AtomicBool,

@@ -1,16 +1,16 @@
 //! Job options: their declarations, and the functions of the irregular ones.
 
 mod array;
+mod begin;
 
 use api_types::files::staging::{Input, Output};
 use api_types::jobs::request::{JobRequest, SecretRef, VolumeMount};
 use api_types::notifications::NotifyEvent;
 use clap::{Args, FromArgMatches};
-use jiff::Timestamp;
-use jiff::tz::TimeZone;
 use serde_json::{Value, json};
 
 use self::array::{merge_array, merge_entries, merge_rows, sheet_option};
+use self::begin::{begin, merge_begin, write_begin};
 use crate::client::{Client, EntriesFormat};
 use crate::declaration::Kind::{
     Choice, Count, Counts, Cpus, Flag, Integer, Lines, List, Name, Off, PositiveSeconds, Seconds,
@@ -864,39 +864,4 @@ fn merge_dependency(merge: &mut Merge<'_>) -> Merged {
         .unwrap_or_default();
     let conditions: Vec<&str> = values.iter().filter_map(Value::as_str).collect();
     merge.set((!conditions.is_empty()).then(|| conditions.join(",")))
-}
-
-/// Parses a delay such as `+2h` or `now+2h` to seconds, or checks a local time.
-fn begin(text: &str) -> Parsed {
-    match text.trim_start_matches("now").strip_prefix('+') {
-        Some(delay) => Seconds.parse(delay),
-        None if matches!(text, "none" | "now") => Ok(Value::Null),
-        None => begin_time(text, &TimeZone::UTC).map(|_| text.into()),
-    }
-}
-
-/// The server adds a delay to its own clock, so that a repeated request stays the same.
-fn merge_begin(merge: &mut Merge<'_>) -> Merged {
-    merge.object["begin_delay_seconds"] = merge.value().as_u64().into();
-    let Some(text) = merge.value().as_str() else {
-        return merge.set(Value::Null);
-    };
-    let at = begin_time(text, &merge.client.time_zone())
-        .map_err(|what| UsageError::new(format!("--begin: {what}")).field("--begin"))?;
-    merge.set(at.to_string())
-}
-
-fn begin_time(text: &str, zone: &TimeZone) -> Result<Timestamp, String> {
-    // `parse_time` also accepts durations, and counts them back from the time that it is given.
-    let is_duration = parse::seconds(text.trim_start_matches('-')).is_ok();
-    let at = parse::parse_time(text, Timestamp::UNIX_EPOCH, zone).ok();
-    let at = at.filter(|_| !is_duration);
-    at.ok_or_else(|| "use for example +2h, 2026-11-01 or 2026-11-01T12:00".into())
-}
-
-fn write_begin(job: &JobRequest) -> Vec<String> {
-    let delay = job
-        .begin_delay_seconds
-        .map(|seconds| format!("+{}", Seconds.write(&seconds.into())));
-    job.begin_at.iter().cloned().chain(delay).collect()
 }

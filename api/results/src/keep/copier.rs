@@ -399,12 +399,14 @@ impl Copier<'_> {
                 self.empty.retain(|top| !path.starts_with(top));
             }
             is_written &= item.kind != Kind::Absent && !item.is_input();
-            if item.leads_to_input() {
+            // The whole working directory is kept without its inputs, and readers name those.
+            if item.leads_to_input() && top != WORK {
                 tree.gap.get_or_insert(format!(
                     "{} is only a link to an input: let the job copy that",
                     item.path
                 ));
-            } else if let Kind::Link(text) = &item.kind {
+            }
+            if let Kind::Link(text) = &item.kind {
                 let target = link_target(&item.path, text);
                 let is_known = target.as_ref().is_some_and(|target| {
                     has(&task.earlier, target) || task.targets.contains_key(target)

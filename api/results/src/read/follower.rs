@@ -108,6 +108,10 @@ impl Follower {
                     Box::pin(self.follow(detour, &item, attempt)).await
                 }
                 _ if self.targets.is_empty() => return Ok(Some(item)),
+                // A node ends a withheld input with this, and the link is named already.
+                _ if item.kind == Kind::Absent
+                    && self.targets[0].has_withheld
+                    && self.targets[0].is_link_uploaded == Some(false) => {}
                 _ if item.is_input() && self.reader.request.query.only_written => {
                     if let Some(note) = Box::pin(self.withhold(attempt)).await? {
                         return Ok(Some(note));

@@ -81,6 +81,7 @@ fn corrected_study_equals_a_fresh_run() {
         "delegated",
         "inherited",
         "named",
+        "other rows",
         "outdated",
         "without result",
     ];
@@ -155,6 +156,13 @@ impl Case {
                 );
                 self.reached.insert("cancelled");
                 self.correct(name, false);
+                plan = self.correct("align", true);
+            }
+            // Most of its rows differ, so it could be the sheet of another folder.
+            let has_other_rows = format!("\"{name}\" has other rows of a sheet with this name");
+            if (plan.warnings.iter()).any(|text| text.contains(&has_other_rows)) {
+                self.reached.insert("other rows");
+                self.correct(name, true);
                 plan = self.correct("align", true);
             }
             let results = texts(&self.cluster, self.jobs[*name]);

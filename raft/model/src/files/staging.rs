@@ -34,7 +34,7 @@ pub struct Staging {
     pub outputs: Vec<Output>,
     /// The secrets that the URLs name; set when the job is submitted. They are not mounted.
     pub secrets: Vec<SecretRef>,
-    /// True if `{row.COLUMN}` stands for a value of the task's row. Earlier releases took it as text.
+    /// True if `{row.COLUMN}` stands for a value of the row. Earlier releases took it as text.
     #[serde(default, with = "versioned::Since::<4>")]
     pub names_rows: bool,
     /// One position among the inputs and outputs for each volume, secret and direction. Every

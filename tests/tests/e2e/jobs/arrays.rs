@@ -110,6 +110,9 @@ fn failed_tasks_run_again(live: &LiveCluster) -> anyhow::Result<()> {
     let first = exit_code(live, &["wait", &format!("{again}_{}", failed[0])])?;
     ensure!((highest, first) == (9, 1), "{highest}, {first}");
     before["lineage"]["repaired_by"] = vec![again].into();
+    before["lineage"]["counts"] = serde_json::json!({
+        "tasks": count, "succeeded": count - 3, "repaired": 0, "inherited": 0, "unfinished": 0,
+    });
     ensure!(live.show(id)? == before);
     ensure!(output(live, id)? == (1..=count).map(printed).collect::<String>());
     Ok(())

@@ -6,8 +6,10 @@ mod consumers;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api_types::files::staging::Output;
 use model::JobId;
 use model::files::lineage::ResultTasks;
+use model::files::staging::rows::{ROW_PREFIX, braced_names};
 
 use super::draft::{Draft, Fate, NewTask, Relation, Variant, holders, usual_first};
 use super::shared_inputs::Versions;
@@ -296,7 +298,11 @@ impl Planner {
         let writes_elsewhere =
             !options.outputs.is_empty() || options.volumes.iter().any(|one| !one.read_only);
         let is_edited = |task: &NewTask| matches!(task.fate, Fate::Run("edited"));
-        let has_new_paths = !options.outputs.is_empty() && draft.tasks.iter().any(is_edited);
+        let names_row = |output: &Output| {
+            braced_names(&output.destination).any(|name| name.starts_with(ROW_PREFIX))
+        };
+        let has_new_paths =
+            options.outputs.iter().any(names_row) && draft.tasks.iter().any(is_edited);
         if has_new_paths || writes_elsewhere && (has_moved || !draft.omitted.is_empty()) {
             self.warn(format!(
                 "{title}: what it has written to volumes or with --output stays under the earlier \

@@ -5,7 +5,10 @@ use model::JobId;
 use crate::study::{Study, StudyJob};
 
 /// The known jobs of a step and of its earlier versions.
-pub(super) struct Versions<'a>(Vec<&'a StudyJob>);
+pub(super) struct Versions<'a> {
+    study: &'a Study,
+    jobs: Vec<&'a StudyJob>,
+}
 
 impl<'a> Versions<'a> {
     pub(super) fn of(study: &'a Study, step: JobId) -> Versions<'a> {
@@ -14,7 +17,8 @@ impl<'a> Versions<'a> {
             .jobs
             .values()
             .filter(|job| study.newest(job.id) == newest);
-        Versions(jobs.map(AsRef::as_ref).collect())
+        let jobs = jobs.map(AsRef::as_ref).collect();
+        Versions { study, jobs }
     }
 
     /// True if a job has just the rows that one of them had. One that merges groups of rows can
@@ -22,34 +26,41 @@ impl<'a> Versions<'a> {
     pub(super) fn had_rows_of(&self, job: &StudyJob) -> bool {
         let mut inputs = job.lineage.inputs.iter();
         let merges = inputs.any(|input| input.column().is_some());
-        self.0.iter().any(|own| {
+        self.jobs.iter().any(|own| {
             own.sheet.has_rows_of(&job.sheet) && (!merges || has_same_sheet_name(own, job))
         })
     }
 
     /// True if a job has these rows, or those of the same file at another time. Another folder can
-    /// have a sheet with that name, so most rows must be equal too.
+    /// have a sheet with that name, so most rows must be equal too, or all of them at some time.
     pub(super) fn share_sheet_with(&self, job: &StudyJob) -> bool {
         let is_same_file = |own: &&StudyJob| {
             has_same_sheet_name(own, job) && own.sheet.shares_most_rows_with(&job.sheet)
         };
-        self.had_rows_of(job) || self.0.iter().any(is_same_file)
+        let was_equal = || {
+            let earlier = Versions::of(self.study, job.id).jobs;
+            let mut earlier = earlier.iter().filter(|old| has_same_sheet_name(old, job));
+            earlier.any(|old| self.had_rows_of(old))
+        };
+        self.had_rows_of(job)
+            || self.jobs.iter().any(is_same_file)
+            || self.have_sheet_name_of(job) && was_equal()
     }
 
     /// True if the sheet of a job has the name and the columns of one of theirs.
     pub(super) fn have_sheet_name_of(&self, job: &StudyJob) -> bool {
-        self.0.iter().any(|own| has_same_sheet_name(own, job))
+        self.jobs.iter().any(|own| has_same_sheet_name(own, job))
     }
 
     pub(super) fn have_several_uploads(&self) -> bool {
-        let mut pairs = self.0.windows(2);
+        let mut pairs = self.jobs.windows(2);
         pairs.any(|pair| pair[0].options.uploads != pair[1].options.uploads)
     }
 
     /// True if a job has just the files that one of them had.
     pub(super) fn had_files_of(&self, job: &StudyJob) -> bool {
         let uploads = &job.options.uploads;
-        !uploads.is_empty() && self.0.iter().any(|own| own.options.uploads == *uploads)
+        !uploads.is_empty() && self.jobs.iter().any(|own| own.options.uploads == *uploads)
     }
 
     /// True if a job has these files, or those of the same folder at another time.
@@ -57,7 +68,7 @@ impl<'a> Versions<'a> {
         let is_same_folder = |own: &&StudyJob| own.lineage.folder == job.lineage.folder;
         // Further uploads, which are named by their ids, would be lost.
         let has_one = job.lineage.folder.is_some() && job.options.uploads.len() == 1;
-        self.had_files_of(job) || has_one && self.0.iter().any(is_same_folder)
+        self.had_files_of(job) || has_one && self.jobs.iter().any(is_same_folder)
     }
 }
 

@@ -56,8 +56,8 @@ fn warning_for(job: &Job, has_new_upload: bool) -> Option<String> {
         (!rerun::is_copy_of(script, &text)).then(|| format!("{} {name:.200}", job.id))?
     };
     Some(format!(
-        "{name:.200} has changed, and job {} \"{}\" keeps its earlier copy; to run the new one, use \
-         {} {remedy}",
+        "{name:.200} has changed, and job {} \"{}\" keeps its earlier copy; to run the new one, \
+         use {} {remedy}",
         job.id,
         job.name,
         rerun::command_for_new_code(job.array.is_some())
