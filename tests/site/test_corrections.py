@@ -4,7 +4,6 @@ import json
 import os
 import random
 import shutil
-import time
 
 import pytest
 
@@ -355,7 +354,6 @@ def test_edited_script_of_any_step_is_named(study, upload):
     last = finish(study, study.submit(*upload, f"--results-of={first}:out", "sum.sh"))
     assert not any("sum.sh" in said or "edited" in said for said in warnings())
     script.write_text("sort out/*/n.txt")
-    os.utime(script, (time.time() + 5,) * 2)
     from_goctl, from_python = warnings()
     assert f"sum.sh has changed, and job {last}" in from_goctl
     assert f"the script of job {last} stays" in from_python

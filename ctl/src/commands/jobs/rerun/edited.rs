@@ -45,8 +45,7 @@ fn warning_for(job: &Job, has_new_upload: bool) -> Option<String> {
     } else if rerun::runs_in_place(script) {
         let submitted: jiff::Timestamp = job.submitted_at.parse().ok()?;
         let modified = file.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
-        // The time of a submission is rounded down.
-        let is_newer = modified.as_secs().cast_signed() > submitted.as_second();
+        let is_newer = modified.as_millis().cast_signed() > submitted.as_millisecond().into();
         (is_newer && !has_new_upload).then(|| format!("{} --upload PATH", job.id))?
     } else {
         let loaded = job_request::load_script(name, &[], false, &mut std::io::empty(), &mut vec![]);

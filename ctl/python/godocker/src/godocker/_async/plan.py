@@ -136,9 +136,8 @@ def _warn_of_edited_script(job: dict[str, Any], *, has_new_upload: bool) -> None
     if not name or not script or not Path(name).is_file():
         return
     if name_in_place(script):
-        submitted = datetime.fromisoformat(job["submitted_at"][:19] + "+00:00").timestamp()
-        # That time is rounded down to a second.
-        is_edited = not has_new_upload and Path(name).stat().st_mtime > submitted + 1
+        submitted = datetime.fromisoformat(job["submitted_at"].replace("Z", "+00:00")).timestamp()
+        is_edited = not has_new_upload and Path(name).stat().st_mtime > submitted
         remedy = "uploads=[…]"
     else:
         is_edited = not is_copy_of(script, Path(name).read_text("utf-8-sig"))
