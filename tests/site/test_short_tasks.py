@@ -109,24 +109,41 @@ def test_prepared_tasks_run_once_in_their_turn_and_in_a_clean_container(site):
     """
     image = ["--image", IMAGE] if site.worker == "docker1" else []
     options = [*image, *HALF, "--array=1-200", "--wrap", script]
-    job = site.goctl("alice", "submit", "-q", *options)
     shims = site.root / site.worker / "shims/attempts"
+    # For each restart, whether a task was waiting in its sandbox.
+    restarts = []
 
     def is_prepared():
         with suppress(FileNotFoundError):
             return any(file.read_bytes().endswith(b"its turn") for file in shims.glob("*.status"))
 
-    for count in 40, 100:
-        wait_until(lambda n=count: counts(site, job).get("succeeded", 0) > n, "tasks have run", 60)
-        wait_until(lambda: not image or is_prepared(), "a task waits in its sandbox", 30)
+    def restart_when_prepared(job):
+        """On a busy host, tasks can last too long for any to be prefetched."""
+        if not image or is_prepared():
+            restarts.append(True)
+        elif site.job(job)["state"] in ("succeeded", "failed"):
+            restarts.append(False)
+        else:
+            return False
         restart(site, site.worker)
-    site.goctl("alice", "wait", job)
-    runs = [list(map(float, line.split())) for line in site.goctl("alice", "logs", job).split("\n")]
-    assert [index for index, _, _ in runs] == list(range(1, 201))
-    assert max(sum(start <= at < end for _, start, end in runs) for _, at, _ in runs) == 2
-    with suppress(AssertionError):
-        wait_until(lambda: not list(shims.glob(f"{job}-*")), timeout=30)
-    assert not list(shims.glob(f"{job}-*"))
+        return True
+
+    def run_array():
+        job = site.goctl("alice", "submit", "-q", *options)
+        for count in 40, 100:
+            wait_until(lambda n=count: counts(site, job).get("succeeded", 0) > n, "tasks ran", 60)
+            wait_until(lambda: restart_when_prepared(job), "a task is prepared, or all ended", 120)
+        site.goctl("alice", "wait", job)
+        lines = site.goctl("alice", "logs", job).split("\n")
+        runs = [list(map(float, line.split())) for line in lines]
+        assert [index for index, _, _ in runs] == list(range(1, 201))
+        assert max(sum(start <= at < end for _, start, end in runs) for _, at, _ in runs) == 2
+        with suppress(AssertionError):
+            wait_until(lambda: not list(shims.glob(f"{job}-*")), timeout=30)
+        assert not list(shims.glob(f"{job}-*"))
+        return sum(restarts) >= 2
+
+    wait_until(run_array, "two restarts have met a prepared task", 600)
 
 
 def test_node_continues_without_a_head_and_yields_to_another_job(site):

@@ -98,7 +98,8 @@ static int keep(int file) {
     return file;
 }
 
-/* Keeps a descriptor open without a process: in a socket that is sent to itself. */
+/* Keeps a descriptor open without a process: in a socket that is sent to itself. The kernel collects
+ * that when anybody on the host closes a Unix socket, so a daemon holds it until the task ends. */
 static int keep_in_flight(int file) {
     int pair[2];
     if (file < 0 || socketpair(AF_UNIX, SOCK_DGRAM, 0, pair)) return -1;
@@ -109,7 +110,7 @@ static int keep_in_flight(int file) {
     control.header.cmsg_type = SCM_RIGHTS;
     memcpy(CMSG_DATA(&control.header), files, sizeof files);
     struct msghdr message = {.msg_control = &control, .msg_controllen = sizeof control};
-    return sendmsg(pair[0], &message, 0);
+    return sendmsg(pair[0], &message, 0) < 0 || close(file) ? -1 : keep(pair[1]);
 }
 
 /* The server closes first, so its port stays in the state TIME_WAIT. */
