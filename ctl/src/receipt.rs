@@ -11,9 +11,9 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use checksum::Sha256;
 use notation::result_paths::unescape;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 
 use crate::local_files::{NewFile, create_directory};
 
@@ -239,7 +239,7 @@ pub(crate) fn sha256_of(path: &Path) -> io::Result<String> {
     if !path.metadata()?.is_file() {
         return Err(io::Error::other("it is not a file"));
     }
-    let (mut file, mut hash, mut block) = (File::open(path)?, Sha256::new(), vec![0; 64 << 10]);
+    let (mut file, mut hash, mut block) = (File::open(path)?, Sha256::default(), vec![0; 64 << 10]);
     while let length @ 1.. = file.read(&mut block)? {
         hash.update(&block[..length]);
     }

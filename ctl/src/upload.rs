@@ -24,9 +24,9 @@ use api_types::nodes::NodeList;
 use api_types::problem::code;
 use api_types::row::SEPARATOR;
 use bytes::Bytes;
+use checksum::Sha256;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use reqwest::Method;
-use sha2::{Digest, Sha256};
 
 use self::archive::Archive;
 use self::folder::Folder;

@@ -18,11 +18,12 @@ const LINE_CHARS_MAX: usize = 100;
 const VAGUE_NAMES: [&str; 6] = ["utils", "util", "common", "helpers", "helper", "misc"];
 
 /// External crates, and the packages that may depend on them.
-const RESTRICTED_CRATES: [(&[&str], &[&str]); 30] = [
+const RESTRICTED_CRATES: [(&[&str], &[&str]); 31] = [
     (&["postcard"], &["versioned"]),
     (&["openraft", "rocksdb"], &["raft"]),
     (&["turmoil"], &["raft"]),
-    (&["quinn", "ring", "x509-parser"], &["transport"]),
+    (&["quinn", "x509-parser"], &["transport"]),
+    (&["ring"], &["transport", "checksum"]),
     // In `identity` only its tests, which are shared with `tests`.
     (&["rcgen"], &["transport", "identity", "tests"]),
     (&["libloading", "openidconnect"], &["identity"]),

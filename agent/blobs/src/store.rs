@@ -9,9 +9,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use checksum::Sha256;
 use model::files::upload::{Blob, Digest};
 use model::users::UserName;
-use sha2::{Digest as _, Sha256};
 
 /// The stored blobs of each user, with the time of their last use.
 type Index = HashMap<UserName, HashMap<Blob, Instant>>;
@@ -28,7 +28,7 @@ pub struct Store {
 /// The blob with this content.
 pub fn blob_of(content: &[u8]) -> Blob {
     Blob {
-        digest: Digest(Sha256::digest(content).into()),
+        digest: Digest(Sha256::digest(content)),
         size: u32::try_from(content.len()).unwrap_or(u32::MAX),
     }
 }

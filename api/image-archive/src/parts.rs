@@ -4,11 +4,11 @@ use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::thread;
 
+use checksum::Sha256;
 use flate2::Compression;
 use flate2::bufread::DeflateDecoder;
 use flate2::write::DeflateEncoder;
 use primitives::limits::{PART_BYTES_MAX, UPLOAD_PARTS_MAX};
-use sha2::{Digest, Sha256};
 
 use crate::files::damaged;
 
@@ -71,7 +71,7 @@ pub fn pack_layer(
     spool: &mut dyn Write,
     offset: &mut u64,
 ) -> io::Result<Layer> {
-    let (mut hash, mut size, mut parts) = (Sha256::new(), 0, Vec::new());
+    let (mut hash, mut size, mut parts) = (Sha256::default(), 0, Vec::new());
     let mut batch = Vec::with_capacity(THREADS * SECTION_BYTES);
     while tar
         .take((THREADS * SECTION_BYTES) as u64)
@@ -127,5 +127,5 @@ fn deflate(section: &[u8]) -> io::Result<([u8; 32], Vec<u8>)> {
         DeflateEncoder::new(Vec::with_capacity(PART_BYTES_MAX), Compression::new(LEVEL));
     encoder.write_all(section)?;
     let content = encoder.finish()?;
-    Ok((Sha256::digest(&content).into(), content))
+    Ok((Sha256::digest(&content), content))
 }

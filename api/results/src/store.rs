@@ -7,10 +7,10 @@ mod memory;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use checksum::Sha256;
 use model::files::upload::{Blob, Digest};
 use model::users::UserName;
 use model::{ClusterId, JobId, LogIndex};
-use sha2::{Digest as _, Sha256};
 
 pub use self::bucket::{Bucket, Listed, Object, Objects};
 pub use self::cache::CachedStore;
@@ -66,7 +66,7 @@ pub(crate) async fn blob_of(content: &Bytes) -> Blob {
 
 fn hash(content: &[u8]) -> Blob {
     Blob {
-        digest: Digest(Sha256::digest(content).into()),
+        digest: Digest(Sha256::digest(content)),
         size: u32::try_from(content.len()).unwrap_or(u32::MAX),
     }
 }

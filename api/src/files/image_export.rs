@@ -6,6 +6,7 @@ use std::path::Path;
 use api_types::files::stored_image::StoredImageQuery;
 use axum::response::Response;
 use bytes::Bytes;
+use checksum::Sha256;
 use model::files::record::Section;
 use model::files::stored_image::{Layer, MANIFEST_TYPE, full_name, owner_of};
 use model::files::upload::{Digest, Part, Upload};
@@ -14,7 +15,6 @@ use model::users::{Role, UserName};
 use results::read::Packing;
 use results::{Item, Kind};
 use serde_json::json;
-use sha2::{Digest as _, Sha256};
 
 use super::records::Output;
 use crate::backend::files::ArchiveKind;
@@ -134,7 +134,7 @@ impl Export {
     }
 
     async fn add_layer(&mut self, layer: Layer, parts: &[Part]) -> Result<(), Error> {
-        let mut hash = Sha256::new();
+        let mut hash = Sha256::default();
         let mut offset = 0;
         for part in parts {
             let packed = self
@@ -144,7 +144,10 @@ impl Export {
                 .read(self.owner.clone(), part.blob)
                 .await?;
             let inflate = move || {
-                image_archive::inflate(&packed).map(|bytes| (hash.chain_update(&bytes), bytes))
+                image_archive::inflate(&packed).map(|bytes| {
+                    hash.update(&bytes);
+                    (hash, bytes)
+                })
             };
             let (continued, content) = blocking::run_if(true, inflate)
                 .await?
@@ -155,7 +158,7 @@ impl Export {
             hash = continued;
             offset += length;
         }
-        if Digest(hash.finalize().into()) != layer.digest {
+        if Digest(hash.finalize()) != layer.digest {
             return Err(damaged());
         }
         Ok(())

@@ -14,9 +14,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use checksum::Sha256;
 use futures_util::{Stream, TryStreamExt};
 use nix::sys::statvfs::statvfs;
-use sha2::{Digest as _, Sha256};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::spawn_blocking;
@@ -138,7 +138,7 @@ impl Store {
                 progress,
                 is_downloader,
                 position: 0,
-                file: Some((file, Sha256::new())),
+                file: Some((file, Sha256::default())),
             })
         };
         self.blocking(open).await.map_err(|error| storage(&error))
@@ -327,7 +327,7 @@ impl Reader {
         };
         if self.position < self.size {
             self.file = Some((file, hash));
-        } else if Digest(hash.finalize().into()) != self.digest {
+        } else if Digest(hash.finalize()) != self.digest {
             tracing::warn!(file = self.name, "cached content does not match its digest");
             self.discard().await;
         }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use agent_core::runtime_error::RuntimeError;
 use bytes::Bytes;
+use checksum::Sha256;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use model::files::stored_image::{Layer, MANIFEST_TYPE, architecture};
@@ -17,7 +18,6 @@ use model::files::upload::{Blob, Digest, Part, Upload};
 use model::jobs::assignment::Assignment;
 use model::users::UserName;
 use runtime::{ImageContent, ImageSource};
-use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
 use tokio_util::task::AbortOnDropHandle;
 use transport::message::{
@@ -169,7 +169,11 @@ impl Source {
         let (this, proof) = (self.clone(), self.proof(layer.digest));
         let sections = stream::iter(parts.to_vec())
             .map(move |part| AbortOnDropHandle::new(tokio::spawn(this.clone().section(part.blob))));
-        let start = (sections.buffered(FETCHES_MAX), Sha256::new(), parts.len());
+        let start = (
+            sections.buffered(FETCHES_MAX),
+            Sha256::default(),
+            parts.len(),
+        );
         stream::try_unfold(start, move |(mut sections, hash, left)| {
             let proof = proof.clone();
             async move {
@@ -178,9 +182,10 @@ impl Source {
                 };
                 let section = section.map_err(|_| ImageError::Interrupted)??;
                 let check = move || {
-                    let hash = hash.chain_update(&section);
+                    let mut hash = hash;
+                    hash.update(&section);
                     if left == 1 {
-                        if Digest(hash.clone().finalize().into()) != layer.digest {
+                        if Digest(hash.clone().finalize()) != layer.digest {
                             return Err(ImageError::InvalidResponse);
                         }
                         // Without the file, the layer is only read again.
@@ -219,12 +224,7 @@ impl Source {
     }
 
     fn proof(&self, layer: Digest) -> PathBuf {
-        let name = Sha256::new_with_prefix(layer.0)
-            .chain_update(&self.owner.0)
-            .finalize();
-        self.cache
-            .dir
-            .join(VERIFIED)
-            .join(Digest(name.into()).hex())
+        let name = Sha256::digest(&[&layer.0, self.owner.0.as_bytes()].concat());
+        self.cache.dir.join(VERIFIED).join(Digest(name).hex())
     }
 }

@@ -13,8 +13,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use api_types::files::FileQuery;
 use api_types::files::record::{FileRecord, FileRecordKind, TaskFilesQuery};
 use api_types::jobs::JobRef;
+use checksum::Sha256;
 use notation::result_paths::{place, task_label, unescape};
-use sha2::{Digest, Sha256};
 
 use self::earlier::Earlier;
 use self::jobs::Jobs;
@@ -637,7 +637,7 @@ impl<'a> Writer<'a> {
         Ok(Some(Unfinished {
             new,
             path,
-            hash: Sha256::new(),
+            hash: Sha256::default(),
             record: record.clone(),
         }))
     }

@@ -8,7 +8,7 @@ use super::*;
 
 fn describe(content: &[u8]) -> Descriptor {
     Descriptor {
-        digest: Digest(Sha256::digest(content).into()),
+        digest: Digest(Sha256::digest(content)),
         size: content.len() as u64,
         media_type: String::new(),
     }

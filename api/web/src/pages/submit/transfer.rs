@@ -20,8 +20,8 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use axum::routing::{post, put};
 use bytes::Bytes;
+use checksum::Sha256;
 use serde::Deserialize;
-use sha2::{Digest, Sha256};
 
 use super::attachment::{Attachment, PACKAGE_FILE_BYTES_MAX, SHEET_BYTES_MAX, Sheet};
 use super::blocking;
@@ -171,7 +171,10 @@ fn parts(rows: &[Vec<String>]) -> Result<Vec<(UploadPart, Bytes)>> {
     contents.push(content);
     let describe = |content: String| {
         let part = UploadPart {
-            digest: format!("{DIGEST_PREFIX}{}", hex::encode(Sha256::digest(&content))),
+            digest: format!(
+                "{DIGEST_PREFIX}{}",
+                hex::encode(Sha256::digest(content.as_bytes()))
+            ),
             size_bytes: u32::try_from(content.len()).unwrap_or(u32::MAX),
             entries: u32::try_from(content.matches('\0').count()).unwrap_or(u32::MAX),
         };
