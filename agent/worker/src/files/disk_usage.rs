@@ -279,7 +279,11 @@ impl DiskUsageTable {
         let layers = Vec::from_iter(self.table().layers.keys().cloned());
         for layer in layers {
             // An eviction changes its size.
-            let meta = layer.meta().filter(|_| layer.is_complete());
+            let meta = if layer.is_complete() {
+                layer.meta()
+            } else {
+                None
+            };
             let mut table = self.table();
             if let Some(old) = table.layers.remove(&layer) {
                 table.subtract(&old);

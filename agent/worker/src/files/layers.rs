@@ -168,7 +168,7 @@ impl Layers {
     pub(crate) fn set_base(&self, layer: &Layer, base: Option<&Layer>) -> io::Result<bool> {
         let _linking = self.linking.read();
         let is_usable = base.is_none_or(|base| base.is_complete() && !base.is_spoilt());
-        layer.set_base(base.filter(|_| is_usable))?;
+        layer.set_base(if is_usable { base } else { None })?;
         Ok(is_usable)
     }
 
@@ -252,7 +252,8 @@ impl Layers {
         ids: Credentials,
         is_write: bool,
     ) -> Result<View, PathError> {
-        let Some(stack) = self.of(dir).filter(|_| dir.exists()) else {
+        let stack = if dir.exists() { self.of(dir) } else { None };
+        let Some(stack) = stack else {
             return Ok(View {
                 root: Root::open(dir, ids)?,
                 overlay: None,

@@ -33,9 +33,10 @@ pub(super) fn merge_begin(merge: &mut Merge<'_>) -> Merged {
 fn begin_time(text: &str, zone: &TimeZone) -> Result<Timestamp, String> {
     // `parse_time` also accepts durations, and counts them back from the time that it is given.
     let is_duration = parse::seconds(text.trim_start_matches('-')).is_ok();
-    let at = parse::parse_time(text, Timestamp::UNIX_EPOCH, zone).ok();
-    let at = at.filter(|_| !is_duration);
-    at.ok_or_else(|| "use for example +2h, 2026-11-01 or 2026-11-01T12:00".into())
+    match parse::parse_time(text, Timestamp::UNIX_EPOCH, zone) {
+        Ok(at) if !is_duration => Ok(at),
+        Ok(_) | Err(_) => Err("use for example +2h, 2026-11-01 or 2026-11-01T12:00".into()),
+    }
 }
 
 pub(super) fn write_begin(job: &JobRequest) -> Vec<String> {
