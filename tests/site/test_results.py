@@ -551,10 +551,10 @@ class Model:
 
 
 CLIENTS = {"goctl": [Goctl], "python": [Python], "alternating": [Python, Goctl]}
-LONG_SEEDS = [pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 10)]
+LONG_SEEDS = [pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 10)]
 
 
-@pytest.mark.parametrize("seed", [0, 1, *LONG_SEEDS])
+@pytest.mark.parametrize("seed", [0, *LONG_SEEDS])
 @pytest.mark.parametrize("clients", CLIENTS)
 def test_folder_equals_a_model_after_each_step(study, seed, clients):
     model = Model(study, seed, CLIENTS[clients])
