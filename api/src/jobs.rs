@@ -16,6 +16,7 @@ pub(crate) mod request;
 mod result_counts;
 mod row_checks;
 pub(crate) mod schedules;
+pub(crate) mod script_digests;
 mod sizing;
 pub(crate) mod submit;
 pub(crate) mod tasks;

@@ -4,4 +4,5 @@
 pub(crate) mod provenance;
 mod records;
 pub(crate) mod reruns;
+pub(crate) mod scripts;
 mod submission;

@@ -134,6 +134,7 @@ fn job_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(overview::show_overview))
         .routes(routes!(submit::submit_batch))
         .routes(routes!(crate::studies::reruns::rerun_job))
+        .routes(routes!(crate::studies::scripts::study_scripts))
         .routes(routes!(crate::studies::provenance::job_provenance))
         .routes(routes!(import::import_jobs))
         .routes(routes!(control::cancel_jobs))

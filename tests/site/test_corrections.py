@@ -292,9 +292,10 @@ def test_what_stays_uncorrected_is_named(study):
     step(study, "b", "true", "-e", "Q=1", "--results-of", f"{first}:n")
     rerun = study.goctl("rerun", "-q", first, "--wait").stdout.strip()
     (study.folder / "data").write_text("22")
+    (study.folder / "a.sh").write_text("sort data > n")
     changes = ["--upload", "data", "-e", "Q=2", "--with-consumers", "--dry-run"]
     said = study.goctl("rerun", "--changed", first, *changes).stderr
-    for text in (f"job {rerun} is a later", "own copy of a.sh", "earlier Q", "the rows of job"):
+    for text in (f"job {rerun} is a later", "a.sh has changed", "earlier Q", "the rows of job"):
         assert text in said
 
 
@@ -341,19 +342,85 @@ def test_removal_of_a_path_warns_although_a_correction_keeps_another(study):
     assert "may be the last copy" in study.goctl("keep", "--remove", first, "raw").stderr
 
 
-@pytest.mark.parametrize("upload", [[], ["--upload", "."]])
-def test_edited_script_of_any_step_is_named(study, upload):
+def edit_unnoticed_by_time(path, text):
+    """As on a laptop whose clock is behind."""
+    path.write_text(text)
+    os.utime(path, (0, 0))
+
+
+def commands_in(messages):
+    return [line.partition("use goctl ")[2] for line in messages.splitlines() if "changed, " in line]
+
+
+@pytest.mark.parametrize("way", ["copy", "upload", "batch", "python"])
+def test_edited_script_of_any_step_is_named(study, way):
     def warnings():
         in_python = f"cluster.job({first}).rerun(changed=True, with_consumers=True)"
         with_options = study.goctl("rerun", "--changed", first, "--with-consumers")
-        return with_options.stderr, study.python(in_python).stderr
+        return [with_options.stderr, study.python(in_python).stderr]
 
     script = study.folder / "sum.sh"
-    script.write_text("cat out/*/n.txt")
+    script.write_bytes(b"cat out/*/n.txt\r\n" if way == "copy" else b"cat out/*/n.txt\n")
     first = finish(study, study.submit(*study.sheet("a,1 b,2"), "one.sh"))
-    last = finish(study, study.submit(*upload, f"--results-of={first}:out", "sum.sh"))
-    assert not any("sum.sh" in said or "edited" in said for said in warnings())
-    script.write_text("sort out/*/n.txt")
-    from_goctl, from_python = warnings()
-    assert f"sum.sh has changed, and job {last}" in from_goctl
-    assert f"the script of job {last} stays" in from_python
+    taken = f"{first}:out"
+    if way == "batch":
+        job = {"script": "sum.sh", "results_of": [taken], "uploads": ["."]}
+        (study.folder / "b.json").write_text(json.dumps({"jobs": [job]}))
+        last = study.submit("--batch", "b.json")
+    elif way == "python":
+        options = f"script_file='sum.sh', results_of=['{taken}'], memory_bytes=1 << 26"
+        last = study.python(f"print(cluster.submit({options}).id)").stdout.strip()
+    else:
+        upload = ["--upload", "."] if way == "upload" else []
+        last = study.submit(*upload, "--results-of", taken, "sum.sh")
+    finish(study, last)
+    os.utime(script, (2**31, 2**31))
+    assert not any("sum.sh" in said for said in warnings())
+    edit_unnoticed_by_time(script, "sort out/*/n.txt")
+    assert all(f"sum.sh has changed, and job {last}" in said for said in warnings())
+
+
+@pytest.mark.parametrize("upload", [[], ["--upload", "."]])
+def test_printed_commands_run_all_edited_scripts_with_the_corrected_sheet(study, upload):
+    (study.folder / "sum.sh").write_text("cat out/*/n.txt > table")
+    first = finish(study, study.submit(*upload, *study.sheet("a,1 b,2"), "one.sh"))
+    finish(study, study.submit(*upload, f"--results-of={first}:out", "sum.sh"))
+    edit_unnoticed_by_time(study.folder / "one.sh", "mkdir out; echo $sample=$n > out/n.txt")
+    edit_unnoticed_by_time(study.folder / "sum.sh", "cat out/*/n.txt | sort -r > table")
+    done = correct(study, first, "a,1 b,5", "-q", "--wait")
+    for count in 2, 1:
+        command, *others = commands_in(done.stderr)
+        assert others == [""] * (count - 1), done.stderr
+        done = study.goctl("rerun", "-q", "--wait", *command.replace("PATH", ".").split()[1:])
+    assert commands_in(done.stderr) == []
+    last = done.stdout.split()[-1]
+    assert table(study, last) == "b=5\na=1\n"
+    # A later step names an earlier one, whose digest has passed through these reruns.
+    assert ".sh" not in study.goctl("rerun", "--changed", last).stderr
+    edit_unnoticed_by_time(study.folder / "one.sh", "true")
+    assert "one.sh has changed" in study.goctl("rerun", "--changed", last).stderr
+
+
+def test_uploaded_script_of_an_older_client_cannot_be_compared(study):
+    first = finish(study, study.submit("--upload", ".", *study.sheet("a,1"), "one.sh"))
+    request = study.site.job(first)["request"]
+    older = study.site.api("alice", "POST", "/jobs?script=one.sh", request)["id"]
+    finish(study, older)
+    assert "cannot compare with yours" in study.goctl("rerun", "--changed", older).stderr
+    assert "one.sh" not in study.goctl("rerun", "--changed", first).stderr
+
+
+def test_script_is_named_if_its_results_are_inherited_or_its_folder_is_another(study):
+    first = finish(study, study.submit("--upload", ".", *study.sheet("a,1"), "one.sh"))
+    edit_unnoticed_by_time(study.folder / "one.sh", "true")
+    done = study.goctl("rerun", "--changed", first, "--upload", ".", "--wait")
+    assert "one.sh has changed" in done.stderr and "keeps earlier results" in done.stderr
+    (study.folder / "other").mkdir()
+    other = Study(study.site, study.folder / "other")
+    (other.folder / "one.sh").write_text("ls out")
+    last = finish(study, other.submit(f"--results-of={study.last()}:out", "one.sh"))
+    edit_unnoticed_by_time(other.folder / "one.sh", "false")
+    said = other.goctl("rerun", "--changed", last, "--dry-run").stderr
+    assert f'job {last} "one" keeps its own copy of one.sh, which the cluster cannot' in said
+    (other.folder / "one.sh").unlink()
+    assert "edits of one.sh do not count" in other.goctl("rerun", "--changed", last).stderr

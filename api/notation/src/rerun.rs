@@ -242,20 +242,11 @@ pub fn runs_in_place(script: &str) -> bool {
     name_in_place(script).is_some()
 }
 
-/// True if the script of a job is this text, perhaps after the `#!` line that `goctl` adds.
-pub fn is_copy_of(script: &str, text: &str) -> bool {
-    let added = script.strip_prefix("#!/usr/bin/env ");
-    let rest = added.and_then(|added| Some(added.split_once('\n')?.1));
-    script == text || rest == Some(text)
-}
-
-/// The command that runs all of a job with new code. A correction would inherit an array's tasks.
-pub fn command_for_new_code(is_array: bool) -> &'static str {
-    if is_array {
-        "goctl rerun --with-consumers"
-    } else {
-        "goctl rerun --changed --with-consumers"
-    }
+/// The name of a file as an argument in a command that a user can copy.
+pub fn as_argument(file: &str) -> String {
+    let prefix = if file.starts_with('-') { "./" } else { "" };
+    let path = format!("{prefix}{file}");
+    shlex::try_quote(&path).map_or(path.clone(), Into::into)
 }
 
 /// Leaves the options that all tasks have in common.

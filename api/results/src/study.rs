@@ -177,7 +177,10 @@ impl StudyJob {
 
     /// `job 12 "qc"`.
     fn title(&self) -> String {
-        let name = self.options.name.as_deref().unwrap_or_default();
-        format!("job {} \"{name:.40}\"", self.id)
+        format!("job {} \"{:.40}\"", self.id, self.name())
+    }
+
+    fn name(&self) -> &str {
+        self.options.name.as_deref().unwrap_or_default()
     }
 }

@@ -65,6 +65,7 @@ const OPERATIONS: &[(&str, &str, Reach)] = &[
     ("GET", "/events", Any),
     ("GET", "/jobs/{id}/diagnosis", OwnJobs),
     ("GET", "/jobs/{id}/provenance", OwnJobs),
+    ("GET", "/jobs/{id}/scripts", OwnJobs),
     ("POST", "/jobs/{id}/reruns", OwnJobs),
     ("GET", "/jobs/{id}/logs", OwnJobs),
     ("GET", "/jobs/{id}/session", OwnJobs),

@@ -17,6 +17,7 @@ use model::{Credential, JobId, JobRef};
 
 use super::image_ids;
 use super::record::{JobRecord, task_not_found};
+use super::script_digests::{digest_after, parse_digest};
 use crate::files::own_sample;
 use crate::service::Snapshot;
 use crate::service::caller::Caller;
@@ -39,15 +40,15 @@ impl Caller {
             return Ok(());
         }
         let is_name = |name: &String| name.len() <= PATH_BYTES_MAX;
+        let digest = query.script_sha256.as_deref();
+        let digest = digest.map(|text| parse_digest("script_sha256", text));
         let mut own = Lineage {
             sheet: query.sheet.filter(is_name),
             script: query.script.filter(is_name),
+            script_digest: digest.transpose()?,
             folder: query.folder.filter(is_name),
             ..spec.attachments().lineage().clone()
         };
-        if self.service.state().meta().version < PLANS_VERSION {
-            own.folder = None;
-        }
         if let Some(id) = query.rerun_of.map(JobId) {
             let snapshot = self.service.linearizable_snapshot().await?;
             let earlier = self.find_job(&snapshot, id.into()).await?;
@@ -60,6 +61,7 @@ impl Caller {
                 own.rerun_of = old.rerun_of.or(Some(id));
                 own.repairs = (query.repair == Some(true) && is_alike).then_some(id);
                 own.sheet = own.sheet.or(old.sheet.clone());
+                own.script_digest = digest_after(earlier.spec(), spec, &own);
                 own.script = own.script.or(old.script.clone());
                 if earlier.spec().attachments().files == spec.attachments().files {
                     own.folder = own.folder.or(old.folder.clone());
@@ -71,6 +73,9 @@ impl Caller {
                 "needs `rerun_of`",
                 "name the earlier job",
             ));
+        }
+        if self.service.state().meta().version < PLANS_VERSION {
+            (own.folder, own.script_digest) = (None, None);
         }
         if own != *Lineage::NONE {
             Arc::make_mut(spec.attachments.get_or_insert_default()).lineage = Some(own.into());

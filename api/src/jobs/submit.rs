@@ -118,7 +118,7 @@ pub(crate) async fn submit_job(
 pub(crate) async fn submit_batch(
     caller: Caller,
     headers: HeaderMap,
-    Json(batch): Json<BatchSubmitRequest, BATCH_BYTES_MAX>,
+    Json(mut batch): Json<BatchSubmitRequest, BATCH_BYTES_MAX>,
 ) -> Result<Response, Error> {
     let key = key_in_headers(&headers);
     let large = batch.jobs.len() >= LARGE_BATCH_JOBS;
@@ -128,14 +128,22 @@ pub(crate) async fn submit_batch(
     let convert = move || {
         let mut requests = batch.jobs.iter();
         requests.try_for_each(|request| submitter.check_options(request))?;
-        prepare(submitter.name(), key, batch, &state, now)
+        let files = std::mem::take(&mut batch.scripts);
+        let (key, mut specs) = prepare(submitter.name(), key, batch, &state, now)?;
+        let mut warning = None;
+        if state.meta().version >= model::files::repetition::PLANS_VERSION {
+            let has_room = |specs: &[JobSpec]| check_sizes(specs, no_prefix).is_ok();
+            warning = super::script_digests::record(&mut specs, files, has_room)?;
+        }
+        Ok::<_, Error>((key, specs, warning))
     };
-    let (key, specs) = blocking::run_if(large, convert).await??;
+    let (key, specs, warning) = blocking::run_if(large, convert).await??;
     let producers = Producers::of(&specs);
     let mut submitted = caller
         .submit_specs(caller.name(), key, specs, prefix)
         .await?;
     submitted.warnings.extend(producers.warnings(&caller).await);
+    submitted.warnings.extend(warning);
     let first = submitted.first;
     let replayed = submitted.replayed;
     Ok(submission_response(first, replayed, axum::Json(submitted)))

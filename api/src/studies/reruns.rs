@@ -16,6 +16,7 @@ use model::users::{Role, Scope};
 use model::{JobId, JobRef};
 use notation::rerun::rows::{self, Rows};
 use notation::rerun::{self, Selection};
+use results::study::plan::scripts::LocalFiles;
 use results::study::plan::{Kind, Order, StudyFiles};
 use results::study::{Changes, Sheet, Study, StudyJob, patched};
 
@@ -25,6 +26,7 @@ use crate::files::availability::{Needs, unavailable_tasks};
 use crate::files::job_rows;
 use crate::front_end::extract::{JobIdPath, Json};
 use crate::jobs::image_ids;
+use crate::jobs::script_digests::parse_digests;
 use crate::jobs::submit::{idempotency_key, key_in_headers};
 use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
@@ -67,6 +69,12 @@ pub(crate) async fn rerun_job(
     caller.require_reading()?;
     request.tasks = id.task.map(|index| index.to_string()).or(request.tasks);
     check_selection(&request)?;
+    // They are no part of the key: a retry is the same request after an edit too.
+    let local = LocalFiles {
+        has_searched: request.scripts.is_some(),
+        scripts: parse_digests(request.scripts.take().unwrap_or_default())?,
+        folder: request.folder.clone(),
+    };
     let key = idempotency_key(
         key_in_headers(&headers),
         &format!("rerun {}", id.job),
@@ -78,7 +86,10 @@ pub(crate) async fn rerun_job(
     let timer = turn.timer();
     Box::pin(planning.read(&request)).await?;
     drop(timer);
-    let mut order = order_of(id.job, &request);
+    let mut order = Order {
+        local,
+        ..order_of(id.job, &request)
+    };
     if !request.dry_run
         && let Some(mut plan) =
             Box::pin(submission::replayed(&caller, &snapshot, key.as_ref())).await?
@@ -431,8 +442,10 @@ fn order_of(job: JobId, request: &RerunRequest) -> Order {
         files: StudyFiles {
             sheet: name(&request.sheet),
             script: name(&request.script),
+            script_digest: None,
             folder: name(&request.folder),
         },
+        local: LocalFiles::default(),
     }
 }
 

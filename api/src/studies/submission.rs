@@ -33,6 +33,7 @@ pub(super) async fn submit(
         warnings: plan.warnings,
         ..RerunPlan::default()
     };
+    let old_scripts = |first| plan.old_scripts.iter().map(move |one| one.warning(first));
     let mut specs: Vec<JobSpec> = Vec::new();
     for job in plan.jobs {
         let repeats = job.repeats;
@@ -55,6 +56,9 @@ pub(super) async fn submit(
         });
         specs.push(spec);
         tokio::task::consume_budget().await;
+    }
+    if specs.is_empty() || is_dry_run {
+        response.warnings.extend(old_scripts(None));
     }
     if specs.is_empty() {
         if !is_dry_run {
@@ -101,6 +105,7 @@ pub(super) async fn submit(
         job.id = Some(id);
     }
     name_steps(&mut response, &plan.steps, submitted.first);
+    response.warnings.extend(old_scripts(Some(submitted.first)));
     response.replayed = submitted.replayed;
     response.warnings.extend(submitted.warnings);
     Ok(response)
@@ -157,6 +162,7 @@ fn to_spec(caller: &Caller, state: &State, mut job: NewJob) -> Result<JobSpec, E
     lineage.repairs = job.repairs;
     lineage.sheet = job.files.sheet;
     lineage.script = job.files.script;
+    lineage.script_digest = job.files.script_digest;
     lineage.folder = job.files.folder;
     Ok(spec)
 }

@@ -91,6 +91,7 @@ pub const PERMISSIONS: &[Permission] = &[
     row("POST", "/previews", Scope::Admin, Operator, Any),
     row("GET", "/jobs/{id}/diagnosis", Read, User, VisibleJobs),
     row("GET", "/jobs/{id}/provenance", Read, User, VisibleJobs),
+    row("GET", "/jobs/{id}/scripts", Read, User, VisibleJobs),
     row("POST", "/jobs/{id}/reruns", Jobs, User, OwnJobs),
     row("GET", "/jobs/{id}/why", Read, User, VisibleJobs),
     row("GET", "/jobs/{id}/priority", Read, User, VisibleJobs),

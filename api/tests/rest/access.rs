@@ -89,6 +89,14 @@ const ROWS: &[Row] = &[
     ("POST", "/jobs:suspend", "/jobs:suspend", IDS, Users),
     ("GET", "/jobs/{id}", "/jobs/1", "", Users),
     ("GET", "/jobs/{id}", "/jobs/3", "", Operators),
+    ("GET", "/jobs/{id}/scripts", "/jobs/1/scripts", "", Users),
+    (
+        "GET",
+        "/jobs/{id}/scripts",
+        "/jobs/3/scripts",
+        "",
+        Operators,
+    ),
     ("GET", "/jobs/{id}/why", "/jobs/1/why", "", Users),
     ("GET", "/jobs/{id}/why", "/jobs/3/why", "", Operators),
     (

@@ -105,6 +105,7 @@ impl FileFormat {
             });
             Ok(BatchSubmitRequest {
                 jobs: jobs.collect::<Result<_, _>>()?,
+                scripts: Vec::new(),
             })
         })
     }

@@ -7,6 +7,7 @@ mod correction;
 mod draft;
 mod rerun;
 mod rows;
+pub mod scripts;
 mod shared_inputs;
 mod uncorrected;
 
@@ -16,8 +17,10 @@ use std::sync::Arc;
 use api_types::jobs::request::JobRequest;
 use model::JobId;
 use model::files::repetition::Planned;
+use model::files::upload::Digest;
 use model::jobs::dependency::Parent;
 
+use self::scripts::{LocalFiles, OldScript};
 use super::provenance::Outdated;
 use super::{Changes, Sheet, Study, StudyJob, Task};
 
@@ -40,6 +43,8 @@ pub struct Order {
     pub without: BTreeSet<JobId>,
     /// The names of the corrected files.
     pub files: StudyFiles,
+    /// What the user has now.
+    pub local: LocalFiles,
 }
 
 /// See [`Order::kind`].
@@ -68,6 +73,7 @@ pub enum Kind {
 pub struct StudyFiles {
     pub sheet: Option<String>,
     pub script: Option<String>,
+    pub script_digest: Option<Digest>,
     pub folder: Option<String>,
 }
 
@@ -82,6 +88,8 @@ pub struct Plan {
     pub notes: Vec<String>,
     /// Where the results may differ from those of a fresh run.
     pub warnings: Vec<String>,
+    /// Further warnings, which name the new jobs.
+    pub old_scripts: Vec<OldScript>,
 }
 
 /// A job of a plan.
@@ -119,6 +127,10 @@ struct Planner {
     /// The new jobs of each step that is repeated.
     successors: BTreeMap<JobId, Vec<JobId>>,
     is_correction: bool,
+    local: LocalFiles,
+    /// The first edited script in or before each step.
+    edited_scripts: BTreeMap<JobId, String>,
+    unseen_scripts: BTreeSet<String>,
     plan: Plan,
     /// What counts against the limits so far.
     bytes: usize,
@@ -177,6 +189,9 @@ impl Study {
             study: self.clone(),
             successors: BTreeMap::new(),
             is_correction: order.is_correction(),
+            local: order.local.clone(),
+            edited_scripts: BTreeMap::new(),
+            unseen_scripts: BTreeSet::new(),
             plan: Plan::default(),
             bytes: 0,
             comparisons: 0,
@@ -194,6 +209,10 @@ impl Study {
         let mut unplanned = Vec::new();
         if !order.with_consumers {
             unplanned = std::mem::take(&mut scope).steps;
+        }
+        let covered = [&[root], &scope.steps[..]].concat();
+        if order.is_correction() {
+            planner.compare_scripts_before(self, &covered);
         }
         match &order.kind {
             Kind::Correction { changes, sheet } => {
@@ -219,8 +238,9 @@ impl Study {
         }
         planner.warn_of_outdated_inputs(self, &scope.steps, root);
         if order.with_consumers {
-            planner.warn_of_forgotten_consumers(self, &[&[root], &scope.steps[..]].concat());
+            planner.warn_of_forgotten_consumers(self, &covered);
         }
+        planner.warn_of_unseen_scripts();
         let mut steps = scope.steps;
         steps.retain(|step| order.is_correction() || planner.successors.contains_key(step));
         steps.insert(0, root);

@@ -13,6 +13,7 @@ use notation::rerun::rows::{Rows, align};
 
 use self::cluster::{BROKEN, Cluster, describe, donor};
 use super::Changes;
+use super::plan::scripts::LocalFiles;
 use super::plan::{Kind, Order, Plan, StudyFiles};
 
 const CASES: u64 = 3_000;
@@ -360,6 +361,7 @@ impl Case {
             with_consumers,
             without: BTreeSet::new(),
             files: StudyFiles::default(),
+            local: LocalFiles::default(),
         };
         let plan = self.cluster.study.plan(&order).unwrap();
         for (id, job) in self.cluster.run_plan(&plan).into_iter().zip(&plan.jobs) {

@@ -18,6 +18,8 @@ pub struct SubmitQuery {
     pub sheet: Option<String>,
     /// The name of the file with the script. Default: that of `rerun_of`.
     pub script: Option<String>,
+    /// The SHA-256 of that file, in hexadecimal digits. A plan then tells whether it was edited.
+    pub script_sha256: Option<String>,
     /// Any text that is equal for uploads of the same local paths. A correction of the files then
     /// reaches this job too. Default: that of `rerun_of`, if the uploads are equal.
     pub folder: Option<String>,

@@ -467,6 +467,24 @@ pub struct BatchSubmitRequest {
     /// Jobs to submit, from 1 to 10,000.
     #[serde(deserialize_with = "deserialize_jobs")]
     pub jobs: Vec<JobRequest>,
+    /// The local files of their scripts. Heads before release 0.4 refuse this field.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub scripts: Vec<BatchScript>,
+}
+
+/// A local file with the script of some jobs of a batch.
+#[serde_with_macros::skip_serializing_none]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BatchScript {
+    /// Their positions in the batch, from 0.
+    pub jobs: Vec<usize>,
+    /// As the parameter `script` of `POST /jobs`.
+    pub name: String,
+    /// As its parameter `script_sha256`.
+    pub sha256: String,
+    /// As its parameter `folder`.
+    pub folder: Option<String>,
 }
 
 /// Maximum number of jobs in a batch.

@@ -1,5 +1,7 @@
 //! The plan that repeats or corrects a job with its consumers, and the state of a job's results.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -40,8 +42,18 @@ pub struct RerunRequest {
     pub script: Option<String>,
     /// As the parameter of `POST /jobs`.
     pub folder: Option<String>,
+    /// The SHA-256 that local scripts have now, by their names: `script`, and those of
+    /// `GET /jobs/{id}/scripts`.
+    pub scripts: Option<BTreeMap<String, String>>,
     /// Checks and returns the plan, and submits nothing.
     pub dry_run: bool,
+}
+
+/// Response of `GET /jobs/{id}/scripts`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct StudyScripts {
+    /// The files, as they were named at submission.
+    pub names: BTreeSet<String>,
 }
 
 /// Response of `POST /jobs/{id}/reruns`.

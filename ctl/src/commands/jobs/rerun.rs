@@ -1,7 +1,6 @@
 //! `rerun`: submit a job, or some of its tasks, again as a new job.
 
 mod consumers;
-mod edited;
 mod exact;
 mod missing;
 mod plan;
@@ -176,8 +175,21 @@ async fn submit_all(
 ) -> Result<u8, CliError> {
     let client = session.client()?;
     let mut body = plan::request_for(args, &request);
+    let mut files = SubmitQuery {
+        folder: body.folder.clone(),
+        ..submit::study_files(&args.options, args.script.first())
+    };
+    if files.script.is_none() && files.folder.is_some() {
+        // The new upload may have the script.
+        let name = job.lineage.as_ref().and_then(|own| own.script.as_deref());
+        files.script_sha256 = name.and_then(submit::script_digest);
+    }
+    let is_planned = args.with_consumers || args.dry_run;
+    if is_planned {
+        plan::add_scripts(session, job.id, &mut body).await?;
+    }
     plan::attach(session, args, &mut request).await?;
-    if args.with_consumers || args.dry_run {
+    if is_planned {
         body.tasks.clone_from(&selection.tasks);
         body.request = Some(request.clone().into());
         match plan::send(session, args, job.id, &body).await {
@@ -206,12 +218,7 @@ async fn submit_all(
         }
     }
     Box::pin(submit_unplanned(
-        session,
-        args,
-        job,
-        selection,
-        request,
-        body.folder,
+        session, args, job, selection, request, files,
     ))
     .await
 }
@@ -223,7 +230,7 @@ async fn submit_unplanned(
     job: &Job,
     selection: &Selection,
     mut request: JobRequest,
-    folder: Option<String>,
+    files: SubmitQuery,
 ) -> Result<u8, CliError> {
     let client = session.client()?;
     // An exact rerun has the old inputs, and must not undo a correction.
@@ -238,8 +245,7 @@ async fn submit_unplanned(
         rerun_of: Some(job.id),
         repair: Some(is_repair),
         exact: args.exact.then_some(true),
-        folder,
-        ..submit::study_files(&args.options, args.script.first())
+        ..files
     };
     let consumers = Box::pin(plan_consumers(session, args, job)).await?;
     let with_key = |suffix: &str| JobArgs {

@@ -25,7 +25,7 @@ use crate::commands::files::{keep, logs};
 use crate::commands::scheduling::{pending, why};
 use crate::error::{CliError, ErrorKind};
 use crate::job_request;
-use crate::limits::SECOND_INTERRUPT_WINDOW;
+use crate::limits::{SCRIPT_BYTES_MAX, SECOND_INTERRUPT_WINDOW};
 use crate::output::{Format, format};
 use crate::parse::selector::{ALL_INDICES, Selector};
 use crate::session::Session;
@@ -354,7 +354,11 @@ pub(in crate::commands) async fn send(
 
 /// The parameters for a new job. Call it while the request still names local paths.
 fn link_of(job: &JobArgs, request: &JobRequest) -> SubmitQuery {
-    let script = job.argv.first().filter(|_| !job.is_command);
+    let script = if job.is_command {
+        None
+    } else {
+        job.argv.first()
+    };
     SubmitQuery {
         folder: upload::folder_id(request),
         ..study_files(&job.options, script)
@@ -382,8 +386,19 @@ pub(super) fn study_files(options: &JobOptions, script: Option<&String>) -> Subm
     SubmitQuery {
         sheet: sheet.and_then(name),
         script: script.and_then(|path| name(path)),
+        script_sha256: script.and_then(|path| script_digest(path)),
         ..SubmitQuery::default()
     }
+}
+
+/// The SHA-256 of a local script, if there is one of that name.
+pub(super) fn script_digest(path: &str) -> Option<String> {
+    let file = Path::new(path).metadata().ok()?;
+    // In UTF-16, a file is larger than its text.
+    if !file.is_file() || file.len() > 4 * SCRIPT_BYTES_MAX {
+        return None;
+    }
+    Some(crate::receipt::sha256(&std::fs::read(path).ok()?))
 }
 
 /// Like [`send`], with these parameters.

@@ -12,6 +12,7 @@ use core::fmt;
 use core::str::FromStr;
 use serde::{Deserialize, Serialize};
 
+use super::digest::Digest;
 use super::repetition::{Planned, Reading};
 use super::staging::rows::ROW_PREFIX;
 use super::tree_summary::TreeSummary;
@@ -42,6 +43,9 @@ pub struct Lineage {
     pub sheet: Option<String>,
     /// The same for its script.
     pub script: Option<String>,
+    /// The digest of that file when the job got its copy.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub script_digest: Option<Digest>,
     /// What identifies the folder of its upload on the computer of its user.
     #[serde(default, with = "versioned::Since::<4>")]
     pub folder: Option<String>,
@@ -189,6 +193,7 @@ impl Lineage {
         repairs: None,
         sheet: None,
         script: None,
+        script_digest: None,
         folder: None,
         planned: None,
         records_readings: false,

@@ -127,6 +127,7 @@ pub(crate) fn lineage(samples: &mut Samples, name: &str) {
         repairs: Some(JobId(7)),
         sheet: Some("s.csv".into()),
         script: Some("qc.py".into()),
+        script_digest: None,
         folder: None,
         planned: None,
         records_readings: false,
@@ -181,6 +182,7 @@ fn corrections(samples: &mut Samples) {
     };
     planned.inherit(2, JobId(6).task_at(3));
     let lineage = Lineage {
+        script_digest: Some(Digest([7; 32])),
         folder: Some("9f".into()),
         planned: Some(planned.into()),
         records_readings: true,

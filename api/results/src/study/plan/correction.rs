@@ -195,9 +195,6 @@ impl Planner {
                 let own = &variant.job.options;
                 patched(own, &edit.changes).is_ok_and(|new| new != *own)
             });
-        for variant in &draft.variants {
-            self.warn_of_old_script(step, variant, &edit.changes);
-        }
         if is_changed || is_array && (has_new_options || has_new_request) {
             self.add(step, &draft, Relation::Correction)?;
         } else if draft
@@ -214,6 +211,7 @@ impl Planner {
                 main.title()
             ));
         }
+        self.compare_script(study, step, &draft);
         Ok(draft)
     }
 

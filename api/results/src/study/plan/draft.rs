@@ -294,7 +294,7 @@ impl Planner {
             repeats: variant.job.id,
             family: self.study.family(step),
             repairs,
-            files: files_of(variant, &draft.files),
+            files: self.local.files_of(variant, &draft.files),
             planned,
             summary,
         });
@@ -422,19 +422,6 @@ pub(super) fn usual_first<'a>(main: &StudyJob, tasks: &[Task<'a>]) -> Vec<&'a St
 
 pub(super) fn parent(id: JobId) -> Parent {
     position_of(id).map_or(Parent::Job(id), Parent::BatchIndex)
-}
-
-fn files_of(variant: &Variant<'_>, new: &StudyFiles) -> StudyFiles {
-    let old = &variant.job.lineage;
-    let mut folder = new.folder.clone();
-    if variant.options.uploads == variant.job.options.uploads {
-        folder = old.folder.clone().or(folder);
-    }
-    StudyFiles {
-        sheet: new.sheet.clone().or(old.sheet.clone()),
-        script: new.script.clone().or(old.script.clone()),
-        folder,
-    }
 }
 
 /// `runs 2 of 12 tasks; added: skin; edited: lung`.

@@ -56,7 +56,9 @@ impl Planner {
         } else {
             Relation::Rerun
         };
-        self.add(step, &draft, relation)
+        self.add(step, &draft, relation)?;
+        self.compare_script(study, step, &draft);
+        Ok(())
     }
 
     /// With `only_adds`, a task that has succeeded with all its inputs need not run again.
@@ -107,6 +109,7 @@ impl Planner {
             draft.tasks = tasks.iter().map(|task| draft.repeat(*task, fate)).collect();
             draft.run_gang_together();
             self.add(step, &draft, relation)?;
+            self.compare_script(study, step, &draft);
         }
         Ok(())
     }

@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 
 use model::JobId;
 use model::files::lineage::CONSUMERS_MAX;
-use notation::rerun::{command_for_new_code, runs_in_place};
 
 use super::Planner;
 use super::draft::Variant;
 use super::shared_inputs::Versions;
-use crate::study::{Changes, Study, StudyJob};
+use crate::study::{Study, StudyJob};
 
 impl Planner {
     /// Names the later runs of the study from which a correction of this step inherits nothing.
@@ -107,22 +106,6 @@ impl Planner {
                  --changed {} --each-row FILE --with-consumers",
                 job.title(),
                 job.id
-            ));
-        }
-    }
-
-    /// A job has a copy of its script, unless it runs the file of its upload.
-    pub(super) fn warn_of_old_script(&mut self, step: JobId, new: &Variant<'_>, changes: &Changes) {
-        if let Some(name) = &new.job.lineage.script
-            && new.has_new_uploads()
-            && !changes.contains_key("script")
-            && !new.options.script.as_deref().is_none_or(runs_in_place)
-        {
-            self.warn(format!(
-                "{} runs its own copy of {name:.200}, which stays as it was; if you have edited \
-                 that, use {} {step} {name:.200}",
-                new.job.title(),
-                command_for_new_code(new.job.sheet.indices.is_some())
             ));
         }
     }

@@ -5,10 +5,13 @@ import os
 import re
 import shlex
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 
 # The script with which goctl runs a script that is part of the upload.
 IN_PLACE = re.compile(r'#!/bin/sh\nexec .*? "\$GO_JOBDIR"/(.*) "\$@"\n', re.DOTALL)
+# No script is larger, also in UTF-16.
+SCRIPT_FILE_BYTES_MAX = 4 << 20
 
 
 def file_name(path: Path) -> str:
@@ -34,7 +37,10 @@ def name_in_place(script: str) -> str | None:
     return name
 
 
-def is_copy_of(script: str, text: str) -> bool:
-    """True if the script of a job is this text, perhaps after the `#!` line that goctl adds."""
-    first, _, rest = script.partition("\n")
-    return script == text or (first.startswith("#!/usr/bin/env ") and rest == text)
+def script_digest(name: str | os.PathLike[str]) -> str | None:
+    """Returns the SHA-256 of a local script, if there is one of that name."""
+    path = Path(name)
+    with suppress(OSError, ValueError):
+        if path.is_file() and path.stat().st_size <= SCRIPT_FILE_BYTES_MAX:
+            return hashlib.sha256(path.read_bytes()).hexdigest()
+    return None

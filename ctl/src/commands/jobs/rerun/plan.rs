@@ -1,13 +1,13 @@
 //! Lets the cluster plan and submit a repetition, and shows and follows that plan.
 
 use api_types::jobs::request::{JobRequest, SubmitResponse};
-use api_types::jobs::rerun::{NO_PLAN, RerunPlan, RerunRequest};
+use api_types::jobs::rerun::{NO_PLAN, RerunPlan, RerunRequest, StudyScripts};
 use api_types::jobs::{Job, JobRef};
 use notation::rerun::{self, changes};
 use reqwest::Method;
 use serde_json::json;
 
-use super::{apply_options, apply_script, edited, exact, wait_for_earlier};
+use super::{apply_options, apply_script, exact, wait_for_earlier};
 use crate::args::job::{JobArgs, Rerun, Results};
 use crate::client::Request;
 use crate::commands::files::download;
@@ -41,6 +41,7 @@ pub(super) async fn correct(session: &Session, args: &Rerun, mut job: Job) -> Re
     apply_options(session, args, &mut new)?;
     apply_script(session, args, &mut new)?;
     let mut body = request_for(args, &new);
+    add_scripts(session, named, &mut body).await?;
     attach(session, args, &mut new).await?;
     let new = json!(new);
     // What the user has typed holds for all tasks, also if only their repairs had another value.
@@ -56,7 +57,6 @@ pub(super) async fn correct(session: &Session, args: &Rerun, mut job: Job) -> Re
     }
     body.changes = Some(changes::between(&json!(old), &new, &typed));
     let plan = send(session, args, named, &body).await?;
-    Box::pin(edited::warn(session.client()?, args, job.id, &plan)).await;
     Box::pin(follow(session, args, &plan)).await
 }
 
@@ -76,6 +76,26 @@ pub(super) fn request_for(args: &Rerun, job: &JobRequest) -> RerunRequest {
         dry_run: args.dry_run,
         ..RerunRequest::default()
     }
+}
+
+/// Adds the digests of the local scripts. Call it before uploads and builds, during which a script
+/// may be edited.
+pub(super) async fn add_scripts(
+    session: &Session,
+    job: u64,
+    body: &mut RerunRequest,
+) -> Result<(), CliError> {
+    let digest = |name: String| Some((name.clone(), submit::script_digest(&name)?));
+    let named = body.script.clone().and_then(digest);
+    let request = Request::get(format!("/jobs/{job}/scripts")).slow();
+    let others = match session.client()?.request_json(&request).await {
+        Ok(StudyScripts { names }) => names,
+        // The request for the plan tells why.
+        Err(error) if is_unplanned(&error) => Default::default(),
+        Err(error) => return Err(error),
+    };
+    body.scripts = Some(others.into_iter().filter_map(digest).chain(named).collect());
+    Ok(())
 }
 
 /// Uploads what a request names, also for a dry run, since the cluster compares it.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use api_types::jobs::request::{BatchSubmitRequest, BatchSubmitResponse, JobRequest};
+use api_types::jobs::request::{BatchScript, BatchSubmitRequest, BatchSubmitResponse, JobRequest};
 use notation::job::file::FileFormat;
 use notation::job::options::JobOptions;
 use notation::job::{Program, build_request};
@@ -13,7 +13,7 @@ use crate::args::job::Submit;
 use crate::args::jobs::Wait;
 use crate::client::Request;
 use crate::commands::files::keep;
-use crate::error::CliError;
+use crate::error::{CliError, ErrorKind};
 use crate::job_request;
 use crate::output::{Format, print_stderr};
 use crate::parse::selector::Selector;
@@ -26,9 +26,11 @@ struct Scripts(BTreeMap<String, Option<String>>);
 /// Submits the jobs and prints their IDs. If it waits for them, returns their exit code.
 pub(super) async fn submit(session: &Session, path: &Path, args: &Submit) -> Result<u8, CliError> {
     let mut batch = read(session, path, args)?;
+    let scripts = std::mem::take(&mut batch.scripts);
     if args.dry_run {
         return session.output.print_document(&batch).map(|()| 0);
     }
+    batch.scripts = scripts;
     // Jobs with the same paths share one upload, for which the files are read once.
     let mut sent = BTreeMap::new();
     let mut pushed = BTreeMap::new();
@@ -54,8 +56,7 @@ pub(super) async fn submit(session: &Session, path: &Path, args: &Submit) -> Res
         }
         sent.insert(paths, job.uploads.clone());
     }
-    let request = Request::new(reqwest::Method::POST, "/jobs:batch");
-    let submitted = super::post(session.client()?, request, &args.job, &batch).await?;
+    let submitted = send(session, args, batch).await?;
     print_submitted(session, &submitted)?;
     if !args.wait && args.results.download.is_empty() {
         return Ok(0);
@@ -69,6 +70,22 @@ pub(super) async fn submit(session: &Session, path: &Path, args: &Submit) -> Res
     Box::pin(super::wait_and_download(session, &wait)).await
 }
 
+async fn send(
+    session: &Session,
+    args: &Submit,
+    mut batch: BatchSubmitRequest,
+) -> Result<BatchSubmitResponse, CliError> {
+    let request = || Request::new(reqwest::Method::POST, "/jobs:batch");
+    match super::post(session.client()?, request(), &args.job, &batch).await {
+        // Heads before release 0.4.0 refuse that field. Any other error comes again.
+        Err(error) if error.kind == ErrorKind::Usage && !batch.scripts.is_empty() => {
+            batch.scripts.clear();
+            super::post(session.client()?, request(), &args.job, &batch).await
+        }
+        result => result,
+    }
+}
+
 /// Reads the file and its scripts. Job options take precedence over the fields of a job, and those
 /// over its `#GO` lines.
 fn read(session: &Session, path: &Path, args: &Submit) -> Result<BatchSubmitRequest, CliError> {
@@ -78,6 +95,7 @@ fn read(session: &Session, path: &Path, args: &Submit) -> Result<BatchSubmitRequ
     let (directives, environment) = (!args.job.no_directives, &session.environment);
     let (mut jobs, mut warnings) = (Vec::new(), Vec::new());
     let mut scripts = Scripts::default();
+    let mut files = BTreeMap::<_, Vec<usize>>::new();
     for (index, mut job) in batch.jobs.into_iter().enumerate() {
         let file = job
             .script
@@ -99,6 +117,8 @@ fn read(session: &Session, path: &Path, args: &Submit) -> Result<BatchSubmitRequ
         })?;
         if let Some(file) = file {
             warnings.extend(scripts.run_in_place(&mut request, &file, of_script));
+            let key = (file, crate::upload::folder_id(&request));
+            files.entry(key).or_default().push(index);
         }
         super::warn_of_shared_stream(&request);
         jobs.push(request);
@@ -106,7 +126,17 @@ fn read(session: &Session, path: &Path, args: &Submit) -> Result<BatchSubmitRequ
     for warning in BTreeSet::from_iter(warnings) {
         print_stderr(&format!("warning: {warning}"));
     }
-    Ok(BatchSubmitRequest { jobs })
+    let scripts = files.into_iter().filter_map(|((file, folder), jobs)| {
+        let link = super::study_files(&JobOptions::default(), Some(&file));
+        Some(BatchScript {
+            jobs,
+            name: link.script?,
+            sha256: link.script_sha256?,
+            folder,
+        })
+    });
+    let scripts = scripts.collect();
+    Ok(BatchSubmitRequest { jobs, scripts })
 }
 
 impl Scripts {

@@ -11,6 +11,7 @@ from .. import fields
 from .._config import Config
 from .._responses import parsed
 from .._rows import Row
+from .._study import script_digest
 from ..rest import AuthenticatedClient, models
 from ..rest.api.jobs import cancel_jobs, list_jobs
 from ..rest.types import UNSET, Unset
@@ -100,7 +101,10 @@ class AsyncCluster:
             sheet_options=sheet_options,
             script_file=script_file,
         )
+        digest = None if script_file is None else script_digest(script_file)
         study = await complete(self._http, body, inputs, {})
+        if digest:
+            study["script_sha256"] = digest
         headers = {"Idempotency-Key": idempotency_key or str(uuid.uuid4())}
         response = await self._http.post("/api/v1/jobs", params=study, json=body, headers=headers)
         return self.job(models.SubmitResponse.from_dict(response.json()).id)

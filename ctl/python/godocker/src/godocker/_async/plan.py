@@ -4,19 +4,18 @@ import logging
 import math
 import uuid
 from collections.abc import Callable
-from contextlib import suppress
-from datetime import datetime
 from pathlib import Path
 from time import monotonic
 from typing import TYPE_CHECKING, Any
 
 import httpx
 
-from .._study import is_copy_of, name_in_place
+from .._study import file_name, script_digest
 from ..errors import ApiError, Error, JobFailedError
 from ..rest import models
 from .origin import full_request, get_job
 from .request import LocalInputs, complete
+from .upload import PathName
 
 if TYPE_CHECKING:
     from .job import AsyncJob
@@ -91,7 +90,9 @@ async def describe_changes(
         changes = {"script": None, "args": None} | changes
     elif changes.get("script") or inputs.script_file is not None:
         changes = {"argv": None} | changes
-    study = await complete(http, changes, inputs, full_request(job))
+    # A script may be edited during the uploads.
+    scripts = await _digests(http, id, inputs.script_file)
+    study = {"scripts": scripts, **await complete(http, changes, inputs, full_request(job))}
     return {**study, "changes": changes} if changes else study
 
 
@@ -112,39 +113,16 @@ async def request_plan(
         log.info("%s", note)
     for warning in plan["warnings"]:
         log.warning("%s", warning)
-    if body.get("changed") or "folder" in body:
-        for step in _steps_with_old_script(id, body, plan):
-            with suppress(ApiError, OSError, ValueError):
-                _warn_of_edited_script(await get_job(http, step), has_new_upload="folder" in body)
     return plan
 
 
-def _steps_with_old_script(id: int, body: dict[str, Any], plan: dict[str, Any]) -> list[int]:
-    """Returns the steps of a plan as they were before it, without one that gets a new script."""
-    new = {job.get("id") for job in plan["jobs"]}
-    repeated = [job["repeats"] for job in plan["jobs"] if not job["is_part"]]
-    steps = {*plan["steps"], *repeated} - new or {id}
-    if "script" in body.get("changes", {}):
-        steps -= {*plan["steps"][:1], *repeated[:1], id}
-    return sorted(steps)
-
-
-def _warn_of_edited_script(job: dict[str, Any], *, has_new_upload: bool) -> None:
-    """A job has the text of its script, or runs the copy in its upload."""
-    name = (job.get("lineage") or {}).get("script")
-    script = full_request(job).get("script")
-    if not name or not script or not Path(name).is_file():
-        return
-    if name_in_place(script):
-        submitted = datetime.fromisoformat(job["submitted_at"].replace("Z", "+00:00")).timestamp()
-        is_edited = not has_new_upload and Path(name).stat().st_mtime > submitted
-        remedy = "uploads=[…]"
-    else:
-        is_edited = not is_copy_of(script, Path(name).read_text("utf-8-sig"))
-        remedy = f"script_file={name!r}"
-    if is_edited:
-        log.warning(
-            "the script of job %s stays as it was: a rerun of that job with %s runs the edited one",
-            job["id"],
-            remedy,
-        )
+async def _digests(http: httpx.AsyncClient, id: int, named: PathName | None) -> dict[str, str]:
+    """Returns the field `scripts`, by which the cluster tells which scripts were edited."""
+    names = [] if named is None else [file_name(Path(named))]
+    try:
+        names += (await http.get(f"/api/v1/jobs/{id}/scripts", timeout=TIMEOUT)).json()["names"]
+    except ApiError as error:
+        # The request for the plan tells why.
+        if error.code != "NOT_FOUND":
+            raise
+    return {name: digest for name in names if (digest := script_digest(name))}
