@@ -349,7 +349,8 @@ def edit_unnoticed_by_time(path, text):
 
 
 def commands_in(messages):
-    return [line.partition("use goctl ")[2] for line in messages.splitlines() if "changed, " in line]
+    lines = [line for line in messages.splitlines() if "changed, " in line]
+    return [line.partition("use goctl ")[2] for line in lines]
 
 
 @pytest.mark.parametrize("way", ["copy", "upload", "batch", "python"])
