@@ -33,6 +33,8 @@ struct Group<C> {
     needs_spares: bool,
     /// A spare container is being started.
     awaits_spare: bool,
+    /// When the last task has ended.
+    released_at: Option<Instant>,
 }
 
 /// A container and how much it was used.
@@ -70,6 +72,7 @@ impl<K: Clone + Eq + Hash, C> Pool<K, C> {
             starting: 0,
             needs_spares: false,
             awaits_spare: false,
+            released_at: None,
         });
         if let Some((pooled, _)) = group.idle.pop() {
             group.busy += 1;
@@ -158,6 +161,7 @@ impl<K: Clone + Eq + Hash, C> Pool<K, C> {
             return Some(pooled.container);
         };
         group.busy -= 1;
+        group.released_at = Some(now);
         group.needs_spares = !is_reusable && pooled.tasks == 1;
         if !is_reusable {
             return Some(pooled.container);
@@ -182,7 +186,10 @@ impl<K: Clone + Eq + Hash, C> Pool<K, C> {
                     .extract_if(.., is_expired)
                     .map(|it| it.0.container),
             );
-            group.idle.len() + group.busy + group.starting > 0
+            // Between two tasks that each use up their container, a key has none.
+            let is_recent = |end| now.duration_since(end) < IDLE_MAX;
+            let is_between_tasks = group.needs_spares && group.released_at.is_some_and(is_recent);
+            is_between_tasks || group.idle.len() + group.busy + group.starting > 0
         });
         expired
     }
@@ -252,6 +259,22 @@ mod tests {
         assert!(pool.expire(now + IDLE_MAX).is_empty());
         pool.release(&'a', second, false, now);
         assert_eq!(pool.expire(now + IDLE_MAX * 2), [3]);
+    }
+
+    #[test]
+    fn need_for_spares_outlasts_the_pause_between_two_tasks() {
+        let mut pool = Pool::new();
+        let now = Instant::now();
+        let first = start(&mut pool, 'a', 1, now);
+        pool.release(&'a', first, false, now);
+        pool.expire(now + IDLE_MAX / 2);
+        let second = start(&mut pool, 'a', 2, now);
+        assert_eq!(pool.start_spare(), Some('a'));
+
+        pool.on_spare_started(&'a', None, now);
+        pool.release(&'a', second, false, now);
+        pool.expire(now + IDLE_MAX);
+        assert!(pool.is_empty());
     }
 
     #[test]
