@@ -35,6 +35,13 @@ fn voters(heads: &Heads, node: u64) -> Vec<u64> {
         .collect()
 }
 
+/// A head shows the members once it knows that they are committed. A new leader learns that only
+/// with its own first entry.
+async fn wait_voters(heads: &Heads, node: u64, expected: &[u64]) {
+    let are_shown = |heads: &Heads| voters(heads, node) == expected;
+    heads.wait_until("the voters", are_shown).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_change_under_load() {
     let mut heads = Heads::new().start_all(3).await;
@@ -48,7 +55,7 @@ async fn members_change_under_load() {
             heads.handle(4).applied().0 > 50
         })
         .await;
-    assert_eq!(voters(&heads, 4), [1, 2, 3]);
+    wait_voters(&heads, 4, &[1, 2, 3]).await;
     members(&heads, &[1, 2, 3, 4], &[]).await;
     load.wait_acknowledged(50).await;
 
@@ -59,7 +66,7 @@ async fn members_change_under_load() {
     heads.kill(old).await;
     load.set_heads(&heads);
     let leader = heads.leader().await;
-    assert_eq!(voters(&heads, leader), remaining);
+    wait_voters(&heads, leader, &remaining).await;
     load.wait_acknowledged(50).await;
     let acknowledged = load.stop().await;
     heads.wait_converged().await;
@@ -175,7 +182,7 @@ async fn interrupted_promotion_is_completed() {
     .await;
     members(&heads, &[1, 2, 3], &[]).await;
     heads.kill(1).await;
-    assert_eq!(voters(&heads, heads.leader().await), [1, 2, 3]);
+    wait_voters(&heads, heads.leader().await, &[1, 2, 3]).await;
     members(&heads, &[2, 3], &[]).await;
 }
 
@@ -200,6 +207,5 @@ async fn new_voter_is_shown_once_its_promotion_is_committed() {
 
     heads.start(2).await.unwrap();
     with_timeout(promotion).await.unwrap().unwrap();
-    let is_shown = |heads: &Heads| voters(heads, 1) == [1, 2];
-    heads.wait_until("the new voter", is_shown).await;
+    wait_voters(&heads, 1, &[1, 2]).await;
 }
