@@ -172,7 +172,8 @@ impl Receipt {
 
 impl<W: Write> Journal<W> {
     fn write(&mut self, file: &FileEntry) -> io::Result<()> {
-        let (task, last) = (&file.task, self.task.replace(file.task.clone()));
+        let task = &file.task;
+        let last = self.task.replace(task.clone());
         let lines = [
             last.iter()
                 .all(|last| last.job != task.job)
@@ -239,7 +240,9 @@ pub(crate) fn sha256_of(path: &Path) -> io::Result<String> {
     if !path.metadata()?.is_file() {
         return Err(io::Error::other("it is not a file"));
     }
-    let (mut file, mut hash, mut block) = (File::open(path)?, Sha256::default(), vec![0; 64 << 10]);
+    let mut file = File::open(path)?;
+    let mut hash = Sha256::default();
+    let mut block = vec![0; 64 << 10];
     while let length @ 1.. = file.read(&mut block)? {
         hash.update(&block[..length]);
     }
@@ -266,7 +269,9 @@ fn locate(to: &Path) -> (PathBuf, PathBuf) {
 
 /// After a damaged line, files are unknown until the next job.
 fn read(base: &Path, path: &Path) -> io::Result<BTreeMap<PathBuf, FileEntry>> {
-    let (mut files, mut job, mut task) = (BTreeMap::new(), None, None);
+    let mut files = BTreeMap::new();
+    let mut job = None;
+    let mut task = None;
     for line in BufReader::new(File::open(path)?).split(b'\n') {
         match serde_json::from_slice::<Line<JobEntry, TaskEntry, FileEntry>>(&line?) {
             Ok(Line::Job(next)) => (job, task) = (Some(Arc::new(next)), None),

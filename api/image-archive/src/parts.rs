@@ -71,7 +71,9 @@ pub fn pack_layer(
     spool: &mut dyn Write,
     offset: &mut u64,
 ) -> io::Result<Layer> {
-    let (mut hash, mut size, mut parts) = (Sha256::default(), 0, Vec::new());
+    let mut hash = Sha256::default();
+    let mut size = 0;
+    let mut parts = Vec::new();
     let mut batch = Vec::with_capacity(THREADS * SECTION_BYTES);
     while tar
         .take((THREADS * SECTION_BYTES) as u64)

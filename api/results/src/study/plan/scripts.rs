@@ -190,7 +190,8 @@ impl Planner {
         let Some(variant) = draft.variants.first() else {
             return;
         };
-        let (job, options) = (variant.job, &variant.options);
+        let job = variant.job;
+        let options = &variant.options;
         let files = self.local.files_of(variant, &draft.files);
         let is_in_upload = options.script.as_deref().is_some_and(runs_in_place);
         let is_replaced = draft.files.script.is_some() || job.options.script != options.script;
