@@ -207,9 +207,9 @@ impl<'a> TaskReader<'a> {
                     .filter_map(|task| task.attempt.as_ref().ok()?.as_ref())
                     .map(AttemptInfo::located),
             );
-            let resumes = attempts
-                .first()
-                .is_some_and(|first| first.id.task.index == self.first);
+            // The attempt of an inherited task has the index of the task that has run.
+            let resumes = batch[0].header.task.unwrap_or(0) == self.first
+                && matches!(batch[0].attempt, Ok(Some(_)));
             sink.before_wait().await;
             reader.request(&attempts, resumes).await;
             for task in batch {
