@@ -152,6 +152,9 @@ pub(crate) async fn read_body(
     Ok(bytes)
 }
 
+/// The buffer of a body has room for at most this many times the bytes that have arrived.
+const RESERVED_FACTOR_MAX: usize = 8;
+
 /// Collects a body. Returns `None` if it is larger than `limit`. Permits are taken for the bytes
 /// that have arrived, not for the announced length, so that an announcement alone does not block
 /// others. The timeout grows with the bytes received.
@@ -160,6 +163,8 @@ async fn collect(
     limit: usize,
     mut permit: Option<&mut Permit>,
 ) -> Result<Option<Bytes>, Error> {
+    let announced = axum::body::HttpBody::size_hint(&body).lower();
+    let announced = usize::try_from(announced).unwrap_or(limit).min(limit);
     let mut received = BytesMut::new();
     let mut chunks = body.into_data_stream();
     let started_at = Instant::now();
@@ -183,6 +188,10 @@ async fn collect(
             if more > 0 {
                 permit.grow(more)?;
             }
+        }
+        // Each step of growth copies the bytes so far. An announcement alone reserves nothing.
+        if length >= announced / RESERVED_FACTOR_MAX {
+            received.reserve(announced.saturating_sub(received.len()));
         }
         received.extend_from_slice(&chunk);
     }

@@ -1,4 +1,6 @@
 //! Packs files and entries into the blobs of a draft, and stores them in batches.
+//!
+//! While a blob of data fills, the one before it is hashed, and the last batch is written.
 
 use std::mem::take;
 
@@ -14,10 +16,11 @@ use model::files::upload::{Blob, Digest};
 use model::format::encode;
 use model::jobs::FinishedJob;
 use sha2::{Digest as _, Sha256};
+use tokio::task::{JoinError, JoinSet};
 
 use super::Abort;
 use crate::cluster::Results;
-use crate::error::ErrorKind;
+use crate::error::{ErrorKind, ReadError};
 use crate::store::{Place, blob_of};
 
 /// A page ends after this size.
@@ -47,6 +50,10 @@ pub(super) struct CopyWriter {
     /// The latest time of a file.
     pub(super) modified_ms: u64,
     data: Vec<u8>,
+    /// At most one full blob, which comes between those of the manifest and `data`.
+    hashing: JoinSet<(Blob, Bytes)>,
+    /// At most one batch.
+    writing: JoinSet<Result<(), ReadError>>,
     entries: Page<Entry>,
     tasks: Page<TaskEntry>,
     batch: Vec<(Blob, Bytes)>,
@@ -88,6 +95,8 @@ impl CopyWriter {
                 tasks: Vec::new(),
             },
             data: Vec::new(),
+            hashing: JoinSet::new(),
+            writing: JoinSet::new(),
             entries: Page::EMPTY,
             tasks: Page::EMPTY,
             batch: Vec::new(),
@@ -98,7 +107,8 @@ impl CopyWriter {
 
     /// Where the next byte goes.
     pub(super) fn data_end(&self) -> u64 {
-        (self.manifest.data.len() * DATA_BLOB_BYTES + self.data.len()) as u64
+        let full_blobs = self.manifest.data.len() + self.hashing.len();
+        (full_blobs * DATA_BLOB_BYTES + self.data.len()) as u64
     }
 
     /// Appends the next bytes of a file, and gives it the digests of its fragments.
@@ -130,7 +140,13 @@ impl CopyWriter {
                     }
                 }
             }
-            self.end_data(DATA_BLOB_BYTES).await?;
+            if self.data.len() == DATA_BLOB_BYTES {
+                self.wait_hashed().await?;
+                let full = Bytes::from(take(&mut self.data));
+                self.hashing
+                    .spawn(async move { (blob_of(&full).await, full) });
+                self.data.reserve_exact(DATA_BLOB_BYTES);
+            }
             content = later;
         }
         Ok(())
@@ -157,7 +173,12 @@ impl CopyWriter {
 
     /// Returns the digest of all files and links, which does not depend on their attributes.
     pub(super) async fn end_content(&mut self) -> Result<Digest, Abort> {
-        self.end_data(1).await?;
+        self.wait_hashed().await?;
+        if !self.data.is_empty() {
+            let content = take(&mut self.data);
+            let blob = self.add_blob(content).await?;
+            self.manifest.data.push(blob);
+        }
         let digest = take(&mut self.names).chain_update(encode(&self.manifest.data));
         Ok(Digest(digest.finalize().into()))
     }
@@ -170,16 +191,24 @@ impl CopyWriter {
             parts.push(self.add_blob(part.into()).await?);
         }
         self.store_batch().await?;
+        self.wait_written().await?;
         Ok(parts)
     }
 
-    async fn end_data(&mut self, bytes_min: usize) -> Result<(), Abort> {
-        if self.data.len() >= bytes_min {
-            let content = take(&mut self.data);
-            let blob = self.add_blob(content).await?;
+    async fn wait_hashed(&mut self) -> Result<(), Abort> {
+        if let Some(hashed) = self.hashing.join_next().await {
+            let (blob, content) = hashed.map_err(|error| interrupted(&error))?;
+            self.add_hashed(blob, content).await?;
             self.manifest.data.push(blob);
         }
         Ok(())
+    }
+
+    async fn wait_written(&mut self) -> Result<(), ReadError> {
+        match self.writing.join_next().await {
+            Some(written) => written.map_err(|error| interrupted(&error))?,
+            None => Ok(()),
+        }
     }
 
     async fn end_pages(&mut self, bytes_min: usize) -> Result<(), Abort> {
@@ -214,17 +243,22 @@ impl CopyWriter {
     }
 
     async fn add_blob(&mut self, content: Vec<u8>) -> Result<Blob, Abort> {
+        let content = Bytes::from(content);
+        let blob = blob_of(&content).await;
+        self.add_hashed(blob, content).await?;
+        Ok(blob)
+    }
+
+    async fn add_hashed(&mut self, blob: Blob, content: Bytes) -> Result<(), Abort> {
         if self.batch.len() == BATCH_BLOBS {
             Box::pin(self.store_batch()).await?;
         }
-        let content = Bytes::from(content);
-        let blob = blob_of(&content).await;
         self.usage += blob.usage();
         if self.usage > self.room {
             return Err(Abort::OverQuota);
         }
         self.batch.push((blob, content));
-        Ok(blob)
+        Ok(())
     }
 
     async fn store_batch(&mut self) -> Result<(), Abort> {
@@ -232,6 +266,8 @@ impl CopyWriter {
         if self.held_pages.is_some() {
             return Ok(());
         }
+        // The log announces a batch only when the one before it is stored.
+        self.wait_written().await?;
         let log = &self.results.log;
         let job = self.place.job;
         if !self.location.is_in_bucket {
@@ -243,11 +279,26 @@ impl CopyWriter {
                 .because("the copy is no longer wanted")
                 .into());
         }
-        let store = self.results.store_of(self.location)?;
-        let write = |(blob, content)| store.uncached.write(&self.place, blob, content);
-        try_join_all(batch.into_iter().map(write)).await?;
+        let store = self.results.store_of(self.location)?.uncached.clone();
+        let place = self.place.clone();
+        let has_full_blob = batch
+            .iter()
+            .any(|(_, content)| content.len() == DATA_BLOB_BYTES);
+        let write_all = async move {
+            let write = |(blob, content)| store.write(&place, blob, content);
+            try_join_all(batch.into_iter().map(write)).await.map(drop)
+        };
+        if has_full_blob {
+            self.writing.spawn(write_all);
+        } else {
+            write_all.await?;
+        }
         Ok(())
     }
+}
+
+fn interrupted(error: &JoinError) -> ReadError {
+    ErrorKind::StoreUnavailable.because(format!("the copy was interrupted: {error}"))
 }
 
 impl<T: serde::Serialize> Page<T> {
