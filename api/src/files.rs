@@ -3,6 +3,7 @@
 
 pub(crate) mod availability;
 pub(crate) mod changes;
+mod checksums;
 pub(crate) mod download;
 pub(crate) mod environments;
 pub(crate) mod image_draft;

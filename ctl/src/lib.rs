@@ -21,6 +21,7 @@ pub mod config;
 pub mod output;
 pub mod terminal;
 
+mod checksums;
 pub mod entries;
 pub mod environment;
 pub mod error;

@@ -15,6 +15,10 @@ pub const READ_TIMEOUT: Duration = Duration::from_secs(70);
 pub const UPLOAD_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 /// Number of times a download starts over because the file changed, before it fails.
 pub const DOWNLOAD_RESTARTS_MAX: usize = 5;
+/// From this size on, a file of a folder stays as a partial file when its transfer is interrupted.
+pub const RESUMABLE_BYTES_MIN: u64 = 1 << 20;
+/// A download removes the partial files in its folders to which nothing was written for this long.
+pub const PARTIAL_FILE_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// Interval between progress updates of a download.
 pub const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum number of files listed in a directory; the last page may exceed it.

@@ -3,6 +3,8 @@
 //! Below the path that the user has named, nothing is written through a link, and no link is
 //! created that leads out of it. A file gets its name once it is complete.
 
+pub(crate) mod partial;
+
 use std::fs::{self, File};
 use std::io::{self, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
@@ -13,11 +15,13 @@ pub(crate) use notation::result_paths::stays_inside;
 /// Zeros that a download turns into a hole.
 static HOLE: [u8; 16 << 10] = [0; _];
 
-/// A file that is being written. It is removed unless it is completed.
+/// A file that is being written. It is removed unless it is completed or resumable.
 pub(crate) struct NewFile {
     pub(crate) file: File,
     temporary: Option<PathBuf>,
     path: PathBuf,
+    /// True if it stays as a [`partial`] file.
+    pub(crate) is_resumable: bool,
 }
 
 impl NewFile {
@@ -27,6 +31,7 @@ impl NewFile {
         Ok(NewFile {
             file: options(mode).create_new(true).open(&temporary)?,
             temporary: Some(temporary),
+            is_resumable: false,
             path: path.into(),
         })
     }
@@ -36,6 +41,7 @@ impl NewFile {
         Ok(NewFile {
             file: options(mode).create(true).truncate(true).open(path)?,
             temporary: None,
+            is_resumable: false,
             path: path.into(),
         })
     }
@@ -55,6 +61,9 @@ impl NewFile {
 
 impl Drop for NewFile {
     fn drop(&mut self) {
+        if self.is_resumable && self.file.metadata().is_ok_and(|own| own.len() > 0) {
+            return;
+        }
         // Nothing more can be done about a file that stays.
         let _ = self.temporary.take().map(fs::remove_file);
     }
@@ -89,10 +98,10 @@ pub(crate) fn set_directory_time(dir: &Path, modified: SystemTime) {
     let _ = File::open(dir).and_then(|dir| dir.set_modified(modified));
 }
 
-/// True for a [`NewFile`] that a killed process has left.
+/// True for a file that an unfinished download has left.
 pub(crate) fn is_temporary(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    name.starts_with(".goctl-") && name.ends_with(".part")
+    name.starts_with(".goctl-") && name.ends_with(".part") || name.ends_with(partial::SUFFIX)
 }
 
 /// Creates a directory whose last `depth` components must not be links.

@@ -294,7 +294,8 @@ fn read(base: &Path, path: &Path) -> io::Result<BTreeMap<PathBuf, FileEntry>> {
     Ok(files)
 }
 
-fn escape(path: &Path) -> String {
+/// A relative path as in the API.
+pub(crate) fn escape(path: &Path) -> String {
     let names = path.iter().map(|name| {
         String::from_iter(name.as_encoded_bytes().utf8_chunks().map(|chunk| {
             format!(

@@ -8,7 +8,9 @@ pub mod image;
 mod local_engine;
 mod messages;
 pub mod results;
+mod resumption;
 mod rules;
+pub mod volume;
 
 use std::collections::BTreeSet;
 use std::path::Path;

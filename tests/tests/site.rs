@@ -40,6 +40,7 @@ subjects! {
     launchers_and_requests: job_control, launchers, several_nodes;
     node_resources: devices, node_resources, workstations;
     results: folders, results;
+    resumption: resumption;
     shared_copies: shared_copies;
     rows: rows;
     setup: certificates, setup;

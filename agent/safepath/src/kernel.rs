@@ -86,3 +86,12 @@ pub(crate) fn create_user_namespace(uid: u32, gid: u32) -> io::Result<OwnedFd> {
     child.wait()?;
     opened.map(OwnedFd::from)
 }
+
+/// Starts to write a range of a file to its disk, and does not wait. A later sync reports errors.
+pub(crate) fn start_writeback(file: BorrowedFd<'_>, offset: u64, length: u64) {
+    let offset = offset.cast_signed();
+    let length = length.cast_signed();
+    let flags = libc::SYNC_FILE_RANGE_WRITE;
+    // SAFETY: the call takes no pointer, and the descriptor is open.
+    unsafe { libc::sync_file_range(file.as_raw_fd(), offset, length, flags) };
+}

@@ -43,6 +43,9 @@ pub const SKIPPED_ENTRIES_MAX: usize = packer::LEFT_OUT_LINES_MAX;
 
 /// Buffer size for copying files.
 pub const COPY_BUFFER_BYTES: usize = 128 << 10;
+/// A copy to a volume removes the partial files to which nothing was written for this long.
+pub const PARTIAL_FILE_AGE_MAX: std::time::Duration =
+    std::time::Duration::from_secs(7 * 24 * 3_600);
 /// Attempts to find an unused temporary name.
 pub const TEMPORARY_NAMES_MAX: usize = 16;
 

@@ -15,6 +15,7 @@ use model::users::{Role, Scope};
 use results::read::{Audience, Reader, Request};
 use results::{Item, Kind, ReadError};
 
+use super::checksums::Checksums;
 use super::records::{Output, failure, require_version};
 use super::source::NOT_KEPT_REVISION;
 use super::task_reader::{Sink, TaskReader, estimated_bytes};
@@ -161,9 +162,12 @@ pub(crate) async fn read_task_files(
         .advance()
         .await?;
     require_version(&caller)?;
+    let checksums = Checksums::new(&caller, query.checksums_after)?;
     let reader = caller.clone();
     Ok(Output::respond(&caller, Some(id.job), permits, |output| {
-        Box::pin(send_tasks(reader, snapshot, id, query, node_query, output))
+        Box::pin(send_tasks(
+            reader, snapshot, id, query, node_query, checksums, output,
+        ))
     }))
 }
 
@@ -219,6 +223,7 @@ async fn send_tasks(
     id: JobRef,
     query: TaskFilesQuery,
     node_query: RecordQuery,
+    checksums: Checksums,
     output: Output,
 ) -> Result<(), Error> {
     let mut sources = Vec::new();
@@ -231,6 +236,7 @@ async fn send_tasks(
     reader.has_details = query.logs.is_none() && caller.revision >= 3;
     let mut sink = Records {
         output,
+        checksums,
         revision: caller.revision,
         has_files: false,
         missing_input: None,
@@ -246,6 +252,7 @@ async fn send_tasks(
 /// Sends items as the records of the REST API.
 struct Records {
     output: Output,
+    checksums: Checksums,
     revision: u32,
     has_files: bool,
     /// The `--download` of release 0.3.0 wants no inputs, but would fail for one that is missing.
@@ -279,7 +286,7 @@ impl Sink for Records {
             Kind::NotKept(omission, _) if omission.is_input() && self.revision == 3 => {
                 self.missing_input.get_or_insert(item);
             }
-            _ => self.output.write(&item.to_record(), item.content).await,
+            _ => self.checksums.write(&mut self.output, item).await,
         }
         Ok(())
     }

@@ -16,6 +16,7 @@ use results::node::Received;
 use tokio::time::{Duration, Instant, sleep, timeout};
 
 use super::changes::{limit_rate, record_response};
+use super::checksums::Checksums;
 use super::download::OpenFile;
 use super::records::{Output, failure, require_version};
 use super::stream::from_node;
@@ -83,6 +84,7 @@ pub(crate) async fn read_volume_files(
     Query(query): Query<VolumeFilesQuery>,
 ) -> Result<Response, Error> {
     let target = find(&caller, &name, &query, Access::Read).await?;
+    let mut checksums = Checksums::new(&caller, query.checksums_after)?;
     let resume = query.from_path.map(|path| Position {
         path,
         offset: query.from_offset.unwrap_or(0),
@@ -107,7 +109,7 @@ pub(crate) async fn read_volume_files(
         |mut output| async move {
             loop {
                 match records.next(attempt).await {
-                    Ok(Received::Item(item)) => output.write(&item.to_record(), item.content).await,
+                    Ok(Received::Item(item)) => checksums.write(&mut output, item).await,
                     Ok(Received::End) => break,
                     Ok(Received::Failure(error)) | Err(error) => {
                         break output.write(&failure(error), bytes::Bytes::new()).await;

@@ -1,5 +1,8 @@
 //! Reads a stream of file records. After an interruption it resumes at any head, without a lost or
 //! repeated byte.
+//!
+//! A stream can have checksums in place of bytes. Its reader then goes back for the bytes that it
+//! lacks (ADR 69).
 
 use api_types::files::record::{FileRecord, FileRecordKind};
 use bytes::{Buf, Bytes, BytesMut};
@@ -14,19 +17,28 @@ use crate::limits::{OUTAGE_TIMEOUT, POLL_INTERVAL_MAX, POLL_INTERVAL_MIN};
 
 /// Bytes of one record with its content.
 const RECORD_BYTES_MAX: usize = 16 << 20;
+const CHECKSUMS_AFTER: &str = "checksums_after";
+/// Bytes of the further files that are requested with a missing one. They double while files are
+/// missing, so that many small files need few requests.
+const READ_AHEAD_BYTES_MIN: u64 = 256 << 10;
+const READ_AHEAD_BYTES_MAX: u64 = 64 << 20;
 
 /// The records of the tasks of a job, or of a volume.
 pub struct RecordStream<'a> {
     client: &'a Client,
     path: String,
     query: Value,
-    response: Response,
+    /// `None` only while the next one is requested.
+    response: Option<Response>,
     buffer: BytesMut,
     /// The record whose bytes are being received.
     header: Option<FileRecord>,
     task: Option<Task>,
     /// The last file of the current task, and the offset after its last received byte.
     position: Option<(String, u64)>,
+    read_ahead_bytes: u64,
+    /// The bytes for which checksums have arrived since the last request for missing ones.
+    compared_bytes: u64,
 }
 
 /// The task to which records belong.
@@ -39,7 +51,7 @@ struct Task {
 }
 
 impl<'a> RecordStream<'a> {
-    /// Sends the request.
+    /// Sends the request. A cluster before version 4 sends bytes in place of checksums.
     ///
     /// # Errors
     /// Returns the error of the server.
@@ -48,18 +60,58 @@ impl<'a> RecordStream<'a> {
         path: String,
         query: &impl Serialize,
     ) -> Result<RecordStream<'a>, CliError> {
+        let mut query = json!(query);
+        let request = |query: &Value| Request::get(&path).long_poll().query(query);
+        let response = match Box::pin(client.send(&request(&query)?)).await {
+            Err(error) if refuses_checksums(&error) => {
+                query[CHECKSUMS_AFTER] = Value::Null;
+                Box::pin(client.send(&request(&query)?)).await?
+            }
+            response => response?,
+        };
         Ok(RecordStream {
-            response: client
-                .send(&Request::get(&path).query(query)?.long_poll())
-                .await?,
+            response: Some(response),
             client,
             path,
-            query: json!(query),
+            query,
             buffer: BytesMut::new(),
             header: None,
             task: None,
             position: None,
+            read_ahead_bytes: 0,
+            compared_bytes: 0,
         })
+    }
+
+    /// True if checksums were asked for, and the cluster sends them.
+    pub fn has_checksums(&self) -> bool {
+        !self.query[CHECKSUMS_AFTER].is_null()
+    }
+
+    /// Continues at an offset of a file of the current task, with the bytes of that file.
+    ///
+    /// # Errors
+    /// Returns the error of the server.
+    pub async fn request_bytes(&mut self, path: String, offset: u64) -> Result<(), CliError> {
+        if std::mem::take(&mut self.compared_bytes) > self.read_ahead_bytes {
+            self.read_ahead_bytes = 0;
+        }
+        self.read_ahead_bytes =
+            (2 * self.read_ahead_bytes).clamp(READ_AHEAD_BYTES_MIN, READ_AHEAD_BYTES_MAX);
+        if self.has_checksums() {
+            self.query[CHECKSUMS_AFTER] = json!(self.read_ahead_bytes);
+        }
+        self.position = Some((path, offset));
+        Box::pin(self.resume()).await
+    }
+
+    /// Continues at a later path of the current task, which need not exist.
+    ///
+    /// # Errors
+    /// Returns the error of the server.
+    pub async fn skip_to(&mut self, path: String) -> Result<(), CliError> {
+        self.position = Some((path, 0));
+        Box::pin(self.resume()).await
     }
 
     /// Returns the next record with its bytes; `None` at the end.
@@ -74,10 +126,17 @@ impl<'a> RecordStream<'a> {
                 if record.kind == FileRecordKind::End {
                     return Ok(None);
                 }
+                if let Some(checksum) = &record.checksum {
+                    self.compared_bytes += checksum.length as u64;
+                    // A resumed stream continues with checksums.
+                    self.query[CHECKSUMS_AFTER] = json!(0);
+                }
                 if let Some(record) = self.unless_repeated(record) {
                     return Ok(Some((record, content)));
                 }
-            } else if let Ok(Some(chunk)) = self.response.chunk().await {
+            } else if let Some(response) = &mut self.response
+                && let Ok(Some(chunk)) = response.chunk().await
+            {
                 self.buffer.extend_from_slice(&chunk);
             } else if interrupted_at.get_or_insert_with(Instant::now).elapsed() > OUTAGE_TIMEOUT {
                 return Err(CliError::new(
@@ -108,6 +167,13 @@ impl<'a> RecordStream<'a> {
                     .map_err(|error| invalid(error.to_string()))?,
             );
             self.buffer.advance(end + 1);
+        }
+        if self
+            .header
+            .iter()
+            .any(|record| record.section_length() > RECORD_BYTES_MAX)
+        {
+            return Err(invalid("a record is too long".into()));
         }
         let complete = self
             .header
@@ -144,10 +210,7 @@ impl<'a> RecordStream<'a> {
             }
             (_, Some(task)) if task.was_replaced => return None,
             (FileRecordKind::File, _) => {
-                let end = Some((
-                    record.path.clone(),
-                    record.offset.saturating_add(record.length as u64),
-                ));
+                let end = Some((record.path.clone(), record.section_end()));
                 if self.position == end {
                     return None;
                 }
@@ -163,12 +226,18 @@ impl<'a> RecordStream<'a> {
         self.query["from_task"] = json!(self.task.as_ref().and_then(|task| task.index));
         self.query["from_path"] = json!(path);
         self.query["from_offset"] = json!(offset);
-        self.response = self
-            .client
-            .execute_retrying(&Request::get(&self.path).query(&self.query)?)
-            .await?;
+        // The old response counts against the limits of the user.
+        self.response = None;
+        let request = Request::get(&self.path).query(&self.query)?;
+        self.response = Some(self.client.execute_retrying(&request).await?);
         self.buffer.clear();
         self.header = None;
         Ok(())
     }
+}
+
+/// Earlier releases do not know the parameter, and name it in the same way.
+fn refuses_checksums(error: &CliError) -> bool {
+    let problem = error.problem.as_ref();
+    problem.and_then(|problem| problem.field.as_deref()) == Some(CHECKSUMS_AFTER)
 }

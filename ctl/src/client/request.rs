@@ -116,6 +116,12 @@ impl Request {
         self
     }
 
+    /// Leaves it to the caller to repeat a request that may have taken effect.
+    pub fn not_idempotent(mut self) -> Request {
+        self.is_idempotent = false;
+        self
+    }
+
     /// Allows [`LONG_POLL_SECONDS`](crate::limits::LONG_POLL_SECONDS) for each response.
     pub fn long_poll(mut self) -> Request {
         self.long_poll = true;

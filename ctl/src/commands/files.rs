@@ -31,7 +31,7 @@ use super::jobs::wait::or_interrupt;
 use crate::args::files::{Archive, Files, Get, Listed, Ls, Put, without_dots};
 use crate::client::{Client, Request};
 use crate::error::{CliError, ErrorKind};
-use crate::limits::FILES_LISTED_MAX;
+use crate::limits::{FILES_LISTED_MAX, RESUMABLE_BYTES_MIN};
 use crate::output::table::{Column, ColumnPriority};
 use crate::output::{format, print_stderr};
 use crate::parse::selector::Selector;
@@ -279,16 +279,21 @@ async fn get_file(session: &Session, job: JobRef, args: &Get) -> Result<(), CliE
         path: args.path.clone(),
         attempt: args.attempt_args.attempt,
     };
-    let path = format!("/jobs/{job}/files/content");
-    let request = || Request::get(path.clone()).query(&query);
+    let source = fetch::Source {
+        client,
+        job,
+        query: &query,
+    };
     let downloaded = match &target {
-        Target::Out | Target::Device(_) => match client.send(&request()?).await {
-            Ok(response) => fetch::whole(response, &target).await,
+        Target::Out | Target::Device(_) => match client.send(&source.request()?).await {
+            Ok(response) => fetch::whole(response, &target)
+                .await
+                .map(fetch::Fetched::of_size),
             Err(error) => Err(error),
         },
         Target::File(to) => {
             let stop = || interrupted("run the same command again to resume");
-            or_interrupt(fetch::to_file(client, request, to), stop).await
+            or_interrupt(Box::pin(fetch::to_file(&source, to)), stop).await
         }
     };
     let downloaded = downloaded.map_err(|error| match error.has_code(code::IS_A_DIRECTORY) {
@@ -298,12 +303,20 @@ async fn get_file(session: &Session, job: JobRef, args: &Get) -> Result<(), CliE
         )),
         false => error,
     })?;
-    print_size(session, &target, downloaded);
+    print_size(session, &target, downloaded.bytes);
+    print_reused(session, downloaded.reused_bytes);
     if let Target::File(to) = &target
         && args.path.starts_with("work/")
     {
         // The file is complete, also where no receipt can be written.
-        let _ = Box::pin(download::add_receipt(client, job, query, to)).await;
+        let _ = Box::pin(download::add_receipt(
+            client,
+            job,
+            query,
+            to,
+            downloaded.sha256,
+        ))
+        .await;
     }
     Ok(())
 }
@@ -432,6 +445,16 @@ fn print_size(session: &Session, target: &Target, bytes: u64) {
     if let Target::File(to) = target {
         let size = size_with_unit(bytes);
         session.output.status(&format!("{}: {size}", to.display()));
+    }
+}
+
+/// Says how much the destination already had, unless that is too little to matter.
+fn print_reused(session: &Session, bytes: u64) {
+    if bytes >= RESUMABLE_BYTES_MIN {
+        let size = format::size(bytes);
+        session.output.status(&format!(
+            "  {size} had equal checksums, and were not sent again"
+        ));
     }
 }
 

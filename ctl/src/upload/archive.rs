@@ -3,6 +3,7 @@
 //! The cuts between its parts depend on the files beside them, not on their offsets. So a change of
 //! one file leaves most parts as they were, and the cluster has them already.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Read, Seek};
 use std::ops::Range;
@@ -16,6 +17,7 @@ use tar::{Builder, EntryType, Header};
 
 use super::folder::{File, Folder, Item};
 use super::messages::{display, unreadable};
+use super::resumption::Resumption;
 use crate::error::CliError;
 
 const BLOCK_BYTES: u64 = 512;
@@ -37,6 +39,7 @@ struct Member {
     name: PathBuf,
     item: Item,
     modified: Option<SystemTime>,
+    resumption: Option<Resumption>,
     /// The offset of its header.
     start: u64,
     /// Where its content is, with the padding.
@@ -49,26 +52,39 @@ impl Archive {
     /// # Errors
     /// Returns an error if an archive cannot have one of the names.
     pub fn new(folder: &Folder) -> Result<Archive, CliError> {
+        Archive::resuming(folder, &BTreeMap::new())
+    }
+
+    /// Like [`Archive::new`], without what a volume has of the files with these names.
+    pub(super) fn resuming(
+        folder: &Folder,
+        resumptions: &BTreeMap<PathBuf, Resumption>,
+    ) -> Result<Archive, CliError> {
         let mut members = Vec::new();
         let mut end = 0;
         let newest = folder.files().map(|(_, file)| file.modified).max();
         let latest = newest.and_then(|time| time.checked_add(DIRECTORY_LEAD_MAX));
         for (name, item) in folder.items.clone() {
+            let resumption = resumptions.get(&name).copied();
+            if resumption == Some(Resumption::Skip) {
+                continue;
+            }
             let modified = match &item {
                 Item::File(file) => Some(file.modified),
                 Item::Directory(_) => folder.directory_times.get(&name).copied().min(latest),
                 Item::Link(_) => None,
             };
             let start = end;
-            let content_start = start + header(&name, &item, modified)?.len() as u64;
+            let content_start = start + header(&name, &item, modified, resumption)?.len() as u64;
             end = content_start;
             if let Item::File(file) = &item {
-                end += file.size.next_multiple_of(BLOCK_BYTES);
+                end += (file.size - reused_bytes(file, resumption)).next_multiple_of(BLOCK_BYTES);
             }
             members.push(Member {
                 name,
                 item,
                 modified,
+                resumption,
                 start,
                 content: content_start..end,
             });
@@ -132,22 +148,33 @@ impl Archive {
             start,
             content,
             modified,
+            resumption,
         } in self.members[first..]
             .iter()
             .take_while(|member| member.start < range.end)
         {
             if range.start < content.start {
-                let mut header = io::Cursor::new(header(name, item, *modified)?);
+                let mut header = io::Cursor::new(header(name, item, *modified, *resumption)?);
                 header.set_position(range.start.saturating_sub(*start));
                 header.read_exact(&mut bytes[index(*start)..index(content.start)])?;
             }
             if let Item::File(file) = item {
-                let section = &mut bytes[index(content.start)..index(content.start + file.size)];
-                read_file(file, range.start.saturating_sub(content.start), section)?;
+                let reused = reused_bytes(file, *resumption);
+                let end = content.start + file.size - reused;
+                let section = &mut bytes[index(content.start)..index(end)];
+                read_file(
+                    file,
+                    reused + range.start.saturating_sub(content.start),
+                    section,
+                )?;
             }
         }
         Ok(bytes.into())
     }
+}
+
+fn reused_bytes(file: &File, resumption: Option<Resumption>) -> u64 {
+    resumption.map_or(0, |resumption| resumption.reused_bytes(file))
 }
 
 fn read_file(listed: &File, offset: u64, section: &mut [u8]) -> Result<(), CliError> {
@@ -167,7 +194,12 @@ fn read_file(listed: &File, offset: u64, section: &mut [u8]) -> Result<(), CliEr
 }
 
 /// The blocks before the content of a member.
-fn header(name: &Path, item: &Item, modified: Option<SystemTime>) -> Result<Vec<u8>, CliError> {
+fn header(
+    name: &Path,
+    item: &Item,
+    modified: Option<SystemTime>,
+    resumption: Option<Resumption>,
+) -> Result<Vec<u8>, CliError> {
     let mut header = Header::new_gnu();
     header.set_mode(0o755);
     header.set_size(0);
@@ -182,6 +214,9 @@ fn header(name: &Path, item: &Item, modified: Option<SystemTime>) -> Result<Vec<
             header.set_entry_type(EntryType::Regular);
             header.set_mode(file.mode);
             header.set_size(file.size);
+            if let Some(resumption) = resumption {
+                resumption.encode(name, file, &mut header)?;
+            }
             builder.append_data(&mut header, name, io::empty())
         }
         Item::Directory(mode) => {
@@ -200,7 +235,7 @@ fn header(name: &Path, item: &Item, modified: Option<SystemTime>) -> Result<Vec<
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
+    use std::collections::BTreeSet;
 
     use super::*;
 

@@ -11,7 +11,7 @@ use super::messages::{display, unreadable};
 use super::results;
 use super::rules::{Rules, Verdict};
 use crate::error::CliError;
-use crate::local_files::{mode_of, walk_error};
+use crate::local_files::{is_temporary, mode_of, walk_error};
 use crate::output::{format, warn_once};
 use crate::receipt;
 
@@ -370,6 +370,7 @@ impl Walk<'_> {
             _ if self.is_download(name) && receipt::is_only_result(path) => {
                 Some("as a target of --download")
             }
+            _ if !is_dir && is_temporary(name) => Some("as partial downloads"),
             _ if has(&results::MARKER) => Some("as earlier downloads"),
             Verdict::Ignored(reason) => Some(reason),
             _ if TOOL_FILES.iter().any(|file| name.ends_with(file)) => {

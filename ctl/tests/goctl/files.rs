@@ -137,12 +137,38 @@ fn download_half(cluster: &Cluster) -> String {
 #[test]
 fn partial_download_is_resumed_by_a_later_command() {
     let cluster = running();
+    // This cluster version has no checksums.
     // The changed content shows that the first half is not downloaded again.
     cluster.write(&download_half(&cluster), "first");
     cluster.write("out.txt.part", "no part of it");
     cluster.ok(GET);
     assert_eq!(cluster.read("out"), "first56789");
     assert_eq!(left(&cluster), ["out", "out.txt.part"]);
+}
+
+#[test]
+fn partial_download_that_differs_from_its_source_is_replaced() {
+    let cluster = running();
+    cluster.apply(model::Command::SetClusterVersion(4));
+    cluster.write(&download_half(&cluster), "first");
+    cluster.ok(GET);
+    assert_eq!(cluster.read("out"), "0123456789");
+}
+
+#[test]
+fn folder_is_downloaded_again_from_a_cluster_without_checksums() {
+    let cluster = running();
+    cluster.apply(model::Command::SetClusterVersion(3));
+    cluster.write("work/out", "older");
+    let output = cluster.run("files get 1 work --force");
+    output.success();
+    assert_eq!(cluster.read("work/out"), "0123456789");
+    let reads = output
+        .requests
+        .iter()
+        .filter(|sent| sent.route.ends_with("/tasks/files"));
+    let asks = Vec::from_iter(reads.map(|sent| sent.query.contains_key("checksums_after")));
+    assert_eq!(asks, [true, false]);
 }
 
 #[test]

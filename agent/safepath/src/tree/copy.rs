@@ -8,7 +8,9 @@
 mod attributes;
 mod holes;
 mod member;
+mod resume;
 mod unpack;
+mod writeback;
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
@@ -24,6 +26,7 @@ use rustix::io::Errno;
 
 use self::attributes::MODE_MASK;
 pub use self::member::MemberHeader;
+use self::writeback::Writeback;
 use super::Root;
 use super::read::READ_FLAGS;
 use crate::error::PathError;
@@ -296,6 +299,7 @@ impl<'a> Target<'a> {
         &self,
         mut reader: impl Read,
         file: &File,
+        mut offset: u64,
         options: &mut CopyOptions<'_>,
     ) -> Result<(), PathError> {
         let failed = |source| PathError::System {
@@ -304,9 +308,10 @@ impl<'a> Target<'a> {
             source,
         };
         let mut buffer = vec![0; COPY_BUFFER_BYTES];
-        let mut offset = 0;
         let mut ends_in_hole = false;
+        let mut writeback = Writeback::from_offset(offset);
         loop {
+            writeback.advance(file, offset);
             let mut rest = match reader.read(&mut buffer) {
                 Ok(0) if ends_in_hole => return file.set_len(offset).map_err(failed),
                 Ok(0) => return Ok(()),
@@ -348,33 +353,14 @@ impl<'a> Target<'a> {
         options.reserve(ENTRY_BYTES)?;
         let failed = error_of("write", self.path.bytes());
         let temporary = TemporaryName::new(&self.dir, options.temporary_name);
-        let replaced = statat(&self.dir, self.name, AtFlags::SYMLINK_NOFOLLOW).ok();
-        let replaced = replaced.filter(|stat| Kind::of(stat) == Kind::File);
-        let allowed = replaced.map_or(MODE_MASK, |stat| stat.st_mode | 0o700);
-        let mode = Mode::from(source_mode.unwrap_or(FILE_MODE) & allowed);
+        let mode = Mode::from(source_mode.unwrap_or(FILE_MODE) & allowed_by(self.replaced()));
         let flags = OFlags::WRONLY | OFlags::CLOEXEC;
         let unnamed = openat(&self.dir, ".", flags | OFlags::TMPFILE, mode);
         let (is_unnamed, flags) = (unnamed.is_ok(), flags | OFlags::CREATE | OFlags::EXCL);
         let created = unnamed.or_else(|_| openat(&self.dir, temporary.name, flags, mode));
         let file = File::from(created.map_err(failed)?);
-        self.write_content(reader, &file, options)?;
-        attributes::undo_umask(&file, source_mode.unwrap_or(0) & allowed, self.dir.as_fd());
-        if let Some(replaced) = &replaced {
-            attributes::inherit(&file, replaced, self.dir.as_fd(), self.name);
-        }
-        if let Some(modified) = modified {
-            let _ = file.set_modified(modified);
-        }
-        if options.is_durable {
-            fsync(&file).map_err(failed)?;
-        } else {
-            // Network file systems report errors of writes when a descriptor is closed.
-            let closed =
-                nix::unistd::close(rustix::io::fcntl_dupfd_cloexec(&file, 0).map_err(failed)?);
-            closed.map_err(|errno| failed(Errno::from_raw_os_error(errno as i32)))?;
-        }
-        // The caller may have given up during the sync.
-        options.reserve(0)?;
+        self.write_content(reader, &file, 0, options)?;
+        self.finish(&file, source_mode, modified, options)?;
         if is_unnamed {
             let path = format!("/proc/thread-self/fd/{}", file.as_raw_fd());
             linkat(
@@ -388,6 +374,50 @@ impl<'a> Target<'a> {
         }
         renameat(&self.dir, temporary.name, &self.dir, self.name).map_err(failed)
     }
+
+    /// The regular file that has this name now.
+    fn replaced(&self) -> Option<Stat> {
+        let found = statat(&self.dir, self.name, AtFlags::SYMLINK_NOFOLLOW).ok();
+        found.filter(|stat| Kind::of(stat) == Kind::File)
+    }
+
+    /// Makes a file whose content is complete ready for its name.
+    fn finish(
+        &self,
+        file: &File,
+        source_mode: Option<u32>,
+        modified: Option<SystemTime>,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), PathError> {
+        let failed = error_of("write", self.path.bytes());
+        let replaced = self.replaced();
+        attributes::undo_umask(
+            file,
+            source_mode.unwrap_or(0) & allowed_by(replaced),
+            self.dir.as_fd(),
+        );
+        if let Some(replaced) = &replaced {
+            attributes::inherit(file, replaced, self.dir.as_fd(), self.name);
+        }
+        if let Some(modified) = modified {
+            let _ = file.set_modified(modified);
+        }
+        if options.is_durable {
+            fsync(file).map_err(failed)?;
+        } else {
+            // Network file systems report errors of writes when a descriptor is closed.
+            let closed =
+                nix::unistd::close(rustix::io::fcntl_dupfd_cloexec(file, 0).map_err(failed)?);
+            closed.map_err(|errno| failed(Errno::from_raw_os_error(errno as i32)))?;
+        }
+        // The caller may have given up during the sync.
+        options.reserve(0)
+    }
+}
+
+/// The permissions that a file may have in the place of another one.
+fn allowed_by(replaced: Option<Stat>) -> u32 {
+    replaced.map_or(MODE_MASK, |stat| stat.st_mode | 0o700)
 }
 
 impl CopyOptions<'_> {

@@ -16,6 +16,7 @@ mod credentials;
 mod file_types;
 mod fixture;
 mod mounts;
+mod partial_files;
 mod processes;
 mod races;
 mod removal;

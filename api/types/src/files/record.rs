@@ -64,6 +64,9 @@ pub struct TaskFilesQuery {
     pub from_path: Option<String>,
     /// To resume: the offset in that file.
     pub from_offset: Option<u64>,
+    /// Send the `checksum` of each section in place of its bytes, except for tiny files. With more
+    /// than 0, that begins after the first file and the further ones that fit into this many bytes.
+    pub checksums_after: Option<u64>,
 }
 
 /// Query parameters of the routes below `/volumes/{name}/files`.
@@ -84,6 +87,8 @@ pub struct VolumeFilesQuery {
     pub from_path: Option<String>,
     /// To resume a download: the offset in that file.
     pub from_offset: Option<u64>,
+    /// For a download: as in `GET /jobs/{id}/tasks/files`.
+    pub checksums_after: Option<u64>,
 }
 
 /// One item of a stream. Absent fields are empty, zero or false.
@@ -123,6 +128,8 @@ pub struct FileRecord {
     /// For `file`: the number of bytes that follow.
     #[serde(default, skip_serializing_if = "is_default")]
     pub length: usize,
+    /// For `file`, with `checksums_after`: set if the bytes at `offset` are not sent.
+    pub checksum: Option<SectionChecksum>,
     /// For `file`: its size. It is complete when a record reaches that.
     #[serde(default, skip_serializing_if = "is_default")]
     pub size_bytes: u64,
@@ -149,6 +156,29 @@ pub struct FileRecord {
     pub target: Option<String>,
     /// For `unavailable`, `removed` and `purged`: the reason.
     pub message: Option<String>,
+}
+
+/// Stands for a section of a file, which the client may already have.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct SectionChecksum {
+    /// The number of its bytes.
+    pub length: usize,
+    /// Their SHA-256, in hexadecimal.
+    pub sha256: String,
+}
+
+impl FileRecord {
+    /// For `file`: the number of bytes that follow, or that its checksum stands for.
+    pub fn section_length(&self) -> usize {
+        self.checksum
+            .as_ref()
+            .map_or(self.length, |checksum| checksum.length)
+    }
+
+    /// For `file`: the offset of the next section.
+    pub fn section_end(&self) -> u64 {
+        self.offset.saturating_add(self.section_length() as u64)
+    }
 }
 
 /// See [`FileRecord::kind`].

@@ -4,7 +4,10 @@ pub mod awaited;
 mod earlier;
 mod jobs;
 mod names;
+mod unfinished;
 
+use std::collections::HashSet;
+use std::fs::Metadata;
 use std::io;
 use std::mem::take;
 use std::path::{Component, Path, PathBuf};
@@ -13,24 +16,28 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use api_types::files::FileQuery;
 use api_types::files::record::{FileRecord, FileRecordKind, TaskFilesQuery};
 use api_types::jobs::JobRef;
-use checksum::Sha256;
+use bytes::Bytes;
 use notation::result_paths::{place, task_label, unescape};
 
 use self::earlier::Earlier;
 use self::jobs::Jobs;
 use self::names::Names;
+use self::unfinished::Unfinished;
 use super::missing::Missing;
 use crate::args::job::Results;
+use crate::checksums::Hasher;
 use crate::client::records::RecordStream;
 use crate::client::{Client, Request};
 use crate::commands::jobs::wait::or_interrupt;
 use crate::error::{CliError, ErrorKind};
-use crate::local_files::{self, NewFile, is_file_name, stays_inside};
+use crate::local_files::{self, is_file_name, partial, stays_inside};
 use crate::output::progress::Progress;
 use crate::output::{format, print_stderr};
 use crate::receipt::{self, FileEntry, TaskEntry};
 use crate::session::Session;
 use crate::upload::results::{Target, has_files};
+
+const EXISTS: &str = "it exists here; --force overwrites it";
 
 /// What happens to a local file that differs from the one in the cluster.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -61,6 +68,8 @@ struct Writer<'a> {
     task: FileRecord,
     /// The last directory that was created, or found to be no link.
     checked: PathBuf,
+    /// The directories whose expired partial files were removed.
+    cleaned: HashSet<PathBuf>,
     /// Where the last file went, without what is below that.
     top: PathBuf,
     open: Option<Unfinished>,
@@ -70,7 +79,9 @@ struct Writer<'a> {
     unfilled: Option<PathBuf>,
     files: usize,
     replaced: usize,
+    /// The bytes of the complete files, and those of them that were not transferred.
     bytes: u64,
+    reused_bytes: u64,
     missing: Missing,
     /// `None` for a volume, and if the receipt cannot be written.
     earlier: Option<Earlier>,
@@ -91,15 +102,6 @@ struct Writer<'a> {
     /// The paths that could not be written: all, and those before the current task.
     refused: usize,
     refused_before: usize,
-}
-
-/// A file whose last section has not arrived.
-struct Unfinished {
-    new: NewFile,
-    path: PathBuf,
-    hash: Sha256,
-    /// Its first record, with the offset of the next section.
-    record: FileRecord,
 }
 
 /// Downloads the paths of `--download` from the working directories of a job.
@@ -176,6 +178,7 @@ pub(super) async fn add_receipt(
     id: JobRef,
     file: FileQuery,
     to: &Path,
+    sha256: Option<String>,
 ) -> Option<()> {
     let query = TaskFilesQuery {
         path: Some(file.path.clone()),
@@ -206,7 +209,7 @@ pub(super) async fn add_receipt(
     let entry = FileEntry {
         task,
         replaces_own: true,
-        ..file_entry(&record, receipt::sha256_of(to).ok()?)
+        ..file_entry(&record, sha256.or_else(|| receipt::sha256_of(to).ok())?)
     };
     receipt.add(to, entry).and_then(|()| receipt.close()).ok()
 }
@@ -223,6 +226,7 @@ impl Download {
         mut query: TaskFilesQuery,
     ) -> Result<(), CliError> {
         query.path = Some(self.from.clone());
+        query.checksums_after = self.may_have_files().then_some(0);
         let whole = Box::pin(crate::resolve::job(session.client()?, job.job.into())).await?;
         let is_repaired = whole
             .lineage
@@ -265,6 +269,17 @@ impl Download {
         Box::pin(writer.receive(session, stream, Some((job, jobs)))).await
     }
 
+    /// True if an earlier download may have left something that this one need not transfer.
+    pub fn may_have_files(&self) -> bool {
+        let single_file = FileRecord {
+            kind: FileRecordKind::File,
+            path: self.from.clone(),
+            ..FileRecord::default()
+        };
+        let (folder_of_array, _) = place(&self.to, Some(""), &single_file, PathBuf::new());
+        self.to.exists() || folder_of_array.exists() || partial::path_of(&self.to).exists()
+    }
+
     fn is_in_work(&self) -> bool {
         Path::new(&self.from).starts_with("work")
     }
@@ -288,6 +303,7 @@ impl<'a> Writer<'a> {
             download,
             task: FileRecord::default(),
             checked: PathBuf::new(),
+            cleaned: HashSet::new(),
             top: download.to.clone(),
             open: None,
             skipped: None,
@@ -295,6 +311,7 @@ impl<'a> Writer<'a> {
             files: 0,
             replaced: 0,
             bytes: 0,
+            reused_bytes: 0,
             missing: Missing::new(job),
             earlier: None,
             has_files: false,
@@ -327,9 +344,18 @@ impl<'a> Writer<'a> {
                     record.task = record.task.filter(|_| id.task.is_none());
                     self.begin_task(record, entry);
                 } else {
-                    self.write(record, &content)?;
+                    let is_section = record.kind == FileRecordKind::File;
+                    self.write(record, content)?;
+                    if is_section
+                        && let Some(open) = &self.open
+                        && open.lacks_bytes
+                    {
+                        stream
+                            .request_bytes(open.record.path.clone(), open.record.offset)
+                            .await?;
+                    }
                 }
-                progress.show(self.bytes);
+                progress.show(self.bytes + self.open.as_ref().map_or(0, |open| open.record.offset));
             }
             self.end_task();
             if let Some((earlier, (_, jobs))) = self.earlier.as_mut().zip(job.as_ref())
@@ -343,7 +369,10 @@ impl<'a> Writer<'a> {
             }
             Ok(())
         };
-        let interrupted = || CliError::new(ErrorKind::Interrupted, "download interrupted");
+        let interrupted = || {
+            CliError::new(ErrorKind::Interrupted, "download interrupted")
+                .hint("another download to the same place continues it")
+        };
         let copied = Box::pin(or_interrupt(copy, interrupted)).await;
         drop(progress);
         self.earlier.iter().for_each(Earlier::report_moved);
@@ -359,6 +388,7 @@ impl<'a> Writer<'a> {
         session
             .output
             .status(&format!("{}: {amount}", self.top.display()));
+        super::print_reused(session, self.reused_bytes);
         if self.lacks_script {
             print_stderr("warning: work/cmd.sh is left out; the record of the job has its script");
         }
@@ -430,7 +460,12 @@ impl<'a> Writer<'a> {
         self.task = record;
     }
 
-    fn write(&mut self, record: FileRecord, content: &[u8]) -> Result<(), CliError> {
+    fn write(&mut self, record: FileRecord, content: Bytes) -> Result<(), CliError> {
+        if record.kind == FileRecordKind::File
+            && self.open.iter().any(|open| open.record.path != record.path)
+        {
+            self.abandon();
+        }
         let written = match record.kind {
             // The job has made downloads of its own.
             _ if self.download.to.file_name().is_none()
@@ -517,8 +552,9 @@ impl<'a> Writer<'a> {
             .map_or(Ok(()), |earlier| earlier.add(path, entry))
     }
 
-    fn section(&mut self, record: &FileRecord, content: &[u8]) -> io::Result<()> {
-        if record.offset == 0 {
+    fn section(&mut self, record: &FileRecord, content: Bytes) -> io::Result<()> {
+        let was_requested = self.open.iter().any(|open| open.lacks_bytes);
+        if record.offset == 0 && !was_requested {
             self.abandon();
             self.open = self.create(record)?;
             self.skipped = self.open.is_none().then(|| record.path.clone());
@@ -526,34 +562,29 @@ impl<'a> Writer<'a> {
         if self.skipped.as_ref() == Some(&record.path) {
             return Ok(());
         }
-        let version = |record: &FileRecord| (record.offset, record.size_bytes, record.modified_ms);
-        let open = self.open.take().filter(|open| {
-            open.record.path == record.path && version(&open.record) == version(record)
-        });
-        let mut open =
-            open.ok_or_else(|| io::Error::other("it has changed during the download"))?;
-        local_files::append_sparse(&mut open.new.file, content)?;
-        if self.earlier.is_some() {
-            open.hash.update(content);
+        let Some(mut open) = self.open.take() else {
+            return Err(io::Error::other("it has changed during the download"));
+        };
+        if let Err(error) = open.add(record, content) {
+            open.discard();
+            return Err(error);
         }
-        open.record.offset += content.len() as u64;
-        self.bytes += content.len() as u64;
-        if open.record.offset < record.size_bytes {
+        if !open.is_complete() {
             self.open = Some(open);
             return Ok(());
         }
-        if !open.record.input {
-            self.record(
-                &open.path,
-                file_entry(record, hex::encode(open.hash.finalize())),
-            )?;
+        self.replaced += usize::from(open.replaces());
+        self.reused_bytes += open.reused_bytes;
+        if let Some(hasher) = open.hasher.take() {
+            self.record(&open.path, file_entry(&open.record, hasher.finish()))?;
         }
-        open.new.complete(Some(modified(record)))?;
+        open.complete()?;
         self.files += 1;
+        self.bytes += record.size_bytes;
         Ok(())
     }
 
-    /// Begins a file; `None` if it is no result, or the one from an earlier download.
+    /// Begins a file; `None` if it is no result.
     fn create(&mut self, record: &FileRecord) -> io::Result<Option<Unfinished>> {
         if record.input && self.is_of_run() && self.relative(record)? == Path::new("") {
             let message = format!(
@@ -571,12 +602,13 @@ impl<'a> Writer<'a> {
         self.has_files |= !record.input;
         let path = self.place_in_directory(record)?;
         let replaced = path.symlink_metadata().ok();
+        let mut may_replace = true;
         if let Some(local) = &replaced {
             let changed_at = local.modified()?;
             // Nodes of earlier releases round the times of uploads down to seconds.
             let lead = changed_at.duration_since(modified(record));
             let is_newer = lead.is_ok_and(|lead| lead >= Duration::from_secs(1));
-            let is_same = changed_at == modified(record) && local.len() == record.size_bytes;
+            let is_same = has_size_and_time(local, record);
             let is_edited = |since| !is_same && (since..=SystemTime::now()).contains(&changed_at);
             let is_older_result = || {
                 self.earlier.iter().any(|earlier| {
@@ -592,54 +624,22 @@ impl<'a> Writer<'a> {
                 _ if self
                     .earlier
                     .iter()
-                    .any(|earlier| earlier.is_repaired(&path)) =>
-                {
-                    self.replaced += 1
-                }
-                Overwrite::Never if is_same => {
-                    if !record.input
-                        && self
-                            .earlier
-                            .iter()
-                            .any(|earlier| !earlier.is_current(&path))
-                    {
-                        self.record(&path, file_entry(record, receipt::sha256_of(&path)?))?;
-                    }
-                    self.files += 1;
-                    self.bytes += local.len();
-                    return Ok(None);
-                }
-                Overwrite::Never => {
-                    return Err(io::Error::other("it exists here; --force overwrites it"));
-                }
+                    .any(|earlier| earlier.is_repaired(&path)) => {}
+                Overwrite::Never if is_same => may_replace = false,
+                Overwrite::Never => return Err(io::Error::other(EXISTS)),
                 Overwrite::UnlessEdited(since)
                     if (is_newer || is_edited(since)) && !is_older_result() =>
                 {
                     return Err(io::Error::other("it was changed here, and was kept"));
                 }
-                Overwrite::UnlessEdited(_) | Overwrite::Always => self.replaced += 1,
+                Overwrite::UnlessEdited(_) | Overwrite::Always => {}
             }
         }
-        let usual = if record.executable { 0o777 } else { 0o666 };
-        let new = NewFile::create(
-            &path,
-            record.mode.map_or(usual, |mode| mode & usual | 0o600),
-        )?;
-        if let Some(local) = replaced.filter(|local| {
-            local.is_file()
-                && record
-                    .mode
-                    .is_none_or(|mode| local_files::mode_of(local) & !mode & 0o077 == 0)
-        }) {
-            // File systems without permissions refuse this.
-            let _ = new.file.set_permissions(local.permissions());
+        let mut file = Unfinished::begin(path, record, replaced, may_replace)?;
+        if self.earlier.is_some() && !record.input {
+            file.hasher = Some(Hasher::for_size(record.size_bytes));
         }
-        Ok(Some(Unfinished {
-            new,
-            path,
-            hash: Sha256::default(),
-            record: record.clone(),
-        }))
+        Ok(Some(file))
     }
 
     /// A job gets the user's empty folder, so only its files show that it has written there.
@@ -699,6 +699,7 @@ impl<'a> Writer<'a> {
         if let Some(open) = self.open.take() {
             let message = format!("{}: it has changed during the download", open.record.path);
             self.missing.add(self.task.task, ErrorKind::Failed, message);
+            open.discard();
         }
     }
 
@@ -767,11 +768,13 @@ impl<'a> Writer<'a> {
 
     /// Creates a directory whose last `depth` components must not be links.
     fn create_directory(&mut self, dir: &Path, depth: usize) -> io::Result<()> {
-        if self.checked == dir {
-            return Ok(());
+        if self.checked != dir {
+            local_files::create_directory(dir, depth, 0o777)?;
+            self.checked = dir.into();
         }
-        local_files::create_directory(dir, depth, 0o777)?;
-        self.checked = dir.into();
+        if self.cleaned.insert(dir.into()) {
+            partial::remove_expired(dir);
+        }
         Ok(())
     }
 }
@@ -784,6 +787,10 @@ fn file_entry(record: &FileRecord, sha256: String) -> FileEntry {
         written_by: record.written_by.clone(),
         ..FileEntry::default()
     }
+}
+
+fn has_size_and_time(local: &Metadata, record: &FileRecord) -> bool {
+    local.len() == record.size_bytes && local.modified().ok() == Some(modified(record))
 }
 
 fn modified(record: &FileRecord) -> SystemTime {
@@ -832,7 +839,7 @@ mod tests {
                         target: target.map(String::from),
                         ..FileRecord::default()
                     },
-                    b"",
+                    Bytes::new(),
                 )
                 .unwrap();
         }

@@ -1,24 +1,19 @@
 //! `cp` to and from volumes, which needs no job.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use api_types::files::FilePage;
 use api_types::files::record::VolumeFilesQuery;
 use api_types::problem::code;
-use futures_util::{StreamExt, stream};
-use reqwest::Method;
 
 use super::download::{Download, Overwrite};
 use crate::args::files::{VolumeArgs, VolumePath};
 use crate::client::records::RecordStream;
 use crate::client::{Request, percent_encode};
-use crate::error::CliError;
-use crate::output::progress::Progress;
+use crate::error::{CliError, ErrorKind};
 use crate::session::Session;
-use crate::upload::archive::Archive;
-use crate::upload::blocking;
 use crate::upload::folder::{Folder, own_name};
+use crate::upload::volume::VolumeCopy;
 
 /// The route that lists a directory of a volume, and its query.
 pub(super) fn listing(at: &VolumePath, args: &VolumeArgs) -> (String, VolumeFilesQuery) {
@@ -63,8 +58,7 @@ pub async fn download(
     to: &Path,
     args: &VolumeArgs,
 ) -> Result<(), CliError> {
-    let (route, query) = on_one_node(session, from, args).await?;
-    let stream = RecordStream::open(session.client()?, format!("{route}/content"), &query).await?;
+    let (route, mut query) = on_one_node(session, from, args).await?;
     let is_directory = to.is_dir() || to.to_string_lossy().ends_with(std::path::is_separator);
     let to = match Path::new(&from.path).file_name() {
         Some(name) if is_directory && !from.is_contents => to.join(name),
@@ -76,6 +70,8 @@ pub async fn download(
         overwrite: Overwrite::Always,
         moves_others: false,
     };
+    query.checksums_after = download.may_have_files().then_some(0);
+    let stream = RecordStream::open(session.client()?, format!("{route}/content"), &query).await?;
     download.receive(session, stream).await
 }
 
@@ -118,35 +114,29 @@ pub async fn upload(
             .as_ref()
             .map(|node| format!(", through {node}"))
             .unwrap_or_default();
-    let archive = Arc::new(Archive::new(&folder)?);
-    let (failed, mut failures) = tokio::sync::mpsc::channel(1);
-    let shows_progress = !session.output.quiet;
-    let body = move || {
-        let mut progress = Progress::new(Some(archive.size())).only_if(shows_progress);
-        let archive = archive.clone();
-        let failed = failed.clone();
-        reqwest::Body::wrap_stream(stream::iter(archive.parts()).then(move |range| {
-            progress.show(range.start);
-            let archive = archive.clone();
-            let failed = failed.clone();
-            blocking(move || {
-                archive
-                    .read(range)
-                    .inspect_err(|error| drop(failed.try_send(error.clone())))
-            })
-        }))
+    let copy = VolumeCopy {
+        client,
+        route: format!("{route}/content"),
+        query: &query,
+        folder: &folder,
+        shows_progress: !session.output.quiet,
     };
-    let request = Request::new(Method::PUT, format!("{route}/content"))
-        .query(&query)?
-        .content(body);
-    // The client would take an unreadable file for a broken connection, and retry.
-    tokio::select! {
-        biased;
-        Some(error) = failures.recv() => return Err(error),
-        sent = client.execute(&request) => sent?,
-    }
+    let reused_bytes = Box::pin(copy.run()).await.map_err(|error| {
+        if error.kind != ErrorKind::Unreachable {
+            error
+        } else if is_directory || !from.is_dir() {
+            error.hint("run the same command again to resume")
+        } else {
+            // The same command would copy into the folder that this one has created.
+            error.hint(format!(
+                "to resume, repeat it with the source {}",
+                from.join(".").display()
+            ))
+        }
+    })?;
     session
         .output
         .status(&format!("{}:/{}: {summary}", to.volume, to.path));
+    super::print_reused(session, reused_bytes);
     Ok(())
 }

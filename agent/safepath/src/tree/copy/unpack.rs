@@ -13,6 +13,7 @@ use rustix::fs::{Mode, mkdirat, renameat, symlinkat};
 use tar::{Archive, Entry, EntryType, Header};
 
 use super::attributes::MODE_MASK;
+use super::resume::{self, Resumption};
 use super::{
     CopyOptions, ENTRY_BYTES, MOUNT_CROSSING, Target, TemporaryName, create_directories, error_of,
 };
@@ -48,12 +49,39 @@ impl Root {
     /// As [`Root::copy_from`]; [`PathError::Reader`] also if the archive is malformed.
     pub fn unpack(
         &self,
+        reader: impl Read + Send,
+        to: &Path,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), PathError> {
+        self.unpack_archive(reader, to, false, options)
+    }
+
+    /// Like [`Root::unpack`], but also accepts the entries that leave and continue partial files.
+    /// Removes the expired ones from the directories of the archive.
+    ///
+    /// # Errors
+    /// As [`Root::unpack`]; [`PathError::System`] if a file is not as its entry expects.
+    pub fn unpack_resumable(
+        &self,
+        reader: impl Read + Send,
+        to: &Path,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), PathError> {
+        self.unpack_archive(reader, to, true, options)
+    }
+
+    fn unpack_archive(
+        &self,
         mut reader: impl Read + Send,
         to: &Path,
+        is_resumable: bool,
         options: &mut CopyOptions<'_>,
     ) -> Result<(), PathError> {
         let to = RelativePath::parse(to.as_os_str().as_bytes())?;
         self.as_user(|| {
+            if is_resumable {
+                resume::remove_expired(self.fd(), to);
+            }
             let remaining = &Cell::new(HEADERS_BYTES_MAX);
             let mut archive = Archive::new(Limited {
                 reader: &mut reader,
@@ -62,7 +90,8 @@ impl Root {
             let mut folders = Vec::new();
             for entry in archive.entries().map_err(PathError::Reader)? {
                 remaining.set(u64::MAX);
-                self.unpack_entry(entry.map_err(PathError::Reader)?, to, &mut folders, options)?;
+                let entry = entry.map_err(PathError::Reader)?;
+                self.unpack_entry(entry, to, is_resumable, &mut folders, options)?;
                 remaining.set(HEADERS_BYTES_MAX);
             }
             self.leave_folders(&mut folders, b"");
@@ -92,6 +121,7 @@ impl Root {
         &self,
         entry: Entry<'_, impl Read>,
         to: RelativePath<'_>,
+        is_resumable: bool,
         folders: &mut Vec<OpenFolder>,
         options: &mut CopyOptions<'_>,
     ) -> Result<(), PathError> {
@@ -101,7 +131,13 @@ impl Root {
         let path = RelativePath::parse(&path)?;
         self.leave_folders(folders, path.bytes());
         let header = entry.header();
-        match header.entry_type() {
+        let mut entry_type = header.entry_type();
+        let mut resumption = None;
+        if is_resumable && entry_type.as_byte() == resume::ENTRY_TYPE {
+            resumption = Some(Resumption::decode(header, path)?);
+            entry_type = EntryType::Regular;
+        }
+        match entry_type {
             EntryType::Directory if path.bytes().is_empty() => Ok(()),
             EntryType::Directory => {
                 options.reserve(ENTRY_BYTES)?;
@@ -110,6 +146,8 @@ impl Root {
                 // The next call reports why this fails, unless the directory exists.
                 if mkdirat(&dir, name, mode | Mode::RWXU).is_ok() {
                     options.sync_directory(dir.as_fd(), path.bytes())?;
+                } else if is_resumable {
+                    resume::remove_expired(self.fd(), path);
                 }
                 if let Some(modified) = exact_time(header) {
                     folders.push(OpenFolder {
@@ -126,7 +164,13 @@ impl Root {
                     exact_time(header).or(UNIX_EPOCH.checked_add(Duration::from_secs(seconds)));
                 let size = entry.size();
                 let target = Target::create_parents(self.fd(), path, options)?;
-                target.write_file(Exact(entry.take(size)), Some(mode), modified, options)?;
+                let content = Exact(entry.take(size));
+                match resumption {
+                    Some(resumption) => {
+                        target.resume(resumption, content, mode, modified, options)?
+                    }
+                    None => target.write_file(content, Some(mode), modified, options)?,
+                }
                 options.sync_directory(target.dir.as_fd(), path.bytes())
             }
             EntryType::Symlink => {

@@ -135,7 +135,7 @@ pub(super) async fn unpack(target: FileTarget, stream: &mut Stream) -> Result<()
         };
         target
             .root
-            .unpack(ChannelReader::new(queue), &target.path, &mut options)?;
+            .unpack_resumable(ChannelReader::new(queue), &target.path, &mut options)?;
         Ok(FilesResponse::Done { bytes: 0 })
     });
     let (unpacked, forwarded) = tokio::join!(unpacked, forward(chunks, stream));

@@ -70,12 +70,6 @@ impl Earlier {
         file.is_unchanged(path).then_some(&file.task)
     }
 
-    /// True if the receipt has the file as one of the current task.
-    pub(super) fn is_current(&self, path: &Path) -> bool {
-        self.writer_of(path)
-            .is_some_and(|old| is_same_attempt(&self.task, old) && old.state == self.task.state)
-    }
-
     /// True if the file is of an earlier run of the current task.
     pub(super) fn is_repaired(&self, path: &Path) -> bool {
         self.writer_of(path)

@@ -1,0 +1,248 @@
+"""`cp` and `files get` skip what is complete and continue what is not, where checksums match."""
+
+import contextlib
+import hashlib
+import os
+import socket
+import ssl
+import subprocess
+import threading
+import urllib.request
+
+import pytest
+
+from lab import PROGRAMS, UID, Lab
+from nodes import PASSWORD
+from study import Study
+from support.processes import wait_until
+
+MIB = 1 << 20
+# More than requests, checksums and one section that is sent again.
+OVERHEAD = MIB // 2
+
+
+class Link:
+    """Counts the bytes to and from a head. A connection beyond the limit stalls, or is cut."""
+
+    def __init__(self, limit, cuts):
+        self.bytes = 0
+        self.limit = limit
+        self.cuts = cuts
+
+    def copy(self, source, sink):
+        copied = 0
+        with contextlib.suppress(OSError):
+            while chunk := source.recv(1 << 16):
+                self.bytes += len(chunk)
+                copied += len(chunk)
+                if self.limit is None or copied < self.limit:
+                    sink.sendall(chunk)
+                elif self.cuts:
+                    self.limit = None
+                    break
+        with contextlib.suppress(OSError):
+            sink.shutdown(socket.SHUT_RDWR)
+        source.close()
+
+    def serve(self, listener, port):
+        with contextlib.suppress(OSError):
+            while True:
+                ends = [listener.accept()[0], socket.create_connection(("127.0.0.1", port))]
+                for end in ends:
+                    end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                for args in ends, ends[::-1]:
+                    threading.Thread(target=self.copy, args=args, daemon=True).start()
+
+
+@pytest.fixture(scope="module")
+def site():
+    with Lab.create(PROGRAMS, is_isolated=True) as site:
+        site.init()
+        site.add_alice()
+        site.join("process1")
+        site.wait_ready()
+        yield site
+
+
+@pytest.fixture
+def study(site, tmp_path):
+    return Study(site, tmp_path)
+
+
+@contextlib.contextmanager
+def linked(site, limit=None, cuts=False):
+    link = Link(limit, cuts)
+    ports = site.ports
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        threading.Thread(target=link.serve, args=(listener, ports["head1"]), daemon=True).start()
+        site.ports = ports | {"head1": listener.getsockname()[1]}
+        try:
+            yield link
+        finally:
+            site.ports = ports
+
+
+def traffic(study, *args):
+    with linked(study.site) as link:
+        study.goctl(*args)
+    return link.bytes
+
+
+def interrupt(study, args, folder, complete):
+    """Kills a command after these files of 3 MiB and 2 MiB of the next. Returns its partial."""
+
+    def partial_files():
+        if all((folder / name).exists() for name in complete):
+            return [path for path in folder.glob("*.part") if path.stat().st_size >= 2 * MIB]
+        return []
+
+    with linked(study.site, limit=(3 * len(complete) + 2.6) * MIB):
+        env = study.site.goctl_env("alice")
+        with subprocess.Popen([PROGRAMS / "goctl", *args], cwd=study.folder, env=env) as goctl:
+            try:
+                wait_until(lambda: partial_files() or goctl.poll() is not None, "a partial file")
+            finally:
+                goctl.kill()
+    return partial_files()[0]
+
+
+def fill(folder):
+    (folder / "a.d").mkdir(parents=True)
+    for name, size in {"a": 3 * MIB, "a.d/é\\ %41": 999, "b": 3 * MIB, "empty": 0}.items():
+        (folder / name).write_bytes(os.urandom(size))
+    return folder
+
+
+def digests(folder):
+    return {
+        str(path.relative_to(folder)): hashlib.sha256(path.read_bytes()).hexdigest()
+        for path in folder.rglob("*")
+        if path.is_file()
+    }
+
+
+def damage(path, offset):
+    """Changes a byte, and neither the size nor the time."""
+    before = path.stat()
+    content = bytearray(path.read_bytes())
+    content[offset] ^= 1
+    path.write_bytes(content)
+    os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+
+@pytest.fixture(params=["up", "down"])
+def copy(request, study):
+    """The arguments of a copy to or from a volume, its source and its destination."""
+    name = study.folder.name
+    if request.param == "up":
+        return ["cp", name, "data:"], fill(study.folder / name), study.site.data / name
+    return ["cp", f"data:{name}", "."], fill(study.site.data / name), study.folder / name
+
+
+def test_copy_sends_only_what_differs(study, copy):
+    args, source, target = copy
+    damage(interrupt(study, args, target, ["a"]), 3 * MIB // 2)
+    assert not (target / "b").exists()
+    assert traffic(study, *args) < 1.5 * MIB + OVERHEAD
+    assert digests(target) == digests(source)
+
+    inode = (target / "a").stat().st_ino
+    os.utime(source / "b", (1e9, 1e9))
+    assert traffic(study, *args) < OVERHEAD
+    assert (target / "a").stat().st_ino == inode
+    assert (target / "b").stat().st_mtime == 1e9
+
+    damage(source / "a", -1)
+    damage(source / "a.d/é\\ %41", 0)
+    assert traffic(study, *args) < 3 * MIB + OVERHEAD
+    assert digests(target) == digests(source)
+
+
+def test_shortened_source_leaves_no_old_end(study, copy):
+    args, source, target = copy
+    interrupt(study, args, target, [])
+    os.truncate(source / "a", MIB + 1)
+    study.goctl(*args)
+    assert digests(target) == digests(source)
+
+
+def test_partial_file_expires(study, copy):
+    args, source, target = copy
+    partial = interrupt(study, args, target, [])
+    (source / "a").unlink()
+    study.goctl(*args)
+    os.utime(partial, (1e9, 1e9))
+    study.goctl(*args)
+    assert digests(target) == digests(source)
+
+
+def test_cut_copy_continues_beside_a_huge_file(study):
+    source = fill(study.folder / "cut")
+    target = study.site.data / "cut"
+    target.mkdir()
+    os.chown(target, UID, UID)
+    with (target / "a0").open("w") as other:
+        other.truncate(1 << 40)
+    with linked(study.site, limit=5.5 * MIB, cuts=True) as link:
+        study.goctl("cp", "cut", "data:")
+    (target / "a0").unlink()
+    assert link.limit is None
+    assert link.bytes < 9 * MIB
+    assert digests(target) == digests(source)
+
+
+def test_results_resume_from_node_and_kept_copy_also_if_inherited(study):
+    script = "mkdir out; echo $n >out/a; head -c 3M /dev/urandom >reads; ln -s ../reads out/b"
+    first = study.submit("--wait", *study.sheet("liver,1 lung,2"), "--wrap", script)
+    study.goctl("rerun", "--changed", first, *study.sheet("lung,2 liver,3"))
+    job = str(study.last())
+    study.goctl("wait", job)
+    get = ["files", "get", job, "work/out"]
+    out = study.folder / "out"
+    study.goctl(*get, "expected")
+    for _source in "node", "kept copy":
+        interrupt(study, get, out / "0_lung", [])
+        assert traffic(study, *get) < 4 * MIB + OVERHEAD
+        assert traffic(study, *get) < OVERHEAD
+        assert digests(out) == digests(study.folder / "expected")
+        assert digests(out)["0_lung/b"] in (study.folder / ".goctl-results/out.jsonl").read_text()
+        damage(out / "0_lung/b", -1)
+        assert "out/b: it exists here; --force" in study.goctl(*get, code=1).stderr
+        (out / "0_lung/b").unlink()
+        study.goctl("keep", job, "out")
+
+
+def test_single_file_is_verified(study):
+    digest = study.run("--wrap", "head -c 3M /dev/urandom | tee f | sha256sum").stdout.split()[0]
+    get = ["files", "get", str(study.last()), "work/f", "--force"]
+    damage(interrupt(study, get, study.folder, []), 3 * MIB // 2)
+    assert traffic(study, *get) < 1.5 * MIB + OVERHEAD
+    assert digest in (study.folder / ".goctl-results/f.jsonl").read_text()
+    assert traffic(study, *get) < OVERHEAD
+    damage(study.folder / "f", -1)
+    study.goctl(*get)
+    assert digests(study.folder)["f"] == digest
+
+
+def test_guest_gets_no_checksum_of_an_upload(study, site):
+    site.api("admin", "PUT", "/users/bob", {"uid": UID + 1, "gid": UID + 1})
+    site.api("admin", "PUT", "/users/bob/password", {"password": PASSWORD})
+    site.login("bob")
+    (study.folder / "key").write_bytes(os.urandom(999))
+    script = "mkdir out; seq 999 >out/n; cp key out/copy; ln -s ../key out/link"
+    job = study.submit("--wait", "--upload=key", "--wrap", script)
+    study.goctl("share", job, "bob")
+
+    def checksums(user):
+        url = f"https://127.0.0.1:{site.ports['head1']}/api/v1/jobs/{job}/tasks/files"
+        headers = {"Authorization": f"Bearer {site.tokens[user]}", "GoDocker-Revision": "4"}
+        tls = urllib.request.HTTPSHandler(context=ssl._create_unverified_context())
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), tls)
+        request = urllib.request.Request(f"{url}?path=work/out&checksums_after=0", None, headers)
+        with opener.open(request) as response:
+            return response.read().decode()
+
+    secret = digests(study.folder)["key"]
+    assert checksums("alice").count(secret) == 2
+    assert checksums("bob").count('"sha256"') == 1
+    assert secret not in checksums("bob")
