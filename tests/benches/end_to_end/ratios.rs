@@ -63,7 +63,18 @@ pub(crate) fn limit(metric: &str) -> Option<Limit> {
 
         // A processor without SHA instructions reaches about half of the measured speeds.
         "upload_1gb_to_curl" => AtLeast(0.13),
-        "upload_1gb_one_head_to_curl" | "download_1gb_to_curl" => AtLeast(0.16),
+        "upload_1gb_one_head_to_curl" | "download_1gb_to_curl" => AtLeast(0.2),
+        "get_1gb_one_head_to_curl"
+        | "get_file_1gb_one_head_to_curl"
+        | "get_again_1gb_one_head_to_curl"
+        | "keep_1gb_one_head_to_curl" => AtLeast(0.25),
+        "results_of_1gb_one_head_to_curl" => AtLeast(1.0),
+        "cp_to_volume_1gb_one_head_to_curl" => AtLeast(0.2),
+        "cp_from_volume_1gb_one_head_to_curl" => AtLeast(0.4),
+        // What a file of 1 GB takes beyond one of 100 MB, which does not fill all buffers.
+        "transfer_goctl_memory_per_byte"
+        | "transfer_head_memory_per_byte"
+        | "transfer_worker_memory_per_byte" => AtMost(0.08),
         "upload_small_files_to_tar" => AtLeast(0.35),
         "download_small_files_to_tar" => AtLeast(0.28),
         "upload_memory_tenfold" => AtMost(2.0),

@@ -1,6 +1,8 @@
 //! Uploads and downloads, beside `curl` from nginx over TLS and `tar` through a pipe. An upload is
 //! timed until its job is acknowledged.
 
+mod one_head;
+
 use std::fs;
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
@@ -13,6 +15,8 @@ use crate::command::{self, Cost, start_cluster};
 use crate::report::{Report, print_line};
 
 const LARGE_BYTES: u64 = 1_000_000_000;
+/// Runs of `curl` and of each transfer with one head.
+const RUNS: usize = 3;
 const SMALL_FILES: usize = 20_000;
 const SMALL_FILE_BYTES: usize = 2_000;
 
@@ -46,10 +50,15 @@ pub(crate) fn measure(report: &mut Report) -> anyhow::Result<()> {
     run("openssl req -x509 -newkey ed25519 -nodes -subj /CN=bench -keyout key -out certificate")?;
     let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
     let _server = Server::start(dir, port)?;
-    let curl = run(&format!(
-        "curl -fsSk --noproxy '*' -o copy https://127.0.0.1:{port}/file"
-    ))?;
-    run("cmp copy large/file; rm copy; mkdir copy")?;
+    let mut curls = Vec::new();
+    for _ in 0..RUNS {
+        curls.push(run(&format!(
+            "curl -fsSk --noproxy '*' -o copy https://127.0.0.1:{port}/file"
+        ))?);
+        run("cmp copy large/file; rm copy")?;
+    }
+    let curl = fastest(curls);
+    run("mkdir copy")?;
     let tar = run("tar -c small | tar -x -C copy")?;
     print_line(&format!(
         "curl: {:.2} s; tar: {:.2} s",
@@ -60,10 +69,8 @@ pub(crate) fn measure(report: &mut Report) -> anyhow::Result<()> {
     let tenth = round_trip(&cluster, dir, "tenth")?;
     let large = round_trip(&cluster, dir, "large")?;
     drop(cluster);
-    let alone = round_trip(&start_cluster(1)?, dir, "large")?;
     for (metric, baseline, cost) in [
         ("upload_1gb_to_curl", curl, large.upload),
-        ("upload_1gb_one_head_to_curl", curl, alone.upload),
         ("download_1gb_to_curl", curl, large.download),
         ("upload_small_files_to_tar", tar, small.upload),
         ("download_small_files_to_tar", tar, small.download),
@@ -82,7 +89,13 @@ pub(crate) fn measure(report: &mut Report) -> anyhow::Result<()> {
     ] {
         report.add_ratio(metric, growth);
     }
-    Ok(())
+    one_head::measure(report, dir, curl)
+}
+
+/// A virtual machine can take twice as long for memory that it has not used for a while.
+fn fastest(mut costs: Vec<Cost>) -> Cost {
+    costs.sort_by(|one, other| one.seconds.total_cmp(&other.seconds));
+    costs[0]
 }
 
 fn round_trip(cluster: &Cluster, dir: &Path, folder: &str) -> anyhow::Result<RoundTrip> {
