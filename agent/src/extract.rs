@@ -263,6 +263,14 @@ impl Extraction<'_> {
                 role += &format!(", inherits tasks of job {source}");
                 sources.insert(source, job.id);
             }
+            if let Some(keep_on) = job.spec.keep_on() {
+                let paths = keep_on.paths.join(", ");
+                role += &format!(
+                    ", without {paths}, which is in {}/{}",
+                    keep_on.destination(),
+                    job.id
+                );
+            }
             writeln!(
                 self.report,
                 "{name}: files: {}, state of the job: {}{role}",

@@ -71,6 +71,8 @@ pub(crate) struct FileTarget {
 pub(crate) struct FileNode {
     name: String,
     is_removed: bool,
+    /// True if the attempt has results on a volume.
+    is_published: bool,
     /// Hint if the node denies access.
     denied_hint: &'static str,
 }
@@ -201,9 +203,13 @@ impl Caller {
         };
         let permits = (permit, of_source);
         let is_root_active = record.spec().run_as_root && !record.is_finished();
-        let denied_hint = denied_hint(access, &path, is_root_active);
+        let denied_hint = if requested.is_published && access == Access::Read {
+            "results on a volume need your own permissions there, or a share of their job"
+        } else {
+            denied_hint(access, &path, is_root_active)
+        };
         let node = snapshot.data.node(requested.node);
-        Ok(FileTarget {
+        let target = FileTarget {
             file: FileRef {
                 requester: self.name().clone(),
                 attempt: requested.id,
@@ -211,17 +217,38 @@ impl Caller {
                 owner,
                 path,
                 root: FileRoot::Attempt,
+                is_published: requested.is_published,
             },
             node: FileNode {
                 name: node.map_or_else(|| requested.node.to_string(), |node| node.name.clone()),
                 is_removed: node.is_none(),
+                is_published: requested.is_published,
                 denied_hint,
             },
             permits,
             is_for_guest: record.is_for_guest,
             is_finished: requested.finished,
             disk_quotas: disk_quotas(&snapshot.data, &record, &requested),
-        })
+        };
+        // Emptying the working directory frees only the node.
+        if access == Access::Write && target.file.path != ::results::paths::WORK {
+            self.require_unpublished(&target.file).await?;
+        }
+        Ok(target)
+    }
+
+    async fn require_unpublished(&self, file: &FileRef) -> Result<(), Error> {
+        let Some(published) = self.service.results.published_at(file).await? else {
+            return Ok(());
+        };
+        let folder = published.folder;
+        Err(Error::conflict(
+            format!(
+                "{:.200} belongs to a path that is kept in {}/{}",
+                file.path, folder.volume, folder.path
+            ),
+            "the cluster changes nothing there; removing `work` frees the node",
+        ))
     }
 }
 
@@ -267,6 +294,10 @@ fn node_error(error: BackendError, node: &FileNode) -> Error {
                 .with_hint("the files are on that node: retry when `goctl nodes` shows it as ready")
         }
         BackendError::File(FileError::Denied, _) => Error::from(error).with_hint(node.denied_hint),
+        BackendError::File(FileError::Damaged, _) if node.is_published => {
+            let hint = "restore it on the volume, or delete it and use `goctl rerun --missing`";
+            Error::from(error).with_hint(hint)
+        }
         other => Error::from(other),
     }
 }

@@ -3,6 +3,7 @@
 pub(crate) mod confinement;
 pub(crate) mod control;
 pub(crate) mod counts;
+mod destination_checks;
 pub(crate) mod diagnosis;
 pub(crate) mod image_ids;
 pub(crate) mod images;

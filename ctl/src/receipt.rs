@@ -47,6 +47,12 @@ pub(crate) struct JobEntry {
     pub(crate) environment: Option<String>,
     pub(crate) packages: Vec<String>,
     pub(crate) results_of: Vec<String>,
+    /// The sources of its inputs, without the queries of URLs.
+    pub(crate) inputs: Vec<String>,
+    /// The volumes that it has mounted.
+    pub(crate) volumes: Vec<String>,
+    /// The volume and the path on which it keeps results.
+    pub(crate) kept_on: Option<String>,
     /// True if its owner had changed some of its files in the cluster.
     pub(crate) was_edited: bool,
     /// What the download has said about outdated results.

@@ -1,11 +1,13 @@
 #!/usr/bin/env bash
-# The stage `node` of `make test-vm`. Runs as root in a machine of machine.sh, one step per call:
+# The stages `node` and `nfs` of `make test-vm`. Runs as root in a machine, one step per call:
 #
 #   checks.sh install           install the packages, check the host, create a cluster, log in
 #   checks.sh jobs KIND         run jobs; KIND is a runtime, docker or process
 #   checks.sh prereboot KIND    start jobs that a reboot will interrupt
 #   checks.sh postreboot        check the states of these jobs
 #   checks.sh shutdown          check the order in which the last shutdown has stopped the units
+#   checks.sh nfs_server        export a directory, and mount it as the volume nas
+#   checks.sh nfs_study KIND    run a study on that volume
 #
 # Prints the result of each check. A step fails if one of its checks fails.
 set -euo pipefail
@@ -18,6 +20,7 @@ STATE_FILE=$HERE/interrupted-jobs
 CGROUP_DIR=/sys/fs/cgroup/godocker.slice
 
 source "$HERE/expect.sh"
+source "$HERE/nfs.sh"
 
 # --- Jobs ---
 
@@ -304,7 +307,7 @@ step_shutdown() {
 }
 
 case ${1:-} in
-    install | jobs | prereboot | postreboot | shutdown) "step_$1" "${@:2}" ;;
-    *) echo "usage: checks.sh install|jobs KIND|prereboot KIND|postreboot|shutdown" >&2; exit 2 ;;
+    install | jobs | prereboot | postreboot | shutdown | nfs_*) "step_$1" "${@:2}" ;;
+    *) echo "usage: checks.sh STEP [KIND]; its first lines list the steps" >&2; exit 2 ;;
 esac
 [ "$failures" = 0 ]

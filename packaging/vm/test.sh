@@ -4,6 +4,7 @@
 #   packaging/vm/test.sh [STAGE…]      default: all stages, in this order
 #
 #   node              one node: limits, usage, restarts, reboot, power failure (checks.sh)
+#   nfs               a study with its results on an NFS server with root_squash (nfs.sh)
 #   lab               the playbook on Debian 12 and 13, and "Everyday work" as a user (lab.sh)
 #   install           three heads and a worker on fresh machines, by the handbook (install.sh)
 #   install-previous  the same with the packages and the handbook of the previous commit
@@ -17,7 +18,7 @@
 #   restore           destroy all heads, and restore a backup on a new machine
 #   remove            remove and purge the packages (install.sh)
 #
-# The first four start fresh machines. The others continue on the cluster of an earlier stage.
+# The first five start fresh machines. The others continue on the cluster of an earlier stage.
 #
 #   KEEP=yes           leaves the machines running, for machine.sh or for a call with further stages
 #   PREVIOUS           the commit from which to upgrade; default: the last release
@@ -28,7 +29,7 @@ shopt -s inherit_errexit
 cd "$(dirname "$0")/../.."
 source packaging/env.sh
 
-ALL_STAGES='node lab install install-previous upgrade certificates storage head-only backup
+ALL_STAGES='node nfs lab install install-previous upgrade certificates storage head-only backup
     replace recover restore remove'
 MACHINE=packaging/vm/machine.sh
 PACKAGES=$GODOCKER_CACHE/vm/packages
@@ -96,6 +97,18 @@ stage_node() {
     check_node postreboot
 }
 
+stage_nfs() {
+    local runtime
+    "$MACHINE" create node1
+    start_machines node1
+    download_packages current node1
+    check_node install
+    check_node nfs_server
+    for runtime in docker process; do
+        check_node nfs_study "$runtime"
+    done
+}
+
 clean_up() {
     local status=$? host
     if [ "$status" != 0 ]; then
@@ -112,7 +125,7 @@ for stage in "${stages[@]}"; do
     declare -F "stage_${stage//-/_}" >/dev/null ||
         fail "unknown stage $stage: use some of $(xargs <<<"$ALL_STAGES")"
 done
-if [[ ${stages[0]} != @(node|lab|install|install-previous) && -z $("$MACHINE" list) ]]; then
+if [[ ${stages[0]} != @(node|nfs|lab|install|install-previous) && -z $("$MACHINE" list) ]]; then
     fail "stage ${stages[0]} needs a cluster: put the stage install before it"
 fi
 
@@ -121,7 +134,7 @@ packaging/setup.sh vm
 build_packages . current
 [[ " ${stages[*]} " != *' install-previous '* ]] || (build_previous_packages)
 
-[[ ${stages[0]} != @(node|lab|install|install-previous) ]] || rm -rf "$STATE"
+[[ ${stages[0]} != @(node|nfs|lab|install|install-previous) ]] || rm -rf "$STATE"
 mkdir -p "$STATE"
 touch "$STATE"/{ca,examples-run}
 trap clean_up EXIT

@@ -73,12 +73,15 @@ def with_python(study, job, rows):
     return study.python(f"print(*{plan}.jobs)").stdout.split()
 
 
-@pytest.mark.parametrize("client", [with_goctl, with_python])
-def test_random_corrections_equal_a_fresh_run(study, client):
+@pytest.mark.parametrize(
+    ("client", "options"),
+    [(with_goctl, []), (with_python, []), (with_goctl, ["--keep=.", "--keep-on=data/random"])],
+)
+def test_random_corrections_equal_a_fresh_run(study, client, options):
     seed = int(os.environ.get("SEED", random.randrange(10**6)))
     rng = random.Random(seed)
     rows = [f"s{number},{rng.randrange(4)}" for number in range(5)]
-    _, align, _, _ = pipeline(study, " ".join(rows))
+    _, align, _, _ = pipeline(study, " ".join(rows), *options)
     for round in range(3):
         done = {row for row in rows if not row.endswith(",0")}
         rng.shuffle(rows)

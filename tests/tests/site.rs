@@ -36,6 +36,7 @@ subjects! {
     images: images, registry;
     jobs: jobs, schedules, sizing;
     kept: kept;
+    kept_on_volumes: destinations, keep_on;
     kept_stores: kept_stores;
     launchers_and_requests: job_control, launchers, several_nodes;
     node_resources: devices, node_resources, workstations;

@@ -24,6 +24,7 @@ pub mod node_lifecycle;
 pub mod outcome;
 pub mod probe_state;
 pub mod progress;
+pub mod publishing;
 pub mod run_state;
 pub mod runtime_error;
 pub mod session_state;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use agent_core::barrier::Barriers;
 use agent_core::limit::{ConcurrencyLimit, Permit};
+use agent_core::publishing::is_accepted;
 use api::{JobConnection, JobPeer};
 use bytes::Bytes;
 use model::command::DrainNode;
@@ -16,11 +17,12 @@ use model::files::lineage::{ResultPart, ResultSelection};
 use model::files::volume_view::{MountPoints, VolumeOrder};
 use model::jobs::Job;
 use model::jobs::assignment::AttemptRef;
+use model::jobs::attempt::AttemptResult;
 use model::nodes::availability::Observation;
-use model::store::ReplicatedStore;
+use model::store::{ReplicatedStore, StoreError};
 use model::text::truncated;
 use model::users::UserName;
-use model::{Command, JobId, Millis, NodeId, State};
+use model::{Command, JobId, Millis, NodeId, State, TaskId};
 use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -74,6 +76,7 @@ enum Target {
     Step(Box<Stream>, Permit),
     Results(mpsc::Receiver<ResultPart<Bytes>>),
     Jobs(Vec<JobId>),
+    Acceptance(bool),
     Volumes,
 }
 
@@ -150,6 +153,7 @@ impl Calls {
             CallRequest::SelectedResults(attempt, position, selection) => {
                 self.request_results(node, attempt, position, Some(selection))
             }
+            CallRequest::Acceptance(attempt) => Box::pin(self.acceptance(attempt)).await,
             CallRequest::Observe(observation) => self.observe(node, observation).await,
             CallRequest::Volumes => self.require_leader().map(|()| Target::Volumes),
             CallRequest::NeededResults => self.needed_results().await,
@@ -165,6 +169,10 @@ impl Calls {
                 for list in jobs.chunks(LISTED_JOBS_MAX).chain([&[][..]]) {
                     stream.sender.send(&list).await.ok()?;
                 }
+                stream.sender.finish().ok()?;
+            }
+            Ok(Target::Acceptance(is_accepted)) => {
+                stream.sender.send(&is_accepted).await.ok()?;
                 stream.sender.finish().ok()?;
             }
             Ok(Target::Volumes) => timeout(REQUEST_TIMEOUT, self.send_volumes(node, stream))
@@ -223,6 +231,34 @@ impl Calls {
         Ok(Target::Jobs(
             self.raft.read().needed_results().into_iter().collect(),
         ))
+    }
+
+    async fn acceptance(&self, attempt: AttemptRef) -> Result<Target, CallError> {
+        self.raft.barrier().await.map_err(CallError::unavailable)?;
+        let id = attempt.attempt.task;
+        let state = self.raft.read();
+        if state.placed_attempt(attempt).is_some() {
+            return Err(CallError::unavailable("the attempt has not ended"));
+        }
+        let attempts = match state.task(id) {
+            Some((_, task)) => task.finished_attempts.clone(),
+            None => self
+                .past_attempts(id)
+                .await
+                .map_err(CallError::unavailable)?,
+        };
+        let unknown = || CallError::Refused("the cluster has no record of the attempt".into());
+        is_accepted(attempt, &attempts)
+            .map(Target::Acceptance)
+            .ok_or_else(unknown)
+    }
+
+    async fn past_attempts(&self, id: TaskId) -> Result<Vec<AttemptResult>, StoreError> {
+        if let Some(Some(task)) = self.raft.finished_tasks(vec![id]).await?.pop() {
+            return Ok(task.attempts);
+        }
+        let job = self.raft.finished_job(id.job).await?;
+        Ok(job.map(|job| job.attempts).unwrap_or_default())
     }
 
     async fn connect_step(

@@ -33,7 +33,7 @@ use crate::limits::{MOUNT_NAME_BYTES_MAX, STACKED_MOUNTS_MAX};
 use crate::mountinfo;
 use crate::name::truncated;
 use crate::resolve::ResolvedDir;
-use detached::clone_mount;
+pub(crate) use detached::clone_mount;
 
 /// Permissions of the directory of mount points: only its owner can enter.
 const DIRECTORY_MODE: u32 = 0o700;

@@ -10,6 +10,7 @@ mod chown;
 mod copy;
 mod layer;
 mod list;
+mod mounted;
 mod read;
 mod remove;
 mod sync;

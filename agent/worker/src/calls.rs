@@ -89,6 +89,24 @@ impl CallClient {
         }
     }
 
+    /// Whether the folder of an ended attempt counts; `None` if the cluster cannot tell. Waits as
+    /// long as no head responds.
+    pub(crate) async fn acceptance(&self, attempt: AttemptRef) -> Option<bool> {
+        loop {
+            match self.call(&CallRequest::Acceptance(attempt), 0).await {
+                Ok(mut stream) => {
+                    let answer = timeout(RESPONSE_TIMEOUT, stream.receiver.receive()).await;
+                    if let Ok(Ok(Some(is_accepted))) = answer {
+                        return Some(is_accepted);
+                    }
+                }
+                Err(CallError::Refused(_)) => return None,
+                Err(CallError::Unavailable(_)) => {}
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+
     /// The jobs whose results other jobs still need; `None` if no head responds.
     pub(crate) async fn needed_results(&self) -> Option<BTreeSet<JobId>> {
         let mut stream = self.call(&CallRequest::NeededResults, 0).await.ok()?;

@@ -15,11 +15,14 @@ mod extra_files;
 pub(crate) mod given;
 pub(crate) mod layers;
 mod measured_usage;
+pub(crate) mod mounted;
 pub(crate) mod needed;
+pub(crate) mod published;
 pub(crate) mod results;
 pub(crate) mod retention;
 pub(crate) mod shared;
 pub(crate) mod summary;
+pub(crate) mod tree_summary;
 pub(crate) mod uploaded;
 
 use std::fs::{DirBuilder, OpenOptions};
@@ -118,6 +121,16 @@ pub(crate) fn replace_json(path: &Path, value: &impl serde::Serialize) -> io::Re
     let mut file = (options.write(true).create_new(true).mode(MODE)).open(&temporary)?;
     file.write_all(&serde_json::to_vec(value)?)?;
     std::fs::rename(&temporary, path)
+}
+
+/// Replaces a private file, so that a power loss leaves either its old or its new content.
+pub(crate) fn write_durably(path: &Path, content: &[u8]) -> io::Result<()> {
+    let dir = path.parent().ok_or(io::ErrorKind::InvalidFilename)?;
+    let mut file = tempfile::NamedTempFile::new_in(dir)?;
+    file.write_all(content)?;
+    file.as_file().sync_data()?;
+    file.persist(path)?;
+    std::fs::File::open(dir)?.sync_all()
 }
 
 /// Returns the path of one of the attempt's two logs.

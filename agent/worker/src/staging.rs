@@ -4,16 +4,18 @@
 //! need, and there are no more such threads than attempts.
 
 mod address;
+mod destinations;
 mod failure;
 mod http;
 mod inputs;
 mod matches;
 mod outputs;
+mod publish;
 mod results;
 mod s3;
 
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,6 +37,7 @@ use crate::calls::CallClient;
 use crate::files::attempt_dirs::AttemptDirs;
 use crate::files::disk_usage::QuotaReservation;
 use crate::uploads::{AttemptUploads, UploadCache};
+pub(crate) use destinations::denial;
 use http::Http;
 
 /// Longest time for all inputs of an attempt, and for all its outputs.
@@ -85,6 +88,8 @@ pub(crate) struct InputStorage<'a> {
     pub(crate) layer_owner: Option<&'a AttemptMeta>,
     /// True from cluster version 4 on: heads list results, and layers can have others below them.
     pub(crate) shares_copies: bool,
+    /// True if results on a volume can be mounted in the working directory.
+    pub(crate) can_mount: bool,
 }
 
 /// Runs `work` on a new thread for at most `limit`. Returns `None` if `stopped` completes first.
@@ -134,6 +139,10 @@ impl Transfer {
         quota: &mut QuotaReservation,
     ) -> Result<Vec<String>, TransferError> {
         let storage = node.storage;
+        // An earlier try may have got that far.
+        storage
+            .unmount_results(&self.attempt_dir, &self.ids)
+            .map_err(about("inputs"))?;
         storage.evict_inputs();
         if storage.is_low_on_space() {
             return Err(node_fault("the node is short of disk space".into()));
@@ -175,8 +184,25 @@ impl Transfer {
                 .record_given(&self.attempt_dir, &self.ids, &taken.origins)
                 .map_err(about("inputs"))?;
         }
-        self.fetch_named_inputs(secrets, node.cache, &mut options)?;
+        self.mount_results(node, taken.mounts)?;
+        let paths = self.fetch_named_inputs(secrets, node.cache, &mut options)?;
+        self.record_fetched(storage, &paths)?;
         Ok(taken.notes)
+    }
+
+    /// Fails if somebody has changed a result that the attempt reads in place. Blocks.
+    pub(crate) fn check_mounted(&self, storage: &AttemptDirs) -> Result<(), TransferError> {
+        Ok(storage.check_mounted(&self.attempt_dir, &self.ids)?)
+    }
+
+    /// See [`AttemptDirs::unmount_results`].
+    pub(crate) fn unmount_results(
+        &self,
+        storage: &AttemptDirs,
+    ) -> Result<Vec<PathBuf>, TransferError> {
+        storage
+            .unmount_results(&self.attempt_dir, &self.ids)
+            .map_err(about("inputs"))
     }
 
     fn unpack_uploads(
@@ -259,11 +285,15 @@ impl Transfer {
 
     /// The row of the task, if its inputs or outputs name columns. Blocks.
     fn entry(&self, cache: Option<&Arc<UploadCache>>) -> Result<String, TransferError> {
-        let spec = &self.assignment.spec;
-        if spec.placeholder_columns().is_empty() {
+        if self.assignment.spec.placeholder_columns().is_empty() {
             return Ok(String::new());
         }
-        if spec.attachments().entries.is_some() {
+        self.own_entry(cache)
+    }
+
+    /// The row or the entry of the task; empty if it has none. Blocks.
+    fn own_entry(&self, cache: Option<&Arc<UploadCache>>) -> Result<String, TransferError> {
+        if self.assignment.spec.attachments().entries.is_some() {
             let entry = self.uploads(cache)?.entry().map_err(PathError::Reader);
             return entry.map_err(about("the sheet"));
         }

@@ -12,12 +12,7 @@ pub fn describe(kept: &KeptJob) -> String {
     let state = match (&kept.message, kept.state) {
         (Some(message), state) => format!("{}: {message}", <&str>::from(state)),
         (None, KeptState::Pending) => "not copied yet".into(),
-        (None, _) => format!(
-            "{} {}, {}",
-            kept.files,
-            if kept.files == 1 { "file" } else { "files" },
-            format::size(kept.size_bytes)
-        ),
+        (None, _) => stored(kept),
     };
     let inputs = if kept.inputs_removed {
         "; without its inputs"
@@ -25,6 +20,23 @@ pub fn describe(kept: &KeptJob) -> String {
         ""
     };
     format!("{}: {state}{inputs}", kept.paths.join(", "))
+}
+
+/// How much is kept, and on which volume.
+fn stored(kept: &KeptJob) -> String {
+    let amount = |files, bytes| {
+        let noun = if files == 1 { "file" } else { "files" };
+        format!("{files} {noun}, {}", format::size(bytes))
+    };
+    let in_cluster = amount(kept.files, kept.size_bytes);
+    let Some(on) = kept.on_volume.as_ref().filter(|on| on.files > 0) else {
+        return in_cluster;
+    };
+    let on_volume = format!("{}, in {}", amount(on.files, on.size_bytes), on.folder);
+    if kept.files == 0 {
+        return on_volume;
+    }
+    format!("{on_volume}; {in_cluster} in the cluster")
 }
 
 /// One item for each job together with its repairs, which are removed with it.

@@ -4,16 +4,10 @@ use std::path::{Component, Path, PathBuf};
 
 use api_types::files::record::{FileRecord, FileRecordKind};
 
-/// Characters of a sample in the name of a task's directory.
-const SAMPLE_CHARS_MAX: usize = 50;
-
-/// The name of a task's directory: its index, which keeps equal samples apart, and its sample.
+/// The name of the directory of a task of an array.
 pub fn task_label(task: &FileRecord) -> Option<String> {
-    let entry = task.entry.as_deref().unwrap_or_default();
-    let words = entry.split(|letter: char| !letter.is_alphanumeric() && !"-_.+".contains(letter));
-    let sample = Vec::from_iter(words.filter(|word| !word.is_empty())).join("_");
-    let label = format!("{}_{sample:.SAMPLE_CHARS_MAX$}", task.task?);
-    Some(label.trim_end_matches(['_', '.']).into())
+    let sample = task.entry.as_deref().unwrap_or_default();
+    Some(api_types::row::label(task.task?, sample))
 }
 
 /// The place of a record in two parts: `to` or the folder that replaces it, and the rest. `below`

@@ -29,6 +29,8 @@ pub enum ErrorKind {
     Damaged,
     /// The same, and the node does not have these bytes either.
     Lost,
+    /// The reader may not use the volume that has the path.
+    Denied,
     /// The path does not exist.
     Missing,
     /// The path is a directory.

@@ -39,7 +39,7 @@ pub enum Kind {
     Unreadable(String),
     /// The copy does not have it. The text says why its node does not deliver it either.
     NotKept(Omission, String),
-    /// The copy should have it, and no intact bytes can be found.
+    /// The copy or the volume should have it, and no intact bytes can be found.
     Damaged(String),
 }
 

@@ -5,6 +5,7 @@
 mod check;
 mod comparison;
 mod copier;
+mod fitting;
 mod keeper;
 mod removal;
 mod settle;

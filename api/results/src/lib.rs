@@ -14,6 +14,7 @@ pub mod keep;
 pub mod node;
 pub mod paths;
 mod presence;
+pub mod published;
 pub mod read;
 pub mod store;
 pub mod study;

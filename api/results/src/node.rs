@@ -45,6 +45,8 @@ pub struct FileRef {
     pub path: String,
     /// The directory that the path is relative to.
     pub root: FileRoot,
+    /// See [`crate::read::Attempt::is_published`].
+    pub is_published: bool,
 }
 
 /// The response to one request.
@@ -151,6 +153,7 @@ impl NodeItems {
                     details.is_uploaded |= self.is_in_uploaded;
                     Kind::File(section)
                 }
+                RecordKind::Changed(reason) => Kind::Damaged(reason),
                 RecordKind::Directory => Kind::Directory,
                 RecordKind::Link(target) => Kind::Link(target),
                 RecordKind::Absent => Kind::Absent,

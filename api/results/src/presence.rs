@@ -19,8 +19,8 @@ const BATCHES_MAX: usize = 3;
 const NODES_MAX: usize = 16;
 
 impl Results {
-    /// Those of these tasks of arrays whose node does not confirm their directory. A kept copy or
-    /// shared storage may still have them.
+    /// Those of these tasks of arrays whose node does not confirm their directory. A kept copy, a
+    /// volume or shared storage may still have them.
     pub async fn unconfirmed(
         &self,
         owner: &UserName,
@@ -52,7 +52,7 @@ impl Results {
         let mut by_node = BTreeMap::<_, Vec<_>>::new();
         for (task, record) in tasks.iter().zip(records) {
             match record.as_ref().and_then(|record| record.attempts.last()) {
-                Some(last) if is_ready(last.node) => by_node
+                Some(last) if is_ready(last.node) && last.publication().is_none() => by_node
                     .entry(last.node)
                     .or_default()
                     .push(task.attempt(last.number)),
@@ -85,6 +85,7 @@ impl Results {
             owner: owner.clone(),
             path: String::new(),
             root: FileRoot::Attempt,
+            is_published: false,
         };
         let query = RecordQuery {
             further: attempts[1..].into(),

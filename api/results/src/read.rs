@@ -1,5 +1,5 @@
 //! Reads the files of attempts. Lists, single files, archives, downloads, consumers and new copies
-//! all get them from [`Reader`], which merges the kept copy with what the node has.
+//! all get them from [`Reader`], which merges the volume, the kept copy and what the node has.
 
 mod archive;
 mod content;
@@ -12,6 +12,7 @@ mod packing;
 mod reader;
 mod selection;
 mod streams;
+mod volume;
 
 use std::time::Duration;
 
@@ -66,6 +67,8 @@ pub struct Attempt {
     pub id: AttemptId,
     /// Its node.
     pub node: NodeId,
+    /// True if it has results on a volume, and these are wanted.
+    pub is_published: bool,
 }
 
 /// The response to a request for one path of one attempt.
@@ -91,6 +94,7 @@ impl Request {
             owner: self.owner.clone(),
             path: self.path.clone(),
             root: FileRoot::Attempt,
+            is_published: attempt.is_published,
         }
     }
 }

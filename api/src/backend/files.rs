@@ -79,6 +79,12 @@ pub trait FileBackend: Send + Sync {
     /// # Errors
     /// See [`FileBackend::write`].
     async fn unpack(&self, at: FileRef, archive: Content) -> Result<u64, BackendError>;
+
+    /// Fails unless the user could create a path on a volume.
+    ///
+    /// # Errors
+    /// See [`FileBackend::write`].
+    async fn probe(&self, at: FileRef) -> Result<(), BackendError>;
 }
 
 /// The blobs of complete uploads that a head lacks.
@@ -211,6 +217,7 @@ impl From<ReadError> for BackendError {
             ErrorKind::Removed | ErrorKind::Purged => FileError::NoDirectory,
             ErrorKind::StoreUnavailable => FileError::StoreUnavailable,
             ErrorKind::Damaged | ErrorKind::Lost => FileError::Damaged,
+            ErrorKind::Denied => FileError::Denied,
             ErrorKind::Missing => FileError::Missing,
             ErrorKind::IsDirectory => FileError::IsDirectory,
             ErrorKind::NotDirectory => FileError::NotDirectory,

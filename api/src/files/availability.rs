@@ -66,6 +66,10 @@ pub(crate) async fn unavailable_tasks(
         extent: Extent::Children,
         ..RecordQuery::default()
     };
+    if !state.volumes_of_step(job).is_empty() {
+        // People can change any file on a volume.
+        query.extent = Extent::Names;
+    }
     if needs.paths.is_empty() {
         paths.push((String::new(), false));
         query = RecordQuery::of_presence();
@@ -109,6 +113,7 @@ pub(crate) async fn unavailable_tasks(
 fn is_safely_kept(state: &State, job: JobId, path: &str) -> bool {
     state.kept_job(job).is_some_and(|kept| {
         kept.status == KeepStatus::Done
+            && kept.request.on_volume.is_none()
             && kept.damage.is_none()
             && !state.is_copy_lost(job)
             && kept.copy.iter().any(|copy| copy.summary.gap.is_none())
@@ -141,10 +146,13 @@ impl Sink for Survey {
     }
 
     async fn fail(&mut self, error: ReadError) -> Result<(), Error> {
-        // These end by themselves, and are no reason to compute again.
+        // These are no reason to compute again.
         if matches!(
             error.kind,
-            ErrorKind::NodeBusy | ErrorKind::StoreUnavailable | ErrorKind::Log(_)
+            ErrorKind::NodeBusy
+                | ErrorKind::StoreUnavailable
+                | ErrorKind::Denied
+                | ErrorKind::Log(_)
         ) {
             return Err(error.into());
         }

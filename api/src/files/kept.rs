@@ -69,11 +69,9 @@ pub(crate) async fn keep_job(
     if paths.is_empty() && !is_removal {
         paths = state
             .kept_job(id.job)
-            .filter(|kept| !kept.request.paths.is_empty())
-            .map_or_else(
-                || vec![WHOLE_DIRECTORY.into()],
-                |kept| kept.request.paths.clone(),
-            );
+            .map(|kept| kept.request.all_paths())
+            .filter(|paths| !paths.is_empty())
+            .unwrap_or_else(|| vec![WHOLE_DIRECTORY.into()]);
     }
     if let Some(message) = paths_error(&paths) {
         return Err(Error::invalid(
@@ -100,6 +98,7 @@ pub(crate) async fn keep_job(
             name: record.spec().name.clone(),
             paths: paths.clone(),
             uploads: record.spec().attachments().kept_ids(&owner),
+            on_volume: record.spec().keep_on().cloned(),
         };
         let wanted = if is_removal {
             ResultsChange::Withdraw(request.paths)
@@ -177,7 +176,7 @@ pub(super) fn check_heirs(
     for heir in state.heirs_of(job) {
         if state
             .kept_job(heir)
-            .is_some_and(|kept| kept.request.paths.iter().any(&is_removed))
+            .is_some_and(|kept| kept.request.all_paths().iter().any(&is_removed))
         {
             return Err(Error::conflict(
                 format!("job {heir} is kept, and has inherited results of job {job}"),

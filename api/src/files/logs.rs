@@ -130,6 +130,7 @@ impl Caller {
             owner: request.owner.clone(),
             path: log_name(request.stream).into(),
             root: FileRoot::Attempt,
+            is_published: false,
         };
         match self.service.results.open(&file, Audience::User).await? {
             Answer::Found(kept) => {

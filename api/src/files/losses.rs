@@ -160,8 +160,10 @@ pub(crate) async fn job_losses(
     let mut released = released_with(&caller, state, id.job);
     // Single paths can be removed, unless a correction keeps them.
     let has_heirs = released.iter().any(|(job, kept)| {
-        let mut paths = kept.request.paths.iter();
-        paths.all(|path| check_heirs(state, *job, |other| other == path).is_err())
+        let paths = kept.request.all_paths();
+        paths
+            .iter()
+            .all(|path| check_heirs(state, *job, |other| other == path).is_err())
     });
     if has_heirs || kept_original(&caller, state, id.job).is_some() {
         released.clear();

@@ -20,6 +20,7 @@ use model::jobs::Job;
 use model::jobs::attempt::Attempt;
 use model::text::truncated;
 use notation::result_paths::{place, stays_inside, task_label, unescape};
+use results::published::Publications;
 use results::read::{Audience, Packing};
 use results::{ErrorKind, Item, Kind, ReadError};
 use sha2::{Digest as _, Sha256};
@@ -73,6 +74,8 @@ struct Archive<'a> {
     is_edited: bool,
     /// True if the owner of the consumer may repeat the producer.
     is_own: bool,
+    /// Set if the node may read results on their volumes.
+    publications: Option<Publications>,
 }
 
 /// The task whose records arrive.
@@ -185,7 +188,7 @@ impl ResultRequest {
         let mut reader =
             TaskReader::new(caller, snapshot, producer.into(), selection, &sources).await?;
         reader.reads_only_successes = true;
-        let listed_max = if job.array.is_some() {
+        let listed_max = if job.array.is_some() || !lineage.volumes.is_empty() {
             SHARED_LISTED_TASKS_MAX
         } else {
             LISTED_TASKS_MAX
@@ -199,10 +202,12 @@ impl ResultRequest {
             require_success(&mut reader, producer).await?;
         }
         let record = caller.find_results(snapshot, producer.into()).await?;
+        let reads_in_place = !lineage.volumes.is_empty() && !record.is_for_guest;
         let archive = Archive {
             job: producer,
             is_edited: snapshot.data.edited_before(producer).is_some(),
             is_own: record.owner() == caller.name(),
+            publications: reads_in_place.then(|| Publications::new(&service.results)),
             input,
             from,
             parts: &self.parts,
@@ -359,6 +364,7 @@ impl Sink for Archive<'_> {
             ErrorKind::Removed | ErrorKind::Purged | ErrorKind::NotFile | ErrorKind::Lost => {
                 Code::NotFound
             }
+            ErrorKind::Denied => Code::Forbidden,
             ErrorKind::NodeBusy => Code::Overloaded,
             _ => Code::NodeUnreachable,
         };
@@ -366,6 +372,7 @@ impl Sink for Archive<'_> {
             ErrorKind::StoreUnavailable | ErrorKind::Damaged => {
                 "run this job again when the copy can be read".to_owned()
             }
+            ErrorKind::Denied => "ask for access to it, or for a share of that job".to_owned(),
             _ if !self.is_own => format!("ask the owner of job {} to repeat it", task.job),
             _ => format!("use goctl rerun --missing --with-consumers {}", task.job),
         };
@@ -384,6 +391,7 @@ impl Task {
             attempt: run.attempt(self.attempt_number.unwrap_or(1)),
             place: path.as_os_str().as_encoded_bytes().into(),
             summary: TreeSummary::default(),
+            published: None,
         });
         let target;
         let entry = match &item.kind {
@@ -546,7 +554,14 @@ impl Archive<'_> {
                 self.remedy_for_empty(&task),
             ));
         }
-        if let Some(listed) = task.listed {
+        if let Some(mut listed) = task.listed {
+            if task.has_succeeded
+                && let Some(publications) = &mut self.publications
+                && let Some(published) = Box::pin(publications.find(listed.attempt)).await?
+                && published.covers(self.from.as_ref())
+            {
+                listed.published = Some(published.folder);
+            }
             self.send(ResultPart::Listed(listed)).await;
         }
         Ok(())

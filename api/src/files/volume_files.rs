@@ -186,6 +186,7 @@ async fn find(
         owner: caller.name().clone(),
         path: String::new(),
         root: root.clone(),
+        is_published: false,
     };
     let nodes = candidates(&state, name, query.node.as_deref())?;
     if query.node.is_none() && !nodes.is_empty() {
@@ -207,6 +208,7 @@ async fn find(
                 node: FileNode {
                     name: node.name.clone(),
                     is_removed: false,
+                    is_published: false,
                     denied_hint: "your user lacks the permission: `goctl files ls` shows the mode",
                 },
                 permits: (permit, node_permit),
@@ -300,7 +302,7 @@ fn is_being_compared(state: &State, name: &str, named: Option<&str>) -> bool {
 /// The nodes whose files are those of the volume, or the one that the caller has named.
 fn candidates<'a>(
     state: &'a State,
-    name: &str,
+    name: &'a str,
     named: Option<&str>,
 ) -> Result<Vec<&'a Node>, Error> {
     if let Some(named) = named {
@@ -309,12 +311,7 @@ fn candidates<'a>(
             .collect());
     }
     let lack = |node: &Node| node.availability.lacks.get(name).copied();
-    let is_known = state.volume_views(name).next().is_some()
-        || state.nodes_without_view(name).next().is_some();
-    let suitable = ready_nodes(state).filter(|node| {
-        lack(node).is_none() && node.availability.volumes.contains_key(name) == is_known
-    });
-    let nodes = Vec::from_iter(suitable.take(PROBED_NODES_MAX));
+    let nodes = Vec::from_iter(state.nodes_with_volume(name).take(PROBED_NODES_MAX));
     match ready_nodes(state)
         .filter_map(lack)
         .filter(|lack| nodes.is_empty() && *lack != VolumeLack::Missing)

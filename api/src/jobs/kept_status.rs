@@ -14,7 +14,7 @@ pub(crate) fn to_api(state: &State, job: JobId, kept: &KeptJob) -> api::KeptJob 
         let other = state.kept_job(source).filter(|other| {
             own.paths
                 .iter()
-                .all(|path| other.request.paths.contains(path))
+                .all(|path| other.request.all_paths().contains(path))
         });
         let mut status = KeptState::Incomplete;
         let mut message = Some(format!("it is not kept: use goctl keep {job}"));
@@ -58,8 +58,9 @@ fn of_own_tasks(state: &State, job: JobId, kept: &KeptJob) -> api::KeptJob {
         (KeepStatus::OverQuota(room), _) => (
             KeptState::Blocked,
             Some(format!(
-                "it needs more than the {} that are left of the quota of {}. Its nodes keep the \
+                "{} needs more than the {} that are left of the quota of {}. Its nodes keep the \
                  files until there is room: use goctl keep --remove JOB, or ask an administrator",
+                beyond_quota(kept),
                 size(room.0),
                 size(state.keep_quota().0)
             )),
@@ -89,7 +90,17 @@ fn of_own_tasks(state: &State, job: JobId, kept: &KeptJob) -> api::KeptJob {
         job: job.0,
         name: kept.request.name.clone(),
         repairs: Some(state.original_of(job).0).filter(|original| *original != job.0),
-        paths: kept.request.paths.clone(),
+        paths: kept.request.all_paths(),
+        on_volume: kept
+            .request
+            .on_volume
+            .as_ref()
+            .map(|keep_on| api::KeptOnVolume {
+                folder: format!("{}/{job}", keep_on.destination()),
+                paths: keep_on.paths.clone(),
+                files: summary.published.files,
+                size_bytes: summary.published.bytes,
+            }),
         state: status,
         message,
         empty_paths: summary.empty_paths,
@@ -97,6 +108,19 @@ fn of_own_tasks(state: &State, job: JobId, kept: &KeptJob) -> api::KeptJob {
         size_bytes: summary.size.0,
         inputs_removed: kept.has_released_inputs,
         kept_at: kept.copy.as_ref().map(|copy| time(copy.at)),
+    }
+}
+
+/// What of a job waits for room, as the subject of a sentence.
+fn beyond_quota(kept: &KeptJob) -> String {
+    match kept.recipe() {
+        Some(copied) if !copied.paths.is_empty() => {
+            format!(
+                "only {} is stored, because all of it",
+                copied.paths.join(", ")
+            )
+        }
+        Some(_) | None => "it".into(),
     }
 }
 

@@ -65,6 +65,7 @@ pub(crate) struct AttemptInfo {
     pub(crate) node: NodeId,
     pub(crate) started: bool,
     pub(crate) finished: bool,
+    pub(crate) is_published: bool,
     pub(crate) image_digest: Option<String>,
 }
 
@@ -74,6 +75,7 @@ impl AttemptInfo {
         results::read::Attempt {
             id: self.id,
             node: self.node,
+            is_published: self.is_published,
         }
     }
 }
@@ -494,6 +496,7 @@ impl JobRecord<'_> {
             node: result.node,
             started: result.started.is_some(),
             finished: true,
+            is_published: result.publication().is_some(),
             image_digest: result
                 .started
                 .as_ref()
@@ -504,6 +507,7 @@ impl JobRecord<'_> {
             node: attempt.node,
             started: attempt.started().is_some(),
             finished: false,
+            is_published: false,
             image_digest: attempt.started().map(|start| start.image_digest.clone()),
         });
         let mut attempts = past.chain(current);

@@ -223,7 +223,8 @@ impl Caller {
     ) -> Result<BatchSubmitResponse, Error> {
         self.check_uploads(&specs).await?;
         Box::pin(self.check_producers(&specs)).await?;
-        let warnings = self.check_rows(owner, &specs, prefix).await?;
+        let mut warnings = self.check_rows(owner, &specs, prefix).await?;
+        warnings.extend(self.check_destinations(owner, &specs, prefix).await?);
         let fields = ErrorFields::new(&self.service.state(), &specs, prefix);
         let mut command = self.submission(key, specs);
         command.by = owner.clone();
@@ -250,13 +251,18 @@ impl Caller {
         &self,
         turn: Turn,
         specs: Vec<JobSpec>,
-        read: impl FnOnce(&State, JobId, Timestamp) -> T + Send + 'static,
+        read: impl FnOnce(&State, JobId, Timestamp, Vec<String>) -> T + Send + 'static,
     ) -> Result<Snapshot<T>, Error> {
         let mut submit = self.submission(None, specs);
         Box::pin(self.check_producers(&submit.specs)).await?;
         self.check_uploads(&submit.specs).await?;
-        self.check_rows(self.name(), &submit.specs, no_prefix)
+        let mut warnings = self
+            .check_rows(self.name(), &submit.specs, no_prefix)
             .await?;
+        warnings.extend(
+            self.check_destinations(self.name(), &submit.specs, no_prefix)
+                .await?,
+        );
         if submit
             .specs
             .iter()
@@ -275,7 +281,7 @@ impl Caller {
         let work = move || {
             let (reply, _) = state.apply(at, command);
             let first = JobId(fields.response(reply)?.first);
-            Ok::<_, Error>(read(&state, first, at.time))
+            Ok::<_, Error>(read(&state, first, at.time, warnings))
         };
         Ok(snapshot.with(turn.run(work).await??))
     }
@@ -630,6 +636,9 @@ fn references(specs: &[JobSpec], prefix: fn(usize) -> String) -> References {
             let field = || format!("{}{list}", prefix(index));
             fields.entry((kind, name.into())).or_insert_with(field);
         };
+        if let Some(keep_on) = &staging.keep_on {
+            add(ObjectKind::Volume, &keep_on.volume, "keep_on");
+        }
         for (name, is_written) in staging.volumes() {
             add(
                 ObjectKind::Volume,

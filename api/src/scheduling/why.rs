@@ -70,12 +70,16 @@ pub(crate) async fn check_job(
     caller.require(Scope::Jobs, Role::User)?;
     let turn = caller.simulation_turn().await?;
     let specs = vec![caller.single_spec(request)?];
-    let read = |state: &State, id, now| {
+    let read = |state: &State, id, now, warnings| {
         // Only a failed dependency finishes a job when it is submitted.
         let failed = || not_pending(JobState::DependencyFailed, now);
-        state
+        let explained = state
             .job(id)
-            .map_or_else(failed, |job| explain(state, job, None, now))
+            .map_or_else(failed, |job| explain(state, job, None, now));
+        api::Explanation {
+            warnings,
+            ..explained
+        }
     };
     caller.try_submission(turn, specs, read).await
 }
@@ -114,6 +118,7 @@ fn explain(state: &State, job: &Job, index: Option<u32>, now: Timestamp) -> api:
 /// The explanation of a job or task that does not wait to start.
 fn not_pending(state: JobState, now: Timestamp) -> api::Explanation {
     api::Explanation {
+        warnings: Vec::new(),
         time: time(now),
         state,
         pending: false,
@@ -150,6 +155,7 @@ fn with_explanation(
     });
     let is_array = job.array.is_some() && !job.is_gang();
     api::Explanation {
+        warnings: Vec::new(),
         pending: true,
         task: is_array.then_some(explanation.task.index),
         blockers,

@@ -261,7 +261,7 @@ impl<'a> Records<'a> {
         let groups = record.tasks_by_state(state);
         let in_state = |wanted| groups.get(&wanted).map(|own| own.intersection(&tasks));
         let cancel = finished.and_then(|job| job.cancel.as_ref());
-        let kept = state.kept_job(id).map(|kept| kept.request.paths.clone());
+        let kept = state.kept_job(id).map(|kept| kept.request.all_paths());
         let mut lineage = spec.attachments().lineage().clone();
         lineage.records_readings &= !state.has_forgotten_repairs(id)
             && state

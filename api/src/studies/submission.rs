@@ -75,9 +75,12 @@ pub(super) async fn submit(
     let unkept = unkept_sources(state, &specs);
     if is_dry_run || !unkept.is_empty() {
         let turn = caller.simulation_turn().await?;
-        caller
-            .try_submission(turn, specs.clone(), |_, _, _| ())
+        let tried = caller
+            .try_submission(turn, specs.clone(), |_, _, _, warnings| warnings)
             .await?;
+        if is_dry_run {
+            response.warnings.extend(tried.data);
+        }
     }
     if is_dry_run {
         return Ok(response);
@@ -90,6 +93,7 @@ pub(super) async fn submit(
             name: spec.name.clone(),
             paths: paths.into_iter().collect(),
             uploads: spec.attachments().kept_ids(caller.name()),
+            on_volume: spec.keep_on().cloned(),
         };
         kept::change(caller, caller.name(), job, ResultsChange::Keep(request)).await?;
     }
@@ -225,7 +229,7 @@ fn unkept_sources(state: &State, specs: &[JobSpec]) -> BTreeMap<JobId, BTreeSet<
         for job in lineage.source_jobs() {
             let kept = state
                 .kept_job(job)
-                .map_or(&[][..], |kept| &kept.request.paths);
+                .map_or(Vec::new(), |kept| kept.request.all_paths());
             for path in lineage.keep.iter().filter(|path| !kept.contains(path)) {
                 all.entry(job).or_default().insert(path.clone());
             }

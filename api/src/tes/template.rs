@@ -90,6 +90,7 @@ pub(super) fn defaults(template: JobRequest) -> JobRequest {
         allow_empty_results: none.allow_empty_results,
         pass_on_results: none.pass_on_results,
         keep: none.keep,
+        keep_on: none.keep_on,
         only_tasks: none.only_tasks,
         max_running: none.max_running,
         max_failures: none.max_failures,

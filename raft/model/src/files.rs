@@ -8,6 +8,7 @@ pub mod kept;
 pub mod lineage;
 pub mod mount;
 pub mod need;
+pub mod published;
 pub mod record;
 pub mod repetition;
 pub mod results;

@@ -14,6 +14,7 @@ use core::fmt;
 pub use primitives::{Role, Scope};
 use serde::{Deserialize, Serialize};
 
+use crate::files::published::PublishedFolder;
 use crate::projects::quota::Quota;
 use crate::unit::{Millis, Timestamp};
 
@@ -227,5 +228,15 @@ pub enum FileRoot {
         host_path: String,
         /// The ids of the user.
         ids: Option<UnixIds>,
+    },
+    /// The results of an attempt on a volume. They are only read, and only as records.
+    Published {
+        /// The directory of the volume on the node.
+        #[serde(with = "versioned::VariantSince::<4>")]
+        host_path: String,
+        /// The ids of the user.
+        ids: Option<UnixIds>,
+        /// Their folder.
+        folder: PublishedFolder,
     },
 }

@@ -209,7 +209,7 @@ fn counters(cluster: &Cluster) -> anyhow::Result<Vec<Cost>> {
     heads.collect()
 }
 
-fn first_number_after(path: &str, key: &str) -> anyhow::Result<f64> {
+pub(crate) fn first_number_after(path: &str, key: &str) -> anyhow::Result<f64> {
     let text = std::fs::read_to_string(path)?;
     let rest = text.lines().find_map(|it| it.trim().strip_prefix(key));
     let number = rest.and_then(|rest| rest.split_whitespace().next());

@@ -42,6 +42,7 @@ mod short_tasks;
 mod start_latency;
 mod submissions;
 mod transfers;
+mod volume_study;
 mod web;
 mod workers;
 
@@ -50,7 +51,7 @@ use tests::cluster::{Cluster, Layout};
 use tokio::runtime::Runtime;
 
 /// The benchmarks, in order.
-const PARTS: [&str; 22] = [
+const PARTS: [&str; 23] = [
     "plan",
     "start",
     "throughput",
@@ -69,6 +70,7 @@ const PARTS: [&str; 22] = [
     "reads",
     "results",
     "corrections",
+    "volume",
     "images",
     "gpus",
     "workers",
@@ -149,6 +151,9 @@ fn main() -> anyhow::Result<()> {
     }
     if is_selected("results") {
         results::measure(&mut bench.report)?;
+    }
+    if is_selected("volume") {
+        volume_study::measure(&mut bench.report)?;
     }
     if is_selected("corrections") {
         corrections::measure(&mut bench.report)?;

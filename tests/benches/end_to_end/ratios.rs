@@ -58,6 +58,8 @@ pub(crate) fn limit(metric: &str) -> Option<Limit> {
         "results_50_readers_to_4" => AtLeast(0.9),
         "results_head_memory_tenfold" => AtMost(1.7),
 
+        "volume_study_traffic_percent" => AtMost(1.0),
+        "volume_study_memory_tenfold" => AtMost(1.5),
         "correction_time_tenfold" => AtMost(11.0),
         "correction_to_one_second" => AtMost(1.0),
 

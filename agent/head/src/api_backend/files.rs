@@ -69,6 +69,7 @@ impl WorkerFiles {
             owner: request.owner,
             path: log_name(request.stream).into(),
             root: FileRoot::Attempt,
+            is_published: false,
         };
         Ok(self.open(file).await?.into_log(request.position))
     }
@@ -177,6 +178,10 @@ impl FileBackend for WorkerFiles {
             (FilesResponse::Ready, stream) => upload(stream, archive).await,
             (other, _) => Err(unexpected_response(&other)),
         }
+    }
+
+    async fn probe(&self, file: FileRef) -> Result<(), BackendError> {
+        self.request(file, FileOperation::Probe).await.map(drop)
     }
 
     async fn remove(&self, file: FileRef) -> Result<(), BackendError> {

@@ -9,7 +9,7 @@ use crate::error::PathError;
 use crate::kernel::{create_user_namespace, mount_setattr};
 
 /// Clones a directory as a detached mount, and applies the options.
-pub(super) fn clone_mount(
+pub(crate) fn clone_mount(
     what: BorrowedFd<'_>,
     path: &str,
     options: MountOptions,

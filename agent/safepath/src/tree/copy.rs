@@ -9,6 +9,7 @@ mod attributes;
 mod holes;
 mod member;
 mod resume;
+mod single;
 mod unpack;
 mod writeback;
 

@@ -1,9 +1,11 @@
 //! Trees that are layers of an [`Overlay`](crate::Overlay): what they hide, and what they give up.
 
+use std::ffi::OsStr;
 use std::fs::File;
 use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use std::time::SystemTime;
 
 use rustix::fs::{AtFlags, FileType, Mode, OFlags, Stat, XattrFlags};
 use rustix::fs::{fchmod, fgetxattr, fsetxattr, fstat, mknodat, openat, renameat, unlinkat};
@@ -82,7 +84,8 @@ impl Root {
                         && size(&entry.stat) >= bytes_min
                         && !is_evicted(&entry.stat) =>
                 {
-                    self.evict(entry)
+                    let path = Path::new(OsStr::from_bytes(entry.path));
+                    self.create_placeholder(path, size(&entry.stat), modified(&entry.stat))
                 }
                 WalkEvent::Entry(_) | WalkEvent::Skipped(..) => Ok(()),
             };
@@ -90,17 +93,28 @@ impl Root {
         })
     }
 
-    fn evict(&self, entry: &WalkEntry<'_>) -> Result<(), PathError> {
-        self.change_parent(RelativePath::parse(entry.path)?, |parent, name| {
+    /// Puts what [`Root::evict_files`] leaves of a file at a path. Its parent must exist.
+    ///
+    /// # Errors
+    /// As [`Root::hide`].
+    pub fn create_placeholder(
+        &self,
+        path: &Path,
+        size: u64,
+        modified: SystemTime,
+    ) -> Result<(), PathError> {
+        let path = RelativePath::parse(path.as_os_str().as_bytes())?;
+        let create = |parent: &File, name: &[u8]| {
             // An interrupted eviction may have left it.
             let _ = unlinkat(parent, TEMPORARY_NAME, AtFlags::empty());
             let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
             let empty = openat(parent, TEMPORARY_NAME, flags, Mode::empty())?;
-            rustix::fs::ftruncate(&empty, size(&entry.stat))?;
+            rustix::fs::ftruncate(&empty, size)?;
             fchmod(&empty, Mode::from(EVICTED_MODE))?;
-            let _ = File::from(empty).set_modified(modified(&entry.stat));
+            let _ = File::from(empty).set_modified(modified);
             renameat(parent, TEMPORARY_NAME, parent, name)
-        })
+        };
+        self.as_user(|| self.change_parent(path, create))
     }
 
     /// Changes an entry of a directory, which keeps its time.

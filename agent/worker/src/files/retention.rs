@@ -46,6 +46,8 @@ impl AttemptDirs {
                 let is_kept = [
                     super::given::EXTENSION,
                     super::given::PASSED_EXTENSION,
+                    super::mounted::EXTENSION,
+                    super::published::EXTENSION,
                     super::uploaded::EXTENSION,
                 ]
                 .iter()

@@ -113,7 +113,9 @@ pub(super) async fn serve(
                 let quota = client.runner.quota_reservation(quotas);
                 return write::receive(target, limit, free_space, quota, remeasure, stream).await;
             }
-            FileOperation::Records(_) | FileOperation::Unpack => Err(unsupported()),
+            FileOperation::Records(_) | FileOperation::Unpack | FileOperation::Probe => {
+                Err(unsupported())
+            }
             FileOperation::Remove => {
                 let is_running = client.runner.is_running(dir.attempt);
 
@@ -144,6 +146,7 @@ async fn serve_foreign(
             FileOperation::Read => return download::send(target, stream).await,
             FileOperation::Archive(kind) => return archive::send(target, kind, stream).await,
             FileOperation::Unpack if is_volume => return write::unpack(target, stream).await,
+            FileOperation::Probe if is_volume => blocking(move || probe(&target)).await,
             _ => Err(unsupported()),
         },
         Err(error) => Err(error),
@@ -152,6 +155,16 @@ async fn serve_foreign(
         .sender
         .send(&result.unwrap_or_else(FileErrorResponse::into_response))
         .await
+}
+
+fn probe(target: &FileTarget) -> Result<FilesResponse, FileErrorResponse> {
+    let Some((folder, _)) = target.root.unwritable_above(&target.path)? else {
+        return Ok(FilesResponse::Done { bytes: 0 });
+    };
+    Err(FileErrorResponse {
+        code: FileError::PermissionDenied,
+        message: crate::staging::denial(&target.root, folder),
+    })
 }
 
 fn unsupported() -> FileErrorResponse {

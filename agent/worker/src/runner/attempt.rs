@@ -14,6 +14,7 @@ mod hooks;
 mod init_steps;
 mod limits;
 mod memory;
+mod published;
 mod running;
 mod scratch;
 mod staging;

@@ -11,12 +11,15 @@ const BODY_BYTES_MAX: usize = 4 << 10;
 pub(super) struct Failure {
     pub(super) message: String,
     pub(super) is_transient: bool,
+    /// The code of the error, if the server has sent one as S3 does.
+    pub(super) s3_code: Option<String>,
 }
 
 impl Failure {
     pub(super) fn transient(message: String) -> Failure {
         Failure {
             message,
+            s3_code: None,
             is_transient: true,
         }
     }
@@ -52,6 +55,7 @@ impl Failure {
         }
         Failure {
             message,
+            s3_code: code.map(String::from),
             is_transient: matches!(status.as_u16(), 408 | 429 | 500 | 502..=504)
                 || matches!(code, Some("RequestTimeout" | "InternalError" | "SlowDown")),
         }
@@ -62,6 +66,7 @@ impl From<String> for Failure {
     fn from(message: String) -> Failure {
         Failure {
             message,
+            s3_code: None,
             is_transient: false,
         }
     }
@@ -73,6 +78,7 @@ impl From<reqwest::Error> for Failure {
         let is_invalid = error.is_builder();
         let message = error_chain(&error.without_url());
         Failure {
+            s3_code: None,
             is_transient: !is_invalid && !message.contains("invalid peer certificate"),
             message,
         }

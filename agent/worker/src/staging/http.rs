@@ -84,7 +84,11 @@ impl<'a> Http<'a> {
         })
     }
 
-    fn get_once(&mut self, target: Target<'_>, offset: Option<u64>) -> Result<Response, Failure> {
+    pub(super) fn get_once(
+        &mut self,
+        target: Target<'_>,
+        offset: Option<u64>,
+    ) -> Result<Response, Failure> {
         let mut url = target();
         for _ in 0..=REDIRECTS_MAX {
             let mut request = self.client(&url)?.get(url.clone());

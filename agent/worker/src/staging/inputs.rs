@@ -20,15 +20,16 @@ const LISTING_PAGES_MAX: usize = 2_000;
 const PAGE_KEYS_MAX: usize = 10_000;
 
 impl Transfer {
-    /// Stops at the first error. Blocks.
+    /// Stops at the first error. Returns their paths in the working directory. Blocks.
     pub(super) fn fetch_named_inputs(
         &self,
         secrets: &[SecretFile],
         cache: Option<&Arc<UploadCache>>,
         options: &mut CopyOptions<'_>,
-    ) -> Result<(), TransferError> {
+    ) -> Result<Vec<String>, TransferError> {
+        let mut paths = Vec::new();
         let Some(staging) = &self.assignment.spec.staging else {
-            return Ok(());
+            return Ok(paths);
         };
         // A server can send zeros without end.
         options.makes_holes = false;
@@ -45,8 +46,9 @@ impl Transfer {
                 let message = format!("input {source}: {}", cause.message);
                 TransferError { message, ..cause }
             })?;
+            paths.push(input.target().into());
         }
-        Ok(())
+        Ok(paths)
     }
 
     fn fetch(

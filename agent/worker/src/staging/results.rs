@@ -3,11 +3,12 @@
 //! A head first lists them. Large ones become input layers, which all tasks of the node share, and
 //! the others are copied into the working directory (ADR 66).
 
+mod in_place;
 mod listed;
 mod place;
 mod response;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -39,6 +40,8 @@ pub(super) struct Taken {
     pub(super) notes: Vec<String>,
     /// The files that the job passes on, by their paths in the working directory.
     pub(super) origins: Vec<(PathBuf, Origin)>,
+    /// What is still to be mounted over its placeholders.
+    pub(super) mounts: Vec<in_place::Mounts>,
 }
 
 /// The transfer of all results of one attempt.
@@ -48,6 +51,8 @@ struct Fetch<'a> {
     calls: &'a CallClient,
     uploads: AttemptUploads,
     temporary_name: &'a str,
+    /// How many more files and folders the attempt may mount.
+    mounts_left: Cell<usize>,
     reserve: RefCell<&'a mut (dyn FnMut(u64) -> std::io::Result<()> + Send)>,
 }
 
@@ -88,6 +93,7 @@ impl Transfer {
             calls: node.calls.ok_or("this node cannot fetch results")?,
             uploads: self.uploads(node.cache)?,
             temporary_name: options.temporary_name,
+            mounts_left: Cell::new(self.mounts_max(node)),
             reserve: RefCell::new(&mut *options.reserve),
         };
         let lineage = self.assignment.spec.attachments().lineage();
@@ -121,6 +127,7 @@ impl Transfer {
             let note = |note| format!("results of {}: {note}", input.spec);
             all.notes.extend(taken.notes.iter().map(note));
             all.origins.append(&mut taken.origins);
+            all.mounts.append(&mut taken.mounts);
         }
         all.notes.splice(..0, places.notes);
         Ok(all)
@@ -207,7 +214,10 @@ impl Fetch<'_> {
             fits.map_err(|error| Unstored::refused(error.to_string()))?;
         } else {
             layer.create(owner, failed, |work| {
-                if !self.store(input, list, work).map_err(Unstored::Failed)? {
+                if !self
+                    .store(input, &list.results, work)
+                    .map_err(Unstored::Failed)?
+                {
                     return Err(Unstored::Changed);
                 }
                 if is_free {
@@ -233,10 +243,11 @@ impl Fetch<'_> {
         let work = self.transfer.work()?;
         match progress {
             Progress::Stored(taken) => return Ok(taken),
-            Progress::Listed(list) => {
+            Progress::Listed(mut list) => {
                 let place = Place::new(input, list.top.clone());
                 self.prepare(place, places).map_err(describe_fetch)??;
-                if self.store(input, &list, &work)? {
+                let others = self.take_from_volumes(input, &mut list, &work)?;
+                if self.store(input, &others, &work)? {
                     return Ok(list.taken);
                 }
                 self.discard(&list, &work).map_err(describe_fetch)?;

@@ -64,6 +64,13 @@ impl Bucket {
         request.sign(SIGNATURE_TTL)
     }
 
+    /// The URL of a small request that fails if the bucket or the account does not exist.
+    pub(super) fn probe_url(&self) -> Url {
+        let mut request = self.bucket.list_objects_v2(self.credentials.as_ref());
+        request.with_max_keys(1);
+        request.sign(SIGNATURE_TTL)
+    }
+
     /// Returns a page of the keys with a prefix, and the token of the next page.
     pub(super) fn list(
         &self,

@@ -472,6 +472,15 @@ const OPTIONS: &[Declaration] = &[
         .clearable()
         .field(FILES, 12, "Results to keep")
         .hint("One file or folder per line. They stay until you remove them."),
+    option("keep-on", "keep_on", Name)
+        .help(
+            "Keep the paths of --keep on a volume, as plain files in a folder for each job and \
+             sample. Later jobs read them there",
+        )
+        .value_name("VOLUME/PATH")
+        .clearable()
+        .field(FILES, 13, "Keep them on a volume")
+        .hint("For large results, for example nas/study"),
     option("input", "inputs", Text)
         .help(
             "Before the start, fetch https://HOST/PATH, s3+https://HOST/BUCKET/KEY?secret=NAME or \

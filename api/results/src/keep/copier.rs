@@ -11,6 +11,7 @@ use std::sync::Arc;
 use model::NodeId;
 use model::files::kept::index::{EntryKind, Omission, TaskEntry};
 use model::files::kept::{CopyLocation, CopySummary, KeptCopy, Recipe};
+use model::files::published::Amount;
 use model::files::record::{Extent, RecordQuery, Section, log_name};
 use model::files::upload::entries_in;
 use model::jobs::FinishedJob;
@@ -67,6 +68,7 @@ struct Copier<'a> {
     names_max: usize,
     trees: u64,
     files: u64,
+    published: Amount,
     has_targets: bool,
     /// The number of tasks that lack something, and the cause for the first.
     gaps: u64,
@@ -122,6 +124,7 @@ pub(super) async fn write(results: &Results, order: &Order) -> Result<Draft, Abo
         names_max: (NAMES_MAX / indices.len().max(1)).max(TASK_NAMES_MIN),
         trees: 0,
         files: 0,
+        published: Amount::default(),
         has_targets: false,
         gaps: 0,
         first_gap: None,
@@ -136,9 +139,13 @@ pub(super) async fn write(results: &Results, order: &Order) -> Result<Draft, Abo
     };
     let mut empty_paths = order.paths.clone();
     empty_paths.retain(|path| copier.empty.contains(&record_path(path)));
+    if let Some(keep_on) = job.spec.keep_on() {
+        empty_paths.extend(keep_on.empty_paths(copier.published).cloned());
+    }
     let count = copier.gaps;
     let summary = CopySummary {
         files: copier.files,
+        published: copier.published,
         empty_paths,
         gap: copier.first_gap.map(|first| match job.array {
             Some(_) => format!("it lacks files of {count} of its tasks; {first:.500}"),
@@ -256,10 +263,20 @@ impl Copier<'_> {
                 }
                 continue;
             };
+            if let Some(publication) = last.publication() {
+                self.published.add(publication.amount);
+                if publication.amount.loose_links > 0 {
+                    self.add_gap(format!(
+                        "a link of task {id} leads out of its kept paths; a download names it"
+                    ));
+                }
+            }
             tasks.push(Task {
                 attempt: Attempt {
                     id: id.attempt(last.number),
                     node: last.node,
+                    // The copy never has what is on a volume.
+                    is_published: false,
                 },
                 has_started: last.started.is_some(),
                 has_unreadable_log: self.has_unreadable_log(&earlier).await?,

@@ -248,18 +248,43 @@ impl Results {
         if !is_due(self.log.state()) {
             return Ok(());
         }
+        let (kept, draft) = self.begin_copy(job).await?;
+        let mut step = self.try_copy(job, &kept, draft).await;
+        if let CopyStep::OverQuota(_, room) = step {
+            for paths in Box::pin(self.fitting_paths(job, &kept, room.0)).await? {
+                let (mut newest, draft) = self.begin_copy(job).await?;
+                // Its owner or another leader may have changed what the selection rests on.
+                if newest.request == kept.request
+                    && newest.copy == kept.copy
+                    && self.log.state().room_to_keep(&newest) <= room
+                {
+                    newest.request.paths = paths;
+                }
+                step = self.try_copy(job, &newest, draft).await;
+                if !matches!(step, CopyStep::OverQuota(..)) {
+                    break;
+                }
+            }
+        }
+        self.record_copy(job, step).await.map(drop)
+    }
+
+    async fn begin_copy(&self, job: JobId) -> Result<(KeptJob, CopyLocation), ReadError> {
         let is_in_bucket = self.bucket().is_ok();
         let id = self
             .record_copy(job, CopyStep::Begin { is_in_bucket })
             .await?;
-        let (kept, draft) = self.with_draft(job, id)?;
-        let room = self.log.state().room_to_keep(&kept);
-        let step = match Box::pin(self.copy(job, &kept, draft, room.0)).await {
+        self.with_draft(job, id)
+    }
+
+    /// Returns the step that ends the draft.
+    async fn try_copy(&self, job: JobId, kept: &KeptJob, draft: CopyLocation) -> CopyStep {
+        let room = self.log.state().room_to_keep(kept);
+        match Box::pin(self.copy(job, kept, draft, room.0)).await {
             Ok(step) => step,
-            Err(Abort::OverQuota) => CopyStep::OverQuota(id, room),
-            Err(Abort::Failed(error)) => CopyStep::Fail(id, error.message),
-        };
-        self.record_copy(job, step).await.map(drop)
+            Err(Abort::OverQuota) => CopyStep::OverQuota(draft.id, room),
+            Err(Abort::Failed(error)) => CopyStep::Fail(draft.id, error.message),
+        }
     }
 
     async fn copy(

@@ -38,7 +38,7 @@ impl Results {
         file: &FileRef,
         kind: ArchiveKind,
     ) -> Result<Answer<Archive>, ReadError> {
-        if !self.has_copy_of(file.attempt.task.job, &file.path) {
+        if !file.is_published && !self.has_copy_of(file.attempt.task.job, &file.path) {
             return Ok(Answer::AskNode(None));
         }
         let query = RecordQuery {
@@ -69,6 +69,7 @@ impl Results {
                 archive.add(&top)?;
             }
             Kind::Damaged(_) => return Err(refusal(&top)),
+            _ if self.published_at(file).await?.is_some() => return Err(refusal(&top)),
             _ => return Ok(Answer::AskNode(Some(refusal(&top)))),
         }
         Ok(Answer::Found(archive))

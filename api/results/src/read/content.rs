@@ -240,6 +240,7 @@ async fn fetch(
     fragment: &Fragment,
 ) -> Result<Vec<u8>, ReadError> {
     let attempt = Attempt {
+        is_published: false,
         id: file.attempt,
         node: file.node,
     };

@@ -1,9 +1,11 @@
 //! Opens a single file of an attempt.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 use model::files::kept::index::EntryKind;
-use model::files::record::{Extent, RecordQuery, SECTION_BYTES_MAX};
+use model::files::record::{Extent, Position, RecordQuery, SECTION_BYTES_MAX};
 
 use super::content::{Content, Source};
 use super::reader::Reader;
@@ -13,14 +15,19 @@ use crate::error::{ErrorKind, ReadError};
 use crate::item::{Item, Kind};
 use crate::node::FileRef;
 
-/// A file in a kept copy.
+/// A file in a kept copy, or on a volume.
 pub struct KeptFile {
     /// Its size.
     pub length: u64,
     /// A number that differs for other content.
     pub version: u64,
-    source: Source,
-    content: Content,
+    place: Place,
+}
+
+enum Place {
+    Copy(Box<(Source, Content)>),
+    /// A reader of its path, which has sent no request for the content yet.
+    Volume(Box<Reader>, Attempt),
 }
 
 impl Results {
@@ -32,6 +39,11 @@ impl Results {
     ) -> Result<Answer<KeptFile>, ReadError> {
         if audience == Audience::Guest {
             Box::pin(self.require_written(file)).await?;
+        }
+        if self.published_at(file).await?.is_some() {
+            return Box::pin(self.open_published(file, audience))
+                .await
+                .map(Answer::Found);
         }
         let job = file.attempt.task.job;
         let (mut reader, attempt) = Reader::of_path(self, file, RecordQuery::default(), audience);
@@ -61,16 +73,42 @@ impl Results {
             Some(attributes) => attributes.version,
             None => copy.place.copy.0.reverse_bits() ^ stored.start,
         };
+        let source = Source {
+            copy,
+            file: stored,
+            on_node: file.clone(),
+        };
         Ok(Answer::Found(KeptFile {
             length: stored.size,
             version,
-            source: Source {
-                copy,
-                file: stored,
-                on_node: file.clone(),
-            },
-            content: Content::new(self),
+            place: Place::Copy(Box::new((source, Content::new(self)))),
         }))
+    }
+
+    async fn open_published(
+        &self,
+        file: &FileRef,
+        audience: Audience,
+    ) -> Result<KeptFile, ReadError> {
+        let query = RecordQuery {
+            extent: Extent::Children,
+            with_attributes: true,
+            ..RecordQuery::default()
+        };
+        let (mut reader, attempt) = Reader::of_path(self, file, query, audience);
+        let first = reader.first(attempt).await?;
+        if first.attributes.as_ref().is_some_and(|own| own.is_denied) {
+            return Err(ErrorKind::Denied.because(first.complaint().unwrap_or_default()));
+        }
+        let (Kind::File(section), Some(attributes)) = (&first.kind, &first.attributes) else {
+            return Err(refusal(&first));
+        };
+        reader.request.query.extent = Extent::Content;
+        Ok(KeptFile {
+            length: section.size,
+            version: attributes.version,
+            place: Place::Volume(reader, attempt),
+        })
     }
 
     /// Fails unless a guest gets something at a path.
@@ -105,6 +143,7 @@ impl Reader {
         let attempt = Attempt {
             id: file.attempt,
             node: file.node,
+            is_published: file.is_published,
         };
         (Box::new(Reader::new(results, request)), attempt)
     }
@@ -129,10 +168,40 @@ impl KeptFile {
             if at >= end {
                 return Ok(None);
             }
-            let next = end.min(at + SECTION_BYTES_MAX as u64);
-            let bytes = file.content.read(&file.source, at..next).await?;
+            let range = at..end.min(at + SECTION_BYTES_MAX as u64);
+            let bytes = Box::pin(file.place.read(range, at == offset)).await?;
+            let next = at + bytes.len() as u64;
             Ok(Some((bytes, (file, next))))
         })
+    }
+}
+
+impl Place {
+    /// Some bytes from the start of a range. Each range but the first follows the last bytes.
+    async fn read(&mut self, range: Range<u64>, is_first: bool) -> Result<Bytes, ReadError> {
+        let (reader, attempt) = match self {
+            Place::Copy(copy) => {
+                let (source, content) = &mut **copy;
+                return content.read(source, range).await;
+            }
+            Place::Volume(reader, attempt) => (reader, *attempt),
+        };
+        if is_first {
+            reader.request.query.resume = Some(Position {
+                path: reader.request.path.clone(),
+                offset: range.start,
+            });
+            reader.request(&[attempt], true).await;
+        }
+        let item = reader.next(attempt).await?;
+        let mut item = item.ok_or_else(|| nothing_at(&reader.request.path))?;
+        match item.kind {
+            Kind::File(section) if section.offset == range.start && section.length > 0 => {
+                item.content.truncate(range.count());
+                Ok(item.content)
+            }
+            _ => Err(refusal(&item)),
+        }
     }
 }
 

@@ -39,7 +39,7 @@ impl Results {
         limit: usize,
     ) -> Result<Answer<Listing>, ReadError> {
         let is_guest = audience == Audience::Guest;
-        if !is_guest && !self.has_copy_of(dir.attempt.task.job, &dir.path) {
+        if !is_guest && !dir.is_published && !self.has_copy_of(dir.attempt.task.job, &dir.path) {
             return Ok(Answer::AskNode(None));
         }
         let cursor = after.map(|name| {
@@ -55,8 +55,9 @@ impl Results {
             resume: cursor.map(|path| Position { path, offset: 0 }),
             ..RecordQuery::default()
         };
+        let is_published = self.published_at(dir).await?.is_some();
         let refused = |error| {
-            if is_guest {
+            if is_guest || is_published {
                 Err(error)
             } else {
                 Ok(Answer::AskNode(Some(error)))

@@ -17,6 +17,7 @@ use super::guest::for_guest;
 use super::merge::{Interruption, Merge};
 use super::selection::Selection;
 use super::streams::Streams;
+use super::volume::VolumeMerge;
 use super::{Attempt, Audience, PATIENCE, Request};
 use crate::cluster::Results;
 use crate::comparisons::Comparison;
@@ -25,6 +26,7 @@ use crate::error::{ErrorKind, ReadError};
 use crate::item::{Item, Kind};
 use crate::node::FileRef;
 use crate::paths::{WORK, has_logs, log_at, overlaps_kept};
+use crate::published::Publications;
 
 /// The items of attempts, from their kept copies and their nodes.
 pub struct Reader {
@@ -43,6 +45,9 @@ pub struct Reader {
     content: Content,
     /// The attempts of the batch for which the node is not the only source.
     plans: BTreeMap<AttemptId, Plan>,
+    publications: Publications,
+    /// The attempts of the batch that have some of the path on a volume.
+    volumes: BTreeMap<AttemptId, Result<Box<VolumeMerge>, ReadError>>,
     /// The attempt of the last item.
     reading: Option<AttemptId>,
 }
@@ -115,6 +120,8 @@ impl Reader {
             late: Streams::new(results),
             content: Content::new(results),
             plans: BTreeMap::new(),
+            publications: Publications::new(results),
+            volumes: BTreeMap::new(),
             reading: None,
         }
     }
@@ -140,6 +147,7 @@ impl Reader {
             self.request.query.resume = None;
         }
         self.plans.clear();
+        self.volumes.clear();
         let mut requests = BTreeMap::<_, (FileRef, RecordQuery)>::new();
         for attempt in attempts {
             if let Some(query) = Box::pin(self.plan(*attempt)).await {
@@ -158,7 +166,7 @@ impl Reader {
 
     /// The next item of an attempt; `None` at its end. An error concerns only this attempt.
     pub async fn next(&mut self, attempt: Attempt) -> Result<Option<Item>, ReadError> {
-        while let Some(item) = self.next_unfiltered(attempt).await? {
+        while let Some(item) = self.next_with_volume(attempt).await? {
             // Only a `Follower` asks a guest's reader for the names of inputs, and withholds them.
             let is_named_input = self.request.query.names_inputs && item.is_input();
             if self.request.audience != Audience::Guest || is_named_input {
@@ -175,11 +183,16 @@ impl Reader {
 
     /// True if [`Reader::next`] must wait for the node.
     pub fn must_wait(&self, attempt: AttemptId) -> bool {
-        self.nodes.must_wait(attempt)
+        self.nodes.must_wait(attempt) || self.volumes.contains_key(&attempt)
     }
 
     /// Why the node of an attempt has added nothing to its copy, once an item has been read.
     pub fn node_failure(&self, attempt: AttemptId) -> Option<&ReadError> {
+        if let Some(Ok(merge)) = self.volumes.get(&attempt)
+            && let Some(failure) = merge.node_failure()
+        {
+            return Some(failure);
+        }
         self.merge(attempt)?.node_failure()
     }
 
@@ -289,6 +302,13 @@ impl Reader {
 
     /// Returns what to ask of the node of an attempt.
     async fn plan(&mut self, attempt: Attempt) -> Option<RecordQuery> {
+        if let Some(merge) = self.plan_volume(attempt).await.transpose() {
+            let needs_rest = merge.as_ref().is_ok_and(|merge| !merge.is_covered);
+            self.volumes.insert(attempt.id, merge.map(Box::new));
+            if !needs_rest {
+                return None;
+            }
+        }
         let mut query = self.request.query.clone();
         match self.select(attempt).await {
             Ok(None) => {}
@@ -307,6 +327,31 @@ impl Reader {
             }
         }
         Some(query)
+    }
+
+    async fn plan_volume(&mut self, attempt: Attempt) -> Result<Option<VolumeMerge>, ReadError> {
+        if !attempt.is_published || !self.request.query.logs.is_empty() {
+            return Ok(None);
+        }
+        let published = Box::pin(self.publications.find(attempt.id)).await?;
+        Ok(published.and_then(|published| VolumeMerge::new(published, attempt, &self.request)))
+    }
+
+    async fn next_with_volume(&mut self, attempt: Attempt) -> Result<Option<Item>, ReadError> {
+        loop {
+            match self.volumes.get_mut(&attempt.id) {
+                Some(Err(error)) => return Err(error.clone()),
+                Some(Ok(merge)) if !merge.needs_rest() => {
+                    return Box::pin(merge.next(&self.results)).await;
+                }
+                Some(Ok(_)) | None => {}
+            }
+            let next = self.next_unfiltered(attempt).await;
+            let Some(Ok(merge)) = self.volumes.get_mut(&attempt.id) else {
+                return next;
+            };
+            merge.put_rest(next)?;
+        }
     }
 
     async fn next_unfiltered(&mut self, attempt: Attempt) -> Result<Option<Item>, ReadError> {

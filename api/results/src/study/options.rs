@@ -28,6 +28,7 @@ pub(super) fn differences(old: &JobRequest, new: &JobRequest) -> Vec<&'static st
         && old.init_steps == new.init_steps;
     let has_same_paths = old.inputs == new.inputs
         && old.outputs == new.outputs
+        && old.keep_on == new.keep_on
         && old.volumes == new.volumes
         && old.mounts == new.mounts
         && old.workdir == new.workdir

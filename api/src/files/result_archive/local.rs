@@ -35,7 +35,7 @@ pub(super) async fn local_attempt(
             .record
             .attempt(None)
             .ok()?
-            .filter(|attempt| is_own && attempt.node == node)
+            .filter(|attempt| is_own && attempt.node == node && !attempt.is_published)
             .filter(|attempt| snapshot.data.kept_job(attempt.id.task.job).is_none())?;
         let query = RecordQuery {
             extent: Extent::Names,

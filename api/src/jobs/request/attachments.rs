@@ -122,6 +122,7 @@ pub(super) fn add_to(mut request: JobRequest, spec: &JobSpec) -> JobRequest {
     request.allow_empty_results = lineage.allows_empty;
     request.pass_on_results = lineage.passes_on;
     request.keep.clone_from(&lineage.keep);
+    request.keep_on = spec.keep_on().map(|keep_on| keep_on.destination());
     request.save_image = spec
         .images()
         .save_as

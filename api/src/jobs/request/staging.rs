@@ -1,13 +1,15 @@
 //! Converts the inputs and outputs of a job.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::mem;
 use std::sync::Arc;
 
 use api_types::files::staging;
 use api_types::jobs::request::JobRequest;
+use model::files::published::KeepOn;
 use model::files::staging::rows::{escaped, names_column};
-use model::files::staging::{Input, Location, Output, Staging};
+use model::files::staging::{Input, Location, Output, Staging, VolumePath};
 use model::files::upload::Attachments;
 use model::jobs::spec::JobSpec;
 use percent_encoding::percent_decode_str;
@@ -40,6 +42,15 @@ pub(super) fn take(
     let columns = attachments.map_or(&[][..], |given| &given.columns);
     let names_rows = staging.paths().any(|text| names_column(text, columns));
     staging.names_rows = names_rows;
+    if let Some(destination) = request.keep_on.take() {
+        let place = VolumePath::split(destination.trim_end_matches('/'));
+        let paths = attachments.iter().flat_map(|given| &given.lineage().keep);
+        staging.keep_on = Some(KeepOn {
+            volume: place.volume.into(),
+            folder: place.path.into(),
+            paths: BTreeSet::from_iter(paths).into_iter().cloned().collect(),
+        });
+    }
     (staging != Staging::default()).then(|| Arc::new(staging))
 }
 

@@ -51,6 +51,10 @@ fn missing(path: &str) -> BackendError {
 
 #[async_trait::async_trait]
 impl FileBackend for MockFiles {
+    async fn probe(&self, _: FileRef) -> Result<(), BackendError> {
+        Ok(())
+    }
+
     async fn list(
         &self,
         at: FileRef,

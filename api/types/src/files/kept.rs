@@ -65,6 +65,22 @@ pub struct KeptJob {
     /// True if its uploaded files, its environment and its images are no longer kept with it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub inputs_removed: bool,
+    /// What its tasks keep on a volume. That is not counted in `files` and `size_bytes`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_volume: Option<KeptOnVolume>,
+}
+
+/// The results of a job on a volume.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct KeptOnVolume {
+    /// The folder of the job, as `VOLUME/PATH`.
+    pub folder: String,
+    /// Those of the kept paths that are there.
+    pub paths: Vec<String>,
+    /// The number of files that its tasks have put there; 0 until the job is kept.
+    pub files: u64,
+    /// Their size.
+    pub size_bytes: u64,
 }
 
 /// See [`KeptJob::state`].

@@ -291,6 +291,11 @@ pub struct JobRequest {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(write_only)]
     pub keep: Vec<String>,
+    /// `VOLUME/PATH`: each task that succeeds moves the paths of `keep` into a folder below this
+    /// one, as plain files. Later jobs read them there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(write_only)]
+    pub keep_on: Option<String>,
     /// If the job succeeds, store its container as an image with this name. Needs `run_as_root`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(write_only)]
@@ -331,6 +336,10 @@ impl JobRequest {
     /// that remains reaches no more than the complete one.
     pub fn restrict_to(&mut self, revision: u32) {
         if revision < 4 {
+            if self.keep_on.take().is_some() {
+                self.annotations
+                    .insert(INCOMPLETE.into(), "it lacks `keep_on`".into());
+            }
             let flags = [
                 ("allow_failed_results", &mut self.allow_failed_results),
                 ("allow_empty_results", &mut self.allow_empty_results),

@@ -16,6 +16,9 @@ pub struct Explanation {
     /// True if the job or task waits to start, or the array has such a task. Otherwise the other
     /// fields are empty.
     pub pending: bool,
+    /// For a check: the warnings that the submission would get.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     /// Index of the task that is explained, for an array: the requested one, or the next to start.
     pub task: Option<u32>,
     /// Everything that blocks the start. Empty if the task is about to start.

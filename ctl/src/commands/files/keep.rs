@@ -4,7 +4,7 @@ use std::path::Path;
 
 use api_types::files::kept::{KeepRequest, KeptJob, KeptList, KeptQuery, KeptState};
 use api_types::jobs::request::JobRequest;
-use api_types::jobs::{Job, JobRef};
+use api_types::jobs::{Job, JobRef, JobState};
 use notation::kept::describe;
 use reqwest::Method;
 
@@ -58,6 +58,14 @@ pub async fn run(session: &Session, args: Keep) -> Result<(), CliError> {
             &args.paths
         };
         warn_of_taken_results(request, paths);
+        if request.keep_on.is_some() && job.state.is_finished() && job.state != JobState::Succeeded
+        {
+            crate::output::warn_once(&format!(
+                "{} is kept only for the tasks that have succeeded; a job with --results-of, \
+                 --allow-failed-results and --pass-on-results can keep the files of the others",
+                format::sanitize(&request.keep.join(", "))
+            ));
+        }
     }
     check(&settled, if args.remove { &[] } else { &args.paths })
 }
@@ -257,14 +265,19 @@ fn columns() -> [Column<KeptJob>; 6] {
             <&str>::from(kept.state).into()
         }),
         Column::right("files", ColumnPriority::Normal, |kept, _| {
-            kept.files.to_string()
+            let on_volume = kept.on_volume.as_ref().map_or(0, |on| on.files);
+            (kept.files + on_volume).to_string()
         }),
         Column::right("size", ColumnPriority::Always, |kept: &KeptJob, _| {
             format::size(kept.size_bytes)
         })
         .csv("size_bytes", |kept, _| kept.size_bytes.to_string()),
         Column::left("paths", ColumnPriority::Always, |kept, _| {
-            format::sanitize(&kept.paths.join(", "))
+            let mut paths = kept.paths.join(", ");
+            if let Some(on) = &kept.on_volume {
+                paths += &format!(" ({} in {})", on.paths.join(", "), on.folder);
+            }
+            format::sanitize(&paths)
         }),
     ]
 }

@@ -95,10 +95,11 @@ fn describe(origin: &Origin<'_>) -> String {
     let id = task
         .index
         .map_or(job.id.to_string(), |index| format!("{}_{index}", job.id));
-    let content = if origin.changed {
-        "CHANGED since the download"
-    } else {
-        "as it was downloaded"
+    let content = match (origin.changed, job.kept_on.is_some()) {
+        (true, true) => "CHANGED since its job has written it",
+        (true, false) => "CHANGED since the download",
+        (false, true) => "as its job has written it",
+        (false, false) => "as it was downloaded",
     };
     fields::format_fields(&[
         ("content", Some(content.into())),
@@ -134,6 +135,9 @@ fn describe(origin: &Origin<'_>) -> String {
         ("image", text(&job.image)),
         ("digest", text(&task.image_digest)),
         ("results of", lines(&job.results_of)),
+        ("inputs", lines(&job.inputs)),
+        ("volumes", lines(&job.volumes)),
+        ("kept on", text(&job.kept_on)),
         (
             "packages",
             lines(&job.packages).or(job

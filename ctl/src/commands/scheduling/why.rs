@@ -106,6 +106,9 @@ fn comparison(diagnosis: &Diagnosis, rerun: Option<String>) -> String {
 /// # Errors
 /// Returns an error if standard output is closed.
 pub fn print_check(session: &Session, explanation: &Explanation) -> Result<(), CliError> {
+    for warning in &explanation.warnings {
+        crate::output::warn_once(warning);
+    }
     let result = match (explanation.state, explanation.blockers.is_empty()) {
         (JobState::DependencyFailed, _) => "would not run: its dependency has failed",
         (_, true) => "would start now",

@@ -4,6 +4,7 @@ mod damage;
 mod image_pin;
 mod kept;
 mod lineage;
+mod result_volumes;
 mod stored_image;
 mod upload;
 

@@ -9,6 +9,8 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::lineage::Relatives;
+use super::published::{Amount, KeepOn};
+pub use super::record::WHOLE_DIRECTORY;
 use super::upload::{Blob, Digest};
 use crate::id::{JobId, LogIndex, NodeId};
 use crate::unit::{Bytes, Timestamp};
@@ -22,8 +24,6 @@ pub const KEPT_JOBS_PER_USER_MAX: usize = 20_000;
 pub const KEPT_PATHS_MAX: usize = 32;
 /// Bytes of these paths together.
 pub const KEPT_PATH_BYTES_MAX: usize = 2 << 10;
-/// The path that stands for the whole working directory.
-pub const WHOLE_DIRECTORY: &str = ".";
 
 /// A job that its owner wants to keep.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -98,10 +98,13 @@ pub struct Trimmed {
 pub struct KeepRequest {
     /// The name of the job, for lists.
     pub name: String,
-    /// Paths in its working directory.
+    /// The paths in its working directory that its copy is to have.
     pub paths: Vec<String>,
     /// Its files, its sheet and its environment, which then do not expire.
     pub uploads: Vec<Digest>,
+    /// The further paths that its tasks keep on a volume.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub on_volume: Option<KeepOn>,
 }
 
 /// See [`KeptJob::status`]. Until it is done, nodes do not remove the directories of the job.
@@ -160,6 +163,9 @@ pub struct CopySummary {
     /// What is needed to make it again without its index.
     #[serde(default, with = "versioned::Since::<4>")]
     pub recipe: Option<Recipe>,
+    /// What the tasks have kept on a volume, beside this copy.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub published: Amount,
 }
 
 /// See [`CopySummary::recipe`].
@@ -171,6 +177,16 @@ pub struct Recipe {
     pub content: Digest,
     /// True if it also has the targets of links, outside these paths.
     pub has_targets: bool,
+}
+
+impl KeepRequest {
+    /// Its paths, with those on a volume, in their order.
+    pub fn all_paths(&self) -> Vec<String> {
+        let mut all = self.paths.clone();
+        all.extend(self.on_volume.iter().flat_map(|on| on.paths.clone()));
+        all.sort_unstable();
+        all
+    }
 }
 
 impl Damage {
@@ -222,6 +238,13 @@ impl KeptJob {
     /// The recipe of its copy.
     pub fn recipe(&self) -> Option<&Recipe> {
         self.copy.as_ref()?.summary.recipe.as_ref()
+    }
+
+    /// True if its copy was made for only some of the wanted paths.
+    pub fn lacks_paths(&self) -> bool {
+        let wanted = &self.request.paths;
+        self.recipe()
+            .is_some_and(|copied| wanted.iter().any(|path| !copied.paths.contains(path)))
     }
 
     /// True if its owner may have removed kept files from the nodes. Version 3 has allowed that for

@@ -13,6 +13,7 @@ use core::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::digest::Digest;
+use super::published::PublishedFolder;
 use super::repetition::{Planned, Reading};
 use super::staging::rows::ROW_PREFIX;
 use super::tree_summary::TreeSummary;
@@ -70,6 +71,9 @@ pub struct Lineage {
     pub passes_on: bool,
     /// The paths in its working directory that are kept once it has finished.
     pub keep: Vec<String>,
+    /// The volumes on which it reads results in place. Set by `apply`.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub volumes: Vec<String>,
 }
 
 /// The results of a job as an input: `12:out`, `12_3:out`, `12_{task}:out:qc` or
@@ -184,6 +188,8 @@ pub struct ListedResult {
     pub place: Vec<u8>,
     /// What is there.
     pub summary: TreeSummary,
+    /// Set if the node may read it on a volume.
+    pub published: Option<PublishedFolder>,
 }
 
 impl Lineage {
@@ -203,6 +209,7 @@ impl Lineage {
         allows_empty: false,
         passes_on: false,
         keep: Vec::new(),
+        volumes: Vec::new(),
     };
 
     /// The jobs whose results it takes, as far as they have ids.

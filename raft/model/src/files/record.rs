@@ -13,6 +13,8 @@ use crate::id::{AttemptId, JobId};
 
 /// Bytes of a file in one record. The rest of a frame has room for the longest escaped path.
 pub const SECTION_BYTES_MAX: usize = 224 << 10;
+/// The kept path that stands for the whole working directory.
+pub const WHOLE_DIRECTORY: &str = ".";
 /// The path of the script of a job.
 pub const SCRIPT_PATH: &str = "work/cmd.sh";
 /// Bytes that are searched for line ends at once.
@@ -139,6 +141,8 @@ pub enum RecordKind {
     /// An input whose bytes the node has removed to free space.
     #[serde(with = "versioned::UnitVariantSince::<4>")]
     Evicted,
+    /// A published path that is no longer as its job has left it, with a message that names it.
+    Changed(#[serde(with = "versioned::VariantSince::<4>")] String),
 }
 
 /// What the file system says about a path.

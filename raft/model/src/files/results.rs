@@ -7,6 +7,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
+use super::published::{LABEL_BYTES_MAX, Publication};
 use crate::jobs::execution::InitStepResult;
 use crate::limits::{INIT_STEPS_MAX, RESULT_BYTES_MAX, RESULT_DEPTH_MAX};
 
@@ -31,12 +32,17 @@ pub struct Results {
     /// Whether all outputs were copied. `None` without outputs, and before version 3.
     #[serde(default, with = "versioned::OptionalSince::<3>")]
     pub outputs_copied: Option<bool>,
+    /// What it has kept on a volume. Read it with `AttemptResult::publication`.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub published: Option<Publication>,
 }
 
 impl Results {
     /// Removes what exceeds the limits.
     pub fn truncate(&mut self) {
         self.steps.truncate(INIT_STEPS_MAX);
+        self.published
+            .take_if(|own| own.label.len() > LABEL_BYTES_MAX);
         if !is_within_limits(&self.json) {
             self.json = String::new();
         }

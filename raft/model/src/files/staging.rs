@@ -10,7 +10,9 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::disk_usage::RemainingQuota;
+use super::published::KeepOn;
 use crate::id::TaskId;
+use crate::unit::Timestamp;
 use crate::users::secret::SecretRef;
 
 pub use self::location::{Location, S3Object, VolumePath};
@@ -37,6 +39,9 @@ pub struct Staging {
     /// True if `{row.COLUMN}` stands for a value of the row. Earlier releases took it as text.
     #[serde(default, with = "versioned::Since::<4>")]
     pub names_rows: bool,
+    /// The results that succeeded tasks keep on a volume.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub keep_on: Option<KeepOn>,
     /// One position among the inputs and outputs for each volume, secret and direction. Every
     /// comparison of job classes reads these, and must not parse thousands of inputs.
     #[serde(skip)]
@@ -54,6 +59,7 @@ impl<'de> Deserialize<'de> for Staging {
         let stored = Staging::deserialize(deserializer)?;
         Ok(Staging {
             names_rows: stored.names_rows,
+            keep_on: stored.keep_on,
             ..Staging::new(stored.inputs, stored.outputs, stored.secrets)
         })
     }
@@ -116,6 +122,9 @@ pub struct StagingAccess {
     pub networks: Vec<String>,
     /// The disk quotas that limit the inputs. Empty if the job has reserved a disk limit instead.
     pub disk_quotas: Vec<RemainingQuota>,
+    /// For a job that publishes: tells its folders from those of another cluster's job.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub submitted_at: Option<Timestamp>,
 }
 
 /// A volume of inputs or outputs.
@@ -136,6 +145,7 @@ impl Staging {
             outputs,
             secrets,
             names_rows: false,
+            keep_on: None,
             distinct: Vec::new(),
         };
         let mut seen = BTreeSet::new();
@@ -179,7 +189,15 @@ impl Staging {
         for (location, is_written) in self.locations() {
             volumes.extend(location.volume().map(|name| (name, is_written)));
         }
+        if let Some(keep_on) = &self.keep_on {
+            volumes.insert(&keep_on.volume, true);
+        }
         volumes
+    }
+
+    /// True if anything is copied after the program has ended.
+    pub fn has_outputs(&self) -> bool {
+        !self.outputs.is_empty() || self.keep_on.is_some()
     }
 
     /// The names of the secrets that the URLs need.
@@ -222,7 +240,9 @@ impl Staging {
 
     /// All texts that the user supplied.
     pub fn texts(&self) -> impl Iterator<Item = &String> {
-        self.paths().chain(self.contents())
+        let kept = self.keep_on.iter();
+        let kept = kept.flat_map(|on| on.paths.iter().chain([&on.volume, &on.folder]));
+        self.paths().chain(self.contents()).chain(kept)
     }
 }
 

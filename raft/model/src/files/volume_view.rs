@@ -216,7 +216,9 @@ impl JobSpec {
             .volumes
             .iter()
             .map(|mount| (mount.name.as_str(), false));
-        staged.map(|name| (name, true)).chain(mounted)
+        let of_results = self.attachments().lineage().volumes.iter();
+        let transfers = staged.chain(of_results.map(String::as_str));
+        transfers.map(|name| (name, true)).chain(mounted)
     }
 }
 

@@ -42,7 +42,7 @@ pub struct AttemptPlan {
 /// The stages that an attempt has, in their order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Stages {
-    /// It fetches inputs, uploads or an environment.
+    /// It fetches inputs, uploads or an environment, or tries its destinations.
     pub inputs: bool,
     /// It waits until all ranks of its gang are ready.
     pub barrier: bool,
@@ -160,12 +160,11 @@ impl AttemptPlan {
         let number = |wanted: &str| env.iter().rfind(|(name, _)| name == wanted)?.1.parse().ok();
         AttemptPlan {
             stages: Stages {
-                inputs: !files.is_empty() || build.is_some() || takes_results
-                    || staging.iter().any(|staging| !staging.inputs.is_empty()),
+                inputs: !files.is_empty() || build.is_some() || takes_results || staging.is_some(),
                 barrier: nodes.is_some(),
                 debug_hold: *debug,
                 outputs: *is_build || images.iter().any(|images| images.save_as.is_some())
-                    || staging.iter().any(|staging| !staging.outputs.is_empty()),
+                    || staging.iter().any(|staging| staging.has_outputs()),
             },
             ranks: Ranks {
                 first_node_only: *first_node_only,

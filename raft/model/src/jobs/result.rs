@@ -8,6 +8,7 @@ use strum::IntoStaticStr;
 
 use super::life::{Life, LifeRecord, OmittedAttempts};
 use crate::files::image_pin::ImagePin;
+use crate::files::published::Publication;
 use crate::files::results::Results;
 use crate::id::{FencingToken, NodeId};
 use crate::limits;
@@ -216,6 +217,14 @@ impl Outcome {
 }
 
 impl AttemptResult {
+    /// What it has kept on a volume. Only the folder of a succeeded attempt counts.
+    pub fn publication(&self) -> Option<&Publication> {
+        if self.outcome != Outcome::Succeeded {
+            return None;
+        }
+        self.results.as_ref()?.published.as_ref()
+    }
+
     /// Its periods.
     pub fn life(&self) -> Life<'_> {
         Life {

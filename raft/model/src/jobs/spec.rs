@@ -22,6 +22,7 @@ use super::sizing::{AutoMemory, Sizing};
 use super::submitter::Submitter;
 use crate::files::image_pin::{ImagePin, JobImages};
 use crate::files::mount;
+use crate::files::published::KeepOn;
 use crate::files::staging::Staging;
 use crate::files::upload::Attachments;
 use crate::id::JobId;
@@ -227,7 +228,7 @@ impl JobSpec {
             subjects,
             permissions,
             volumes.collect::<Vec<_>>(),
-            staging,
+            (staging, &self.attachments().lineage().volumes),
             self.placement(),
             self.attachments().is_build,
         )
@@ -415,11 +416,7 @@ impl JobSpec {
     /// How long an attempt can keep its resources after its time limit: for its grace period, and
     /// to copy its outputs.
     pub fn max_teardown_time(&self) -> Millis {
-        match self
-            .staging
-            .as_ref()
-            .is_some_and(|it| !it.outputs.is_empty())
-        {
+        match self.staging.as_ref().is_some_and(|it| it.has_outputs()) {
             true => self.grace_period.plus(limits::OUTPUT_TIMEOUT_MIN),
             false => self.grace_period,
         }
@@ -439,10 +436,12 @@ impl JobSpec {
 
     /// The names of the volumes that are mounted or have inputs or outputs.
     pub fn volume_names(&self) -> BTreeSet<String> {
-        let mounted = self.volumes.iter().map(|volume| volume.name.as_str());
-        let staging = self.staging.iter();
-        let staged = staging.flat_map(|staging| staging.volumes().into_keys());
-        mounted.chain(staged).map(String::from).collect()
+        self.volume_uses().map(|(name, _)| name.into()).collect()
+    }
+
+    /// What it keeps on a volume.
+    pub fn keep_on(&self) -> Option<&KeepOn> {
+        self.staging.as_ref()?.keep_on.as_ref()
     }
 
     /// The associated data of [`JobSpec::encrypted_env`].

@@ -13,6 +13,7 @@ use crate::files::volume_view::{Sharing, VolumeLack};
 use crate::id::NodeId;
 use crate::jobs::Job;
 use crate::jobs::spec::JobSpec;
+use crate::nodes::{Node, NodeStatus};
 use crate::users::UserName;
 
 impl State {
@@ -28,13 +29,13 @@ impl State {
             return None;
         }
         let volumes = spec
-            .staging
-            .iter()
-            .flat_map(|staging| staging.volumes().into_keys());
+            .volume_uses()
+            .filter_map(|(name, is_transfer)| is_transfer.then_some(name));
         let volumes = volumes
             .filter_map(|name| Some((name.into(), self.volume_access(owner, spec, name).ok()?)));
         Some(StagingAccess {
             volumes: volumes.collect(),
+            submitted_at: spec.keep_on().map(|_| job.submitted_at),
             public_addresses: self.may_use_network(owner, spec),
             networks: self.policy.jobs.input_networks.clone(),
             disk_quotas: match spec.disk_limit {
@@ -88,7 +89,36 @@ impl State {
         }
     }
 
-    fn volume_access(
+    /// The directory of the volume on which a job has published, if `reader` could reach that
+    /// directory with a job of their own.
+    pub fn published_host_path(
+        &self,
+        volume: &str,
+        (owner, project): (&UserName, &str),
+        reader: &UserName,
+    ) -> Option<String> {
+        let volume = self.volume(volume)?;
+        let account = self.user(&reader.0)?;
+        let written = volume.host_path_for(self.user(&owner.0)?, project)?;
+        self.projects()
+            .filter(|own| own.can_submit(reader) && volume.access.allows(reader, &own.name))
+            .filter_map(|own| volume.host_path_for(account, &own.name))
+            .find(|reached| *reached == written)
+    }
+
+    /// The ready workers whose files are those of a volume.
+    pub fn nodes_with_volume<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Node> {
+        let is_known = self.volume_views(name).next().is_some()
+            || self.nodes_without_view(name).next().is_some();
+        self.nodes().filter(move |node| {
+            node.status == NodeStatus::Ready
+                && node.info.capacity.is_some()
+                && !node.availability.lacks.contains_key(name)
+                && node.availability.volumes.contains_key(name) == is_known
+        })
+    }
+
+    pub(crate) fn volume_access(
         &self,
         by: &UserName,
         spec: &JobSpec,

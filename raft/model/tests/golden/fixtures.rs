@@ -234,6 +234,7 @@ fn staging_access() -> StagingAccess {
         writable: true,
     };
     StagingAccess {
+        submitted_at: None,
         volumes: [("results".into(), volume)].into(),
         public_addresses: true,
         networks: vec!["10.1.0.0/16".into()],
@@ -287,6 +288,7 @@ pub(crate) fn step_result() -> InitStepResult {
 
 fn results() -> Box<Results> {
     Box::new(Results {
+        published: None,
         json: r#"{"auc":0.93}"#.into(),
         has_summary: true,
         steps: vec![step_result()],

@@ -13,6 +13,7 @@ mod notification_fixtures;
 mod origins;
 mod permissions;
 mod policy_fixtures;
+mod published_fixtures;
 mod records;
 mod result_fixtures;
 mod schedule_fixtures;

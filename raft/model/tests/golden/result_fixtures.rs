@@ -32,6 +32,7 @@ const DRAFT: LogIndex = LogIndex(900);
 
 fn request() -> KeepRequest {
     KeepRequest {
+        on_volume: None,
         name: "qc".into(),
         paths: vec!["out".into()],
         uploads: vec![Digest([1; 32])],
@@ -40,6 +41,7 @@ fn request() -> KeepRequest {
 
 fn summary() -> CopySummary {
     CopySummary {
+        published: Default::default(),
         manifest: vec![BLOB],
         size: Bytes(80_000),
         files: 3,

@@ -156,6 +156,7 @@ pub(crate) fn lineage(samples: &mut Samples, name: &str) {
     staging.names_rows = true;
     samples.put("staging.names_rows", &staging, &form());
     crate::image_fixtures::records(samples);
+    crate::published_fixtures::records(samples);
     crate::availability_fixtures::records(samples);
     corrections(samples);
 }

@@ -43,6 +43,8 @@ pub enum CallRequest {
         u32,
         model::files::lineage::ResultSelection,
     ),
+    /// Asks whether the folder that an ended attempt has published counts. A `bool` follows.
+    Acceptance(#[serde(with = "versioned::VariantSince::<4>")] AttemptRef),
 }
 
 /// Why a call has failed, for people.

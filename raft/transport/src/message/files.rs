@@ -61,6 +61,9 @@ pub enum FileOperation {
     /// Unpack a tar archive into a directory of a volume. Otherwise as `Write`.
     #[serde(with = "versioned::UnitVariantSince::<2>")]
     Unpack,
+    /// Fail unless the user could create the path on a volume. Nothing is written.
+    #[serde(with = "versioned::UnitVariantSince::<4>")]
+    Probe,
 }
 
 impl FileOperation {

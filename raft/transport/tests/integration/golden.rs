@@ -237,9 +237,10 @@ fn files(samples: &mut Samples) {
         FileOperation::Remove,
         FileOperation::Records(uploads::record_query()),
         FileOperation::Unpack,
+        FileOperation::Probe,
     ];
     samples.put_all(
-        variants!(FileOperation: List, Read, Archive, Write, Remove, Records, Unpack),
+        variants!(FileOperation: List, Read, Archive, Write, Remove, Records, Unpack, Probe),
         &operations,
         &framed(),
     );

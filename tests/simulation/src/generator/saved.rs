@@ -124,6 +124,7 @@ impl CommandGenerator {
             2 => return change(ResultsChange::Unshare("root".into())),
             3..6 => {
                 return change(ResultsChange::Keep(KeepRequest {
+                    on_volume: None,
                     name: "qc".into(),
                     paths: vec![self.rng.choose(["out", ".", "a/b", ".."]).into()],
                     uploads: vec![Digest([1; 32])],

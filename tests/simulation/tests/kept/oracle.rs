@@ -39,6 +39,7 @@ pub(crate) async fn download(results: &Results, state: &State, job: JobId) -> Do
             continue;
         };
         let attempt = Attempt {
+            is_published: false,
             id: task.attempt(1),
             node: record.attempts[0].node,
         };

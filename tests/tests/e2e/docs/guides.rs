@@ -17,6 +17,7 @@ use crate::slapd::{READER_PASSWORD, Slapd};
 const PIPELINES: &str = "user/pipelines.md";
 const IMAGES: &str = "user/images.md";
 const KEEP: &str = "user/keep.md";
+const KEEP_ON: &str = "user/keep-on.md";
 const MULTI_NODE: &str = "user/multi-node.md";
 
 /// Returns the text of all pages in a directory of the book, in the order of its table of contents.
@@ -25,7 +26,7 @@ fn guide(dir: &str) -> anyhow::Result<String> {
     let links = contents.split("](").skip(1);
     let links = links.filter_map(|link| link.split(')').next());
     let pages = links.filter(|link| {
-        link.starts_with(dir) && ![MULTI_NODE, PIPELINES, KEEP, IMAGES].contains(link)
+        link.starts_with(dir) && ![MULTI_NODE, PIPELINES, KEEP, KEEP_ON, IMAGES].contains(link)
     });
     let pages: anyhow::Result<Vec<String>> = pages
         .filter(|link| *link != PLUGINS)
@@ -173,6 +174,24 @@ fn keep_examples_work_as_shown() -> anyhow::Result<()> {
     let cluster = start(1, 1, "process", &[])?;
     cluster.goctl(&["admin", "user", "create", "bob"])?;
     run_page(&cluster, KEEP)
+}
+
+#[test]
+fn keep_on_examples_work_as_shown() -> anyhow::Result<()> {
+    let volume = tempfile::tempdir()?;
+    std::fs::set_permissions(&volume, Permissions::from_mode(0o777))?;
+    let path = format!("--path={}", volume.path().display());
+    let cluster = start(1, 1, "process", &[])?;
+    cluster.goctl(&[
+        "admin",
+        "volume",
+        "set",
+        "nas",
+        &path,
+        "--mount=/mnt",
+        "--rw",
+    ])?;
+    run_page(&cluster, KEEP_ON)
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Sends the logs or files of many attempts, or those of a volume, as records in one stream.
 
 mod attributes;
+mod published;
 #[cfg(test)]
 mod tests;
 
@@ -131,6 +132,13 @@ impl Writer {
             return Ok(Ok(()));
         }
         let (dir, ids) = locate(runner.options(), request, attempt)?;
+        if let FileRoot::Published { folder, .. } = &request.root {
+            let path = requested_path(&request.path)?;
+            let volume = open_root(runner.options(), &request.root, &dir, ids)?;
+            return Ok(as_user(volume.ids(), || {
+                self.published(&volume, folder, &path)
+            })?);
+        }
         if request.root == FileRoot::Attempt {
             let arrays = &runner.options().storage.arrays;
             arrays.keep(attempt);
@@ -172,7 +180,7 @@ impl Writer {
             return Ok(self.push(Path::new(""), RecordKind::Unreadable(reason.into())));
         }
         let work = match request.root {
-            FileRoot::Volume { .. } => Vec::new(),
+            FileRoot::Volume { .. } | FileRoot::Published { .. } => Vec::new(),
             FileRoot::Attempt | FileRoot::Shared(_) => {
                 runtime::names_of_work_dir(&dir.join("work")).into()
             }

@@ -105,6 +105,9 @@ pub(super) fn open_foreign(
     options: &RunnerOptions,
     request: FilesRequest,
 ) -> Result<FileTarget, FileErrorResponse> {
+    if let FileRoot::Published { .. } = request.root {
+        return Err(super::unsupported());
+    }
     let (dir, ids) = locate(options, &request, request.attempt)?;
     Ok(FileTarget {
         root: open_root(options, &request.root, &dir, ids)?,
@@ -143,7 +146,7 @@ pub(super) fn locate(
                 })?;
             (Some(dir), ids)
         }
-        FileRoot::Volume { host_path, ids } => (
+        FileRoot::Volume { host_path, ids } | FileRoot::Published { host_path, ids, .. } => (
             denied_host_path(host_path)
                 .is_none()
                 .then(|| host_path.into()),
@@ -155,7 +158,9 @@ pub(super) fn locate(
         default_uid: options.default_ids.0,
         ids: runtime::attempt_meta::file_ids(ids.as_ref(), options.default_ids),
     };
-    if let (FileRoot::Volume { host_path, .. }, Some(watcher)) = (&request.root, &options.watcher)
+    if let FileRoot::Volume { host_path, .. } | FileRoot::Published { host_path, .. } =
+        &request.root
+        && let Some(watcher) = &options.watcher
         && !tokio::runtime::Handle::current()
             .block_on(watcher.provide_path(host_path, &owner))
             .map_err(|message| FileErrorResponse {
@@ -178,7 +183,7 @@ pub(super) fn open_root(
     ids: Credentials,
 ) -> Result<Root, FileErrorResponse> {
     let opened = match root {
-        FileRoot::Volume { .. } => Root::open_configured(dir, ids),
+        FileRoot::Volume { .. } | FileRoot::Published { .. } => Root::open_configured(dir, ids),
         FileRoot::Shared(_) => Root::open(dir, ids),
         FileRoot::Attempt => match options.storage.layers.open(dir, ids, false) {
             Err(error @ PathError::Reader(_)) => return Err(error.into()),

@@ -36,7 +36,9 @@ const RECORDED_LOG_BYTES_MAX: u64 = 4 << 10;
 pub(super) struct ExitDetails {
     pub(super) at: Option<Timestamp>,
     pub(super) outputs_copied: Option<bool>,
-    results: Option<Box<Results>>,
+    pub(super) results: Option<Box<Results>>,
+    /// For the receipt of published results.
+    pub(super) image_digest: String,
 }
 
 impl AttemptRunner {
@@ -92,7 +94,11 @@ impl AttemptRunner {
         if !steps.is_empty() {
             self.exit.results.get_or_insert_default().steps = steps;
         }
+        Box::pin(self.check_mounted_results(&mut result)).await;
         if self.assignment.spec.staging.is_some() {
+            if let Some(started) = &result.started {
+                self.exit.image_digest.clone_from(&started.image_digest);
+            }
             self.exit.at = Some(clock::now());
         }
         Box::pin(self.sync_before_stages(&mut result)).await;
@@ -360,6 +366,7 @@ impl AttemptRunner {
         let has_directory = self.shared.runtime.uses_workdir();
         if has_directory {
             self.unmount_volumes().await;
+            Box::pin(self.unmount_results()).await;
         }
         self.shared.table().mark_removed(self.attempt_ref.attempt);
         if is_given_back {
@@ -371,6 +378,7 @@ impl AttemptRunner {
         self.inputs = None;
         // Cannot fail: the entry that owns the sender is removed below.
         let _ = self.exit_acked.wait_for(|acked| *acked).await;
+        Box::pin(self.settle_publication()).await;
         if let Some(array) = self.array_files.take() {
             array.leave(self.attempt_ref.attempt);
             if self.recorded_bytes == Some(0)

@@ -3,13 +3,13 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use agent_core::outcome::{input_failed, not_started};
+use agent_core::outcome::{AttemptOutcome, input_failed, not_started};
 use agent_core::runtime_error::RuntimeError;
 use model::files::staging::Staging;
 use model::jobs::attempt::Outcome;
 use model::limits::OUTPUT_TIMEOUT_MIN;
 use runtime::attempt_meta::AttemptMeta;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use transport::message::SecretFile;
 
 use super::AttemptRunner;
@@ -18,6 +18,9 @@ use crate::files::layers::{Layer, Layers, Link};
 use crate::runner::prestart::create_dirs;
 use crate::staging::{self, InputStorage, TRANSFER_TIMEOUT, Transfer, TransferError};
 use crate::state_db::StateDbError;
+
+/// How long the destinations of outputs may delay a start.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The inputs of an attempt, once they are in its directory.
 pub(super) struct FetchedInputs {
@@ -62,13 +65,23 @@ impl AttemptRunner {
             }
             Err(error) => return self.handle_start_error("prepare inputs", Err(error)).await,
         };
+        let warnings = match self.probe_outputs(&secrets).await {
+            Some(Ok(warnings)) => warnings,
+            Some(Err(error)) => return self.fail_early(Outcome::OutputFailed, error).await,
+            None => return Ok(()),
+        };
+        match self.prepare_publishing().await {
+            Some(Ok(())) => {}
+            Some(Err(error)) => return self.fail_early(Outcome::OutputFailed, error).await,
+            None => return Ok(()),
+        }
         if self.assignment.spec.attachments().build.is_some() {
             // Like the pull of an image, it serves later jobs too, and is outside the time limit.
             let uploads = self.shared.options.uploads.clone();
             let prepare = move |transfer: &Transfer| transfer.prepare_environment(uploads.as_ref());
             match self.transfer(TRANSFER_TIMEOUT, prepare).await {
                 Some(Ok(())) => {}
-                Some(Err(error)) => return self.fail_inputs(error).await,
+                Some(Err(error)) => return self.fail_early(Outcome::InputFailed, error).await,
                 None => return Ok(()),
             }
         }
@@ -88,6 +101,7 @@ impl AttemptRunner {
             .then(|| AttemptMeta::of(&self.assignment, self.shared.options.default_ids));
         let calls = self.shared.options.calls.clone();
         let shares_copies = self.shares_copies();
+        let can_mount = self.can_mount_results();
         let started = Instant::now();
         let fetched = self.transfer(limit, move |transfer| {
             let node = InputStorage {
@@ -96,9 +110,10 @@ impl AttemptRunner {
                 storage: &storage,
                 layer_owner: owner.as_ref(),
                 shares_copies,
+                can_mount,
             };
             let notes = transfer.fetch_inputs(&secrets, &node, &mut quota)?;
-            Ok((quota, notes))
+            Ok((quota, [warnings, notes].concat()))
         });
         match fetched.await {
             Some(Ok((_quota, notes))) => {
@@ -111,9 +126,27 @@ impl AttemptRunner {
                 });
                 Ok(())
             }
-            Some(Err(error)) => self.fail_inputs(error).await,
+            Some(Err(error)) => self.fail_early(Outcome::InputFailed, error).await,
             None => Ok(()),
         }
+    }
+
+    /// Returns warnings for the log; `None` after a stop request. A slow destination is no error.
+    async fn probe_outputs(
+        &self,
+        secrets: &[SecretFile],
+    ) -> Option<Result<Vec<String>, TransferError>> {
+        if self
+            .staging()
+            .is_none_or(|staging| staging.outputs.is_empty())
+        {
+            return Some(Ok(Vec::new()));
+        }
+        let secrets = secrets.to_vec();
+        let uploads = self.shared.options.uploads.clone();
+        let probe = move |transfer: &Transfer| transfer.probe_outputs(&secrets, uploads.as_ref());
+        let probed = timeout(PROBE_TIMEOUT, self.transfer(TRANSFER_TIMEOUT, probe)).await;
+        probed.unwrap_or(Some(Ok(Vec::new())))
     }
 
     /// Creates the directory of a prefetched task over a layer that the node has.
@@ -185,12 +218,16 @@ impl AttemptRunner {
         shared.probe_overlays().await
     }
 
-    async fn fail_inputs(&mut self, error: TransferError) -> Result<(), StateDbError> {
+    async fn fail_early(
+        &mut self,
+        outcome: Outcome,
+        error: TransferError,
+    ) -> Result<(), StateDbError> {
         // There is no container yet, so the task can be requeued.
         let result = if error.is_node_fault {
             not_started(&error.message)
         } else {
-            input_failed(error.message)
+            AttemptOutcome::new(outcome, error.message)
         };
         self.finalize(result).await
     }
@@ -208,6 +245,9 @@ impl AttemptRunner {
             };
             copied = self.transfer(TRANSFER_TIMEOUT, save).await;
         }
+        if outcome == Outcome::Succeeded && matches!(copied, Some(Ok(()))) {
+            copied = self.publish_results().await;
+        }
         if let Some(copied) = copied {
             self.exit.outputs_copied = Some(copied.is_ok());
             self.exit.at = Some(agent_core::clock::now());
@@ -224,12 +264,13 @@ impl AttemptRunner {
             let store = move |transfer: &Transfer| transfer.store_environment(uploads.as_ref());
             return self.transfer(TRANSFER_TIMEOUT, store).await;
         }
-        if self.staging().is_none() {
+        if self
+            .staging()
+            .is_none_or(|staging| staging.outputs.is_empty())
+        {
             return Some(Ok(()));
         }
-        let deadline = self.time_limit_deadline(self.assignment.spec.grace_period);
-        let remaining = deadline.map_or(TRANSFER_TIMEOUT, |deadline| deadline - Instant::now());
-        let limit = remaining.max(Duration::from_millis(OUTPUT_TIMEOUT_MIN.0));
+        let limit = self.output_time_limit();
         let started = Instant::now();
         let secrets = tokio::select! {
             secrets = self.output_secrets(started + limit) => secrets,
@@ -245,6 +286,12 @@ impl AttemptRunner {
             }
             Err(error) => Some(Err(format!("outputs: {error}").into())),
         }
+    }
+
+    pub(super) fn output_time_limit(&self) -> Duration {
+        let deadline = self.time_limit_deadline(self.assignment.spec.grace_period);
+        let remaining = deadline.map_or(TRANSFER_TIMEOUT, |deadline| deadline - Instant::now());
+        remaining.max(Duration::from_millis(OUTPUT_TIMEOUT_MIN.0))
     }
 
     /// Returns the secrets that the outputs need. Waits for a head until the deadline.
@@ -277,12 +324,26 @@ impl AttemptRunner {
         {
             return Ok(Vec::new());
         }
-        self.shared.options.secrets.staging(self.attempt_ref).await
+        match self.shared.options.secrets.staging(self.attempt_ref).await {
+            // Only the probe would need them now.
+            Err(_) if self.staging().is_some_and(|own| own.inputs.is_empty()) => Ok(Vec::new()),
+            secrets => secrets,
+        }
     }
 
-    async fn transfer<T: Send + 'static>(
+    /// Runs a transfer; `None` after a stop request.
+    pub(super) async fn transfer<T: Send + 'static>(
         &self,
         limit: Duration,
+        work: impl FnOnce(&Transfer) -> Result<T, TransferError> + Send + 'static,
+    ) -> Option<Result<T, TransferError>> {
+        self.transfer_until(limit, self.wait_new_stop(), work).await
+    }
+
+    pub(super) async fn transfer_until<T: Send + 'static>(
+        &self,
+        limit: Duration,
+        stopped: impl Future<Output = ()>,
         work: impl FnOnce(&Transfer) -> Result<T, TransferError> + Send + 'static,
     ) -> Option<Result<T, TransferError>> {
         let ids = match AttemptMeta::of(&self.assignment, self.shared.options.default_ids).ids() {
@@ -294,7 +355,7 @@ impl AttemptRunner {
             attempt,
             self.shared.options.watcher.clone(),
             limit.min(TRANSFER_TIMEOUT),
-            self.wait_new_stop(),
+            stopped,
             work,
         )
         .await

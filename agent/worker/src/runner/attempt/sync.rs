@@ -13,6 +13,7 @@ use crate::files;
 impl AttemptRunner {
     /// Writes the summary, and makes the files durable. The next task of its chain need not wait.
     pub(super) async fn sync_files(&mut self, result: AttemptOutcome) {
+        Box::pin(self.unmount_results()).await;
         let report = self.exit_report(result);
         self.pass_on_resources(report.start_info.is_some());
         if self.assignment.chain().is_some()

@@ -4,35 +4,37 @@ use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
 
 use model::FencingToken;
 use model::files::lineage::{ListedResult, ResultSelection};
-use model::files::tree_summary::{TreeEntry, TreeSummary};
 use model::files::upload::Digest;
 use model::jobs::index_set::IndexSet;
 use runtime::attempt_meta::AttemptMeta;
-use safepath::{Entry, Kind, PathError, Root, as_user};
+use safepath::{PathError, Root};
 
 use super::place::Place;
 use super::response::Part;
 use super::{Fetch, Input, LAYER_BYTES_MIN, Taken};
 use crate::files::layers::{Layer, Layers};
-use crate::files::uploaded::all_below;
+use crate::files::tree_summary::summary;
 use crate::staging::TransferError;
 
-/// With more ranges of missing tasks, all tasks are requested.
-const MISSING_RANGES_MAX: usize = 1_000;
+/// The missing tasks that one request names.
+const REQUESTED_TASKS_MAX: usize = 1_000;
 
 /// What a head would send for one input.
 pub(super) struct List {
     pub(super) top: PathBuf,
-    results: Vec<ListedResult>,
+    pub(super) results: Vec<ListedResult>,
     pub(super) taken: Taken,
 }
 
 impl List {
+    /// The size of a layer with these results. Those on a volume need none.
     pub(super) fn bytes(&self) -> u64 {
+        if self.results.iter().any(|result| result.published.is_some()) {
+            return 0;
+        }
         let sizes = self.results.iter().map(|result| result.summary.bytes);
         sizes.fold(0, u64::saturating_add)
     }
@@ -72,11 +74,11 @@ impl Fetch<'_> {
     pub(super) fn store(
         &self,
         input: &mut Input<'_>,
-        list: &List,
+        results: &[ListedResult],
         work: &Root,
     ) -> Result<bool, TransferError> {
         let mut missing = Vec::new();
-        for result in &list.results {
+        for result in results {
             let written = input.written;
             if self.copy_local(input, result, work).is_none() {
                 // A copy may have failed halfway.
@@ -85,17 +87,13 @@ impl Fetch<'_> {
                 missing.push(result);
             }
         }
-        if !missing.is_empty() {
-            let mut indices = IndexSet::from_iter(missing.iter().map(|result| result.index));
-            if indices.range_count() > MISSING_RANGES_MAX {
-                indices = IndexSet::from_iter(list.results.iter().map(|result| result.index));
-                input.written = 0;
-            }
+        for some in missing.chunks(REQUESTED_TASKS_MAX) {
+            let indices = IndexSet::from_iter(some.iter().map(|result| result.index));
             self.fetch_tasks(input, &indices, work)?;
         }
         let is_as_listed =
             |result: &ListedResult| summary(work, place_of(result)) == Some(result.summary);
-        Ok(list.results.iter().all(is_as_listed))
+        Ok(results.iter().all(is_as_listed))
     }
 
     /// Undoes [`Fetch::store`].
@@ -187,47 +185,6 @@ impl Place {
     }
 }
 
-fn place_of(result: &ListedResult) -> &Path {
+pub(super) fn place_of(result: &ListedResult) -> &Path {
     OsStr::from_bytes(&result.place).as_ref()
-}
-
-/// `None` if there is anything at or below the path that a head would not send as it is.
-fn summary(root: &Root, top: &Path) -> Option<TreeSummary> {
-    let mut summary = TreeSummary::default();
-    let mut add = |path: &Path, entry: &Entry| {
-        let Some(counted) = tree_entry(entry) else {
-            return Ok(false);
-        };
-        let below = path.strip_prefix(top).unwrap_or(path);
-        let sha256 = |text: &[u8]| blobs::blob_of(text).digest;
-        summary.add(below.as_os_str().as_bytes(), counted, sha256);
-        Ok(true)
-    };
-    let is_plain = as_user(root.ids(), || {
-        let entry = root.metadata(top)?;
-        let is_plain = add(top, &entry)?;
-        if entry.kind == Kind::Directory {
-            return all_below(root, top, add);
-        }
-        Ok(is_plain)
-    });
-    is_plain.ok()?.ok()?.then_some(summary)
-}
-
-fn tree_entry(entry: &Entry) -> Option<TreeEntry<'_>> {
-    match entry.kind {
-        Kind::File => {
-            let modified = entry
-                .modified
-                .duration_since(UNIX_EPOCH)
-                .unwrap_or_default();
-            Some(TreeEntry::File {
-                size: entry.size,
-                modified_ms: u64::try_from(modified.as_millis()).unwrap_or(0),
-            })
-        }
-        Kind::Directory => Some(TreeEntry::Directory),
-        Kind::Link => Some(TreeEntry::Link(entry.target.as_ref()?.as_bytes())),
-        Kind::Other => None,
-    }
 }

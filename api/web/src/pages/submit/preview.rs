@@ -52,6 +52,7 @@ pub(super) async fn verdict(session: &Session, draft: &Draft, job: &JobRequest) 
         @if let Some(selection) = notation::rerun::rows::describe_selection(job) {
             p .alert.warn { span .sentence { (with_code(&selection)) "." } }
         }
+        @for warning in &checked.warnings { p .alert.warn { span .sentence { (warning) "." } } }
         @for blocker in &checked.blockers { p .sentence { (with_code(&blocker.reason)) } }
         @for (line, what) in ignored.iter().take(WARNINGS_MAX) { p { "Line " (line) ": " (what) } }
         @if job.script.is_none() && job.argv.is_empty() && job.terminal.is_none() {

@@ -60,6 +60,9 @@ class JobEntry(Entry):
     environment: str | None = None
     packages: list[str] = field(default_factory=list)
     results_of: list[str] = field(default_factory=list)
+    inputs: list[str] = field(default_factory=list)
+    volumes: list[str] = field(default_factory=list)
+    kept_on: str | None = None
     was_edited: bool = False
     # What the download has said about outdated results.
     warnings: list[str] = field(default_factory=list)

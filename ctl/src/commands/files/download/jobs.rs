@@ -156,6 +156,9 @@ fn with_code_of(job: &JobEntry, source: &JobEntry) -> Arc<JobEntry> {
         environment: source.environment,
         packages: source.packages,
         results_of: source.results_of,
+        inputs: source.inputs,
+        volumes: source.volumes,
+        kept_on: source.kept_on,
         was_edited: source.was_edited,
         ..job.clone()
     })
@@ -183,6 +186,14 @@ async fn describe(client: &Client, job: &Job, path: &str) -> JobEntry {
             }
         }
     }
+    let sources = request
+        .inputs
+        .iter()
+        .filter_map(|input| input.source.split('?').next());
+    let volumes = request
+        .volumes
+        .iter()
+        .map(|mount| format!("{}/{}", mount.name, mount.sub_path));
     let program = request.script.unwrap_or(request.argv.join("\0"));
     JobEntry {
         id: job.id,
@@ -206,6 +217,14 @@ async fn describe(client: &Client, job: &Job, path: &str) -> JobEntry {
         environment: request.environment,
         packages,
         results_of,
+        inputs: sources
+            .filter(|source| !source.is_empty())
+            .map(String::from)
+            .collect(),
+        volumes: volumes
+            .map(|path| path.trim_end_matches('/').into())
+            .collect(),
+        kept_on: request.keep_on,
         corrects: lineage.corrects,
         warnings: Vec::new(),
     }

@@ -82,22 +82,25 @@ async fn without_output(client: &Client, job: &Job) -> Result<BTreeSet<u32>, Cli
         ..TaskFilesQuery::default()
     };
     let mut gone = unavailable(client, job.id, &query).await?;
-    if let Some(kept) = kept(job)
-        && kept.state == KeptState::Incomplete
-    {
-        for path in &kept.paths {
-            let path = if path == "." {
+    let request = job
+        .full_request()
+        .filter(|request| request.keep_on.is_some());
+    let on_volume = request.map_or(&[][..], |request| &request.keep);
+    let incomplete = kept(job).filter(|kept| kept.state == KeptState::Incomplete);
+    let doubtful = incomplete.iter().flat_map(|kept| &kept.paths);
+    for path in BTreeSet::from_iter(doubtful.chain(on_volume)) {
+        let files = TaskFilesQuery {
+            state: query.state.clone(),
+            path: Some(if path == "." {
                 "work".into()
             } else {
                 format!("work/{path}")
-            };
-            let files = TaskFilesQuery {
-                state: query.state.clone(),
-                path: Some(path),
-                ..TaskFilesQuery::default()
-            };
-            gone.extend(unavailable(client, job.id, &files).await?);
-        }
+            }),
+            // Their sizes and times are compared, which needs no transfer.
+            only_names: on_volume.contains(path).then_some(true),
+            ..TaskFilesQuery::default()
+        };
+        gone.extend(unavailable(client, job.id, &files).await?);
     }
     Ok(gone)
 }

@@ -46,6 +46,15 @@ impl ApplyContext<'_> {
             }
             ResultsChange::Withdraw(paths) => {
                 let mut request = self.kept_job(job)?.request;
+                if let Some(on_volume) = &request.on_volume
+                    && let Some(path) = paths.iter().find(|path| on_volume.covers(path))
+                {
+                    let place = on_volume.destination();
+                    let message = format!(
+                        "`{path:.80}` is in {place:.200}/{job}, and can be deleted only there"
+                    );
+                    return Err(invalid("path", message));
+                }
                 if let Some(path) = paths.iter().find(|path| !request.paths.contains(path)) {
                     return Err(invalid(
                         "path",
@@ -142,7 +151,9 @@ impl ApplyContext<'_> {
                     self.end_draft(job, &mut kept, KeepStatus::OverQuota(room));
                 } else {
                     self.finish_draft(job, &mut kept, location, summary);
-                    kept.status = if nodes.is_empty() {
+                    kept.status = if kept.lacks_paths() {
+                        KeepStatus::OverQuota(room)
+                    } else if nodes.is_empty() {
                         KeepStatus::Done
                     } else {
                         KeepStatus::AwaitsNodes(nodes)
@@ -198,6 +209,7 @@ impl ApplyContext<'_> {
                     name: spec.name.clone(),
                     paths,
                     uploads,
+                    on_volume: spec.keep_on().cloned(),
                 },
             );
         }
@@ -266,6 +278,9 @@ impl ApplyContext<'_> {
     }
 
     fn keep(&mut self, job: JobId, owner: &UserName, mut request: KeepRequest) {
+        if let Some(on_volume) = &request.on_volume {
+            request.paths.retain(|path| !on_volume.covers(path));
+        }
         let is_lost = self.state.is_copy_lost(job);
         let mut kept = self.state.kept.take(job).unwrap_or_default();
         if kept.has_released_inputs {

@@ -41,6 +41,9 @@ impl ApplyContext<'_> {
                 ));
             }
         }
+        if self.state.meta.version >= 4 {
+            self.state.resolve_result_volumes(by, specs);
+        }
         self.check_new_kept(by, specs)?;
         if conditions == 0 {
             return Ok(());

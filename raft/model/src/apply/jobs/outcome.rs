@@ -53,11 +53,7 @@ impl State {
         if report.outcome == Outcome::TimedOut
             && job.spec.only_waits(task.id.index)
             && job.spec.retry.is_none()
-            && job
-                .spec
-                .staging
-                .as_ref()
-                .is_some_and(|it| !it.outputs.is_empty())
+            && job.spec.staging.as_ref().is_some_and(|it| it.has_outputs())
         {
             (report.outcome, report.status) = (Outcome::Succeeded, Default::default());
             report.message.clear();

@@ -20,10 +20,11 @@ pub(super) fn put(samples: &mut Samples) {
         CallRequest::Observe(Observation::Withheld(Default::default()).into()),
         CallRequest::Volumes,
         CallRequest::SelectedResults(attempt_ref(), 2, ResultSelection::List),
+        CallRequest::Acceptance(attempt_ref()),
     ];
     samples.put_all(
         variants!(CallRequest: Api, Step, Barrier, Drain, Results, NeededResults, Observe,
-            Volumes, SelectedResults),
+            Volumes, SelectedResults, Acceptance),
         &requests,
         &framed(),
     );
@@ -54,6 +55,7 @@ pub(super) fn put(samples: &mut Samples) {
             index: 1,
             attempt: model::JobId(7).task_at(1).attempt(2),
             place: b"out/1".into(),
+            published: Some(super::uploads::published_folder()),
             summary: TreeSummary {
                 checksum: 5,
                 bytes: 4_096,

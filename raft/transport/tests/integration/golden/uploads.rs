@@ -1,6 +1,7 @@
 //! Samples of the messages about uploads, and about the files of many tasks or of a volume.
 
 use model::LogIndex;
+use model::files::published::PublishedFolder;
 use model::files::record::{Position, Record, RecordKind, RecordQuery, Section, Tail};
 use model::files::upload::{Blob, Content, Digest, Installed, Part, Upload};
 use model::users::FileRoot;
@@ -97,13 +98,29 @@ pub(super) fn put(samples: &mut Samples) {
             host_path: "/data".into(),
             ids: None,
         },
+        FileRoot::Published {
+            host_path: "/data".into(),
+            ids: None,
+            folder: published_folder(),
+        },
     ];
     samples.put_all(
-        variants!(FileRoot: Attempt, Shared, Volume),
+        variants!(FileRoot: Attempt, Shared, Volume, Published),
         &roots,
         &framed(),
     );
     put_records(samples);
+}
+
+pub(super) fn published_folder() -> PublishedFolder {
+    PublishedFolder {
+        volume: "nas".into(),
+        path: "study/7/1_liver".into(),
+        list: Blob {
+            digest: Digest([7; 32]),
+            size: 90,
+        },
+    }
 }
 
 fn put_records(samples: &mut Samples) {
@@ -130,9 +147,10 @@ fn put_records(samples: &mut Samples) {
         RecordKind::Attributes(Default::default()),
         RecordKind::Omitted,
         RecordKind::Evicted,
+        RecordKind::Changed("nas/7/bam was changed".into()),
     ];
     let names = variants!(RecordKind: File, Directory, Link, Absent, Removed, Unreadable, End,
-        Details, Attributes, Omitted, Evicted);
+        Details, Attributes, Omitted, Evicted, Changed);
     samples.put(
         "record_query.with_attributes",
         &RecordQuery {

@@ -172,6 +172,7 @@ impl Case {
         let node = Node::new(&mut rng);
         let log = MemoryLog::new(version);
         let attempt = Attempt {
+            is_published: false,
             node: log.add_node("n1"),
             id: log.submit(spec()).task_at(0).attempt(1),
         };
@@ -485,6 +486,7 @@ impl Case {
 
     fn file(&self, path: &str) -> FileRef {
         FileRef {
+            is_published: false,
             requester: OWNER.into(),
             attempt: self.attempt.id,
             node: self.attempt.node,

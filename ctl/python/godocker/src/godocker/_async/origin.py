@@ -81,6 +81,9 @@ class Origin:
                 was_edited=source.was_edited,
                 program_sha256=source.program_sha256,
                 results_of=source.results_of,
+                inputs=source.inputs,
+                volumes=source.volumes,
+                kept_on=source.kept_on,
             )
         return TaskEntry(
             job,
@@ -181,6 +184,8 @@ def _lineage(job: Json) -> Json:
 def _job_entry(job: Json, path: str) -> JobEntry:
     request, lineage = full_request(job), _lineage(job)
     program = request.get("script") or "\0".join(request.get("argv", ()))
+    sources = [one.get("source", "").partition("?")[0] for one in request.get("inputs", ())]
+    volumes = [f"{one['name']}/{one.get('sub_path', '')}" for one in request.get("volumes", ())]
     return JobEntry(
         id=job["id"],
         name=job["name"],
@@ -197,6 +202,9 @@ def _job_entry(job: Json, path: str) -> JobEntry:
         uploads=request.get("uploads", []),
         environment=request.get("environment"),
         results_of=request.get("results_of", []),
+        inputs=[source for source in sources if source],
+        volumes=[path.rstrip("/") for path in volumes],
+        kept_on=request.get("keep_on"),
         was_edited=lineage.get("edited_before") is not None,
     )
 

@@ -5,6 +5,8 @@ use alloc::format;
 use alloc::string::String;
 
 use super::{excerpt, is_relative_subpath};
+use crate::files::kept::paths_error;
+use crate::files::published::KeepOn;
 use crate::files::staging::rows::{names_column, names_column_outside_path};
 use crate::files::staging::{Input, Location, Output, Staging};
 use crate::jobs::spec::{FieldError, JobSpec, Program, field_error};
@@ -20,6 +22,7 @@ const SOURCE_HINT: &str =
     "use https://HOST/PATH, s3+https://HOST/BUCKET/KEY?secret=NAME or VOLUME/PATH";
 const PATH_HINT: &str = "use a path in the working directory, such as data/reads.fq";
 const DESTINATION_HINT: &str = "use a URL or VOLUME/PATH, such as results/{job}/{task}.csv";
+const KEEP_ON_HINT: &str = "use VOLUME/PATH, such as nas/study; goctl volumes lists the volumes";
 const PATTERN_HINT: &str = "use wildcards below the path of the output, such as */*.bam";
 
 /// What is wrong, and how to correct it.
@@ -41,6 +44,9 @@ impl JobSpec {
         let outputs = outputs.filter_map(|(index, output)| {
             Some(error("outputs", index, self.check_output(output).err()?))
         });
+        if let Some(Err((message, hint))) = staging.keep_on.as_ref().map(check_keep_on) {
+            return Some(field_error("keep_on", message, hint));
+        }
         size_error(staging).or_else(|| inputs.chain(outputs).next())
     }
 
@@ -143,6 +149,30 @@ impl JobSpec {
             checked.map_err(|(message, _)| message)?;
         }
         Ok(())
+    }
+}
+
+fn check_keep_on(keep_on: &KeepOn) -> Result<(), Invalid> {
+    if keep_on.volume.is_empty() {
+        return Err(("must begin with the name of a volume".into(), KEEP_ON_HINT));
+    }
+    if !is_valid_name(&keep_on.volume) || keep_on.folder.contains(char::is_control) {
+        let message = format!("`{}` is not in a volume", excerpt(&keep_on.destination()));
+        return Err((message, KEEP_ON_HINT));
+    }
+    if !keep_on.folder.is_empty() {
+        check_path(&keep_on.folder, KEEP_ON_HINT)?;
+    }
+    if keep_on.folder.contains(['{', '}']) {
+        let hint = "name one folder; each job and each sample gets its own below that";
+        return Err(("the path cannot have placeholders".into(), hint));
+    }
+    if keep_on.paths.is_empty() {
+        return Err(("the job keeps no path".into(), "add --keep PATH"));
+    }
+    match paths_error(&keep_on.paths) {
+        Some(message) => Err((message, "give --keep a file or folder, as for --download")),
+        None => Ok(()),
     }
 }
 

@@ -1,0 +1,178 @@
+//! Creates and renames single entries, for callers that decide about each path of a copy.
+
+use std::fs::File;
+use std::io::Read;
+use std::os::fd::AsFd;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::time::SystemTime;
+
+use rustix::fs::{Access, AtFlags, Mode, accessat, fstat, mkdirat, renameat, symlinkat, syncfs};
+use rustix::io::Errno;
+
+use super::attributes::{MODE_MASK, undo_umask};
+use super::{CopyOptions, MOUNT_CROSSING, Root, Target, error_of};
+use crate::error::PathError;
+use crate::name::RelativePath;
+use crate::openat::{
+    O_PATH_DIRECTORY_FLAGS, READ_DIR_FLAGS, locate_error, open_beneath, open_with_error,
+};
+
+impl Root {
+    /// Opens a directory as a tree of its own, whose paths may lead into other file systems.
+    ///
+    /// # Errors
+    /// Errors of the path as in [`resolve`](crate::resolve()).
+    pub fn subtree(&self, path: &Path) -> Result<Root, PathError> {
+        let path = RelativePath::parse(path.as_os_str().as_bytes())?;
+        let flags = O_PATH_DIRECTORY_FLAGS;
+        let dir = self.as_user(|| {
+            let mut dir = open_with_error(self.fd(), RelativePath::TOP, flags, MOUNT_CROSSING)?;
+            for name in path.components() {
+                // Opening a directory makes NFS forget the names that another host has changed.
+                let _ = open_beneath(dir.as_fd(), b".", READ_DIR_FLAGS, MOUNT_CROSSING);
+                dir = open_beneath(dir.as_fd(), name, flags, MOUNT_CROSSING)
+                    .map_err(|errno| locate_error(self.fd(), path, errno, MOUNT_CROSSING))?;
+            }
+            Ok(dir)
+        })?;
+        Ok(Root {
+            dir,
+            ids: self.ids.clone(),
+            crossing: MOUNT_CROSSING,
+        })
+    }
+
+    /// The last existing directory above a path, with its owner, if the user may not create
+    /// anything in it.
+    ///
+    /// # Errors
+    /// Errors of the path as in [`resolve`](crate::resolve()), except that it may be missing.
+    pub fn unwritable_above<'a>(
+        &self,
+        path: &'a Path,
+    ) -> Result<Option<(&'a Path, u32)>, PathError> {
+        self.as_user(|| {
+            for above in path.ancestors().skip(1) {
+                let dir = match self.subtree(above) {
+                    Err(PathError::Missing(_) | PathError::Denied(_)) => continue,
+                    opened => opened?.dir,
+                };
+                let failed = error_of("write", above.as_os_str().as_bytes());
+                return match accessat(&dir, ".", Access::WRITE_OK, AtFlags::EACCESS) {
+                    Ok(()) => Ok(None),
+                    Err(Errno::ACCESS | Errno::ROFS) => {
+                        Ok(Some((above, fstat(&dir).map_err(failed)?.st_uid)))
+                    }
+                    Err(errno) => Err(failed(errno)),
+                };
+            }
+            Err(PathError::Denied(".".into()))
+        })
+    }
+
+    /// Like [`Root::copy_stream`], for the copy of a file with these permissions.
+    ///
+    /// # Errors
+    /// As [`Root::copy_stream`].
+    pub fn create_file(
+        &self,
+        path: &Path,
+        reader: impl Read + Send,
+        (mode, modified): (u32, SystemTime),
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), PathError> {
+        self.create(path, options, |target, options| {
+            target.write_file(reader, Some(mode & MODE_MASK), Some(modified), options)
+        })
+    }
+
+    /// Creates a directory that does not exist yet. Its owner gets all permissions.
+    ///
+    /// # Errors
+    /// As [`Root::copy_stream`].
+    pub fn create_directory(
+        &self,
+        path: &Path,
+        mode: u32,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), PathError> {
+        self.create(path, options, |target, _| {
+            let failed = error_of("create the directory", target.path.bytes());
+            let parent = target.dir.as_fd();
+            let permissions = Mode::from(mode & MODE_MASK) | Mode::RWXU;
+            mkdirat(parent, target.name, permissions).map_err(failed)?;
+            if let Ok(dir) = open_beneath(parent, target.name, READ_DIR_FLAGS, MOUNT_CROSSING) {
+                undo_umask(dir, mode, parent);
+            }
+            Ok(())
+        })
+    }
+
+    /// Creates a symbolic link that does not exist yet.
+    ///
+    /// # Errors
+    /// As [`Root::copy_stream`].
+    pub fn create_link(
+        &self,
+        path: &Path,
+        text: &Path,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), PathError> {
+        self.create(path, options, |target, _| {
+            let failed = error_of("create the link", target.path.bytes());
+            symlinkat(text, &target.dir, target.name).map_err(failed)
+        })
+    }
+
+    /// Renames a directory. That fails if the new name is a file, or a directory with entries.
+    ///
+    /// # Errors
+    /// As [`Root::copy_stream`].
+    pub fn rename_directory(
+        &self,
+        from: &Path,
+        to: &Path,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), PathError> {
+        self.subtree(from)?;
+        let (parent, name) = RelativePath::parse(from.as_os_str().as_bytes())?.split()?;
+        self.create(to, options, |target, options| {
+            let dir = open_with_error(self.fd(), parent, O_PATH_DIRECTORY_FLAGS, MOUNT_CROSSING)?;
+            let failed = error_of("create the directory", target.path.bytes());
+            renameat(&dir, name, &target.dir, target.name).map_err(failed)?;
+            options.sync_directory(dir.as_fd(), parent.bytes())
+        })
+    }
+
+    /// Sets the time of a directory, if its file system allows that.
+    pub fn set_directory_time(&self, path: &Path, modified: SystemTime) {
+        let _ = self.as_user(|| {
+            let dir = File::from(self.subtree(path)?.entries()?);
+            dir.set_modified(modified).map_err(PathError::Reader)
+        });
+    }
+
+    /// Makes everything on the file system of this tree durable.
+    ///
+    /// # Errors
+    /// If the disk has not taken something.
+    pub fn sync_file_system(&self) -> Result<(), PathError> {
+        self.as_user(|| syncfs(self.entries()?).map_err(error_of("sync", b".")))
+    }
+
+    fn create(
+        &self,
+        path: &Path,
+        options: &mut CopyOptions<'_>,
+        create: impl FnOnce(&Target<'_>, &mut CopyOptions<'_>) -> Result<(), PathError> + Send,
+    ) -> Result<(), PathError> {
+        let path = RelativePath::parse(path.as_os_str().as_bytes())?;
+        self.as_user(|| {
+            options.reserve(0)?;
+            let target = Target::create_parents(self.fd(), path, options)?;
+            create(&target, options)?;
+            options.sync_directory(target.dir.as_fd(), path.bytes())
+        })
+    }
+}

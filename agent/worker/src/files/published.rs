@@ -1,0 +1,267 @@
+//! Reads a published folder, and refuses what differs from its list (ADR 67). All functions block.
+
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use agent_core::error_chain::error_chain;
+use bytes::{Buf, Bytes};
+use model::files::published::{
+    BLOCK_BYTES, PublishedEntry, PublishedFile, PublishedFolder, PublishedKind,
+};
+use model::files::tree_summary::{TreeEntry, TreeSummary};
+use safepath::{PathError, Root, as_user, escape};
+
+use super::tree_summary::to_millis;
+
+/// The extension of the file beside a job directory that says what its attempt publishes.
+pub(crate) const EXTENSION: &str = "published";
+/// The list, in a published folder.
+pub(crate) const LIST_PATH: &str = ".goctl-results/_kept.list";
+
+/// A folder whose list is the one that the cluster has recorded.
+pub(crate) struct PublishedFiles {
+    pub(crate) folder: PublishedFolder,
+    pub(crate) root: Root,
+    entries: Vec<PublishedEntry>,
+}
+
+/// Why a published path is not delivered. Each message names it.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Refusal {
+    /// It was changed or removed.
+    #[error("{0}")]
+    Changed(String),
+    /// The user may not read it.
+    #[error("{0}")]
+    Denied(String),
+    /// The volume has failed.
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// The bytes of a file. Each block is verified before any of it is returned.
+pub(crate) struct Content<'a> {
+    name: String,
+    file: File,
+    listed: &'a PublishedFile,
+    /// The position of the bytes that follow `ready`.
+    offset: u64,
+    ready: Bytes,
+}
+
+impl PublishedFiles {
+    pub(crate) fn open(volume: &Root, folder: &PublishedFolder) -> Result<PublishedFiles, Refusal> {
+        let root = volume.subtree(folder.path.as_ref());
+        let root = root.map_err(|error| Refusal::of(&name_in(folder, "".as_ref()), &error))?;
+        let name = name_in(folder, LIST_PATH.as_ref());
+        let list = read_start(&root, LIST_PATH, folder.list.size);
+        let list = list.map_err(|error| match error {
+            PathError::Denied(_) => {
+                let folder = name_in(folder, "".as_ref());
+                Refusal::Denied(format!("{folder}: permission denied for some of its files"))
+            }
+            error => Refusal::of(&name, &error),
+        })?;
+        if blobs::blob_of(&list) != folder.list {
+            return Err(Refusal::changed(&name));
+        }
+        let entries = model::format::decode(&list);
+        Ok(PublishedFiles {
+            folder: folder.clone(),
+            root,
+            entries: entries.map_err(|error| Refusal::Failed(format!("{name}: {error}")))?,
+        })
+    }
+
+    /// The entries at and below a path in the directory of the attempt.
+    pub(crate) fn below(&self, top: &Path) -> &[PublishedEntry] {
+        let start = self.entries.partition_point(|entry| path_of(entry) < top);
+        let rest = &self.entries[start..];
+        &rest[..rest.partition_point(|entry| path_of(entry).starts_with(top))]
+    }
+
+    /// Compares the sizes and times of these entries with the volume.
+    pub(crate) fn check_below(&self, top: &Path) -> Result<(), Refusal> {
+        let check = || {
+            self.below(top)
+                .iter()
+                .try_for_each(|entry| self.check(entry))
+        };
+        as_user(self.root.ids(), check).map_err(|error| Refusal::of(&self.name(top), &error))?
+    }
+
+    /// The same for one entry.
+    pub(crate) fn check(&self, entry: &PublishedEntry) -> Result<(), Refusal> {
+        let path = path_of(entry);
+        let refused = |error| Refusal::of(&self.name(path), &error);
+        match &entry.kind {
+            PublishedKind::Input | PublishedKind::Special => {}
+            PublishedKind::File(file) => drop(self.read(entry, file, 0)?),
+            PublishedKind::Directory => {
+                self.root.list(in_folder(path), None, 1).map_err(refused)?;
+            }
+            PublishedKind::Link(text) => {
+                let found = self.root.metadata(in_folder(path)).map_err(refused)?;
+                if found.target.as_deref() != Some(OsStr::from_bytes(text)) {
+                    return Err(Refusal::changed(&self.name(path)));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Opens a file that has its listed size and time.
+    pub(crate) fn read<'a>(
+        &self,
+        entry: &PublishedEntry,
+        listed: &'a PublishedFile,
+        offset: u64,
+    ) -> Result<Content<'a>, Refusal> {
+        let name = self.name(path_of(entry));
+        let refused = |error| Refusal::of(&name, &error);
+        let file = self
+            .root
+            .open_file(in_folder(path_of(entry)))
+            .map_err(refused)?
+            .file;
+        // Only the attributes after the opening are current on NFS.
+        let found = file
+            .metadata()
+            .map_err(PathError::Reader)
+            .map_err(refused)?;
+        if found.len() != listed.size
+            || found.modified().ok().map(to_millis) != Some(entry.modified_ms)
+        {
+            return Err(Refusal::changed(&name));
+        }
+        Ok(Content {
+            name,
+            file,
+            listed,
+            offset,
+            ready: Bytes::new(),
+        })
+    }
+
+    fn name(&self, path: &Path) -> String {
+        name_in(&self.folder, in_folder(path))
+    }
+}
+
+impl Content<'_> {
+    /// The next bytes, at most `limit`; none at the end.
+    pub(crate) fn next(&mut self, limit: usize) -> Result<Bytes, Refusal> {
+        if self.ready.is_empty() && self.offset < self.listed.size {
+            self.read_block()?;
+        }
+        Ok(self.ready.split_to(limit.min(self.ready.len())))
+    }
+
+    fn read_block(&mut self) -> Result<(), Refusal> {
+        let to_usize = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
+        let number = self.offset / BLOCK_BYTES as u64;
+        let start = number * BLOCK_BYTES as u64;
+        let mut block = vec![0; BLOCK_BYTES.min(to_usize(self.listed.size - start))];
+        let read = self.file.read_exact_at(&mut block, start);
+        read.map_err(|error| Refusal::of(&self.name, &PathError::Reader(error)))?;
+        let expected = self.listed.blocks.get(to_usize(number));
+        if blobs::blob_of(&block).digest != *expected.unwrap_or(&self.listed.digest) {
+            return Err(Refusal::changed(&self.name));
+        }
+        self.ready = block.into();
+        self.ready.advance(to_usize(self.offset - start));
+        self.offset += self.ready.len() as u64;
+        Ok(())
+    }
+}
+
+impl Read for Content<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let bytes = self.next(buffer.len()).map_err(io::Error::other)?;
+        buffer[..bytes.len()].copy_from_slice(&bytes);
+        Ok(bytes.len())
+    }
+}
+
+impl Refusal {
+    fn changed(name: &str) -> Refusal {
+        Refusal::Changed(format!("{name} was changed after its job had kept it"))
+    }
+
+    fn of(name: &str, error: &PathError) -> Refusal {
+        match error {
+            PathError::Missing(_) => Refusal::Changed(format!("{name} was removed or renamed")),
+            PathError::Link(..)
+            | PathError::NotDirectory(_)
+            | PathError::Directory(_)
+            | PathError::NotFile { .. } => Refusal::changed(name),
+            PathError::Reader(cause) if cause.kind() == ErrorKind::UnexpectedEof => {
+                Refusal::changed(name)
+            }
+            PathError::Denied(_) => Refusal::Denied(format!("{name}: permission denied")),
+            other => Refusal::Failed(format!("{name}: {}", error_chain(other))),
+        }
+    }
+}
+
+impl From<Refusal> for PathError {
+    fn from(refusal: Refusal) -> PathError {
+        PathError::Reader(io::Error::other(refusal))
+    }
+}
+
+/// The path of an entry in the directory of its attempt.
+pub(crate) fn path_of(entry: &PublishedEntry) -> &Path {
+    OsStr::from_bytes(&entry.path).as_ref()
+}
+
+/// Where a published folder has such a path.
+pub(crate) fn in_folder(path: &Path) -> &Path {
+    path.strip_prefix("work").unwrap_or(path)
+}
+
+pub(crate) fn modified(entry: &PublishedEntry) -> SystemTime {
+    UNIX_EPOCH + Duration::from_millis(entry.modified_ms)
+}
+
+/// What a copy of these entries at `top` would have.
+pub(crate) fn summary_of(entries: &[PublishedEntry], top: &Path) -> TreeSummary {
+    let mut summary = TreeSummary::default();
+    for entry in entries {
+        let counted = match &entry.kind {
+            PublishedKind::Input | PublishedKind::Special => continue,
+            PublishedKind::Directory => TreeEntry::Directory,
+            PublishedKind::Link(text) => TreeEntry::Link(text),
+            PublishedKind::File(file) => TreeEntry::File {
+                size: file.size,
+                modified_ms: entry.modified_ms,
+            },
+        };
+        let below = path_of(entry).strip_prefix(top).unwrap_or(top);
+        summary.add(below.as_os_str().as_bytes(), counted, |text| {
+            blobs::blob_of(text).digest
+        });
+    }
+    summary
+}
+
+/// Reads the beginning of a file as its user.
+pub(crate) fn read_start(root: &Root, path: &str, bytes: u32) -> Result<Vec<u8>, PathError> {
+    as_user(root.ids(), || {
+        let mut content = Vec::new();
+        let mut start = root.open_file(path.as_ref())?.file.take(bytes.into());
+        start.read_to_end(&mut content).map_err(PathError::Reader)?;
+        Ok(content)
+    })?
+}
+
+fn name_in(folder: &PublishedFolder, path: &Path) -> String {
+    let path = escape(path.as_os_str().as_bytes());
+    let name = format!("{}/{:.300}/{path:.300}", folder.volume, folder.path);
+    name.trim_end_matches('/').into()
+}

@@ -1,0 +1,318 @@
+//! Copies the kept paths of a working directory into a folder, and lists them.
+//!
+//! Unchanged inputs are only named. A link is replaced by its target if the folder would lack that.
+
+use std::collections::BTreeSet;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+use model::files::published::{Amount, PublishedEntry, PublishedKind};
+use model::files::record::{SCRIPT_PATH, allowed_by_folder};
+use safepath::limits::SCAN_MAX;
+use safepath::{CopyOptions, Entry, Kind, PathError, Root};
+
+use super::hashing::while_hashing;
+use super::{failure, links};
+use crate::files::attempt_dirs::AttemptDirs;
+use crate::files::given::Given;
+use crate::files::published::in_folder;
+use crate::files::tree_summary::to_millis;
+use crate::files::uploaded::{Uploaded, all_below};
+use crate::staging::Transfer;
+
+/// The size of the list of one task, which each of its readers holds: about a million files.
+const LIST_BYTES_MAX: usize = 128 << 20;
+/// What an entry takes besides its path.
+const ENTRY_BYTES: usize = 64;
+/// The links to folders that are followed. Links to folders of links multiply.
+const LINKED_FOLDERS_MAX: usize = 4_096;
+/// With more entries, one sync of the file system is faster.
+const SINGLE_SYNCS_MAX: usize = 64;
+
+/// The directory of an attempt, and what tells its inputs from its results.
+pub(super) struct Source {
+    job: Root,
+    given: Given,
+    uploaded: Option<Uploaded>,
+    mounted: BTreeSet<PathBuf>,
+    names_of_work: [PathBuf; 3],
+    /// True if the links among the results that it has taken count as its own.
+    passes_on: bool,
+}
+
+/// What was copied.
+pub(super) struct Tree {
+    pub(super) entries: Vec<PublishedEntry>,
+    pub(super) amount: Amount,
+    /// The permissions to read that all files and folders grant.
+    pub(super) readers: u32,
+}
+
+struct Copier<'a, 'o> {
+    source: &'a Source,
+    tops: Vec<PathBuf>,
+    target: &'a Root,
+    options: &'a mut CopyOptions<'o>,
+    tree: Tree,
+    list_bytes: usize,
+    linked_folders: usize,
+    /// The links whose targets are being copied.
+    followed: Vec<PathBuf>,
+}
+
+/// Something in the job directory, and the path that it gets in the list.
+#[derive(Clone, Copy)]
+struct Found<'a> {
+    from: &'a Path,
+    to: &'a Path,
+    entry: &'a Entry,
+}
+
+impl Source {
+    pub(super) fn open(storage: &AttemptDirs, transfer: &Transfer) -> Result<Source, PathError> {
+        let dir = &transfer.attempt_dir;
+        let ids = &transfer.ids;
+        Ok(Source {
+            passes_on: transfer.assignment.spec.attachments().lineage().passes_on,
+            job: Root::open(&dir.dir, ids.clone())?.subtree("".as_ref())?,
+            given: storage.given(dir.attempt, ids)?,
+            uploaded: storage.uploaded(dir.attempt)?,
+            mounted: storage.mounted_paths(dir, ids)?,
+            names_of_work: runtime::names_of_work_dir(&dir.work()),
+        })
+    }
+
+    /// Copies these paths of the working directory durably into an empty folder.
+    pub(super) fn copy(
+        &self,
+        paths: &[String],
+        target: &Root,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<Tree, PathError> {
+        let work = Path::new("work");
+        let mut copier = Copier {
+            source: self,
+            tops: paths.iter().map(|path| work.join(path)).collect(),
+            target,
+            options,
+            tree: Tree {
+                entries: Vec::new(),
+                amount: Amount::default(),
+                readers: 0o444,
+            },
+            list_bytes: 0,
+            linked_folders: 0,
+            followed: Vec::new(),
+        };
+        let top = Found {
+            from: work,
+            to: work,
+            entry: &self.job.metadata(work)?,
+        };
+        copier.add(top, PublishedKind::Directory)?;
+        copier.copy_children(top)?;
+        if !copier.options.is_durable {
+            target.sync_file_system()?;
+            copier.options.is_durable = true;
+        }
+        Ok(copier.tree)
+    }
+
+    /// True for a file, a link or a mounted folder that the job has got and not changed.
+    fn is_input(&self, path: &Path, entry: &Entry) -> Result<bool, PathError> {
+        let mut folders = in_folder(path).ancestors();
+        if path == Path::new(SCRIPT_PATH) || folders.any(|place| self.mounted.contains(place)) {
+            return Ok(true);
+        }
+        if let Some(text) = &entry.target {
+            let is_uploaded = self
+                .uploaded
+                .iter()
+                .any(|all| all.has_entry(path, Some(text)));
+            return Ok(is_uploaded || !self.passes_on && self.given.has_link(path, text));
+        }
+        if entry.kind != Kind::File {
+            return Ok(false);
+        }
+        let file = self.job.open_file(path)?.file;
+        let metadata = file.metadata().map_err(PathError::Reader)?;
+        Ok(self.given.contains(path, &file, &metadata))
+    }
+
+    fn has_inputs(&self, path: &Path, entry: &Entry) -> Result<bool, PathError> {
+        let is_result = |path: &Path, entry: &Entry| Ok(!self.is_input(path, entry)?);
+        Ok(!is_result(path, entry)?
+            || entry.kind == Kind::Directory && !all_below(&self.job, path, is_result)?)
+    }
+}
+
+impl Copier<'_, '_> {
+    /// The depth is limited, because a root rejects paths with too many components.
+    fn copy_children(&mut self, folder: Found<'_>) -> Result<(), PathError> {
+        for entry in &self
+            .source
+            .job
+            .list_many(folder.from, None, SCAN_MAX)?
+            .entries
+        {
+            let to = &folder.to.join(&entry.name);
+            if self.is_kept(to) || self.tops.iter().any(|top| top.starts_with(to)) {
+                let from = &folder.from.join(&entry.name);
+                self.copy(Found { from, to, entry })?;
+            }
+        }
+        Ok(())
+    }
+
+    fn is_kept(&self, path: &Path) -> bool {
+        self.tops.iter().any(|top| path.starts_with(top))
+    }
+
+    fn copy(&mut self, found: Found<'_>) -> Result<(), PathError> {
+        let is_input = self.source.is_input(found.from, found.entry)?;
+        let is_kept = self.is_kept(found.to);
+        // A job that links an input into its results wants it there.
+        if is_input && is_kept && self.followed.is_empty() {
+            return self.add(found, PublishedKind::Input);
+        }
+        let place = in_folder(found.to);
+        if self.target.metadata(place).is_ok() {
+            return Err(failure(format!(
+                "the volume takes {} for the name of another file; let the job rename one",
+                place.display()
+            )));
+        }
+        match (found.entry.kind, &found.entry.target) {
+            (Kind::Directory, _) => self.copy_folder(found),
+            (_, Some(text)) => self.copy_link(found, text.as_ref()),
+            (Kind::File, _) if is_kept => self.copy_file(found, is_input),
+            (Kind::Other, _) if is_kept => self.add(found, PublishedKind::Special),
+            _ => Ok(()),
+        }
+    }
+
+    fn copy_folder(&mut self, folder: Found<'_>) -> Result<(), PathError> {
+        let place = in_folder(folder.to);
+        let mode = folder.entry.mode;
+        self.target.create_directory(place, mode, self.options)?;
+        self.add(folder, PublishedKind::Directory)?;
+        let first = self.tree.entries.len();
+        self.copy_children(folder)?;
+
+        let below = &self.tree.entries[first..];
+        let has_results = below.iter().any(|entry| entry.kind != PublishedKind::Input);
+        let is_uploaded = (self.source.uploaded.iter()).any(|all| all.has_entry(folder.from, None));
+        if !has_results && (is_uploaded || !below.is_empty()) && self.is_kept(folder.to) {
+            self.tree.entries.truncate(first - 1);
+            self.target.remove(place)?;
+            return self.add(folder, PublishedKind::Input);
+        }
+        self.tree.readers &= mode & allowed_by_folder(mode);
+        self.target.set_directory_time(place, folder.entry.modified);
+        Ok(())
+    }
+
+    fn copy_link(&mut self, link: Found<'_>, text: &Path) -> Result<(), PathError> {
+        let source = self.source;
+        let Some(target) = links::resolve(&source.job, link.from, &source.names_of_work) else {
+            self.tree.amount.loose_links += u64::from(text.is_absolute() || text.starts_with(".."));
+            return self.keep_link(link, text);
+        };
+        let is_in_target = |link: &Path| link.starts_with(&target.path);
+        if is_in_target(link.from) || self.followed.iter().any(|link| is_in_target(link)) {
+            // The folder would contain itself.
+            let stays_inside = target.within.is_some_and(|folder| self.is_kept(&folder));
+            self.tree.amount.loose_links += u64::from(!stays_inside);
+            return self.keep_link(link, text);
+        }
+        let entry = &source.job.metadata(&target.path)?;
+        let stays_inside = self.followed.is_empty()
+            && target.within.is_some_and(|folder| self.is_kept(&folder))
+            && !source.has_inputs(&target.path, entry)?;
+        // Some file servers have no links.
+        if stays_inside && self.keep_link(link, text).is_ok() {
+            return Ok(());
+        }
+        self.linked_folders += usize::from(entry.kind == Kind::Directory);
+        if self.linked_folders > LINKED_FOLDERS_MAX {
+            return Err(failure(format!(
+                "more than {LINKED_FOLDERS_MAX} links lead to folders; keep these folders instead"
+            )));
+        }
+        self.followed.push(link.from.into());
+        self.copy(Found {
+            from: &target.path,
+            to: link.to,
+            entry,
+        })?;
+        self.followed.pop();
+        Ok(())
+    }
+
+    fn keep_link(&mut self, link: Found<'_>, text: &Path) -> Result<(), PathError> {
+        // At another place, a relative link could lead to another file.
+        let is_moved = link.from != link.to && text.is_relative();
+        if is_moved || !self.is_kept(link.to) || self.tops.iter().any(|top| top == link.to) {
+            return Err(failure(format!(
+                "{} is a link to {:.200}, which cannot be kept; let the job copy that",
+                in_folder(link.from).display(),
+                text.to_string_lossy()
+            )));
+        }
+        self.target
+            .create_link(in_folder(link.to), text, self.options)?;
+        self.add(
+            link,
+            PublishedKind::Link(text.as_os_str().as_bytes().into()),
+        )
+    }
+
+    fn copy_file(&mut self, found: Found<'_>, is_input: bool) -> Result<(), PathError> {
+        let source = self.source;
+        let place = in_folder(found.to);
+        let opened = source.job.open_file(found.from)?;
+        let attributes = (found.entry.mode, opened.modified);
+        let mut file = while_hashing(&opened, |content| {
+            self.target
+                .create_file(place, content, attributes, self.options)
+        })?;
+        let metadata = opened.file.metadata().map_err(PathError::Reader)?;
+        file.origin = source.given.origin(found.from, &metadata);
+        file.is_uploaded = is_input
+            || file.origin.is_some_and(|origin| origin.is_uploaded)
+            || (source.uploaded.iter()).any(|all| all.has_content(&opened.file, file.size));
+
+        self.tree.readers &= found.entry.mode;
+        self.tree.amount.files += 1;
+        self.tree.amount.bytes += file.size;
+        for (bit, top) in (0..u64::BITS).zip(&self.tops) {
+            self.tree.amount.written_paths |= u64::from(found.to.starts_with(top)) << bit;
+        }
+        // The volume may have rounded the time, or refused it.
+        let entry = &Entry {
+            modified: self.target.metadata(place)?.modified,
+            ..found.entry.clone()
+        };
+        self.add(Found { entry, ..found }, PublishedKind::File(file))
+    }
+
+    fn add(&mut self, found: Found<'_>, kind: PublishedKind) -> Result<(), PathError> {
+        let path = found.to.as_os_str().as_bytes();
+        let link_bytes = found.entry.target.as_ref().map_or(0, |text| text.len());
+        self.list_bytes += ENTRY_BYTES + path.len() + link_bytes;
+        if self.list_bytes > LIST_BYTES_MAX {
+            let count = self.tree.entries.len();
+            return Err(failure(format!(
+                "the task has more than {count} files; let it pack them"
+            )));
+        }
+        self.options.is_durable &= self.tree.entries.len() < SINGLE_SYNCS_MAX;
+        self.tree.entries.push(PublishedEntry {
+            path: path.into(),
+            kind,
+            mode: found.entry.mode & 0o777,
+            modified_ms: to_millis(found.entry.modified),
+        });
+        Ok(())
+    }
+}

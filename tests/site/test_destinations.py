@@ -1,0 +1,87 @@
+"""Trouble with the destination of results is named before the computing."""
+
+import pytest
+
+from keeping import kept, small_site, wait_kept
+from s3_server import ACCOUNT, minio
+from study import SMALL, Study
+
+
+@pytest.fixture(scope="module")
+def site():
+    with small_site() as site:
+        (site.data / "roots").mkdir()
+        (site.data / "file").touch()
+        site.goctl("alice", "files", "ls", "data:")
+        yield site
+
+
+@pytest.fixture
+def study(site, tmp_path):
+    return Study(site, tmp_path)
+
+
+def check(study, *options, code=0):
+    return study.goctl("submit", "--check", *SMALL, *options, "--", "true", code=code).stderr
+
+
+@pytest.mark.parametrize(
+    ("options", "cause"),
+    [
+        (["--keep=bam", "--keep-on=data/roots/new"], "may not write in its folder roots"),
+        (["--keep=bam", "--keep-on=data/file/new"], "not a directory"),
+        (["--keep=bam", "--keep-on=data/../x"], "not a relative path"),
+        (["--keep=bam", "--keep-on=data/{task}"], "placeholders"),
+        (["--keep=bam", "--keep-on=/data/x"], "name of a volume"),
+        (["--keep-on=data/x"], "add --keep"),
+    ],
+)
+def test_keep_on_is_refused(study, options, cause):
+    assert cause in check(study, *options, code=2)
+
+
+def test_output_fails_early_only_if_that_is_certain(study):
+    assert "likely to fail" in check(study, "--output=o:data/roots/o")
+    done = study.run("--output=o:data/roots/o", "--wrap", "echo ran | tee o", code=125)
+    assert "was not started" in done.stderr and not done.stdout
+
+    own = study.site.directory("own")
+    own.chmod(0o555)
+    study.site.admin("volume", "set", "here", "--path", own, "--mount", "/mnt", "--rw")
+    opening = ["--volume=here", "--wrap", "chmod 755 /mnt; echo ran > o"]
+    assert "will fail unless" in study.run("--output=o:data/own/o", *opening).stderr
+    assert study.files(own) == {"o": "ran"}
+
+
+def test_missing_bucket_is_found_before_the_start(study):
+    study.site.goctl("alice", "secret", "set", "s3", input=f"{ACCOUNT} region=lab")
+    output = "--output=o:s3+http://127.0.0.1:9000/mistyped/o?secret=s3"
+    with minio(study.site):
+        done = study.run(output, "--network=none", "--wrap", "echo ran | tee o", code=125)
+    assert "NoSuchBucket" in done.stderr and not done.stdout
+
+
+def test_output_warns_where_it_can_mix_or_replace(study):
+    sheet = study.sheet("liver,1 lung,2")
+    assert "mixes the samples" in check(study, *sheet, "--output=o:data/new/{task}")
+    assert "also if the job fails; --keep PATH --keep-on" in check(study, "--output=o:data/file")
+    for safe in "{job}/{task}", "new/{row.sample}":
+        assert "warning" not in check(study, *sheet, f"--output=o:data/{safe}")
+
+
+def test_paths_that_fit_the_quota_are_kept(study):
+    site = study.site
+    site.admin("policy", "set", "--keep-quota", "0")
+    assert "of your quota" in check(study, "--keep=qc")
+    site.admin("policy", "set", "--keep-quota", "1M")
+    assert "warning" not in check(study, "--keep=qc")
+    script = "seq 500000 > bam; echo ok > qc"
+    done = study.run("--keep=bam", "--keep=qc", "--wrap", script, code=125)
+    job = study.last()
+    assert "only qc is stored" in done.stderr
+    site.stop("process1")
+    assert study.goctl("files", "get", job, "work/qc", "-").stdout == "ok\n"
+    site.start("process1")
+    site.admin("policy", "set", "--keep-quota", "1G")
+    wait_kept(site, job)
+    assert kept(site, job)["files"] == 2
