@@ -130,3 +130,17 @@ def test_merge_of_lanes_that_have_not_all_run_gets_a_warning(study):
     takes = [*study.sheet("liver,0 lung,0"), f"--results-of={lanes}_{{row.sample}}:n:{{row.n}}"]
     said = submit(study, *takes)
     assert "runs only 2 of its 3 rows" in said and "is only text" in said
+
+
+def test_correction_names_the_rows_and_files_that_it_leaves_out(study):
+    lanes = sheet(study, LANES, "lanes.csv")
+    first = study.submit(*lanes, "--input=nas/raw/b.fq", "--wait", "--", "touch", "n")
+    samples = sheet(study, "sample\nliver\nlung\n", "samples.csv")
+    study.run(*samples, f"--results-of={first}_{{row.sample}}:n", "--", "true")
+    plan = ["rerun", "--changed", first, "--with-consumers", "--dry-run"]
+    said = study.goctl(*plan).stderr
+    assert "the rows stay as they were" in said and "--input and --volume are not compared" in said
+    sheet(study, LANES + "lung,2,d\n", "lanes.csv")
+    assert "own sheet" not in study.goctl(*plan, *lanes).stderr
+    sheet(study, LANES + "skin,1,d\n", "lanes.csv")
+    assert "no task for `skin`" in study.goctl(*plan, *lanes).stderr

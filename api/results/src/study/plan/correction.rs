@@ -115,6 +115,15 @@ impl Planner {
         for job in producers.iter().filter_map(|step| study.job(*step)) {
             self.warn_of_producer(&corrected, job);
         }
+        let mut steps = consumers
+            .iter()
+            .chain([&root])
+            .filter_map(|step| study.job(*step));
+        if steps.any(|job| !job.options.inputs.is_empty() || !job.options.volumes.is_empty()) {
+            let note = "the files of --input and --volume are not compared; if one has changed, \
+                        repeat its task with goctl rerun --with-consumers";
+            self.plan.notes.push(note.into());
+        }
         if self.plan.jobs.is_empty() {
             self.plan
                 .notes

@@ -35,9 +35,9 @@ pub(super) async fn correct(session: &Session, args: &Rerun, mut job: Job) -> Re
     }
     let hidden = || super::refused(rerun::Refusal::NoRequest, named.into());
     let mut old = rerun::whole_request(&job).ok_or_else(hidden)?;
+    super::name_what_stays(session, args, &old);
     rerun::remove_sheet(&mut old);
     let mut new = old.clone();
-    super::name_what_stays(session, args, &old);
     apply_options(session, args, &mut new)?;
     apply_script(session, args, &mut new)?;
     let mut body = request_for(args, &new);

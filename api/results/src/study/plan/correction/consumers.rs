@@ -3,8 +3,8 @@
 use model::files::lineage::ResultTasks;
 
 use super::{Corrected, Edit};
-use crate::study::StudyJob;
 use crate::study::plan::Planner;
+use crate::study::{Sheet, StudyJob};
 
 impl Planner {
     pub(super) fn pass_sheet(
@@ -22,7 +22,6 @@ impl Planner {
         if let Some(producer) = self.producer_with_indices_of(first) {
             edit.sheet = Some(first.sheet.with_indices_of(&producer.sheet).into());
         } else if !jobs.iter().any(|job| versions.share_sheet_with(job)) {
-            let mut inputs = first.lineage.inputs.iter();
             if is_named && jobs.iter().any(|job| versions.have_sheet_name_of(job)) {
                 self.warn(format!(
                     "{} has other rows of a sheet with this name, and keeps them; if it is the \
@@ -30,14 +29,8 @@ impl Planner {
                     first.title(),
                     first.id
                 ));
-            } else if is_named
-                && inputs.any(|input| input.tasks == ResultTasks::Own || input.column().is_some())
-            {
-                self.warn(format!(
-                    "{} has its own sheet or indices, which stay as they were, so it gets no added \
-                     sample",
-                    first.title()
-                ));
+            } else if is_named {
+                self.warn_of_untaken_rows(first, sheet);
             }
         } else if is_named {
             if !jobs.iter().any(|job| versions.had_rows_of(job)) {
@@ -61,6 +54,37 @@ impl Planner {
             self.warn(format!(
                 "{} has other rows of the same sheet; name that with --each-row",
                 first.title()
+            ));
+        }
+    }
+
+    /// Names a consumer with a sheet of its own, unless that takes each corrected row in a group.
+    fn warn_of_untaken_rows(&mut self, job: &StudyJob, corrected: &Sheet) {
+        for input in &job.lineage.inputs {
+            let by_column = input.column().and_then(|column| {
+                corrected
+                    .by_column
+                    .get(column)
+                    .zip(job.sheet.by_column.get(column))
+            });
+            let lack = match by_column {
+                Some((rows, own)) => {
+                    let mut indices = (0..).take(rows.row_count());
+                    let Some(left) = indices.find(|index| !rows.has_sample_in(*index, own)) else {
+                        continue;
+                    };
+                    format!("no task for `{}`", rows.name(left).unwrap_or_default())
+                }
+                None if input.tasks == ResultTasks::Own || input.column().is_some() => {
+                    "no added sample".into()
+                }
+                None => continue,
+            };
+            return self.warn(format!(
+                "{} has its own sheet or indices, which stay as they were, so it gets {lack}; \
+                 goctl rerun --changed {} --each-row FILE --with-consumers corrects that too",
+                job.title(),
+                job.id
             ));
         }
     }
