@@ -98,10 +98,11 @@ pub(crate) fn set_directory_time(dir: &Path, modified: SystemTime) {
     let _ = File::open(dir).and_then(|dir| dir.set_modified(modified));
 }
 
-/// True for a file that an unfinished download has left.
+/// True for a file that an unfinished download, or copy to a volume, has left.
 pub(crate) fn is_temporary(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    name.starts_with(".goctl-") && name.ends_with(".part") || name.ends_with(partial::SUFFIX)
+    let is_hidden = name.starts_with(".goctl-") || name.starts_with(".go-copy-");
+    is_hidden && name.ends_with(".part") || name.ends_with(partial::SUFFIX)
 }
 
 /// Creates a directory whose last `depth` components must not be links.

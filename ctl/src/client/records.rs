@@ -22,6 +22,8 @@ const CHECKSUMS_AFTER: &str = "checksums_after";
 /// missing, so that many small files need few requests.
 const READ_AHEAD_BYTES_MIN: u64 = 256 << 10;
 const READ_AHEAD_BYTES_MAX: u64 = 64 << 20;
+/// Fewer equal bytes between two differences are not worth a new request.
+const EQUAL_BYTES_MIN: u64 = 8 << 20;
 
 /// The records of the tasks of a job, or of a volume.
 pub struct RecordStream<'a> {
@@ -93,7 +95,7 @@ impl<'a> RecordStream<'a> {
     /// # Errors
     /// Returns the error of the server.
     pub async fn request_bytes(&mut self, path: String, offset: u64) -> Result<(), CliError> {
-        if std::mem::take(&mut self.compared_bytes) > self.read_ahead_bytes {
+        if std::mem::take(&mut self.compared_bytes) > self.read_ahead_bytes.max(EQUAL_BYTES_MIN) {
             self.read_ahead_bytes = 0;
         }
         self.read_ahead_bytes =

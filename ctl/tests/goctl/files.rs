@@ -140,10 +140,10 @@ fn partial_download_is_resumed_by_a_later_command() {
     // This cluster version has no checksums.
     // The changed content shows that the first half is not downloaded again.
     cluster.write(&download_half(&cluster), "first");
-    cluster.write("out.txt.part", "no part of it");
+    cluster.write("out.txt.1.part", "no part of it");
     cluster.ok(GET);
     assert_eq!(cluster.read("out"), "first56789");
-    assert_eq!(left(&cluster), ["out", "out.txt.part"]);
+    assert_eq!(left(&cluster), ["out", "out.txt.1.part"]);
 }
 
 #[test]

@@ -87,3 +87,19 @@ fn foreign_file_and_link_are_not_continued() {
         assert!(!fixture.home.join("reads").exists());
     })
 }
+
+#[test]
+fn other_names_of_a_complete_file_keep_their_time() {
+    with_fixture(|fixture| {
+        unpack(fixture, "begin ab").unwrap();
+        let reads = fixture.home.join("reads");
+        let snapshot = fixture.home.join("snapshot");
+        let time = UNIX_EPOCH + std::time::Duration::from_secs(5);
+        File::open(&reads).unwrap().set_modified(time).unwrap();
+        fs::hard_link(&reads, &snapshot).unwrap();
+        unpack(fixture, "touch 2 5000").unwrap();
+        assert_eq!(snapshot.metadata().unwrap().modified().unwrap(), time);
+        assert_ne!(reads.metadata().unwrap().modified().unwrap(), time);
+        assert_eq!(fs::read(&reads).unwrap(), b"TT");
+    });
+}

@@ -258,6 +258,11 @@ async fn reuse_complete(source: &Source<'_>, to: &Path) -> Option<Fetched> {
     if !local.is_file() || local.len() < RESUMABLE_BYTES_MIN {
         return None;
     }
+    // Its other names must keep their time.
+    #[cfg(unix)]
+    if std::os::unix::fs::MetadataExt::nlink(&local) > 1 {
+        return None;
+    }
     let prefix = source.common_prefix(to).await.ok()??;
     if prefix.bytes != prefix.source_bytes || prefix.bytes != local.len() {
         return None;
@@ -364,16 +369,18 @@ impl Part {
 
 /// Finds a partial file of an earlier download.
 fn find_partial(to: &Path) -> Option<Part> {
+    const TAG_DIGITS_MIN: usize = 16;
     let name = format!("{}.", stem(to).to_str()?);
     let dir = to.parent().filter(|dir| !dir.as_os_str().is_empty());
     let entries = fs::read_dir(dir.unwrap_or(Path::new("."))).ok()?;
     entries.flatten().find_map(|entry| {
         let file_name = entry.file_name();
         let rest = file_name.to_str()?.strip_prefix(&name)?;
-        // Releases before 0.4.0 have the shorter suffix.
-        let tag = rest
-            .strip_suffix(partial::SUFFIX)
-            .or(rest.strip_suffix(".part"))?;
+        // Releases before 0.4.0 have the shorter suffix, which the pieces of a split file have too.
+        let of_earlier = rest
+            .strip_suffix(".part")
+            .filter(|tag| tag.len() >= TAG_DIGITS_MIN);
+        let tag = rest.strip_suffix(partial::SUFFIX).or(of_earlier)?;
         let plain = !tag.is_empty() && tag.bytes().all(|byte| byte.is_ascii_hexdigit());
         let metadata = entry.metadata().ok()?;
         (plain && metadata.is_file() && metadata.len() > 0).then(|| Part {

@@ -118,7 +118,7 @@ impl Target<'_> {
     ) -> Result<(), PathError> {
         let failed = error_of("write", self.path.bytes());
         let (file, name, offset) = match resumption {
-            Resumption::Touch(version) => return self.touch(version, modified),
+            Resumption::Touch(version) => return self.touch(version, mode, modified, options),
             Resumption::Begin(name) => match self.create_partial(&name, mode) {
                 Some(file) => (file, name, 0),
                 None => return self.write_file(reader, Some(mode), modified, options),
@@ -154,15 +154,22 @@ impl Target<'_> {
         renamed
     }
 
-    fn touch(&self, version: Version, modified: Option<SystemTime>) -> Result<(), PathError> {
+    fn touch(
+        &self,
+        version: Version,
+        mode: u32,
+        modified: Option<SystemTime>,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), PathError> {
         let file = open_regular(self.dir.as_fd(), self.name, READ_FLAGS);
         let file = file.filter(|file| fstat(file).is_ok_and(|stat| version.matches(&stat)));
         let file = file.ok_or_else(|| self.changed())?;
-        if let Some(modified) = modified {
-            // Only its owner may do that.
-            let _ = file.set_modified(modified);
+        let has_one_name = fstat(&file).is_ok_and(|stat| stat.st_nlink == 1);
+        if has_one_name && modified.is_none_or(|time| file.set_modified(time).is_ok()) {
+            return Ok(());
         }
-        Ok(())
+        // It belongs to somebody else, or its time is also that of a snapshot.
+        self.write_file(file, Some(mode), modified, options)
     }
 
     /// `None` if another copy has that name, or the file system has no locks.
