@@ -223,6 +223,7 @@ fn gap_of_backup(
     let store = blobs::Store::open(staging.0.join(head::backup::UNPACKED_UPLOADS), 0)?;
     let uploads = state.uploads();
     let lacking = uploads.complete_with(|user, blob| !store.has(user, blob));
+    let lacking = lacking.filter(|(_, upload)| upload.is_backed_up());
     let lacking = describe(lacking.chain(uploads.recently_lost(state.now())));
     let segments = Some(manifest.missing_segments).filter(|count| *count > 0);
     let segments = segments.map(|count| format!("{count} of the segments of the history"));
@@ -241,7 +242,10 @@ fn uploads_to_lose(
     let own = blobs::Store::open(dir.uploads(), 0)?;
     let unpacked = blobs::Store::open(staging.0.join(head::backup::UNPACKED_UPLOADS), 0)?;
     let is_lacking = |user: &_, blob| !own.has(user, blob) && !unpacked.has(user, blob);
-    Ok(describe(state.uploads().complete_with(is_lacking)))
+    let lacking = state.uploads().complete_with(is_lacking);
+    Ok(describe(
+        lacking.filter(|(_, upload)| upload.is_backed_up()),
+    ))
 }
 
 /// Refuses to replace the CA in the data directory by an older one, whose key may be stolen.

@@ -3,6 +3,7 @@
 
 pub(crate) mod availability;
 pub(crate) mod changes;
+pub(crate) mod checkpoints;
 mod checksums;
 pub(crate) mod download;
 pub(crate) mod environments;

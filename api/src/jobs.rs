@@ -1,5 +1,6 @@
 //! Jobs. This file shows a job and waits for its end.
 
+mod checkpoint_status;
 pub(crate) mod confinement;
 pub(crate) mod control;
 pub(crate) mod counts;
@@ -15,6 +16,7 @@ pub(crate) mod pagination;
 pub(crate) mod record;
 pub(crate) mod request;
 mod result_counts;
+mod resume;
 mod row_checks;
 pub(crate) mod schedules;
 pub(crate) mod script_digests;

@@ -187,6 +187,7 @@ fn job_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(files::losses::node_losses))
         .routes(routes!(files::storage::list_storage))
         .routes(routes!(kept::release_inputs))
+        .routes(routes!(crate::files::checkpoints::remove_checkpoints))
         .routes(routes!(kept::list_kept))
         .routes(routes!(kept::keep_job, kept::release_job))
         .routes(routes!(shares::list_shares))

@@ -31,6 +31,7 @@ macro_rules! subjects {
 
 subjects! {
     accidents: accidents;
+    checkpoints: checkpoints;
     corrections: corrections;
     environments: environments;
     images: images, registry;

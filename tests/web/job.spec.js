@@ -163,6 +163,19 @@ test("a finished job shows its cause, result and summary, and runs again", async
   expect(again.spec).toMatchObject({ time_limit_seconds: 300, env: { R: result } });
 });
 
+test("a rerun goes on from the checkpoint on request", async ({ page, user }) => {
+  const id = await user.submit("[ -e state ] || { touch state; exit 1; }", "--checkpoint", "state");
+  await page.goto(`/jobs/${id}`);
+  await expect(state(page)).toHaveText("failed");
+  await expect(card(page, "Details")).toContainText(`${id}_0#1: failed`);
+  const dialog = await openDialog(page, "Rerun");
+  await dialog.getByLabel("Start from").selectOption("The checkpoint");
+  await press(page, "Submit");
+  await expect(state(page)).toHaveText("succeeded");
+  await page.getByRole("link", { name: "Copy to new job" }).click();
+  await expect(page.locator("[name=checkpoint]")).toHaveValue("state");
+});
+
 test("tasks are a grid, and failed ones run again", async ({ page, user }) => {
   const request = { image: IMAGE, cpu: 0.1, memory_bytes: 1 << 26, entries: ["a", ATTACK, "c"] };
   const argv = ["sh", "-c", 'test "${#GO_ENTRY}" = 1'];

@@ -10,6 +10,7 @@ pub mod attempt_table;
 pub mod backoff;
 pub mod barrier;
 pub mod chain;
+pub mod checkpoint;
 pub mod clock;
 pub mod container;
 pub mod control;

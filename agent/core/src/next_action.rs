@@ -58,6 +58,8 @@ pub enum Action {
     RemoveInitStep,
     /// Copy the outputs after this outcome. A new stop request interrupts that.
     CopyOutputs(Outcome),
+    /// Save the checkpoint after this outcome, within its own time limit.
+    SaveCheckpoint(Outcome),
     /// Run the epilog of the node.
     Epilog(AttemptOutcome),
     /// Make the job directory durable, so that a power loss cannot take the files of a success.
@@ -114,9 +116,13 @@ fn action_after_exit(persisted: &PersistedAttempt, run: &RunState) -> Option<Act
         return Some(Action::CleanUp);
     }
     let (result, stop) = run.ended.as_ref()?;
+    let may_have_run =
+        result.started.is_some() || persisted.progress.running().is_some() || run.container_missing;
     let has_outputs = run.stages.outputs && !run.container_missing;
     if has_outputs && may_copy_outputs(result.outcome, &persisted.progress, *stop) {
         (*stop == persisted.stop).then_some(Action::CopyOutputs(result.outcome))
+    } else if run.stages.checkpoint && may_have_run {
+        Some(Action::SaveCheckpoint(result.outcome))
     } else if run.epilog {
         Some(Action::Epilog(result.clone()))
     } else if run.sync {

@@ -3,6 +3,7 @@
 //! No stage is persisted. After a restart, those before the start run again while there is no
 //! container, and those after the exit while that is not persisted.
 
+use model::files::checkpoint::Saved;
 use model::jobs::assignment::NotStarted;
 use model::jobs::attempt::Outcome;
 use model::jobs::plan::Stages;
@@ -27,6 +28,8 @@ pub struct RunState {
     pub prolog: bool,
     /// The stages of its plan that are left.
     pub stages: Stages,
+    /// Its checkpoint, for the report.
+    pub checkpoint: Option<Saved>,
     /// The epilog is still to run.
     pub epilog: bool,
     /// Its files are still to be made durable.
@@ -118,6 +121,12 @@ impl RunState {
         self.sync = false;
         let ((result, _), cause) = self.ended.as_mut().zip(synced.err())?;
         result.lose_files(&cause).then(|| result.clone())
+    }
+
+    /// Records that the checkpoint is saved, or why it is not.
+    pub fn on_checkpoint(&mut self, saved: Saved) {
+        self.stages.checkpoint = false;
+        self.checkpoint = Some(saved);
     }
 
     /// Records that the outputs are copied, or why they are not.

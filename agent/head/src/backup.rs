@@ -9,7 +9,7 @@ mod schedule;
 mod scrub;
 mod stored;
 
-use crate::uploads::{Uploads, needed_blobs};
+use crate::uploads::Uploads;
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -21,6 +21,7 @@ use api::backend::{BackendError, SnapshotStream};
 use api_types::cluster::snapshot::{Manifest, Reader, Writer};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
+use model::files::census::backed_up_blobs;
 use model::files::upload::describe;
 use model::store::{ReplicatedStore, StoreError};
 use model::{Command, Timestamp};
@@ -128,7 +129,7 @@ impl Backups {
         let copy = spawn_blocking(move || copy(&raft, &keys_dir, taken_at));
         let (mut manifest, keys, export) = copy.await??;
         let state = export.state.clone();
-        let mut needed = needed_blobs(&state);
+        let mut needed = backed_up_blobs(&state);
         // The other files of a partly lost copy can still be read.
         for (user, _, batch) in state.uploads().lost_batches() {
             needed.extend(batch.blobs().map(|blob| (user.clone(), blob)));

@@ -13,6 +13,7 @@ use agent_core::publishing::is_accepted;
 use api::{JobConnection, JobPeer};
 use bytes::Bytes;
 use model::command::DrainNode;
+use model::files::checkpoint::Standing;
 use model::files::lineage::{ResultPart, ResultSelection};
 use model::files::volume_view::{MountPoints, VolumeOrder};
 use model::jobs::Job;
@@ -77,6 +78,7 @@ enum Target {
     Results(mpsc::Receiver<ResultPart<Bytes>>),
     Jobs(Vec<JobId>),
     Acceptance(bool),
+    Standing(Standing),
     Volumes,
 }
 
@@ -154,6 +156,7 @@ impl Calls {
                 self.request_results(node, attempt, position, Some(selection))
             }
             CallRequest::Acceptance(attempt) => Box::pin(self.acceptance(attempt)).await,
+            CallRequest::Standing(attempt, owner) => self.standing(attempt, &owner).await,
             CallRequest::Observe(observation) => self.observe(node, observation).await,
             CallRequest::Volumes => self.require_leader().map(|()| Target::Volumes),
             CallRequest::NeededResults => self.needed_results().await,
@@ -173,6 +176,10 @@ impl Calls {
             }
             Ok(Target::Acceptance(is_accepted)) => {
                 stream.sender.send(&is_accepted).await.ok()?;
+                stream.sender.finish().ok()?;
+            }
+            Ok(Target::Standing(standing)) => {
+                stream.sender.send(&standing).await.ok()?;
                 stream.sender.finish().ok()?;
             }
             Ok(Target::Volumes) => timeout(REQUEST_TIMEOUT, self.send_volumes(node, stream))
@@ -259,6 +266,12 @@ impl Calls {
         }
         let job = self.raft.finished_job(id.job).await?;
         Ok(job.map(|job| job.attempts).unwrap_or_default())
+    }
+
+    async fn standing(&self, attempt: AttemptRef, owner: &UserName) -> Result<Target, CallError> {
+        self.raft.barrier().await.map_err(CallError::unavailable)?;
+        let standing = self.raft.read().checkpoint_standing(owner, attempt);
+        Ok(Target::Standing(standing))
     }
 
     async fn connect_step(

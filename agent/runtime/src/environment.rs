@@ -6,6 +6,7 @@ mod launchers;
 use std::collections::BTreeMap;
 
 use model::AttemptId;
+use model::files::checkpoint::CLEAN_FOLDER;
 use model::files::results;
 use model::files::upload::ENVIRONMENT_PATH;
 use model::jobs::array::ArrayTask;
@@ -130,6 +131,7 @@ pub(crate) fn variables(
     if let Some(array) = &assignment.array {
         vars.extend(array_variables(task.index, array));
     }
+    vars.extend(checkpoint_variables(assignment, work));
     add_commands(&mut vars, assignment, image_env);
     launchers::add_defaults(&mut vars, assignment, work, image_env);
     if attachments.build.is_some() {
@@ -186,6 +188,26 @@ fn visible_devices(gpus: &[String]) -> String {
         [] => "void".into(),
         _ => gpus.join(","),
     }
+}
+
+/// All are set, so that a job cannot inherit one from the job that has submitted it.
+fn checkpoint_variables(assignment: &Assignment, work: &str) -> Vec<(String, String)> {
+    let Some((spec, handover)) = assignment.spec.checkpoint().zip(assignment.handover()) else {
+        return Vec::new();
+    };
+    let clean = handover
+        .clean
+        .map(|_| format!("{work}/{CLEAN_FOLDER}/{}", spec.path));
+    let variables = [
+        ("GO_CHECKPOINT", format!("{work}/{}", spec.path)),
+        ("GO_CHECKPOINT_STATE", handover.state().into()),
+        ("GO_CHECKPOINT_CLEAN", clean.unwrap_or_default()),
+        (
+            "GO_CHECKPOINT_LOSS",
+            handover.loss.clone().unwrap_or_default(),
+        ),
+    ];
+    variables.map(|(name, value)| (name.into(), value)).into()
 }
 
 /// Variables of a task of an array. The original GO-Docker has spelled its own in two ways.

@@ -11,6 +11,7 @@ mod copy;
 mod layer;
 mod list;
 mod mounted;
+mod pack;
 mod read;
 mod remove;
 mod sync;

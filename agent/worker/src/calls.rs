@@ -6,9 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::select_ok;
+use model::files::checkpoint::Standing;
 use model::files::volume_view::{MountPoints, VolumeOrder};
 use model::jobs::assignment::AttemptRef;
+use model::users::UserName;
 use model::{JobId, Millis, NodeId};
+use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
 use transport::message::{CallError, CallRequest};
 use transport::{ConnectionPool, Endpoint, Protocol, Stream, TransportError};
@@ -92,12 +95,22 @@ impl CallClient {
     /// Whether the folder of an ended attempt counts; `None` if the cluster cannot tell. Waits as
     /// long as no head responds.
     pub(crate) async fn acceptance(&self, attempt: AttemptRef) -> Option<bool> {
+        self.wait_response(&CallRequest::Acceptance(attempt)).await
+    }
+
+    /// What the cluster has recorded about an attempt. Waits as long as no head responds.
+    pub(crate) async fn standing(&self, owner: &UserName, attempt: AttemptRef) -> Option<Standing> {
+        self.wait_response(&CallRequest::Standing(attempt, owner.clone()))
+            .await
+    }
+
+    async fn wait_response<T: DeserializeOwned>(&self, request: &CallRequest) -> Option<T> {
         loop {
-            match self.call(&CallRequest::Acceptance(attempt), 0).await {
+            match self.call(request, 0).await {
                 Ok(mut stream) => {
                     let answer = timeout(RESPONSE_TIMEOUT, stream.receiver.receive()).await;
-                    if let Ok(Ok(Some(is_accepted))) = answer {
-                        return Some(is_accepted);
+                    if let Ok(Ok(Some(response))) = answer {
+                        return Some(response);
                     }
                 }
                 Err(CallError::Refused(_)) => return None,

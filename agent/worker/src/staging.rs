@@ -4,6 +4,7 @@
 //! need, and there are no more such threads than attempts.
 
 mod address;
+mod checkpoint;
 mod destinations;
 mod failure;
 mod http;
@@ -187,6 +188,8 @@ impl Transfer {
         self.mount_results(node, taken.mounts)?;
         let paths = self.fetch_named_inputs(secrets, node.cache, &mut options)?;
         self.record_fetched(storage, &paths)?;
+        let note = self.restore_checkpoint(node.cache, &mut options)?;
+        taken.notes.extend(note);
         Ok(taken.notes)
     }
 

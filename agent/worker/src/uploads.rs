@@ -1,5 +1,6 @@
 //! Reads the uploads of attempts from the heads, and keeps blobs and environments for later ones.
 
+mod checkpoint;
 mod environment;
 mod image_source;
 mod layer;

@@ -2,6 +2,7 @@
 //! the same text. It does no I/O.
 
 pub mod availability;
+pub mod checkpoints;
 mod client;
 pub mod counts;
 pub mod cron;

@@ -228,6 +228,7 @@ pub(crate) async fn change(
         ResultsChange::Unshare(guest) => format!("unshare with {guest}"),
         ResultsChange::Release
         | ResultsChange::ReleaseInputs
+        | ResultsChange::RemoveCheckpoints
         | ResultsChange::Edit
         | ResultsChange::Read(_)
         | ResultsChange::Trim(_) => format!("job {job}"),
@@ -292,7 +293,7 @@ fn refused(refusal: Refusal, path: &str) -> Error {
     }
 }
 
-fn whole_job(id: JobRef) -> Result<JobId, Error> {
+pub(super) fn whole_job(id: JobRef) -> Result<JobId, Error> {
     match id.task {
         Some(_) => Err(Error::invalid(
             "id",

@@ -25,6 +25,7 @@ pub(crate) async fn list_storage(caller: Caller) -> Result<Json<StorageList>, Er
     for user in state.users() {
         let mut own = UserStorage {
             upload_bytes: state.uploads().usage(&user.name).0,
+            checkpoint_bytes: state.uploads().checkpoint_usage(&user.name),
             shared_jobs: shares.get(&user.name).copied().unwrap_or(0),
             ..UserStorage::default()
         };
@@ -33,7 +34,7 @@ pub(crate) async fn list_storage(caller: Caller) -> Result<Json<StorageList>, Er
             own.kept_bytes += kept.size().0;
             own.failing_jobs += u64::from(kept.trouble().is_some());
         }
-        own.image_bytes = state.kept_usage(&user.name).0 - own.kept_bytes;
+        own.image_bytes = state.kept_usage(&user.name).0 - own.kept_bytes - own.checkpoint_bytes;
         if own != UserStorage::default() {
             items.push(UserStorage {
                 user: user.name.0.clone(),

@@ -241,7 +241,9 @@ fn summary(caller: &Caller, state: &State, id: Digest, upload: &Upload) -> api::
         id: id.to_string(),
         name: upload.name.clone(),
         kind: match upload.content {
-            Content::Files | Content::Results | Content::Image(_) => UploadKind::Files,
+            Content::Files | Content::Results | Content::Image(_) | Content::Checkpoint => {
+                UploadKind::Files
+            }
             Content::Entries => UploadKind::Entries,
             Content::Environment(_) => UploadKind::Environment,
         },

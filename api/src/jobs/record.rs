@@ -416,6 +416,11 @@ impl JobRecord<'_> {
             sources = own.source_jobs();
         }
         let pin = self.spec().image_pin().unwrap_or_default();
+        let mut checkpoints = None;
+        if !self.is_for_guest && !self.shows_only_status {
+            checkpoints =
+                super::checkpoint_status::to_api(state, self.owner(), self.id, self.spec());
+        }
         let lineage = api::lineage::Lineage {
             rerun_of: own.rerun_of.map(|job| job.0),
             repairs: own.repairs.map(|job| job.0),
@@ -454,6 +459,7 @@ impl JobRecord<'_> {
             kept: state
                 .kept_job(id)
                 .map(|kept| kept_status::to_api(state, id, kept)),
+            checkpoints,
             guests: share
                 .iter()
                 .flat_map(|share| &share.guests)

@@ -199,6 +199,10 @@ impl Caller {
         let key = idempotency_key(key, "job", &request)?;
         self.check_options(&request)?;
         let mut spec = self.service.single_spec(owner, request)?;
+        let mut warnings = Vec::new();
+        if query.resume == Some(true) {
+            warnings = Box::pin(self.resume(&mut spec, query.rerun_of.map(model::JobId))).await?;
+        }
         Box::pin(self.add_lineage(&mut spec, query)).await?;
         let name = spec.name.clone();
         let auto_memory = spec.reruns_for_memory();
@@ -210,7 +214,12 @@ impl Caller {
             name,
             replayed: submission.replayed,
             auto_memory,
-            warnings: [submission.warnings, producers.warnings(self).await].concat(),
+            warnings: [
+                warnings,
+                submission.warnings,
+                producers.warnings(self).await,
+            ]
+            .concat(),
         })
     }
 

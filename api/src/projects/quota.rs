@@ -219,6 +219,7 @@ pub(crate) fn quota_status(state: &State, subject: &QuotaSubject, revision: u32)
     };
     let mut uploads = None;
     let mut kept = None;
+    let mut checkpoint_bytes = None;
     if let QuotaSubject::User(name) = subject
         && revision >= STORAGE_REVISION
     {
@@ -226,6 +227,7 @@ pub(crate) fn quota_status(state: &State, subject: &QuotaSubject, revision: u32)
             limit_bytes: state.policy().software.upload_quota.0,
             used_bytes: state.uploads().usage(name).0,
         });
+        checkpoint_bytes = Some(state.uploads().checkpoint_usage(name)).filter(|bytes| *bytes > 0);
         kept = Some(api::StorageQuota {
             limit_bytes: state.keep_quota().0,
             used_bytes: state.kept_usage(name).0,
@@ -234,6 +236,7 @@ pub(crate) fn quota_status(state: &State, subject: &QuotaSubject, revision: u32)
     QuotaStatus {
         uploads,
         kept,
+        checkpoint_bytes,
         subject: subject.to_string(),
         quota: quota_to_api(&effective, revision),
         is_default: is_cluster_default,

@@ -107,6 +107,7 @@ pub(crate) async fn rerun_job(
         return Ok(Json(plan));
     }
     let is_dry_run = request.dry_run;
+    let resumes = request.resume.then_some(id.job);
     if request.changed {
         let scope = order_of(id.job, &request);
         order.kind = Box::pin(planning.correction(request.changes.unwrap_or_default())).await?;
@@ -126,7 +127,7 @@ pub(crate) async fn rerun_job(
         }
     })?;
     plan.warnings.extend(planning.warnings);
-    let submitted = submission::submit(&caller, &snapshot, &stored, plan, key, is_dry_run);
+    let submitted = submission::submit(&caller, &snapshot, &stored, plan, key, is_dry_run, resumes);
     Box::pin(submitted).await.map(Json)
 }
 
@@ -420,6 +421,10 @@ fn check_selection(request: &RerunRequest) -> Result<(), Error> {
             message,
             "name the whole job, and no states",
         ));
+    }
+    if request.changed && request.resume {
+        let message = "a correction computes its tasks from the beginning";
+        return Err(Error::invalid("resume", message, "omit `changed`"));
     }
     if request.request.is_some() && (request.changed || request.changes.is_some()) {
         let message = "excludes `changed` and `changes`";

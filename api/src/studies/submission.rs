@@ -18,7 +18,7 @@ use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
 use crate::service::{Snapshot, blocking};
 
-/// Submits a plan, or only checks it.
+/// Submits a plan, or only checks it. Its first job takes over the checkpoints of `resumes`.
 pub(super) async fn submit(
     caller: &Caller,
     snapshot: &Snapshot,
@@ -26,6 +26,7 @@ pub(super) async fn submit(
     plan: Plan,
     key: Option<IdempotencyKey>,
     is_dry_run: bool,
+    mut resumes: Option<JobId>,
 ) -> Result<RerunPlan, Error> {
     let state = &snapshot.data;
     let mut response = RerunPlan {
@@ -45,7 +46,11 @@ pub(super) async fn submit(
                 "job {earlier} is shared, and its correction is not"
             ));
         }
-        let spec = to_spec(caller, state, job)?;
+        let mut spec = to_spec(caller, state, job)?;
+        if resumes.is_some() {
+            let warnings = Box::pin(caller.resume(&mut spec, resumes.take())).await?;
+            response.warnings.extend(warnings);
+        }
         if let Some(earlier) = stored.get(&repeats) {
             check_uploads(caller, state, repeats, earlier, &spec)?;
         }

@@ -91,6 +91,8 @@ pub(super) fn defaults(template: JobRequest) -> JobRequest {
         pass_on_results: none.pass_on_results,
         keep: none.keep,
         keep_on: none.keep_on,
+        checkpoint: none.checkpoint,
+        checkpoint_time_seconds: none.checkpoint_time_seconds,
         only_tasks: none.only_tasks,
         max_running: none.max_running,
         max_failures: none.max_failures,

@@ -113,6 +113,7 @@ pub const PERMISSIONS: &[Permission] = &[
     row("GET", "/kept", Read, User, Own),
     row("POST", "/jobs/{id}/kept", Jobs, User, Own),
     row("DELETE", "/jobs/{id}/kept/inputs", Jobs, User, Own),
+    row("DELETE", "/jobs/{id}/checkpoints", Jobs, User, Own),
     row("GET", "/jobs/{id}/losses", Read, User, VisibleJobs),
     row("GET", "/nodes/{node}/losses", Read, User, VisibleJobs),
     row("GET", "/stored-images:losses", Read, User, Own),

@@ -604,9 +604,10 @@ const TIMEOUTS: &str = concat!(
 );
 
 /// Operations that succeed only once or need other setup. They are tested elsewhere.
-const ONCE: [(&str, &str); 34] = [
+const ONCE: [(&str, &str); 35] = [
     ("GET", "/stored-images:archive"),
     ("DELETE", "/jobs/{id}/kept/inputs"),
+    ("DELETE", "/jobs/{id}/checkpoints"),
     ("POST", "/stored-images"),
     ("DELETE", "/stored-images"),
     ("POST", "/stored-images:share"),

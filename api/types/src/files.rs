@@ -3,6 +3,7 @@
 //! File names are encoded as one line of text: bytes that are not UTF-8, control characters and
 //! backslashes are written as `\xNN`. Paths in requests use the same encoding.
 
+pub mod checkpoint;
 pub mod kept;
 pub mod record;
 pub mod results;

@@ -103,9 +103,12 @@ pub struct QuotaStatus {
     /// For a user, with `GoDocker-Revision: 4`: the uploads and environments on the heads.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uploads: Option<StorageQuota>,
-    /// The same for kept results and stored images.
+    /// The same for kept results, stored images and checkpoints.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept: Option<StorageQuota>,
+    /// The part of `kept` that checkpoints take, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checkpoint_bytes: Option<u64>,
 }
 
 /// A limit of the cluster policy that holds for each user.

@@ -158,6 +158,9 @@ pub struct Keep {
     /// Keep the results, but no longer the uploaded files, the environment and the images
     #[arg(long, requires = "job", conflicts_with_all = ["remove", "paths"])]
     pub remove_inputs: bool,
+    /// Give up the checkpoints of a finished job before they expire
+    #[arg(long, requires = "job", conflicts_with_all = ["remove", "remove_inputs", "paths"])]
+    pub remove_checkpoints: bool,
     /// Do not ask before a removal. Without a terminal, nothing is asked anyway
     #[arg(long, short)]
     pub yes: bool,

@@ -121,6 +121,9 @@ pub struct Rerun {
     /// Check and print the plan, and submit nothing; files are uploaded for the comparison
     #[arg(long, conflicts_with = "exact")]
     pub dry_run: bool,
+    /// Go on from the checkpoints of the tasks, which the new job takes over
+    #[arg(long, conflicts_with = "changed")]
+    pub resume: bool,
     /// Use the same image, files and packages as before, or fail
     #[arg(long, conflicts_with_all = ["script", "with_consumers"])]
     pub exact: bool,

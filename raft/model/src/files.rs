@@ -1,6 +1,7 @@
 //! The files of jobs: inputs and outputs, mounts, results, and the space that they use.
 
 pub mod census;
+pub mod checkpoint;
 mod digest;
 pub mod disk_usage;
 pub mod image_pin;

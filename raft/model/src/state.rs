@@ -4,6 +4,7 @@
 //! [`crate::apply`] and the loader modify a state.
 
 mod admission;
+mod checkpoints;
 mod classes;
 mod cluster;
 mod controls;
@@ -43,6 +44,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::alarm::Alarm;
 use crate::cluster::certificate::Authority;
 use crate::cluster::policy::{Policy, Volume};
+use crate::files::checkpoint::TaskCheckpoints;
 use crate::files::disk_usage::DiskUsage;
 use crate::files::upload::Digest;
 use crate::history::PurgePoints;
@@ -118,6 +120,8 @@ pub struct State {
     pub(crate) kept: kept::KeptJobs,
     pub(crate) shares: Map<(UserName, JobId), crate::files::share::Share>,
     pub(crate) set_aside: set_aside::SetAsideRecords,
+    /// Only users who have any.
+    pub(crate) checkpoints: Map<UserName, Map<TaskId, TaskCheckpoints>>,
     /// Specs that were loaded before their jobs; empty once loading is complete.
     pub(crate) loaded_specs: Map<JobId, Arc<JobSpec>>,
 
@@ -493,6 +497,8 @@ impl State {
             .map(|(end, _)| *end)
             .chain(oldest)
             .chain(reservations);
-        ends.any(|end| end <= now) || self.expired_uploads(now).next().is_some()
+        ends.any(|end| end <= now)
+            || self.expired_uploads(now).next().is_some()
+            || self.expired_checkpoints(now).next().is_some()
     }
 }

@@ -157,6 +157,9 @@ tables! {
     /// Purged tasks that are still needed.
     SetAsideTask(#[serde(with = "versioned::VariantSince::<4>")] task: TaskId)
         = b'H', "set_aside_task";
+    /// The checkpoints of tasks, by owner.
+    Checkpoints(#[serde(with = "versioned::VariantSince::<4>")] owner: UserName, task: TaskId)
+        = b'B', "checkpoints";
 }
 
 fn join(parts: &[&dyn KeyPart]) -> Vec<u8> {

@@ -184,7 +184,9 @@ fn assignment(
         ids: owner.and_then(|user| user.ids.clone()),
         spec,
         mounts: mounts.collect(),
-        staging: state.staging_access(job, node).map(Box::new),
+        staging: state
+            .staging_access(job, placed.attempt.task, node)
+            .map(Box::new),
         stop_on_lease_expiry: job.spec.requeue,
         array: (job.spec.array.as_ref().zip(job.array.as_ref())).map(|(spec, array)| ArrayTask {
             chain: chain.filter(|first| *first != placed),

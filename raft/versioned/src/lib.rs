@@ -45,6 +45,7 @@ pub const FIRST: u8 = 1;
 /// | | repairs and consumers; kept and shared jobs; stored and pinned images |
 /// | 4 | attributes and digests in kept copies; their damage; records that are set aside |
 /// | | results that are passed on, failed or empty; notes for consumers; links as results |
+/// | | checkpoints |
 /// | | corrections and inherited tasks; what consumers have read |
 pub const NEWEST: u8 = 4;
 

@@ -404,6 +404,7 @@ fn record(key: &RecordKey) -> String {
         | RecordKey::Alarm(name)
         | RecordKey::IdentityProvider(name) => format!("{} {name}", table.name()),
         RecordKey::Secret(owner, name) => format!("{} {owner}/{name}", table.name()),
+        RecordKey::Checkpoints(_, task) => format!("checkpoints {task}"),
         RecordKey::SetAsideJob(job) => format!("set aside {job}"),
         RecordKey::SetAsideTask(task) => format!("set aside {task}"),
         RecordKey::Kept(job) => format!("kept {job}"),

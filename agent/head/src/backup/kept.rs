@@ -180,6 +180,9 @@ pub(super) fn lasting_blobs(state: &State) -> Blobs {
     }
     let mut lasting = Blobs::new();
     for (user, id, upload) in state.uploads().all() {
+        if !upload.is_backed_up() {
+            continue;
+        }
         let is_input = inputs.contains(&(user, id));
         for blob in upload.blobs() {
             if is_input || state.uploads().is_only_kept(user, blob) {

@@ -1,6 +1,8 @@
 //! Serves the requests of other nodes about uploads. A worker reaches only those of the attempts
 //! that are assigned to it.
 
+mod checkpoint;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -128,12 +130,19 @@ impl Uploads {
         let state = self.raft.read();
         let job = state.job_of_attempt(node, attempt).ok_or_else(denied)?;
         let attachments = job.spec.attachments();
-        if !attachments.is_build {
+        let is_saving = matches!(
+            operation,
+            UploadOperation::SaveCheckpoint(..) | UploadOperation::Write(_)
+        );
+        if !attachments.is_build && !is_saving {
             check_uploads(&state, job)?;
         }
+        let checkpoints = state.task_checkpoints(&job.owner, attempt.attempt.task);
         let uploads = || {
+            let checkpoints = checkpoints.into_iter().flat_map(|own| own.uploads());
             attachments
                 .needed(&job.owner)
+                .chain(checkpoints.map(|id| (job.owner.clone(), id)))
                 .filter_map(|(owner, id)| Some((state.uploads().get(&owner, id)?, owner, id)))
         };
         let upload = |id: Option<Digest>| {
@@ -159,6 +168,10 @@ impl Uploads {
                 self.pin_image(job, reference, found).await?.into()
             }
             UploadOperation::SaveImage(draft) => self.save_image(&state, job, draft).await?.into(),
+            UploadOperation::SaveCheckpoint(archive, parts) => self
+                .save_checkpoint(job, attempt, archive, parts)
+                .await?
+                .into(),
             UploadOperation::Entry => self
                 .entry(
                     job,
@@ -168,7 +181,9 @@ impl Uploads {
                 .await?
                 .into(),
             UploadOperation::Write(blob)
-                if attachments.is_build || attachments.images().save_as.is_some() =>
+                if attachments.is_build
+                    || attachments.images().save_as.is_some()
+                    || job.spec.checkpoint().is_some() =>
             {
                 if !state.uploads().has_blob(&job.owner, blob) {
                     return Err(unknown());

@@ -4,6 +4,7 @@
 //! attempt that has never started is given up, after a limited number of tries.
 
 mod availability;
+mod checkpoint;
 mod control;
 mod cpus;
 mod deadlines;
@@ -117,6 +118,7 @@ impl AttemptRunner {
         let mut stages = AttemptPlan::of(&handle.assignment).stages;
         stages.inputs &= shared.runtime.uses_workdir();
         stages.outputs &= shared.runtime.uses_workdir();
+        stages.checkpoint &= shared.runtime.uses_workdir();
         let mut run = RunState::new(&handle, stages, shared.options.hooks.is_some());
         // Saves an inspection.
         run.prolog &= shared.options.hooks.iter().any(|hooks| hooks.has("prolog"));
@@ -271,6 +273,7 @@ impl AttemptRunner {
             Action::RemoveInitStep => Box::pin(self.remove_step()).await?,
             Action::RemoveUnstarted(result) => self.remove_unstarted(result).await?,
             Action::CopyOutputs(outcome) => Box::pin(self.copy_outputs(outcome)).await,
+            Action::SaveCheckpoint(outcome) => Box::pin(self.save_checkpoint(outcome)).await,
             Action::Epilog(result) => self.run_epilog(&result).await,
             Action::SyncFiles(result) => self.sync_files(result).await,
             Action::Report(result) => {

@@ -196,7 +196,7 @@ impl Transfer {
     }
 
     /// Runs a copy that is synced, has no limit of size, and ends with the transfer.
-    fn durably<T>(&self, copy: impl FnOnce(&mut CopyOptions<'_>) -> T) -> T {
+    pub(super) fn durably<T>(&self, copy: impl FnOnce(&mut CopyOptions<'_>) -> T) -> T {
         copy(&mut CopyOptions {
             makes_holes: true,
             temporary_name: &self.temporary_name(),

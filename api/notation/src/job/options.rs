@@ -263,6 +263,23 @@ const OPTIONS: &[Declaration] = &[
         .merged(merge_retry)
         .field(FAILURES, 1, "Retries")
         .hint("3, or with causes: 3:oom,exit=75"),
+    option("checkpoint", "checkpoint", Name)
+        .help(
+            "Give the next attempt of a task this file or folder as the last one left it, also on \
+             another node. Use it with --requeue or --retry",
+        )
+        .value_name("PATH")
+        .clearable()
+        .field(FAILURES, 9, "Checkpoint")
+        .hint("A file or folder that the next attempt gets as the last one left it"),
+    option(
+        "checkpoint-time",
+        "checkpoint_time_seconds",
+        PositiveSeconds,
+    )
+    .help("Time for copying the checkpoint after an attempt, at most 15m [default: 5m]")
+    .field(FAILURES, 10, "Time to copy it")
+    .or("5m"),
     option("retry-delay", "retry_delay_seconds", PositiveSeconds)
         .help("Time before the first retry; it doubles with each further one [default: 10s]")
         .field(FAILURES, 2, "First retry after")

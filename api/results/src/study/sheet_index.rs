@@ -182,6 +182,11 @@ impl SheetIndex {
         sample.is_some_and(|sample| !other.samples.with(&sample).is_empty())
     }
 
+    /// True if another sheet has just this row at this index.
+    pub fn has_same_row(&self, index: u32, other: &SheetIndex) -> bool {
+        self.exact_row(index) == other.exact_row(index)
+    }
+
     /// Equal only for the same bytes in the same columns.
     pub(super) fn exact_row(&self, index: u32) -> Option<(Digest, Digest)> {
         Some((*self.exact.get(index as usize)?, self.columns))

@@ -29,7 +29,11 @@ impl Contents {
                 .content
             {
                 Content::Environment(built) => Some(built.installed.packages.clone()),
-                Content::Files | Content::Entries | Content::Results | Content::Image(_) => None,
+                Content::Files
+                | Content::Entries
+                | Content::Results
+                | Content::Image(_)
+                | Content::Checkpoint => None,
             }
         });
         let archives = [

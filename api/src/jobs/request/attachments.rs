@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use api_types::jobs::request::{INCOMPLETE, JobRequest};
 use api_types::problem::FieldError;
+use model::files::checkpoint::DEFAULT_COPY_TIME;
 use model::files::image_pin::JobImages;
 use model::files::lineage::Lineage;
 use model::files::upload::{Attachments, Digest};
@@ -123,6 +124,11 @@ pub(super) fn add_to(mut request: JobRequest, spec: &JobSpec) -> JobRequest {
     request.pass_on_results = lineage.passes_on;
     request.keep.clone_from(&lineage.keep);
     request.keep_on = spec.keep_on().map(|keep_on| keep_on.destination());
+    if let Some(checkpoint) = spec.checkpoint() {
+        let time = checkpoint.copy_time;
+        request.checkpoint = Some(checkpoint.path.clone());
+        request.checkpoint_time_seconds = (time != DEFAULT_COPY_TIME).then_some(time.0 / 1_000);
+    }
     request.save_image = spec
         .images()
         .save_as

@@ -7,6 +7,9 @@ use std::sync::Arc;
 
 use api_types::files::staging;
 use api_types::jobs::request::JobRequest;
+use model::Millis;
+use model::files::checkpoint::{CheckpointSpec, DEFAULT_COPY_TIME};
+use model::files::kept::plain_path;
 use model::files::published::KeepOn;
 use model::files::staging::rows::{escaped, names_column};
 use model::files::staging::{Input, Location, Output, Staging, VolumePath};
@@ -49,6 +52,14 @@ pub(super) fn take(
             volume: place.volume.into(),
             folder: place.path.into(),
             paths: BTreeSet::from_iter(paths).into_iter().cloned().collect(),
+        });
+    }
+    let copy_time = request.checkpoint_time_seconds.take().map(Millis::seconds);
+    if request.checkpoint.is_some() || copy_time.is_some() {
+        staging.checkpoint = Some(CheckpointSpec {
+            path: plain_path(&request.checkpoint.take().unwrap_or_default()),
+            copy_time: copy_time.unwrap_or(DEFAULT_COPY_TIME),
+            resumes: None,
         });
     }
     (staging != Staging::default()).then(|| Arc::new(staging))

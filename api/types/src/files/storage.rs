@@ -29,6 +29,9 @@ pub struct UserStorage {
     pub failing_jobs: u64,
     /// The size of the stored images.
     pub image_bytes: u64,
+    /// The size of the checkpoints on the heads.
+    #[serde(default)]
+    pub checkpoint_bytes: u64,
     /// The size of the uploads and environments.
     pub upload_bytes: u64,
     /// The number of jobs with guests.

@@ -14,6 +14,8 @@ pub struct SubmitQuery {
     pub repair: Option<bool>,
     /// Run only with the image ID with which `rerun_of` has run, wherever its tag points now.
     pub exact: Option<bool>,
+    /// The tasks take over the checkpoints of `rerun_of`, and go on from them.
+    pub resume: Option<bool>,
     /// The name of the file with the rows or entries. Default: that of `rerun_of`.
     pub sheet: Option<String>,
     /// The name of the file with the script. Default: that of `rerun_of`.
@@ -66,6 +68,8 @@ pub struct Lineage {
     pub nodes_without_image: Vec<String>,
     /// What is kept of it.
     pub kept: Option<crate::files::kept::KeptJob>,
+    /// What its attempts have left for later ones.
+    pub checkpoints: Option<crate::files::checkpoint::Checkpoints>,
     /// For its owner: the users with whom it is shared.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub guests: Vec<String>,

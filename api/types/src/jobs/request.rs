@@ -296,6 +296,15 @@ pub struct JobRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(write_only)]
     pub keep_on: Option<String>,
+    /// A file or folder in the working directory. The next attempt of a task gets it as the last
+    /// one has left it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(write_only)]
+    pub checkpoint: Option<String>,
+    /// How long a node may copy it after an attempt. Default: 300; at most 900.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(write_only)]
+    pub checkpoint_time_seconds: Option<u64>,
     /// If the job succeeds, store its container as an image with this name. Needs `run_as_root`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(write_only)]
@@ -339,6 +348,11 @@ impl JobRequest {
             if self.keep_on.take().is_some() {
                 self.annotations
                     .insert(INCOMPLETE.into(), "it lacks `keep_on`".into());
+            }
+            self.checkpoint_time_seconds = None;
+            if self.checkpoint.take().is_some() {
+                self.annotations
+                    .insert(INCOMPLETE.into(), "it lacks `checkpoint`".into());
             }
             let flags = [
                 ("allow_failed_results", &mut self.allow_failed_results),

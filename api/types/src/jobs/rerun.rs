@@ -26,6 +26,8 @@ pub struct RerunRequest {
     pub cancelled: bool,
     /// Selects the tasks that have failed also in all repairs, or whose output is unavailable.
     pub missing: bool,
+    /// The selected tasks take over their checkpoints, and go on from them. Excludes `changed`.
+    pub resume: bool,
     /// Also plans the caller's jobs that take its results, and theirs.
     pub with_consumers: bool,
     /// The consumers that stay out, with the jobs that take their results.

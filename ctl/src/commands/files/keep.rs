@@ -28,6 +28,14 @@ pub async fn run(session: &Session, args: Keep) -> Result<(), CliError> {
         return list(session, args.user).await;
     };
     let id = resolve::one(client, job).await?;
+    if args.remove_checkpoints {
+        let request = Request::new(Method::DELETE, format!("/jobs/{id}/checkpoints"));
+        client.execute(&request).await?;
+        session
+            .output
+            .status(&format!("job {id} can no longer be resumed"));
+        return Ok(());
+    }
     if args.remove_inputs {
         return remove_inputs(session, id, args.yes).await;
     }

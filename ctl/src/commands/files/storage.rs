@@ -26,7 +26,7 @@ pub async fn run(session: &Session) -> Result<(), CliError> {
     Ok(())
 }
 
-fn columns() -> [Column<UserStorage>; 8] {
+fn columns() -> [Column<UserStorage>; 9] {
     use ColumnPriority::{Always, Normal};
     type Cell = Column<UserStorage>;
     [
@@ -37,6 +37,12 @@ fn columns() -> [Column<UserStorage>; 8] {
         Cell::right("failing", Always, |own, _| own.failing_jobs.to_string()),
         Cell::right("images", Normal, |own, _| format::size(own.image_bytes))
             .csv("image_bytes", |own, _| own.image_bytes.to_string()),
+        Cell::right("checkpoints", Normal, |own, _| {
+            format::size(own.checkpoint_bytes)
+        })
+        .csv("checkpoint_bytes", |own, _| {
+            own.checkpoint_bytes.to_string()
+        }),
         Cell::right("uploads", Normal, |own, _| format::size(own.upload_bytes))
             .csv("upload_bytes", |own, _| own.upload_bytes.to_string()),
         Cell::right("shared", Normal, |own, _| own.shared_jobs.to_string()),

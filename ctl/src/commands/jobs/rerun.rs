@@ -43,7 +43,7 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     if let Some(word) = args.script.iter().find(|word| {
         matches!(
             word.as_str(),
-            "--failed" | "--missing" | "--cancelled" | "--changed"
+            "--failed" | "--missing" | "--cancelled" | "--changed" | "--resume"
         )
     }) {
         let message = format!("{word} follows the script, so it would not select tasks");
@@ -94,6 +94,7 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
             .map_err(|error| error.hint(BUILD_AGAIN))?;
         rerun::check_environment(&job, &upload).map_err(refused)?;
     }
+    check_resume(session, &args, &job, &request)?;
     name_what_stays(session, &args, &request);
     let old_rows = if options.touches("entries") || options.touches("rows") {
         Some(Box::pin(take_rows(client, id, &mut request)).await?)
@@ -111,6 +112,29 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     }
     Box::pin(exact::check(client, &args, &job, &request)).await?;
     Box::pin(submit_all(session, &args, &job, &selection, request)).await
+}
+
+/// A head of an earlier release would ignore the request to resume.
+fn check_resume(
+    session: &Session,
+    args: &Rerun,
+    job: &Job,
+    request: &JobRequest,
+) -> Result<(), CliError> {
+    if args.resume && request.checkpoint.is_none() {
+        let message = format!("job {} was submitted without --checkpoint", job.id);
+        return Err(CliError::usage(message).hint("rerun it without --resume"));
+    }
+    let checkpoints = job
+        .lineage
+        .as_ref()
+        .and_then(|own| own.checkpoints.as_ref());
+    if !args.resume && checkpoints.is_some_and(|own| own.tasks > 0) {
+        session
+            .output
+            .status("it starts from the beginning; --resume would go on from its checkpoints");
+    }
+    Ok(())
 }
 
 fn name_what_stays(session: &Session, args: &Rerun, request: &JobRequest) {
@@ -245,6 +269,7 @@ async fn submit_unplanned(
         rerun_of: Some(job.id),
         repair: Some(is_repair),
         exact: args.exact.then_some(true),
+        resume: args.resume.then_some(true),
         ..files
     };
     let consumers = Box::pin(plan_consumers(session, args, job)).await?;

@@ -578,7 +578,7 @@ fn container(job: &Job) -> Option<String> {
 }
 
 /// The lines about the jobs before and after it.
-fn lineage_fields(job: &Job) -> [Field; 9] {
+fn lineage_fields(job: &Job) -> [Field; 10] {
     let lineage = job.lineage.clone().unwrap_or_default();
     let list =
         |texts: Vec<String>| (!texts.is_empty()).then(|| format::sanitize(&texts.join(", ")));
@@ -607,6 +607,12 @@ fn lineage_fields(job: &Job) -> [Field; 9] {
         (
             "kept",
             list(lineage.kept.iter().map(notation::kept::describe).collect()),
+        ),
+        (
+            "checkpoints",
+            lineage
+                .checkpoints
+                .map(|all| notation::checkpoints::describe(&all).join("\n")),
         ),
         ("guests", list(lineage.guests)),
     ]

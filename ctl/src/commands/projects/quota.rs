@@ -261,6 +261,9 @@ fn lines(view: &QuotaStatus) -> Vec<Line> {
             });
         }
     }
+    if let Some(bytes) = view.checkpoint_bytes {
+        lines.push(line("kept checkpoints", None, Amount::Bytes(bytes)));
+    }
     lines
 }
 

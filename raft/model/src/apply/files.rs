@@ -1,5 +1,6 @@
 //! Records the disk usage of finished attempts.
 
+mod checkpoints;
 mod damage;
 mod image_pin;
 mod kept;

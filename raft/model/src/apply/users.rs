@@ -413,8 +413,12 @@ impl ApplyContext<'_> {
         let tokens = expired(&self.state.token_expiries);
         let join_tokens = expired(&self.state.join_token_expiries);
         let reservations = self.remove_reservations(|reservation| reservation.ends_at <= now);
-        let count =
-            keys.len() + tokens.len() + join_tokens.len() + reservations + self.expire_uploads(now);
+        let count = keys.len()
+            + tokens.len()
+            + join_tokens.len()
+            + reservations
+            + self.expire_uploads(now)
+            + self.expire_checkpoints(now);
         for (user, key) in keys {
             self.state.remove_idempotency_key(&user, &key);
             self.mark_dirty(RecordKey::IdempotencyKey(user, key));

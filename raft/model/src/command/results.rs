@@ -52,6 +52,9 @@ pub enum ResultsChange {
     ReleaseInputs,
     /// Records what a head is about to send to one of its tasks.
     Read(#[serde(with = "versioned::VariantSince::<4>")] Reading),
+    /// Gives up its checkpoints.
+    #[serde(with = "versioned::UnitVariantSince::<4>")]
+    RemoveCheckpoints,
 }
 
 /// See [`super::Command::RecordCopy`]. The index in a step is that of the entry with its `Begin`.

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::files::upload::{Content, Digest, Installed, Part};
-use crate::id::JobId;
+use crate::id::{AttemptRef, JobId};
 use crate::jobs::spec::JobSpec;
 use crate::users::UserName;
 
@@ -61,4 +61,9 @@ pub enum UploadChange {
         /// For an environment: the build job whose parts the leader has looked for.
         build: Option<JobId>,
     },
+    /// Creates it for the checkpoint of a current attempt. Heads accept its parts from then on.
+    OfferCheckpoint(
+        #[serde(with = "versioned::VariantSince::<4>")] AttemptRef,
+        Vec<Part>,
+    ),
 }

@@ -29,6 +29,15 @@ pub fn needed_blobs(state: &State) -> Blobs {
         .collect()
 }
 
+/// Those of them that backups include.
+pub fn backed_up_blobs(state: &State) -> Blobs {
+    let complete = state.uploads().complete_with(|_, _| true);
+    complete
+        .filter(|(_, upload)| upload.is_backed_up())
+        .flat_map(|(user, upload)| upload.blobs().map(|blob| (user.clone(), blob)))
+        .collect()
+}
+
 impl Census {
     /// Records which blobs a head lacks; `None` if it has not responded.
     pub fn record(&mut self, head: NodeId, lacking: Option<Blobs>) {

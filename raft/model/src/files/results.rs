@@ -7,9 +7,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
+use super::checkpoint::Saved;
 use super::published::{LABEL_BYTES_MAX, Publication};
 use crate::jobs::execution::InitStepResult;
 use crate::limits::{INIT_STEPS_MAX, RESULT_BYTES_MAX, RESULT_DEPTH_MAX};
+use crate::text::truncated;
 
 /// The file `$GO_PROGRESS`: lines with a fraction and a text.
 pub const PROGRESS_FILE: &str = ".go-progress";
@@ -35,12 +37,18 @@ pub struct Results {
     /// What it has kept on a volume. Read it with `AttemptResult::publication`.
     #[serde(default, with = "versioned::Since::<4>")]
     pub published: Option<Publication>,
+    /// Its checkpoint, until `apply` moves that into the record of the task.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub checkpoint: Option<Saved>,
 }
 
 impl Results {
     /// Removes what exceeds the limits.
     pub fn truncate(&mut self) {
         self.steps.truncate(INIT_STEPS_MAX);
+        if let Some(Err(cause)) = &mut self.checkpoint {
+            *cause = truncated(core::mem::take(cause));
+        }
         self.published
             .take_if(|own| own.label.len() > LABEL_BYTES_MAX);
         if !is_within_limits(&self.json) {

@@ -9,6 +9,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
+use super::checkpoint::{CheckpointSpec, Handover};
 use super::disk_usage::RemainingQuota;
 use super::published::KeepOn;
 use crate::id::TaskId;
@@ -42,6 +43,9 @@ pub struct Staging {
     /// The results that succeeded tasks keep on a volume.
     #[serde(default, with = "versioned::Since::<4>")]
     pub keep_on: Option<KeepOn>,
+    /// What each attempt leaves to the next.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub checkpoint: Option<CheckpointSpec>,
     /// One position among the inputs and outputs for each volume, secret and direction. Every
     /// comparison of job classes reads these, and must not parse thousands of inputs.
     #[serde(skip)]
@@ -60,6 +64,7 @@ impl<'de> Deserialize<'de> for Staging {
         Ok(Staging {
             names_rows: stored.names_rows,
             keep_on: stored.keep_on,
+            checkpoint: stored.checkpoint,
             ..Staging::new(stored.inputs, stored.outputs, stored.secrets)
         })
     }
@@ -125,6 +130,9 @@ pub struct StagingAccess {
     /// For a job that publishes: tells its folders from those of another cluster's job.
     #[serde(default, with = "versioned::Since::<4>")]
     pub submitted_at: Option<Timestamp>,
+    /// For a job with checkpoints: those that the attempt gets.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub handover: Option<Handover>,
 }
 
 /// A volume of inputs or outputs.
@@ -146,6 +154,7 @@ impl Staging {
             secrets,
             names_rows: false,
             keep_on: None,
+            checkpoint: None,
             distinct: Vec::new(),
         };
         let mut seen = BTreeSet::new();
@@ -242,7 +251,11 @@ impl Staging {
     pub fn texts(&self) -> impl Iterator<Item = &String> {
         let kept = self.keep_on.iter();
         let kept = kept.flat_map(|on| on.paths.iter().chain([&on.volume, &on.folder]));
-        self.paths().chain(self.contents()).chain(kept)
+        let checkpoint = self.checkpoint.iter().map(|own| &own.path);
+        self.paths()
+            .chain(self.contents())
+            .chain(kept)
+            .chain(checkpoint)
     }
 }
 

@@ -70,6 +70,9 @@ pub enum Content {
     Results,
     /// An image. It does not expire while it has a tag.
     Image(#[serde(with = "versioned::VariantSince::<3>")] Box<StoredImage>),
+    /// The archive of a [checkpoint](super::checkpoint). It ends with that, and enters no backup.
+    #[serde(with = "versioned::UnitVariantSince::<4>")]
+    Checkpoint,
 }
 
 /// Software that a build job installs.
@@ -166,6 +169,11 @@ impl Upload {
         Bytes(self.blobs().map(|blob| u64::from(blob.size)).sum())
     }
 
+    /// True if backups include it.
+    pub fn is_backed_up(&self) -> bool {
+        self.content != Content::Checkpoint
+    }
+
     /// The number of its entries.
     pub fn entry_count(&self) -> u64 {
         self.parts.iter().map(|part| u64::from(part.entries)).sum()
@@ -186,7 +194,11 @@ impl Upload {
     pub fn environment(&self) -> Option<&Environment> {
         match &self.content {
             Content::Environment(environment) => Some(environment),
-            Content::Files | Content::Entries | Content::Results | Content::Image(_) => None,
+            Content::Files
+            | Content::Entries
+            | Content::Results
+            | Content::Image(_)
+            | Content::Checkpoint => None,
         }
     }
 
@@ -209,6 +221,7 @@ impl Upload {
     pub fn loss_message(&self) -> Option<String> {
         let remedy = match self.content {
             Content::Files | Content::Entries => "submit the same files again",
+            Content::Checkpoint => "run the job again",
             Content::Image(_) => "push or save the image again",
             Content::Results => "keep the job again, while its nodes have the files",
             Content::Environment(_) => "submit with its file again, which builds it anew",
@@ -227,9 +240,11 @@ impl Upload {
     pub fn expires_at(&self, policy: &SoftwarePolicy) -> Timestamp {
         self.used_at.plus(match self.content {
             Content::Environment(_) => policy.environment_retention,
-            Content::Files | Content::Entries | Content::Results | Content::Image(_) => {
-                policy.upload_retention
-            }
+            Content::Files
+            | Content::Entries
+            | Content::Results
+            | Content::Image(_)
+            | Content::Checkpoint => policy.upload_retention,
         })
     }
 }

@@ -14,6 +14,7 @@ use super::control::ControlEvent;
 use super::gang::{self, GangNode};
 use super::signal::Signal;
 use super::spec::JobSpec;
+use crate::files::checkpoint::Handover;
 use crate::files::mount;
 use crate::files::results::Results;
 use crate::files::staging::StagingAccess;
@@ -61,6 +62,11 @@ impl Assignment {
             attempt: self.attempt,
             fencing_token: self.fencing_token,
         }
+    }
+
+    /// See [`StagingAccess::handover`].
+    pub fn handover(&self) -> Option<&Handover> {
+        self.staging.as_ref()?.handover.as_ref()
     }
 
     /// See [`ArrayTask::chain`].

@@ -50,6 +50,8 @@ pub struct Stages {
     pub debug_hold: bool,
     /// It copies outputs, or stores the environment or the image that it has built.
     pub outputs: bool,
+    /// It saves its checkpoint.
+    pub checkpoint: bool,
 }
 
 /// The layout of the processes of a job.
@@ -136,6 +138,7 @@ impl AttemptPlan {
             (!init_steps.is_empty(),   WARM | PREFETCH | SILENT, "the job has init steps"),
             (!mounts.is_empty(),              WARM | SILENT,     "the job has mounts"),
             (nodes.is_some(),                 WARM,              "the job has several nodes"),
+            (spec.checkpoint().is_some(),     PREFETCH | SILENT, "the job has a checkpoint"),
             (staging.is_some(),               PREFETCH | SILENT, "the job has inputs or outputs"),
             (takes_results,                   PREFETCH | SILENT, "the job takes results"),
             (*exclusive,                      PREFETCH,          "the job takes whole nodes"),
@@ -163,6 +166,7 @@ impl AttemptPlan {
                 inputs: !files.is_empty() || build.is_some() || takes_results || staging.is_some(),
                 barrier: nodes.is_some(),
                 debug_hold: *debug,
+                checkpoint: spec.checkpoint().is_some(),
                 outputs: *is_build || images.iter().any(|images| images.save_as.is_some())
                     || staging.iter().any(|staging| staging.has_outputs()),
             },

@@ -20,6 +20,7 @@ use super::retry::{self, Retry};
 use super::signal::WarningSignal;
 use super::sizing::{AutoMemory, Sizing};
 use super::submitter::Submitter;
+use crate::files::checkpoint::CheckpointSpec;
 use crate::files::image_pin::{ImagePin, JobImages};
 use crate::files::mount;
 use crate::files::published::KeepOn;
@@ -414,12 +415,14 @@ impl JobSpec {
     }
 
     /// How long an attempt can keep its resources after its time limit: for its grace period, and
-    /// to copy its outputs.
+    /// to copy its outputs and its checkpoint.
     pub fn max_teardown_time(&self) -> Millis {
-        match self.staging.as_ref().is_some_and(|it| it.has_outputs()) {
-            true => self.grace_period.plus(limits::OUTPUT_TIMEOUT_MIN),
-            false => self.grace_period,
+        let mut time = self.grace_period;
+        if self.staging.as_ref().is_some_and(|it| it.has_outputs()) {
+            time = time.plus(limits::OUTPUT_TIMEOUT_MIN);
         }
+        self.checkpoint()
+            .map_or(time, |own| time.plus(own.copy_time))
     }
 
     /// The grace period after a [`crate::jobs::control::Stop`]. A requeue has the same limit as a
@@ -442,6 +445,18 @@ impl JobSpec {
     /// What it keeps on a volume.
     pub fn keep_on(&self) -> Option<&KeepOn> {
         self.staging.as_ref()?.keep_on.as_ref()
+    }
+
+    /// What each of its attempts leaves to the next.
+    pub fn checkpoint(&self) -> Option<&CheckpointSpec> {
+        self.staging.as_ref()?.checkpoint.as_ref()
+    }
+
+    /// True if it runs a task with this index.
+    pub fn has_task(&self, index: u32) -> bool {
+        self.array
+            .as_ref()
+            .map_or(index == 0, |array| array.tasks().contains(index))
     }
 
     /// The associated data of [`JobSpec::encrypted_env`].

@@ -116,9 +116,13 @@ impl State {
             .filter_map(|id| Some((id, self.kept.record(id)?)))
     }
 
-    /// The size of the kept results and the images of a user.
+    /// The size of the kept results, the images and the checkpoints of a user.
     pub fn kept_usage(&self, user: &UserName) -> Bytes {
-        Bytes(self.kept.usage.get(user).copied().unwrap_or(0) + self.uploads.image_usage(user))
+        Bytes(
+            self.kept.usage.get(user).copied().unwrap_or(0)
+                + self.uploads.image_usage(user)
+                + self.uploads.checkpoint_usage(user),
+        )
     }
 
     /// The size of the results that each user may keep.

@@ -70,6 +70,7 @@ impl State {
                 .get(&(user.clone(), key.clone()))
                 .map(encode),
             RecordKey::Relatives(id) => self.relatives.get(id).map(encode),
+            RecordKey::Checkpoints(owner, task) => self.task_checkpoints(owner, *task).map(encode),
             RecordKey::Kept(id) => self.kept.record(*id).map(encode),
             RecordKey::Share(owner, id) => self.shares.get(&(owner.clone(), *id)).map(encode),
             RecordKey::SetAsideJob(_) | RecordKey::SetAsideTask(_) => {
@@ -149,6 +150,9 @@ impl State {
                 self.usage_profiles.insert_mut((user, key), decode(bytes)?)
             }
             RecordKey::Relatives(id) => self.relatives.insert_mut(id, decode(bytes)?),
+            RecordKey::Checkpoints(owner, task) => {
+                self.put_checkpoints(&owner, task, decode(bytes)?)
+            }
             RecordKey::Kept(id) => self.kept.put(id, decode(bytes)?),
             RecordKey::Share(owner, id) => self.shares.insert_mut((owner, id), decode(bytes)?),
             RecordKey::SetAsideJob(_) | RecordKey::SetAsideTask(_) => {
@@ -223,6 +227,10 @@ impl State {
                 RecordKey::UsageProfile(user, key)
             }),
             Table::Relatives => keys(&self.relatives, RecordKey::Relatives),
+            Table::Checkpoints => Box::new(
+                self.all_checkpoints()
+                    .map(|(owner, task, _)| RecordKey::Checkpoints(owner.clone(), task)),
+            ),
             Table::Kept => keys(&self.kept.by_id, RecordKey::Kept),
             Table::Share => keys(&self.shares, |(owner, id)| RecordKey::Share(owner, id)),
             Table::SetAsideJob | Table::SetAsideTask => {

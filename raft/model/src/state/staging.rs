@@ -10,7 +10,7 @@ use crate::cluster::policy::{Network, RootVolumes};
 use crate::command::{ObjectKind, Rejection};
 use crate::files::staging::{StagingAccess, VolumeAccess};
 use crate::files::volume_view::{Sharing, VolumeLack};
-use crate::id::NodeId;
+use crate::id::{NodeId, TaskId};
 use crate::jobs::Job;
 use crate::jobs::spec::JobSpec;
 use crate::nodes::{Node, NodeStatus};
@@ -19,7 +19,7 @@ use crate::users::UserName;
 impl State {
     /// What the inputs and outputs of a job may access on a node; `None` if it has none. Omits
     /// volumes that its owner may no longer use.
-    pub fn staging_access(&self, job: &Job, node: NodeId) -> Option<StagingAccess> {
+    pub fn staging_access(&self, job: &Job, task: TaskId, node: NodeId) -> Option<StagingAccess> {
         let (owner, spec) = (&job.owner, &job.spec);
         let attachments = spec.attachments();
         if spec.staging.is_none()
@@ -35,6 +35,7 @@ impl State {
             .filter_map(|name| Some((name.into(), self.volume_access(owner, spec, name).ok()?)));
         Some(StagingAccess {
             volumes: volumes.collect(),
+            handover: self.handover(job, task),
             submitted_at: spec.keep_on().map(|_| job.submitted_at),
             public_addresses: self.may_use_network(owner, spec),
             networks: self.policy.jobs.input_networks.clone(),

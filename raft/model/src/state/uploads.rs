@@ -28,6 +28,8 @@ pub struct Uploads {
     kept: Group,
     /// Images, which count against the same quota.
     images: Group,
+    /// Checkpoints, which do so too.
+    checkpoints: Group,
     /// Each image under `NAME`, and under `NAME:TAG` for each of its tags.
     image_names: rpds::RedBlackTreeSetSync<(String, Digest)>,
 }
@@ -51,7 +53,7 @@ struct UserUploads {
 impl Uploads {
     /// Returns an upload.
     pub fn get(&self, user: &UserName, id: Digest) -> Option<&Upload> {
-        [&self.sent, &self.kept, &self.images]
+        [&self.sent, &self.kept, &self.images, &self.checkpoints]
             .into_iter()
             .find_map(|group| group.get(user, id))
     }
@@ -90,6 +92,15 @@ impl Uploads {
         self.images.users.get(user).map_or(0, |own| own.usage)
     }
 
+    /// What the checkpoints of a user count against the keep quota.
+    pub fn checkpoint_usage(&self, user: &UserName) -> u64 {
+        self.checkpoints.users.get(user).map_or(0, |own| own.usage)
+    }
+
+    pub(crate) fn has_too_many_checkpoints(&self, user: &UserName) -> bool {
+        self.checkpoints.has_too_many(user, PARTS_MAX)
+    }
+
     pub(crate) fn has_too_many_images(&self, user: &UserName) -> bool {
         self.images.has_too_many(user, IMAGES_PER_USER_MAX)
     }
@@ -101,7 +112,8 @@ impl Uploads {
             .users
             .iter()
             .chain(&self.kept.users)
-            .chain(&self.images.users);
+            .chain(&self.images.users)
+            .chain(&self.checkpoints.users);
         users.flat_map(|(user, own)| {
             own.by_id
                 .iter()
@@ -144,9 +156,10 @@ impl Uploads {
         self.sent.has_blob(user, blob)
             || self.kept.has_blob(user, blob)
             || self.images.has_blob(user, blob)
+            || self.checkpoints.has_blob(user, blob)
     }
 
-    /// True if only kept jobs and images have this blob.
+    /// True if only kept jobs, images and checkpoints have this blob.
     pub fn is_only_kept(&self, user: &UserName, blob: Blob) -> bool {
         self.has_blob(user, blob) && !self.sent.has_blob(user, blob)
     }
@@ -167,6 +180,7 @@ impl Uploads {
         self.sent.users.ptr_eq(&earlier.sent.users)
             && self.kept.users.ptr_eq(&earlier.kept.users)
             && self.images.users.ptr_eq(&earlier.images.users)
+            && self.checkpoints.users.ptr_eq(&earlier.checkpoints.users)
     }
 
     /// True if a user has more uploads or parts than the memory of heads allows.
@@ -183,6 +197,8 @@ impl Uploads {
         self.index_image(user, id, false);
         let group = if upload.content == Content::Results {
             &mut self.kept
+        } else if upload.content == Content::Checkpoint {
+            &mut self.checkpoints
         } else if upload.image().is_some() {
             &mut self.images
         } else {
@@ -251,6 +267,8 @@ impl Uploads {
     fn group_with(&mut self, user: &UserName, id: Digest) -> &mut Group {
         if self.kept.get(user, id).is_some() {
             &mut self.kept
+        } else if self.checkpoints.get(user, id).is_some() {
+            &mut self.checkpoints
         } else if self.images.get(user, id).is_some() {
             &mut self.images
         } else {

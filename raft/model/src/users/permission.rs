@@ -50,6 +50,7 @@ impl Command {
                 | ResultsChange::Withdraw(_)
                 | ResultsChange::Trim(_)
                 | ResultsChange::ReleaseInputs
+                | ResultsChange::RemoveCheckpoints
                 | ResultsChange::Read(_)
                 | ResultsChange::Edit => own(Scope::Jobs, &results.user),
                 ResultsChange::Release | ResultsChange::Unshare(_) => {

@@ -235,6 +235,7 @@ fn staging_access() -> StagingAccess {
     };
     StagingAccess {
         submitted_at: None,
+        handover: None,
         volumes: [("results".into(), volume)].into(),
         public_addresses: true,
         networks: vec!["10.1.0.0/16".into()],
@@ -289,6 +290,7 @@ pub(crate) fn step_result() -> InitStepResult {
 fn results() -> Box<Results> {
     Box::new(Results {
         published: None,
+        checkpoint: None,
         json: r#"{"auc":0.93}"#.into(),
         has_summary: true,
         steps: vec![step_result()],

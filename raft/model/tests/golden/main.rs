@@ -3,6 +3,7 @@
 
 mod availability_fixtures;
 mod certificate_fixtures;
+mod checkpoint_fixtures;
 mod commands;
 mod confinement;
 mod enums;

@@ -177,6 +177,7 @@ fn record(samples: &mut Samples, table: Table) {
         Table::Schedule => samples.put(name, &crate::schedule_fixtures::schedule(), &form()),
         Table::UsageProfile => crate::sizing_fixtures::records(samples, name),
         Table::Upload => crate::upload_fixtures::records(samples, name),
+        Table::Checkpoints => crate::checkpoint_fixtures::put(samples, name),
         Table::Kept => crate::result_fixtures::kept(samples, name),
         Table::Share => crate::result_fixtures::share(samples, name),
         Table::SetAsideJob => samples.put(name, &crate::result_fixtures::set_aside()[0], &form()),
@@ -355,7 +356,7 @@ pub(crate) fn keys(samples: &mut Samples) {
         IdempotencyKey, NodeCondition, Project, Queue, UsageHistory, IdentityProvider, SshKey,
         Secret, Task, UnsuccessfulJobs, FinishedParent, DiskUsage, Outbox, Reservation, Association,
         Alarm, Template, Authority, UnneededJobs, Upload, Schedule, UsageProfile, Relatives, Kept,
-        Share, SetAsideJob, SetAsideTask);
+        Share, SetAsideJob, SetAsideTask, Checkpoints);
     let keys = [
         RecordKey::Meta,
         RecordKey::Policy,
@@ -395,6 +396,7 @@ pub(crate) fn keys(samples: &mut Samples) {
         RecordKey::Share("alice".into(), model::JobId(7)),
         RecordKey::SetAsideJob(model::JobId(7)),
         RecordKey::SetAsideTask(model::JobId(7).task_at(3)),
+        RecordKey::Checkpoints("alice".into(), model::JobId(7).task_at(3)),
     ];
     let form = Codec {
         encode: |key: &RecordKey| [key.table().name().as_bytes(), b"=", &key.bytes()].concat(),

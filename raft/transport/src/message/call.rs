@@ -45,6 +45,11 @@ pub enum CallRequest {
     ),
     /// Asks whether the folder that an ended attempt has published counts. A `bool` follows.
     Acceptance(#[serde(with = "versioned::VariantSince::<4>")] AttemptRef),
+    /// Asks about an attempt of this user. A [`model::files::checkpoint::Standing`] follows.
+    Standing(
+        #[serde(with = "versioned::VariantSince::<4>")] AttemptRef,
+        model::users::UserName,
+    ),
 }
 
 /// Why a call has failed, for people.

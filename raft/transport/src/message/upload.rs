@@ -52,6 +52,11 @@ pub enum UploadOperation {
     ),
     /// Like [`UploadOperation::Built`], for the image that the attempt saves.
     SaveImage(#[serde(with = "versioned::VariantSince::<3>")] ImageDraft),
+    /// The same for its checkpoint, which has this digest.
+    SaveCheckpoint(
+        #[serde(with = "versioned::VariantSince::<4>")] Digest,
+        Vec<Part>,
+    ),
 }
 
 /// The response to an [`UploadRequest`].

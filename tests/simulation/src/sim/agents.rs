@@ -21,10 +21,12 @@ use super::{Clock, Event, World};
 use crate::rng::Rng;
 
 mod attempts;
+mod checkpoints;
 mod control;
 mod gpus;
 mod stages;
 
+pub(super) use checkpoints::SavedCheckpoints;
 pub(super) use stages::StagesDone;
 
 /// The boot id of every node. Nodes do not reboot here, only agents restart.

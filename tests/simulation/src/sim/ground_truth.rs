@@ -11,7 +11,7 @@
 //! * end: a job that has ended runs nowhere, unless it has a lease that an agent could not enforce.
 //! * suspension: an attempt that is suspended in the log is frozen, unless it is being stopped.
 //! * request: no accepted request is lost: see `crate::request_oracle`.
-//! * stages, blobs, schedule: see the modules of these names.
+//! * stages, checkpoints, blobs, schedule: see the modules of these names.
 //! * determinism: all heads have the same state.
 //! * liveness: once faults have stopped, every job finishes.
 
@@ -27,7 +27,7 @@ use model::{AttemptId, ChangeSet, Command, Event, FencingToken, JobId, NodeId, T
 use transport::message::WorkerCommand;
 
 use super::World;
-use super::agents::StagesDone;
+use super::agents::{SavedCheckpoints, StagesDone};
 
 /// What really happened.
 #[derive(Default)]
@@ -36,6 +36,8 @@ pub(super) struct GroundTruth {
     placements: BTreeSet<(AttemptId, NodeId, FencingToken)>,
     /// What has happened to each attempt.
     pub(super) stages: BTreeMap<AttemptRef, StagesDone>,
+    /// What each has saved.
+    pub(super) checkpoints: SavedCheckpoints,
     /// The revisions of the schedule that have had a run.
     pub(super) runs: BTreeSet<model::LogIndex>,
     /// Exit code of every program that started.
@@ -165,6 +167,7 @@ impl World {
                 self.cover("a task ran with more memory");
             }
             self.check_outputs(record)?;
+            self.accept_checkpoint(command, record);
             self.cover_scheduling(command, record);
             self.attempt_finished(command, record)
                 .with_context(|| format!("{:?}", record.result))?;

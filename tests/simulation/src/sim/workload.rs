@@ -7,6 +7,7 @@ use anyhow::{Result, bail, ensure};
 use model::command::{
     CancelJobs, ControlAction, ControlJobs, IdempotencyKey, SubmitJobs, UpdateJobs,
 };
+use model::files::checkpoint::{CheckpointSpec, DEFAULT_COPY_TIME};
 use model::files::staging::{Input, Output, Staging};
 use model::files::upload::Attachments;
 use model::format::CLUSTER_VERSION;
@@ -241,6 +242,7 @@ impl World {
         if has_workflows {
             self.add_stages(&mut spec);
         }
+        self.add_checkpoint(&mut spec, number);
         if self.users.has_chains && self.log.state().active_jobs() == 0 {
             let array = ArraySpec {
                 indices: "1-300".parse().unwrap_or_default(),
@@ -316,6 +318,17 @@ impl World {
             _ => return,
         }
         Arc::make_mut(spec.attachments.get_or_insert_default()).lineage = Some(lineage.into());
+    }
+
+    fn add_checkpoint(&self, spec: &mut JobSpec, number: usize) {
+        let is_possible = self.is_upgraded() && spec.placement().nodes.is_none();
+        if is_possible && (self.users.has_saved || number % 3 == 1) {
+            Arc::make_mut(spec.staging.get_or_insert_default()).checkpoint = Some(CheckpointSpec {
+                path: "state".into(),
+                copy_time: DEFAULT_COPY_TIME,
+                resumes: None,
+            });
+        }
     }
 
     fn add_stages(&mut self, spec: &mut JobSpec) {

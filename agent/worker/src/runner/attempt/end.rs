@@ -90,6 +90,7 @@ impl AttemptRunner {
                 "the job directory is only accessible to root: {reason}"
             ));
         }
+        Box::pin(self.remove_clean_checkpoint()).await;
         self.exit.results = self.read_results(&mut result).await;
         if !steps.is_empty() {
             self.exit.results.get_or_insert_default().steps = steps;
@@ -160,6 +161,9 @@ impl AttemptRunner {
         let at = self.exit.at.unwrap_or_else(clock::now);
         let mut report = exit_report(result, &self.persisted.progress, at, self.usage);
         report.results.clone_from(&self.exit.results);
+        if let Some(saved) = &self.run.checkpoint {
+            report.results.get_or_insert_default().checkpoint = Some(saved.clone());
+        }
         if let Some(started) = &mut report.start_info {
             started.pin = started.pin.take().or(self.pins.found.clone());
         }
@@ -379,6 +383,7 @@ impl AttemptRunner {
         // Cannot fail: the entry that owns the sender is removed below.
         let _ = self.exit_acked.wait_for(|acked| *acked).await;
         Box::pin(self.settle_publication()).await;
+        Box::pin(self.settle_checkpoints()).await;
         if let Some(array) = self.array_files.take() {
             array.leave(self.attempt_ref.attempt);
             if self.recorded_bytes == Some(0)

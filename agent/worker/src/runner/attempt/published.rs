@@ -126,7 +126,7 @@ impl AttemptRunner {
     }
 
     /// Runs a step that no stop request interrupts.
-    async fn run_to_end<T: Send + 'static>(
+    pub(super) async fn run_to_end<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Transfer) -> Result<T, TransferError> + Send + 'static,
     ) -> Result<T, String> {

@@ -55,9 +55,10 @@ impl AttemptRunner {
         }
     }
 
-    /// True if outputs or an epilog follow the exit.
+    /// True if outputs, a checkpoint or an epilog follow the exit.
     pub(super) fn has_later_stages(&self) -> bool {
         self.run.stages.outputs
+            || self.run.stages.checkpoint
             || self
                 .shared
                 .options

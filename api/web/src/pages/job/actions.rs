@@ -180,6 +180,8 @@ enum Tasks {
 struct Rerun {
     #[serde(default)]
     tasks: Tasks,
+    #[serde(default)]
+    resume: bool,
     memory: Option<String>,
     time: Option<String>,
     key: String,
@@ -217,11 +219,9 @@ async fn run_again(
     let memory = parse_field("Memory", form.memory.as_deref(), parse::memory)?;
     let time = parse_field("Time limit", form.time.as_deref(), parse::positive_seconds)?;
     rerun::resize(&mut request, memory, time);
-    let call = session
-        .api
-        .post(&["jobs"])
-        .query(&rerun::link(&job, &selection))
-        .body(&request);
+    let mut link = rerun::link(&job, &selection);
+    link.resume = form.resume.then_some(true);
+    let call = session.api.post(&["jobs"]).query(&link).body(&request);
     let new: SubmitResponse = call.header(IDEMPOTENCY_KEY, form.key).json().await?;
     let mut notice = format!("Job {} is a rerun of {id}.", new.id);
     // The page of a task does not know the repairs of its job.

@@ -191,6 +191,11 @@ fn rerun(session: &Session, job: &Job) -> Markup {
     ];
     let memory = format::size(job.memory_bytes);
     let limit = job.time_limit_seconds.map(format::span).unwrap_or_default();
+    let checkpoints = job
+        .lineage
+        .as_ref()
+        .and_then(|own| own.checkpoints.as_ref());
+    let starts = [("false", "The beginning"), ("true", "The checkpoint")];
     // A form that is sent twice submits one job.
     let key = format!("web-{:x}", getrandom::u64().unwrap_or_default());
     let fields = html! {
@@ -204,6 +209,9 @@ fn rerun(session: &Session, job: &Job) -> Markup {
         @if job.array.is_some() {
             @let selected = if only_failed { "failed" } else { "all" };
             (ui::replaceable(&field::select("Tasks", "tasks", tasks, selected)))
+        }
+        @if checkpoints.is_some_and(|own| own.tasks > 0) && job.owner == session.name() {
+            (field::select("Start from", "resume", starts, "false"))
         }
         div .fields {
             (field::text("Memory", "memory").placeholder(&memory).hint("Empty: as before."))

@@ -121,6 +121,10 @@ fn details(job: &Job) -> Markup {
     let lineage = job.lineage.clone().unwrap_or_default();
     let project = path(&["projects", &job.project]);
     let tags = html! { @for tag in &job.tags { (filter("tag", tag)) " " } };
+    let checkpoints = lineage
+        .checkpoints
+        .iter()
+        .flat_map(notation::checkpoints::describe);
     let own = [
         ("Sample", text(job.entry.as_deref().unwrap_or_default())),
         ("Owner", text(&job.owner)),
@@ -156,6 +160,10 @@ fn details(job: &Job) -> Markup {
         (
             "Kept",
             html! { @if let Some(kept) = &lineage.kept { (notation::kept::describe(kept)) } },
+        ),
+        (
+            "Checkpoints",
+            html! { @for line in checkpoints { div { (line) } } },
         ),
         ("Shared with", text(&lineage.guests.join(", "))),
     ];

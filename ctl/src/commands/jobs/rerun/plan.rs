@@ -68,6 +68,7 @@ pub(super) fn request_for(args: &Rerun, job: &JobRequest) -> RerunRequest {
         failed: args.failed,
         cancelled: args.cancelled,
         missing: args.missing,
+        resume: args.resume,
         with_consumers: args.with_consumers,
         without: args.without.clone(),
         sheet: files.sheet,

@@ -70,6 +70,7 @@ impl ApplyContext<'_> {
                     own.edited_before = Some(next)
                 });
             }
+            ResultsChange::RemoveCheckpoints => self.remove_checkpoints(&user, job)?,
             ResultsChange::Read(reading) => self.record_reading(job, reading),
             ResultsChange::Trim(trimmed) => {
                 let mut kept = self.kept_job(job)?;

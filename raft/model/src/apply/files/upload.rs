@@ -75,6 +75,9 @@ impl ApplyContext<'_> {
                 installed,
                 parts,
             } => self.record_build(&user, id, build, installed, parts)?,
+            UploadChange::OfferCheckpoint(writer, parts) => {
+                self.offer_checkpoint(&user, id, writer, parts)?
+            }
             UploadChange::SetLost { is_lost, build } => self.set_lost(user, id, is_lost, build),
         }
         Ok(Reply::Done)
@@ -259,6 +262,10 @@ impl ApplyContext<'_> {
         } else {
             upload.lost_at.is_some()
         };
+        if is_due && !upload.is_backed_up() {
+            // Every restore loses these. Their tasks are told, and administrators are not.
+            return self.remove_upload(user, id);
+        }
         if is_due && upload.environment().map(|built| built.build) == build {
             upload.is_complete = !is_lost;
             upload.lost_at = is_lost.then_some(now);
@@ -448,6 +455,7 @@ pub(super) fn check_parts(content: &Content, parts: &[Part]) -> Result<(), Rejec
     let max = match content {
         Content::Results => return Err(invalid("kind", "only the leader stores results")),
         Content::Image(_) => return Err(invalid("kind", "an image has commands of its own")),
+        Content::Checkpoint => return Err(invalid("kind", "only nodes store checkpoints")),
         Content::Entries => limits::ENTRIES_PART_BYTES_MAX,
         Content::Files | Content::Environment(_) => limits::PART_BYTES_MAX,
     };

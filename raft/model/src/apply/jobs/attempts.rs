@@ -308,6 +308,7 @@ impl ApplyContext<'_> {
         if is_gang && task.id.index == 0 && self.has_version_3() {
             self.record_gang_run(task.id.job, &result);
         }
+        self.record_checkpoint(task.id, &mut result, backoff.is_some());
         task.add_result(result);
         if let Some(backoff) = backoff {
             let now = self.now();
@@ -548,6 +549,7 @@ impl ApplyContext<'_> {
         } else {
             Outcome::NodeFailed
         };
+        self.record_lost_checkpoint(id);
         self.record_exit(id, ExitReport::without_start(self.now(), outcome, message));
         if let Some(next) = next {
             self.fail_lost_attempt(next, message);

@@ -156,6 +156,7 @@ impl ApplyContext<'_> {
         let Some(job) = self.state.remove_job(id) else {
             return;
         };
+        self.retire_checkpoints(&job.owner, id);
         for (owner, upload) in job.spec.attachments().needed(&job.owner) {
             self.use_upload(&owner, upload);
         }

@@ -64,6 +64,9 @@ impl ApplyContext<'_> {
         }
         self.check_pending_limits(&submit.by, &counts)?;
         self.check_class_limit(&submit.by, &submit.specs)?;
+        for spec in &submit.specs {
+            self.check_checkpoint(&submit.by, spec)?;
+        }
         self.resolve_lineages(&submit.by, &mut submit.specs)?;
         self.resolve_parents(&mut submit)?;
         Ok(self.create_jobs(submit))
@@ -168,6 +171,7 @@ impl ApplyContext<'_> {
         let mut inherited = Vec::new();
         let mut shared_spec: Arc<JobSpec> = Arc::default();
         for (id, spec) in (first.0..).zip(submit.specs) {
+            self.take_over_checkpoints(&submit.by, JobId(id), &spec);
             // Jobs of a batch often have equal specs, which they then share.
             if *shared_spec != spec {
                 shared_spec = Arc::new(spec);

@@ -2,6 +2,7 @@
 //! scheduler, whether the owner may submit it by `apply`.
 
 mod attachments;
+mod checkpoint;
 mod execution;
 mod placement;
 mod staging;

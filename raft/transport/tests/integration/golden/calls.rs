@@ -21,10 +21,11 @@ pub(super) fn put(samples: &mut Samples) {
         CallRequest::Volumes,
         CallRequest::SelectedResults(attempt_ref(), 2, ResultSelection::List),
         CallRequest::Acceptance(attempt_ref()),
+        CallRequest::Standing(attempt_ref(), "alice".into()),
     ];
     samples.put_all(
         variants!(CallRequest: Api, Step, Barrier, Drain, Results, NeededResults, Observe,
-            Volumes, SelectedResults, Acceptance),
+            Volumes, SelectedResults, Acceptance, Standing),
         &requests,
         &framed(),
     );

@@ -48,9 +48,10 @@ pub(super) fn put(samples: &mut Samples) {
             config: "{}".into(),
             layers: vec![(blob.digest, 9, vec![blob])],
         }),
+        UploadOperation::SaveCheckpoint(blob.digest, vec![Part { blob, entries: 0 }]),
     ];
     let names = variants!(UploadOperation: Describe, Read, Write, Entry, Built, Missing,
-        Backlog, Find, PinImage, SaveImage);
+        Backlog, Find, PinImage, SaveImage, SaveCheckpoint);
     samples.put_all(names, &operations, &framed());
     let request = UploadRequest {
         user: "alice".into(),

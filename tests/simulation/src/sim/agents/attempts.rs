@@ -63,6 +63,7 @@ impl World {
             | Action::SyncFiles(_)
             | Action::Epilog(_) => self.run_stage(agent, attempt, &action),
             Action::HoldForDebugging(code) => self.supervise(agent, attempt, stop, Some(code)),
+            Action::SaveCheckpoint(outcome) => self.save_checkpoint(agent, attempt, outcome),
             Action::Report(outcome) => self.report_exit(agent, attempt, outcome),
             Action::Create => self.prepare(agent, attempt),
             Action::Start => self.start(agent, attempt),
@@ -75,7 +76,10 @@ impl World {
             Action::Finalize(outcome) => self.finalize_attempt(agent, attempt, outcome),
             Action::RemoveUnstarted(outcome) => self.discard(agent, attempt, outcome),
             Action::RemoveInitStep => anyhow::bail!("simulated jobs have no init steps"),
-            Action::CleanUp => self.clean_up(agent, attempt),
+            Action::CleanUp => {
+                self.settle_checkpoints(agent, attempt)?;
+                self.clean_up(agent, attempt)
+            }
         }
     }
 
@@ -393,8 +397,11 @@ impl World {
                 .map_or(Bytes(0), |_| memory_use(attempt)),
             ..Usage::default()
         };
-        let report = exit_report(outcome, &self.progress(agent, attempt), at, usage);
+        let mut report = exit_report(outcome, &self.progress(agent, attempt), at, usage);
         if let Some(run) = self.run(agent, attempt) {
+            if let Some(saved) = run.state.checkpoint.clone() {
+                report.results.get_or_insert_default().checkpoint = Some(saved);
+            }
             run.handle.state.progress = AttemptProgress::Finished(report.clone());
         }
         self.save(agent, attempt);

@@ -167,6 +167,7 @@ impl World {
         let assignment = self.assignment(agent, attempt)?;
         let own = assignment.attempt_ref();
         self.check_producers(&assignment)?;
+        self.check_handover(&assignment)?;
         let chain_of = |task: &Assignment| task.chain().unwrap_or(task.attempt_ref());
         for other in self.agents[agent].engine.all_running(self.now) {
             let shares = chain_of(&*self.assignment(agent, other)?) == chain_of(&assignment);
@@ -251,7 +252,11 @@ impl World {
         Ok(())
     }
 
-    fn assignment(&mut self, agent: usize, attempt: AttemptId) -> Result<Arc<Assignment>> {
+    pub(super) fn assignment(
+        &mut self,
+        agent: usize,
+        attempt: AttemptId,
+    ) -> Result<Arc<Assignment>> {
         let run = self
             .run(agent, attempt)
             .with_context(|| format!("{attempt} has no runner"))?;

@@ -100,6 +100,7 @@ class AsyncJob:
         cancelled: bool = False,
         missing: bool = False,
         indices: str | None = None,
+        resume: bool = False,
         with_consumers: bool = False,
         without: Iterable[int | Self] = (),
         dry_run: bool = False,
@@ -124,6 +125,7 @@ class AsyncJob:
             cancelled: select the cancelled tasks
             missing: select the tasks that no repair has mended, or whose output is unavailable
             indices: select these tasks, such as `1-5,9`
+            resume: go on from the checkpoints of the tasks, which the new job takes over
             with_consumers: also run your jobs that take its results, and theirs
             without: the consumers that stay out, with the jobs that take their results
             dry_run: send the local files and return the plan, but submit none of its jobs
@@ -148,6 +150,7 @@ class AsyncJob:
             cancelled=cancelled,
             missing=missing,
             tasks=indices if self.task is None else str(self.task),
+            resume=resume,
             with_consumers=with_consumers,
             without=[job.id if isinstance(job, AsyncJob) else job for job in without],
             dry_run=dry_run,

@@ -47,7 +47,9 @@ impl JobSpec {
         if let Some(Err((message, hint))) = staging.keep_on.as_ref().map(check_keep_on) {
             return Some(field_error("keep_on", message, hint));
         }
-        size_error(staging).or_else(|| inputs.chain(outputs).next())
+        size_error(staging)
+            .or_else(|| inputs.chain(outputs).next())
+            .or_else(|| self.checkpoint_error())
     }
 
     /// Adds the path of the input to `targets`.
