@@ -56,6 +56,11 @@ def on_node(site, job, path):
     return list(site.root.glob(f"process1/*/{job}-*/work/{path}"))
 
 
+def mounted_results(site):
+    lines = Path("/proc/self/mountinfo").read_text().splitlines()
+    return [line for line in lines if str(site.root) in line and "/work/bam" in line]
+
+
 def loopback_bytes():
     return int(Path("/proc/net/dev").read_text().split("lo:")[1].split()[0])
 
@@ -108,12 +113,12 @@ def test_consumer_reads_regular_files_in_place_and_writes_beside_them(study, run
     assert done.stdout.split() == ["bam/a.bai", "bam/a.bam", "bam/b.txt"]
     assert study.files("bam") == {"a.bai": "1300000"}
     assert visible(folder) == {"bam/a.bam": NUMBERS.strip(), "bam/b.txt": "small"}
-    assert "/work/bam" not in Path("/proc/self/mountinfo").read_text()
+    assert not mounted_results(study.site)
 
 
 def test_many_files_are_mounted_as_a_folder_unless_somebody_has_added_one(study):
     job, folder = produce(study, "mkdir bam; cd bam; seq 300 | split -l 1")
-    count = "cat bam/* | wc -l; grep -c /work/bam /proc/self/mountinfo"
+    count = "cat bam/* | wc -l; grep -c $PWD/bam /proc/self/mountinfo"
     options = [f"--results-of={job}:bam", "--disk-limit=2M", "--wrap", count]
     lines, mounts = map(int, study.run(*options).stdout.split())
     assert lines == 300 and mounts <= 2
@@ -207,7 +212,7 @@ def test_no_mount_outlasts_a_job_that_buries_it(study):
     first, _ = produce(study, LARGE)
     script = "for n in $(seq 200); do mkdir new; mv bam new; mv new bam; done"
     study.run(f"--results-of={first}:bam", "--wrap", script, code=125)
-    assert "/work/bam" not in Path("/proc/self/mountinfo").read_text()
+    assert not mounted_results(study.site)
 
 
 def test_only_a_guest_reads_what_the_volume_denies(study):

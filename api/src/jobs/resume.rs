@@ -107,6 +107,10 @@ fn mismatch(old: &JobSpec, new: &JobSpec) -> Option<&'static str> {
 /// What differs, of all that decides what a task computes.
 fn changes(state: &State, id: JobId, old: &JobSpec, new: &JobSpec) -> Vec<&'static str> {
     let inputs = |spec: &JobSpec| spec.staging.as_ref().map(|staging| staging.inputs.clone());
+    let steps = |spec: &JobSpec| {
+        let steps = spec.execution().init_steps.iter();
+        Vec::from_iter(steps.map(|step| (step.argv.clone(), step.env.clone())))
+    };
     let before = old.attachments();
     let after = new.attachments();
     let is_repaired = |job| state.result_sources(job, Some(id)) != state.result_sources(job, None);
@@ -115,6 +119,8 @@ fn changes(state: &State, id: JobId, old: &JobSpec, new: &JobSpec) -> Vec<&'stat
     let subjects = [
         ("script", old.program != new.program),
         ("variables", old.env != new.env),
+        ("volumes", old.volumes != new.volumes),
+        ("init steps", steps(old) != steps(new)),
         ("files", before.files != after.files),
         ("packages", before.environment != after.environment),
         (

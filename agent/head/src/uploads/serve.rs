@@ -139,7 +139,8 @@ impl Uploads {
         }
         let checkpoints = state.task_checkpoints(&job.owner, attempt.attempt.task);
         let uploads = || {
-            let checkpoints = checkpoints.into_iter().flat_map(|own| own.uploads());
+            let checkpoints = checkpoints.into_iter().flat_map(|own| own.both());
+            let checkpoints = checkpoints.filter_map(|own| own.upload());
             attachments
                 .needed(&job.owner)
                 .chain(checkpoints.map(|id| (job.owner.clone(), id)))

@@ -11,7 +11,7 @@ use std::time::SystemTime;
 use checksum::Sha256;
 use model::FencingToken;
 use model::files::checkpoint::{
-    Archive, CLEAN_FOLDER, Checkpoint, Handover, file_name, is_replaced,
+    Archive, CLEAN_FOLDER, Checkpoint, Handover, file_name, is_replaced, temporary_name,
 };
 use model::files::published::KeepOn;
 use model::files::upload::Digest;
@@ -167,6 +167,11 @@ impl Transfer {
             let mut content = Measured::new(reader);
             let attributes = (ARCHIVE_MODE, SystemTime::now());
             self.durably(|options| {
+                let options = &mut CopyOptions {
+                    temporary_name: &temporary_name(self.assignment.fencing_token),
+                    reserve: options.reserve,
+                    ..*options
+                };
                 folder
                     .volume
                     .create_file(&path, &mut content, attributes, options)

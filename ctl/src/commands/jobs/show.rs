@@ -610,9 +610,10 @@ fn lineage_fields(job: &Job) -> [Field; 10] {
         ),
         (
             "checkpoints",
-            lineage
-                .checkpoints
-                .map(|all| notation::checkpoints::describe(&all).join("\n")),
+            lineage.checkpoints.map(|all| {
+                let lines = notation::checkpoints::describe(&all);
+                Vec::from_iter(lines.iter().map(|line| format::sanitize(line))).join("\n")
+            }),
         ),
         ("guests", list(lineage.guests)),
     ]

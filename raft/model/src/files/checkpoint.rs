@@ -277,10 +277,16 @@ pub fn file_name(writer: FencingToken) -> String {
     format!("{}.tar", writer.0)
 }
 
+/// Its name while it is written.
+pub fn temporary_name(writer: FencingToken) -> String {
+    format!("{}.part", writer.0)
+}
+
 /// True if an attempt may remove this file from the folder of its task. A paused node may act on an
 /// old list of those that stay, so the archives of later attempts are never its business.
 pub fn is_replaced(name: &str, own: FencingToken, staying: &[FencingToken]) -> bool {
-    let number = name.strip_suffix(".tar").and_then(|stem| stem.parse().ok());
+    let stem = name.strip_suffix(".tar").or(name.strip_suffix(".part"));
+    let number = stem.and_then(|stem| stem.parse().ok());
     number
         .map(FencingToken)
         .is_some_and(|writer| writer <= own && !staying.contains(&writer))

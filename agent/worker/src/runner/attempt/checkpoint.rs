@@ -77,7 +77,12 @@ impl AttemptRunner {
         let limit = Duration::from_millis(spec.copy_time.0);
         let path = spec.path.clone();
         let uploads = self.shared.options.uploads.clone();
-        let save = move |transfer: &Transfer| transfer.save_checkpoint(&path, uploads.as_ref());
+        let storage = self.shared.options.storage.clone();
+        let save = move |transfer: &Transfer| {
+            // The next attempt would go on from what was computed with other inputs.
+            transfer.check_mounted(&storage)?;
+            transfer.save_checkpoint(&path, uploads.as_ref())
+        };
         match self
             .transfer_until(TRANSFER_TIMEOUT, sleep(limit), save)
             .await

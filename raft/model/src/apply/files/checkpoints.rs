@@ -129,24 +129,43 @@ impl ApplyContext<'_> {
             return;
         };
         let owner = job.owner.clone();
-        let count = self
-            .state
-            .checkpoints
-            .get(&owner)
-            .map_or(0, |own| own.size());
-        if !runs_again && (result.outcome == Outcome::Succeeded || count > TASKS_PER_USER_MAX) {
+        if !runs_again && result.outcome == Outcome::Succeeded {
             return self.set_checkpoints(&owner, task, None);
         }
         let gap = self.state.checkpoints_or_new(job, task).gap;
         let is_lost = gap.is_some_and(|gap| gap.attempt == task.attempt(result.number));
-        if is_lost || saved.is_none() && result.started.is_none() {
-            return;
+        // A node that is given up may have run the attempt without reporting its start.
+        let may_have_run = result.started.is_some() || result.outcome == Outcome::NodeFailed;
+        if !is_lost && (saved.is_some() || may_have_run) {
+            let exit = result.exit;
+            let was_killed =
+                exit.signal.is_some() || exit.oom_killed || result.outcome == Outcome::SystemError;
+            let saved = saved.unwrap_or_else(|| Err("its node has made no copy".into()));
+            self.record_saved(task, WriterEnd::of(exit.code, was_killed), saved);
         }
-        let exit = result.exit;
-        let was_killed =
-            exit.signal.is_some() || exit.oom_killed || result.outcome == Outcome::SystemError;
-        let saved = saved.unwrap_or_else(|| Err("its node has made no copy".into()));
-        self.record_saved(task, WriterEnd::of(exit.code, was_killed), saved);
+        if !runs_again && self.trim_finished(&owner, task) {
+            result.message += &format!(
+                " (it cannot be resumed: {TASKS_PER_USER_MAX} tasks have checkpoints; see goctl \
+                 keep --remove-checkpoints)"
+            );
+        }
+    }
+
+    /// Drops the record of a finished task if it has no archive, or its owner has too many. Returns
+    /// true if that has cost an archive.
+    fn trim_finished(&mut self, owner: &UserName, task: TaskId) -> bool {
+        let record = self.state.task_checkpoints(owner, task);
+        let has_archive = record.is_some_and(|own| own.both().next().is_some());
+        let count = self
+            .state
+            .checkpoints
+            .get(owner)
+            .map_or(0, |own| own.size());
+        if has_archive && count <= TASKS_PER_USER_MAX {
+            return false;
+        }
+        self.set_checkpoints(owner, task, None);
+        has_archive
     }
 
     /// Begins the retention of the checkpoints of a job that has finished.
@@ -155,6 +174,7 @@ impl ApplyContext<'_> {
         for (task, mut record) in Vec::from_iter(records.map(|(task, own)| (task, own.clone()))) {
             record.unused_since = Some(self.now());
             self.set_checkpoints(owner, task, Some(record));
+            self.trim_finished(owner, task);
         }
     }
 
