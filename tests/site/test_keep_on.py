@@ -224,7 +224,8 @@ def test_only_a_guest_reads_what_the_volume_denies(study):
     read = ["files", "get", job, "work/bam/a", "-"]
     take = ["run", *SMALL, f"--results-of={job}:bam", "--", "cat", "bam/a"]
     assert "permission denied" in site.run_goctl("olga", *read, code=5).stderr
-    assert "permission denied" in site.run_goctl("olga", *take, code=125).stderr
+    # No job has the administrator's rights.
+    assert f"there is no job {job}" in site.run_goctl("olga", *take, code=125).stderr
     assert "stdout.log" in site.goctl("olga", "files", "ls", job)
     study.goctl("share", job, "bob")
     (site.data / f"closed/{job}/bam/added").write_text("private")

@@ -184,8 +184,11 @@ def test_node_answers_for_a_failing_bucket_only_with_the_bytes_that_were_kept(st
             said = study.goctl("files", "get", job, "work/out", folder, code=1)
             assert "that were kept" in said.stderr
             # A later download would skip a file with the right size and time.
-            assert not any(folder.iterdir())
+            assert [file for file in folder.iterdir() if not file.match(".goctl-*.part")] == []
         assert "that were kept" in study.goctl("files", "get", before, "work/out", code=9).stderr
+        (site.root / "credentials").write_text(f"{ACCOUNT}\n")
+        study.goctl("files", "get", after, "work/out", folder)
+        assert {file.name: file.read_text() for file in folder.iterdir()} == {"r": NUMBERS}
 
 
 @pytest.mark.parametrize("has_root", [True, False])

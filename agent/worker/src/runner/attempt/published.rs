@@ -103,7 +103,7 @@ impl AttemptRunner {
             Ok([moved, ..]) => {
                 let note = format!(
                     "goagent: {:.200} is a result on a volume that the job has only moved, so its \
-                     node has no copy; only --keep-on can make it a result of this job",
+                     node has no copy; to make it a result, keep it with --keep and --keep-on",
                     moved.to_string_lossy()
                 );
                 self.log_error(note).await;
