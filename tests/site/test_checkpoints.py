@@ -158,6 +158,52 @@ def test_rerun_resumes_only_on_request_and_only_its_own_sample(site, study, stor
     wait_until(lambda: not study.archives(job), "a success removes the archives")
 
 
+@pytest.mark.parametrize("client", ["goctl", "python"])
+def test_resumed_array_repairs_only_what_has_not_succeeded(site, study, client):
+    attempts = [f"[ $GO_ENTRY = liver ] || {FAILS_FIRST}"]
+    job = study.start(*study.sheet("liver,1 lung,2"), attempts=attempts)
+    study.goctl("wait", job, code=1)
+    assert f"goctl rerun --resume --failed {job}" in study.goctl("show", job).stdout
+    if client == "goctl":
+        study.rerun("--resume", job)
+    else:
+        study.python(f"cluster.job({job}).rerun(resume=True).wait()")
+    assert site.job(study.last())["spec"]["only_tasks"] == "1"
+    merge = study.submit("--wait", f"--results-of={job}:ck", "--wrap", "cat ck/*/n")
+    assert study.log(merge, 1).split() == ["liver1", "lung1", "lung1"]
+
+
+def test_task_does_not_resume_with_repaired_results(study):
+    sheet = study.sheet("liver,1 lung,2")
+    first = study.submit("--wait", *sheet, "--wrap", "echo ${K:-1} > seed")
+    job = study.start(*sheet, f"--results-of={first}_{{task}}:seed", attempts=[FAILS_FIRST])
+    study.goctl("wait", job, code=1)
+    repair = study.rerun("-e", "K=7", f"{first}_0")
+    for options in [], ["--with-consumers"]:
+        refusal = study.goctl("rerun", "--resume", *options, job, code=9).stderr
+        assert f"job {repair} has since repaired" in refusal
+    other = f"--results-of={first}_0:seed"
+    assert "other results" in study.goctl("rerun", "--resume", other, job, code=9).stderr
+    assert study.log(study.rerun("--resume", f"{job}_1") + "_1", 1) == "failed lung1"
+
+
+@pytest.mark.parametrize("is_added", [False, True])
+def test_attempts_read_the_same_results_despite_a_repair(study, is_added):
+    script = "mkdir in; echo ${K:-1} > in/seed"
+    if is_added:
+        script += "; [ $GO_ENTRY$K != lung ]"
+    first = study.submit(*study.sheet("liver,1 lung,2"), "--wrap", script)
+    options = ["--requeue", f"--results-of={first}:in"] + ["--allow-missing-results"] * is_added
+    job = study.start(*options, attempts=["pause", "cat in/*/seed"])
+    study.wait_paused(job, 1)
+    study.rerun("-e", "K=7", f"{first}_1")
+    study.goctl("requeue", job)
+    study.goctl("wait", job)
+    assert study.log(job, 2).splitlines()[1:] == (["1"] if is_added else ["1", "1"])
+    shown = study.goctl("show", job)
+    assert "are outdated" in shown.stdout + shown.stderr
+
+
 def test_changed_or_removed_archive_fails_the_attempt(site, study):
     job = study.start(*ON_VOLUME, attempts=[f"echo weights > ck/w; {FAILS_FIRST}"])
     study.goctl("wait", job, code=1)
@@ -204,6 +250,7 @@ def test_unsupported_requests_are_refused(study):
     for options, message in [
         (["--checkpoint", "."], "working directory"),
         (["--checkpoint", "/data/ck"], "working directory"),
+        (["--checkpoint", "cmd.sh"], "its script"),
         (["--checkpoint", "ck{task}"], "placeholder"),
         (["--checkpoint", "ck", "--nodes", "2"], "several nodes"),
         (["--checkpoint", "ck", "--checkpoint-time", "1h"], "900 seconds"),

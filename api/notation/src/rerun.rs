@@ -25,6 +25,20 @@ pub struct Selection {
     pub cancelled: bool,
 }
 
+impl Selection {
+    /// The selection of a rerun that resumes. Unless the user has chosen tasks of an array, it has
+    /// those that have not succeeded, because no other has a checkpoint.
+    #[must_use]
+    pub fn for_resume(mut self, job: &Job) -> Selection {
+        let is_whole = self.tasks.is_none() && !self.failed && !self.cancelled;
+        if is_whole && job.array.is_some() && job.state.is_finished() {
+            self.failed = true;
+            self.cancelled = true;
+        }
+        self
+    }
+}
+
 /// Why a job cannot run again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Refusal {

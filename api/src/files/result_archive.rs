@@ -259,12 +259,14 @@ async fn sources_for(
     producer: JobId,
 ) -> Result<Vec<JobId>, Error> {
     let mut first_later = job.id;
-    // The tasks of an array must agree, whenever they are placed.
+    // The tasks of an array must agree, whenever they are placed, and so must the attempts that
+    // pass a checkpoint on.
+    let has_checkpoint = job.spec.checkpoint().is_some();
     for repair in snapshot
         .data
         .result_sources(producer, None)
         .into_iter()
-        .filter(|id| job.array.is_none() && *id > job.id)
+        .filter(|id| job.array.is_none() && !has_checkpoint && *id > job.id)
     {
         if let Some(StoredJob::Finished(ended)) = caller.find_stored(&snapshot.data, repair).await?
             && ended.finished_at <= attempt.placed_at
@@ -272,7 +274,13 @@ async fn sources_for(
             first_later = first_later.max(JobId(repair.0 + 1));
         }
     }
-    Ok(snapshot.data.result_sources(producer, Some(first_later)))
+    let mut sources = snapshot.data.result_sources(producer, Some(first_later));
+    let lineage = job.spec.attachments().lineage();
+    // An earlier attempt may have done without a result that a later repair has added.
+    if has_checkpoint && (lineage.allows_missing || lineage.allows_failed) {
+        sources.retain(|id| *id < job.id);
+    }
+    Ok(sources)
 }
 
 async fn require_success(reader: &mut TaskReader<'_>, job: JobId) -> Result<(), Error> {

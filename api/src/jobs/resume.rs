@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use model::JobId;
 use model::jobs::spec::JobSpec;
-use model::{JobId, State};
 
 use crate::files::job_rows::Rows;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
+use crate::studies::provenance::changed_inputs;
 
 impl Caller {
     /// Lets a new job resume an earlier one. Returns warnings. Only `apply` refuses a job for the
@@ -29,15 +30,24 @@ impl Caller {
         if let Some(cause) = mismatch(old, spec) {
             return Err(refusal(id, cause));
         }
-        let mut resumed = 0;
+        let mut tasks = Vec::new();
         for (task, own) in state.job_checkpoints(self.name(), id) {
             if spec.has_task(task.index)
                 && state.stored_checkpoints(self.name(), own).current.is_some()
             {
-                resumed += 1;
+                tasks.push(task.index);
             }
         }
+        let resumed = tasks.len() as u64;
         self.compare_rows(id, old, spec).await?;
+        // The new job would count as computed from the current results.
+        let is_repaired = |job| state.result_sources(job, None).iter().any(|one| *one > id);
+        if resumed > 0 && old.attachments().lineage().producers().any(is_repaired) {
+            let compared = changed_inputs(self, &snapshot, id, tasks.into_iter().collect());
+            if let Some(cause) = Box::pin(compared).await? {
+                return Err(refusal(id, &cause));
+            }
+        }
 
         let mut warnings = Vec::new();
         let without = spec.task_count().saturating_sub(resumed);
@@ -47,7 +57,7 @@ impl Caller {
                  beginning"
             ));
         }
-        let changes = changes(state, id, old, spec).join(", ");
+        let changes = changes(old, spec).join(", ");
         if !changes.is_empty() {
             warnings.push(format!(
                 "the checkpoints of job {id} were computed before a change of its {changes}"
@@ -97,6 +107,8 @@ fn mismatch(old: &JobSpec, new: &JobSpec) -> Option<&'static str> {
         Some("the new job has another --checkpoint")
     } else if old.array.is_some() != new.array.is_some() {
         Some("only one of the two jobs is an array")
+    } else if old.attachments().lineage().inputs != new.attachments().lineage().inputs {
+        Some("the new job takes other results")
     } else if old.keep_on().is_some() && has_moved {
         Some("its checkpoints are on a volume, so --keep-on and the project must stay")
     } else {
@@ -105,7 +117,7 @@ fn mismatch(old: &JobSpec, new: &JobSpec) -> Option<&'static str> {
 }
 
 /// What differs, of all that decides what a task computes.
-fn changes(state: &State, id: JobId, old: &JobSpec, new: &JobSpec) -> Vec<&'static str> {
+fn changes(old: &JobSpec, new: &JobSpec) -> Vec<&'static str> {
     let inputs = |spec: &JobSpec| spec.staging.as_ref().map(|staging| staging.inputs.clone());
     let steps = |spec: &JobSpec| {
         let steps = spec.execution().init_steps.iter();
@@ -113,9 +125,6 @@ fn changes(state: &State, id: JobId, old: &JobSpec, new: &JobSpec) -> Vec<&'stat
     };
     let before = old.attachments();
     let after = new.attachments();
-    let is_repaired = |job| state.result_sources(job, Some(id)) != state.result_sources(job, None);
-    let has_other_results = before.lineage().inputs != after.lineage().inputs
-        || after.lineage().producers().any(is_repaired);
     let subjects = [
         ("script", old.program != new.program),
         ("variables", old.env != new.env),
@@ -127,7 +136,7 @@ fn changes(state: &State, id: JobId, old: &JobSpec, new: &JobSpec) -> Vec<&'stat
             "image",
             old.image != model::jobs::image::normalize(&new.image),
         ),
-        ("inputs", inputs(old) != inputs(new) || has_other_results),
+        ("inputs", inputs(old) != inputs(new)),
     ];
     let changed = subjects.into_iter().filter(|(_, differs)| *differs);
     changed.map(|(subject, _)| subject).collect()

@@ -12,6 +12,7 @@ use results::study::Study;
 use super::records::Records;
 use crate::front_end::extract::{JobIdPath, Json, Query};
 use crate::jobs::request::INDICES_HINT;
+use crate::service::Snapshot;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 
@@ -114,6 +115,21 @@ impl Producers {
             )]
         })
     }
+}
+
+/// See [`Study::changed_inputs`].
+pub(crate) async fn changed_inputs(
+    caller: &Caller,
+    snapshot: &Snapshot,
+    job: JobId,
+    tasks: IndexSet,
+) -> Result<Option<String>, Error> {
+    let mut records = Records::new(caller, snapshot);
+    records.add_with_producers(vec![job]).await?;
+    judge(caller, records, move |study| {
+        study.changed_inputs(job, &tasks)
+    })
+    .await
 }
 
 async fn judge<T: Send + 'static>(

@@ -219,12 +219,15 @@ impl<'a> Planning<'a> {
                 format!("see goctl show {id}"),
             )
         };
-        let only_adds = request.failed || request.cancelled || request.missing;
         let mut selection = Selection {
             tasks: request.tasks,
             failed: request.failed || request.missing,
             cancelled: request.cancelled,
         };
+        if request.resume {
+            selection = selection.for_resume(&self.job);
+        }
+        let only_adds = selection.failed || selection.cancelled;
         let is_repair = rerun::link(&self.job, &selection).repair == Some(true);
         let new = if let Some(given) = request.request {
             *given

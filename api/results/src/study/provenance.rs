@@ -62,15 +62,7 @@ impl Study {
                 found.warnings.push(warning);
             }
         }
-        // A rerun would wait for such a repair, and take its results.
-        let mut inputs = job.lineage.producers().flat_map(|step| self.members(step));
-        if let Some(repair) =
-            inputs.find(|id| self.job(*id).is_some_and(|job| job.finished_at.is_none()))
-        {
-            found.inexact = Some(format!(
-                "job {repair} is repairing the results that it takes"
-            ));
-        }
+        found.inexact = self.running_repair(job).or(found.inexact);
         for source in job.lineage.source_jobs() {
             let other = self.job(source);
             if other.is_none_or(|other| !differences(&other.options, &job.options).is_empty()) {
@@ -80,6 +72,23 @@ impl Study {
             }
         }
         found
+    }
+
+    /// Why a rerun of these tasks may take other results than they have read.
+    pub fn changed_inputs(&self, id: JobId, tasks: &IndexSet) -> Option<String> {
+        let job = self.job(id)?;
+        self.running_repair(job)
+            .or_else(|| self.describe_reads(job, Some(tasks)).inexact)
+    }
+
+    /// A rerun would wait for such a repair, and take its results.
+    fn running_repair(&self, job: &StudyJob) -> Option<String> {
+        let mut inputs = job.lineage.producers().flat_map(|step| self.members(step));
+        let repair =
+            inputs.find(|id| self.job(*id).is_some_and(|job| job.finished_at.is_none()))?;
+        Some(format!(
+            "job {repair} is repairing the results that it takes"
+        ))
     }
 
     /// The later repair that has the result of a task.

@@ -219,10 +219,16 @@ async fn of_array(client: &Client, job: &Job, view: View) -> Vec<Field> {
         (false, true) => "--missing ",
         (false, false) => "--failed ",
     };
+    let mut checkpoints = job.lineage.iter().flat_map(|own| &own.checkpoints);
+    let resume = if checkpoints.any(|own| own.tasks > 0) {
+        "--resume "
+    } else {
+        ""
+    };
     let rerun = job
         .state
         .is_finished()
-        .then(|| format!("goctl rerun {only_failed}{options}{id}"));
+        .then(|| format!("goctl rerun {resume}{only_failed}{options}{id}"));
     vec![("failures", table), ("rerun", rerun)]
 }
 

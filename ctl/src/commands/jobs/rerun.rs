@@ -66,7 +66,7 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
         }
         return Box::pin(plan::correct(session, &args, job)).await;
     }
-    let selection = if args.missing && selected.is_none() {
+    let mut selection = if args.missing && selected.is_none() {
         Box::pin(missing::select(session, &job, args.cancelled)).await?
     } else {
         Selection {
@@ -75,6 +75,9 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
             cancelled: args.cancelled,
         }
     };
+    if args.resume {
+        selection = selection.for_resume(&job);
+    }
     let refused = |refusal| refused(refusal, id);
     let mut request = rerun::request(&job, &selection).map_err(refused)?;
     if !options.has("dependency") && !options.has("environment") {

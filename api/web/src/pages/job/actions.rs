@@ -197,11 +197,14 @@ async fn run_again(
     if task.is_some() {
         job = load(&session, &whole.to_string()).await?;
     }
-    let selection = Selection {
+    let mut selection = Selection {
         tasks: task.map(|index| index.to_string()),
         failed: form.tasks != Tasks::All,
         cancelled: form.tasks == Tasks::FailedOrCancelled,
     };
+    if form.resume {
+        selection = selection.for_resume(&job);
+    }
     let refused = |refusal: Refusal| {
         let error = conflict(refusal.message(whole.into()));
         match refusal {

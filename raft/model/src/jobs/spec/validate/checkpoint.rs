@@ -2,6 +2,7 @@
 
 use alloc::format;
 
+use super::staging::SCRIPT_FILE;
 use super::{excerpt, is_relative_subpath};
 use crate::files::checkpoint::COPY_TIME_MAX;
 use crate::files::mount::overlaps;
@@ -27,6 +28,8 @@ impl JobSpec {
                 "is no file or folder of the job in its working directory",
                 "use a relative path, such as state",
             )
+        } else if path.split('/').find(|name| *name != ".") == Some(SCRIPT_FILE) {
+            ("is where a job gets its script", "choose another name")
         } else if path.contains(['{', '}', '*']) {
             (
                 "has a placeholder or a wildcard",

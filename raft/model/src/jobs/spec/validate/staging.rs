@@ -17,7 +17,7 @@ use crate::limits::{
 use crate::name::is_valid_name;
 
 /// The file in the working directory that a script is written to.
-const SCRIPT_FILE: &str = "cmd.sh";
+pub(super) const SCRIPT_FILE: &str = "cmd.sh";
 const SOURCE_HINT: &str =
     "use https://HOST/PATH, s3+https://HOST/BUCKET/KEY?secret=NAME or VOLUME/PATH";
 const PATH_HINT: &str = "use a path in the working directory, such as data/reads.fq";
