@@ -45,7 +45,15 @@ impl Caller {
         if resumed > 0 && old.attachments().lineage().producers().any(is_repaired) {
             let compared = changed_inputs(self, &snapshot, id, tasks.into_iter().collect());
             if let Some(cause) = Box::pin(compared).await? {
-                return Err(refusal(id, &cause));
+                if resumed == 1 {
+                    return Err(refusal(id, &cause));
+                }
+                let hint = "resume any tasks whose inputs are unchanged, as in 'JOB_[0-3]', and \
+                            rerun the others without --resume";
+                return Err(Error::conflict(
+                    format!("job {id} cannot be resumed: {cause}"),
+                    hint,
+                ));
             }
         }
 
