@@ -208,6 +208,17 @@ def test_output_includes_the_results_in_its_folder(study):
     assert set(study.files(study.site.data / "indexed")) == {"a.bam", "a.bai", "b.txt"}
 
 
+def test_node_is_freed_before_the_next_task_starts(site, study):
+    # The further files slow the end of a task down.
+    script = "touch began; mkdir bam; echo 1 > bam/a; seq 3000 | xargs touch"
+    job, _ = produce(study, script, "--array=0-3%1")
+    wait_until(lambda: not on_node(site, job, "bam"), "the node is freed")
+    marks = sorted(on_node(site, job, "began"))
+    assert len(marks) == 4
+    for index in range(3):
+        assert marks[index].parent.stat().st_mtime_ns <= marks[index + 1].stat().st_mtime_ns
+
+
 def test_no_mount_outlasts_a_job_that_buries_it(study):
     first, _ = produce(study, LARGE)
     script = "for n in $(seq 200); do mkdir new; mv bam new; mv new bam; done"

@@ -112,6 +112,23 @@ def small_disk(site):
     subprocess.run(["umount", "--lazy", attempts], check=True)
 
 
+def test_results_on_a_volume_leave_the_disk_while_another_job_runs(study, small_disk):
+    site = study.site
+    # The sandbox of the other job then keeps the overlay of the first.
+    subprocess.run(["mount", "--make-private", small_disk], check=True)
+    script = "seq 3000000 > out; until [ -e go ]; do sleep 0.1; done"
+    keep = ["--keep", "out", "--keep-on", "data/study"]
+    job = study.submit("--array=0-1", "--upload", "one.sh", *keep, "--wrap", script)
+    wait_until(lambda: len(list(small_disk.glob("*/work/out"))) == 2, "both tasks run", 60)
+    other = study.submit("--", "sleep", "600")
+    wait_until(lambda: site.job(other)["state"] == "running", "the other job runs")
+    for out in list(small_disk.glob("*/work/out")):
+        out.with_name("go").touch()
+    study.goctl("wait", job)
+    wait_until(lambda: shutil.disk_usage(small_disk).used < 8 << 20, "the space is free", 30)
+    study.goctl("cancel", other)
+
+
 def test_restart_with_a_full_disk_removes_no_needed_result(study, small_disk):
     site = study.site
     write = ["--wrap", "seq 300000 > out"]

@@ -7,6 +7,7 @@ mod attempt;
 mod exit_groups;
 mod image;
 mod job_sockets;
+mod local_copies;
 mod prestart;
 mod reconcile;
 mod shared;
@@ -99,6 +100,7 @@ impl Runner {
             cluster_version: 0.into(),
             has_overlays: Default::default(),
             lacks_overlays: Default::default(),
+            local_copies: Default::default(),
             exits: Default::default(),
             head_time: watch::Sender::new(None),
             disk_usage,

@@ -24,7 +24,8 @@ const STUDY: &str = "\
     $GOCTL submit --wrap 'head -c 4000000 /dev/urandom >index'
     $GOCTL submit --each-row samples.csv --input 'nas/raw/{row.fastq}' --results-of 1:index \
         --keep bam --keep-on nas/study --wrap 'test -s index && mkdir bam && cat $fastq >bam/a.bam'
-    $GOCTL run --results-of 2:bam --download report --wrap 'cat bam/*/a.bam | cksum >report'";
+    timeout 600 $GOCTL run --results-of 2:bam --download report \
+        --wrap 'cat bam/*/a.bam | cksum >report'";
 
 struct Usage {
     /// All bytes on loopback. Those that pass a head count twice.

@@ -37,6 +37,7 @@ pub(super) struct Shared {
     /// The last probe of an overlay has failed.
     pub(super) lacks_overlays: AtomicBool,
     pub(super) exits: super::exit_groups::ExitGroups,
+    pub(super) local_copies: super::local_copies::LocalCopies,
     pub(super) disk_usage: DiskUsageTable,
     pub(super) usage: UsageTable,
     /// The tasks that run attempts, and the request that ends them.

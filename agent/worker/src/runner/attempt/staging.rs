@@ -362,7 +362,7 @@ impl AttemptRunner {
     }
 
     /// Waits for a stop request that is not persisted yet.
-    async fn wait_new_stop(&self) {
+    pub(super) async fn wait_new_stop(&self) {
         let mut stops = self.stops.clone();
         // Cannot fail: the attempt table owns the sender until the attempt is removed.
         let _ = stops.wait_for(|stop| *stop != self.persisted.stop).await;
