@@ -3,7 +3,7 @@
 //! Pure code without I/O. No input makes it panic, and a frame above the size limit is rejected
 //! before anything is allocated for it.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use versioned::{DecodeError, NeedsVersion};
@@ -94,21 +94,23 @@ impl Decoder {
 /// # Errors
 /// [`TransportError::TooLarge`] if the body is larger than `limit`.
 pub fn frame(version: u8, body: &[u8], limit: usize) -> Result<Bytes, TransportError> {
-    if body.len() > limit {
-        return Err(TransportError::TooLarge {
-            bytes: body.len(),
-            limit,
-        });
+    Ok([&header(version, body.len(), limit)?, body].concat().into())
+}
+
+/// What precedes a body of this many bytes.
+pub(crate) fn header(
+    version: u8,
+    bytes: usize,
+    limit: usize,
+) -> Result<[u8; HEADER_BYTES], TransportError> {
+    match u32::try_from(bytes) {
+        Ok(length) if bytes <= limit => {
+            let mut header = [version; HEADER_BYTES];
+            header[..4].copy_from_slice(&length.to_le_bytes());
+            Ok(header)
+        }
+        Ok(_) | Err(_) => Err(TransportError::TooLarge { bytes, limit }),
     }
-    let length = u32::try_from(body.len()).map_err(|_| TransportError::TooLarge {
-        bytes: body.len(),
-        limit,
-    })?;
-    let mut bytes = BytesMut::with_capacity(HEADER_BYTES + body.len());
-    bytes.put_u32_le(length);
-    bytes.put_u8(version);
-    bytes.put_slice(body);
-    Ok(bytes.freeze())
 }
 
 /// Encodes a message for a peer that reads versions up to `supported`.

@@ -70,7 +70,8 @@ pub(crate) fn limit(metric: &str) -> Option<Limit> {
         | "get_file_1gb_one_head_to_curl"
         | "get_again_1gb_one_head_to_curl"
         | "keep_1gb_one_head_to_curl" => AtLeast(0.25),
-        "results_of_1gb_one_head_to_curl" => AtLeast(1.0),
+        "results_of_1gb_one_head_to_curl" => AtLeast(2.0),
+        "cp_from_volume_to_slow_link" => AtLeast(0.9),
         "cp_to_volume_1gb_one_head_to_curl" => AtLeast(0.2),
         "cp_from_volume_1gb_one_head_to_curl" => AtLeast(0.4),
         // What a file of 1 GB takes beyond one of 100 MB, which does not fill all buffers.

@@ -2,6 +2,7 @@
 //! timed until its job is acknowledged.
 
 mod one_head;
+mod slow_link;
 
 use std::fs;
 use std::net::{TcpListener, TcpStream};
@@ -89,6 +90,7 @@ pub(crate) fn measure(report: &mut Report) -> anyhow::Result<()> {
     ] {
         report.add_ratio(metric, growth);
     }
+    slow_link::measure(report, dir)?;
     one_head::measure(report, dir, curl)
 }
 

@@ -1,5 +1,6 @@
 //! The sending side of credit-based flow control, for logs, files and archives.
 
+use bytes::Bytes;
 use transport::limits::DATA_WINDOW_FRAMES;
 use transport::message::WindowUpdate;
 use transport::{Stream, TransportError};
@@ -20,7 +21,7 @@ impl<'a> CreditSender<'a> {
     }
 
     /// Sends a frame once the receiver's window allows it.
-    pub(super) async fn send(&mut self, frame: &[u8]) -> Result<(), TransportError> {
+    pub(super) async fn send(&mut self, frame: Bytes) -> Result<(), TransportError> {
         while self.in_flight >= DATA_WINDOW_FRAMES {
             match self.stream.receiver.receive::<WindowUpdate>().await? {
                 Some(WindowUpdate(count)) => self.in_flight = self.in_flight.saturating_sub(count),
@@ -31,7 +32,7 @@ impl<'a> CreditSender<'a> {
                 }
             }
         }
-        self.stream.sender.send_bytes(frame).await?;
+        self.stream.sender.send_owned(frame).await?;
         self.in_flight += 1;
         Ok(())
     }

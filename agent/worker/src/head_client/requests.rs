@@ -216,7 +216,7 @@ async fn send_file(
                 }
             }
             0 => return Ok(()),
-            count => sender.send(&buffer[..count]).await?,
+            count => sender.send(buffer[..count].to_vec().into()).await?,
         }
     }
 }

@@ -49,7 +49,7 @@ pub(super) async fn send(
     let archiver = tokio::task::spawn_blocking(move || write_archive(&target, kind, chunks));
     let mut sender = CreditSender::new(stream);
     while let Some(chunk) = queue.recv().await {
-        sender.send(&chunk).await?;
+        sender.send(chunk).await?;
     }
     match archiver.await {
         Ok(Ok(())) => Ok(()),

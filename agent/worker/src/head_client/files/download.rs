@@ -61,7 +61,7 @@ async fn send_range(
                 "the file was truncated while it was read".into(),
             ));
         }
-        sender.send(&buffer[..count]).await?;
+        sender.send(buffer[..count].to_vec().into()).await?;
         remaining -= count as u64;
     }
     Ok(())

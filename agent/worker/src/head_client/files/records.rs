@@ -90,7 +90,7 @@ pub(super) async fn send(
     });
     let mut sender = CreditSender::new(stream);
     while let Some(frame) = queue.recv().await {
-        sender.send(&frame).await?;
+        sender.send(frame.into()).await?;
     }
     reader
         .await

@@ -97,9 +97,23 @@ impl FrameSender {
         self.send_frame(versioned::FIRST, body).await
     }
 
+    /// As [`FrameSender::send_bytes`], without a copy of the body.
+    ///
+    /// # Errors
+    /// As [`FrameSender::send`].
+    pub async fn send_owned(&mut self, body: Bytes) -> Result<(), TransportError> {
+        let header = codec::header(versioned::FIRST, body.len(), self.limit)?;
+        self.write(&mut [Bytes::copy_from_slice(&header), body])
+            .await
+    }
+
     async fn send_frame(&mut self, version: u8, body: &[u8]) -> Result<(), TransportError> {
         let frame = codec::frame(version, body, self.limit)?;
-        let written = self.quic.write_chunk(frame).await;
+        self.write(&mut [frame]).await
+    }
+
+    async fn write(&mut self, chunks: &mut [Bytes]) -> Result<(), TransportError> {
+        let written = self.quic.write_all_chunks(chunks).await;
         written.map_err(|error| match error {
             quinn::WriteError::ConnectionLost(error) => self.connection.close_error(error),
             quinn::WriteError::Stopped(_) => {
