@@ -106,8 +106,11 @@ pub fn same_fingerprint(a: &str, b: &str) -> bool {
 }
 
 fn certificate(pem: &str) -> Result<CertificateDer<'static>, CliError> {
-    CertificateDer::from_pem_slice(pem.as_bytes())
-        .map_err(|error| CliError::failed(format!("invalid cluster certificate: {error}")))
+    CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|_| {
+        // The errors of the parser print lines as lists of numbers.
+        CliError::failed("invalid cluster certificate: it is incomplete, damaged or not PEM")
+            .hint("copy all from -----BEGIN CERTIFICATE----- to -----END CERTIFICATE-----")
+    })
 }
 
 /// Implements [`ServerTrust::System`] and [`ServerTrust::Insecure`].

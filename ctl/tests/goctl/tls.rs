@@ -55,6 +55,15 @@ fn login_with_a_ca_file_succeeds() {
 }
 
 #[test]
+fn incomplete_ca_file_is_refused_in_words() {
+    let cluster = secure();
+    cluster.write("ca.crt", &CA[..CA.len() / 2]);
+    let output = login(&cluster, CA, "--ca-file ca.crt");
+    assert_eq!(output.code, 1);
+    assert!(output.stderr.contains("incomplete, damaged or not PEM"));
+}
+
+#[test]
 fn wrong_fingerprint_prevents_sending_the_password() {
     let output = login(&secure(), CA, &format!("{} -o json", pin(OTHER)));
     assert_eq!(output.code, 1);

@@ -162,7 +162,8 @@ async fn ca_behind_site_certificate(
 async fn verified_ca(session: &Session, args: &Login) -> Result<Option<String>, CliError> {
     if let Some(path) = &args.ca_file {
         let pem = read_text(path, CONFIG_BYTES_MAX).map_err(|error| error.field("--ca-file"))?;
-        return tls::fingerprint(&pem).map(|_| Some(pem));
+        tls::fingerprint(&pem).map_err(|error| error.field("--ca-file"))?;
+        return Ok(Some(pem));
     }
     if args.url.starts_with("http:") {
         return Ok(None);
