@@ -85,6 +85,7 @@ has_command strace         | strace
 has_command nft            | nftables
 has_command losetup        | mount
 has_command mkfs.ext4      | e2fsprogs
+has_command mkfs.xfs       | xfsprogs
 has_command unzip          | unzip
 has_command musl-gcc       | musl-tools
 has_command slapd          | slapd

@@ -1,5 +1,7 @@
 """Trouble with the destination of results is named before the computing."""
 
+import subprocess
+
 import pytest
 
 from keeping import kept, small_site, wait_kept
@@ -38,6 +40,15 @@ def check(study, *options, code=0):
 )
 def test_keep_on_is_refused(study, options, cause):
     assert cause in check(study, *options, code=2)
+
+
+def test_read_only_file_system_is_named(study):
+    folder = study.site.directory("frozen")
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "ro", "tmpfs", folder], check=True)
+    try:
+        assert "read-only file system" in check(study, "--output=o:data/frozen/o")
+    finally:
+        subprocess.run(["umount", "--lazy", folder], check=True)
 
 
 def test_output_fails_early_only_if_that_is_certain(study):

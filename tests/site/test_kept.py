@@ -112,12 +112,12 @@ def small_disk(site):
     subprocess.run(["umount", "--lazy", attempts], check=True)
 
 
-def test_results_on_a_volume_leave_the_disk_while_another_job_runs(study, small_disk):
+@pytest.mark.parametrize("keep", [[], ["--keep", "out", "--keep-on", "data/study"]])
+def test_removed_results_leave_the_disk_while_another_job_runs(study, small_disk, keep):
     site = study.site
     # The sandbox of the other job then keeps the overlay of the first.
     subprocess.run(["mount", "--make-private", small_disk], check=True)
     script = "seq 3000000 > out; until [ -e go ]; do sleep 0.1; done"
-    keep = ["--keep", "out", "--keep-on", "data/study"]
     job = study.submit("--array=0-1", "--upload", "one.sh", *keep, "--wrap", script)
     wait_until(lambda: len(list(small_disk.glob("*/work/out"))) == 2, "both tasks run", 60)
     other = study.submit("--", "sleep", "600")
@@ -125,8 +125,53 @@ def test_results_on_a_volume_leave_the_disk_while_another_job_runs(study, small_
     for out in list(small_disk.glob("*/work/out")):
         out.with_name("go").touch()
     study.goctl("wait", job)
+    if not keep:
+        study.goctl("files", "rm", f"{job}_*", "work/out")
     wait_until(lambda: shutil.disk_usage(small_disk).used < 8 << 20, "the space is free", 30)
     study.goctl("cancel", other)
+
+
+def test_linked_results_leave_the_disk_while_another_job_runs(study, small_disk):
+    subprocess.run(["mount", "--make-private", small_disk], check=True)
+    first = study.submit("--wrap", "seq 3000000 > out")
+    script = "wc -l out > n; until [ -e go ]; do sleep 0.1; done"
+    job = study.submit(f"--results-of={first}:out", "--wrap", script)
+    wait_until(lambda: list(small_disk.glob(f"{job}-*/work/n")), "it runs", 60)
+    other = study.submit("--", "sleep", "600")
+    wait_until(lambda: study.site.job(other)["state"] == "running", "the other job runs", 60)
+    next(small_disk.glob(f"{job}-*/work")).joinpath("go").touch()
+    study.goctl("wait", job)
+    for each in first, job:
+        study.goctl("files", "rm", each, "work")
+    wait_until(lambda: shutil.disk_usage(small_disk).used < 8 << 20, "the space is free", 90)
+    study.goctl("cancel", other)
+
+
+@pytest.fixture
+def xfs_disk(site, tmp_path):
+    """The job directories of the worker on XFS."""
+    attempts = site.root / "process1/attempts"
+    image = tmp_path / "xfs"
+    site.stop("process1")
+    subprocess.run(["mkfs.xfs", "-q", "-d", f"file,name={image},size=30g"], check=True)
+    subprocess.run(["mount", "-o", "loop", image, attempts], check=True)
+    image.unlink()
+    site.start("process1")
+    yield attempts
+    subprocess.run(["umount", "--lazy", attempts], check=True)
+
+
+def test_consumer_shares_the_blocks_of_a_result_on_xfs(study, xfs_disk):
+    job = study.submit("--upload", "one.sh", "--wrap", "seq 3000000 > out")
+    study.goctl("wait", job)
+    before = shutil.disk_usage(xfs_disk).used
+    # A result that replaces an upload is not linked.
+    (study.folder / "out").touch()
+    last_line = ["--upload=out", f"--results-of={job}:out", "--wrap", "tail -1 out; echo 0 >> out"]
+    for _ in range(2):
+        assert study.run(*last_line).stdout == "3000000\n"
+    assert next(xfs_disk.glob(f"{job}-*/work/out")).read_text().endswith("\n3000000\n")
+    assert shutil.disk_usage(xfs_disk).used - before < 8 << 20
 
 
 def test_restart_with_a_full_disk_removes_no_needed_result(study, small_disk):

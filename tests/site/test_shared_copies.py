@@ -2,6 +2,7 @@
 
 import hashlib
 import os
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -75,6 +76,39 @@ def test_tasks_share_a_result_and_change_it_unseen(study):
     assert study.files() == {f"{task}/x": f"x\n{task}" for task in range(6)}
 
 
+def test_result_of_the_same_node_takes_no_space_and_acts_as_a_copy(study):
+    index = finished(study, f"{INDEX}; chmod 750 out out/i; touch -d 2020-01-01 out/i out")
+    digest = output(study, index).split()[0]
+    takes = f"--results-of={index}:out"
+    cost = Cost(study.site)
+    seen = study.run(takes, "--wrap", "md5sum out/i; stat -c '%a %y' out; stat -c '%h %a %y' out/i")
+    reader = study.last()
+    assert cost.mib() == (0, 0)
+    assert seen.stdout.startswith(digest)
+    assert "\n750 2020-01-01" in seen.stdout and "\n1 750 2020-01-01" in seen.stdout
+
+    for change in "gzip out/i; gunzip out/i", "mv out o; chmod 600 o/i; mv o out", "ln out/i j":
+        script = f"set -e; {change}; md5sum out/i; echo more >> out/i"
+        assert study.run(takes, "--wrap", script).stdout.startswith(digest)
+    (study.folder / "new").write_text("new")
+    study.goctl("files", "put", index, "new", "work/out/i")
+    assert study.run(takes, "--", "cat", "out/i").stdout == "new"
+    study.goctl("files", "get", reader, "work/out/i", "old")
+    assert hashlib.md5((study.folder / "old").read_bytes()).hexdigest() == digest
+
+
+def test_stubs_that_have_lost_their_attributes_are_not_read(study):
+    index = finished(study, INDEX)
+    read = [f"--results-of={index}:out", "--", "md5sum", "out/i"]
+    assert study.run(*read).stdout == output(study, index)
+    layer = next(study.site.root.glob(f"process1/attempts/{study.last()}-*.results0"))
+    for path in (layer / "stubs").rglob("*"):
+        for name in os.listxattr(path):
+            os.removexattr(path, name)
+    assert (layer / "stubs/work/out/i").exists()
+    assert study.run(*read).stdout == output(study, index)
+
+
 def test_node_fetches_only_the_samples_that_it_lacks(study):
     site = study.site
     write = "mkdir out; head -c 4M /dev/urandom > out/b"
@@ -137,8 +171,13 @@ def test_edited_script_costs_a_node_only_the_script(study):
 def test_full_node_gives_up_copies_and_no_result(study):
     site = study.site
     first, second = (finished(study, INDEX) for _ in range(2))
-    job = finished(study, "echo 1 > out/n", "--results-of", f"{first}:out")
+    # A result that replaces an upload is a copy.
+    (study.folder / "out").mkdir()
+    (study.folder / "out/old").touch()
+    job = finished(study, "echo 1 > out/n", "--results-of", f"{first}:out", "--upload=out")
+    shutil.rmtree(study.folder / "out")
     renamed = finished(study, "mv out mine", "--results-of", f"{second}:out")
+    linked = finished(study, "true", "--results-of", f"{first}:out")
     cost = Cost(site)
     restart_worker(site, GODOCKER_STORAGE__MIN_FREE_MIB=str(1 << 30))
     try:
@@ -147,7 +186,9 @@ def test_full_node_gives_up_copies_and_no_result(study):
         restart_worker(site)
     site.wait_ready()
     assert cost.mib()[0] <= -8
-    assert "free space" in study.goctl("files", "get", job, "work/out", "all", code=1).stderr
+    for reader in job, linked:
+        lost = study.goctl("files", "get", reader, "work/out", f"all{reader}", code=1)
+        assert "free space" in lost.stderr
     study.goctl("wait", job, "--download", "out")
     assert study.files() == {"n": "1"}
     assert "unchanged inputs" in study.run("--results-of", f"{job}:out", "--", "true").stderr

@@ -47,5 +47,5 @@ mod walk;
 pub use error::{InvalidPath, PathError};
 pub use tree::{
     ArchiveSummary, CopyOptions, Format, MemberHeader, OpenedFile, Page, Root, SKIPPED_FILES_NAME,
-    Usage, remove_all,
+    Unwritable, Usage, remove_all,
 };

@@ -59,3 +59,6 @@ pub const REMOVE_IDLE_PASSES_MAX: usize = 8;
 
 /// Total size of the files in one in-memory mount.
 pub const MEMORY_BYTES_MAX: u64 = 4 << 20;
+
+/// A smaller file is copied about as fast as it is linked and given a stub.
+pub(crate) const LINKED_BYTES_MIN: u64 = 1 << 20;

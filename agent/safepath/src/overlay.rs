@@ -3,15 +3,16 @@
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 use rustix::io::Errno;
 use rustix::mount::{
-    FsMountFlags, FsOpenFlags, MountAttrFlags, MoveMountFlags, UnmountFlags, fsconfig_create,
-    fsconfig_set_flag, fsconfig_set_string, fsmount, fsopen, move_mount, unmount,
+    FsMountFlags, FsOpenFlags, FsPickFlags, MountAttrFlags, MoveMountFlags, UnmountFlags,
+    fsconfig_create, fsconfig_reconfigure, fsconfig_set_flag, fsconfig_set_string, fsmount, fsopen,
+    fspick, move_mount, unmount,
 };
 
 use crate::ids::Credentials;
@@ -19,11 +20,13 @@ use crate::tree::Root;
 
 /// Directories can be renamed, and a changed file is complete in the upper directory, whatever the
 /// defaults of the kernel are.
-const OPTIONS: [(&str, &str); 4] = [
+const OPTIONS: [(&str, &str); 5] = [
     ("source", "overlay"),
     ("redirect_dir", "on"),
     ("index", "off"),
     ("metacopy", "off"),
+    // Above another overlay, inode numbers would get too large for 32-bit programs.
+    ("xino", "off"),
 ];
 
 /// A mounted overlay. Unless it is attached, it ends with its last open file.
@@ -42,6 +45,19 @@ impl Overlay {
     pub fn read_only(dirs: &[PathBuf]) -> io::Result<Overlay> {
         let dirs = open_all(dirs)?;
         mount(&[("lowerdir", names(&dirs))], false)
+    }
+
+    /// Shows `files` with the metadata of their [stubs](Root::create_stubs), so that each has one
+    /// link. Once it is attached, it can be a lower directory of another overlay.
+    ///
+    /// # Errors
+    /// Those of the kernel.
+    pub fn of_stubs(stubs: &Path, files: &Path) -> io::Result<Overlay> {
+        let dirs = [File::open(stubs)?, File::open(files)?];
+        mount(
+            &[("lowerdir", names(&dirs)), ("metacopy", "on".into())],
+            false,
+        )
     }
 
     /// `scratch` is an empty directory on the file system of `upper`. A volatile overlay omits all
@@ -97,10 +113,16 @@ impl Overlay {
     /// # Errors
     /// Those of the kernel.
     pub fn detach(point: &Path) -> io::Result<()> {
+        empty_cache(CWD, point);
         match unmount(point, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW) {
             Err(Errno::INVAL | Errno::NOENT) => Ok(()),
             result => Ok(result?),
         }
+    }
+
+    /// Gives up an overlay that was a lower directory of another, once that is detached.
+    pub fn release(self) {
+        empty_cache(self.0.as_fd(), "".as_ref());
     }
 
     /// Detaches all that is attached to an entry of `parent`, unless its name is in use.
@@ -127,6 +149,16 @@ impl Overlay {
     }
 }
 
+/// Where unmounts do not propagate, sandboxes keep an overlay alive, and its cache would keep the
+/// space of files that are removed later.
+fn empty_cache(dir: BorrowedFd<'_>, path: &Path) {
+    let flags = FsPickFlags::FSPICK_CLOEXEC
+        | FsPickFlags::FSPICK_SYMLINK_NOFOLLOW
+        | FsPickFlags::FSPICK_EMPTY_PATH;
+    // A read-only overlay refuses that, but only after it has emptied its cache.
+    let _ = fspick(dir, path, flags).and_then(fsconfig_reconfigure);
+}
+
 fn open_all(dirs: &[PathBuf]) -> io::Result<Vec<File>> {
     dirs.iter().map(File::open).collect()
 }
@@ -140,14 +172,16 @@ fn name(dir: &File) -> String {
     format!("/proc/self/fd/{}", dir.as_raw_fd())
 }
 
-fn mount(dirs: &[(&str, String)], is_volatile: bool) -> io::Result<Overlay> {
+/// `own` has the directories, and the options that differ from [`OPTIONS`].
+fn mount(own: &[(&str, String)], is_volatile: bool) -> io::Result<Overlay> {
     let context = fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC)?;
-    for (key, value) in dirs
-        .iter()
-        .map(|(key, dir)| (*key, dir.as_str()))
-        .chain(OPTIONS)
-    {
-        fsconfig_set_string(&context, key, value)?;
+    for (key, value) in own {
+        fsconfig_set_string(&context, *key, value)?;
+    }
+    for (key, value) in OPTIONS {
+        if own.iter().all(|(other, _)| *other != key) {
+            fsconfig_set_string(&context, key, value)?;
+        }
     }
     if is_volatile {
         fsconfig_set_flag(&context, "volatile")?;

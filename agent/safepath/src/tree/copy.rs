@@ -7,6 +7,7 @@
 
 mod attributes;
 mod holes;
+mod link;
 mod member;
 mod resume;
 mod single;
@@ -22,14 +23,19 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, Stat, fstat, fsync, futimens, statat, utimensat};
-use rustix::fs::{linkat, mkdirat, openat, readlinkat, renameat, symlinkat, unlinkat};
+use rustix::fs::{
+    ioctl_ficlone, linkat, mkdirat, openat, readlinkat, renameat, symlinkat, unlinkat,
+};
 use rustix::io::Errno;
 
 use self::attributes::MODE_MASK;
 pub use self::member::MemberHeader;
+pub use self::single::Unwritable;
 use self::writeback::Writeback;
 use super::Root;
 use super::read::READ_FLAGS;
+use super::usage::BLOCK_BYTES;
+use crate::entry::size;
 use crate::error::PathError;
 use crate::ids::Credentials;
 use crate::kind::Kind;
@@ -61,6 +67,33 @@ pub struct CopyOptions<'a> {
     /// Called with the number of bytes that are about to be written. An error aborts the copy, and
     /// is returned as [`PathError::Reader`].
     pub reserve: &'a mut (dyn FnMut(u64) -> io::Result<()> + Send),
+}
+
+/// What a copy makes of the files of a tree.
+#[derive(Clone, Copy)]
+enum Method<'a> {
+    Copy,
+    /// Leaves out the partial files of transfers.
+    CopyComplete,
+    /// Links the large files of this user, and copies the others.
+    Link(&'a Credentials),
+    /// Leaves out all but directories and the files that need a stub.
+    Stub,
+}
+
+impl Method<'_> {
+    fn leaves_out(self, event: WalkEvent<'_>) -> bool {
+        match (self, event) {
+            (Method::CopyComplete, WalkEvent::Entry(entry)) => {
+                entry.kind() == Kind::File && resume::is_partial_path(entry.path)
+            }
+            (Method::CopyComplete, WalkEvent::Skipped(path, _)) => resume::is_partial_path(path),
+            (Method::Stub, WalkEvent::Entry(entry)) => {
+                entry.kind() != Kind::Directory && !link::needs_stub(entry)
+            }
+            (Method::Stub, WalkEvent::Skipped(..)) | (Method::Copy | Method::Link(_), _) => false,
+        }
+    }
 }
 
 impl Root {
@@ -124,6 +157,31 @@ impl Root {
         to: &Path,
         options: &mut CopyOptions<'_>,
     ) -> Result<(), PathError> {
+        self.copy_by(Method::Copy, source, from, to, options)
+    }
+
+    /// Like [`Root::copy_from`], without the partial files that transfers have in a directory.
+    ///
+    /// # Errors
+    /// As [`Root::copy_from`].
+    pub fn copy_from_volume(
+        &self,
+        source: &Root,
+        from: &Path,
+        to: &Path,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), PathError> {
+        self.copy_by(Method::CopyComplete, source, from, to, options)
+    }
+
+    fn copy_by(
+        &self,
+        method: Method<'_>,
+        source: &Root,
+        from: &Path,
+        to: &Path,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), PathError> {
         let from = RelativePath::parse(from.as_os_str().as_bytes())?;
         let to = RelativePath::parse(to.as_os_str().as_bytes())?;
         self.as_user(|| {
@@ -135,8 +193,8 @@ impl Root {
                 return Err(link_error(from.truncated(), &top.fd));
             }
             let target = Target::create_parents(self.fd(), to, options)?;
-            if let Some(dir) = target.write_entry(&top, options)? {
-                copy_contents(&top, dir, options)?;
+            if let Some(dir) = target.write_entry(&top, options, method)? {
+                copy_contents(&top, dir, options, method)?;
             }
             options.sync_directory(target.dir.as_fd(), to.bytes())
         })
@@ -147,12 +205,14 @@ fn copy_contents(
     from: &WalkEntry<'_>,
     top: CopiedDir,
     options: &mut CopyOptions<'_>,
+    method: Method<'_>,
 ) -> Result<(), PathError> {
     let entries = open_beneath(from.fd.as_fd(), b".", READ_DIR_FLAGS, MOUNT_CROSSING);
     let entries = entries.map_err(error_of("list", from.path))?;
     // The directories from the top to the current entry.
     let mut parents = vec![top];
     walk(entries, &mut |event| match event {
+        _ if method.leaves_out(event) => Ok(()),
         WalkEvent::Entry(entry) => {
             let path = RelativePath::parse(entry.path)?;
             let (parent, name) = path.split()?;
@@ -162,7 +222,7 @@ fn copy_contents(
             }
             let top = parents[0].dir.as_fd();
             let dir = open_with_error(top, parent, O_PATH_DIRECTORY_FLAGS, MOUNT_CROSSING)?;
-            parents.extend(Target { dir, name, path }.write_entry(entry, options)?);
+            parents.extend(Target { dir, name, path }.write_entry(entry, options, method)?);
             Ok(())
         }
         WalkEvent::Skipped(path, reason) => Err(PathError::System {
@@ -253,14 +313,31 @@ impl<'a> Target<'a> {
         &self,
         entry: &WalkEntry<'_>,
         options: &mut CopyOptions<'_>,
+        method: Method<'_>,
     ) -> Result<Option<CopiedDir>, PathError> {
+        if let Method::Link(user) = method
+            && self.link(entry, user)
+        {
+            options.reserve(ENTRY_BYTES + stored_bytes(&entry.stat))?;
+            return Ok(None);
+        }
         let (mode, unreadable) = (entry.stat.st_mode & MODE_MASK, error_of("read", entry.path));
         let failed = error_of("write", self.path.bytes());
         match entry.kind() {
+            Kind::File if matches!(method, Method::Stub) => {
+                self.write_stub(&entry.stat, options)?;
+                Ok(None)
+            }
             Kind::File => {
                 let file = reopen(entry.fd.as_fd(), READ_FLAGS).map_err(unreadable)?;
                 let modified = file.metadata().and_then(|source| source.modified());
-                self.write_file(file, Some(mode), modified.ok(), options)?;
+                self.create_file(Some(mode), modified.ok(), options, |copy, options| {
+                    // XFS and btrfs can share the blocks until one of the files changes.
+                    if ioctl_ficlone(copy, &file).is_err() {
+                        return self.write_content(&file, copy, 0, options);
+                    }
+                    options.reserve(stored_bytes(&entry.stat))
+                })?;
                 Ok(None)
             }
             Kind::Directory => {
@@ -351,6 +428,18 @@ impl<'a> Target<'a> {
         modified: Option<SystemTime>,
         options: &mut CopyOptions<'_>,
     ) -> Result<(), PathError> {
+        self.create_file(source_mode, modified, options, |file, options| {
+            self.write_content(reader, file, 0, options)
+        })
+    }
+
+    fn create_file(
+        &self,
+        source_mode: Option<u32>,
+        modified: Option<SystemTime>,
+        options: &mut CopyOptions<'_>,
+        fill: impl FnOnce(&File, &mut CopyOptions<'_>) -> Result<(), PathError>,
+    ) -> Result<(), PathError> {
         options.reserve(ENTRY_BYTES)?;
         let failed = error_of("write", self.path.bytes());
         let temporary = TemporaryName::new(&self.dir, options.temporary_name);
@@ -360,7 +449,7 @@ impl<'a> Target<'a> {
         let (is_unnamed, flags) = (unnamed.is_ok(), flags | OFlags::CREATE | OFlags::EXCL);
         let created = unnamed.or_else(|_| openat(&self.dir, temporary.name, flags, mode));
         let file = File::from(created.map_err(failed)?);
-        self.write_content(reader, &file, 0, options)?;
+        fill(&file, options)?;
         self.finish(&file, source_mode, modified, options)?;
         if is_unnamed {
             let path = format!("/proc/thread-self/fd/{}", file.as_raw_fd());
@@ -414,6 +503,12 @@ impl<'a> Target<'a> {
         // The caller may have given up during the sync.
         options.reserve(0)
     }
+}
+
+/// The size of a file without its holes.
+fn stored_bytes(stat: &Stat) -> u64 {
+    let blocks = u64::try_from(stat.st_blocks).unwrap_or(0);
+    size(stat).min(blocks * BLOCK_BYTES)
 }
 
 /// The permissions that a file may have in the place of another one.

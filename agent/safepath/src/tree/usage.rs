@@ -1,20 +1,24 @@
 //! Disk usage of a tree.
 
+use std::collections::HashSet;
+
 use rustix::fs::{FileType, Stat};
 
 use super::Root;
+use crate::entry::size;
 use crate::error::PathError;
 use crate::exclusive_walk;
+use crate::limits::LINKED_BYTES_MIN;
 use crate::walk::{WalkEvent, walk};
 
 /// Unit of `st_blocks`.
-const BLOCK_BYTES: u64 = 512;
+pub(super) const BLOCK_BYTES: u64 = 512;
 
 /// Disk usage of a tree.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Usage {
-    /// Bytes on disk, including directories. The size of a file with several hard links is divided
-    /// among them.
+    /// Bytes on disk, including directories. A large file counts once, wherever its other hard
+    /// links are. The size of a small one is divided among them.
     pub bytes: u64,
     /// Number of directory entries that are not directories.
     pub files: u64,
@@ -27,7 +31,8 @@ pub struct Usage {
 }
 
 impl Usage {
-    fn add(&mut self, stat: &Stat) {
+    /// `counted` has the inodes of the large files with several links.
+    fn add(&mut self, stat: &Stat, counted: &mut HashSet<u64>) {
         let blocks = u64::try_from(stat.st_blocks).unwrap_or(0);
         let mut bytes = blocks.saturating_mul(BLOCK_BYTES);
         if FileType::from_raw_mode(stat.st_mode) == FileType::Directory {
@@ -36,7 +41,11 @@ impl Usage {
             self.files += 1;
             #[allow(clippy::useless_conversion, reason = "narrower on ARM")]
             let links = u64::from(stat.st_nlink).max(1);
-            bytes /= links;
+            if links == 1 || size(stat) < LINKED_BYTES_MIN {
+                bytes /= links;
+            } else if !counted.insert(stat.st_ino) {
+                bytes = 0;
+            }
         }
         self.bytes = self.bytes.saturating_add(bytes);
     }
@@ -52,10 +61,11 @@ impl Root {
             complete: true,
             ..Usage::default()
         };
+        let mut counted = HashSet::new();
         let modified = walk(self.entries()?, &mut |event| {
             match event {
                 WalkEvent::Skipped(..) => usage.complete = false,
-                WalkEvent::Entry(found) => usage.add(&found.stat),
+                WalkEvent::Entry(found) => usage.add(&found.stat, &mut counted),
             }
             Ok(())
         })?;
@@ -71,8 +81,9 @@ impl Root {
             complete: true,
             ..Usage::default()
         };
+        let mut counted = HashSet::new();
         exclusive_walk::visit(self.entries()?, &mut |_, stat| {
-            usage.add(stat);
+            usage.add(stat, &mut counted);
             Ok(())
         })?;
         Ok(usage)

@@ -11,7 +11,7 @@ mod layer;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{FileTypeExt, MetadataExt, symlink};
+use std::os::unix::fs::{FileTypeExt, MetadataExt, chown, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
@@ -31,6 +31,9 @@ pub(super) const DIRECTORY: &str = "inputs";
 /// The layers of results in one job directory. An overlay also has that and those of the uploads.
 pub(crate) const RESULT_LAYERS_MAX: usize = Overlay::DIRECTORIES_MAX - 2 - BASES_MAX;
 
+/// The user and the group of the files of a probe: `nobody`.
+const PROBE_ID: u32 = 65_534;
+
 /// The layers of a node.
 #[derive(Debug)]
 pub(crate) struct Layers {
@@ -43,6 +46,10 @@ pub(crate) struct Layers {
     results: Mutex<HashMap<Digest, (Layer, PathBuf)>>,
     /// False while a head or this node could have a release that knows no evicted files.
     may_evict: AtomicBool,
+    /// True once a probe has shown that the kernel can hide hard links from tasks.
+    may_link: AtomicBool,
+    /// By job directory, the overlays of stubs below its own.
+    views: Mutex<HashMap<PathBuf, Vec<Overlay>>>,
     /// Held during an eviction.
     evicting: Mutex<()>,
     /// True if layers have shrunk since their sizes were last counted.
@@ -72,6 +79,8 @@ impl Layers {
             writable: Mutex::default(),
             results: Mutex::default(),
             may_evict: AtomicBool::default(),
+            may_link: AtomicBool::default(),
+            views: Mutex::default(),
             evicting: Mutex::default(),
             has_evicted: AtomicBool::default(),
         }
@@ -87,6 +96,7 @@ impl Layers {
         let layer = Layer(self.attempts.join(DIRECTORY).join("probe"));
         let dir = layer.0.join("job");
         Overlay::detach(&dir)?;
+        layer.detach_view()?;
         remove(&layer.0)?;
         make_private(&layer.files().join("old"))?;
         make_private(&dir)?;
@@ -99,10 +109,21 @@ impl Layers {
         stack.overlay(&dir, true)?.attach(&dir)?;
         let result = fs::rename(dir.join("old"), dir.join("new")).and_then(|()| fs::metadata(seen));
         Overlay::detach(&dir)?;
+        if result.is_ok() {
+            match probe_links(&layer, &dir) {
+                Ok(()) => self.may_link.store(true, Ordering::Relaxed),
+                Err(error) => tracing::info!(%error, "results are copied, not linked"),
+            }
+        }
         remove(&layer.0)?;
         // Fails if the node has layers.
         let _ = fs::remove_dir(self.attempts.join(DIRECTORY));
         result.map(drop)
+    }
+
+    /// True if a layer may have hard links to the results of finished attempts.
+    pub(crate) fn may_link(&self) -> bool {
+        self.may_link.load(Ordering::Relaxed)
     }
 
     /// Attempts share a layer if the same files count against the same quotas and limit.
@@ -225,10 +246,18 @@ impl Layers {
             is_volatile && device(&self.attempts) == self.attempts.parent().and_then(device);
         match self.of(dir) {
             Some(stack) if Overlay::attached_to(dir)?.is_none() => {
-                stack.overlay(dir, is_volatile)?.attach(dir)
+                self.overlay_of_task(&stack, dir, is_volatile)?.attach(dir)
             }
             Some(_) | None => Ok(()),
         }
+    }
+
+    fn overlay_of_task(&self, stack: &Stack, dir: &Path, is_volatile: bool) -> io::Result<Overlay> {
+        if !self.may_link() || !stack.0.iter().any(Layer::has_stubs) {
+            return stack.overlay(dir, is_volatile);
+        }
+        let mut views = lock(&self.views);
+        stack.overlay_with_stubs(dir, is_volatile, views.entry(dir.into()).or_default())
     }
 
     /// Undoes [`Layers::mount`].
@@ -237,6 +266,8 @@ impl Layers {
             return Ok(());
         };
         Overlay::detach(dir)?;
+        let views = lock(&self.views).remove(dir);
+        views.into_iter().flatten().for_each(Overlay::release);
         let writable = self.writable();
         if writable.contains_key(dir) {
             Ok(())
@@ -337,6 +368,12 @@ impl Layers {
         Ok(users)
     }
 
+    /// The names of the job directories whose large files a layer has too.
+    pub(super) fn linked_directories(&self) -> BTreeSet<String> {
+        let linking = self.all().into_iter().filter(Layer::has_stubs);
+        linking.flat_map(|layer| layer.sources()).collect()
+    }
+
     pub(crate) fn all(&self) -> Vec<Layer> {
         let entries = fs::read_dir(self.attempts.join(DIRECTORY))
             .into_iter()
@@ -362,7 +399,10 @@ impl Layers {
             let users = self.users()?;
             unused.retain(|layer| !users.contains_key(layer) && *layer != discarded);
         }
-        for Layer(dir) in unused {
+        for layer in unused {
+            // A crash may have left it.
+            layer.detach_view()?;
+            let dir = layer.0;
             make_private(&discarded.0)?;
             fs::rename(&dir, discarded.0.join(dir.file_name().unwrap_or_default()))?;
         }
@@ -385,6 +425,28 @@ impl Link {
             Link::Results(number) => dir.with_extension(format!("results{number}")),
         }
     }
+}
+
+/// Fails unless a task in `dir` would find a linked file with its content, and with one link.
+fn probe_links(layer: &Layer, dir: &Path) -> io::Result<()> {
+    let ids = Credentials::new(PROBE_ID, PROBE_ID, Vec::new()).map_err(io::Error::other)?;
+    let work = layer.files().join("work");
+    make_private(&work)?;
+    chown(&work, Some(PROBE_ID), Some(PROBE_ID))?;
+    fs::write(layer.file("result"), "content")?;
+    fs::hard_link(layer.file("result"), work.join("input"))?;
+    layer.probe_stubs(&ids)?;
+    Stack(vec![layer.clone()])
+        .overlay_with_stubs(dir, true, &mut Vec::new())?
+        .attach(dir)?;
+    let input = dir.join("work/input");
+    let content = fs::read(&input);
+    let metadata = fs::metadata(&input);
+    Overlay::detach(dir)?;
+    if content? != b"content" || metadata?.nlink() != 1 {
+        return Err(io::Error::other("the kernel does not support stubs"));
+    }
+    Ok(())
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -1,7 +1,7 @@
 //! Garbage collection of job directories: after a configured time, or earlier if disk space is low.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -144,10 +144,12 @@ impl AttemptDirs {
             })
         });
         let mut removed = 0;
-        for attempt in removal_order(dirs.chain(arrays).collect(), age) {
-            if !self.is_low_on_space() {
+        let mut order = VecDeque::from(removal_order(dirs.chain(arrays).collect(), age));
+        let mut linked = self.layers.linked_directories();
+        while self.is_low_on_space() {
+            let Some(attempt) = take_next(&mut order, &linked) else {
                 break;
-            }
+            };
             if attempt.number == WHOLE_ARRAY {
                 let records = self.arrays.records_of(attempt.task.job);
                 self.arrays.gc(|path| path == records, &in_use);
@@ -164,6 +166,7 @@ impl AttemptDirs {
                     && others.is_empty()
                 {
                     self.layers.gc();
+                    linked = self.layers.linked_directories();
                 }
             }
             removed += usize::from(result.unwrap_or_else(|error| {
@@ -230,6 +233,14 @@ fn removal_order(mut dirs: Vec<FinishedDir>, age: Duration) -> Vec<AttemptId> {
     order.into_iter().map(|(_, _, attempt)| attempt).collect()
 }
 
+/// A directory frees little while a layer has links to its files, so such ones come last.
+fn take_next(order: &mut VecDeque<AttemptId>, linked: &BTreeSet<String>) -> Option<AttemptId> {
+    let unlinked = order
+        .iter()
+        .position(|attempt| !linked.contains(&name(*attempt)));
+    order.remove(unlinked.unwrap_or(0))
+}
+
 /// Removes a directory. Returns true on success.
 fn remove(dir: &Path) -> bool {
     match safepath::remove_all(dir) {
@@ -289,5 +300,14 @@ mod tests {
         let order = removal_order(dirs.into(), hour);
         let jobs: Vec<u64> = order.iter().map(|attempt| attempt.task.job.0).collect();
         assert_eq!(jobs, [2, 3, 4, 5, 1]);
+    }
+
+    #[test]
+    fn directory_that_a_layer_links_to_goes_last() {
+        let mut order = VecDeque::from([1, 2, 3].map(|job| JobId(job).task().attempt(1)));
+        let linked = BTreeSet::from(["1-0-1".to_owned()]);
+        let removed = std::iter::from_fn(|| take_next(&mut order, &linked));
+        let jobs: Vec<u64> = removed.map(|attempt| attempt.task.job.0).collect();
+        assert_eq!(jobs, [2, 3, 1]);
     }
 }

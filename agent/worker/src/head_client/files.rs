@@ -158,12 +158,12 @@ async fn serve_foreign(
 }
 
 fn probe(target: &FileTarget) -> Result<FilesResponse, FileErrorResponse> {
-    let Some((folder, _)) = target.root.unwritable_above(&target.path)? else {
+    let Some(folder) = target.root.unwritable_above(&target.path)? else {
         return Ok(FilesResponse::Done { bytes: 0 });
     };
     Err(FileErrorResponse {
         code: FileError::PermissionDenied,
-        message: crate::staging::denial(&target.root, folder),
+        message: crate::staging::denial(&target.root, &folder),
     })
 }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use model::cluster::policy::Network;
 use model::files::staging::{Location, Output, S3Object};
-use safepath::{Kind, Root};
+use safepath::{Kind, Root, Unwritable};
 use transport::message::SecretFile;
 
 use super::matches::join;
@@ -78,10 +78,10 @@ impl Transfer {
         {
             return None;
         }
-        let (folder, owner) = volume.unwritable_above(&target).ok()??;
+        let folder = volume.unwritable_above(&target).ok()??;
         Some(Obstacle {
-            cause: denial(&volume, folder),
-            is_certain: owner != self.ids.uid(),
+            cause: denial(&volume, &folder),
+            is_certain: folder.owner != self.ids.uid(),
         })
     }
 
@@ -103,11 +103,14 @@ impl Transfer {
     }
 }
 
-/// Says that the user of a volume may not write in one of its folders.
-pub(crate) fn denial(volume: &Root, folder: &Path) -> String {
-    let mut place = format!("its folder {:.200}", folder.to_string_lossy());
-    if folder == Path::new("") {
+/// Says why the user of a volume cannot write in one of its folders.
+pub(crate) fn denial(volume: &Root, folder: &Unwritable<'_>) -> String {
+    let mut place = format!("its folder {:.200}", folder.path.to_string_lossy());
+    if folder.path == Path::new("") {
         place = "its top folder".into();
+    }
+    if folder.is_read_only {
+        return format!("read-only file system: on this volume, the node cannot write in {place}");
     }
     format!(
         "permission denied: on this volume, user ID {} may not write in {place}",

@@ -70,7 +70,7 @@ impl Transfer {
         match source {
             Location::Volume(found) => {
                 let volume = self.volume(found.volume, false)?;
-                let copied = work.copy_from(&volume, Path::new(found.path), to, options);
+                let copied = work.copy_from_volume(&volume, Path::new(found.path), to, options);
                 copied.map_err(describe)
             }
             Location::Http(url) => {

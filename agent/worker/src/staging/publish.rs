@@ -9,6 +9,7 @@ mod links;
 mod receipt;
 mod tree;
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -43,6 +44,8 @@ struct Record {
     /// See [`Publication::label`].
     label: String,
     sample: String,
+    /// Its values in the columns that its inputs name.
+    row: BTreeMap<String, String>,
     /// Those of its environment.
     packages: Vec<String>,
     fetched: Vec<Fetched>,
@@ -72,9 +75,11 @@ impl Transfer {
         cache: Option<&Arc<UploadCache>>,
     ) -> Result<(), TransferError> {
         let given = self.assignment.spec.attachments();
+        let entry = self.own_entry(cache)?;
         let mut record = Record {
             label: String::new(),
-            sample: row::sample(&given.columns, &self.own_entry(cache)?).into(),
+            sample: row::sample(&given.columns, &entry).into(),
+            row: receipt::named_values(&self.assignment.spec, &entry),
             packages: Vec::new(),
             fetched: Vec::new(),
             written: None,

@@ -205,7 +205,12 @@ impl Fetch<'_> {
             .map_err(failed)?;
         let before = layers.open(dir, ids.clone(), false).map_err(failed)?;
 
-        let key = list.key(input, owner, is_free);
+        let found = before.root.metadata(&Path::new("work").join(&list.top));
+        let is_opaque = is_free && !matches!(found, Err(PathError::Missing(_)));
+        // The overlay of stubs would not pass on that a directory is opaque.
+        let may_link = !is_opaque && layers.may_link();
+
+        let key = list.key(input, owner, is_opaque);
         let layer = layers.link(dir, Link::Results(number), key);
         let layer = layer.map_err(PathError::Reader).map_err(failed)?;
         let _storing = self.uploads.lock(key).map_err(failed)?;
@@ -214,13 +219,17 @@ impl Fetch<'_> {
             fits.map_err(|error| Unstored::refused(error.to_string()))?;
         } else {
             layer.create(owner, failed, |work| {
+                if may_link {
+                    let recorded = layer.record_sources(&list.directories());
+                    recorded.map_err(PathError::Reader).map_err(failed)?;
+                }
                 if !self
-                    .store(input, &list.results, work)
+                    .store(input, &list.results, work, may_link)
                     .map_err(Unstored::Failed)?
                 {
                     return Err(Unstored::Changed);
                 }
-                if is_free {
+                if is_opaque {
                     work.make_opaque(&list.top).map_err(failed)?;
                 }
                 Ok(())
@@ -247,7 +256,7 @@ impl Fetch<'_> {
                 let place = Place::new(input, list.top.clone());
                 self.prepare(place, places).map_err(describe_fetch)??;
                 let others = self.take_from_volumes(input, &mut list, &work)?;
-                if self.store(input, &others, &work)? {
+                if self.store(input, &others, &work, false)? {
                     return Ok(list.taken);
                 }
                 self.discard(&list, &work).map_err(describe_fetch)?;

@@ -256,6 +256,12 @@ fn open_regular(dir: BorrowedFd<'_>, name: &[u8], flags: OFlags) -> Option<File>
     reopen(found.as_fd(), flags).ok()
 }
 
+/// True if the last component of a path is the name of a partial file.
+pub(super) fn is_partial_path(path: &[u8]) -> bool {
+    let name = path.rsplit(|byte| *byte == b'/').next().unwrap_or(path);
+    str::from_utf8(name).is_ok_and(is_partial)
+}
+
 fn is_partial(name: &str) -> bool {
     let id = name
         .strip_prefix(PREFIX)

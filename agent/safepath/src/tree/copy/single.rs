@@ -7,7 +7,10 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::time::SystemTime;
 
-use rustix::fs::{Access, AtFlags, Mode, accessat, fstat, mkdirat, renameat, symlinkat, syncfs};
+use rustix::fs::{
+    Access, AtFlags, Mode, StatVfsMountFlags, accessat, fstat, fstatvfs, mkdirat, renameat,
+    symlinkat, syncfs,
+};
 use rustix::io::Errno;
 
 use super::attributes::{MODE_MASK, undo_umask};
@@ -17,6 +20,17 @@ use crate::name::RelativePath;
 use crate::openat::{
     O_PATH_DIRECTORY_FLAGS, READ_DIR_FLAGS, locate_error, open_beneath, open_with_error,
 };
+
+/// A directory in which a user cannot create anything.
+#[derive(Debug)]
+pub struct Unwritable<'a> {
+    /// Its path in the tree.
+    pub path: &'a Path,
+    /// The user ID of its owner.
+    pub owner: u32,
+    /// True if its file system is mounted read-only, so that no permission would help.
+    pub is_read_only: bool,
+}
 
 impl Root {
     /// Opens a directory as a tree of its own, whose paths may lead into other file systems.
@@ -43,15 +57,14 @@ impl Root {
         })
     }
 
-    /// The last existing directory above a path, with its owner, if the user may not create
-    /// anything in it.
+    /// The last existing directory above a path, if the user cannot create anything in it.
     ///
     /// # Errors
     /// Errors of the path as in [`resolve`](crate::resolve()), except that it may be missing.
     pub fn unwritable_above<'a>(
         &self,
         path: &'a Path,
-    ) -> Result<Option<(&'a Path, u32)>, PathError> {
+    ) -> Result<Option<Unwritable<'a>>, PathError> {
         self.as_user(|| {
             for above in path.ancestors().skip(1) {
                 let dir = match self.subtree(above) {
@@ -61,8 +74,15 @@ impl Root {
                 let failed = error_of("write", above.as_os_str().as_bytes());
                 return match accessat(&dir, ".", Access::WRITE_OK, AtFlags::EACCESS) {
                     Ok(()) => Ok(None),
-                    Err(Errno::ACCESS | Errno::ROFS) => {
-                        Ok(Some((above, fstat(&dir).map_err(failed)?.st_uid)))
+                    Err(errno @ (Errno::ACCESS | Errno::ROFS)) => {
+                        // For a bind mount, the kernel reports missing permissions first.
+                        let flags = fstatvfs(&dir).map_err(failed)?.f_flag;
+                        Ok(Some(Unwritable {
+                            path: above,
+                            owner: fstat(&dir).map_err(failed)?.st_uid,
+                            is_read_only: errno == Errno::ROFS
+                                || flags.contains(StatVfsMountFlags::RDONLY),
+                        }))
                     }
                     Err(errno) => Err(failed(errno)),
                 };

@@ -106,7 +106,8 @@ impl AttemptDirs {
                 });
             }
         }
-        candidates.sort_by_key(|candidate| candidate.used_at);
+        // A layer of links frees its space only together with the directories of their tasks.
+        candidates.sort_by_cached_key(|candidate| (candidate.layer.has_stubs(), candidate.used_at));
         Ok(candidates)
     }
 

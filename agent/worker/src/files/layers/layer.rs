@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{chown, symlink};
 use std::path::{Path, PathBuf};
 
 use runtime::attempt_meta::AttemptMeta;
@@ -18,6 +18,12 @@ pub(crate) const BASES_MAX: usize = 3;
 /// What a job directory shows. It exists once it is complete and durable.
 const FILES: &str = "files";
 const UNFINISHED: &str = "unfinished";
+/// Hides the number of links of those files that it shares with the directory of their task.
+const STUBS: &str = "stubs";
+/// Names the job directories to whose files it may have hard links.
+const SOURCES: &str = "sources";
+/// Where the overlay of its stubs is attached, while that of a task is being created.
+const VIEW: &str = "view";
 /// The owner and the size, as [`AttemptMeta`].
 const META: &str = "meta";
 /// The scratch directories of its overlays.
@@ -121,6 +127,7 @@ impl Layer {
     /// Returns a file that reports the errors of all later writes, and the working directory.
     fn begin(&self, meta: &AttemptMeta) -> Result<(fs::File, Root), PathError> {
         safepath::remove_all(&self.file(UNFINISHED))?;
+        safepath::remove_all(&self.file(STUBS))?;
         let work = self.file(UNFINISHED).join("work");
         create_work_dir(&work, meta).map_err(PathError::Reader)?;
         let disk = fs::File::open(&work).map_err(PathError::Reader)?;
@@ -130,7 +137,13 @@ impl Layer {
     fn complete(&self, disk: &fs::File, meta: &AttemptMeta) -> Result<(), PathError> {
         let unfinished = self.file(UNFINISHED);
         let root = Root::open(&unfinished, meta.ids()?)?;
-        if !root.sync_singly()? {
+        let mut is_synced = root.sync_singly()?;
+        if self.file(SOURCES).exists() && root.has_hard_links()? {
+            create_work_dir(&self.file(STUBS).join("work"), meta).map_err(PathError::Reader)?;
+            self.create_stubs(&unfinished, &meta.ids()?)?;
+            is_synced &= Root::open(&self.file(STUBS), meta.ids()?)?.sync_singly()?;
+        }
+        if !is_synced {
             nix::unistd::syncfs(disk).map_err(|errno| PathError::Reader(errno.into()))?;
         }
         self.measure(&root, meta)?;
@@ -139,6 +152,56 @@ impl Layer {
         parents
             .try_for_each(|dir| fs::File::open(dir)?.sync_all())
             .map_err(PathError::Reader)
+    }
+
+    /// Fills the empty `work` of its stubs, for the files below `files`.
+    fn create_stubs(&self, files: &Path, ids: &Credentials) -> Result<(), PathError> {
+        let stubs = Root::open(&self.file(STUBS).join("work"), ids.clone())?;
+        stubs.create_stubs(&Root::open(&files.join("work"), ids.clone())?)
+    }
+
+    /// Lets the probe of a node try stubs on a layer that it has filled itself.
+    pub(super) fn probe_stubs(&self, ids: &Credentials) -> io::Result<()> {
+        let work = self.file(STUBS).join("work");
+        make_private(&work)?;
+        chown(work, Some(ids.uid()), Some(ids.gid()))?;
+        self.create_stubs(&self.files(), ids)
+            .map_err(io::Error::other)
+    }
+
+    /// True if it shares files with job directories, as far as those still exist.
+    pub(super) fn has_stubs(&self) -> bool {
+        // A stub would make the placeholder of an evicted file readable.
+        Root::has_stubs(&self.file(STUBS).join("work")) && !self.file(EVICTED).exists()
+    }
+
+    /// Names the job directories to whose files it is about to get links.
+    pub(crate) fn record_sources(&self, names: &[String]) -> io::Result<()> {
+        fs::write(self.file(SOURCES), names.join("\n"))
+    }
+
+    pub(super) fn sources(&self) -> Vec<String> {
+        let names = fs::read_to_string(self.file(SOURCES)).unwrap_or_default();
+        names.lines().map(String::from).collect()
+    }
+
+    /// Attaches the overlay of its stubs, until [`Layer::detach_view`].
+    fn attach_view(&self) -> io::Result<Overlay> {
+        // A crash may have left one.
+        self.detach_view()?;
+        make_private(&self.file(VIEW))?;
+        let view = Overlay::of_stubs(&self.file(STUBS), &self.files())?;
+        view.attach(&self.file(VIEW))?;
+        Ok(view)
+    }
+
+    /// Overlays above the view keep it.
+    pub(super) fn detach_view(&self) -> io::Result<()> {
+        let view = self.file(VIEW);
+        if !view.exists() {
+            return Ok(());
+        }
+        Overlay::detach(&view)
     }
 
     fn measure(&self, root: &Root, meta: &AttemptMeta) -> Result<(), PathError> {
@@ -188,12 +251,42 @@ impl Stack {
         self.0[0].file(MOUNTS).join(name)
     }
 
+    /// A writable overlay, which shows the hard links of its layers.
     pub(super) fn overlay(&self, dir: &Path, is_volatile: bool) -> io::Result<Overlay> {
+        self.writable(&self.directories(), dir, is_volatile)
+    }
+
+    /// A writable overlay in which each input has one link. Adds the overlays below it to `views`.
+    /// Only one caller at a time may do so.
+    pub(super) fn overlay_with_stubs(
+        &self,
+        dir: &Path,
+        is_volatile: bool,
+        views: &mut Vec<Overlay>,
+    ) -> io::Result<Overlay> {
+        let mut mount = || {
+            let mut lower = Vec::new();
+            for layer in &self.0 {
+                if layer.has_stubs() {
+                    views.push(layer.attach_view()?);
+                    lower.push(layer.file(VIEW));
+                } else {
+                    lower.push(layer.files());
+                }
+            }
+            self.writable(&lower, dir, is_volatile)
+        };
+        let overlay = mount();
+        self.0.iter().try_for_each(Layer::detach_view)?;
+        overlay
+    }
+
+    fn writable(&self, lower: &[PathBuf], dir: &Path, is_volatile: bool) -> io::Result<Overlay> {
         let scratch = self.scratch(dir);
         // A volatile overlay leaves a mark there, which refuses the next one.
         remove(&scratch)?;
         make_private(&scratch)?;
-        Overlay::writable(&self.directories(), dir, &scratch, is_volatile)
+        Overlay::writable(lower, dir, &scratch, is_volatile)
     }
 
     pub(super) fn read_only(&self, dir: &Path) -> io::Result<Overlay> {

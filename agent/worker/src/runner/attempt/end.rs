@@ -374,7 +374,6 @@ impl AttemptRunner {
             self.unmount_volumes().await;
             Box::pin(self.unmount_results()).await;
         }
-        let overlay = Box::pin(self.overlay_to_free()).await;
         self.shared.table().mark_removed(self.attempt_ref.attempt);
         if is_given_back {
             self.discard_preparations().await;
@@ -387,10 +386,6 @@ impl AttemptRunner {
         let _ = self.exit_acked.wait_for(|acked| *acked).await;
         Box::pin(self.settle_publication()).await;
         self.exit.local_copy = None;
-        if let Some(overlay) = overlay {
-            // The end of an overlay syncs its file system.
-            let _ = tokio::task::spawn_blocking(move || drop(overlay)).await;
-        }
         Box::pin(self.settle_checkpoints()).await;
         if let Some(array) = self.array_files.take() {
             array.leave(self.attempt_ref.attempt);

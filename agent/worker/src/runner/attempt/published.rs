@@ -1,15 +1,12 @@
 //! When an attempt publishes results on a volume, and how it ends its use of those of others.
 
 use std::future::pending;
-use std::sync::Arc;
 use std::time::Duration;
 
 use agent_core::outcome::AttemptOutcome;
 use agent_core::progress::AttemptProgress;
 use model::jobs::attempt::Outcome;
 use model::nodes::RuntimeKind;
-use runtime::attempt_meta::AttemptMeta;
-use safepath::Overlay;
 use tokio::time::timeout;
 
 use super::AttemptRunner;
@@ -52,18 +49,6 @@ impl AttemptRunner {
             self.exit.results.get_or_insert_default().published = Some(publication);
             self.exit.local_copy = Some(self.shared.local_copies.add());
         }))
-    }
-
-    /// The overlay in which the program has run, if results are to be removed from it. Where
-    /// unmounts do not propagate, other sandboxes keep it alive, and its cache would keep the space
-    /// of the files that are removed through a new one.
-    pub(super) async fn overlay_to_free(&self) -> Option<Arc<Overlay>> {
-        self.exit.local_copy.as_ref()?;
-        let meta = AttemptMeta::of(&self.assignment, self.shared.options.default_ids);
-        let layers = self.shared.options.storage.layers.clone();
-        let dir = self.attempt_dir.dir.clone();
-        let open = move || layers.open(&dir, meta.ids().ok()?, true).ok()?.overlay;
-        tokio::task::spawn_blocking(open).await.ok()?
     }
 
     /// After the exit is committed: frees the node, or takes back a folder that does not count.

@@ -1,8 +1,10 @@
 //! The receipt of a published folder. It has the form of that of a download, for `goctl origin`.
 
+use std::collections::BTreeMap;
 use std::os::unix::ffi::OsStrExt;
 
 use model::files::published::{PublishedEntry, PublishedKind};
+use model::files::staging::rows::names_column;
 use model::jobs::assignment::Assignment;
 use model::jobs::spec::{JobSpec, Program};
 use safepath::escape;
@@ -25,6 +27,7 @@ pub(super) fn write(
         "index": assignment.array.as_ref().map(|_| assignment.attempt.task.index),
         "attempt": assignment.attempt.number,
         "sample": unless_empty(&record.sample),
+        "row": record.row,
         "state": "succeeded",
         "image_digest": unless_empty(image_digest),
     }});
@@ -33,6 +36,19 @@ pub(super) fn write(
         .into_iter()
         .chain(files);
     lines.map(|line| line.to_string() + "\n").collect()
+}
+
+/// The values of a row in the columns that the sources of inputs name. Others may be secret.
+pub(super) fn named_values(spec: &JobSpec, entry: &str) -> BTreeMap<String, String> {
+    let mut named = BTreeMap::new();
+    let values = entry.split(model::row::SEPARATOR);
+    for (column, value) in spec.placeholder_columns().iter().zip(values) {
+        let mut inputs = spec.staging.iter().flat_map(|staging| &staging.inputs);
+        if inputs.any(|input| names_column(&input.source, std::slice::from_ref(column))) {
+            named.insert(column.clone(), value.into());
+        }
+    }
+    named
 }
 
 /// Leaves out variables, arguments and the text of the script, which may be secret.

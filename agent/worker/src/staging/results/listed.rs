@@ -39,6 +39,12 @@ impl List {
         sizes.fold(0, u64::saturating_add)
     }
 
+    /// The names that the job directories of these results have on their nodes.
+    pub(super) fn directories(&self) -> Vec<String> {
+        let attempts = self.results.iter().map(|result| result.attempt);
+        attempts.map(agent_core::attempt_dir::name).collect()
+    }
+
     /// The key of a layer with these results, which may hide what is in their place.
     pub(super) fn key(&self, input: &Input<'_>, owner: &AttemptMeta, is_opaque: bool) -> Digest {
         let mut content = Vec::new();
@@ -71,16 +77,18 @@ impl Fetch<'_> {
     }
 
     /// Writes listed results below `work`. Returns false if they have changed since the list.
+    /// Only a layer may link them, because no task writes into its files.
     pub(super) fn store(
         &self,
         input: &mut Input<'_>,
         results: &[ListedResult],
         work: &Root,
+        may_link: bool,
     ) -> Result<bool, TransferError> {
         let mut missing = Vec::new();
         for result in results {
             let written = input.written;
-            if self.copy_local(input, result, work).is_none() {
+            if self.copy_local(input, result, work, may_link).is_none() {
                 // A copy may have failed halfway.
                 let _ = work.remove(place_of(result));
                 input.written = written;
@@ -137,33 +145,49 @@ impl Fetch<'_> {
 
     /// Copies a result from the directory of its task or from a layer, if that has just the listed
     /// files. The head has checked that the job may read these.
-    fn copy_local(&self, input: &mut Input<'_>, result: &ListedResult, work: &Root) -> Option<()> {
+    fn copy_local(
+        &self,
+        input: &mut Input<'_>,
+        result: &ListedResult,
+        work: &Root,
+        may_link: bool,
+    ) -> Option<()> {
         let storage = self.node.storage;
         let ids = &self.transfer.ids;
         let written_at = Path::new("work").join(&input.spec.path);
         let in_layer = storage
             .layers
             .find_result(self.key_of_result(input, result));
-        let mut copy = |source: &Root, from: &Path| {
+        let mut copy = |source: &Root, from: &Path, is_linked: bool| {
             if summary(source, from)? != result.summary {
                 return None;
             }
             let to = place_of(result);
-            self.counted(input, |options| work.copy_from(source, from, to, options))
-                .ok()
+            let copied = self.counted(input, |options| {
+                if is_linked {
+                    work.link_from(source, from, to, options)
+                } else {
+                    work.copy_from(source, from, to, options)
+                }
+            });
+            copied.ok()
         };
         let meta = storage.read_meta(result.attempt).ok().flatten();
         if meta.is_some_and(|meta| meta.is_owned_by(&self.transfer.assignment.owner)) {
             let dir = storage.attempt_dir(result.attempt, FencingToken(0)).dir;
-            if let Ok(view) = storage.layers.open(&dir, ids.clone(), false)
-                && copy(&view.root, &written_at).is_some()
+            // Neither files nor blocks can be shared through an overlay.
+            let uncovered = Root::open_uncovered(&dir, ids.clone());
+            let with_inputs = || storage.layers.open(&dir, ids.clone(), false);
+            if uncovered.is_ok_and(|root| copy(&root, &written_at, may_link).is_some())
+                || with_inputs().is_ok_and(|view| copy(&view.root, &written_at, false).is_some())
             {
                 tracing::debug!(attempt = %result.attempt, "copying results on this node");
                 return Some(());
             }
         }
         let (layer, place) = in_layer?;
-        copy(&layer.open(ids.clone()).ok()?, &place)
+        // A link would show in the other layer, which has no stub for it.
+        copy(&layer.open(ids.clone()).ok()?, &place, false)
     }
 
     fn key_of_result(&self, input: &Input<'_>, result: &ListedResult) -> Digest {
