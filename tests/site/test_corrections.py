@@ -337,6 +337,19 @@ def test_final_results_are_those_of_the_repair(study):
     assert "does not run again" in said
 
 
+def test_script_can_wait_for_a_repaired_array(study):
+    job = study.submit(*study.sheet("liver,1 lung,0"), "--wrap", "echo $n > n; [ $n$Q != 0 ]")
+    study.goctl("wait", "--repaired", job, code=1)
+    study.goctl("rerun", "--failed", job)
+    study.goctl("wait", "--repaired", job, code=1)
+    study.goctl("rerun", "--failed", job, "-e", "Q=1")
+    study.goctl("wait", "--repaired", job)
+    study.goctl("wait", job, code=1)
+    unchanged = study.goctl("rerun", "-q", "--changed", job)
+    assert unchanged.stdout == f"{job}\n" and f"wait --repaired {job}" in unchanged.stderr
+    study.goctl("rerun", "-q", "--changed", "--wait", job)
+
+
 def test_removal_of_a_path_warns_although_a_correction_keeps_another(study):
     keeps = ["--keep", "out", "--keep", "raw"]
     first = step(study, "a", "echo $n | tee out > raw", *study.sheet("liver,1"), *keeps)

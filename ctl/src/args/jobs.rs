@@ -204,6 +204,9 @@ pub struct Wait {
     /// Wait only until the first job finishes
     #[arg(long)]
     pub any: bool,
+    /// Also wait for the repairs of whole jobs; succeed if each task has a result
+    #[arg(long, conflicts_with = "any")]
+    pub repaired: bool,
     /// Of jobs selected by name or tag, ignore those finished before: -6h, 2026-11-01
     #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
     pub since: Option<String>,

@@ -137,7 +137,12 @@ async fn finish(
 pub async fn wait_and_download(session: &Session, args: &Wait) -> Result<u8, CliError> {
     let selectors = args.jobs.concat();
     let finished = wait::wait(session, args).await?;
-    let exit_code = wait::exit_code(session, &selectors, &finished, args.any);
+    let exit_code = if args.repaired {
+        let rest = Box::pin(wait::unrepaired(session, &finished)).await?;
+        wait::exit_code(session, &selectors, &rest, args.any)
+    } else {
+        wait::exit_code(session, &selectors, &finished, args.any)
+    };
     if args.results.download.is_empty() {
         return Ok(exit_code);
     }

@@ -59,6 +59,32 @@ pub async fn wait(session: &Session, args: &Wait) -> Result<Vec<Job>, CliError> 
     Box::pin(or_interrupt(future, interrupted)).await
 }
 
+/// Waits for the repairs of finished jobs. Returns the jobs, except for those that their repairs
+/// have completed, and these repairs.
+pub(super) async fn unrepaired(session: &Session, finished: &[Job]) -> Result<Vec<Job>, CliError> {
+    let client = session.client()?;
+    let mut complete = BTreeSet::new();
+    for job in finished.iter().filter(|job| job.task.is_none()) {
+        let lineage = resolve::job(client, job.reference()).await?.lineage;
+        let repairs = lineage.unwrap_or_default().repaired_by;
+        for repair in repairs.iter().copied().map(JobRef::from) {
+            let ended = or_interrupt(until_finished(client, repair), || detached(repair)).await?;
+            session.output.status(&outcome::describe(&ended));
+        }
+        if !repairs.is_empty()
+            && let Some(lineage) = resolve::job(client, job.reference()).await?.lineage
+            && lineage
+                .counts
+                .is_some_and(|counts| counts.succeeded == counts.tasks)
+        {
+            complete.insert(job.id);
+            complete.extend(repairs);
+        }
+    }
+    let rest = finished.iter().filter(|job| !complete.contains(&job.id));
+    Ok(rest.cloned().collect())
+}
+
 /// The exit code for the finished jobs of some selectors. With `any`, only the first was awaited.
 pub(in crate::commands) fn exit_code(
     session: &Session,

@@ -2,14 +2,14 @@
 
 use api_types::jobs::request::{JobRequest, SubmitResponse};
 use api_types::jobs::rerun::{NO_PLAN, RerunPlan, RerunRequest, StudyScripts};
-use api_types::jobs::{Job, JobRef};
+use api_types::jobs::{Job, JobRef, JobState};
 use notation::rerun::{self, changes};
 use reqwest::Method;
 use serde_json::json;
 
 use super::{apply_options, apply_script, exact, wait_for_earlier};
 use crate::args::job::{JobArgs, Rerun, Results};
-use crate::client::Request;
+use crate::client::{Client, Request};
 use crate::commands::files::download;
 use crate::commands::jobs::submit;
 use crate::error::{CliError, ErrorKind};
@@ -191,6 +191,18 @@ pub(super) async fn follow(
     Box::pin(print_and_wait(session, args, plan, last)).await
 }
 
+/// A script is likely to pass the printed ID to `goctl wait`, which reports the job's own end.
+async fn warn_if_repaired(client: &Client, id: u64) {
+    if let Ok(job) = resolve::job(client, id.into()).await
+        && job.state != JobState::Succeeded
+        && job.lineage.is_some_and(|own| !own.repaired_by.is_empty())
+    {
+        warn_once(&format!(
+            "job {id} is complete only with its repairs: wait with goctl wait --repaired {id}"
+        ));
+    }
+}
+
 async fn print_and_wait(
     session: &Session,
     args: &Rerun,
@@ -247,6 +259,9 @@ async fn print_and_wait(
         // The last line of `--quiet` always names the final results.
         if session.output.quiet && !session.output.is_document() {
             session.output.stdout(&format!("{last}\n"))?;
+            if !waits {
+                Box::pin(warn_if_repaired(client, last)).await;
+            }
         }
         session
             .output

@@ -64,6 +64,7 @@ pub(super) async fn submit(session: &Session, path: &Path, args: &Submit) -> Res
     let wait = Wait {
         jobs: vec![vec![Selector::Range(submitted.first, last_id(&submitted))]],
         any: false,
+        repaired: false,
         since: None,
         results: args.results.clone(),
     };
