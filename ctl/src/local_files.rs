@@ -101,8 +101,17 @@ pub(crate) fn set_directory_time(dir: &Path, modified: SystemTime) {
 /// True for a file that an unfinished download, or copy to a volume, has left.
 pub(crate) fn is_temporary(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let is_hidden = name.starts_with(".goctl-") || name.starts_with(".go-copy-");
-    is_hidden && name.ends_with(".part") || name.ends_with(partial::SUFFIX)
+    let is_hidden = name.starts_with(".goctl-") && name.ends_with(".part");
+    is_hidden || name.ends_with(partial::SUFFIX) || is_partial_copy(path)
+}
+
+/// True for a file that an unfinished copy to a volume has there.
+pub(crate) fn is_partial_copy(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let id = name
+        .strip_prefix(".go-copy-")
+        .and_then(|rest| rest.strip_suffix(".part"));
+    id.is_some_and(|id| id.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
 /// Creates a directory whose last `depth` components must not be links.

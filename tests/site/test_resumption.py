@@ -139,6 +139,23 @@ def copy(request, study):
     return ["cp", f"data:{name}", "."], fill(study.site.data / name), study.folder / name
 
 
+def test_folder_is_read_without_the_partial_files_of_others(study):
+    source = fill(study.site.data / "busy")
+    (source / ".go-copy-notes.part").write_text("a file of the user")
+    expected = digests(source)
+    (source / "a.d/.go-copy-01.part").touch(0o600)
+    (source / ".go-copy-02.part").write_text("half")
+    with (source / ".go-copy-03.part").open("w") as large:
+        large.truncate(1000 * MIB)
+    for _ in "bytes", "checksums":
+        assert traffic(study, "cp", "data:busy", ".") < 100 * MIB
+        assert digests(study.folder / "busy") == expected
+    found = study.run("--input=data/busy", "--wrap", "find busy -name '*.part'")
+    assert found.stdout == "busy/.go-copy-notes.part\n"
+    study.goctl("cp", "data:busy/.go-copy-02.part", "named")
+    assert (study.folder / "named").read_text() == "half"
+
+
 def test_copy_sends_only_what_differs(study, copy):
     args, source, target = copy
     damage(interrupt(study, args, target, ["a"]), 3 * MIB // 2)

@@ -8,6 +8,8 @@ use model::files::record::{Attributes, Details, Origin, Section};
 /// How nodes of all releases end the reason for which they cannot read a special file. Copies of
 /// version 3 know such a file only by this text.
 const SPECIAL_REASON: &str = "is not a regular file but a pipe, a socket or a device";
+/// Why a node has only the placeholder of an input.
+pub(crate) const EVICTION_CAUSE: &str = "the job had not changed it";
 
 /// A path, or a section of a file. Items come depth first, by the bytes of their names.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -72,6 +74,11 @@ impl Item {
     /// See [`Attributes::leads_to_input`].
     pub fn leads_to_input(&self) -> bool {
         (self.attributes.as_ref()).is_some_and(|attributes| attributes.leads_to_input)
+    }
+
+    /// True if its node has only a placeholder, also where a link of the job leads to that.
+    pub fn is_evicted(&self) -> bool {
+        matches!(&self.kind, Kind::NotKept(_, cause) if cause == EVICTION_CAUSE)
     }
 
     /// True for a pipe, a socket or a device, which has no content to miss.

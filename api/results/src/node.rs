@@ -159,7 +159,7 @@ impl NodeItems {
                 RecordKind::Absent => Kind::Absent,
                 RecordKind::Omitted => omitted(&path, details),
                 RecordKind::Evicted => {
-                    Kind::NotKept(Omission::Evicted, "the job had not changed it".into())
+                    Kind::NotKept(Omission::Evicted, crate::item::EVICTION_CAUSE.into())
                 }
             };
             let item = Item {

@@ -349,6 +349,13 @@ impl Sink for Archive<'_> {
         if !item.is_input()
             && let Some(complaint) = item.complaint()
         {
+            // A rerun would leave the same file, or the same link to an input.
+            if self.is_own && (matches!(item.kind, Kind::Unreadable(_)) || item.is_evicted()) {
+                let message = format!("{}: {complaint}", self.take_task()?.name);
+                let hint = "that job must leave a readable file there; if it is one of its \
+                            inputs, it must copy it instead of moving or linking it";
+                return Err(Error::new(Code::NotFound, message, hint));
+            }
             let kind = match item.kind {
                 Kind::NotKept(..) => ErrorKind::NodeUnavailable,
                 _ => ErrorKind::NotFile,

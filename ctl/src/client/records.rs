@@ -18,6 +18,8 @@ use crate::limits::{OUTAGE_TIMEOUT, POLL_INTERVAL_MAX, POLL_INTERVAL_MIN};
 /// Bytes of one record with its content.
 const RECORD_BYTES_MAX: usize = 16 << 20;
 const CHECKSUMS_AFTER: &str = "checksums_after";
+/// The unwanted bytes that are worth a new request.
+const SKIPPED_BYTES_MIN: u64 = 8 << 20;
 /// Bytes of the further files that are requested with a missing one. They double while files are
 /// missing, so that many small files need few requests.
 const READ_AHEAD_BYTES_MIN: u64 = 256 << 10;
@@ -114,6 +116,18 @@ impl<'a> RecordStream<'a> {
     pub async fn skip_to(&mut self, path: String) -> Result<(), CliError> {
         self.position = Some((path, 0));
         Box::pin(self.resume()).await
+    }
+
+    /// Continues after the file of a record, if its rest would cost more than a new request.
+    ///
+    /// # Errors
+    /// Returns the error of the server.
+    pub async fn skip_large_rest(&mut self, record: &FileRecord) -> Result<(), CliError> {
+        if record.size_bytes.saturating_sub(record.section_end()) < SKIPPED_BYTES_MIN {
+            return Ok(());
+        }
+        // No name sorts between the two.
+        self.skip_to(format!("{}\\x01", record.path)).await
     }
 
     /// Returns the next record with its bytes; `None` at the end.

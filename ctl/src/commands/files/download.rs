@@ -151,6 +151,9 @@ async fn results_since(
                 )));
             }
             Err(error) if error.kind == ErrorKind::Interrupted => return Err(error),
+            Err(error) if error.kind == ErrorKind::Failed && error.hint.is_some() => {
+                result = Err(error);
+            }
             Err(error) => {
                 result = Err(error.hint(format!(
                     "the files stay in the cluster: goctl files get {job} {}",
@@ -280,6 +283,16 @@ impl Download {
         self.to.exists() || folder_of_array.exists() || partial::path_of(&self.to).exists()
     }
 
+    /// True for a partial file in a folder of a volume, also if it cannot be read.
+    fn is_of_other_transfer(&self, record: &FileRecord) -> bool {
+        let path = Path::new(&record.path);
+        !matches!(
+            record.kind,
+            FileRecordKind::Directory | FileRecordKind::Link
+        ) && path != Path::new(&self.from)
+            && local_files::is_partial_copy(path)
+    }
+
     fn is_in_work(&self) -> bool {
         Path::new(&self.from).starts_with("work")
     }
@@ -343,6 +356,8 @@ impl<'a> Writer<'a> {
                     // A single task gets no directory of its own.
                     record.task = record.task.filter(|_| id.task.is_none());
                     self.begin_task(record, entry);
+                } else if job.is_none() && self.download.is_of_other_transfer(&record) {
+                    stream.skip_large_rest(&record).await?;
                 } else {
                     let is_section = record.kind == FileRecordKind::File;
                     self.write(record, content)?;

@@ -24,6 +24,8 @@ pub(super) struct Missing {
     kind: Option<ErrorKind>,
     /// True if a node has delivered nothing of a task.
     lacks_node: bool,
+    /// True if the cluster has refused a file, so that another download would lack it too.
+    lacks_file: bool,
 }
 
 impl Missing {
@@ -35,6 +37,7 @@ impl Missing {
             unnamed: 0,
             kind: None,
             lacks_node: false,
+            lacks_file: false,
         }
     }
 
@@ -60,6 +63,7 @@ impl Missing {
             ErrorKind::NotFound
         };
         self.lacks_node |= record.kind == FileRecordKind::Unavailable && record.path.is_empty();
+        self.lacks_file |= record.kind == FileRecordKind::Unavailable && !record.path.is_empty();
         let reason = match record.kind {
             FileRecordKind::Purged => "any attempts have been purged from the history".into(),
             _ if message.contains(&record.path) && record.message.is_some() => message.into(),
@@ -100,13 +104,18 @@ impl Missing {
             print_stderr(&format!("missing: and {} more", self.unnamed));
         }
         let error = CliError::new(kind, "not everything was delivered");
-        Err(match self.job.filter(|_| self.lacks_node) {
-            Some(id) => error.hint(format!(
+        Err(match self.job {
+            Some(id) if self.lacks_node => error.hint(format!(
                 "if a node does not return, repeat the tasks without a result: \
                  goctl rerun --missing {}",
                 id.job
             )),
-            None => error,
+            Some(id) if self.lacks_file => error.hint(format!(
+                "the cluster cannot deliver these files now; if one was changed on its volume, \
+                 restore it, or delete it and use goctl rerun --missing {}",
+                id.job
+            )),
+            Some(_) | None => error,
         })
     }
 
