@@ -72,6 +72,8 @@ pub(crate) struct TaskEntry {
     pub(crate) sample: Option<String>,
     pub(crate) sample_is_unique: bool,
     pub(crate) row_digest: Option<String>,
+    /// Its values in the columns that the inputs of the job name. Others may be secret.
+    pub(crate) row: BTreeMap<String, String>,
     pub(crate) state: String,
     pub(crate) image_digest: Option<String>,
     /// The task that has run. The entry of the job then has the code and the inputs of that.

@@ -3,6 +3,7 @@
 import json
 import signal
 import tempfile
+import time
 from pathlib import Path
 
 import pytest
@@ -144,7 +145,8 @@ def test_rerun_resumes_only_on_request_and_only_its_own_sample(site, study, stor
     resumed = study.rerun("--resume", *key, f"{job}_1")
     assert study.rerun("--resume", *key, f"{job}_1") == resumed
     assert study.log(f"{resumed}_1", 1) == "failed lung1"
-    assert "taken it over" in study.goctl("rerun", "--resume", f"{job}_1", code=2).stderr
+    again = study.goctl("rerun", "--resume", f"{job}_1", code=2).stderr
+    assert "taken it over" in again and "resume the newest rerun" in again
     for earlier, task in (resumed, 1), (job, 0):
         plain = study.rerun(f"{earlier}_{task}", code=1)
         assert study.log(f"{plain}_{task}", 1) == "first"
@@ -259,6 +261,22 @@ def test_unsupported_requests_are_refused(study):
         assert message in study.goctl("submit", *SMALL, *options, "--wrap", "true", code=2).stderr
 
 
+@STORES
+def test_confined_job_gets_its_own_checkpoint_and_no_other(site, study, store):
+    other = study.start(*store, attempts=[FAILS_FIRST])
+    study.goctl("wait", other, code=1)
+    tries = f"! goctl rerun --resume {other} && ! goctl keep --remove-checkpoints {other}"
+    own = "trap '' TERM; goctl requeue $GO_JOB_ID >&2"
+    site.admin("policy", "set", "--job-api", "confined")
+    try:
+        job = study.start(*store, attempts=[own, tries])
+        study.goctl("wait", job)
+    finally:
+        site.admin("policy", "set", "--job-api", "full")
+    assert study.log(job, 2) == "clean 1"
+    assert study.log(study.rerun("--resume", other), 1) == "failed 1"
+
+
 def test_single_file_in_a_batch(study):
     script = f"#!/bin/sh\necho $GO_ATTEMPT >> a/n || mkdir a; echo x >> a/n; cat a/n; {FAILS_FIRST}"
     job = {"script": script, "checkpoint": "a/n", "retry": "1:exit", "retry_delay_seconds": 1}
@@ -321,3 +339,29 @@ def test_backup_has_no_checkpoint_and_the_job_is_told(site, study):
     study.goctl("wait", job)
     assert study.log(job, 2) == "missing loss"
     assert "no backup has checkpoints" in study.log(job, 2, "stderr")
+
+
+@pytest.mark.long
+def test_checkpoints_expire_only_after_the_end_of_their_job(site, study):
+    site.admin("policy", "set", "--upload-retention", "1h")
+    ended = [study.start(*store, attempts=[FAILS_FIRST]) for store in ([], ON_VOLUME)]
+    for job in ended:
+        study.goctl("wait", job, code=1)
+    waiting = study.start(attempts=["pause"])
+    study.wait_paused(waiting, 1)
+    for node in "process1", "process2":
+        site.admin("node", "drain", node)
+    study.goctl("requeue", waiting)
+    wait_until(lambda: site.job(waiting)["state"] == "pending", "it is requeued")
+    for name in "process1", "process2", "head1":
+        site.stop(name)
+    site.set_clock(time.time() + 4 * 3_600)
+    for name in "head1", "process1", "process2":
+        site.start(name)
+    wait_until(lambda: "can go on" not in study.goctl("show", ended[1]).stdout, "expiry", 90)
+    for job in ended:
+        assert "has no checkpoint" in study.goctl("rerun", "--resume", job, code=2).stderr
+    site.admin("node", "undrain", "process1")
+    study.goctl("wait", waiting)
+    assert study.log(waiting, 2) == "clean 1"
+    assert not study.uses_quota() and study.archives(ended[1])

@@ -84,12 +84,18 @@ def test_succeeded_tasks_move_their_files_and_a_repair_adds_the_rest(study):
     study.goctl("files", "get", f"{job}_0", "work", "all")
     assert set(study.files("all")) == {"bam/a.bam", "cmd.sh", "notes"}
     assert "data/study" in study.goctl("files", "rm", f"{job}_0", "work/bam", code=9).stderr
+    assert "1 file, 8 bytes, in" in study.goctl("show", job).stdout
+
+    study.goctl("files", "rm", f"{job}_0", "work")
+    for path in "bam", "notes":
+        taking = ["submit", "--hold", f"--results-of={job}:{path}", "--", "true"]
+        assert ("by hand" in study.goctl(*taking).stderr) == (path == "notes")
 
 
 def test_origin_is_the_same_on_the_volume_and_in_a_download(study):
     (study.site.data / "liver.fq").write_text("A")
     options = ["--input=data/{row.sample}.fq", "--volume=data", "--image", IMAGE, "--download=bam"]
-    _, folder = produce(study, ALIGN, *study.sheet("liver,1"), *options)
+    job, folder = produce(study, ALIGN, *study.sheet("liver,1"), *options)
     there, here = (
         json.loads(study.goctl("origin", file, "-o", "json").stdout)
         for file in (folder / "0_liver/bam/a.bam", "bam/0_liver/a.bam")
@@ -98,8 +104,12 @@ def test_origin_is_the_same_on_the_volume_and_in_a_download(study):
     assert here["job"]["inputs"] == ["data/{row.sample}.fq"]
     assert here["job"]["volumes"] == ["data"]
     assert (there["changed"], there["sha256"]) == (False, here["sha256"])
-    for field in "index", "attempt", "sample", "state", "image_digest":
+    for field in "index", "attempt", "sample", "state", "image_digest", "row":
         assert there["task"][field] == here["task"][field]
+    assert here["task"]["row"] == {"sample": "liver"}
+    study.python(f"cluster.job({job}).download('work/bam', 'again')")
+    for top in "bam", "again":
+        assert "data/liver.fq" in study.goctl("origin", f"{top}/0_liver/a.bam").stdout
 
 
 @pytest.mark.parametrize("runtime", [[], ["--image", IMAGE], ["--image", IMAGE, "--warm"]])
@@ -153,6 +163,7 @@ def test_download_verifies_the_bytes(study):
     os.utime(file, ns=(times.st_atime_ns, times.st_mtime_ns))
     assert "bam/a.bam was changed" in study.goctl("files", "get", job, "work/bam", code=1).stderr
     assert study.files("bam") == {"b.txt": "small"}
+    assert f"rerun --missing {job}" in study.goctl("wait", job, "--download=bam", code=125).stderr
 
 
 def test_consumer_fails_if_its_input_changes_meanwhile(study):
@@ -192,7 +203,12 @@ def test_pipes_and_links_without_their_targets_are_named(study):
 def test_moved_input_is_never_missing_silently(study):
     first, _ = produce(study, LARGE)
     moving = [f"--results-of={first}:bam", "--download=out", "--wrap", "mv bam out"]
-    assert "out/a.bam" in study.run(*moving, code=125).stderr
+    said = study.run(*moving, code=125).stderr
+    assert "out/a.bam" in said and "stay in the cluster" not in said
+    moved = study.last()
+    linked = study.submit(moving[0], "--wrap", "mkdir out; ln -s ../bam/a.bam out")
+    for job in moved, linked:
+        assert "must copy it" in study.run(f"--results-of={job}:out", "--", "true", code=125).stderr
 
 
 def test_new_file_in_the_place_of_a_moved_input_is_kept(study):

@@ -24,9 +24,8 @@ pub fn describe(kept: &KeptJob) -> String {
 
 /// How much is kept, and on which volume.
 fn stored(kept: &KeptJob) -> String {
-    let amount = |files, bytes| {
-        let noun = if files == 1 { "file" } else { "files" };
-        format!("{files} {noun}, {}", format::size(bytes))
+    let amount = |files: u64, bytes| {
+        format::files_and_size(usize::try_from(files).unwrap_or(usize::MAX), bytes)
     };
     let in_cluster = amount(kept.files, kept.size_bytes);
     let Some(on) = kept.on_volume.as_ref().filter(|on| on.files > 0) else {

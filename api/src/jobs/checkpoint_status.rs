@@ -32,7 +32,11 @@ pub(super) fn to_api(
             all.size_bytes = all.size_bytes.saturating_add(one.archive.bytes);
             all.expires_at = state.checkpoint_expiry(record).map(time);
             if id.task.is_some() || spec.array.is_none() {
-                let keep_on = spec.keep_on().filter(|_| one.archive.is_on_volume);
+                let keep_on = if one.archive.is_on_volume {
+                    spec.keep_on()
+                } else {
+                    None
+                };
                 all.items.push(Checkpoint {
                     attempt: one.writer.attempt.to_string(),
                     state: one.end.as_str().into(),

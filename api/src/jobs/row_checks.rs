@@ -188,7 +188,11 @@ impl<'a> Checks<'a> {
             };
             let invalid = |field: &str, problem| {
                 let sample = row::sample(columns, entry).replace(char::is_control, " ");
-                let message = format!("task {index} ({sample:.40}): {problem}");
+                let message = if sample.is_empty() {
+                    format!("task {index}: {problem}")
+                } else {
+                    format!("task {index} ({sample:.40}): {problem}")
+                };
                 Error::invalid(field, message, "correct that row, or the path")
             };
             check_inputs(spec, staging, row).map_err(|problem| invalid("inputs", problem))?;

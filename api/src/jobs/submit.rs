@@ -684,6 +684,11 @@ fn rejected(rejection: Rejection, references: &References) -> Error {
             ..
         } => Error::unauthenticated("the account was disabled or removed"),
         Rejection::NotFound { kind, name } => reference_not_found(kind, name, references),
+        Rejection::Invalid { field, message } if field == "resume" => {
+            let hint = "resume the newest rerun of that job, if any, after its end; or omit \
+                        --resume to start from the beginning";
+            Error::invalid(field, message, hint)
+        }
         Rejection::Invalid { field, message } => {
             let field = request::api_field(&field);
             Error::invalid(field, message, "correct the field")

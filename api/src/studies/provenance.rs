@@ -1,12 +1,14 @@
 //! Tells what the tasks of a job have read, and whether their results are outdated.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use api_types::jobs::rerun::{Provenance, ProvenanceQuery};
 use model::JobId;
 use model::files::lineage::ResultTasks;
 use model::jobs::index_set::IndexSet;
 use model::jobs::spec::JobSpec;
+use results::paths::record_path;
 use results::study::Study;
 
 use super::records::Records;
@@ -20,7 +22,13 @@ use crate::service::error::Error;
 const SMALL_STUDY_TASKS: u64 = 1_000;
 
 /// The producers of new jobs, each with the tasks that are taken, or else with all.
-pub(crate) struct Producers(BTreeMap<JobId, Option<IndexSet>>);
+pub(crate) struct Producers {
+    tasks: BTreeMap<JobId, Option<IndexSet>>,
+    /// The taken paths in their working directories.
+    paths: BTreeMap<JobId, BTreeSet<String>>,
+    /// True if a job also takes the files of failed tasks, which publish nothing.
+    takes_failed: bool,
+}
 
 /// Tell what a job has read, and whether its results are outdated.
 ///
@@ -79,6 +87,7 @@ pub(crate) async fn job_provenance(
 impl Producers {
     pub(crate) fn of(specs: &[JobSpec]) -> Producers {
         let mut all = BTreeMap::new();
+        let mut paths = BTreeMap::<_, BTreeSet<_>>::new();
         for input in specs
             .iter()
             .flat_map(|spec| &spec.attachments().lineage().inputs)
@@ -86,27 +95,59 @@ impl Producers {
             let Some(job) = input.producer() else {
                 continue;
             };
+            paths.entry(job).or_default().insert(input.path.clone());
             let taken = all.entry(job).or_insert(Some(IndexSet::default()));
             match (&input.tasks, &mut *taken) {
                 (ResultTasks::One(index), Some(tasks)) => tasks.extend(&(*index).into()),
                 _ => *taken = None,
             }
         }
-        Producers(all)
+        Producers {
+            tasks: all,
+            paths,
+            takes_failed: specs
+                .iter()
+                .any(|spec| spec.attachments().lineage().allows_failed),
+        }
+    }
+
+    /// True if all that is taken of a job is on a volume, where `goctl files` changes nothing.
+    fn takes_only_published(&self, state: &model::State, job: JobId) -> bool {
+        let has_published = |holder| {
+            let kept = state.kept_job(holder);
+            let Some(keep_on) = kept.and_then(|kept| kept.request.on_volume.as_ref()) else {
+                return false;
+            };
+            self.paths[&job].iter().all(|path| {
+                let path = PathBuf::from(record_path(path));
+                keep_on
+                    .paths
+                    .iter()
+                    .any(|top| path.starts_with(record_path(top)))
+            })
+        };
+        let mut holders = state.result_sources(job, None);
+        holders.extend(state.inherited_jobs(state.original_of(job)));
+        !self.takes_failed && holders.into_iter().all(has_published)
     }
 
     /// Names their outdated results. The jobs that take them are submitted in any case.
     pub(crate) async fn warnings(self, caller: &Caller) -> Vec<String> {
-        if self.0.is_empty() {
+        if self.tasks.is_empty() {
             return Vec::new();
         }
         let snapshot = caller.service.local_snapshot();
         let judged = async {
             let mut records = Records::new(caller, &snapshot);
             records
-                .add_with_producers(self.0.keys().copied().collect())
+                .add_with_producers(self.tasks.keys().copied().collect())
                 .await?;
-            judge(caller, records, move |study| study.warnings_for(&self.0)).await
+            let mut editable = Vec::from_iter(self.tasks.keys().copied());
+            editable.retain(|job| !self.takes_only_published(&snapshot.data, *job));
+            judge(caller, records, move |study| {
+                study.warnings_for(&self.tasks, &editable)
+            })
+            .await
         };
         Box::pin(judged).await.unwrap_or_else(|error| {
             vec![format!(

@@ -102,8 +102,13 @@ impl Study {
         })
     }
 
-    /// The warnings for jobs that are about to take the results of these.
-    pub fn warnings_for(&self, producers: &BTreeMap<JobId, Option<IndexSet>>) -> Vec<String> {
+    /// The warnings for jobs that are about to take the results of these. Changes by hand matter
+    /// only for the `editable` ones.
+    pub fn warnings_for(
+        &self,
+        producers: &BTreeMap<JobId, Option<IndexSet>>,
+        editable: &[JobId],
+    ) -> Vec<String> {
         let mut warnings = Vec::new();
         if !self.is_first_run() {
             let outdated = Outdated::new(self);
@@ -111,7 +116,7 @@ impl Study {
                 warnings.extend(outdated.warnings(self.step_of(*job), selected.as_ref()));
             }
         }
-        for job in producers.keys() {
+        for job in editable {
             let own = self.relatives.get(&self.step_of(*job));
             if own.is_some_and(|own| own.edited_before.is_some()) {
                 warnings.push(format!(

@@ -101,6 +101,7 @@ fn describe(origin: &Origin<'_>) -> String {
         (false, true) => "as its job has written it",
         (false, false) => "as it was downloaded",
     };
+    let inputs = Vec::from_iter(job.inputs.iter().map(|source| with_row(source, task)));
     fields::format_fields(&[
         ("content", Some(content.into())),
         (
@@ -135,7 +136,7 @@ fn describe(origin: &Origin<'_>) -> String {
         ("image", text(&job.image)),
         ("digest", text(&task.image_digest)),
         ("results of", lines(&job.results_of)),
-        ("inputs", lines(&job.inputs)),
+        ("inputs", lines(&inputs)),
         ("volumes", lines(&job.volumes)),
         ("kept on", text(&job.kept_on)),
         (
@@ -146,4 +147,24 @@ fn describe(origin: &Origin<'_>) -> String {
                 .map(|_| "not available at the download".into())),
         ),
     ])
+}
+
+/// Replaces each `{row.COLUMN}` whose value the receipt has. `{{` begins no placeholder.
+fn with_row(source: &str, task: &TaskEntry) -> String {
+    let mut text = String::new();
+    let mut rest = source;
+    while let Some((before, after)) = rest.split_once('{') {
+        text += before;
+        if let Some((name, tail)) = after.split_once('}')
+            && let Some(column) = name.strip_prefix("row.")
+            && let Some(value) = task.row.get(column)
+        {
+            text += value;
+            rest = tail;
+        } else {
+            text.push('{');
+            rest = after.strip_prefix('{').unwrap_or(after);
+        }
+    }
+    text + rest
 }

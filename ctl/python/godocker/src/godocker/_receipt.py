@@ -80,6 +80,8 @@ class TaskEntry(Entry):
     sample: str | None = None
     sample_is_unique: bool = False
     row_digest: str | None = None
+    # Its values in the columns that the inputs of the job name. Others may be secret.
+    row: dict[str, str] = field(default_factory=dict)
     state: str = ""
     image_digest: str | None = None
     inherited_from: str | None = None

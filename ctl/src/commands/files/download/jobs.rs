@@ -30,6 +30,8 @@ struct Described {
     usual: Arc<JobEntry>,
     /// For the tasks that have read repairs.
     by_task: BTreeMap<u32, Arc<JobEntry>>,
+    /// By column that the inputs name, the value of each task. Empty for an uploaded sheet.
+    columns: BTreeMap<String, Vec<String>>,
 }
 
 impl Jobs {
@@ -67,9 +69,11 @@ impl Jobs {
         let id = record.repair.unwrap_or(self.own.id);
         let job = self.entry(client, id, record.task.unwrap_or(0)).await?;
         let mut job = job.ok_or_else(|| CliError::failed(format!("job {id} cannot be read")))?;
+        let mut row = self.row(id, record.task.unwrap_or(0));
         if let Some((source, index)) = record.inherited_from.as_deref().and_then(parse_task)
             && let Some(source) = self.entry(client, source, index).await?
         {
+            row = self.row(source.id, index);
             let key = (id, source.id, source.results_of.clone());
             job = self
                 .inherited
@@ -91,9 +95,20 @@ impl Jobs {
             sample: record.entry.clone(),
             sample_is_unique: record.entry_is_unique,
             row_digest: record.row_digest.clone(),
+            row,
             state: state.as_str().into(),
             image_digest: record.image_digest.clone(),
         })
+    }
+
+    fn row(&self, id: u64, index: u32) -> BTreeMap<String, String> {
+        let Some(Some(job)) = self.known.get(&id) else {
+            return BTreeMap::new();
+        };
+        job.columns
+            .iter()
+            .filter_map(|(name, values)| Some((name.clone(), values.get(index as usize)?.clone())))
+            .collect()
     }
 
     async fn entry(
@@ -135,10 +150,26 @@ impl Described {
             }
         }
         Described {
+            columns: named_columns(job, &usual.inputs),
             usual: usual.into(),
             by_task,
         }
     }
+}
+
+fn named_columns(job: &Job, sources: &[String]) -> BTreeMap<String, Vec<String>> {
+    let mut columns = BTreeMap::new();
+    let Some(request) = job.full_request() else {
+        return columns;
+    };
+    for (position, name) in request.columns.iter().enumerate() {
+        let placeholder = format!("{{row.{name}}}");
+        if sources.iter().any(|source| source.contains(&placeholder)) {
+            let value = |row: &Vec<String>| row.get(position).cloned().unwrap_or_default();
+            columns.insert(name.clone(), request.rows.iter().map(value).collect());
+        }
+    }
+    columns
 }
 
 fn parse_task(text: &str) -> Option<(u64, u32)> {

@@ -34,6 +34,18 @@ class Described:
 
     entry: JobEntry
     reads: dict[int, list[str]]
+    request: Json
+
+    def row(self, index: int) -> dict[str, str]:
+        """Returns the values of a task that the inputs name; none for an uploaded sheet."""
+        rows = self.request.get("rows", ())
+        if index >= len(rows):
+            return {}
+        return {
+            column: value
+            for column, value in zip(self.request.get("columns", ()), rows[index], strict=False)
+            if any(f"{{row.{column}}}" in source for source in self.entry.inputs)
+        }
 
     def for_task(self, index: int | None) -> JobEntry:
         """Returns the entry with what this task has read."""
@@ -70,8 +82,12 @@ class Origin:
 
     async def task_entry(self, record: Record) -> TaskEntry:
         """Returns the entry for the record that begins a task, without its label."""
-        job = (await self._describe(record.repair or self._job["id"])).for_task(record.task)
+        described = await self._describe(record.repair or self._job["id"])
+        job = described.for_task(record.task)
+        row = described.row(record.task or 0)
         if record.inherited_from and (source := await self._source(record.inherited_from)):
+            index = record.inherited_from.partition("_")[2]
+            row = self._described[source.id].row(int(index or 0))
             job = replace(
                 job,
                 image=source.image,
@@ -92,6 +108,7 @@ class Origin:
             sample=record.entry,
             sample_is_unique=record.entry_is_unique,
             row_digest=record.row_digest,
+            row=row,
             state=record.state(),
             image_digest=record.image_digest,
             inherited_from=record.inherited_from,
@@ -154,7 +171,7 @@ class Origin:
                 reads.update(dict.fromkeys(_indices(group["tasks"]), group["results_of"]))
         else:
             entry.results_of = [await self._without_record(text) for text in entry.results_of]
-        self._described[id] = Described(entry, reads)
+        self._described[id] = Described(entry, reads, full_request(job))
         return self._described[id]
 
     async def _without_record(self, results_of: str) -> str:
