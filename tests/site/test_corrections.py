@@ -345,6 +345,7 @@ def test_script_can_wait_for_a_repaired_array(study):
     study.goctl("rerun", "--failed", job, "-e", "Q=1")
     study.goctl("wait", "--repaired", job)
     study.goctl("wait", job, code=1)
+    assert "whole jobs" in study.goctl("wait", "--repaired", f"{job}_1", code=2).stderr
     unchanged = study.goctl("rerun", "-q", "--changed", job)
     assert unchanged.stdout == f"{job}\n" and f"wait --repaired {job}" in unchanged.stderr
     study.goctl("rerun", "-q", "--changed", "--wait", job)

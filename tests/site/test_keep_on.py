@@ -92,6 +92,13 @@ def test_succeeded_tasks_move_their_files_and_a_repair_adds_the_rest(study):
         assert ("by hand" in study.goctl(*taking).stderr) == (path == "notes")
 
 
+def test_read_only_folder_leaves_the_node_too(study):
+    job, folder = produce(study, "mkdir -p bam/ro/in; echo 1 > bam/ro/in/f; chmod -R a-w bam")
+    local = study.site.root / f"process1/attempts/{job}-0-1/work/bam"
+    wait_until(lambda: not local.exists(), "the node has removed its copy", 30)
+    assert [file.read_text() for file in folder.rglob("f")] == ["1\n"]
+
+
 def test_origin_is_the_same_on_the_volume_and_in_a_download(study):
     (study.site.data / "liver.fq").write_text("A")
     options = ["--input=data/{row.sample}.fq", "--volume=data", "--image", IMAGE, "--download=bam"]

@@ -97,6 +97,12 @@ def test_result_of_the_same_node_takes_no_space_and_acts_as_a_copy(study):
     assert hashlib.md5((study.folder / "old").read_bytes()).hexdigest() == digest
 
 
+def test_any_name_can_be_linked(study):
+    job = finished(study, "mkdir -p out/.go-stub; seq 400000 | tee out/a > out/.go-stub/.go-stub")
+    links = study.run(f"--results-of={job}:out", "--wrap", "find out -type f -links 1 | wc -l")
+    assert links.stdout == "2\n"
+
+
 def test_stubs_that_have_lost_their_attributes_are_not_read(study):
     index = finished(study, INDEX)
     read = [f"--results-of={index}:out", "--", "md5sum", "out/i"]

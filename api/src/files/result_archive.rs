@@ -297,7 +297,8 @@ async fn require_success(reader: &mut TaskReader<'_>, job: JobId) -> Result<(), 
     }
     let hint = format!(
         "use goctl rerun --failed --with-consumers {job}, or --allow-missing-results to do without \
-         these files, or --allow-failed-results to take them as they are"
+         these files, or --allow-failed-results to take them as they are; if job {job} has itself \
+         lacked results, rerun the job that has failed first"
     );
     Err(Error::new(
         Code::Conflict,
@@ -592,8 +593,8 @@ impl Archive<'_> {
             "it has only inputs there, which need --pass-on-results in that job".into()
         } else if self.is_edited {
             format!(
-                "files of that job were changed by hand: repeat the task with goctl rerun, or use \
-                 {option}"
+                "files of that job were changed by hand: repeat the task with goctl rerun \
+                 --with-consumers, or use {option}"
             )
         } else if task.has_folder {
             format!("use {option} to accept that")

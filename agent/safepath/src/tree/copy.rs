@@ -325,7 +325,7 @@ impl<'a> Target<'a> {
         let failed = error_of("write", self.path.bytes());
         match entry.kind() {
             Kind::File if matches!(method, Method::Stub) => {
-                self.write_stub(&entry.stat, options)?;
+                self.write_stub(&entry.stat)?;
                 Ok(None)
             }
             Kind::File => {

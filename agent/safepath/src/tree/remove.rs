@@ -1,19 +1,21 @@
 //! Removes single paths of a tree, or a whole directory.
 
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use rustix::fs::{AtFlags, unlinkat};
+use rustix::fs::{AtFlags, Mode, chmod, unlinkat};
 use rustix::io::Errno;
 
 use super::{MOUNT_CROSSING, Root, open_dir};
 use crate::error::PathError;
+use crate::kind::Kind;
 use crate::name::{RelativePath, truncated};
 use crate::openat::{
     O_PATH_DIRECTORY_FLAGS, READ_DIR_FLAGS, map_errno, open_beneath, open_with_error,
 };
 use crate::remove_contents::remove_contents;
+use crate::walk::{WalkEvent, walk};
 
 impl Root {
     /// Removes a file, a symbolic link, or a directory and its contents, with the user's
@@ -31,6 +33,37 @@ impl Root {
             remove(parent.as_fd(), name, path.bytes())
         })
     }
+
+    /// Like [`Root::remove`], also for directories that the user has made read-only.
+    ///
+    /// # Errors
+    /// As [`Root::remove`].
+    pub fn remove_read_only(&self, path: &Path) -> Result<(), PathError> {
+        match self.remove(path) {
+            Err(PathError::Denied(_)) => {}
+            removed => return removed,
+        }
+        let top = RelativePath::parse(path.as_os_str().as_bytes())?;
+        self.as_user(|| {
+            let top = open_with_error(self.fd(), top, READ_DIR_FLAGS, MOUNT_CROSSING)?;
+            make_writable(top.as_fd());
+            walk(top, &mut |event| {
+                if let WalkEvent::Entry(entry) = event
+                    && entry.kind() == Kind::Directory
+                {
+                    make_writable(entry.fd.as_fd());
+                }
+                Ok(())
+            })
+        })?;
+        self.remove(path)
+    }
+}
+
+/// If this fails, the removal names the directory. A path in `/proc` also works for `O_PATH`.
+fn make_writable(dir: BorrowedFd<'_>) {
+    let path = format!("/proc/thread-self/fd/{}", dir.as_raw_fd());
+    let _ = chmod(path, Mode::RWXU);
 }
 
 /// Removes a directory and its contents with the daemon's permissions. Use it for every directory

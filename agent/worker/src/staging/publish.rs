@@ -409,7 +409,7 @@ impl Destination for TaskFolders<'_> {
         }
         let mut first_error = Ok(());
         for path in paths {
-            first_error = first_error.and(if_present(job.root.remove(&path)).map(drop));
+            first_error = first_error.and(if_present(job.root.remove_read_only(&path)).map(drop));
         }
         for input in &self.record.fetched {
             first_error = first_error.and(input.evict(&job.root));

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use api_types::jobs::{Job, JobRef};
+use api_types::jobs::{Job, JobRef, JobState};
 use api_types::notifications::event::{EventQuery, kind};
 use api_types::problem::code;
 use api_types::query::WaitQuery;
@@ -33,6 +33,10 @@ const TASKS_POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub async fn wait(session: &Session, args: &Wait) -> Result<Vec<Job>, CliError> {
     let client = session.client()?;
     let selectors = args.jobs.concat();
+    if args.repaired && selectors.iter().any(|selector| selector.tasks().is_some()) {
+        let error = CliError::usage("--repaired applies to whole jobs, and not to tasks");
+        return Err(error.hint("name the job, or the repair itself"));
+    }
     let since = session.timestamp("--since", args.since.as_deref())?;
     let interrupted = || {
         CliError::new(
@@ -64,12 +68,20 @@ pub async fn wait(session: &Session, args: &Wait) -> Result<Vec<Job>, CliError> 
 pub(super) async fn unrepaired(session: &Session, finished: &[Job]) -> Result<Vec<Job>, CliError> {
     let client = session.client()?;
     let mut complete = BTreeSet::new();
+    let mut described = BTreeSet::from_iter(finished.iter().map(|job| job.id));
     for job in finished.iter().filter(|job| job.task.is_none()) {
         let lineage = resolve::job(client, job.reference()).await?.lineage;
-        let repairs = lineage.unwrap_or_default().repaired_by;
+        let lineage = lineage.unwrap_or_default();
+        // Later repairs of the same array may be about other tasks.
+        if lineage.repairs.is_some() && job.state == JobState::Succeeded {
+            continue;
+        }
+        let repairs = lineage.repaired_by;
         for repair in repairs.iter().copied().map(JobRef::from) {
             let ended = or_interrupt(until_finished(client, repair), || detached(repair)).await?;
-            session.output.status(&outcome::describe(&ended));
+            if described.insert(ended.id) {
+                session.output.status(&outcome::describe(&ended));
+            }
         }
         if !repairs.is_empty()
             && let Some(lineage) = resolve::job(client, job.reference()).await?.lineage

@@ -8,12 +8,13 @@ use std::fs::File;
 use std::os::fd::{AsFd, AsRawFd};
 use std::path::Path;
 
-use rustix::fs::{AtFlags, CWD, Stat, XattrFlags, fgetxattr, fsetxattr, linkat};
+use rustix::fs::{AtFlags, CWD, Mode, OFlags, Stat, XattrFlags};
+use rustix::fs::{fchmod, fgetxattr, fsetxattr, fstat, ftruncate, futimens, linkat, openat};
 use rustix::io::Errno;
 
-use super::attributes::MODE_MASK;
+use super::attributes::{MODE_MASK, times};
 use super::{CopiedDir, CopyOptions, Method, READ_FLAGS, Root, Target, copy_contents, error_of};
-use crate::entry::{modified, size};
+use crate::entry::size;
 use crate::error::PathError;
 use crate::ids::Credentials;
 use crate::kind::Kind;
@@ -65,13 +66,13 @@ impl Root {
     pub fn create_stubs(&self, source: &Root) -> Result<(), PathError> {
         let failed = error_of("write", b".");
         let mut options = CopyOptions {
-            temporary_name: ".go-stub",
+            temporary_name: "",
             is_durable: false,
             makes_holes: true,
             reserve: &mut |_| Ok(()),
         };
         let fd = source.entries()?;
-        let stat = rustix::fs::fstat(&fd).map_err(failed)?;
+        let stat = fstat(&fd).map_err(failed)?;
         let from = WalkEntry {
             path: b".",
             fd,
@@ -113,15 +114,14 @@ impl Target<'_> {
         linkat(CWD, path, &self.dir, self.name, AtFlags::SYMLINK_FOLLOW).is_ok()
     }
 
-    pub(super) fn write_stub(
-        &self,
-        source: &Stat,
-        options: &mut CopyOptions<'_>,
-    ) -> Result<(), PathError> {
-        let mode = source.st_mode & MODE_MASK;
-        self.create_file(Some(mode), Some(modified(source)), options, |stub, _| {
-            rustix::fs::ftruncate(stub, size(source)).map_err(error_of("write", self.path.bytes()))
-        })
+    /// Needs no temporary name, which a file of the tree could have: nobody reads it yet.
+    pub(super) fn write_stub(&self, source: &Stat) -> Result<(), PathError> {
+        let failed = error_of("write", self.path.bytes());
+        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+        let stub = openat(&self.dir, self.name, flags, Mode::empty()).map_err(failed)?;
+        ftruncate(&stub, size(source)).map_err(failed)?;
+        fchmod(&stub, Mode::from(source.st_mode & MODE_MASK)).map_err(failed)?;
+        futimens(&stub, &times(source)).map_err(failed)
     }
 }
 
