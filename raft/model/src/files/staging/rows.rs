@@ -138,7 +138,13 @@ impl TaskRow<'_> {
         let is_name = |name| !matches!(name, "" | "." | "..");
         let problem = if value.is_empty() {
             return Err(format!("the column {column} is empty"));
-        } else if !value.split('/').all(is_name) || value.contains(char::is_control) {
+        } else if value.contains(char::is_control) {
+            "has a tab, a line break or another control character"
+        } else if value.starts_with('/') {
+            "begins with `/`, but must be a path below the folder that the option names"
+        } else if value.contains("://") {
+            "is a URL, but must be a path below the folder that the option names"
+        } else if !value.split('/').all(is_name) {
             "is not a relative path without `.`, `..` and a `/` at its end"
         } else if syntax == Syntax::Pattern && value.contains(WILDCARDS) {
             "would be a wildcard in the path of an output"
