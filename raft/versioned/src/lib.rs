@@ -47,6 +47,7 @@ pub const FIRST: u8 = 1;
 /// | | results that are passed on, failed or empty; notes for consumers; links as results |
 /// | | checkpoints |
 /// | | corrections and inherited tasks; what consumers have read |
+/// | | who has cancelled tasks of an array |
 pub const NEWEST: u8 = 4;
 
 /// A value needs this version, which its reader does not support.

@@ -11,6 +11,7 @@ use crate::id::{JobId, NodeId, TaskId};
 use crate::jobs::attempt::{ExitStatus, Outcome};
 use crate::jobs::idle::time_text;
 use crate::jobs::spec::JobSpec;
+use crate::jobs::task::Cancel;
 use crate::jobs::{FinishedJob, Job};
 use crate::limits::{NOTIFICATION_TEXT_BYTES_MAX, NOTIFICATION_UPDATES_MAX, OUTBOXES_PER_USER_MAX};
 use crate::notifications::{
@@ -159,11 +160,10 @@ impl ApplyContext<'_> {
     }
 
     pub(super) fn notify_of_end(&mut self, job: &FinishedJob) {
-        let is_failure = match job.outcome == Outcome::Cancelled {
-            true => {
-                (job.cancel.as_ref()).is_some_and(|cancel| cancel.by.as_ref() != Some(&job.owner))
-            }
-            false => job.outcome != Outcome::Succeeded,
+        let is_failure = if job.outcome == Outcome::Cancelled {
+            cancel_of(job).is_some_and(|cancel| cancel.by.as_ref() != Some(&job.owner))
+        } else {
+            job.outcome != Outcome::Succeeded
         };
         let spec = &job.spec;
         if requests(spec, NotifyEvent::End) || is_failure && requests(spec, NotifyEvent::Fail) {
@@ -243,10 +243,15 @@ impl Notification {
     }
 }
 
+/// The cancellation of a job, or else that of some of its tasks by another than its owner.
+fn cancel_of(job: &FinishedJob) -> Option<&Cancel> {
+    let of_tasks = || job.array.as_ref()?.foreign_cancel.as_deref();
+    job.cancel.as_ref().or_else(of_tasks)
+}
+
 /// Why a job has finished, beyond its outcome and exit status.
 fn end_message(job: &FinishedJob) -> String {
-    let cancel = job.cancel.as_ref();
-    let cancel = cancel.filter(|_| job.outcome == Outcome::Cancelled);
+    let cancel = cancel_of(job).filter(|_| job.outcome == Outcome::Cancelled);
     match cancel.and_then(|cancel| Some((cancel.by.as_ref()?, &cancel.reason))) {
         _ if !job.message.is_empty() => job.message.clone(),
         Some((by, reason)) if reason.is_empty() => format!("requested by {by}"),

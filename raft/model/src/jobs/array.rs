@@ -71,6 +71,9 @@ pub struct Array {
     /// The start of the last finished attempt of a gang's first task, and its suspended time.
     #[serde(default, with = "versioned::Since::<3>")]
     pub gang_run: Option<(Timestamp, crate::Millis)>,
+    /// The first cancellation of some of its tasks that its owner has not requested.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub foreign_cancel: Option<alloc::boxed::Box<super::cancel::Cancel>>,
 }
 
 /// What a task knows about its array.

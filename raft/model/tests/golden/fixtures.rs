@@ -47,6 +47,7 @@ fn array_spec() -> ArraySpec {
 
 pub(crate) fn array() -> Array {
     Array {
+        foreign_cancel: None,
         gang_run: None,
         usage: None,
         prefetched: Default::default(),

@@ -94,6 +94,16 @@ pub(crate) fn outbox(samples: &mut Samples, name: &str) {
         failure: Some((Timestamp(1_700_000_000_900), failure())),
     };
     samples.put(name, &outbox, &form());
+    let cancel = model::jobs::task::Cancel {
+        by: Some("ops".into()),
+        reason: "maintenance".into(),
+        ..Default::default()
+    };
+    let array = model::jobs::array::Array {
+        foreign_cancel: Some(cancel.into()),
+        ..crate::fixtures::array()
+    };
+    samples.put("Array/foreign_cancel", &array, &form());
     let recipients = [
         Recipient::Account,
         Recipient::Mail("bob@lab".into()),

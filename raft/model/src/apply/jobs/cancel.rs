@@ -150,6 +150,13 @@ impl ApplyContext<'_> {
             reason,
             ..cancel.clone()
         };
+        if cancel.by.as_ref() != Some(&job.owner) && self.state.meta.version >= 4 {
+            self.update_array(job.id, |array| {
+                array
+                    .foreign_cancel
+                    .get_or_insert_with(|| Box::new(cancel.clone()));
+            });
+        }
         let mut result = CancelResult::Cancelled;
         for task in job
             .tasks
