@@ -90,7 +90,7 @@ pub(super) fn take(grid: &mut Grid, options: &SheetOptions) -> Result<Row, Usage
             );
             return Err(grid.invalid(header.number, "could be the header or a task", &remedy));
         }
-        warn_of_doubts(grid, &header);
+        warn_of_doubts(grid, &header, above.last());
     }
     Ok(header)
 }
@@ -274,22 +274,40 @@ fn may_be_spaced(grid: &Grid, header: &Row) -> bool {
             .all(|row| row.is_comment || words(row) == names)
 }
 
-fn warn_of_doubts(grid: &mut Grid, header: &Row) {
+fn warn_of_doubts(grid: &mut Grid, header: &Row, above: Option<&Row>) {
     let below = probe(&grid.rows);
     let named = below
         .iter()
         .find(|row| is_sample_name(row.first_value()) && row.cells != header.cells);
-    let doubt = match (named, value_in(header, &below)) {
-        (Some(Row { number, .. }), _) => {
-            format!("if {} {number} is, use --header-row {number}", grid.unit())
-        }
-        (None, Some(name)) => format!("if `{name:.40}` is a value, use --header-row 0"),
-        (None, None) if header.is_comment && !names_sample(header) => {
-            "if it is a comment, use --header-row".into()
-        }
-        (None, None) => return,
+    let unit = grid.unit();
+    let doubt = if let Some(Row { number, .. }) = named {
+        format!("if {unit} {number} is, use --header-row {number}")
+    } else if let Some(Row { number, .. }) = above.filter(|row| may_be_header(row, header)) {
+        format!("if {unit} {number} is no comment, use --header-row {number}")
+    } else if let Some(name) = value_in(header, &below) {
+        format!("if `{name:.40}` is a value, use --header-row 0")
+    } else if let [next, rest @ ..] = &below[..]
+        && may_be_comment(header, next, rest)
+    {
+        format!("if it is a comment, use --header-row {}", next.number)
+    } else {
+        return;
     };
     grid.warn(header.number, &format!("is taken as the header; {doubt}"));
+}
+
+/// True for a skipped comment that has a name for each column of the header below it.
+fn may_be_header(comment: &Row, header: &Row) -> bool {
+    comment.is_comment
+        && count(comment) > 1
+        && comment.width() == header.width()
+        && !names_sample(header)
+}
+
+/// True for a header with `#`, unless it names the sample first or above a row of values.
+fn may_be_comment(header: &Row, next: &Row, rest: &[&Row]) -> bool {
+    let is_above_values = names_sample(header) && value_in(next, rest).is_some();
+    header.is_comment && !is_sample_name(header.first_value()) && !is_above_values
 }
 
 fn ambiguity(grid: &Grid, one: &Row, other: &Row) -> UsageError {

@@ -178,6 +178,27 @@ fn hidden_rows_are_named() {
 }
 
 #[test]
+fn line_that_can_be_a_comment_or_the_header_is_named_also_with_quiet() {
+    let home = Home::offline();
+    for (file, remedy) in [
+        ("#made by export, version 2\npatient,fq\nanna,a.fq", Some(2)),
+        ("#exported,sample\npatient,fq\nanna,a.fq", Some(2)),
+        ("# patient, tissue\nanna,liver\nbert,lung", Some(1)),
+        ("#SampleID,tissue\nanna,liver\nbert,lung", None),
+        ("# by Ada, today\nsample,tissue\nanna,liver", None),
+        ("# by Ada\npatient,tissue\nanna,liver", None),
+    ] {
+        home.write("s.csv", file);
+        let output = home.run("submit -q --dry-run --each-row s.csv -- true");
+        output.success();
+        let named = output.stderr.split_once("use --header-row ");
+        let named = named.and_then(|(_, number)| number.trim().parse().ok());
+        assert_eq!(named, remedy, "{file}: {output:?}");
+        assert_eq!(output.stderr.is_empty(), remedy.is_none(), "{output:?}");
+    }
+}
+
+#[test]
 fn only_variables_that_programs_obey_are_renamed() {
     let obeyed = "https_proxy NO_PROXY JAVA_TOOL_OPTIONS R_PROFILE_USER RUBYOPT TAR_OPTIONS \
         GOCTL_SERVER SBATCH_PARTITION SRUN_CPUS_PER_TASK OMPI_MCA_btl MKL_NUM_THREADS PATH";
