@@ -48,7 +48,7 @@ pub struct Submit {
 #[derive(Args, Debug)]
 pub struct Slurm {
     /// sbatch, srun, squeue, scancel, sacct, sinfo, scontrol, sacctmgr or sshare, with its
-    /// arguments; or link DIR
+    /// arguments; or link DIR; or nextflow with volumes, which prints a profile for Nextflow
     #[arg(value_name = "COMMAND", required = true, trailing_var_arg = true)]
     pub words: Vec<String>,
 }

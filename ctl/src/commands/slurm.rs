@@ -24,6 +24,7 @@ mod row;
 mod select;
 
 mod accounts;
+mod nextflow;
 mod sacct;
 mod salloc;
 mod sbatch;
@@ -97,13 +98,17 @@ pub async fn run(session: &Session, words: &[String]) -> Result<u8, CliError> {
             return Err(error.hint("use goctl slurm link DIR"));
         }
         [verb, dir] if verb == "link" => return link(session, Path::new(dir)).map(|()| 0),
+        [verb, volumes @ ..] if verb == "nextflow" => {
+            Box::pin(nextflow::print_profile(session, volumes)).await?;
+            return Ok(0);
+        }
         [name, words @ ..] => (name.as_str(), words),
         [] => ("", words),
     };
     let Some((_, command, syntax)) = COMMANDS.iter().find(|(known, ..)| *known == name) else {
         let names = COMMANDS.map(|(name, ..)| name).join(", ");
         let error = CliError::usage(format!("`{name}` is not one of Slurm's commands"));
-        return Err(error.hint(format!("use {names}, or link DIR")));
+        return Err(error.hint(format!("use {names}, nextflow, or link DIR")));
     };
     match Box::pin(execute(session, (name, *command, syntax), words)).await {
         Ok(exit_code) => Ok(exit_code),

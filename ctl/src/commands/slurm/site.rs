@@ -11,9 +11,13 @@ use super::options::{Options, items, refused};
 use crate::error::CliError;
 use crate::parse::network_or_default;
 
+/// Stands for the entry point of the image in [`JobRequest::entrypoint`].
+const IMAGE_ENTRYPOINT: &str = "{image}";
+
 /// The container of a job.
 pub(super) struct Site {
     image: Option<String>,
+    runs_entrypoint: bool,
     network: Option<Network>,
     /// The volumes that the user may mount.
     volumes: Vec<Volume>,
@@ -34,7 +38,9 @@ impl Site {
         let image = image.or(variable("GOCTL_SLURM_IMAGE").map(String::from));
         let network = variable("GOCTL_SLURM_NETWORK").map(network_or_default);
         let invalid = |what| CliError::usage(format!("GOCTL_SLURM_NETWORK: {what}"));
+        let entrypoint = options.last_of(&["container-entrypoint", "no-container-entrypoint"]);
         let mut site = Site {
+            runs_entrypoint: entrypoint.is_some_and(|(name, _)| name == "container-entrypoint"),
             qos_rules: policy.slurm_qos,
             host_network_access: network.is_none().then_some(policy.host_network_access),
             image: image.or(policy.slurm_image).filter(|image| image != "none"),
@@ -162,8 +168,20 @@ impl Site {
         self.network == Some(Network::Host)
     }
 
+    /// The mounted volumes, as a value of `--container-mounts`.
+    pub(super) fn mount_list(&self) -> String {
+        let describe = |mount: &VolumeMount| {
+            let mode = if mount.read_only { ":ro" } else { "" };
+            format!("{}{mode}", mount.name)
+        };
+        Vec::from_iter(self.mounts.iter().map(describe)).join(",")
+    }
+
     pub(super) fn apply(&self, request: &mut JobRequest) {
         request.image.clone_from(&self.image);
+        if self.runs_entrypoint && self.image.is_some() {
+            request.entrypoint = Some(vec![IMAGE_ENTRYPOINT.into()]);
+        }
         request.network = self.network;
         request.volumes.clone_from(&self.mounts);
     }
@@ -204,6 +222,7 @@ mod tests {
         };
         Site {
             image: Some("debian".into()),
+            runs_entrypoint: false,
             network: None,
             volumes: vec![
                 volume("home", "/home", true),
