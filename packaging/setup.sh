@@ -87,6 +87,7 @@ has_command losetup        | mount
 has_command mkfs.ext4      | e2fsprogs
 has_command mkfs.xfs       | xfsprogs
 has_command unzip          | unzip
+has_command pzstd          | zstd
 has_command musl-gcc       | musl-tools
 has_command slapd          | slapd
 has_command ldapwhoami     | ldap-utils

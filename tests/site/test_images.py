@@ -1,8 +1,10 @@
 """Stored and pinned images, on a current engine (docker1) and on that of Debian (docker2)."""
 
+import bz2
 import gzip
 import hashlib
 import json
+import lzma
 import os
 import random
 import re
@@ -178,6 +180,11 @@ def test_unusable_archive_is_refused_before_a_job(site, tmp_path):
         (write_archive(file, [b"text" * 999]).read_bytes(), "a layer is no tar"),
         (layers[0], "not with export"),
         (write_archive(file, layers, "mips").read_bytes(), "--platform linux/"),
+        (lzma.compress(layer({}), preset=0), "compressed with xz, and not with gzip or zstd"),
+        (bz2.compress(layer({}), 1), "unpack it with bunzip2"),
+        (b"#!/usr/bin/env run-singularity\n\0SIF_MAGIC\0" + bytes(999), "an image of Apptainer"),
+        (b"from os import path\n", "it is text, but no Dockerfile"),
+        (b"<html>404</html>", "it is text, but no Dockerfile"),
     ]:
         file.write_bytes(content)
         assert cause in site.run(image=file, code=125)
@@ -188,6 +195,76 @@ def test_unusable_archive_is_refused_before_a_job(site, tmp_path):
     site.goctl("admin", "admin", "policy", "images", "--file", "-", input="allow docker.io/*")
     assert "not allowed by any rule" in push(site, file, code=5)
     site.admin("policy", "images", "--clear")
+
+
+def write_index(path, images):
+    """An archive in the OCI format. Each image is its name, its platform, and the text of /v."""
+    files = {"oci-layout": b'{"imageLayoutVersion": "1.0.0"}'}
+
+    def blob(content):
+        content = content if isinstance(content, bytes) else json.dumps(content).encode()
+        files["blobs/" + digest(content).replace(":", "/")] = content
+        return {"digest": digest(content), "size": len(content)}
+
+    # An attestation.
+    manifests = [blob({"config": blob({}), "layers": [blob(b"{}")]})]
+    for name, platform, text in images:
+        tar = layer({"v": text})
+        config = platform | {"rootfs": {"type": "layers", "diff_ids": [digest(tar)]}}
+        manifest = blob({"config": blob(config), "layers": [blob(tar)]})
+        manifests.append(manifest | {"annotations": {"io.containerd.image.name": name}})
+    path.write_bytes(layer(files | {"index.json": json.dumps({"manifests": manifests}).encode()}))
+    return path
+
+
+def test_image_is_chosen_among_those_of_an_archive(site, tmp_path):
+    def pushed(*options):
+        name = push(site, file, *options)
+        text = site.run(*READ, image=name)
+        site.goctl("alice", "images", "rm", name)
+        return name.removeprefix(OWN), text
+
+    file = tmp_path / "from-dockerfile.tar"
+    own = {"os": "linux", "architecture": docker("version", "--format", "{{.Server.Arch}}")}
+    write_index(file, [("lab/t:1", own | {"variant": "v9"}, b"new"), ("lab/t:1", own, b"base")])
+    assert pushed() == ("/t:1", "base")
+    write_index(file, [("lab/t:1", {}, b"anywhere")])
+    subprocess.run(["pzstd", "-q", file, "-o", tmp_path / "packed"], check=True)
+    (tmp_path / "packed").rename(file)
+    assert pushed() == ("/t:1", "anywhere")
+    write_index(file, [("lab/t:1", own | {"architecture": "mips"}, b"")])
+    assert "no node runs linux/mips:" in push(site, file, code=1)
+
+    write_index(file, [("lab/t:0.2", own, b"two"), ("lab/t:0.3", own, b"three")])
+    for options in [], ["--select=0.3"]:
+        said = push(site, file, *options, code=1)
+        assert "lab/t:0.2" in said and "lab/t:0.3" in said and "--select" in said
+    assert pushed("--select=t:0.2") == ("/t:0.2", "two")
+    assert pushed("--select=lab/t:0.3") == ("/t:0.3", "three")
+    # Skopeo names only the tags.
+    write_index(file, [("2", own, b"two"), ("1", own | {"variant": "v8"}, b"one")])
+    assert "(2, 1)" in push(site, file, code=1)
+    assert pushed("--select=1") == ("/from-dockerfile", "one")
+
+
+def test_short_name_of_a_pushed_image_is_explained(site, tmp_path):
+    push(site, write_archive(tmp_path / "a.tar", [layer({})]), "short:1")
+    assert f"pushed is {OWN}/short:1" in site.run("--pull=never", *READ, image="short:1", code=125)
+    assert "pushed" not in site.run("--pull=never", *READ, image="short:2", code=125)
+    site.goctl("alice", "images", "rm", "short:1")
+
+
+def test_build_takes_the_files_of_the_chosen_folder(site, tmp_path):
+    base = import_image("localhost/base:1", {})
+    (tmp_path / "docker").mkdir()
+    (tmp_path / "docker/tool.txt").write_text(f"from {base}\nCOPY v /v\n")
+    (tmp_path / "v").write_text("above")
+    said = push(site, tmp_path / "docker/tool.txt", code=1)
+    assert f"the files of {tmp_path}/docker;" in said
+    name = push(site, tmp_path / "docker/tool.txt", "built", "--build-folder", tmp_path)
+    assert site.run(*READ, image=name) == "above"
+    assert "new-" not in docker("images", "localhost/goctl-build", "--format", "{{.Tag}}")
+    site.goctl("alice", "images", "rm", name)
 
 
 def test_image_is_private_until_it_is_shared(site, tmp_path):

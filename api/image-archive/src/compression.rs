@@ -8,7 +8,10 @@ use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
 const GZIP: &[u8] = b"\x1f\x8b";
 const ZSTD: &[u8] = b"\x28\xb5\x2f\xfd";
-const OTHERS: [&[u8]; 3] = [b"\xfd7zXZ", b"BZh9", b"PK\x03\x04"];
+/// The end of the mark of a skippable frame of zstd, with which `pzstd` begins.
+const ZSTD_SKIPPABLE: &[u8] = b"\x2a\x4d\x18";
+/// The mark of the first block of bzip2, after `BZh` and the level.
+const BZIP2_BLOCK: &[u8] = b"1AY&SY";
 
 /// Reads all frames. Podman writes one for each file.
 struct Zstd<R> {
@@ -17,11 +20,27 @@ struct Zstd<R> {
 }
 
 /// True if a file that begins so is compressed.
-pub fn is_compressed(start: &[u8]) -> bool {
-    [GZIP, ZSTD]
-        .iter()
-        .chain(&OTHERS)
-        .any(|mark| start.starts_with(mark))
+pub(crate) fn is_compressed(start: &[u8]) -> bool {
+    start.starts_with(GZIP) || is_zstd(start) || other_format(start).is_some()
+}
+
+fn is_zstd(start: &[u8]) -> bool {
+    match start {
+        [0x50..=0x5f, rest @ ..] => rest.starts_with(ZSTD_SKIPPABLE),
+        _ => start.starts_with(ZSTD),
+    }
+}
+
+/// The name of a compression that is not read here, and the program that undoes it.
+fn other_format(start: &[u8]) -> Option<(&'static str, &'static str)> {
+    match start {
+        [0xfd, b'7', b'z', b'X', b'Z', ..] => Some(("xz", "unxz")),
+        [b'B', b'Z', b'h', _, rest @ ..] if rest.starts_with(BZIP2_BLOCK) => {
+            Some(("bzip2", "bunzip2"))
+        }
+        [b'P', b'K', 3, 4, ..] => Some(("zip", "unzip")),
+        _ => None,
+    }
 }
 
 /// Undoes gzip or zstd.
@@ -33,15 +52,15 @@ pub fn decompressed<'a>(source: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>
     let start = source.fill_buf()?;
     Ok(if start.starts_with(GZIP) {
         Box::new(MultiGzDecoder::new(source))
-    } else if start.starts_with(ZSTD) {
+    } else if is_zstd(start) {
         Box::new(Zstd {
             source,
             frame: FrameDecoder::new(),
         })
-    } else if is_compressed(start) {
-        return Err(io::Error::other(
-            "its compression is neither gzip nor zstd: unpack it first",
-        ));
+    } else if let Some((format, program)) = other_format(start) {
+        return Err(io::Error::other(format!(
+            "it is compressed with {format}, and not with gzip or zstd: unpack it with {program}"
+        )));
     } else {
         Box::new(source)
     })

@@ -1,7 +1,9 @@
 //! Reads an image from an archive in Docker's or the OCI format, and packs its layers into the
 //! parts that the heads store (ADR 61). Everything here blocks.
 
+mod choice;
 mod compression;
+mod content;
 mod files;
 mod parts;
 
@@ -13,12 +15,17 @@ use std::rc::Rc;
 use primitives::limits::IMAGE_LAYERS_MAX;
 use serde_json::Value;
 
-pub use self::compression::{decompressed, is_compressed};
+use self::choice::Listed;
+pub use self::compression::decompressed;
+pub use self::content::Content;
 use self::files::{Files, damaged};
 pub use self::parts::{Layer, Part, inflate, pack_layer};
 
 /// Manifests and indexes that are read in one archive.
 const MANIFESTS_MAX: usize = 256;
+
+/// The tags of one image that are read.
+const NAMES_MAX: usize = 32;
 
 /// One image in an archive.
 pub struct ImageArchive {
@@ -30,56 +37,25 @@ pub struct ImageArchive {
     files: Files,
 }
 
-/// An image that the archive lists.
-struct Listed {
-    /// Shared by all images below one entry of an index.
-    name: Option<Rc<str>>,
-    config: Value,
-    layer_paths: Vec<String>,
-}
-
 impl ImageArchive {
     /// Finds the image for the first of these architectures that an uncompressed archive has.
+    /// `selected` names one of several.
     ///
     /// # Errors
     /// Names cause and remedy if it is damaged, or has no such image or several.
-    pub fn open(file: File, architectures: &[String]) -> io::Result<ImageArchive> {
+    pub fn open(
+        file: File,
+        architectures: &[String],
+        selected: Option<&str>,
+    ) -> io::Result<ImageArchive> {
         let mut files = Files::read(file)?;
         let mut all = docker_images(&mut files)?;
         all.extend(oci_images(&mut files)?);
-        let platform = |image: &Listed| {
-            format!(
-                "{}/{}",
-                text(&image.config["os"]),
-                text(&image.config["architecture"])
-            )
-        };
-        let present = BTreeSet::from_iter(all.iter().map(platform));
-        let wanted = Vec::from_iter(architectures.iter().map(|name| format!("linux/{name}")));
-        let chosen = wanted.iter().find(|name| present.contains(*name));
-        all.retain(|image| Some(&platform(image)) == chosen);
-        all.dedup_by(|one, other| one.config == other.config);
-        let (
-            Some(Listed {
-                name,
-                mut config,
-                layer_paths,
-            }),
-            true,
-        ) = (all.pop(), all.is_empty())
-        else {
-            return Err(io::Error::other(
-                match (chosen, present.first(), wanted.first()) {
-                    (Some(_), ..) => "it has several images: save only one".into(),
-                    (None, Some(found), Some(first)) => {
-                        format!("no node runs {found:.40}: build it with --platform {first}")
-                    }
-                    (None, ..) => {
-                        "it has no image: create it with docker save, not with export".into()
-                    }
-                },
-            ));
-        };
+        let Listed {
+            names,
+            mut config,
+            layer_paths,
+        } = choice::choose(all, architectures, selected)?;
         if list(&config["rootfs"]["diff_ids"]).len() != layer_paths.len() {
             return Err(damaged(
                 "its configuration lists other layers than its manifest",
@@ -96,7 +72,10 @@ impl ImageArchive {
         config["history"] = Value::Null;
         Ok(ImageArchive {
             config,
-            name: name.as_deref().map(String::from),
+            name: names
+                .iter()
+                .find(|name| name.contains([':', '/']))
+                .map(|name| name.to_string()),
             layer_paths,
             files,
         })
@@ -122,11 +101,14 @@ impl ImageArchive {
                 });
                 continue;
             }
-            let layer = pack_layer(
-                &mut decompressed(self.files.open(path)?)?,
-                spool,
-                &mut offset,
-            )?;
+            let mut content = decompressed(self.files.open(path)?).map_err(|_| {
+                io::Error::other(format!(
+                    "layer {} cannot be unpacked with gzip or zstd: docker load the archive, and \
+                     push that image by its name",
+                    layers.len() + 1
+                ))
+            })?;
+            let layer = pack_layer(&mut content, spool, &mut offset)?;
             if layer.digest != digest {
                 return Err(damaged(format!(
                     "layer {} does not match its digest",
@@ -146,7 +128,11 @@ fn docker_images(files: &mut Files) -> io::Result<Vec<Listed>> {
     let manifest = files.json("manifest.json")?;
     let read = |image: &Value| {
         Ok(Listed {
-            name: image["RepoTags"][0].as_str().map(Rc::from),
+            names: list(&image["RepoTags"])
+                .iter()
+                .take(NAMES_MAX)
+                .map(|name| text(name).into())
+                .collect(),
             config: files.json(text(&image["Config"]))?,
             layer_paths: list(&image["Layers"])
                 .iter()
@@ -172,7 +158,7 @@ fn oci_images(files: &mut Files) -> io::Result<Vec<Listed>> {
             break;
         };
         let manifest = files.json(&file)?;
-        for child in list(&manifest["manifests"]) {
+        for child in list(&manifest["manifests"]).iter().rev() {
             if !files.has(&path(child)) {
                 continue;
             }
@@ -184,12 +170,12 @@ fn oci_images(files: &mut Files) -> io::Result<Vec<Listed>> {
             let own = keys
                 .iter()
                 .map(|key| text(&child["annotations"][key]))
-                .find(|own| own.contains([':', '/']));
-            unread.push((path(child), own.map(Rc::<str>::from).or(name.clone())));
+                .find(|own| !own.is_empty());
+            unread.push((path(child), name.clone().or(own.map(Rc::<str>::from))));
         }
         if files.has(&path(&manifest["config"])) {
             images.push(Listed {
-                name,
+                names: name.into_iter().collect(),
                 config: files.json(&path(&manifest["config"]))?,
                 layer_paths: list(&manifest["layers"]).iter().map(path).collect(),
             });

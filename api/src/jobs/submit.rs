@@ -30,7 +30,7 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use super::record::StoredJob;
-use super::request;
+use super::{image_checks, request};
 use crate::admission::Turn;
 use crate::convert;
 use crate::front_end::extract::{Json, Query};
@@ -234,7 +234,10 @@ impl Caller {
         Box::pin(self.check_producers(&specs)).await?;
         let mut warnings = self.check_rows(owner, &specs, prefix).await?;
         warnings.extend(self.check_destinations(owner, &specs, prefix).await?);
-        let fields = ErrorFields::new(&self.service.state(), &specs, prefix);
+        let state = self.service.state();
+        warnings.extend(image_checks::warnings(&state, owner, &specs));
+        let fields = ErrorFields::new(&state, &specs, prefix);
+        drop(state);
         let mut command = self.submission(key, specs);
         command.by = owner.clone();
         for spec in &mut command.specs {
@@ -280,6 +283,11 @@ impl Caller {
             submit.finished_parents = self.finished_parents(&submit.specs).await?;
         }
         let snapshot = self.service.linearizable_snapshot().await?;
+        warnings.extend(image_checks::warnings(
+            &snapshot.data,
+            self.name(),
+            &submit.specs,
+        ));
         let fields = ErrorFields::new(&snapshot.data, &submit.specs, no_prefix);
         let command = self.audited(Command::SubmitJobs(submit));
         let at = EntryMeta {

@@ -20,6 +20,12 @@ pub enum ImageAction {
         source: String,
         /// NAME or NAME:TAG in the cluster [default: the last part of its own name]
         name: Option<String>,
+        /// The image to take from an archive that has several
+        #[arg(long, value_name = "NAME")]
+        select: Option<String>,
+        /// The files that a Dockerfile can copy [default: those of its own folder]
+        #[arg(long, value_name = "FOLDER")]
+        build_folder: Option<std::path::PathBuf>,
     },
     /// List your stored images with their versions, and those that are shared with you
     Stored {

@@ -1,19 +1,22 @@
 //! Pushes an image from an engine, an archive or a Dockerfile on this computer.
 
+mod source;
+
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Write};
-use std::path::{Path, PathBuf};
+use std::io::{self, Write};
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use api_types::files::stored_image::{PushRequest, PushResponse, PushedLayer, StoredImageList};
 use api_types::files::upload::{DIGEST_PREFIX, UploadPart};
 use api_types::jobs::request::JobRequest;
 use api_types::problem::code;
-use image_archive::{ImageArchive, Layer, Part, decompressed, is_compressed};
+use image_archive::{ImageArchive, Layer, Part};
 use reqwest::Method;
 
-use super::{ROUNDS_MAX, Source, blocking, local_engine, send_missing};
+pub use self::source::ImageSource;
+use super::{ROUNDS_MAX, Source, blocking, send_missing};
 use crate::client::Request;
 use crate::error::CliError;
 use crate::output::format;
@@ -56,7 +59,11 @@ pub(super) async fn attach(
                 own.split(':').next().unwrap_or_default()
             )
         };
-        *image = push(session, image, name)
+        let source = ImageSource {
+            text: image.clone(),
+            ..ImageSource::default()
+        };
+        *image = push(session, source, name)
             .await
             .map_err(|error| error.field("--image"))?
             .pinned_name;
@@ -70,7 +77,7 @@ pub(super) async fn attach(
 /// Returns an error if it cannot be built or read, or the cluster refuses it.
 pub async fn push(
     session: &Session,
-    source: &str,
+    source: ImageSource,
     choose_name: impl FnOnce(String, &ImageArchive) -> String,
 ) -> Result<PushResponse, CliError> {
     let StoredImageList {
@@ -92,10 +99,10 @@ pub async fn push(
     if architectures.is_empty() {
         return Err(CliError::failed("no node has a Docker engine").hint("use --environment"));
     }
-    let failed =
-        |error: io::Error| CliError::failed(format::sanitize(&format!("{source}: {error}")));
-    let (own, is_quiet) = (source.to_owned(), session.output.quiet);
-    let (archive, name) = blocking(move || Ok(open(&own, &architectures, is_quiet)))
+    let text = source.text.clone();
+    let failed = |error: io::Error| CliError::failed(format::sanitize(&format!("{text}: {error}")));
+    let is_quiet = session.output.quiet;
+    let (archive, name) = blocking(move || Ok(source.open(&architectures, is_quiet)))
         .await?
         .map_err(failed)?;
     let request = PushRequest {
@@ -172,88 +179,6 @@ async fn send(
         bytes += send_missing(session, &described, pushed.missing, &source).await?;
     }
     Ok(None)
-}
-
-/// The image, and the name that it gets unless the user gives one. Blocks.
-fn open(
-    source: &str,
-    architectures: &[String],
-    is_quiet: bool,
-) -> io::Result<(ImageArchive, String)> {
-    let (mut path, mut file) = (PathBuf::from(source), temporary_file()?);
-    if path.join("oci-layout").is_file() {
-        return Err(io::Error::other(
-            "it is a folder: pack it with tar cf image.tar -C FOLDER .",
-        ));
-    }
-    if !(is_path(source) || source.contains('.') && path.is_file()) {
-        local_engine::save(source, &file)?;
-        return Ok((ImageArchive::open(file, architectures)?, last_part(source)));
-    }
-    if path.is_dir() {
-        path.push(if path.join("Containerfile").exists() {
-            "Containerfile"
-        } else {
-            "Dockerfile"
-        });
-        if !path.exists() {
-            return Err(io::Error::other("the folder has no Dockerfile"));
-        }
-    }
-    let name = path
-        .file_name()
-        .unwrap_or_default()
-        .to_string_lossy()
-        .to_lowercase();
-    let mut reader = BufReader::new(File::open(&path)?);
-    if name.contains("dockerfile") || name.contains("containerfile") {
-        local_engine::build(&path, &architectures[0], is_quiet, &file)?;
-        let whole = path.canonicalize()?;
-        let folder = whole
-            .parent()
-            .and_then(Path::file_name)
-            .unwrap_or_default()
-            .display();
-        let variant = name.replace("dockerfile", "").replace("containerfile", "");
-        return Ok((
-            ImageArchive::open(file, architectures)?,
-            to_name(&format!("{folder} {variant}")),
-        ));
-    }
-    if is_compressed(reader.fill_buf()?) || !path.is_file() {
-        io::copy(&mut decompressed(reader)?, &mut file).map_err(|error| {
-            io::Error::other(format!("it cannot be unpacked ({error}): copy it again"))
-        })?;
-    } else {
-        file = reader.into_inner();
-    }
-    let archive = ImageArchive::open(file, architectures)?;
-    let name = archive.name.as_deref().map_or_else(
-        || to_name(name.split(".tar").next().unwrap_or_default()),
-        last_part,
-    );
-    Ok((archive, name))
-}
-
-fn last_part(reference: &str) -> String {
-    reference
-        .rsplit('/')
-        .next()
-        .and_then(|name| name.split('@').next())
-        .unwrap_or_default()
-        .into()
-}
-
-fn to_name(text: &str) -> String {
-    let words = Vec::from_iter(
-        text.split(|letter: char| !letter.is_ascii_alphanumeric())
-            .filter(|word| !word.is_empty()),
-    );
-    if words.is_empty() {
-        "image".into()
-    } else {
-        words.join("-").to_lowercase()
-    }
 }
 
 /// `/tmp` is often in memory.

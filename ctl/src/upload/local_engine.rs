@@ -1,10 +1,12 @@
 //! Builds and saves images with the Docker or Podman of the user.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+/// The name of the images that are built here.
+const BUILT: &str = "localhost/goctl-build";
 const PROGRAMS: [&str; 2] = ["docker", "podman"];
 
 /// Writes the archive of an image of the first engine that has it. Blocks.
@@ -24,30 +26,43 @@ pub(super) fn save(name: &str, archive: &File) -> io::Result<()> {
     ))
 }
 
-/// Builds a Dockerfile with the files of its folder, and writes the archive of the image. Blocks.
+/// Builds a Dockerfile with the files of a folder, by default its own, and writes the archive of
+/// the image. Blocks.
 pub(super) fn build(
     file: &Path,
+    folder: Option<&Path>,
     architecture: &str,
     is_quiet: bool,
     archive: &File,
 ) -> io::Result<()> {
-    let (program, file, dir) = (
-        running()?[0],
-        std::path::absolute(file)?,
-        tempfile::tempdir()?,
-    );
-    let id = dir.path().join("id");
+    let program = running()?[0];
+    let file = std::path::absolute(file)?;
+    let folder = std::path::absolute(folder.or(file.parent()).unwrap_or(&file))?;
+    // With the store of containerd, the ID that a build reports may name no image.
+    let unique = crate::client::new_secret().map_err(|error| io::Error::other(error.message))?;
+    let tag = format!("{BUILT}:new-{unique:.16}");
     let mut command = Command::new(program);
     command.args(["build", "--platform", &format!("linux/{architecture}")]);
-    command.arg("--iidfile").arg(&id).arg("--file").arg(&file);
+    command.args(["--tag", &tag]).arg("--file").arg(&file);
     // Standard output belongs to the job.
     if is_quiet {
         command.arg("--quiet").stdout(Stdio::null());
     } else {
         command.stdout(io::stderr());
     }
-    run(command.args(file.parent()))?;
-    save_with(program, fs::read_to_string(id)?.trim(), archive)
+    run(command.arg(&folder)).map_err(|error| {
+        io::Error::other(format!(
+            "{error}. The build had the files of {}; for those of another folder, use goctl images \
+             push --build-folder",
+            folder.display()
+        ))
+    })?;
+    let saved = save_with(program, &tag, archive);
+    // An image without any tag would be removed, and the cache of its last step with it.
+    let own = crate::receipt::sha256(file.as_os_str().as_encoded_bytes());
+    succeeds(program, &["tag", &tag, &format!("{BUILT}:{own:.16}")]);
+    succeeds(program, &["rmi", &tag]);
+    saved
 }
 
 fn running() -> io::Result<Vec<&'static str>> {

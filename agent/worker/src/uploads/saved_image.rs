@@ -32,7 +32,7 @@ impl AttemptUploads {
                 );
             }
         }
-        let layers = ImageArchive::open(exported.file, &[architecture.into()])
+        let layers = ImageArchive::open(exported.file, &[architecture.into()], None)
             .and_then(|archive| archive.pack(&known, &mut packed));
         // With the store of containerd, the archive lacks layers that came from another image.
         let layers = layers.or_else(|error| {

@@ -24,8 +24,18 @@ pub async fn run(session: &Session, action: Option<ImageAction>) -> Result<(), C
     match action {
         None => list(session).await?,
         Some(ImageAction::Stored { user }) => list_stored(session, user).await?,
-        Some(ImageAction::Push { source, name }) => {
-            let pushed = Box::pin(crate::upload::image::push(session, &source, |own, _| {
+        Some(ImageAction::Push {
+            source,
+            name,
+            select,
+            build_folder,
+        }) => {
+            let source = crate::upload::image::ImageSource {
+                text: source,
+                selected: select,
+                build_folder,
+            };
+            let pushed = Box::pin(crate::upload::image::push(session, source, |own, _| {
                 name.unwrap_or(own)
             }))
             .await?;
