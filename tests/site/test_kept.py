@@ -174,6 +174,20 @@ def test_consumer_shares_the_blocks_of_a_result_on_xfs(study, xfs_disk):
     assert shutil.disk_usage(xfs_disk).used - before < 8 << 20
 
 
+def test_only_space_that_a_job_has_asked_xfs_for_counts(study, xfs_disk):
+    def state(script):
+        job = study.submit("--disk-limit=200M", "--wrap", script)
+        wait_until(lambda: study.site.job(job).get("finished_at"), "it has ended", 60)
+        return study.site.job(job)["state"]
+
+    # XFS keeps its reserve for a file that is appended to again and again.
+    grow = "for _ in $(seq 13); do head -c 10M /dev/zero >> f; done"
+    assert state(f"{grow}; [ $(du -m f | cut -f1) -gt 200 ]") == "succeeded"
+    assert state("echo 1 > f; fallocate --keep-size -l 250M f") == "disk_limit_exceeded"
+    attributes = "import os; [os.setxattr('f', f'user.{n}', bytes(60000)) for n in range(4000)]"
+    assert state(f'echo 1 > f; /usr/bin/python3 -c "{attributes}"') == "disk_limit_exceeded"
+
+
 def test_restart_with_a_full_disk_removes_no_needed_result(study, small_disk):
     site = study.site
     write = ["--wrap", "seq 300000 > out"]

@@ -9,6 +9,7 @@ use std::process::{Command, Stdio};
 
 use nix::libc;
 use nix::sched::{CloneFlags, unshare};
+use rustix::ioctl;
 use rustix::mount::MountAttrFlags;
 
 /// `struct mount_attr` from `linux/mount.h`, version 0.
@@ -94,4 +95,27 @@ pub(crate) fn start_writeback(file: BorrowedFd<'_>, offset: u64, length: u64) {
     let flags = libc::SYNC_FILE_RANGE_WRITE;
     // SAFETY: the call takes no pointer, and the descriptor is open.
     unsafe { libc::sync_file_range(file.as_raw_fd(), offset, length, flags) };
+}
+
+/// `struct fsxattr` from `linux/fs.h`.
+#[repr(C)]
+#[derive(Default)]
+pub(crate) struct FileAttributes {
+    pub(crate) flags: u32,
+    extent_size: u32,
+    /// Only XFS reports them.
+    pub(crate) extents: u32,
+    rest: [u32; 4],
+}
+
+/// Calls `FS_IOC_FSGETXATTR`, which an overlay passes on.
+///
+/// # Errors
+/// `ENOTTY` if the file system has no such attributes.
+pub(crate) fn file_attributes(file: BorrowedFd<'_>) -> io::Result<FileAttributes> {
+    const REQUEST: ioctl::Opcode = ioctl::opcode::read::<FileAttributes>(b'X', 31);
+    let mut attributes = FileAttributes::default();
+    // SAFETY: this request writes one `struct fsxattr`.
+    unsafe { ioctl::ioctl(file, ioctl::Updater::<REQUEST, _>::new(&mut attributes))? };
+    Ok(attributes)
 }

@@ -47,5 +47,5 @@ mod walk;
 pub use error::{InvalidPath, PathError};
 pub use tree::{
     ArchiveSummary, CopyOptions, Format, MemberHeader, OpenedFile, Page, Root, SKIPPED_FILES_NAME,
-    Unwritable, Usage, remove_all,
+    Unwritable, Usage, file_usage, remove_all,
 };

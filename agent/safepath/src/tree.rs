@@ -39,7 +39,7 @@ pub(crate) use layer::is_evicted;
 pub use list::Page;
 pub use read::OpenedFile;
 pub use remove::remove_all;
-pub use usage::Usage;
+pub use usage::{Usage, file_usage};
 
 /// Paths below a root directory must not cross file systems.
 const MOUNT_CROSSING: MountCrossing = MountCrossing::OneMount;

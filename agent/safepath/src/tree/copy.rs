@@ -34,7 +34,7 @@ pub use self::single::Unwritable;
 use self::writeback::Writeback;
 use super::Root;
 use super::read::READ_FLAGS;
-use super::usage::BLOCK_BYTES;
+use super::usage::allocated_bytes;
 use crate::entry::size;
 use crate::error::PathError;
 use crate::ids::Credentials;
@@ -507,8 +507,7 @@ impl<'a> Target<'a> {
 
 /// The size of a file without its holes.
 fn stored_bytes(stat: &Stat) -> u64 {
-    let blocks = u64::try_from(stat.st_blocks).unwrap_or(0);
-    size(stat).min(blocks * BLOCK_BYTES)
+    size(stat).min(allocated_bytes(stat))
 }
 
 /// The permissions that a file may have in the place of another one.

@@ -1,18 +1,31 @@
 //! Disk usage of a tree.
 
 use std::collections::HashSet;
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::path::Path;
 
-use rustix::fs::{FileType, Stat};
+use rustix::fs::{FileType, Mode, OFlags, Stat, fstat};
 
 use super::Root;
+use super::read::READ_FLAGS;
 use crate::entry::size;
 use crate::error::PathError;
 use crate::exclusive_walk;
+use crate::kernel::file_attributes;
+use crate::kind::Kind;
 use crate::limits::LINKED_BYTES_MIN;
+use crate::openat::reopen;
 use crate::walk::{WalkEvent, walk};
 
 /// Unit of `st_blocks`.
-pub(super) const BLOCK_BYTES: u64 = 512;
+const BLOCK_BYTES: u64 = 512;
+/// Less space beyond the end of a file is not worth a question to its file system.
+const RESERVE_BYTES_MIN: u64 = 64 << 10;
+/// The most that XFS reserves for one file.
+const RESERVE_BYTES_MAX: u64 = 8 << 30;
+/// `FS_XFLAG_PREALLOC`, `_EXTSIZE` and `_COWEXTSIZE`: a program has asked for the space.
+const REQUESTED_FLAGS: u32 = 0x2 | 0x800 | 0x1_0000;
 
 /// Disk usage of a tree.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -32,9 +45,7 @@ pub struct Usage {
 
 impl Usage {
     /// `counted` has the inodes of the large files with several links.
-    fn add(&mut self, stat: &Stat, counted: &mut HashSet<u64>) {
-        let blocks = u64::try_from(stat.st_blocks).unwrap_or(0);
-        let mut bytes = blocks.saturating_mul(BLOCK_BYTES);
+    fn add(&mut self, stat: &Stat, mut bytes: u64, counted: &mut HashSet<u64>) {
         if FileType::from_raw_mode(stat.st_mode) == FileType::Directory {
             self.directories += 1;
         } else {
@@ -65,7 +76,10 @@ impl Root {
         let modified = walk(self.entries()?, &mut |event| {
             match event {
                 WalkEvent::Skipped(..) => usage.complete = false,
-                WalkEvent::Entry(found) => usage.add(&found.stat, &mut counted),
+                WalkEvent::Entry(found) => {
+                    let bytes = used_bytes(found.fd.as_fd(), &found.stat);
+                    usage.add(&found.stat, bytes, &mut counted);
+                }
             }
             Ok(())
         })?;
@@ -83,9 +97,41 @@ impl Root {
         };
         let mut counted = HashSet::new();
         exclusive_walk::visit(self.entries()?, &mut |_, stat| {
-            usage.add(stat, &mut counted);
+            usage.add(stat, allocated_bytes(stat), &mut counted);
             Ok(())
         })?;
         Ok(usage)
     }
+}
+
+/// The disk usage of one file, as [`Root::usage`] counts it. Follows links, also those in `/proc`.
+///
+/// # Errors
+/// If it cannot be opened.
+pub fn file_usage(path: &Path) -> io::Result<u64> {
+    let file = rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
+    Ok(used_bytes(file.as_fd(), &fstat(&file)?))
+}
+
+/// Leaves out what XFS has reserved by itself beyond the end of a growing file. That can be more
+/// than the file has, and XFS takes it back when the disk fills up.
+fn used_bytes(file: BorrowedFd<'_>, stat: &Stat) -> u64 {
+    let allocated = allocated_bytes(stat);
+    if Kind::of(stat) != Kind::File || allocated.saturating_sub(size(stat)) < RESERVE_BYTES_MIN {
+        return allocated;
+    }
+    let opened = reopen(file, READ_FLAGS).map_err(io::Error::from);
+    match opened.and_then(|file| file_attributes(file.as_fd())) {
+        Ok(xfs) if xfs.extents > 0 && xfs.flags & REQUESTED_FLAGS == 0 => {
+            // Extended attributes have blocks too.
+            let reserve_max = size(stat).saturating_mul(2).min(RESERVE_BYTES_MAX);
+            size(stat).max(allocated.saturating_sub(reserve_max))
+        }
+        Ok(_) | Err(_) => allocated,
+    }
+}
+
+pub(super) fn allocated_bytes(stat: &Stat) -> u64 {
+    let blocks = u64::try_from(stat.st_blocks).unwrap_or(0);
+    blocks.saturating_mul(BLOCK_BYTES)
 }

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use nix::sys::statfs::{HUGETLBFS_MAGIC, TMPFS_MAGIC, statfs};
 use runtime::usage::processes::written_bytes;
-use safepath::{Credentials, PathError, Root};
+use safepath::{Credentials, PathError, Root, file_usage};
 
 use super::measured_usage::{MeasuredUsage, measured_usage};
 
@@ -46,11 +46,11 @@ fn extra_file_usage(path: &Path, ids: &Credentials) -> Result<MeasuredUsage, Pat
             Err(PathError::Missing(_)) => Ok(MeasuredUsage::default()),
             opened => measured_usage(&opened?),
         },
-        Ok(metadata) => Ok(MeasuredUsage {
-            bytes: metadata.blocks().saturating_mul(BLOCK_BYTES),
+        Ok(metadata) if metadata.is_file() => Ok(MeasuredUsage {
+            bytes: file_usage(path).unwrap_or(0),
             ..MeasuredUsage::default()
         }),
-        Err(_) => Ok(MeasuredUsage::default()),
+        Ok(_) | Err(_) => Ok(MeasuredUsage::default()),
     }
 }
 
@@ -68,7 +68,8 @@ fn unlinked(pids: &BTreeSet<u32>, mount_points: &[PathBuf], max: usize) -> Measu
             && !is_in_memory(path)
             && !is_in_scratch(path, &metadata)
         {
-            let bytes = metadata.blocks().saturating_mul(BLOCK_BYTES);
+            // The descriptor may have been closed since.
+            let bytes = file_usage(path).unwrap_or(metadata.blocks().saturating_mul(BLOCK_BYTES));
             files.insert((metadata.dev(), metadata.ino()), bytes);
         }
     };
