@@ -98,7 +98,7 @@ part_long() {
 }
 part_site() {
     local package
-    for package in openmpi mpich pytorch-cpu apptainer conda r-parallelly groovy; do
+    for package in openmpi mpich pytorch-cpu apptainer conda r-parallelly r-clustermq groovy; do
         packaging/conda.sh "$package"
     done
     packaging/unpack-hpc.sh

@@ -45,17 +45,23 @@ def ip(*commands, enter=()):
 
 
 @contextlib.contextmanager
-def host(name, address):
-    """Yields the command that runs a program there."""
+def host(name, addresses):
+    """Yields the command that runs a program there. Its own name resolves as on Debian."""
+    address = addresses[name]
+    lines = {"localhost": "127.0.0.1"} | addresses | {name: "127.0.1.1"}
+    hosts = tempfile.NamedTemporaryFile("w", buffering=1)  # noqa: SIM115
+    hosts.write("".join(f"{address} {name}\n" for name, address in lines.items()))
+    os.chmod(hosts.name, 0o644)
     script = f'hostname {name} && echo $$ "$DOCKER_HOST" && exec sleep infinity'
-    argv = ["unshare", "--uts", "--net"]
+    argv = ["unshare", "--uts", "--net", "--mount"]
+    argv += ["sh", "-ec", 'mount --bind "$0" /etc/hosts; exec "$@"', hosts.name]
     if name.startswith("docker"):
         argv += [PACKAGING / "current-engine.sh", "run"]
         script = f"{PACKAGING}/images.sh {IMAGE} >&2 && {script}"
     holder = Process([*argv, "sh", "-c", script], name=name, stop_signal=signal.SIGTERM)
     try:
         pid, engine = holder.wait_until(lambda: holder.stdout.split(), "it has started")
-        enter = ["nsenter", "--target", pid, "--net", "--uts"]
+        enter = ["nsenter", "--target", pid, "--net", "--uts", "--mount"]
         ip(f"link add {name} up master lan type veth peer eth0 netns {pid}")
         ip("link set lo up", f"addr add {address}/24 dev eth0", "link set eth0 up", enter=enter)
         yield [*enter, "env", f"GODOCKER_RUNTIME__DOCKER_SOCKET={engine}"]
@@ -64,6 +70,7 @@ def host(name, address):
         holder.wait(check=False)
     finally:
         holder.stop()
+        hosts.close()
 
 
 class Cluster(Lab):
@@ -77,9 +84,7 @@ class Cluster(Lab):
             stack.callback(ip, "link delete lan")
             ip(f"addr add {HEAD_ADDRESS}/24 dev lan")
             addresses = {f"{runtime}{n}": f"{HEAD_ADDRESS}{n}" for n in range(1, count + 1)}
-            launchers = {
-                name: stack.enter_context(host(name, addresses[name])) for name in addresses
-            }
+            launchers = {name: stack.enter_context(host(name, addresses)) for name in addresses}
             # Jobs without an image do not see /tmp.
             shared = stack.enter_context(tempfile.TemporaryDirectory(prefix="shared.", dir=CACHE))
             site = stack.enter_context(cls.create(PROGRAMS, is_isolated=True))
@@ -87,13 +92,14 @@ class Cluster(Lab):
             site.launchers = launchers
             site.start_nodes()
             site.add_user()
-            stack.callback(lambda: [subprocess.run(["umount", "-l", it]) for it in site.mounts()])
             yield site
             site.cancel_all()
             wait_until(lambda: not site.mounts(), "the workers have unmounted the volumes", 90)
 
     def mounts(self):
-        points = (line.split()[1] for line in Path("/proc/mounts").read_text().splitlines())
+        holders = (self.launchers[name][2] for name in self.addresses)
+        tables = "".join(Path(f"/proc/{pid}/mounts").read_text() for pid in holders)
+        points = (line.split()[1] for line in tables.splitlines())
         return [point for point in points if point.startswith(f"{self.root}/")]
 
     def start_nodes(self):
@@ -108,8 +114,10 @@ class Cluster(Lab):
         self.admin("policy", "set", "--lease", "20s", "--lease-margin", "5s")
         self.admin("policy", "set", "--job-api", "confined")
         for name, address in self.addresses.items():
+            # The first two advertise their names, as by default.
+            advertised = address if name.endswith("3") else name
             self.launchers[name] += [
-                f"GODOCKER_NODE__ADVERTISE={address}",
+                f"GODOCKER_NODE__ADVERTISE={advertised}",
                 f"GODOCKER_NODE__PEER_LISTEN={address}:8400",
                 f"GODOCKER_HOOKS__DIR={self.root}/{name}",
                 "GODOCKER_RUNTIME__CPUS=4",

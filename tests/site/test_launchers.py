@@ -81,9 +81,7 @@ def slopes(output):
 
 
 def activate(package):
-    # No resolver knows the names of these hosts.
-    network = "GLOO_SOCKET_IFNAME=eth0 PET_LOCAL_ADDR=$(hostname -I | cut -d' ' -f1)"
-    return f"export {network} PATH={conda_prefix(package)}/bin:$PATH\n"
+    return f"export PATH={conda_prefix(package)}/bin:$PATH\n"
 
 
 def with_mpi(mpi, script):
@@ -104,6 +102,20 @@ def test_variables_of_torchrun(site, case):
     assert slopes(on_each_node(site, f"PATH=$PWD:$PATH\n{script}")) == expected
 
 
+def test_interface_is_selected_although_the_own_name_is_loopback(site):
+    script = "getent hosts $(hostname) | cut -d' ' -f1; echo $GLOO_SOCKET_IFNAME $HYDRA_IFACE"
+    assert on_each_node(site, script).split() == ["127.0.1.1", "eth0", "eth0"] * 2
+
+
+def test_library_needs_only_symbols_of_old_c_libraries(site):
+    """glibc 2.12, as in images of CentOS 6, has these."""
+    known = "abort bcmp calloc close environ execvpe memcmp memcpy memset open read strlen syscall"
+    on_each_node(site, "cp ${LD_PRELOAD##*[: ]} library$GO_RANK")
+    listed = site.shell("nm --dynamic --undefined-only library0")
+    needed = set(re.findall(r" U (\w+)", listed))
+    assert "syscall" in needed and needed <= set(known.split())
+
+
 @long
 @pytest.mark.parametrize("case", TORCHRUN)
 def test_real_torchrun(site, case):
@@ -115,12 +127,12 @@ def test_real_torchrun(site, case):
 @pytest.mark.parametrize(
     "command",
     [
-        "--export=GLOO_SOCKET_IFNAME,PET_LOCAL_ADDR,USER torchrun --standalone train.py",
+        "--export=USER torchrun --standalone train.py",
         "bash -c 'python -m torch.distributed.run --nnodes 1 train.py'",
     ],
 )
 def test_real_torchrun_alone_under_srun(site, command):
-    before = activate("pytorch-cpu") + "PET_LOCAL_ADDR=localhost"
+    before = activate("pytorch-cpu")
     assert slopes(site.output_of("-N 2", f"{before} srun {command}")) == ALONE
 
 

@@ -6,7 +6,7 @@ import signal
 
 import pytest
 
-from hosts import RUNTIMES, Cluster, conda_prefix, ip, processes_with
+from hosts import HEAD_ADDRESS, RUNTIMES, Cluster, conda_prefix, ip, processes_with
 from support.processes import wait_until
 
 long = pytest.mark.long
@@ -305,6 +305,14 @@ def test_r_uses_all_tasks(site):
     assert (
         site.output_of("-n 4", f'{conda_prefix("r-parallelly")}/bin/Rscript -e "{script}"') == "4"
     )
+
+
+@long
+def test_clustermq_runs_with_its_own_template(site):
+    options = f"options(clustermq.scheduler='slurm', clustermq.host='{HEAD_ADDRESS}')"
+    square = "clustermq::Q(function(x) x * x, x=1:3, n_jobs=2, memory=2048, timeout=120)"
+    settings = f"PATH={conda_prefix('r-clustermq')}/bin:$PATH GOCTL_SLURM_NETWORK=host"
+    assert site.shell(f'{settings} Rscript -e "{options}; cat(unlist({square}))"') == "1 4 9"
 
 
 def test_script_finds_its_path_and_cluster(site):

@@ -7,7 +7,7 @@
 #[path = "../../shim/src/launcher.rs"]
 pub mod launcher;
 
-use core::ffi::{CStr, c_char, c_int, c_long, c_ulong};
+use core::ffi::{CStr, c_char, c_int, c_long};
 use core::ptr::null;
 use core::slice::from_raw_parts_mut;
 
@@ -20,7 +20,9 @@ const COMMAND_LINE_BYTES_MAX: usize = 6 << 20;
 const NAME_BYTES_MAX: usize = 4096;
 /// A program with more variables gets them unchanged.
 const VARIABLES_MAX: usize = 2048;
-const AT_EXECFN: c_ulong = 31;
+const AT_EXECFN: usize = 31;
+/// More than Linux has in an auxiliary vector.
+const AUXILIARY_ENTRIES_MAX: usize = 64;
 #[cfg(target_arch = "x86_64")]
 const SYS_EXECVE: c_long = 59;
 #[cfg(any(target_arch = "aarch64", target_arch = "riscv64"))]
@@ -33,7 +35,6 @@ unsafe extern "C" {
     fn open(path: *const c_char, flags: c_int, ...) -> c_int;
     fn read(file: c_int, buffer: *mut u8, length: usize) -> isize;
     fn close(file: c_int) -> c_int;
-    fn getauxval(kind: c_ulong) -> *const u8;
     fn syscall(number: c_long, ...) -> c_long;
     fn execvpe(file: *const c_char, argv: Strings, env: Strings) -> c_int;
     fn calloc(count: usize, size: usize) -> *mut u8;
@@ -59,11 +60,10 @@ unsafe extern "C" fn pass_on_launcher() {
             return;
         }
         fill(&mut shim, dir.iter().chain(b"/goshim").copied());
-        let own = [
-            shim.as_ptr(),
-            c"launcher".as_ptr().cast(),
-            getauxval(AT_EXECFN),
-        ];
+        let Some(program) = executed_path() else {
+            return;
+        };
+        let own = [shim.as_ptr(), c"launcher".as_ptr().cast(), program];
         let words = command_line(from_raw_parts_mut(buffer, size)).map(<[u8]>::as_ptr);
         let argv = from_raw_parts_mut(argv.cast(), size / 8);
         fill(argv, own.into_iter().chain(words));
@@ -113,15 +113,34 @@ extern "C" fn __asan_default_options() -> *const c_char {
 
 /// The words that fit into the buffer. Only glibc would pass them to a constructor.
 fn command_line(buffer: &mut [u8]) -> impl Iterator<Item = &[u8]> {
+    let words = read_file(c"/proc/self/cmdline", buffer).split_inclusive(|byte| *byte == 0);
+    words.filter_map(|word| word.strip_suffix(b"\0"))
+}
+
+/// The path that was passed to `execve`. glibc has `getauxval` only since 2.16.
+fn executed_path() -> Option<*const u8> {
+    const WORD_BYTES: usize = size_of::<usize>();
+    let mut buffer = [0; AUXILIARY_ENTRIES_MAX * 2 * WORD_BYTES];
+    let (words, _) = read_file(c"/proc/self/auxv", &mut buffer).as_chunks::<WORD_BYTES>();
+    let (entries, _) = words.as_chunks::<2>();
+    let [_, value] = entries
+        .iter()
+        .find(|[kind, _]| usize::from_ne_bytes(*kind) == AT_EXECFN)?;
+    Some(core::ptr::with_exposed_provenance(usize::from_ne_bytes(
+        *value,
+    )))
+}
+
+/// As much of a file of `/proc` as fits into the buffer; nothing after an error.
+fn read_file<'a>(path: &CStr, buffer: &'a mut [u8]) -> &'a [u8] {
     // SAFETY: `read` writes no more than the length of the buffer.
     let length = unsafe {
-        let file = open(c"/proc/self/cmdline".as_ptr(), 0);
+        let file = open(path.as_ptr(), 0);
         let length = read(file, buffer.as_mut_ptr(), buffer.len());
         close(file);
         usize::try_from(length).unwrap_or(0)
     };
-    let words = buffer[..length].split_inclusive(|byte| *byte == 0);
-    words.filter_map(|word| word.strip_suffix(b"\0"))
+    &buffer[..length]
 }
 
 /// The directory of `goshim` and this library.

@@ -2,6 +2,7 @@
 
 mod compat;
 mod launchers;
+pub(crate) mod own_address;
 
 use std::collections::BTreeMap;
 

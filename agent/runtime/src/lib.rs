@@ -51,6 +51,7 @@ pub use atomic_file::write_atomically;
 pub use blocking::{blocking, in_place, on_blocking_threads};
 pub use credentials::CredentialProvider;
 pub use environment::DEFAULT_PATH;
+pub use environment::own_address::resolve_nodes;
 pub use image_source::{ImageContent, ImageSource};
 
 /// Path of the secrets in the container.

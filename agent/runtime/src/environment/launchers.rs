@@ -3,7 +3,6 @@
 //! `goshim` adapts them to the arguments when a launcher starts (ADR 55).
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use model::cluster::policy::Network;
 use model::jobs::assignment::Assignment;
@@ -172,15 +171,12 @@ fn is_bridge_of_engine(name: &str) -> bool {
 
 /// Selects the network on which the nodes reach each other.
 fn network(assignment: &Assignment) -> Defaults {
-    let own = assignment
-        .hosts()
-        .get(assignment.attempt.task.index as usize)
-        .and_then(|host| host.address.parse::<IpAddr>().ok());
     let mut defaults = Defaults::new();
     let (mut excluded, mut bridges) = (Vec::new(), Vec::new());
     if assignment.spec.network != Some(Network::Host) {
         return vec![(shim::NO_NETWORK_VARIABLE, "1".into())];
     }
+    let own = super::own_address::of(assignment);
     for interface in getifaddrs().into_iter().flatten() {
         let ipv4 = |address: Option<nix::sys::socket::SockaddrStorage>| {
             Some(address?.as_sockaddr_in()?.ip())

@@ -391,6 +391,7 @@ impl AttemptRunner {
                 if !shared.runtime.uses_workdir() {
                     return shared.runtime.create(&assignment, &attempt_dir).await;
                 }
+                Box::pin(runtime::resolve_nodes(&assignment)).await;
                 let dir = || attempt_dir.clone();
                 if must_be_closed {
                     ensure_closed(shared.clone(), dir()).await?;
