@@ -411,4 +411,8 @@ impl Runtime for DockerRuntime {
     async fn probe(&self) -> Result<(), RuntimeError> {
         self.probe_engine().await
     }
+
+    async fn probe_gpus(&self, ids: &[String]) -> Result<BTreeMap<String, String>, RuntimeError> {
+        self.find_unusable_gpus(ids).await
+    }
 }

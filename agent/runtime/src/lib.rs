@@ -31,6 +31,7 @@ pub mod shim;
 pub mod systemd;
 pub mod usage;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -280,6 +281,12 @@ pub trait Runtime: Send + Sync {
 
     /// Health check: starts and removes a test container that belongs to no job.
     async fn probe(&self) -> Result<(), RuntimeError>;
+
+    /// Those of these GPUs that a test container cannot get, each with the cause and its remedy.
+    /// Fails if that cannot be told, as with an engine that starts no container at all.
+    async fn probe_gpus(&self, _ids: &[String]) -> Result<BTreeMap<String, String>, RuntimeError> {
+        Ok(BTreeMap::new())
+    }
 }
 
 /// The paths by which a job may know this working directory of the host.

@@ -21,6 +21,7 @@ pub(super) async fn run(config: &Config, cluster: ClusterId, node: NodeId) -> Ve
     let mut options = DockerConfig::new(socket.clone(), cluster, node);
     options.network = config.runtime.docker_network.clone();
     options.shims = DataDir(config.node.data_dir.clone()).shims();
+    options.gpu_cdi_kind = config.runtime.gpu_cdi_kind.clone();
     options.timeouts.probe = PROBE_TIMEOUT;
     match DockerRuntime::connect(options).await {
         Ok(docker) => {
@@ -31,10 +32,29 @@ pub(super) async fn run(config: &Config, cluster: ClusterId, node: NodeId) -> Ve
             );
             let probe = docker.probe().await;
             results.push(container(probe.err().map(|error| error.to_string())));
+            results.extend(snap(&docker.engine_info().root_dir));
+            results.extend(gpus_in_container(config, &docker).await);
             results
         }
         Err(error) => vec![unavailable(config, &socket, &error.to_string())],
     }
+}
+
+/// `None` unless the node has GPUs that a container cannot get.
+async fn gpus_in_container(config: &Config, docker: &DockerRuntime) -> Option<CheckResult> {
+    let gpus = crate::gpus::offered(&config.runtime.gpus).await.ok()?;
+    let ids = Vec::from_iter(gpus.into_iter().map(|gpu| gpu.id));
+    let (id, fault) = docker.probe_gpus(&ids).await.ok()?.pop_first()?;
+    let detail = format!("a test container cannot get the GPU {id}");
+    Some(CheckResult::warn("gpus in containers", detail, fault))
+}
+
+/// The snap can mount only files in home directories, and refuses `no-new-privileges`.
+fn snap(root_dir: &str) -> Option<CheckResult> {
+    let detail = "Docker is installed as a snap, whose confinement lets it run no job";
+    let hint = "save its images and volumes, run snap remove docker, and install docker.io";
+    let is_snap = root_dir.starts_with("/var/snap/");
+    is_snap.then(|| CheckResult::warn("snap", detail, hint))
 }
 
 /// The engine does not relabel the files that jobs mount, and a warm task cannot take on the label
@@ -137,6 +157,12 @@ fn evaluate(info: &EngineInfo) -> Vec<CheckResult> {
 mod tests {
     use super::*;
     use crate::check::result::CheckStatus;
+
+    #[test]
+    fn snap_is_known_by_its_data_directory() {
+        assert!(snap("/var/snap/docker/common/var-lib-docker").is_some());
+        assert!(snap("/var/lib/docker").is_none());
+    }
 
     #[test]
     fn failed_container_probe_fails_the_check() {

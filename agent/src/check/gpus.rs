@@ -60,7 +60,7 @@ pub(super) async fn run(config: &Config) -> Option<CheckResult> {
             "run nvidia-modprobe -u -c 0 at each boot",
         ));
     }
-    // By these links, systemd restores the access of containers to their devices.
+    // Some versions of runc name the devices of a container to systemd only by these links.
     if uses_docker && Path::new("/run/systemd/system").exists() && is_missing("/dev/char/195:255") {
         let detail = format!("{count} found, but a reload of systemd can take them from jobs");
         let hint = "run nvidia-ctk system create-dev-char-symlinks --create-all at each boot";

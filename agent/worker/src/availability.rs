@@ -2,6 +2,7 @@
 //! (ADR 62). It only reads of other processes.
 
 mod directory;
+mod gpu_probe;
 mod gpus;
 mod load;
 mod mounts;

@@ -188,12 +188,11 @@ fn host_config(
     let has_rdma = network == HOST_NETWORK && !config.rdma_devices.is_empty();
     let memory = i64::try_from(resources.memory.0).unwrap_or(i64::MAX);
     let nano_cpus = resources.cpu.min(machine.cpus).0.saturating_mul(1_000_000);
-    HostConfig {
+    let mut host = HostConfig {
         memory: Some(memory),
         // Equal to `memory`, which disables swap.
         memory_swap: Some(memory),
         nano_cpus: Some(i64::try_from(nano_cpus).unwrap_or(i64::MAX)),
-        device_requests: devices::gpus(&assignment.gpus, &config.gpu_cdi_kind, machine.cdi_devices),
         devices: has_rdma.then(|| devices::mappings(&config.rdma_devices)),
         ulimits: has_rdma.then(|| vec![devices::memlock()]),
         pids_limit: Some(i64::from(config.pids_max)),
@@ -219,7 +218,10 @@ fn host_config(
         }),
         auto_remove: Some(false),
         ..HostConfig::default()
-    }
+    };
+    let gpus = &assignment.gpus;
+    devices::add_gpus(&mut host, gpus, &config.gpu_cdi_kind, machine.cdi_devices);
+    host
 }
 
 /// Docker's network mode without a network.

@@ -5,10 +5,11 @@
 //! that nothing is pulled. The only process is the shim, which exits at once without
 //! arguments.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::time::Duration;
 
-use agent_core::runtime_error::RuntimeError;
+use agent_core::runtime_error::{RuntimeError, first_line};
 use bollard::models::{ContainerCreateBody, HostConfig};
 use model::{ClusterId, NodeId};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -16,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::config::DockerConfig;
 use super::engine::ApiError;
 use super::read_only_mount::ReadOnlyMount;
-use super::{DockerRuntime, container};
+use super::{DockerRuntime, container, devices};
 use crate::shim::container::executable;
 
 /// The empty image.
@@ -25,6 +26,8 @@ pub(super) const IMAGE: &str = "godocker/probe:1";
 const MOUNT_SOURCE: &str = "probe";
 /// Memory limit in bytes: more than the smallest that the engine allows.
 const MEMORY: i64 = 32 << 20;
+/// The same with GPUs, whose hooks run in the container.
+const MEMORY_WITH_GPUS: i64 = 512 << 20;
 /// Poll interval while the container is running.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -34,12 +37,36 @@ impl DockerRuntime {
         let _only_probe = self.probe_lock.lock().await;
         self.engine.check_version().await;
         let started_at = Instant::now();
-        let outcome = self.probe_within(self.probe_deadline.current()).await;
+        let outcome = self.probe_within(self.probe_deadline.current(), &[]).await;
         self.probe_deadline.record(started_at.elapsed(), &outcome);
         outcome
     }
 
-    async fn probe_within(&self, limit: Duration) -> Result<(), RuntimeError> {
+    /// See [`crate::Runtime::probe_gpus`].
+    pub(super) async fn find_unusable_gpus(
+        &self,
+        ids: &[String],
+    ) -> Result<BTreeMap<String, String>, RuntimeError> {
+        let mut faults = BTreeMap::new();
+        if ids.len() > 1 && self.probe_with(ids).await.is_ok() {
+            return Ok(faults);
+        }
+        for id in ids {
+            if let Err(error) = self.probe_with(std::slice::from_ref(id)).await {
+                // The fault is that of the GPU only if a container without it starts.
+                Box::pin(self.probe_engine()).await?;
+                faults.insert(id.clone(), describe_fault(&error));
+            }
+        }
+        Ok(faults)
+    }
+
+    async fn probe_with(&self, gpus: &[String]) -> Result<(), RuntimeError> {
+        let _only_probe = self.probe_lock.lock().await;
+        Box::pin(self.probe_within(self.probe_deadline.current(), gpus)).await
+    }
+
+    async fn probe_within(&self, limit: Duration, gpus: &[String]) -> Result<(), RuntimeError> {
         let (config, engine) = (&self.config, &self.engine);
         let name = name(config.cluster, config.node);
         let budget = ProbeClock {
@@ -57,7 +84,18 @@ impl DockerRuntime {
         budget
             .run("create network", self.ensure_network(&config.network))
             .await?;
-        let created = engine.create(&name, body(config, &mount));
+        let mut body = body(config, &mount);
+        if let Some(host) = &mut body.host_config
+            && !gpus.is_empty()
+        {
+            let listed = budget
+                .run("info", Box::pin(engine.info()))
+                .await?
+                .cdi_devices;
+            host.memory = Some(MEMORY_WITH_GPUS);
+            devices::add_gpus(host, gpus, &config.gpu_cdi_kind, &listed);
+        }
+        let created = engine.create(&name, body);
         Box::pin(budget.run("create", with_call("create", created))).await?;
         let started = engine.start(&name);
         budget.run("start", with_call("start", started)).await?;
@@ -95,6 +133,15 @@ impl ProbeClock {
         let result = timeout_at(self.deadline, step).await;
         result.unwrap_or(Err(RuntimeError::TimedOut { call, seconds }))
     }
+}
+
+fn describe_fault(error: &RuntimeError) -> String {
+    format!(
+        "Docker cannot give it to a container ({}). Install the container toolkit of its maker, \
+         and restart Docker. After an upgrade of the driver, write the CDI file again, as with \
+         nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml",
+        first_line(&error.to_string())
+    )
 }
 
 async fn with_call<T>(

@@ -17,6 +17,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
+use super::gpu_probe::GpuProbe;
 use super::{RELEASE_DELAY, Started, Watcher};
 
 /// The least time between two surveys that no start has asked for.
@@ -61,6 +62,7 @@ struct Survey {
     processes: BTreeMap<String, Vec<GpuProcess>>,
     /// When each GPU was last found in use, and by whom.
     used: BTreeMap<String, (Instant, String)>,
+    probe: GpuProbe,
 }
 
 impl Watcher {
@@ -101,8 +103,8 @@ impl Watcher {
                 self.gpu_attempts(),
                 Instant::now(),
             );
-            let is_complete =
-                asked > *self.gpus.answered.borrow() || begin >= due || before.is_empty();
+            let is_asked = asked > *self.gpus.answered.borrow();
+            let is_complete = is_asked || begin >= due || before.is_empty();
             survey.read_cards(offered, is_complete).await;
             if is_complete
                 || before
@@ -111,7 +113,11 @@ impl Watcher {
             {
                 survey.read_processes().await;
             }
+            let mut probing = Duration::ZERO;
             if is_complete {
+                let probe_begin = Instant::now();
+                self.probe(&mut survey, is_asked).await;
+                probing = probe_begin.elapsed();
                 self.judge(&mut survey, &before).await;
                 due = Instant::now() + SURVEY_INTERVAL;
             }
@@ -120,7 +126,8 @@ impl Watcher {
                 .filter_map(|it| Some((it.dir.attempt, self.usage_of(&survey, it)?)));
             self.gpus.usage.send_replace(usages.collect());
             self.gpus.answered.send_replace(asked);
-            let idle = (begin.elapsed() * IDLE_FACTOR).clamp(SURVEY_INTERVAL, IDLE_PAUSE_MAX);
+            let querying = begin.elapsed().saturating_sub(probing);
+            let idle = (querying * IDLE_FACTOR).clamp(SURVEY_INTERVAL, IDLE_PAUSE_MAX);
             let (end, is_any_withheld) = (Instant::now(), !self.withheld.borrow().gpus.is_empty());
             while self.gpus.asked.load(Ordering::Relaxed) == asked {
                 let pause = match (self.gpu_attempts().is_empty(), is_any_withheld) {
@@ -136,6 +143,16 @@ impl Watcher {
                 }
             }
         }
+    }
+
+    async fn probe(&self, survey: &mut Survey, is_asked: bool) {
+        if self.config.gpu_busy.is_none() {
+            return;
+        }
+        // The hook of a container could hang on a faulty card.
+        let ids = self.config.info.gpus.iter().map(|gpu| gpu.id.clone());
+        let sound = Vec::from_iter(ids.filter(|id| survey.fault(id).is_none()));
+        survey.probe.refresh(&*self.runtime, &sound, is_asked).await;
     }
 
     fn gpu_attempts(&self) -> Vec<Started> {
@@ -164,6 +181,7 @@ impl Watcher {
             let used = used.map(|(_, who)| (GpuCondition::UsedOutside, who.clone()));
             let fault = survey
                 .fault(&gpu.id)
+                .or_else(|| survey.probe.faults.get(&gpu.id).cloned())
                 .map(|fault| (GpuCondition::Faulty, fault));
             found.extend(fault.or(used).map(|condition| (gpu.id.clone(), condition)));
         }

@@ -121,7 +121,12 @@ fn jobs_get_instances_and_cards_by_their_sizes() -> anyhow::Result<()> {
 #[test]
 fn engine_receives_a_device_request_for_configured_gpus() -> anyhow::Result<()> {
     let engine = shared_engine()?;
-    let live = LiveCluster::with(&engine, 1, &[("GODOCKER_RUNTIME__GPUS", "0:t4,7:a100")])?;
+    let settings = [
+        ("GODOCKER_RUNTIME__GPUS", "0:t4,7:a100"),
+        // Otherwise the node would withhold them.
+        ("GODOCKER_RUNTIME__GPU_BUSY_MIB", "0"),
+    ];
+    let live = LiveCluster::with(&engine, 1, &settings)?;
     let all = ["-e", "NVIDIA_VISIBLE_DEVICES=all"];
     let without = submit(&live, &all, "echo $NVIDIA_VISIBLE_DEVICES")?;
     live.wait_finished(without)?;
