@@ -30,6 +30,8 @@ WHOLE_DIRECTORY = "_all"
 NAME_BYTES_MAX = 200
 # The attributes of entries that are no fields of their lines.
 UNWRITTEN = ("job", "task", "unknown")
+# `isinstance` takes no type with parameters.
+CONTAINERS: dict[object, type] = {list[str]: list, dict[str, str]: dict}
 
 
 @dataclass(kw_only=True)
@@ -269,7 +271,7 @@ def _fill(entry: AnyEntry, fields: dict[str, Any]) -> AnyEntry:
     for name, value in fields.items():
         if name in UNWRITTEN or name not in types:
             entry.unknown[name] = value
-        elif isinstance(value, list if types[name] == list[str] else types[name]):
+        elif isinstance(value, CONTAINERS.get(types[name]) or types[name]):
             setattr(entry, name, value)
         else:
             raise ValueError(f"{name} has a wrong type")
