@@ -43,10 +43,14 @@ def test_keep_on_is_refused(study, options, cause):
 
 
 def test_read_only_file_system_is_named(study):
-    folder = study.site.directory("frozen")
+    # A node would no longer use the volume `data` after an unmount within it.
+    folder = study.site.root / "frozen"
+    folder.mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "-o", "ro", "tmpfs", folder], check=True)
     try:
-        assert "read-only file system" in check(study, "--output=o:data/frozen/o")
+        study.site.admin("volume", "set", "frozen", "--path", folder, "--mount", "/srv", "--rw")
+        study.goctl("files", "ls", "frozen:")
+        assert "read-only file system" in check(study, "--output=o:frozen/o")
     finally:
         subprocess.run(["umount", "--lazy", folder], check=True)
 
