@@ -7,7 +7,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .PHONY: help setup build demo check test test-vm mutants fuzz-api test-robustness bench package docs \
-    compare-policies screenshots reference lint check-clients advisories fmt images engine stop clean
+    compare-policies screenshots reference lint clients test-clients advisories fmt images engine stop clean
 
 # Arguments for the script, e.g. make test ARGS='-E "package(raft)"', or make demo ARGS=--keep
 ARGS ?=
@@ -78,6 +78,13 @@ package: ## build and check .deb, .rpm, a tarball and an image in dist/ (slow)
 	@packaging/package.sh dist
 	@packaging/package/check.sh dist
 
+clients: ## build goctl and wheels for Linux, Windows and macOS in dist/; needs micromamba
+	@packaging/clients.sh $(ARGS)
+
+test-clients: build ## try the files of `make clients`: a wheel, and goctl for Windows under Wine
+	@packaging/setup.sh
+	@tests/laptops/run.sh $(ARGS)
+
 docs: ## build the documentation as a book, outside the clone
 	@$(ENV); mdbook=$$GODOCKER_CACHE/mdbook/bin/mdbook; \
 	[ -x "$$mdbook" ] || env -u CARGO_TARGET_DIR \
@@ -102,9 +109,6 @@ lint: ## check format, clippy and code structure; changes nothing
 	@# Checked one by one: in a workspace build, a package also gets the features that others enable.
 	@$(ENV); for manifest in $$(git ls-files '*/Cargo.toml'); do \
 	    echo "$$manifest"; cargo check --locked --manifest-path "$$manifest" || exit 1; done
-
-check-clients: ## check that goctl compiles for macOS and Windows; needs micromamba
-	@packaging/check-clients.sh $(ARGS)
 
 advisories: ## check the dependencies for known vulnerabilities; needs the network
 	@packaging/deny.sh advisories

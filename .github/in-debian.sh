@@ -8,6 +8,8 @@ cd "$(dirname "$0")/.."
 rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
 # Builds need the space of these.
 sudo rm -rf /usr/local/lib/android /usr/share/dotnet
+# Apptainer creates user namespaces without root, which Ubuntu 24.04 restricts.
+sudo sysctl --write kernel.apparmor_restrict_unprivileged_userns=0
 sudo install -d -m 1777 /mnt/tmp
 exec docker run --rm --init --privileged --cgroupns host --env CI --workdir /source \
     --volume "$PWD:/source" --volume /mnt/godocker:/var/cache/godocker --volume /mnt/tmp:/tmp \

@@ -18,34 +18,14 @@ START_SECONDS=60
 
 fail() { printf 'current engine: %s\n' "$@" >&2; exit 1; }
 
-# Downloads packages of the suite to the current directory, with package lists of its own.
-download() {
-    local mirror options keyring=/usr/share/keyrings/debian-archive-keyring.gpg
-    # shellcheck disable=SC2016 # placeholders of apt
-    mirror=$(apt-get indextargets --format '$(LABEL) $(REPO_URI)' |
-        awk '$1 == "Debian" && NF == 2 { uri = $2 } END { print uri }')
-    mkdir -p lists/partial cache/archives/partial empty
-    : >status
-    echo "deb [signed-by=$keyring] ${mirror:-http://deb.debian.org/debian} $ENGINE_SUITE main" >list
-    options=(-o "Dir::Etc::sourcelist=$PWD/list" -o "Dir::Etc::sourceparts=$PWD/empty"
-        -o "Dir::State::lists=$PWD/lists" -o "Dir::State::status=$PWD/status"
-        -o "Dir::Cache=$PWD/cache" -o APT::Sandbox::User=root -o Acquire::Languages=none)
-    apt-get -qq "${options[@]}" update && apt-get -qq "${options[@]}" download "$@"
-}
-
 install_engine() (
-    local package libraries loader
+    local libraries loader
     [ ! -e "$PREFIX/complete" ] || return 0
     rm -rf "$PREFIX"
-    mkdir -p "$PREFIX/download"
-    cd "$PREFIX/download"
-    download docker.io docker-cli containerd runc libc6 libseccomp2 libgcc-s1 ||
+    "$_godocker_here/unpack-debian.sh" "$ENGINE_SUITE" "$PREFIX" \
+        docker.io docker-cli containerd runc libc6 libseccomp2 libgcc-s1 ||
         fail "cannot download Docker from Debian $ENGINE_SUITE: check the network"
-    for package in ./*.deb; do
-        dpkg --extract "$package" "$PREFIX"
-    done
     cd "$PREFIX"
-    rm -rf download
     # runc needs the C library of its own suite.
     libraries=$PREFIX/usr/lib/$(uname -m)-linux-gnu
     loader=$(compgen -G "$libraries/ld-linux*")

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Builds the packages for this machine's architecture, amd64 or arm64. Called by `make package`.
 #
-#   packaging/package.sh [OUT_DIR]     default: dist. Replaces earlier packages in it.
+#   packaging/package.sh [OUT_DIR]     default: dist. Replaces earlier packages in it. If it has the
+#                                      files of `make clients`, they become godocker-downloads.
 #
 #   GODOCKER_BIN_DIR    packs the goagent and goctl of this directory, with fast compression,
 #                       instead of building them. cargo is not called.
@@ -56,6 +57,9 @@ expand() {
         -e "s/@CLUSTER_VERSIONS@/$cluster_versions/"
 }
 
+# True for a package that is the same for all architectures of nodes.
+has_no_program() { [[ $1 == godocker-@(slurm|downloads) ]]; }
+
 # Adds what only the .deb of the agent has to its root $1.
 add_deb_scripts() {
     local script
@@ -80,7 +84,7 @@ build_deb() {
             gzip -9 --no-name >"$docs/changelog.gz"
         [ ! -f "$from/$package.lintian" ] ||
             put "$from/$package.lintian" "$root/usr/share/lintian/overrides/$package"
-        if [ "$package" = godocker-slurm ]; then
+        if has_no_program "$package"; then
             architecture=all
         else
             cp "$work/stage/third-party-licenses.gz" "$docs"
@@ -104,7 +108,7 @@ build_rpm() {
         root=$top/stage/$package
         cp --archive --link "$work/stage/$package" "$root"
         put LICENSE "$root/usr/share/licenses/$package/LICENSE"
-        [ "$package" != godocker-slurm ] || continue
+        ! has_no_program "$package" || continue
         cp "$work/stage/third-party-licenses.gz" "$root/usr/share/licenses/$package"
         mv "$root"/usr/share/zsh/{vendor-completions,site-functions}
     done
@@ -116,7 +120,7 @@ build_rpm() {
         --define 'use_source_date_epoch_as_buildtime 1' \
         --define 'clamp_mtime_to_source_date_epoch 1' \
         --define "godocker_version $version" --define "godocker_stage $top/stage" \
-        --define "godocker_maintainer $maintainer" \
+        --define "godocker_maintainer $maintainer" --define "godocker_downloads ${#clients[@]}" \
         --define "godocker_date $(build_date '+%a %b %d %Y')" "$top/godocker.spec"
     mv "$top"/RPMS/*/*.rpm "$work/out"
 }
@@ -171,12 +175,19 @@ build_image() {
         >"$work/out/godocker-head-image-$version-$arch.tar.gz"
 }
 
+# Prints the files that `make clients` has written to the directory $1 for this source tree.
+client_files() {
+    compgen -G "$1/goctl-$source_version-*" || true
+    compgen -G "$1/godocker-$source_version-*.whl" || true
+}
+
 case $(uname -m) in
     x86_64) arch=amd64 ;;
     aarch64) arch=arm64 ;;
     *) fail "the architecture $(uname -m) is not supported: use amd64 or arm64" ;;
 esac
-version=${PACKAGE_VERSION:-$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)}
+source_version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
+version=${PACKAGE_VERSION:-$source_version}
 # For dpkg and rpm, 1.0.0~rc.1 comes before 1.0.0.
 version=${version//-/\~}
 [[ $version =~ ^[0-9][0-9A-Za-z.+~]*$ ]] || fail "invalid version $version: use the form 1.2.3"
@@ -207,7 +218,12 @@ cluster_versions=$("$bin_dir/goagent" --config /dev/null package cluster-version
 work=$(mktemp --directory "$GODOCKER_CACHE/.package.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 mkdir "$work/out"
+mapfile -t clients < <(client_files "$out_dir")
 stage "$work/stage"
+if [ ${#clients[@]} -gt 0 ]; then
+    PACKAGES+=' godocker-downloads'
+    stage_downloads "$work/stage/godocker-downloads" "${clients[@]}"
+fi
 for format in $formats; do
     "build_$format"
 done

@@ -16,7 +16,7 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/make
         with:
-          arguments: package
+          arguments: clients package
           cache: package
       - uses: actions/upload-artifact@v4
         with:

@@ -28,7 +28,7 @@ holds() { "$@" >/dev/null || fail "false: $*"; }
 
 install_deb() { dpkg --force-depends --install /run/dist/godocker-*.deb; }
 upgrade_deb() { dpkg --force-depends --install /run/dist/godocker-agent_*.deb; }
-remove_deb() { dpkg --purge godocker-agent godocker-slurm godocker-client; }
+remove_deb() { dpkg --purge godocker-{agent,slurm,client,downloads}; }
 install_rpm() { rpm --nodeps --install /run/dist/godocker-*.rpm; }
 upgrade_rpm() { rpm --nodeps --reinstall /run/dist/godocker-agent-*.rpm; }
 remove_rpm() { rpm --nodeps --erase godocker-agent godocker-slurm godocker-client; }

@@ -121,6 +121,11 @@ stage_slurm() {
     done
 }
 
+# Stages the files $2… of `make clients` in $1. Heads offer them for download, and never run them.
+stage_downloads() {
+    install -D --mode=644 --target-directory "$1/usr/share/godocker-downloads" "${@:2}"
+}
+
 # Stages one directory per package in $1.
 stage() {
     stage_agent "$1/godocker-agent"

@@ -47,6 +47,18 @@ Conflicts:      slurm
 GO-Docker runs the batch jobs of many users in containers on a cluster.
 This package contains sbatch, squeue and other commands as links to goctl.
 
+%if %{godocker_downloads}
+%package downloads
+Summary:        Batch scheduler for containers: clients for download
+Group:          Applications/System
+BuildArch:      noarch
+AutoReqProv:    no
+
+%description downloads
+GO-Docker runs the batch jobs of many users in containers on a cluster.
+This package contains goctl for Linux, Windows and macOS, which heads offer.
+%endif
+
 %install
 mkdir -p %{buildroot}
 cp --archive --link %{godocker_stage}/godocker-*/. %{buildroot}
@@ -115,6 +127,12 @@ fi
 /usr/share/man/man1/s*
 /usr/share/man/man1/godocker-slurm.1.gz
 %license /usr/share/licenses/godocker-slurm
+
+%if %{godocker_downloads}
+%files downloads
+/usr/share/godocker-downloads
+%license /usr/share/licenses/godocker-downloads
+%endif
 
 %changelog
 * %{godocker_date} %{godocker_maintainer} - %{godocker_version}-1
