@@ -146,9 +146,20 @@ pub(crate) fn create_link(target: &Path, path: &Path, replaces: bool) -> io::Res
 
 /// True if the name, joined to a directory, is an entry of that directory.
 pub(crate) fn is_file_name(name: &str) -> bool {
-    // Windows drops dots and spaces from the end of a name.
-    let is_special = cfg!(windows) && (name.contains(['\\', ':']) || name.ends_with(['.', ' ']));
+    let is_special = cfg!(windows) && is_special_on_windows(name);
     !matches!(name, "" | "." | "..") && !name.contains(['/', '\0']) && !is_special
+}
+
+/// True if Windows refuses the name, or takes it for another one, a stream or a device.
+fn is_special_on_windows(name: &str) -> bool {
+    let stem = name.split('.').next().unwrap_or_default();
+    let stem = stem.trim_end_matches(' ').to_ascii_uppercase();
+    let is_device = match stem.strip_prefix("COM").or(stem.strip_prefix("LPT")) {
+        Some(number) => number.chars().count() == 1 && "123456789¹²³".contains(number),
+        None => ["CON", "CONIN$", "CONOUT$", "PRN", "AUX", "NUL"].contains(&stem.as_str()),
+    };
+    let is_forbidden = |c: char| c < ' ' || r#"\:<>"|?*"#.contains(c);
+    is_device || name.contains(is_forbidden) || name.ends_with(['.', ' '])
 }
 
 #[cfg_attr(windows, expect(unused_variables, reason = "Windows has no modes"))]
@@ -182,6 +193,24 @@ pub(crate) fn walk_error(error: walkdir::Error) -> (PathBuf, io::Error) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn devices_and_forbidden_characters_are_special_on_windows() {
+        for name in [
+            "NUL",
+            "aux.txt",
+            "Com1 .tar.gz",
+            "lpt²",
+            "a?b",
+            "a\tb",
+            "dot.",
+        ] {
+            assert!(is_special_on_windows(name), "{name}");
+        }
+        for name in ["null", "auxin.txt", "COM", "COM12", "a.nul", ".config", "é"] {
+            assert!(!is_special_on_windows(name), "{name}");
+        }
+    }
 
     #[test]
     fn names_and_links_cannot_leave_the_directory() {

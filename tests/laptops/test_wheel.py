@@ -1,0 +1,34 @@
+"""The wheel for Linux, on a computer that has nothing else of this project."""
+
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+from nodes import PASSWORD
+
+ROOT = Path(__file__).resolve().parents[2]
+
+
+def test_wheel_runs_the_first_command_of_the_readme(login, packages, tmp_path):
+    packages.add_wheel("tabulate", "1.0")
+    [wheel] = ROOT.glob("dist/godocker-*-manylinux*.whl")
+    laptop = shutil.copytree(ROOT / "docs/examples/everyday", tmp_path / "study")
+    env = {"PATH": f"{tmp_path}/venv/bin:{os.defpath}", "HOME": str(tmp_path)}
+
+    def run(*argv, input=""):
+        done = subprocess.run(
+            argv, cwd=laptop, env=env, input=input, stdout=subprocess.PIPE, text=True, check=True
+        )
+        return done.stdout.strip()
+
+    run("/usr/bin/python3", "-m", "venv", tmp_path / "venv")
+    run("pip", "install", "--no-index", "--find-links", os.environ["WHEELS"], wheel)
+    assert run("sh", "-c", "command -v goctl") == f"{tmp_path}/venv/bin/goctl"
+    run("goctl", *login, input=PASSWORD)
+    run("sh", "-c", re.search(r"^goctl .*", (ROOT / "README.md").read_text(), re.M)[0])
+    results = [(laptop / "results" / task / "gc.txt").read_text() for task in ("0_liver", "1_lung")]
+    assert [len(text.split()) for text in results] == [12, 14]
+    program = "import godocker; print(next(godocker.Cluster().jobs()).name)"
+    assert run("python", "-c", program) == "analyse"
