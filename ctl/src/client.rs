@@ -14,6 +14,7 @@ mod send_error;
 mod single_head;
 pub mod socket;
 pub mod tls;
+pub mod tunnel;
 
 pub use request::{Request, percent_encode};
 pub use send_error::{response_interrupted, timed_out};
@@ -24,7 +25,7 @@ use std::time::Duration;
 
 use api_types::problem::code;
 use api_types::{PREFIX, header};
-use reqwest::{ClientBuilder, Response, StatusCode};
+use reqwest::{ClientBuilder, Response, StatusCode, Url};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
@@ -45,6 +46,7 @@ pub struct Client {
     /// Has no TCP user timeout, which would end a session whose job does not read its input.
     sessions: reqwest::Client,
     heads: Vec<String>,
+    proxy: Option<Url>,
     first: Cell<usize>,
     responded: Cell<bool>,
     /// The user was warned of a stale response.
@@ -60,6 +62,8 @@ pub struct Client {
     ca_retired_at: OnceCell<String>,
     /// Replaces the hint of an error with code `UNAUTHENTICATED`.
     pub login_hint: Option<&'static str>,
+    /// The environment names a proxy, which is not used.
+    pub ignores_proxy_variable: bool,
     /// The job through whose socket the requests go.
     pub own_job: Option<u64>,
 }
@@ -72,6 +76,7 @@ impl Client {
     pub fn new(
         heads: Vec<String>,
         trust: tls::ServerTrust<'_>,
+        proxy: Option<Url>,
         token: Option<String>,
         timeout: Option<Duration>,
         verbose: bool,
@@ -81,10 +86,11 @@ impl Client {
         }
         heads.iter().try_for_each(|head| check_url(head))?;
         Ok(Client {
-            http: http_client(trust, |it| it.read_timeout(READ_TIMEOUT))?,
-            uploads: http_client(trust, |it| it)?,
-            sessions: http_client(trust, without_user_timeout)?,
+            http: http_client(trust, proxy.as_ref(), |it| it.read_timeout(READ_TIMEOUT))?,
+            uploads: http_client(trust, proxy.as_ref(), |it| it)?,
+            sessions: http_client(trust, proxy.as_ref(), without_user_timeout)?,
             heads,
+            proxy,
             first: Cell::new(0),
             responded: Cell::new(false),
             token,
@@ -96,6 +102,7 @@ impl Client {
             ca_retired_at: OnceCell::new(),
             has_warned_of_stale: Cell::new(false),
             login_hint: None,
+            ignores_proxy_variable: false,
             own_job: None,
         })
     }
@@ -103,6 +110,11 @@ impl Client {
     /// Returns the URL of the head that responded last.
     pub fn head(&self) -> &str {
         &self.heads[self.first.get()]
+    }
+
+    /// Returns the proxy through which the heads are reached.
+    pub fn proxy(&self) -> Option<&Url> {
+        self.proxy.as_ref()
     }
 
     /// True if any head has responded.
@@ -288,7 +300,7 @@ impl Client {
                 unreachable_rounds += 1;
                 // All heads may be restarting, and a submission may have reached one before.
                 let waits = request.has_idempotency_key() && untrusted.is_none();
-                let error = untrusted.unwrap_or_else(|| all_unreachable(&unreachable));
+                let error = untrusted.unwrap_or_else(|| self.all_unreachable(&unreachable));
                 if unreachable_rounds >= UNREACHABLE_ROUNDS_MAX && !waits {
                     return Err(error);
                 }
@@ -309,6 +321,23 @@ impl Client {
         }
         let error = last.take().filter(|_| self.timeout.is_none());
         Err(error.unwrap_or_else(timed_out))
+    }
+
+    fn all_unreachable(&self, reasons: &[String]) -> CliError {
+        let error = all_unreachable(reasons);
+        if let Some(proxy) = &self.proxy {
+            return error.hint(format!(
+                "the proxy {proxy} must be running, and allow CONNECT to these ports; \
+                 goctl login URL --proxy none does without it"
+            ));
+        }
+        if self.ignores_proxy_variable {
+            return error.hint(
+                "check the network and the cluster; goctl ignores HTTPS_PROXY, so if the heads \
+                 are behind it, use goctl login URL --proxy http://HOST:PORT",
+            );
+        }
+        error
     }
 
     async fn try_head(&self, head: &str, request: &Request) -> Result<Response, SendError> {
@@ -433,16 +462,21 @@ fn without_user_timeout(builder: ClientBuilder) -> ClientBuilder {
 
 fn http_client(
     trust: tls::ServerTrust<'_>,
+    proxy: Option<&Url>,
     configure: impl FnOnce(ClientBuilder) -> ClientBuilder,
 ) -> Result<reqwest::Client, CliError> {
-    let builder = reqwest::Client::builder()
+    let failed = |error: reqwest::Error| CliError::failed(root_cause(&error));
+    let mut builder = reqwest::Client::builder()
         .tls_backend_preconfigured(tls::config(trust)?)
         .connect_timeout(CONNECT_TIMEOUT)
         .no_proxy()
         .redirect(reqwest::redirect::Policy::none())
         .user_agent(concat!("goctl/", env!("CARGO_PKG_VERSION")));
-    let built = configure(builder).build();
-    built.map_err(|error| CliError::failed(root_cause(&error)))
+    if let Some(proxy) = proxy {
+        // A request without TLS is for this computer, and would show its token to the proxy.
+        builder = builder.proxy(reqwest::Proxy::https(proxy.clone()).map_err(failed)?);
+    }
+    configure(builder).build().map_err(failed)
 }
 
 /// Adds a file as the body of a request.

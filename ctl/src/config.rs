@@ -54,6 +54,9 @@ pub struct Context {
     /// The heads may also have a certificate of the site, which the operating system trusts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub system_roots: bool,
+    /// URL of the HTTP proxy through which the heads are reached.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<String>,
 }
 
 /// Contents of `credentials.toml`: credentials by context name.

@@ -13,6 +13,7 @@ use jiff::tz::TimeZone;
 use crate::args::Global;
 use crate::client::Client;
 use crate::client::tls::{self, ServerTrust};
+use crate::client::tunnel::parse_proxy;
 use crate::config::{Config, ConfigFiles, Context, read_text};
 use crate::environment::Environment;
 use crate::error::{CliError, ErrorKind};
@@ -26,6 +27,8 @@ const NO_TOKEN_FOR_SERVER: &str = "set GOCTL_TOKEN as well: the token of a conte
 /// Hint if the server rejects `GOCTL_TOKEN`.
 const ENV_TOKEN_HINT: &str = "the token in GOCTL_TOKEN has expired or was revoked: create a new \
     one with goctl token create, or unset GOCTL_TOKEN to use your login";
+/// The variables that name a proxy for other programs.
+const PROXY_VARIABLES: [&str; 4] = ["HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"];
 
 /// State shared by all commands.
 pub struct Session {
@@ -163,9 +166,15 @@ impl Session {
         &self,
         heads: Vec<String>,
         trust: ServerTrust<'_>,
+        proxy: Option<&str>,
         token: Option<String>,
     ) -> Result<Client, CliError> {
-        Client::new(heads, trust, token, self.timeout, self.verbose)
+        let proxy = proxy.map(parse_proxy).transpose()?;
+        let mut client = Client::new(heads, trust, proxy, token, self.timeout, self.verbose)?;
+        client.ignores_proxy_variable = PROXY_VARIABLES
+            .iter()
+            .any(|name| self.environment.get(name).is_some());
+        Ok(client)
     }
 
     /// Returns the name of the current context, if any.
@@ -218,6 +227,7 @@ impl Session {
                 .client_for(
                     vec!["http://localhost".into()],
                     ServerTrust::System(None),
+                    None,
                     None,
                 )?
                 .through_socket(socket, self.environment.get("GO_JOB_ID"))?;
@@ -287,7 +297,11 @@ impl Session {
             (_, Some(_)) => Some(ENV_TOKEN_HINT),
             (_, None) => None,
         };
-        let mut client = self.client_for(heads, trust, token)?;
+        let proxy = match context {
+            Some(context) if own_heads => context.proxy.as_deref(),
+            Some(_) | None => None,
+        };
+        let mut client = self.client_for(heads, trust, proxy, token)?;
         client.login_hint = login_hint;
         let context = name.filter(|_| server.is_none()).map(str::to_owned);
         Ok(ConnectedCluster { context, client })

@@ -39,6 +39,10 @@ pub struct Login {
     /// --password-stdin is given]
     #[arg(long, conflicts_with_all = ["user", "password_stdin"])]
     pub browser: bool,
+    /// HTTP proxy through which this context reaches the heads, as http://HOST:PORT, or none
+    /// [default: that of the last login at this URL]
+    #[arg(long, value_name = "URL")]
+    pub proxy: Option<String>,
 }
 
 /// `goctl passwd`.
@@ -208,6 +212,9 @@ pub enum Context {
         /// File with the cluster certificate (PEM)
         #[arg(long, value_name = "FILE")]
         ca_file: Option<PathBuf>,
+        /// HTTP proxy through which the heads are reached: http://HOST:PORT
+        #[arg(long, value_name = "URL")]
+        proxy: Option<String>,
     },
     /// Rename a context
     Rename {

@@ -13,10 +13,10 @@ impl Client {
     /// If no HTTP client can be created.
     pub fn through_socket(mut self, path: &str, job: Option<&str>) -> Result<Client, CliError> {
         self.own_job = job.and_then(|id| id.parse().ok());
-        self.http = http_client(ServerTrust::System(None), |builder| {
+        self.http = http_client(ServerTrust::System(None), None, |builder| {
             with_socket(builder, path).read_timeout(READ_TIMEOUT)
         })?;
-        self.uploads = http_client(ServerTrust::System(None), |builder| {
+        self.uploads = http_client(ServerTrust::System(None), None, |builder| {
             with_socket(builder, path)
         })?;
         self.sessions = self.uploads.clone();

@@ -5,7 +5,7 @@ use std::path::Path;
 use serde::Serialize;
 
 use crate::args::account::{Config as ConfigArgs, Context as ContextArgs};
-use crate::client::tls;
+use crate::client::{tls, tunnel};
 use crate::config::{Config, Context, read_text};
 use crate::error::{CliError, ErrorKind};
 use crate::limits::CONFIG_BYTES_MAX;
@@ -35,8 +35,9 @@ pub fn context(session: &Session, args: ContextArgs) -> Result<(), CliError> {
             name,
             heads,
             ca_file,
+            proxy,
         } => {
-            let context = new_context(heads, ca_file.as_deref())?;
+            let context = new_context(heads, ca_file.as_deref(), proxy)?;
             files.change(|config, _| {
                 check_unused(config, &name)?;
                 config.context.insert(name.clone(), context);
@@ -70,7 +71,12 @@ pub fn context(session: &Session, args: ContextArgs) -> Result<(), CliError> {
 }
 
 /// Creates a context from command-line arguments.
-fn new_context(heads: Vec<String>, ca_file: Option<&Path>) -> Result<Context, CliError> {
+fn new_context(
+    heads: Vec<String>,
+    ca_file: Option<&Path>,
+    proxy: Option<String>,
+) -> Result<Context, CliError> {
+    proxy.as_deref().map(tunnel::parse_proxy).transpose()?;
     let ca = ca_file.map(|path| read_text(path, CONFIG_BYTES_MAX));
     let ca = ca.transpose()?;
     let ca_sha256 = ca.as_deref().map(tls::fingerprint).transpose()?;
@@ -78,6 +84,7 @@ fn new_context(heads: Vec<String>, ca_file: Option<&Path>) -> Result<Context, Cl
         heads,
         ca,
         ca_sha256,
+        proxy,
         ..Context::default()
     })
 }

@@ -6,11 +6,13 @@ use std::net::{Shutdown, TcpStream};
 
 use api_types::jobs::JobRef;
 use api_types::sessions::ssh::{identification, target_line};
+use reqwest::Url;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::enter;
 use super::ssh_config::cluster_with_gateway;
 use crate::args::ssh::SshProxy;
+use crate::client::tunnel;
 use crate::error::{self, CliError};
 use crate::limits::SSH_GATEWAY_TIMEOUT;
 use crate::output::{format, write_stdout};
@@ -41,7 +43,8 @@ pub async fn run(session: &Session, args: &SshProxy) -> Result<(), CliError> {
     heads.sort_by_key(|head| head.url != responding);
     let mut failures = Vec::new();
     for address in heads.into_iter().filter_map(|head| head.ssh_addr) {
-        let connected = tokio::time::timeout(SSH_GATEWAY_TIMEOUT, connect(&address, id)).await;
+        let connecting = connect(&address, session.client()?.proxy(), id);
+        let connected = tokio::time::timeout(SSH_GATEWAY_TIMEOUT, connecting).await;
         match connected.unwrap_or_else(|_| Err(ErrorKind::TimedOut.into())) {
             Ok((stream, line)) => return relay(stream, &line),
             Err(error) => failures.push(format!("{}: {error}", format::sanitize(&address))),
@@ -53,8 +56,12 @@ pub async fn run(session: &Session, args: &SshProxy) -> Result<(), CliError> {
 }
 
 /// Names the job to a gateway. Returns the connection, and the line that was read from it.
-async fn connect(address: &str, id: JobRef) -> io::Result<(TcpStream, String)> {
-    let mut stream = tokio::net::TcpStream::connect(address).await?;
+async fn connect(
+    address: &str,
+    proxy: Option<&Url>,
+    id: JobRef,
+) -> io::Result<(TcpStream, String)> {
+    let mut stream = tunnel::connect(address, proxy).await?;
     stream.set_nodelay(true)?;
     stream.write_all(target_line(id).as_bytes()).await?;
     let expected = format!("{}\r\n", identification(id));

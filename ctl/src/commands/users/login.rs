@@ -27,14 +27,15 @@ use crate::session::Session;
 /// # Errors
 /// Returns an error if the certificate does not match, or the password is wrong.
 pub async fn login(session: &Session, args: &Login) -> Result<(), CliError> {
-    let site_ca = ca_behind_site_certificate(session, args).await?;
+    let proxy = proxy(session, args)?;
+    let site_ca = ca_behind_site_certificate(session, args, proxy.as_deref()).await?;
     let system_roots = site_ca.is_some();
     let ca = match site_ca {
         Some(ca) => Some(ca),
-        None => verified_ca(session, args).await?,
+        None => verified_ca(session, args, proxy.as_deref()).await?,
     };
     let trust = ServerTrust::of(ca.as_deref(), system_roots);
-    let client = session.client_for(vec![args.url.clone()], trust, None)?;
+    let client = session.client_for(vec![args.url.clone()], trust, proxy.as_deref(), None)?;
     let info: ClusterInfo = client.request_json(&Request::get("/cluster")).await?;
     let name = args
         .context_name
@@ -67,6 +68,7 @@ pub async fn login(session: &Session, args: &Login) -> Result<(), CliError> {
         ca,
         ca_file: None,
         system_roots,
+        proxy,
         user: Some(response.user.clone()),
     };
     let count = context.heads.len();
@@ -90,12 +92,25 @@ pub async fn login(session: &Session, args: &Login) -> Result<(), CliError> {
     Ok(())
 }
 
+/// The proxy of `--proxy`, or else that of the last login at this URL.
+fn proxy(session: &Session, args: &Login) -> Result<Option<String>, CliError> {
+    Ok(match args.proxy.as_deref() {
+        Some("none") => None,
+        Some(url) => Some(url.into()),
+        None => saved_context(session, &args.url)?.and_then(|context| context.proxy),
+    })
+}
+
+fn saved_context(session: &Session, url: &str) -> Result<Option<Context>, CliError> {
+    let config = session.files()?.read_config()?;
+    let mut contexts = config.context.into_values();
+    Ok(contexts.find(|context| context.heads.iter().any(|head| head == url)))
+}
+
 /// Default for `--user`: the user of the last login at this URL, or the local user. For root it is
 /// `admin`, the account created by `goagent init`.
 fn default_user(session: &Session, url: &str) -> Result<Option<String>, CliError> {
-    let config = session.files()?.read_config()?;
-    let mut contexts = config.context.into_values();
-    let saved = contexts.find(|context| context.heads.iter().any(|head| head == url));
+    let saved = saved_context(session, url)?;
     let local_user = session.environment.user().map(|user| match user {
         "root" => "admin".to_owned(),
         user => user.to_owned(),
@@ -129,12 +144,13 @@ fn no_user_name() -> CliError {
 async fn ca_behind_site_certificate(
     session: &Session,
     args: &Login,
+    proxy: Option<&str>,
 ) -> Result<Option<String>, CliError> {
     if args.ca_file.is_some() || args.url.starts_with("http:") {
         return Ok(None);
     }
     let request = Request::get("/cluster");
-    let client = |trust| session.client_for(vec![args.url.clone()], trust, None);
+    let client = |trust| session.client_for(vec![args.url.clone()], trust, proxy, None);
     let claimed: ClusterInfo = client(ServerTrust::Insecure)?
         .request_json(&request)
         .await?;
@@ -159,7 +175,11 @@ async fn ca_behind_site_certificate(
 
 /// Returns the CA certificate after verifying its fingerprint; `None` for an unencrypted connection
 /// to localhost.
-async fn verified_ca(session: &Session, args: &Login) -> Result<Option<String>, CliError> {
+async fn verified_ca(
+    session: &Session,
+    args: &Login,
+    proxy: Option<&str>,
+) -> Result<Option<String>, CliError> {
     if let Some(path) = &args.ca_file {
         let pem = read_text(path, CONFIG_BYTES_MAX).map_err(|error| error.field("--ca-file"))?;
         tls::fingerprint(&pem).map_err(|error| error.field("--ca-file"))?;
@@ -170,7 +190,7 @@ async fn verified_ca(session: &Session, args: &Login) -> Result<Option<String>, 
     }
     // No secrets are sent over this unverified connection; the certificate is checked below.
     let insecure_client =
-        session.client_for(vec![args.url.clone()], ServerTrust::Insecure, None)?;
+        session.client_for(vec![args.url.clone()], ServerTrust::Insecure, proxy, None)?;
     let info: ClusterInfo = insecure_client
         .request_json(&Request::get("/cluster"))
         .await?;

@@ -16,6 +16,7 @@ from .errors import ConfigError
 
 LOOPBACK_HOSTS = ("127.0.0.1", "::1", "localhost")
 TOKEN = re.compile(r"[A-Za-z0-9._~+/=-]+")
+PROXY = re.compile(r"http://(\[[0-9a-f:.]+\]|[\w.-]+)(:\d{1,5})?/?", re.IGNORECASE)
 CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", re.DOTALL)
 
 
@@ -28,18 +29,22 @@ class Config:
         token: API token
         ca: CA certificate of the cluster (PEM); None: the CAs of the system
         system_roots: trust the CAs of the system besides `ca`
+        proxy: HTTP proxy through which the heads are reached, `http://HOST:PORT`
     """
 
     heads: Sequence[str]
     token: str = field(repr=False)
     ca: str | None = field(default=None, repr=False)
     system_roots: bool = field(default=False, repr=False)
+    proxy: str | None = field(default=None, repr=False)
 
     def __post_init__(self) -> None:
         if not self.heads or isinstance(self.heads, str):
             raise ConfigError("heads must be a list of at least one URL")
         for head in self.heads:
             _check_url(head)
+        if self.proxy is not None and not PROXY.fullmatch(self.proxy):
+            raise ConfigError("invalid proxy: write it as http://HOST:PORT, without a password")
         if not TOKEN.fullmatch(self.token):
             raise ConfigError("invalid token: use the line that `goctl token create` prints")
 
@@ -66,17 +71,18 @@ class Config:
         ca_file = _variable("GOCTL_CA_FILE")
         ca = _read(Path(ca_file)) if ca_file else _context_ca(saved)
         token = _variable("GOCTL_TOKEN")
+        # The token of a context goes only to its heads, and to servers signed by its CA.
+        has_ca = ca is not None and not ca_file
+        are_own = all(url in known or (has_ca and url.startswith("https:")) for url in heads)
         if not token:
-            # The token of a context goes only to its heads, and to servers signed by its CA.
-            has_ca = ca is not None and not ca_file
-            if not all(url in known or (has_ca and url.startswith("https:")) for url in heads):
+            if not are_own:
                 raise ConfigError("GOCTL_SERVER does not belong to the context: set GOCTL_TOKEN")
             token = _read_toml(_credentials_path(path)).get(name, {}).get("token")
         if not token:
             raise ConfigError("not logged in: run `goctl login`, or set GOCTL_TOKEN")
         # Any server can have a certificate that the system trusts, so that proves only its name.
         system_roots = saved.get("system_roots") is True and not ca_file and {*heads} <= {*known}
-        return cls(heads, token, ca, system_roots)
+        return cls(heads, token, ca, system_roots, saved.get("proxy") if are_own else None)
 
     def ssl_context(self) -> ssl.SSLContext:
         """Returns a context that verifies the heads."""

@@ -34,7 +34,12 @@ class Failover(httpx.AsyncBaseTransport):
         self._heads = [httpx.URL(head) for head in config.heads]
         # Heads limit the requests of a user. A limit here would let open logs block other calls.
         limits = httpx.Limits(max_connections=None, max_keepalive_connections=20)
-        self._transport = httpx.AsyncHTTPTransport(verify=config.ssl_context(), limits=limits)
+        # A request without TLS is for this computer, and would show its token to the proxy.
+        has_tls = all(head.scheme == "https" for head in self._heads)
+        self._proxy = config.proxy if has_tls else None
+        self._transport = httpx.AsyncHTTPTransport(
+            verify=config.ssl_context(), limits=limits, proxy=self._proxy
+        )
         self._retry_seconds = retry_seconds
 
     async def aclose(self) -> None:
@@ -64,7 +69,8 @@ class Failover(httpx.AsyncBaseTransport):
                 raise ConfigError(f"{reasons} (hint: {hint})")
             deadline = deadline or monotonic() + self._retry_seconds
             if monotonic() + wait > deadline:
-                raise UnavailableError(f"no head has handled the request: {reasons}")
+                way = f" through the proxy {self._proxy}" if self._proxy else ""
+                raise UnavailableError(f"no head has handled the request{way}: {reasons}")
             await sleep(wait)
             pause = min(2 * pause, BACKOFF_MAX_SECONDS)
 
@@ -94,7 +100,8 @@ def _can_retry(request: httpx.Request, error: Exception) -> bool:
     if isinstance(error, ApiError):
         is_ambiguous = error.status in AMBIGUOUS_STATUSES
         return error.status in REFUSED_STATUSES or (is_ambiguous and is_repeatable)
-    return is_repeatable or isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
+    is_unsent = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout | httpx.ProxyError)
+    return is_repeatable or is_unsent
 
 
 def _final(head: httpx.URL, error: Exception) -> Exception:
