@@ -175,7 +175,10 @@ pub(super) const SRUN: Syntax = Syntax {
                     "W wait=",
                 ],
             ),
-            (Support::Refused("use goctl ssh-config"), &["x11=?"]),
+            (
+                Support::Refused("use goctl app desktop, if your site offers it"),
+                &["x11=?"],
+            ),
             (
                 Support::Refused("run a script that does this"),
                 &["multi-prog", "task-epilog=", "task-prolog="],
@@ -201,7 +204,10 @@ pub(super) const SALLOC: Syntax = Syntax {
                     "wait-all-nodes=",
                 ],
             ),
-            (Support::Refused("use goctl ssh-config"), &["x11=?"]),
+            (
+                Support::Refused("use goctl app desktop, if your site offers it"),
+                &["x11=?"],
+            ),
         ],
     ],
     runs_program: true,
