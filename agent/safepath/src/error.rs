@@ -43,9 +43,9 @@ pub enum PathError {
         /// The file type.
         kind: Kind,
     },
-    /// The user lacks the permission.
-    #[error("`{0}`: permission denied")]
-    Denied(String),
+    /// The user lacks the permission. On NFS, with the group that the server may have ignored.
+    #[error("`{0}`: permission denied{cause}", cause = .1.map(ignored_group).unwrap_or_default())]
+    Denied(String, Option<u32>),
     /// The content of an input was removed by [`Root::evict_files`](crate::Root::evict_files).
     #[error("`{0}` was {reason}", reason = packer::SkipReason::Evicted)]
     Evicted(String),
@@ -161,4 +161,11 @@ pub enum InvalidPath {
     /// It is empty, which means the root directory, but a file is required.
     #[error("a file name is required")]
     Top,
+}
+
+fn ignored_group(group: u32) -> String {
+    format!(
+        "; if your group {group} should permit this, the NFS server may not know that you are a \
+         member: an administrator can add you there, or set manage-gids=n in its /etc/nfs.conf"
+    )
 }

@@ -15,6 +15,7 @@ pub mod error;
 pub mod limits;
 
 mod name;
+mod nfs_groups;
 pub use name::{escape, unescape};
 mod ids;
 pub use ids::{Credentials, as_user};

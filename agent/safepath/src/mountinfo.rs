@@ -24,6 +24,8 @@ pub struct FileSystem {
     pub source: String,
     /// True if another user than root has mounted it, with FUSE.
     pub is_of_user: bool,
+    /// True for a directory of autofs whose entries are mounted at their first use.
+    pub is_indirect_map: bool,
 }
 
 impl FileSystem {
@@ -38,13 +40,17 @@ impl FileSystem {
             let mut rest = fields
                 .skip_while(|field| *field != b"-")
                 .map(String::from_utf8_lossy);
+            let kind = rest.nth(1)?;
+            let source = rest.next()?;
+            let options = rest.next()?;
             Some(FileSystem {
                 point,
                 root,
-                kind: rest.nth(1)?.into(),
-                source: rest.next()?.into(),
-                is_of_user: rest
-                    .next()?
+                is_indirect_map: kind == "autofs"
+                    && options.split(',').any(|option| option == "indirect"),
+                kind: kind.into(),
+                source: source.into(),
+                is_of_user: options
                     .split(',')
                     .filter_map(|option| option.strip_prefix("user_id="))
                     .any(|uid| uid != "0"),

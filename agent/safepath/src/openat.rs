@@ -125,7 +125,7 @@ pub(crate) fn map_errno(
         (Errno::LOOP, _) => PathError::Link(path, None),
         (Errno::NOTDIR, _) => PathError::NotDirectory(path),
         (Errno::ISDIR, _) => PathError::Directory(path),
-        (Errno::ACCESS | Errno::PERM, _) => PathError::Denied(path),
+        (Errno::ACCESS | Errno::PERM, _) => PathError::Denied(path, None),
         (Errno::XDEV, MountCrossing::AnyMount) => PathError::Outside(path),
         (Errno::XDEV, MountCrossing::OneMount) => PathError::OtherFileSystem(path),
         (errno, _) => PathError::System {

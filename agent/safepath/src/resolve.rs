@@ -4,9 +4,9 @@
 //! is validated as text, then resolved by the kernel in one call with the user's credentials.
 
 use std::ffi::{OsStr, OsString};
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags, fstat, open, openat, readlinkat};
 use rustix::io::Errno;
@@ -15,6 +15,7 @@ use rustix::process::geteuid;
 use crate::error::PathError;
 use crate::ids::{Credentials, as_user};
 use crate::name::{RelativePath, truncated};
+use crate::nfs_groups;
 use crate::openat::{
     MountCrossing, O_PATH_DIRECTORY_FLAGS, map_errno, open_beneath, open_with_error,
 };
@@ -34,6 +35,11 @@ impl ResolvedDir {
     /// The path as the user wrote it, for messages.
     pub fn display(&self) -> &str {
         &self.path
+    }
+
+    /// Where it is on this host now.
+    pub fn location(&self) -> Option<PathBuf> {
+        std::fs::read_link(format!("/proc/thread-self/fd/{}", self.fd.as_raw_fd())).ok()
     }
 }
 
@@ -60,7 +66,8 @@ impl AsFd for ResolvedDir {
 pub fn resolve(root: &Path, sub: &str, ids: &Credentials) -> Result<ResolvedDir, PathError> {
     let path = RelativePath::parse(sub.as_bytes())?;
     let root = open_root_for(root, ids)?;
-    let fd = as_user(ids, || find(root.as_fd(), path))??;
+    let explain = |error| nfs_groups::explain(error, root.as_fd(), ids);
+    let fd = as_user(ids, || find(root.as_fd(), path).map_err(explain))??;
     let path = path.truncated();
     Ok(ResolvedDir { fd, path })
 }

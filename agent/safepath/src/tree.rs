@@ -28,6 +28,7 @@ use rustix::mount::{OpenTreeFlags, open_tree};
 use crate::error::PathError;
 use crate::ids::{Credentials, as_user};
 use crate::name::RelativePath;
+use crate::nfs_groups;
 use crate::openat::{
     MountCrossing, O_PATH_DIRECTORY_FLAGS, READ_DIR_FLAGS, map_errno, open_beneath, open_with_error,
 };
@@ -117,7 +118,8 @@ impl Root {
         &self,
         work: impl FnOnce() -> Result<T, PathError> + Send,
     ) -> Result<T, PathError> {
-        as_user(&self.ids, work)?
+        let explain = |error| nfs_groups::explain(error, self.fd(), &self.ids);
+        as_user(&self.ids, || work().map_err(explain))?
     }
 }
 

@@ -64,7 +64,7 @@ impl Root {
                     Ok(())
                 }
                 WalkEvent::Entry(_) | WalkEvent::Skipped(..) => {
-                    Err(PathError::Denied(String::new()))
+                    Err(PathError::Denied(String::new(), None))
                 }
             })
         });

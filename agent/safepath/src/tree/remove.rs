@@ -40,7 +40,7 @@ impl Root {
     /// As [`Root::remove`].
     pub fn remove_read_only(&self, path: &Path) -> Result<(), PathError> {
         match self.remove(path) {
-            Err(PathError::Denied(_)) => {}
+            Err(PathError::Denied(..)) => {}
             removed => return removed,
         }
         let top = RelativePath::parse(path.as_os_str().as_bytes())?;

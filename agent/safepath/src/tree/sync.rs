@@ -32,7 +32,7 @@ impl Root {
                 }
                 WalkEvent::Entry(_) | WalkEvent::Skipped(..) => None,
             };
-            files.push(opened.ok_or(PathError::Denied(String::new()))?.into());
+            files.push(opened.ok_or(PathError::Denied(String::new(), None))?.into());
             Ok(())
         });
         if walked.is_err() {

@@ -108,7 +108,7 @@ fn search_permission_of_the_user_is_required() {
             for sub in [name.to_owned(), format!("{name}/in")] {
                 let error = resolve(&fixture.volume, &sub, &user()).unwrap_err();
                 assert!(
-                    matches!(&error, PathError::Denied(path) if path == name),
+                    matches!(&error, PathError::Denied(path, None) if path == name),
                     "{sub}: {error:?}"
                 );
             }
@@ -149,7 +149,7 @@ fn volume_needs_search_permission_but_its_parents_do_not() {
         mode(&root, 0o700);
         for sub in ["", "a"] {
             let error = resolve(&root, sub, &user()).unwrap_err();
-            assert!(matches!(error, PathError::Denied(_)), "{error:?}");
+            assert!(matches!(error, PathError::Denied(..)), "{error:?}");
         }
     });
 }
@@ -164,7 +164,7 @@ fn supplementary_groups_grant_access() {
         resolve(&fixture.volume, "shared", &user()).unwrap();
         let alone = Credentials::new(USER, USER, vec![]).unwrap();
         let error = resolve(&fixture.volume, "shared", &alone).unwrap_err();
-        assert!(matches!(error, PathError::Denied(_)), "{error:?}");
+        assert!(matches!(error, PathError::Denied(..)), "{error:?}");
     });
 }
 
@@ -179,7 +179,7 @@ fn file_permissions_of_the_user_apply() {
         directory(&closed, 0);
         file(&closed.join("in"), "x", 0);
         mode(&closed, 0o711);
-        let denied = |error: PathError| matches!(error, PathError::Denied(_));
+        let denied = |error: PathError| matches!(error, PathError::Denied(..));
         assert!(denied(tree.open_file(Path::new("secret")).unwrap_err()));
         assert!(denied(
             tree.list(Path::new("closed"), None, 10).unwrap_err()

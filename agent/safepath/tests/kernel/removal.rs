@@ -149,7 +149,7 @@ fn removal_continues_after_an_error() {
         }
         chown(dir.join("dir_b"), Some(0), Some(0)).unwrap();
         let error = fixture.tree().remove(Path::new("dir")).unwrap_err();
-        assert!(matches!(error, PathError::Denied(_)), "{error:?}");
+        assert!(matches!(error, PathError::Denied(..)), "{error:?}");
         let remaining: Vec<_> = fs::read_dir(&dir)
             .unwrap()
             .map(|entry| entry.unwrap())

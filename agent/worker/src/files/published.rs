@@ -61,7 +61,7 @@ impl PublishedFiles {
         let name = name_in(folder, LIST_PATH.as_ref());
         let list = read_start(&root, LIST_PATH, folder.list.size);
         let list = list.map_err(|error| match error {
-            PathError::Denied(_) => {
+            PathError::Denied(..) => {
                 let folder = name_in(folder, "".as_ref());
                 Refusal::Denied(format!("{folder}: permission denied for some of its files"))
             }
@@ -203,7 +203,7 @@ impl Refusal {
             PathError::Reader(cause) if cause.kind() == ErrorKind::UnexpectedEof => {
                 Refusal::changed(name)
             }
-            PathError::Denied(_) => Refusal::Denied(format!("{name}: permission denied")),
+            PathError::Denied(..) => Refusal::Denied(format!("{name}: permission denied")),
             other => Refusal::Failed(format!("{name}: {}", error_chain(other))),
         }
     }

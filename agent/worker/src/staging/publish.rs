@@ -248,7 +248,7 @@ impl TaskFolders<'_> {
             self.root.copy_stream(own.as_bytes(), None, &path, options)
         };
         match self.transfer.durably(write) {
-            Err(PathError::Denied(_)) => {
+            Err(PathError::Denied(..)) => {
                 let uid = self.transfer.ids.uid();
                 return Err(failure(format!(
                     "user ID {uid} may not write there; name another folder"

@@ -68,7 +68,7 @@ impl Root {
         self.as_user(|| {
             for above in path.ancestors().skip(1) {
                 let dir = match self.subtree(above) {
-                    Err(PathError::Missing(_) | PathError::Denied(_)) => continue,
+                    Err(PathError::Missing(_) | PathError::Denied(..)) => continue,
                     opened => opened?.dir,
                 };
                 let failed = error_of("write", above.as_os_str().as_bytes());
@@ -87,7 +87,7 @@ impl Root {
                     Err(errno) => Err(failed(errno)),
                 };
             }
-            Err(PathError::Denied(".".into()))
+            Err(PathError::Denied(".".into(), None))
         })
     }
 

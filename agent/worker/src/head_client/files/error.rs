@@ -33,7 +33,7 @@ impl From<PathError> for FileErrorResponse {
             | PathError::OtherFileSystem(_) => FileError::NotFile,
             PathError::NotDirectory(_) => FileError::NotDirectory,
             PathError::Directory(_) => FileError::IsDirectory,
-            PathError::Denied(_) => FileError::PermissionDenied,
+            PathError::Denied(..) => FileError::PermissionDenied,
             PathError::TooLarge { .. } | PathError::TooMany { .. } => FileError::TooLarge,
             PathError::ConcurrentModification(_) => FileError::Retry,
             PathError::System { source, .. } | PathError::Reader(source) => match source.kind() {

@@ -459,7 +459,7 @@ impl Writer {
         }
         if let Ok(entry) = root.metadata(path) {
             self.describe(|| Attributes {
-                is_denied: matches!(error, PathError::Denied(_)),
+                is_denied: matches!(error, PathError::Denied(..)),
                 ..attributes::of_entry(&entry)
             })?;
         }

@@ -34,7 +34,7 @@ pub(super) struct FileTarget {
 impl FileTarget {
     /// The response to an error of reading. Explains why the owner may not read an own file.
     pub(super) fn read_error(&self, error: PathError) -> FileErrorResponse {
-        let is_private = self.closed && matches!(error, PathError::Denied(_));
+        let is_private = self.closed && matches!(error, PathError::Denied(..));
         let mut response = FileErrorResponse::from(error);
         if is_private {
             response.message +=
