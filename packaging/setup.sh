@@ -101,6 +101,7 @@ has_command chromium       | chromium
 has_fusepy                 | python3-fusepy
 has_aiosmtpd               | python3-aiosmtpd
 has_venv                   | python3-venv
+has_command tinyproxy      | tinyproxy-bin
 has_command haproxy        | haproxy
 has_command docker-registry | docker-registry
 has_command bindfs         | bindfs

@@ -47,7 +47,7 @@ pub async fn run(config: &Config) -> Vec<CheckResult> {
     results.extend(storage::run(&config.node.data_dir));
     results.extend(storage::shared(config).await);
     results.extend(ports::run(&config.node));
-    results.extend(network::run(&config.node).await);
+    results.extend(network::run(config).await);
     results.extend(config.node.site_certificates.iter().map(site_certificate));
     results.push(machine::clock());
     results

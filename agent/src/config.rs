@@ -13,7 +13,7 @@ use head::BucketConfig;
 use head::backup::BackupConfig;
 use head::{ImageCacheConfig, InfluxConfig};
 use serde::{Deserialize, Serialize};
-use worker::Hooks;
+use worker::{Hooks, ProxyConfig};
 
 pub use certificate_files::CertificateFiles;
 pub use runtime_choice::RuntimeChoice;
@@ -35,6 +35,8 @@ pub struct Config {
     pub storage: StorageConfig,
     /// `[hooks]`: prolog, epilog and health program.
     pub hooks: Hooks,
+    /// `[proxy]`: the HTTP proxy through which this node reaches the internet.
+    pub proxy: ProxyConfig,
     /// `[image_cache]`: pulling images through the heads.
     pub image_cache: ImageCacheConfig,
     /// `[raft]`: elections, snapshots and disk space; heads only.
@@ -151,7 +153,7 @@ pub struct StorageConfig {
     pub min_free_mib: u64,
     /// Hours for which the directory of a finished attempt is kept even then.
     pub retention_min_hours: u64,
-    /// Mebibytes of scratch space offered to jobs; 0: none. The disk needs 5 % more than that.
+    /// Mebibytes of scratch space offered to jobs; 0: none. The disk needs 9 % more than that.
     pub scratch_mib: u64,
     /// Directory on a local disk for the scratch space; empty: the data directory.
     pub scratch_dir: PathBuf,
@@ -459,6 +461,7 @@ impl Config {
         let others = (self.image_cache.invalid_field())
             .or(self.backup.invalid_field())
             .or(self.bucket.invalid_field())
+            .or(self.proxy.invalid_field())
             .or(self.hooks.invalid_field());
         if let Some((field, reason)) = self.influxdb.invalid_field().or(others) {
             return invalid(field, reason);

@@ -120,6 +120,14 @@ fn serve(cli: Cli, notifier: Option<&Notifier>) -> anyhow::Result<ExitCode> {
         .unwrap_or_else(|| PathBuf::from(config::DEFAULT_PATH));
     let variables = std::env::vars().filter(|(name, _)| name != "GODOCKER_CONFIG");
     let config = Config::read(&path, required, variables)?;
+    // The HTTP clients of heads read these.
+    for (name, value) in config.proxy.variables(&[]) {
+        // SAFETY: no thread has been started.
+        #[allow(unsafe_code, reason = "changes the environment")]
+        unsafe {
+            std::env::set_var(name, value);
+        }
+    }
     telemetry::start(&config.log);
     transport::tls::install_crypto();
     let runtime = tokio::runtime::Builder::new_multi_thread()

@@ -3,6 +3,7 @@
 import os
 import re
 import signal
+import subprocess
 
 import pytest
 
@@ -84,6 +85,21 @@ def test_torchrun_trains_on_two_nodes(site):
     site.shell(f"goctl wait {job} || {{ goctl logs {job}; false; }}")
     for output in site.shell(f"goctl logs {job}"), site.output_of("-N 2", f"srun {command}"):
         assert len(set(re.findall(r"slope 3.00 on (\w+)", output))) == 2, output
+
+
+def test_a_firewall_between_the_nodes_is_named_in_the_log_and_by_health(site):
+    closed = f"{site.runtime}2"
+    nft = [*site.launchers[closed], "nft"]
+    rules = "chain input { type filter hook input priority 0; tcp flags syn drop; }"
+    run = f"goctl run {site.options} --nodes 3 -- true 2>&1"
+    assert "TCP" not in site.shell(run)
+    subprocess.run([*nft, f"table inet firewall {{ {rules}; }}"], check=True)
+    try:
+        assert f"{site.runtime}1: TCP does not reach {closed} " in site.shell(run)
+        site.wait_finding("node_degraded", f"TCP does not reach {closed} ")
+    finally:
+        subprocess.run([*nft, "delete table inet firewall"], check=True)
+    wait_until(lambda: "node_degraded" not in site.findings(), "the alarm ends", 60)
 
 
 @long

@@ -45,7 +45,7 @@ subjects! {
     resumption: resumption;
     shared_copies: shared_copies;
     rows: rows;
-    setup: certificates, setup;
+    setup: certificates, downloads, proxies, setup;
     short_tasks: power_loss, series, short_tasks;
     slurm: beside_slurm, chosen_image, site_software, slurm_reports;
     uploads: files, input_layers, transfers, uploads;

@@ -1,4 +1,4 @@
-//! Checks of what other nodes need to reach a head: its name, its firewall, its UDP buffers.
+//! Checks of what other nodes need to reach this one: its name, its firewall, its UDP buffers.
 
 use std::time::Duration;
 
@@ -7,16 +7,33 @@ use tokio::time::timeout;
 
 use super::result::CheckResult;
 use crate::bootstrap;
-use crate::config::NodeConfig;
+use crate::config::{Config, NodeConfig, RuntimeChoice};
 
 /// Timeout for the resolver, and for the program of a firewall.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// With smaller UDP buffers, large downloads delay heartbeats.
 const UDP_BUFFER_BYTES_MIN: u64 = 4 << 20;
 
-pub(super) async fn run(node: &NodeConfig) -> Vec<CheckResult> {
-    let mut results = vec![host_name(node).await];
-    results.extend(firewall(node).await);
+/// An active firewall of this host.
+struct Firewall {
+    program: &'static str,
+    rules: String,
+    /// The command that opens the ports of a head.
+    open_head: &'static str,
+    /// How it writes the ports that jobs choose from.
+    job_ports: &'static str,
+    /// The command that opens them to the node at ADDRESS.
+    open_job_ports: &'static str,
+}
+
+pub(super) async fn run(config: &Config) -> Vec<CheckResult> {
+    let mut results = vec![host_name(&config.node).await];
+    if let Some(firewall) = Firewall::active().await {
+        results.push(firewall.check_head(config.node.peer_listen.port()));
+        if config.runtime.kind != RuntimeChoice::None {
+            results.push(firewall.check_job_ports());
+        }
+    }
     results.extend(udp_buffers());
     results
 }
@@ -32,26 +49,49 @@ async fn host_name(node: &NodeConfig) -> CheckResult {
     CheckResult::warn(name, format!("{host} does not resolve"), hint)
 }
 
-/// Checks firewalld or ufw; `None` if neither is active.
-async fn firewall(node: &NodeConfig) -> Option<CheckResult> {
-    let (program, rules, command) = match output("firewall-cmd", "--list-all").await {
-        Some(rules) => {
-            let command = "firewall-cmd --permanent --add-service=godocker; firewall-cmd --reload";
-            ("firewalld", rules, command)
+impl Firewall {
+    /// Asks firewalld and ufw.
+    async fn active() -> Option<Firewall> {
+        if let Some(rules) = output("firewall-cmd", "--list-all").await {
+            return Some(Firewall {
+                program: "firewalld",
+                rules,
+                open_head: "firewall-cmd --permanent --add-service=godocker; firewall-cmd --reload",
+                job_ports: "1024-65535",
+                open_job_ports: "firewall-cmd --permanent --add-rich-rule='rule family=ipv4 source \
+                    address=ADDRESS port port=1024-65535 protocol=tcp accept'; firewall-cmd --reload",
+            });
         }
-        None => {
-            let rules = output("ufw", "status").await;
-            let rules = rules.filter(|rules| rules.starts_with("Status: active"))?;
-            ("ufw", rules, "ufw allow godocker")
+        let rules = output("ufw", "status").await?;
+        rules.starts_with("Status: active").then_some(Firewall {
+            program: "ufw",
+            rules,
+            open_head: "ufw allow godocker",
+            job_ports: "1024:65535",
+            open_job_ports: "ufw allow proto tcp from ADDRESS to any port 1024:65535",
+        })
+    }
+
+    fn check_head(&self, port: u16) -> CheckResult {
+        let program = self.program;
+        if has_rule(&self.rules, port) {
+            return CheckResult::ok("firewall", format!("{program} has a rule for this node"));
         }
-    };
-    let port = node.peer_listen.port();
-    Some(if has_rule(&rules, port) {
-        CheckResult::ok("firewall", format!("{program} has a rule for this node"))
-    } else {
         let detail = format!("{program} has no rule for {port}/udp");
-        CheckResult::warn("firewall", detail, format!("on heads: {command}"))
-    })
+        CheckResult::warn("firewall", detail, format!("on heads: {}", self.open_head))
+    }
+
+    fn check_job_ports(&self) -> CheckResult {
+        let name = "job ports";
+        let program = self.program;
+        if self.rules.contains(self.job_ports) {
+            return CheckResult::ok(name, format!("{program} has a rule for TCP between nodes"));
+        }
+        let detail =
+            format!("{program} has no rule for TCP between nodes, which MPI and torchrun need");
+        let hint = format!("for each other node: {}", self.open_job_ports);
+        CheckResult::warn(name, detail, hint)
+    }
 }
 
 fn has_rule(rules: &str, port: u16) -> bool {

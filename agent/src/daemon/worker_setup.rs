@@ -187,6 +187,7 @@ fn options(
         calls: None,
         watcher: None,
         hooks: None,
+        proxy: config.proxy.clone(),
     })
 }
 

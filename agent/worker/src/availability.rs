@@ -7,6 +7,7 @@ mod gpus;
 mod load;
 mod mounts;
 mod owner;
+mod peers;
 mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,6 +63,7 @@ pub struct Watcher {
     gpus: gpus::GpuReadings,
     memory: Mutex<load::RecentPeak>,
     volumes: volumes::KnownVolumes,
+    unreached: peers::Unreached,
 }
 
 /// An attempt that may have processes.
@@ -104,6 +106,7 @@ impl Watcher {
             gpus: Default::default(),
             memory: Default::default(),
             volumes: Default::default(),
+            unreached: Default::default(),
         })
     }
 
@@ -118,7 +121,19 @@ impl Watcher {
                 .await;
             tokio::join!(self.report_withheld(), self.watch_volumes());
         };
-        tokio::join!(self.watch_gpus(), self.watch_load(), reports);
+        tokio::join!(
+            self.watch_gpus(),
+            self.watch_load(),
+            self.watch_peers(),
+            reports
+        );
+    }
+
+    /// What makes some jobs fail on this node, each with its remedy.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let mut warnings = self.volume_warnings();
+        warnings.extend(self.peer_warning());
+        warnings
     }
 
     /// True if people also work on this node directly.

@@ -3,6 +3,7 @@
 //! [`HeadClient`] keeps a session with every head and passes commands to the [`Runner`], which runs
 //! attempts with a [`runtime::Runtime`] and persists their progress in the [`StateDb`].
 
+mod automounts;
 mod availability;
 mod calls;
 mod cores;
@@ -13,6 +14,7 @@ mod hooks;
 mod images;
 mod lease;
 mod memory;
+mod proxy;
 mod runner;
 mod scratch;
 mod secrets;
@@ -34,6 +36,7 @@ pub use hooks::Hooks;
 pub use images::ImageClient;
 pub use lease::Lease;
 pub use memory::host_memory;
+pub use proxy::ProxyConfig;
 pub use runner::{Runner, RunnerOptions};
 pub use scratch::Scratch;
 pub use secrets::SecretsClient;

@@ -6,6 +6,9 @@ use std::path::{Path, PathBuf};
 
 use model::cluster::policy::Volume;
 use model::users::{UnixIds, User, UserName};
+use nix::errno::Errno;
+use nix::sys::statfs::{NFS_SUPER_MAGIC, statfs};
+use nix::unistd::{AccessFlags, access};
 use safepath::{ConfiguredDir, Credentials};
 
 /// The account of a job or of a file request.
@@ -76,8 +79,31 @@ impl Owner {
         }
         ConfiguredDir::open(fixed)
             .and_then(|dir| dir.create_for(below, &ids))
-            .map_err(failed)
+            .map_err(|error| match squashed_root(volume) {
+                Some(cause) if error.kind() == io::ErrorKind::PermissionDenied => {
+                    format!("cannot create your directory of volume {name}: {cause}")
+                }
+                Some(_) | None => failed(error),
+            })
     }
+}
+
+/// The cause and its remedies, if only root may create the directories of the users, and an NFS
+/// server does not let it. Blocks.
+pub(super) fn squashed_root(volume: &Volume) -> Option<String> {
+    let dir = Path::new(volume.fixed_path());
+    let metadata = dir.metadata().ok()?;
+    let is_only_for_root = metadata.uid() == 0 && metadata.mode() & 0o022 == 0;
+    let is_on_nfs = statfs(dir).ok()?.filesystem_type() == NFS_SUPER_MAGIC;
+    if !is_only_for_root || !is_on_nfs || access(dir, AccessFlags::W_OK) != Err(Errno::EACCES) {
+        return None;
+    }
+    Some(format!(
+        "--create-dirs cannot work, because the NFS server has root_squash; there, an \
+         administrator can give {} the mode 1777, or else create the directories of the users and \
+         turn the option off",
+        dir.display()
+    ))
 }
 
 /// Fails if this node cannot keep the directories of the users of a volume apart.

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::directory::{self, Absence};
 use super::owner::Owner;
-use super::{RETRY_INTERVAL, START_DELAY_MAX, Watcher, mounts};
+use super::{RETRY_INTERVAL, START_DELAY_MAX, Watcher, lock, mounts};
 
 /// How often a directory is examined that is there and needs no comparison.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
@@ -55,6 +55,8 @@ struct Known {
     access_by_path: Arc<Mutex<BTreeMap<String, Arc<Mutex<()>>>>>,
     /// Held while it is reported.
     progress: Arc<Mutex<Progress>>,
+    /// What makes some jobs fail, although the directory is there.
+    warning: Arc<std::sync::Mutex<Option<String>>>,
 }
 
 #[derive(Default)]
@@ -457,6 +459,15 @@ impl Watcher {
         );
     }
 
+    pub(super) fn volume_warnings(&self) -> Vec<String> {
+        let (_, volumes) = &*self.volumes.list.borrow();
+        let warnings = volumes.iter().filter_map(|(name, known)| {
+            let warning = lock(&known.warning).clone()?;
+            Some(format!("volume {name}: {warning}"))
+        });
+        warnings.collect()
+    }
+
     fn known(&self, name: &str) -> Option<Known> {
         self.volumes.list.borrow().1.get(name).cloned()
     }
@@ -485,6 +496,14 @@ impl Watcher {
             return;
         }
         let mut view = self.look_at(&known).await;
+        let mut warning = None;
+        if view.missing.is_none() {
+            warning = known
+                .blocking(|own| directory::warning(&own.order.volume))
+                .await
+                .flatten();
+        }
+        *lock(&known.warning) = warning;
         let is_unchanged = Some(&view) == recorded.as_ref();
         // After a restart, only the heads know of its file.
         let earlier = progress

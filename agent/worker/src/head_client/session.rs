@@ -280,19 +280,30 @@ impl Session<'_> {
             0
         };
         let lacks_overlays = self.client.runner.lacks_overlays();
+        let degraded = self.degradation();
         if self.warnings.as_ref().is_some_and(|reported| {
             reported.clock_offset_seconds.abs_diff(offset) <= tolerance
                 && reported.lacks_overlays == lacks_overlays
+                && reported.degraded == degraded
         }) {
             return Ok(());
         }
         let warnings = NodeWarnings {
             clock_offset_seconds: offset,
-            degraded: self.client.degraded.clone(),
+            degraded,
             lacks_overlays,
         };
         self.warnings = Some(warnings.clone());
         Ok(self.sender.send(&ToHead::Warnings(warnings)).await?)
+    }
+
+    /// All reasons why this node does not work as it is configured.
+    fn degradation(&self) -> Option<String> {
+        let mut reasons = Vec::from_iter(self.client.degraded.clone());
+        if let Some(watcher) = &self.client.runner.options().watcher {
+            reasons.extend(watcher.warnings());
+        }
+        (!reasons.is_empty()).then(|| model::text::truncated(reasons.join("; ")))
     }
 
     async fn handle_command(&mut self, command: WorkerCommand) -> Result<(), SessionError> {

@@ -363,6 +363,16 @@ impl AttemptRunner {
     /// Waits until every rank has its image and its inputs, or for a new stop request.
     async fn wait_for_gang(&mut self) {
         if let Some(calls) = &self.shared.options.calls {
+            let watcher = self.shared.options.watcher.as_ref();
+            let probe = async { watcher?.probe_peers(&self.assignment).await };
+            // Before the barrier, so that no rank starts much later than the others.
+            let warning = tokio::select! {
+                warning = probe => warning,
+                _ = self.stops.changed() => return,
+            };
+            if let Some(warning) = warning {
+                self.log_error(format!("goagent: {warning}")).await;
+            }
             tokio::select! {
                 () = calls.wait_for_gang(self.attempt_ref) => {}
                 _ = self.stops.changed() => return,
@@ -402,6 +412,7 @@ impl AttemptRunner {
                 }
                 let mounted = mount_volumes(shared.clone(), dir(), assignment.clone()).await?;
                 let mounted = ask_heads(&shared, attempt_dir.attempt_ref(), mounted).await?;
+                let mounted = shared.options.proxy.add_to(mounted);
                 let mounted = mount_secrets(shared.clone(), dir(), mounted).await?;
                 self.secrets_mounted = true;
                 let (job, pins) = (&self.assignment.spec, &mut self.pins);

@@ -79,6 +79,8 @@ pub struct RunnerOptions {
     pub uploads: Option<Arc<crate::uploads::UploadCache>>,
     /// `None` if all attempts share all CPUs.
     pub cores: Option<Arc<crate::cores::Cores>>,
+    /// The proxy that jobs with a network are told of.
+    pub proxy: crate::proxy::ProxyConfig,
 }
 
 impl Shared {

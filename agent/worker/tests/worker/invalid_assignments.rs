@@ -250,6 +250,7 @@ fn start(dir: &Path) -> Runner {
         scratch: Default::default(),
         calls: None,
         hooks: None,
+        proxy: Default::default(),
     };
     let (failed, _) = mpsc::channel(1);
     Runner::start(Arc::new(runtime), state_db, options, recovered, failed)

@@ -140,6 +140,7 @@ fn node(dir: &Path, identity: &Identity, head: String) -> (Arc<Runner>, Arc<Head
         scratch: Default::default(),
         calls: None,
         hooks: None,
+        proxy: Default::default(),
     };
     let (failed, _) = mpsc::channel(1);
     let (term, lease) = (recovered.term, recovered.lease);

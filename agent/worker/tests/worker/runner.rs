@@ -138,6 +138,7 @@ fn start_with(dir: &Path, db_path: &Path, hangs: bool) -> (Runner, Arc<FaultyRun
         scratch: Default::default(),
         calls: None,
         hooks: None,
+        proxy: Default::default(),
     };
     let (failed, _) = mpsc::channel(1);
     let runner = Runner::start(

@@ -133,6 +133,7 @@ impl Fixture {
             scratch: Default::default(),
             calls: None,
             hooks: None,
+            proxy: Default::default(),
         };
         let (failed, _) = mpsc::channel(1);
         let runtime = Arc::new(MockWithDirectory(inner));

@@ -11,9 +11,10 @@ use anyhow::Context;
 use super::NOTICE;
 
 /// The files that contain the types.
-const SOURCES: [&str; 6] = [
+const SOURCES: [&str; 7] = [
     "agent/src/config.rs",
     "agent/worker/src/hooks.rs",
+    "agent/worker/src/proxy.rs",
     "agent/head/src/image_cache/config.rs",
     "agent/head/src/backup/schedule.rs",
     "agent/head/src/uploads/bucket.rs",

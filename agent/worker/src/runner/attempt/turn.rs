@@ -45,6 +45,7 @@ impl AttemptRunner {
             .await
             .is_ok();
         if self.has_dirs {
+            let complete = shared.options.proxy.add_to(complete);
             shared.runtime.prepare(&complete, dir, front).await;
         }
     }
