@@ -22,6 +22,7 @@ FRESH = {
     "config": "#a = 1\n",
     "applied": "",
     "architecture": "amd64",
+    "has_docker_snap": False,
 }
 HEAD = FRESH | {"node": {"cluster": "a", "head": True}, "is_running": True, "has_password": True}
 
@@ -76,6 +77,7 @@ def test_health_names_an_app_whose_volume_no_node_has():
         ({"h1": FRESH}, "there may be one on h2, h3"),
         ({"h1": HEAD, "h2": HEAD | {"node": {"cluster": "b"}}}, "different clusters"),
         ({"h1": HEAD | {"config": "[node]\nname = 'x'"}}, "has settings of its own"),
+        ({"h1": FRESH | {"has_docker_snap": True}, "h2": FRESH}, "h1 has Docker from the snap"),
     ],
 )
 def test_playbook_creates_no_second_cluster(tmp_path, reached, expected):

@@ -7,6 +7,10 @@ godocker_shared: true
 godocker_config: {}
 godocker_host_config: {}
 godocker_live_restore: true
+godocker_proxy: ""
+godocker_no_proxy: ""
+godocker_open_ports: false
+godocker_trial_seconds: 600
 godocker_backup_dir: /var/backups/godocker
 godocker_users: true
 godocker_default_image: python:3.13

@@ -1,6 +1,7 @@
 """An Ansible module that describes what a host has of GO-Docker. It changes nothing."""
 
 import json
+import os
 from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
@@ -12,7 +13,7 @@ def read(path: Path) -> str:
 
 def main() -> None:
     names = ["data_dir", "setup_dir", "backup_dir"]
-    spec = {name: {"type": "path", "required": True} for name in names}
+    spec = {name: {"type": "path", "required": True} for name in [*names, "docker_proxy_file"]}
     module = AnsibleModule(spec, supports_check_mode=True)
     data, setup, backups = (Path(module.params[name]) for name in names)
 
@@ -36,6 +37,10 @@ def main() -> None:
     host = {
         "architecture": output("dpkg", "--print-architecture"),
         "versions": [version("godocker-agent"), version("godocker-client")],
+        "downloads_version": version("godocker-downloads"),
+        "has_docker_snap": os.path.lexists("/snap/bin/docker"),
+        "has_docker_proxy": Path(module.params["docker_proxy_file"]).exists(),
+        "is_untried": (setup / "untried").exists(),
         "node": json.loads(read(data / "node.json") or "{}"),
         "is_running": output("systemctl", "is-active", "goagent") == "active",
         "config": read(Path("/etc/godocker/goagent.toml")),

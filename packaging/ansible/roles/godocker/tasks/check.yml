@@ -71,7 +71,7 @@
 - name: Require a host for the notebooks that runs jobs
   when: godocker_users | bool and inventory_hostname == godocker_notebook_host
   ansible.builtin.assert:
-    that: godocker_sections.runtime.kind | default('') != 'none'
+    that: godocker_runs_jobs | bool
     fail_msg: "{{ inventory_hostname }} runs no jobs, so no notebook could start. Set godocker_notebook_host to a host that does."
     quiet: true
 
@@ -91,6 +91,23 @@
   ansible.builtin.assert:
     that: godocker_config_mark in godocker_host.config or godocker_host.config is not search('(?m)^ *[a-z]')
     fail_msg: "/etc/godocker/goagent.toml has settings of its own. Copy them into godocker_config, and add the line '{{ godocker_config_mark }}'."
+    quiet: true
+
+- name: Require a Docker that is not the snap
+  when: not godocker_host.node
+  ansible.builtin.assert:
+    that: not godocker_host.has_docker_snap
+    fail_msg: >-
+      {{ inventory_hostname }} has Docker from the snap, which cannot run jobs. Installing docker.io beside it would hide its containers
+      and images. Save what you need of them, run `snap remove docker`, and run this again.
+    quiet: true
+
+- name: Require a valid proxy
+  ansible.builtin.assert:
+    that:
+      - godocker_proxy is match('(https?://[][A-Za-z0-9._:-]+/?)?$')
+      - godocker_no_proxy is string and godocker_no_proxy is match('[A-Za-z0-9.,_:/* -]*$')
+    fail_msg: godocker_proxy must be http://HOST:PORT without a password, and godocker_no_proxy hosts, domains and networks with commas between them.
     quiet: true
 
 - name: Require one version of the packages

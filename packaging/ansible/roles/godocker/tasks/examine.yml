@@ -3,6 +3,7 @@
   godocker_facts:
     data_dir: "{{ godocker_data_dir }}"
     setup_dir: "{{ godocker_dir }}"
+    docker_proxy_file: "{{ godocker_docker_proxy_file }}"
     backup_dir: "{{ godocker_settings.backup.dir | default(godocker_backup_dir) }}"
   register: godocker_examined
 

@@ -7,13 +7,17 @@
   when: not godocker_host.node
   ansible.builtin.include_tasks: join.yml
 
+- name: Make the cluster ready for users
+  when: inventory_hostname == godocker_contact and godocker_users | bool
+  ansible.builtin.include_tasks: users.yml
+
+- name: Try the new nodes
+  when: godocker_host.is_untried and godocker_trial_seconds | int > 0 and godocker_contact in ansible_play_hosts
+  ansible.builtin.include_tasks: trial.yml
+
 - name: Finish on one head
   when: inventory_hostname == godocker_contact
   block:
-    - name: Make the cluster ready for users
-      when: godocker_users | bool
-      ansible.builtin.include_tasks: users.yml
-
     - name: Ask for the health of the cluster
       ansible.builtin.command: "{{ godocker_goctl | replace('--quiet', '') }} admin health"
       register: godocker_health
@@ -48,6 +52,11 @@
       WARNING: /etc/godocker/backup.passphrase differs from that of {{ godocker_contact }}. Keep a copy of both,
       or delete this one once you no longer need the backups of this head, and run this again.
 
+- name: Name the nodes that run no job
+  when: godocker_trial_failure is defined
+  ansible.builtin.debug:
+    msg: "ERROR: {{ godocker_trial_failure }}"
+
 - name: Name the hosts that are left
   when: inventory_hostname == godocker_contact and godocker_left | length > 0
   ansible.builtin.fail:
@@ -59,3 +68,8 @@
   when: inventory_hostname == godocker_contact and godocker_health.rc > 1
   ansible.builtin.fail:
     msg: The cluster cannot run jobs. Follow the report above.
+
+- name: Require a first job on each new node
+  when: godocker_trial_failure is defined
+  ansible.builtin.fail:
+    msg: "{{ inventory_hostname }} has not run its first job: see the error above. Correct that, and run the same command again."

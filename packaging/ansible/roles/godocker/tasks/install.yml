@@ -17,10 +17,13 @@
           apt-get install --yes --quiet --no-remove {{ '--no-install-recommends' if godocker_host.node else '--install-recommends' }}
           -o DPkg::Lock::Timeout=600 -o Dpkg::Options::=--force-confold ./godocker-agent.deb ./godocker-client.deb
         chdir: "{{ godocker_dir }}"
-      environment:
-        DEBIAN_FRONTEND: noninteractive
-        NEEDRESTART_SUSPEND: "1"
+      environment: "{{ {'DEBIAN_FRONTEND': 'noninteractive', 'NEEDRESTART_SUSPEND': '1'} | combine(godocker_apt_proxy if godocker_proxy else {}) }}"
       changed_when: true
+      vars:
+        godocker_apt_proxy:
+          http_proxy: "{{ godocker_proxy }}"
+          https_proxy: "{{ godocker_proxy }}"
+          no_proxy: "{{ godocker_direct | join(',') }}"
 
 - name: Write goagent.toml
   ansible.builtin.template:

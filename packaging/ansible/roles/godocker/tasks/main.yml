@@ -72,12 +72,24 @@
   when: godocker_live_restore | bool
   ansible.builtin.import_tasks: docker.yml
 
+- name: Let Docker pull through the proxy
+  when: godocker_proxy != '' or godocker_host.has_docker_proxy
+  ansible.builtin.include_tasks: proxy.yml
+
+- name: Let the nodes reach each other
+  when: godocker_open_ports | bool
+  ansible.builtin.include_tasks: firewall.yml
+
 - name: Provide the tools for environments
   ansible.builtin.import_tasks: tools.yml
 
 - name: Prepare the heads
   when: godocker_is_head
   ansible.builtin.include_tasks: heads.yml
+
+- name: Let the heads offer goctl for laptops
+  when: godocker_is_head and godocker_downloads_deb != '' and godocker_host.downloads_version != godocker_version
+  ansible.builtin.include_tasks: downloads.yml
 
 # Without waiting, since a head needs the others.
 - name: Start stopped nodes
@@ -93,6 +105,13 @@
   ansible.builtin.command: goagent check
   register: godocker_check
   changed_when: false
+
+- name: Record that a new node has run no job
+  when: not godocker_host.node and godocker_runs_jobs | bool
+  ansible.builtin.copy:
+    content: ""
+    dest: "{{ godocker_dir }}/untried"
+    mode: "0600"
 
 - name: Create the cluster, and log in
   when: inventory_hostname == godocker_contact

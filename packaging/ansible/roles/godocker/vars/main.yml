@@ -14,10 +14,20 @@ godocker_sections: "{{ godocker_configs | combine(recursive=true) }}"
 godocker_is_head: "{{ inventory_hostname in groups.heads }}"
 godocker_settings: >-
   {{ {'node': {'advertise': godocker_address}, 'runtime': {'shared': godocker_shared | bool}}
-     | combine({'backup': {'dir': godocker_backup_dir}} if godocker_is_head else {}, godocker_sections, recursive=true) }}
+     | combine({'backup': {'dir': godocker_backup_dir}} if godocker_is_head else {},
+               {'proxy': {'url': godocker_proxy, 'exceptions': godocker_direct}} if godocker_proxy else {},
+               godocker_sections, recursive=true) }}
+godocker_runs_jobs: "{{ godocker_sections.runtime.kind | default('') != 'none' }}"
 godocker_data_dir: "{{ godocker_sections.node.data_dir | default('/var/lib/godocker') }}"
 godocker_port: "{{ (godocker_sections.node.api_listen | default(':8443')).split(':')[-1] }}"
+godocker_peer_port: "{{ (godocker_sections.node.peer_listen | default(':8443')).split(':')[-1] }}"
+godocker_all: "{{ (groups.heads + groups.workers | default([])) | unique | list }}"
 
+# Not the workers, since each new one would restart all nodes.
+godocker_direct: "{{ (groups.heads + godocker_no_proxy.split(',') | map('trim') | select | list) | unique | list }}"
+godocker_docker_proxy_file: /etc/systemd/system/docker.service.d/godocker-proxy.conf
+
+godocker_downloads_deb: "{{ query('fileglob', godocker_package_dir ~ '/godocker-downloads_' ~ godocker_version ~ '_all.deb') | first | default('') }}"
 godocker_debs: >-
   {{ query('fileglob', godocker_package_dir ~ '/godocker-agent_*_' ~ godocker_host.architecture ~ '.deb')
      + query('fileglob', godocker_package_dir ~ '/godocker-client_*_' ~ godocker_host.architecture ~ '.deb') }}
