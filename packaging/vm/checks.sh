@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The stages `node` and `nfs` of `make test-vm`. Runs as root in a machine, one step per call:
+# The stages `node`, `nfs` and `hosts` of `make test-vm`. Runs as root in a machine, one step per call:
 #
 #   checks.sh install           install the packages, check the host, create a cluster, log in
 #   checks.sh jobs KIND         run jobs; KIND is a runtime, docker or process
@@ -9,6 +9,7 @@
 #   checks.sh nfs_server        export a directory, and mount it as the volume nas
 #   checks.sh nfs_study KIND    run a study on that volume
 #
+# untidy.sh has further steps.
 # Prints the result of each check. A step fails if one of its checks fails.
 set -euo pipefail
 shopt -s inherit_errexit
@@ -21,6 +22,7 @@ CGROUP_DIR=/sys/fs/cgroup/godocker.slice
 
 source "$HERE/expect.sh"
 source "$HERE/nfs.sh"
+source "$HERE/untidy.sh"
 
 # --- Jobs ---
 
@@ -307,7 +309,9 @@ step_shutdown() {
 }
 
 case ${1:-} in
-    install | jobs | prereboot | postreboot | shutdown | nfs_*) "step_$1" "${@:2}" ;;
+    install | jobs | prereboot | postreboot | shutdown | nfs_* | untidy_host | xfs)
+        "step_$1" "${@:2}"
+        ;;
     *) echo "usage: checks.sh STEP [KIND]; its first lines list the steps" >&2; exit 2 ;;
 esac
 [ "$failures" = 0 ]

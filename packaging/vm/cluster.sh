@@ -34,7 +34,7 @@ start_machines() {
             [ "$host" != "$WORKSTATION" ] || export SUITE=trixie CPUS=2 MEMORY_MIB=6144
             "$MACHINE" start "$host"
             put_files "$host" "$CHECKS" "$STATE/busybox.tar" \
-                packaging/vm/{prepare,expect,checks,load,nfs}.sh
+                packaging/vm/{prepare,expect,checks,load,nfs,untidy}.sh
             on "$host" "$CHECKS/prepare.sh"
         } &
         boots+=($!)

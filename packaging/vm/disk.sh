@@ -17,7 +17,7 @@ DISK_SIZE=8G
 # Dependencies of GO-Docker with Docker jobs, and what the checks and Ansible use.
 PACKAGES='systemd systemd-sysv dbus udev kmod iproute2 procps util-linux ca-certificates
     docker.io apparmor iptables busybox-static jq openssh-server python3 linux-image-cloud-amd64
-    nfs-kernel-server'
+    nfs-kernel-server autofs xfsprogs ufw tinyproxy-bin'
 [ "$SUITE" = bookworm ] || PACKAGES+=' docker-cli e2fsprogs'
 
 log() { printf 'vm: %s\n' "$*" >&2; }
@@ -38,7 +38,7 @@ install_packages() {
     in_root "$root" apt-get install --yes --quiet --no-install-recommends $PACKAGES
     in_root "$root" apt-get clean
     # Only one stage starts them.
-    in_root "$root" systemctl disable nfs-server nfs-client.target rpcbind.service rpcbind.socket
+    in_root "$root" systemctl disable nfs-server nfs-client.target rpcbind.{service,socket} autofs
 }
 
 # Enables DHCP and ssh for root with the key $2, and disables timers that would disturb tests.

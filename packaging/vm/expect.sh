@@ -41,3 +41,5 @@ field() { goctl show "$1" -o json | jq --raw-output "$2"; }
 is_in_state() { [ "$(field "$1" .state)" = "$2" ]; }
 has_finished() { [[ $(field "$1" .finished_at) == [0-9]* ]]; }
 has_output() { [ -n "$(goctl logs "$1")" ]; }
+health_has() { [[ $(goctl admin health 2>&1) == *"$1"* ]]; }
+health_lacks() { ! health_has "$1"; }

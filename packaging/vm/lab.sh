@@ -34,6 +34,8 @@ lab_prepare() {
 [all:vars]
 godocker_cache=$GODOCKER_CACHE/vm/tools
 godocker_notebook_host=$WORKSTATION
+# No registry is reachable.
+godocker_trial_seconds=0
 # An emulated system needs much of its CPUs.
 godocker_config={"storage": {"min_free_mib": 512, "scratch_mib": 256}, "runtime": {"system_memory_mib": 768, "system_cpus": 2}}
 [heads]

@@ -5,6 +5,7 @@
 #
 #   node              one node: limits, usage, restarts, reboot, power failure (checks.sh)
 #   nfs               a study with its results on an NFS server with root_squash (nfs.sh)
+#   hosts             the playbook on hosts with a firewall, XFS, a proxy and autofs (hosts.sh)
 #   lab               the playbook on Debian 12 and 13, and "Everyday work" as a user (lab.sh)
 #   install           three heads and a worker on fresh machines, by the handbook (install.sh)
 #   install-previous  the same with the packages and the handbook of the previous commit
@@ -18,7 +19,7 @@
 #   restore           destroy all heads, and restore a backup on a new machine
 #   remove            remove and purge the packages (install.sh)
 #
-# The first five start fresh machines. The others continue on the cluster of an earlier stage.
+# The first six start fresh machines. The others continue on the cluster of an earlier stage.
 #
 #   KEEP=yes           leaves the machines running, for machine.sh or for a call with further stages
 #   PREVIOUS           the commit from which to upgrade; default: the last release
@@ -29,8 +30,8 @@ shopt -s inherit_errexit
 cd "$(dirname "$0")/../.."
 source packaging/env.sh
 
-ALL_STAGES='node nfs lab install install-previous upgrade certificates storage head-only backup
-    replace recover restore remove'
+ALL_STAGES='node nfs hosts lab install install-previous upgrade certificates storage head-only
+    backup replace recover restore remove'
 MACHINE=packaging/vm/machine.sh
 PACKAGES=$GODOCKER_CACHE/vm/packages
 # What later stages need to know about the cluster, a transcript of the examples, and journals.
@@ -48,6 +49,7 @@ source packaging/vm/guide.sh
 source packaging/vm/cluster.sh
 source packaging/vm/install.sh
 source packaging/vm/lab.sh
+source packaging/vm/hosts.sh
 source packaging/vm/maintenance.sh
 source packaging/vm/recovery.sh
 
@@ -125,7 +127,7 @@ for stage in "${stages[@]}"; do
     declare -F "stage_${stage//-/_}" >/dev/null ||
         fail "unknown stage $stage: use some of $(xargs <<<"$ALL_STAGES")"
 done
-if [[ ${stages[0]} != @(node|nfs|lab|install|install-previous) && -z $("$MACHINE" list) ]]; then
+if [[ ${stages[0]} != @(node|nfs|hosts|lab|install|install-previous) && -z $("$MACHINE" list) ]]; then
     fail "stage ${stages[0]} needs a cluster: put the stage install before it"
 fi
 
@@ -134,7 +136,7 @@ packaging/setup.sh vm
 build_packages . current
 [[ " ${stages[*]} " != *' install-previous '* ]] || (build_previous_packages)
 
-[[ ${stages[0]} != @(node|nfs|lab|install|install-previous) ]] || rm -rf "$STATE"
+[[ ${stages[0]} != @(node|nfs|hosts|lab|install|install-previous) ]] || rm -rf "$STATE"
 mkdir -p "$STATE"
 touch "$STATE"/{ca,examples-run}
 trap clean_up EXIT
