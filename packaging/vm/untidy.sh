@@ -59,7 +59,9 @@ step_nfs_automounts() {
     signal_go "$job"
     wait_until has_finished "$job"
     expect "$1: automounted folders, before and after they expire" \
-        'genomes reads direct ro genomes reads direct' "$(goctl logs "$job" | xargs)"
+        'genomes reads direct ro genomes reads direct' "$(goctl logs "$job" 2>/dev/null | xargs)"
+    expect "$1: a folder that cannot be mounted" 1 \
+        "$(goctl logs --stderr "$job" 2>&1 | grep --count 'jobs lack /srv/auto/data/gone, which')"
 }
 
 step_nfs_messages() {
@@ -67,7 +69,9 @@ step_nfs_messages() {
     use_runtime docker
     goctl admin volume set projects --path /projects --mount /projects
     wait_until health_has 'volume projects: jobs find only those folders of the autofs map /projects'
-    expect 'a warning of the map that lists its folders' '' "$(goctl admin health 2>&1 | grep 'volume auto')"
+    wait_until health_has 'volume auto: jobs lack /srv/auto/data/gone'
+    job=$(run_step --volume projects/reads --wrap 'cat /projects/file /projects/reads/file')
+    expect 'a folder of that map' reads "$(goctl logs "$job" 2>/dev/null | grep -x reads)"
 
     install --directory --group="$LAB_GID" --mode=2770 "$EXPORT/lab"
     goctl admin user set admin --groups "$LAB_GID"

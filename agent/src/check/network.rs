@@ -58,8 +58,9 @@ impl Firewall {
                 rules,
                 open_head: "firewall-cmd --permanent --add-service=godocker; firewall-cmd --reload",
                 job_ports: "1024-65535",
-                open_job_ports: "firewall-cmd --permanent --add-rich-rule='rule family=ipv4 source \
-                    address=ADDRESS port port=1024-65535 protocol=tcp accept'; firewall-cmd --reload",
+                open_job_ports: "firewall-cmd --permanent --add-rich-rule='rule family=ipv4 \
+                    source address=ADDRESS port port=1024-65535 protocol=tcp accept'; \
+                    firewall-cmd --reload",
             });
         }
         let rules = output("ufw", "status").await?;

@@ -3,7 +3,6 @@
 //! [`HeadClient`] keeps a session with every head and passes commands to the [`Runner`], which runs
 //! attempts with a [`runtime::Runtime`] and persists their progress in the [`StateDb`].
 
-mod automounts;
 mod availability;
 mod calls;
 mod cores;

@@ -11,15 +11,28 @@ use serde::{Deserialize, Serialize};
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// `[proxy]`: the HTTP proxy through which this node reaches the internet.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ProxyConfig {
     /// `http://host:port`, which jobs with a network get as `http_proxy` and `https_proxy`. A head
     /// uses it for registries, single sign-on, the bucket and InfluxDB. Empty: no proxy.
     pub url: String,
     /// Hosts, domains and networks that are reached directly, such as `[".lab.example.org"]`.
-    /// Loopback and the nodes of a job always are.
+    /// Loopback and the nodes of a job are added.
     pub exceptions: Vec<String>,
+}
+
+#[allow(
+    clippy::derivable_impls,
+    reason = "the reference page is generated from this text"
+)]
+impl Default for ProxyConfig {
+    fn default() -> Self {
+        ProxyConfig {
+            url: String::new(),
+            exceptions: Vec::new(),
+        }
+    }
 }
 
 impl ProxyConfig {
@@ -103,7 +116,7 @@ mod tests {
 
     #[test]
     fn only_a_server_without_a_password_is_valid() {
-        let field = |url, exceptions| config(url, exceptions).invalid_field().map(|it| it.0);
+        let field = |url, exceptions| config(url, exceptions).invalid_field().map(|(key, _)| key);
         assert_eq!(field("", &[]), None);
         assert_eq!(field("http://proxy:3128/", &[".lab", "10.0.0.0/8"]), None);
         for url in [

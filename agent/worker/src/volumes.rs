@@ -20,8 +20,6 @@ use runtime::SECRETS_DIR;
 use safepath::{BindMounts, Credentials, MountOptions, PathError, Root, resolve};
 use transport::message::SecretFile;
 
-use crate::automounts;
-
 /// Volumes and secrets of one node.
 #[derive(Clone, Debug)]
 pub struct Volumes {
@@ -241,9 +239,6 @@ fn mount_one(
         return Err(RuntimeError::InvalidRequest { reason });
     }
     let resolved = resolve(root, &mount.sub_path, ids).map_err(|error| invalid(&error))?;
-    if let Some(dir) = resolved.location() {
-        automounts::mount_below(&dir);
-    }
     let options = MountOptions {
         writable: mount.writable,
         root_mapped_to: as_root.then_some((ids.uid(), ids.gid())),

@@ -62,6 +62,7 @@ fn changes(
     uncompared: &mut BTreeMap<String, u32>,
 ) -> Vec<Command> {
     let (mut clocks, mut degraded) = (Vec::new(), Vec::new());
+    let mut nodes_by_warning: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for node in state.nodes() {
         let warnings = ctx
             .sessions
@@ -76,12 +77,18 @@ fn changes(
                 "the clock of {name} is {distance} {side} that of the leader"
             ));
         }
+        if let Some(warning) = warnings.degraded {
+            nodes_by_warning.entry(warning).or_default().push(name);
+        }
         degraded.extend(
-            (warnings.degraded.into_iter())
-                .chain(unapproved_gpus(node))
+            (unapproved_gpus(node).into_iter())
                 .chain(faults(node))
                 .map(|reason| format!("{name}: {reason}")),
         );
+    }
+    // Many nodes may have the same warning, which must not hide the faults of others.
+    for (warning, nodes) in nodes_by_warning {
+        degraded.push(format!("{}: {warning}", some_of(&nodes)));
     }
     let waiting = state
         .volumes()
@@ -115,6 +122,15 @@ fn changes(
         .into_iter()
         .filter_map(|(name, problems)| change(state, name, problems))
         .collect()
+}
+
+fn some_of(nodes: &[&str]) -> String {
+    match nodes.split_at_checked(NAMED_MAX) {
+        Some((named, others @ [_, ..])) => {
+            format!("{} and {} more", named.join(", "), others.len())
+        }
+        Some(_) | None => nodes.join(", "),
+    }
 }
 
 fn rounded(seconds: u64) -> String {

@@ -11,8 +11,7 @@ use safepath::{Credentials, FileSystem, as_user};
 use sha2::{Digest, Sha256};
 
 use super::mounts::{self, LOCAL, containing, is_remote};
-use super::owner::{check_daemon, squashed_root};
-use crate::automounts;
+use super::owner::check_daemon;
 
 const PROBE_PREFIX: &str = ".godocker-probe-";
 /// Directories of users or projects that are examined below the fixed path.
@@ -93,18 +92,6 @@ pub(super) fn look(order: &VolumeOrder, seen: &MountPoints) -> Result<Directory,
     }
     .following(known)
     .map_err(Absence::Hidden)
-}
-
-/// Why some jobs fail although the directory is there, with the remedy.
-pub(super) fn warning(volume: &Volume) -> Option<String> {
-    if volume.nodes.creates_dirs {
-        return squashed_root(volume);
-    }
-    // The directory of one user or project is mounted when its path is resolved.
-    if volume.host_path.contains('$') {
-        return None;
-    }
-    automounts::warning(&Path::new(volume.fixed_path()).canonicalize().ok()?)
 }
 
 /// True if a directory exists, and is on a disk of this node.

@@ -91,6 +91,9 @@ impl Owner {
 /// The cause and its remedies, if only root may create the directories of the users, and an NFS
 /// server does not let it. Blocks.
 pub(super) fn squashed_root(volume: &Volume) -> Option<String> {
+    if !volume.nodes.creates_dirs {
+        return None;
+    }
     let dir = Path::new(volume.fixed_path());
     let metadata = dir.metadata().ok()?;
     let is_only_for_root = metadata.uid() == 0 && metadata.mode() & 0o022 == 0;

@@ -1,7 +1,8 @@
 //! Finds out whether a firewall keeps the ranks of a gang from connecting to each other.
 //!
 //! Their programs choose the ports, and would take any connection for that of a rank. So a node
-//! connects to a port on which nothing is expected: a refusal shows that the packet has arrived.
+//! connects to a port on which nothing is expected: a firewall that drops packets gives no
+//! answer, and firewalld gives another error than a closed port.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -17,8 +18,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{Watcher, lock};
 
-/// Above the ports that Linux assigns by itself.
-const PROBE_PORT: u16 = 65_000;
+/// In the range from which Linux assigns ports. It gives listeners the odd ones first.
+const PROBE_PORT: u16 = 60_998;
 /// Long enough for the kernel to repeat a lost packet twice.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Each rank tries this many of the following ones.
@@ -26,7 +27,7 @@ const PEERS_MAX: usize = 8;
 /// Interval at which a node that was not reached is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// A node that no gang has needed for this long may have been removed.
-const WARNING_LIFETIME: Duration = Duration::from_secs(24 * 3_600);
+const WARNING_LIFETIME: Duration = Duration::from_secs(3_600);
 
 /// The nodes that were not reached, by name.
 pub(super) type Unreached = Mutex<BTreeMap<String, Peer>>;

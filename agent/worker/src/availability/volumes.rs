@@ -3,6 +3,8 @@
 //! Each volume has a task and at most one blocked thread, so a file server that hangs delays no
 //! other volume.
 
+mod warnings;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -16,9 +18,10 @@ use tokio::sync::{Mutex, Notify, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout};
 
+use self::warnings::Warnings;
 use super::directory::{self, Absence};
 use super::owner::Owner;
-use super::{RETRY_INTERVAL, START_DELAY_MAX, Watcher, lock, mounts};
+use super::{RETRY_INTERVAL, START_DELAY_MAX, Watcher, mounts};
 
 /// How often a directory is examined that is there and needs no comparison.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
@@ -55,8 +58,7 @@ struct Known {
     access_by_path: Arc<Mutex<BTreeMap<String, Arc<Mutex<()>>>>>,
     /// Held while it is reported.
     progress: Arc<Mutex<Progress>>,
-    /// What makes some jobs fail, although the directory is there.
-    warning: Arc<std::sync::Mutex<Option<String>>>,
+    warnings: Arc<std::sync::Mutex<Warnings>>,
 }
 
 #[derive(Default)]
@@ -459,15 +461,6 @@ impl Watcher {
         );
     }
 
-    pub(super) fn volume_warnings(&self) -> Vec<String> {
-        let (_, volumes) = &*self.volumes.list.borrow();
-        let warnings = volumes.iter().filter_map(|(name, known)| {
-            let warning = lock(&known.warning).clone()?;
-            Some(format!("volume {name}: {warning}"))
-        });
-        warnings.collect()
-    }
-
     fn known(&self, name: &str) -> Option<Known> {
         self.volumes.list.borrow().1.get(name).cloned()
     }
@@ -496,14 +489,9 @@ impl Watcher {
             return;
         }
         let mut view = self.look_at(&known).await;
-        let mut warning = None;
         if view.missing.is_none() {
-            warning = known
-                .blocking(|own| directory::warning(&own.order.volume))
-                .await
-                .flatten();
+            known.look_for_trouble().await;
         }
-        *lock(&known.warning) = warning;
         let is_unchanged = Some(&view) == recorded.as_ref();
         // After a restart, only the heads know of its file.
         let earlier = progress

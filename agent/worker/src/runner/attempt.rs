@@ -46,7 +46,9 @@ use runtime::shim::StopTime;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::prestart::{ask_heads, create_dirs, ensure_closed, mount_secrets, mount_volumes};
+use super::prestart::{
+    ask_heads, create_dirs, ensure_closed, mount_automounts, mount_secrets, mount_volumes,
+};
 use super::shared::Shared;
 use crate::files::arrays::ArrayFiles;
 use crate::files::disk_limit::DiskLimitExcess;
@@ -410,6 +412,7 @@ impl AttemptRunner {
                 if !has_dirs {
                     create_dirs(shared.clone(), dir(), assignment.clone(), array).await?;
                 }
+                Box::pin(mount_automounts(&shared, &self.assignment)).await;
                 let mounted = mount_volumes(shared.clone(), dir(), assignment.clone()).await?;
                 let mounted = ask_heads(&shared, attempt_dir.attempt_ref(), mounted).await?;
                 let mounted = shared.options.proxy.add_to(mounted);
@@ -457,6 +460,10 @@ impl AttemptRunner {
     async fn mount_all(&mut self) -> Result<(), RuntimeError> {
         if !self.shared.runtime.uses_workdir() {
             return Ok(());
+        }
+        // Again, because they may have expired during the pull of the image.
+        for warning in Box::pin(mount_automounts(&self.shared, &self.assignment)).await {
+            Box::pin(self.log_error(format!("goagent: {warning}"))).await;
         }
         let (shared, attempt_dir) = (self.shared.clone(), self.attempt_dir.clone());
         let mounted =

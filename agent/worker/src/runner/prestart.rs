@@ -51,6 +51,18 @@ pub(super) async fn ensure_closed(
     .await
 }
 
+/// Mounts on the host what an automounter provides in the attempt's volumes. Returns warnings.
+pub(super) async fn mount_automounts(shared: &Shared, assignment: &Arc<Assignment>) -> Vec<String> {
+    match &shared.options.watcher {
+        Some(watcher) => {
+            watcher
+                .mount_automounts(assignment, shared.options.default_ids)
+                .await
+        }
+        None => Vec::new(),
+    }
+}
+
 /// Mounts the attempt's volumes and the parts of its working directory. Repeated before each start,
 /// because a container survives a reboot of the machine and its mounts do not.
 pub(super) async fn mount_volumes(

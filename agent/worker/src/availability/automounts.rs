@@ -6,10 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use safepath::FileSystem;
+
+use super::lock;
 
 /// A larger map, such as that of all home directories, is not mounted for each job.
 const FOLDERS_MAX: usize = 64;
@@ -27,38 +29,65 @@ const USER_VARIABLES: [&str; 5] = ["USER", "UID", "GROUP", "GID", "HOME"];
 /// The folders that a thread is mounting, with the time until which jobs wait for each.
 static MOUNTING: Mutex<BTreeMap<PathBuf, Instant>> = Mutex::new(BTreeMap::new());
 static MOUNT_ENDED: Condvar = Condvar::new();
-static DUMP: Mutex<Option<(Instant, BTreeMap<PathBuf, Map>)>> = Mutex::new(None);
+static DUMP: Mutex<Dump> = Mutex::new(Dump {
+    read_at: None,
+    maps: BTreeMap::new(),
+});
 
-/// An indirect map of autofs.
+/// What autofs has last said of its maps.
+struct Dump {
+    read_at: Option<Instant>,
+    maps: BTreeMap<PathBuf, Map>,
+}
+
+/// What autofs provides at one mount point.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Map {
-    /// The names of its folders.
+    /// The names of its folders, if it is an indirect map.
     keys: BTreeSet<String>,
     /// It has further folders, which cannot be mounted ahead.
     has_others: bool,
 }
 
-/// Mounts the folders at and below a resolved path, as far as their servers answer.
-pub(crate) fn mount_below(dir: &Path) {
+/// False if no volume can have such folders. systemd always has one in `/proc`.
+pub(super) fn exist() -> bool {
+    let mounted = FileSystem::mounted().unwrap_or_default();
+    triggers(&mounted, Path::new("/")).any(|system| !system.point.starts_with("/proc"))
+}
+
+/// Mounts the folders at and below a resolved path. Says what a job will lack, with the remedy.
+pub(super) fn mount_below(dir: &Path) -> Option<String> {
     let mut tried = BTreeSet::new();
+    let mut unmounted = unmounted_folders(dir);
     for _ in 0..DEPTH_MAX {
-        let mut folders = unmounted_folders(dir);
-        folders.retain(|folder| tried.insert(folder.clone()));
-        if folders.is_empty() {
-            return;
+        let new = Vec::from_iter(unmounted.difference(&tried).cloned());
+        if new.is_empty() {
+            break;
         }
-        mount(&folders);
+        mount(&new);
+        tried.extend(new);
+        unmounted = unmounted_folders(dir);
     }
+    let mut gaps = Vec::from_iter(partial_map(dir));
+    if !unmounted.is_empty() {
+        let names = Vec::from_iter(unmounted.iter().map(|folder| folder.to_string_lossy()));
+        gaps.push(format!(
+            "jobs lack {}, which the automounter has not mounted; an administrator can check the \
+             server, or correct the map",
+            names.join(", ")
+        ));
+    }
+    (!gaps.is_empty()).then(|| gaps.join("; "))
 }
 
 /// Says which map at or below a resolved path has folders that jobs may not find, and the remedy.
-pub(crate) fn warning(dir: &Path) -> Option<String> {
+pub(super) fn partial_map(dir: &Path) -> Option<String> {
     let mounted = FileSystem::mounted().ok()?;
-    let mut maps = triggers(&mounted, dir).filter(|system| system.is_indirect_map);
-    let partial = maps.find(|system| map_at(&system.point).has_others)?;
+    let partial = triggers(&mounted, dir).find(|trigger| map_of(trigger).has_others)?;
     Some(format!(
-        "jobs find only those folders of the autofs map {} that are mounted at their start; list \
-         at most {FOLDERS_MAX} in it by name, mount their parent, or give each a volume",
+        "jobs find only those folders of the autofs map {} that are mounted at their start; name \
+         the folder in --volume, or have an administrator mount their parent, or list at most \
+         {FOLDERS_MAX} by name and without variables of the user",
         partial.point.display()
     ))
 }
@@ -69,26 +98,24 @@ fn triggers<'a>(mounted: &'a [FileSystem], dir: &'a Path) -> impl Iterator<Item 
         .filter(move |system| system.kind == "autofs" && system.point.starts_with(dir))
 }
 
-fn unmounted_folders(dir: &Path) -> Vec<PathBuf> {
+fn unmounted_folders(dir: &Path) -> BTreeSet<PathBuf> {
     let mounted = FileSystem::mounted().unwrap_or_default();
-    let mut folders = Vec::new();
+    let mut folders = BTreeSet::new();
     for trigger in triggers(&mounted, dir) {
+        let map = map_of(trigger);
         if trigger.is_indirect_map {
-            let keys = map_at(&trigger.point).keys;
-            folders.extend(keys.iter().map(|key| trigger.point.join(key)));
-        } else {
-            folders.push(trigger.point.clone());
+            folders.extend(map.keys.iter().map(|key| trigger.point.join(key)));
+        } else if !map.has_others {
+            folders.insert(trigger.point.clone());
         }
     }
-    folders.retain(|folder| {
-        !mounted
-            .iter()
-            .any(|system| system.point == *folder && system.kind != "autofs")
-    });
+    for system in mounted.iter().filter(|system| system.kind != "autofs") {
+        folders.remove(&system.point);
+    }
     folders
 }
 
-/// Each folder has at most one thread, so a server that hangs delays only the first jobs.
+/// Each folder has at most one thread, for which jobs wait only until its deadline.
 fn mount(folders: &[PathBuf]) {
     let mut mounting = lock(&MOUNTING);
     for folder in folders {
@@ -117,38 +144,38 @@ fn mount(folders: &[PathBuf]) {
     }
 }
 
-fn map_at(point: &Path) -> Map {
+fn map_of(trigger: &FileSystem) -> Map {
     let mut dump = lock(&DUMP);
-    dump.take_if(|(at, _)| at.elapsed() > DUMP_LIFETIME);
-    let (_, maps) = dump.get_or_insert_with(|| {
-        let maps = parse_dump(&dump_maps());
-        (Instant::now(), maps)
-    });
+    if dump.read_at.is_none_or(|at| at.elapsed() > DUMP_LIFETIME) {
+        // While a directory server does not answer, the last keys still count.
+        if let Some(text) = dump_maps() {
+            dump.maps = parse_dump(&text);
+        }
+        dump.read_at = Some(Instant::now());
+    }
+    let map = dump.maps.get(&trigger.point).cloned().unwrap_or_default();
     // A map that is a program lists no keys.
-    let listed = maps
-        .get(point)
-        .filter(|map| (1..=FOLDERS_MAX).contains(&map.keys.len()));
-    listed.cloned().unwrap_or(Map {
-        keys: BTreeSet::new(),
-        has_others: true,
-    })
+    if trigger.is_indirect_map && !(1..=FOLDERS_MAX).contains(&map.keys.len()) {
+        return Map {
+            keys: BTreeSet::new(),
+            has_others: true,
+        };
+    }
+    map
 }
 
-/// Empty if the automounter cannot be asked.
-fn dump_maps() -> String {
-    let output = Command::new("timeout")
-        .args([
-            "--signal=KILL",
-            DUMP_TIMEOUT_SECONDS,
-            "automount",
-            "--dumpmaps",
-        ])
-        .stdin(Stdio::null())
-        .output();
-    match output {
-        Ok(output) if output.status.success() => String::from_utf8_lossy(&output.stdout).into(),
-        Ok(_) | Err(_) => String::new(),
-    }
+/// `None` if autofs cannot be asked, as on a host that has only the automounts of systemd.
+fn dump_maps() -> Option<String> {
+    let mut command = Command::new("timeout");
+    command.args([
+        "--signal=KILL",
+        DUMP_TIMEOUT_SECONDS,
+        "automount",
+        "--dumpmaps",
+    ]);
+    let output = command.stdin(Stdio::null()).output().ok()?;
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    output.status.success().then_some(text)
 }
 
 /// Reads the output of `automount --dumpmaps`, by mount point.
@@ -156,14 +183,19 @@ fn parse_dump(text: &str) -> BTreeMap<PathBuf, Map> {
     let mut maps = BTreeMap::new();
     for section in text.split("\nMount point: ").skip(1) {
         let mut lines = section.lines();
-        let point = PathBuf::from(lines.next().unwrap_or_default());
-        let map: &mut Map = maps.entry(point).or_default();
+        let top = Path::new(lines.next().unwrap_or_default());
         for (key, entry) in lines.filter_map(|line| line.trim_start().split_once(" | ")) {
-            // The map of `/net` lists all known hosts, without entries.
-            let is_unknown = key == "*" || entry == "(null)";
-            if is_unknown || key.contains('/') || depends_on_user(entry) {
-                map.has_others = true;
+            // Each key of a direct map is a mount point of its own.
+            let point = if key.starts_with('/') {
+                Path::new(key)
             } else {
+                top
+            };
+            let map: &mut Map = maps.entry(point.to_owned()).or_default();
+            // The map of `/net` lists all known hosts, without entries.
+            if key == "*" || entry == "(null)" || depends_on_user(entry) {
+                map.has_others = true;
+            } else if !key.contains('/') {
                 map.keys.insert(key.into());
             }
         }
@@ -176,10 +208,6 @@ fn depends_on_user(entry: &str) -> bool {
         let rest = rest.trim_start_matches('{');
         USER_VARIABLES.iter().any(|name| rest.starts_with(name))
     })
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
@@ -198,6 +226,7 @@ mod tests {
         assert_eq!(maps[Path::new("/projects")], map(&["atlas"], true));
         assert_eq!(maps[Path::new("/shares")], map(&["public"], true));
         assert_eq!(maps[Path::new("/net")], map(&[], true));
-        assert_eq!(maps[Path::new("/smb")], map(&[], false));
+        assert_eq!(maps[Path::new("/srv/archive")], map(&[], false));
+        assert!(!maps.contains_key(Path::new("/smb")));
     }
 }
