@@ -62,6 +62,7 @@ def test_files_for_the_system_of_the_browser_come_first(head, agent):
     assert links[:2] == FILES[agent]
     assert sorted(links) == sorted(name for names in FILES.values() for name in names)
     assert "goctl login https://127.0.0.1:8323 --ca-sha256" in page
+    assert "godocker-downloads has the version 1.0, but" in page
     saved_names = ["goctl.exe" if agent == WINDOWS else "goctl", links[1]]
     for name, saved_name in zip(links, saved_names, strict=False):
         response = get(head, f"/download/clients/{name}")

@@ -113,11 +113,19 @@ fn offers(clients: &Clients, own: Option<System>, version: &str) -> Markup {
     let others = System::ALL
         .into_iter()
         .filter(|system| Some(*system) != own);
-    // A program of the package runs on older systems than the one of the head.
-    let has_other_processor = std::env::consts::ARCH != "x86_64";
-    let offers_own_program =
-        goctl_path().is_some() && (clients.program(System::Linux).is_none() || has_other_processor);
+    let other_version = clients.version().filter(|own| *own != version);
+    // The program of the package is better, because it also runs on older systems.
+    let is_own_replaced = clients.program(System::Linux).is_some()
+        && other_version.is_none()
+        && std::env::consts::ARCH == "x86_64";
+    let offers_own_program = goctl_path().is_some() && !is_own_replaced;
     html! {
+        @if let Some(other) = other_version {
+            p .alert.warn {
+                "The package godocker-downloads has the version " (other) ", but the cluster has "
+                (version) ". An administrator should update it."
+            }
+        }
         @if let Some(first) = first {
             (first)
         } @else if let Some(system @ (System::Windows | System::Mac)) = own {

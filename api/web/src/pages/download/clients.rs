@@ -11,9 +11,10 @@ pub(super) enum System {
     Linux,
 }
 
-/// The names of the files in the directory of the package.
-#[derive(Default)]
-pub(super) struct Clients(Vec<String>);
+/// The files in the directory of the package.
+pub(super) struct Clients {
+    names: Vec<String>,
+}
 
 impl System {
     pub(super) const ALL: [System; 3] = [System::Windows, System::Mac, System::Linux];
@@ -49,7 +50,8 @@ impl System {
     pub(super) fn install_program(self) -> &'static str {
         match self {
             System::Windows => {
-                r"Move-Item -Force $HOME\Downloads\goctl.exe $env:LOCALAPPDATA\Microsoft\WindowsApps"
+                "Move-Item -Force $HOME\\Downloads\\goctl.exe \
+                 $env:LOCALAPPDATA\\Microsoft\\WindowsApps"
             }
             // macOS refuses an unsigned program that has the attribute of a download.
             System::Mac => {
@@ -98,11 +100,19 @@ impl Clients {
                 names.extend(entry.file_name().into_string().ok().filter(is_plain));
             }
         }
-        Clients(names)
+        Clients { names }
     }
 
     pub(super) fn program(&self, system: System) -> Option<&str> {
         self.find(|name| name.starts_with("goctl-") && name.ends_with(system.program_ending()))
+    }
+
+    /// The version in the names of the programs.
+    pub(super) fn version(&self) -> Option<&str> {
+        System::ALL.into_iter().find_map(|system| {
+            let name = self.program(system)?.strip_prefix("goctl-")?;
+            name.strip_suffix(system.program_ending())
+        })
     }
 
     /// The wheel with the Python package and the program.
@@ -132,7 +142,7 @@ impl Clients {
     }
 
     fn find(&self, matches: impl Fn(&str) -> bool) -> Option<&str> {
-        self.0
+        self.names
             .iter()
             .map(String::as_str)
             .filter(|name| matches(name))
