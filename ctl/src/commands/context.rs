@@ -37,7 +37,7 @@ pub fn context(session: &Session, args: ContextArgs) -> Result<(), CliError> {
             ca_file,
             proxy,
         } => {
-            let context = new_context(heads, ca_file.as_deref(), proxy)?;
+            let context = new_context(heads, ca_file.as_deref(), proxy.as_deref())?;
             files.change(|config, _| {
                 check_unused(config, &name)?;
                 config.context.insert(name.clone(), context);
@@ -74,9 +74,9 @@ pub fn context(session: &Session, args: ContextArgs) -> Result<(), CliError> {
 fn new_context(
     heads: Vec<String>,
     ca_file: Option<&Path>,
-    proxy: Option<String>,
+    proxy: Option<&str>,
 ) -> Result<Context, CliError> {
-    proxy.as_deref().map(tunnel::parse_proxy).transpose()?;
+    let proxy = proxy.map(tunnel::parse_proxy).transpose()?;
     let ca = ca_file.map(|path| read_text(path, CONFIG_BYTES_MAX));
     let ca = ca.transpose()?;
     let ca_sha256 = ca.as_deref().map(tls::fingerprint).transpose()?;
@@ -84,7 +84,7 @@ fn new_context(
         heads,
         ca,
         ca_sha256,
-        proxy,
+        proxy: proxy.map(|url| url.origin().ascii_serialization()),
         ..Context::default()
     })
 }

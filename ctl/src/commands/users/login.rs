@@ -14,6 +14,7 @@ use reqwest::Method;
 
 use crate::args::account::Login;
 use crate::client::tls::{self, ServerTrust};
+use crate::client::tunnel::parse_proxy;
 use crate::client::{Client, Request};
 use crate::config::{Context, Credential, read_text};
 use crate::error::{CliError, ErrorKind};
@@ -49,7 +50,7 @@ pub async fn login(session: &Session, args: &Login) -> Result<(), CliError> {
             ..browser::log_in(session, &client, &url).await?
         }
     } else {
-        let user = match (&args.user, default_user(session, &args.url)?) {
+        let user = match (&args.user, default_user(session, args)?) {
             (Some(user), _) => user.clone(),
             (None, Some(user)) if args.password_stdin => user,
             (None, None) if args.password_stdin => return Err(no_user_name()),
@@ -96,21 +97,26 @@ pub async fn login(session: &Session, args: &Login) -> Result<(), CliError> {
 fn proxy(session: &Session, args: &Login) -> Result<Option<String>, CliError> {
     Ok(match args.proxy.as_deref() {
         Some("none") => None,
-        Some(url) => Some(url.into()),
-        None => saved_context(session, &args.url)?.and_then(|context| context.proxy),
+        Some(url) => Some(parse_proxy(url)?.origin().ascii_serialization()),
+        None => saved_context(session, args)?.and_then(|context| context.proxy),
     })
 }
 
-fn saved_context(session: &Session, url: &str) -> Result<Option<Context>, CliError> {
-    let config = session.files()?.read_config()?;
-    let mut contexts = config.context.into_values();
-    Ok(contexts.find(|context| context.heads.iter().any(|head| head == url)))
+/// Of several contexts with this URL, it is the named one, or else the current one.
+fn saved_context(session: &Session, args: &Login) -> Result<Option<Context>, CliError> {
+    let mut config = session.files()?.read_config()?;
+    config
+        .context
+        .retain(|_, context| context.heads.contains(&args.url));
+    let name = args.context_name.as_ref().or(config.current.as_ref());
+    let preferred = name.and_then(|name| config.context.remove(name));
+    Ok(preferred.or(config.context.into_values().next()))
 }
 
 /// Default for `--user`: the user of the last login at this URL, or the local user. For root it is
 /// `admin`, the account created by `goagent init`.
-fn default_user(session: &Session, url: &str) -> Result<Option<String>, CliError> {
-    let saved = saved_context(session, url)?;
+fn default_user(session: &Session, args: &Login) -> Result<Option<String>, CliError> {
+    let saved = saved_context(session, args)?;
     let local_user = session.environment.user().map(|user| match user {
         "root" => "admin".to_owned(),
         user => user.to_owned(),
