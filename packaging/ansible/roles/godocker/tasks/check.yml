@@ -99,14 +99,21 @@
     that: not godocker_host.has_docker_snap
     fail_msg: >-
       {{ inventory_hostname }} has Docker from the snap, which cannot run jobs. Installing docker.io beside it would hide its containers
-      and images. Save what you need of them, run `snap remove docker`, and run this again.
+      and images. Save what you need of them, run `snap disable docker` or `snap remove docker`, and run this again.
+    quiet: true
+
+- name: Require all hosts for the ports of a new node
+  when: godocker_open_ports | bool and not godocker_host.node
+  ansible.builtin.assert:
+    that: ansible_limit is not defined
+    fail_msg: "With godocker_open_ports, {{ inventory_hostname }} cannot join with --limit, because all other nodes need a rule for it."
     quiet: true
 
 - name: Require a valid proxy
   ansible.builtin.assert:
     that:
       - godocker_proxy is match('(https?://[][A-Za-z0-9._:-]+/?)?$')
-      - godocker_no_proxy is string and godocker_no_proxy is match('[A-Za-z0-9.,_:/* -]*$')
+      - godocker_no_proxy is string and godocker_no_proxy is match('([A-Za-z0-9._:/*-]* *(, *|$))*$')
     fail_msg: godocker_proxy must be http://HOST:PORT without a password, and godocker_no_proxy hosts, domains and networks with commas between them.
     quiet: true
 

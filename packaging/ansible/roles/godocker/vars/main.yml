@@ -24,8 +24,14 @@ godocker_peer_port: "{{ (godocker_sections.node.peer_listen | default(':8443')).
 godocker_all: "{{ (groups.heads + groups.workers | default([])) | unique | list }}"
 
 # Not the workers, since each new one would restart all nodes.
-godocker_direct: "{{ (groups.heads + godocker_no_proxy.split(',') | map('trim') | select | list) | unique | list }}"
-godocker_docker_proxy_file: /etc/systemd/system/docker.service.d/godocker-proxy.conf
+godocker_direct: >-
+  {{ (groups.heads + godocker_head_addresses + godocker_no_proxy.split(',') | map('trim') | select | list) | unique | list }}
+godocker_head_addresses: >-
+  {{ groups.heads | map('extract', hostvars) | selectattr('godocker_address', 'defined') | map(attribute='godocker_address') | list }}
+godocker_docker_no_proxy: "{{ (['localhost', '127.0.0.1', '::1'] + godocker_direct) | join(',') }}"
+godocker_docker_proxy: "{{ [godocker_proxy, godocker_docker_no_proxy] if godocker_proxy else [] }}"
+# Of several files that set a variable, the last by name counts.
+godocker_docker_proxy_file: /etc/systemd/system/docker.service.d/zz-godocker-proxy.conf
 
 godocker_downloads_deb: "{{ query('fileglob', godocker_package_dir ~ '/godocker-downloads_' ~ godocker_version ~ '_all.deb') | first | default('') }}"
 godocker_debs: >-
