@@ -31,7 +31,7 @@ upgrade_deb() { dpkg --force-depends --install /run/dist/godocker-agent_*.deb; }
 remove_deb() { dpkg --purge godocker-{agent,slurm,client,downloads}; }
 install_rpm() { rpm --nodeps --install /run/dist/godocker-*.rpm; }
 upgrade_rpm() { rpm --nodeps --reinstall /run/dist/godocker-agent-*.rpm; }
-remove_rpm() { rpm --nodeps --erase godocker-agent godocker-slurm godocker-client; }
+remove_rpm() { rpm --query --all 'godocker-*' | xargs rpm --nodeps --erase; }
 
 check_install() {
     must "install_$format"
