@@ -304,10 +304,21 @@ fn may_be_header(comment: &Row, header: &Row) -> bool {
         && !names_sample(header)
 }
 
-/// True for a header with `#`, unless it names the sample first or above a row of values.
+/// True for a header with `#`, also within quotes, unless it names the sample first or above a row
+/// of values. A row that repeats one of its names is no such row.
 fn may_be_comment(header: &Row, next: &Row, rest: &[&Row]) -> bool {
+    if !header.is_comment && !header.cell(0).starts_with('#') {
+        return false;
+    }
+    let repeats = |column| {
+        let name = header.cell(column);
+        next.cell(column) == name && rest.iter().all(|row| row.cell(column) != name)
+    };
+    if !rest.is_empty() && (1..header.width()).any(repeats) {
+        return true;
+    }
     let is_above_values = names_sample(header) && value_in(next, rest).is_some();
-    header.is_comment && !is_sample_name(header.first_value()) && !is_above_values
+    !is_sample_name(header.first_value()) && !is_above_values
 }
 
 fn ambiguity(grid: &Grid, one: &Row, other: &Row) -> UsageError {
