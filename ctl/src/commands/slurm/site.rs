@@ -11,6 +11,35 @@ use super::options::{Options, items, refused};
 use crate::error::CliError;
 use crate::parse::network_or_default;
 
+/// The flags of mounts in Enroot and Docker. Only `ro` has an effect here, so any other word may be
+/// a mistyped `ro`.
+const MOUNT_FLAGS: [&str; 24] = [
+    "",
+    "ro",
+    "rw",
+    "defaults",
+    "bind",
+    "rbind",
+    "private",
+    "rprivate",
+    "slave",
+    "rslave",
+    "shared",
+    "rshared",
+    "unbindable",
+    "runbindable",
+    "nosuid",
+    "nodev",
+    "noexec",
+    "noatime",
+    "relatime",
+    "nofail",
+    "silent",
+    "loud",
+    "z",
+    "Z",
+];
+
 /// Stands for the entry point of the image in [`JobRequest::entrypoint`].
 const IMAGE_ENTRYPOINT: &str = "{image}";
 
@@ -84,6 +113,16 @@ impl Site {
             true => self.volume_of(Path::new(source)),
             false => self.volumes.iter().find(|volume| volume.name == source),
         };
+        if volume.is_none() && !source.starts_with(['/', '.']) {
+            let names = Vec::from_iter(self.volumes.iter().map(|volume| volume.name.as_str()));
+            let error = CliError::usage(format!("there is no volume {source} that you may use"));
+            return Err(error.hint(format!("your volumes: {}", names.join(", "))));
+        }
+        let is_known = |flag: &&str| MOUNT_FLAGS.contains(flag) || flag.starts_with("x-");
+        if let Some(flag) = flags.split('+').find(|flag| !is_known(flag)) {
+            let error = CliError::usage(format!("mounting {text}: unknown flag {flag}"));
+            return Err(error.hint("use :ro for a read-only volume, or :rw"));
+        }
         let is_same_path = Path::new(source) == Path::new(target);
         let Some(volume) = volume.filter(|_| is_same_path).cloned() else {
             let remedy = format!("mount a volume at its own path; {}", self.choices());
@@ -243,6 +282,20 @@ mod tests {
         assert!(require("/home/sw/x", false).is_ok() && require("/home/sw/x", true).is_err());
         assert!(require("/homework", false).is_err() && require("/home/../etc", false).is_err());
         assert_eq!(site.mounts.len(), 2);
+    }
+
+    #[test]
+    fn mistyped_flag_gives_no_writable_mount() {
+        for mount in ["home:RO", "home:readonly", "/home:/home:r", "home:ro+"] {
+            let mut site = site();
+            let is_refused = site.add_mount(mount).is_err();
+            assert!(is_refused || !site.can_write("/home/a".as_ref()), "{mount}");
+        }
+        assert!(
+            site()
+                .add_mount("/home:/home:rw+rprivate+x-create=dir")
+                .is_ok()
+        );
     }
 
     #[test]
