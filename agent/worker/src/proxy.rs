@@ -39,11 +39,13 @@ impl ProxyConfig {
     /// The first invalid key, with the reason.
     pub fn invalid_field(&self) -> Option<(&'static str, String)> {
         if !self.url.is_empty() && !is_plain_server(&self.url) {
-            let reason = "use `http://host:port`, without a password, which every job would see";
+            let reason = "use `http://host:port` and nothing else; every job would see a password";
             return Some(("proxy.url", reason.into()));
         }
         let is_one_host = |text: &String| {
-            !text.is_empty() && text.chars().all(|c| c.is_ascii_graphic() && c != ',')
+            !text.is_empty()
+                && !text.contains("://")
+                && text.chars().all(|c| c.is_ascii_graphic() && c != ',')
         };
         let invalid = self.exceptions.iter().find(|text| !is_one_host(text))?;
         let reason = format!("`{invalid}` is not one host, domain or network");
@@ -101,6 +103,7 @@ fn is_plain_server(text: &str) -> bool {
             .all(|c| c.is_ascii_graphic() && !"@?#".contains(c))
         && matches!(url.scheme(), "http" | "https")
         && url.path() == "/"
+        && url.port() != Some(0)
 }
 
 #[cfg(test)]
