@@ -324,12 +324,13 @@ impl Client {
     }
 
     fn all_unreachable(&self, reasons: &[String]) -> CliError {
-        let error = all_unreachable(reasons);
+        let mut error = all_unreachable(reasons);
         if let Some(proxy) = &self.proxy {
-            return error.hint(format!(
-                "the proxy {proxy} must be running, and allow CONNECT to these ports; \
-                 goctl login URL --proxy none does without it"
-            ));
+            error.message += &format!(" (through the proxy {proxy})");
+            return error.hint(
+                "the proxy must be running, and allow CONNECT to these ports without a password; \
+                 goctl login URL --proxy none does without it",
+            );
         }
         if self.ignores_proxy_variable {
             return error.hint(

@@ -14,6 +14,7 @@ use crate::error::CliError;
 use crate::limits::{JOB_FILE_BYTES_MAX, SCRIPT_BYTES_MAX};
 use crate::text;
 use crate::upload::folder::Folder;
+use crate::upload::from_windows::converted_script;
 
 /// Part of the warning about a script without a `#!` line.
 const NO_INTERPRETER: &str = "does not begin with #!, so sh runs it";
@@ -136,8 +137,9 @@ pub fn run_in_place(request: &mut JobRequest, path: &str, warnings: &mut Vec<Str
     if suggested.is_some() {
         warnings.retain(|warning| !warning.contains(NO_INTERPRETER));
     }
-    // The uploaded copy keeps its line endings and byte order mark, which shells cannot read.
+    // The uploaded copy may keep line endings and a byte order mark that shells cannot read.
     let is_usable = interpreter_of(path) == Some("python3")
+        || converted_script(Path::new(path)).is_some_and(|converted| converted == text)
         || Path::new(path).is_file()
             && std::fs::read(path).is_ok_and(|bytes| bytes == text.as_bytes());
     let folder = Folder::for_job(&crate::upload::local_paths(request), &[]).unwrap_or_default();
@@ -182,6 +184,11 @@ pub fn load_script(
     if directives {
         let ignored = directive::ignored_directives(&text).into_iter();
         warnings.extend(ignored.map(|(line, what)| format!("{origin}:{line}: {what}")));
+        if cfg!(windows) {
+            let lines = lines_that_lose_backslashes(&text).into_iter();
+            let what = "a #GO line drops backslashes, as a Unix shell does: write paths with /";
+            warnings.extend(lines.map(|line| format!("{origin}:{line}: {what}")));
+        }
     }
     Ok(Program::Script {
         origin,
@@ -189,6 +196,17 @@ pub fn load_script(
         text,
         args: args.to_vec(),
     })
+}
+
+/// The numbers of the `#GO` lines whose words have fewer backslashes than their text.
+fn lines_that_lose_backslashes(script: &str) -> Vec<usize> {
+    let lines = Vec::from_iter(script.split('\n'));
+    let mut directives = directive::parse(script).unwrap_or_default();
+    directives.retain(|directive| {
+        let kept = directive.words.concat().matches('\\').count();
+        kept < lines[directive.line - 1].matches('\\').count()
+    });
+    directives.iter().map(|directive| directive.line).collect()
 }
 
 /// Returns the job file: the value of `--file`, or a script argument with the extension of a job

@@ -6,6 +6,7 @@
 pub mod args;
 pub mod job_request;
 pub mod parse;
+mod remote_paths;
 pub mod text;
 pub mod upload;
 

@@ -36,8 +36,25 @@ impl NewFile {
         })
     }
 
-    /// Opens a path that the user has named. It may be a link or a device, such as `/dev/stdout`.
-    pub(crate) fn in_place(path: &Path, mode: u32) -> io::Result<NewFile> {
+    /// Begins a file at a path that the user has named. An old file stays until the new one is
+    /// complete, and passes on its permissions. A link or a device, such as `/dev/stdout`, is written
+    /// to, and so is a file in a directory that takes no other.
+    pub(crate) fn for_named(path: &Path, mode: u32) -> io::Result<NewFile> {
+        let old = path.symlink_metadata().ok();
+        let is_replaceable = |old: &fs::Metadata| old.is_file() && !old.permissions().readonly();
+        if old.as_ref().is_none_or(is_replaceable)
+            && let Ok(new) = NewFile::create(path, mode)
+        {
+            if let Some(old) = old {
+                // File systems without permissions refuse this.
+                let _ = new.file.set_permissions(old.permissions());
+            }
+            return Ok(new);
+        }
+        NewFile::in_place(path, mode)
+    }
+
+    fn in_place(path: &Path, mode: u32) -> io::Result<NewFile> {
         Ok(NewFile {
             file: options(mode).create(true).truncate(true).open(path)?,
             temporary: None,
@@ -193,6 +210,22 @@ pub(crate) fn walk_error(error: walkdir::Error) -> (PathBuf, io::Error) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn named_file_stays_until_the_new_one_is_complete() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let path = dir.path().join("result");
+        fs::write(&path, "old")?;
+        NewFile::for_named(&path, 0o600)?
+            .file
+            .write_all(b"fragment")?;
+        assert_eq!(fs::read_to_string(&path)?, "old");
+        let mut new = NewFile::for_named(&path, 0o600)?;
+        new.file.write_all(b"new")?;
+        new.complete(None)?;
+        assert_eq!(fs::read_to_string(&path)?, "new");
+        Ok(())
+    }
 
     #[test]
     fn devices_and_forbidden_characters_are_special_on_windows() {

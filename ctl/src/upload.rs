@@ -3,6 +3,7 @@
 pub mod archive;
 pub mod environment;
 pub mod folder;
+pub mod from_windows;
 mod git;
 pub mod image;
 mod local_engine;
@@ -36,6 +37,7 @@ use crate::client::{Client, Request};
 use crate::error::CliError;
 use crate::output::progress::Progress;
 use crate::output::{format, warn_once};
+use crate::remote_paths;
 use crate::session::Session;
 
 /// Parts that are read or sent at once.
@@ -98,6 +100,7 @@ async fn attach_with_limit(
     downloads: &[String],
     inline_bytes_max: usize,
 ) -> Result<(), CliError> {
+    remote_paths::convert(request);
     let folder = scan(session, request, downloads)?;
     let entries = long_entries(request, inline_bytes_max)?;
     Box::pin(environment::attach(session, request, downloads)).await?;
@@ -171,6 +174,7 @@ async fn warn_of_copies(session: &Session, request: &JobRequest, bytes: u64) -> 
 /// # Errors
 /// Returns an error if an entry is invalid.
 pub fn omit_local(request: &mut JobRequest) -> Result<(), CliError> {
+    remote_paths::convert(request);
     request.uploads.retain(|path| !is_local(path));
     request.environment.take_if(|file| is_local(file));
     if let Some(file) = request.image.as_ref().filter(|name| image::is_path(name)) {
@@ -208,7 +212,9 @@ pub fn scan(
     if paths.is_empty() {
         return Ok(None);
     }
-    let folder = Folder::for_job(&paths, downloads).map_err(|error| error.field("--upload"))?;
+    let mut folder = Folder::for_job(&paths, downloads).map_err(|error| error.field("--upload"))?;
+    let converted = from_windows::adapt_scripts(&mut folder)?;
+    from_windows::warn_of_backslashes(request, &folder);
     if request.script.is_some() && folder.contains(Path::new("cmd.sh")) {
         let message = "the upload has a file cmd.sh, which the script of the job would replace";
         return Err(CliError::usage(message)
@@ -218,7 +224,7 @@ pub fn scan(
     session
         .output
         .status(&format!("upload: {}", folder.summary()));
-    for line in folder.left_out() {
+    for line in folder.left_out().into_iter().chain(converted) {
         session.output.status(&format!("  {line}"));
     }
     Ok(Some(folder))

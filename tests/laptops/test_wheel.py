@@ -30,5 +30,5 @@ def test_wheel_runs_the_first_command_of_the_readme(login, packages, tmp_path):
     run("sh", "-c", re.search(r"^goctl .*", (ROOT / "README.md").read_text(), re.M)[0])
     results = [(laptop / "results" / task / "gc.txt").read_text() for task in ("0_liver", "1_lung")]
     assert [len(text.split()) for text in results] == [12, 14]
-    program = "import godocker; print(next(godocker.Cluster().jobs()).name)"
+    program = "import godocker; print(next(godocker.Cluster().jobs(include_finished=True)).name)"
     assert run("python", "-c", program) == "analyse"

@@ -102,3 +102,69 @@ def test_names_that_differ_in_case_are_reported(windows, study):
     assert contents(study / "results") == {"ACTB": "1\n"}, done.stderr
     assert done.returncode != 0
     assert "Actb" in done.stderr
+
+
+def test_corrected_crlf_scripts_run_with_their_helpers(windows, study):
+    write(study / "bin/main.sh", '. "$(dirname "$0")/conf.sh"', "mkdir out", 'echo "$N." >out/n')
+    write(study / "bin/conf.sh", "N=5", encoding="utf-8-sig")
+    options = ["--upload", ".", "--download", "out"]
+    windows.goctl("run", *options, r"bin\main.sh", cwd=study)
+    assert contents(study / "out") == {"n": "5.\n"}
+    write(study / "bin/main.sh", "mkdir out", "echo new >out/n")
+    windows.goctl("rerun", "--changed", "last", *options, cwd=study)
+    assert contents(study / "out") == {"n": "new\n"}
+
+
+def test_equal_results_are_downloaded_again(windows, study):
+    for _ in range(2):
+        windows.goctl("run", "--download", "r", "--wrap", "mkdir r; echo 1 >r/a", cwd=study)
+    assert contents(study / "r") == {"a": "1\n"}
+
+
+def test_paths_in_the_cluster_take_backslashes(lab, windows, study):
+    write(study / "in.txt", "ACGT")
+    windows.goctl("cp", "in.txt", "data:raw\\reads\\", cwd=study)
+    options = ["--input", r"data/raw\reads\in.txt:in\a", "--output", "r\\qc\\a:data/out\\sub\\"]
+    options += ["--keep", r"r\qc", "--wrap", "mkdir -p r/qc; cp in/a r/qc"]
+    windows.goctl("run", *options, cwd=study)
+    assert contents(lab.data / "out") == {"sub/a": "ACGT\r\n"}
+    windows.goctl("files", "get", "last", r"work\r\qc", cwd=study)
+    assert contents(study / "qc") == {"a": "ACGT\r\n"}
+    taken = windows.goctl("run", "--results-of", r"last:r\qc", "--", "cat", "r/qc/a")
+    assert taken.stdout == "ACGT\n"
+    refused = windows.goctl("run", "--download", on_drive_c(study), "--", "true", check=False)
+    assert refused.returncode == 2
+
+
+def test_backslashes_that_a_job_would_misread_cause_warnings(windows, study):
+    write(study / "data/liver.fa", "ACGT")
+    write(study / "s.csv", "sample,file", r"liver,data\liver.fa")
+    write(study / "a.sh", r"#GO --tag a\b", "true")
+    done = windows.goctl("submit", "--upload", ".", "--each-row", "s.csv", "a.sh", cwd=study)
+    assert "write data/liver.fa" in done.stderr
+    assert "a.sh:1: a #GO line drops backslashes" in done.stderr
+
+
+def test_download_follows_a_corrected_case(windows, study):
+    write(study / "s.csv", "sample", "liver", "lung")
+    write(study / "q.sh", "mkdir -p out/plots", 'echo "$sample" >out/plots/Count.txt')
+    options = ["--each-row", "s.csv", "--download", "out"]
+    windows.goctl("run", *options, "q.sh", cwd=study)
+    write(study / "s.csv", "sample", "Liver", "lung")
+    done = windows.goctl("rerun", "--changed", *options, "last", cwd=study)
+    expected = {"0_Liver/plots/Count.txt": "Liver\n", "1_lung/plots/Count.txt": "lung\n"}
+    assert contents(study / "out") == expected
+    assert "yours" not in done.stderr and "warning" not in done.stderr
+    write(study / "q.sh", "mkdir -p out/Plots", 'echo "$sample." >out/Plots/count.txt')
+    done = windows.goctl("run", *options, "q.sh", cwd=study)
+    expected = {"0_Liver/Plots/count.txt": "Liver.\n", "1_lung/Plots/count.txt": "lung.\n"}
+    assert contents(study / "out") == expected
+    assert "yours" not in done.stderr
+
+
+def test_forbidden_name_of_a_single_file_needs_another(windows, study):
+    windows.goctl("run", "--wrap", "echo 1 >aux.txt")
+    refused = windows.goctl("files", "get", "last", "work/aux.txt", cwd=study, check=False)
+    assert "Windows cannot store the name aux.txt" in refused.stderr
+    windows.goctl("files", "get", "last", "work/aux.txt", "other.txt", cwd=study)
+    assert contents(study) == {"other.txt": "1\n"}

@@ -109,7 +109,7 @@ def test_context_keeps_its_proxy_for_goctl_ssh_and_python(lab, laptop, tmp_path)
         assert f"CONNECT 127.0.0.1:{SSH_PORT}" in log()
     lab.goctl("alice", "cancel", job)
 
-    assert f"the proxy {PROXY}/ must be running" in laptop.goctl("ps").stderr
+    assert f"through the proxy {PROXY}" in laptop.goctl("ps").stderr
     assert f"through the proxy {PROXY}" in laptop.python("list(cluster.jobs())").stderr
     assert laptop.login("--proxy", "none").returncode == 0
     assert laptop.goctl("ps").returncode == 0

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use crate::parse::selector::{Selector, parse_single};
+use crate::remote_paths;
 
 /// Contents of an attempt's directory.
 const DIRECTORY_HELP: &str = "The directory of an attempt contains stdout.log, stderr.log, \
@@ -51,6 +52,7 @@ pub struct Ls {
     #[command(flatten)]
     pub volume_args: VolumeArgs,
     /// Directory to list, for example work/results [default: the directory of the attempt]
+    #[arg(value_parser = remote_paths::parse)]
     pub path: Option<String>,
 }
 
@@ -61,6 +63,7 @@ pub struct Get {
     #[command(flatten)]
     pub attempt_args: AttemptArgs,
     /// File or folder, as shown by `goctl files ls`: work/out.txt
+    #[arg(value_parser = remote_paths::parse)]
     pub path: String,
     /// Target path, - for standard output [default: same name in the current directory]
     pub to: Option<PathBuf>,
@@ -79,6 +82,7 @@ pub struct Archive {
     #[command(flatten)]
     pub attempt_args: AttemptArgs,
     /// Directory or file to download [default: everything]
+    #[arg(value_parser = remote_paths::parse)]
     pub path: Option<String>,
     /// Target file: .tar, .tar.gz or .zip; - for standard output [default: job-N.tar.gz]
     #[arg(long, value_name = "FILE")]
@@ -97,6 +101,7 @@ pub struct Put {
     /// Local file
     pub file: PathBuf,
     /// Target path in the job directory [default: work/ and the file name]
+    #[arg(value_parser = remote_paths::parse)]
     pub path: Option<String>,
 }
 
@@ -107,6 +112,7 @@ pub struct Rm {
     #[command(flatten)]
     pub attempt_args: AttemptArgs,
     /// File or directory to remove, for example work/tmp; work itself is emptied
+    #[arg(value_parser = remote_paths::parse)]
     pub path: String,
 }
 
@@ -151,6 +157,7 @@ pub struct Keep {
     pub job: Option<Selector>,
     /// Files or folders in its working directory. Without any: those kept so far, or else all
     /// that it has written
+    #[arg(value_parser = remote_paths::parse)]
     pub paths: Vec<String>,
     /// Delete what is kept of the job and its repairs, or only these paths
     #[arg(long, requires = "job")]
@@ -218,6 +225,7 @@ impl VolumePath {
     /// `None` unless the text begins with a name and a colon. On Windows, one letter is a drive.
     pub fn parse(text: &str) -> Option<VolumePath> {
         let (volume, path) = text.split_once(':')?;
+        let path = &remote_paths::with_escapes(path);
         let is_name = volume.len() > usize::from(cfg!(windows))
             && volume
                 .bytes()

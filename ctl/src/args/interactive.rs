@@ -170,7 +170,7 @@ fn location(text: &str) -> Result<Location, String> {
     let mut colons = text.match_indices(':');
     let in_job = colons.find_map(|(at, _)| {
         // As with scp, `~` is the directory in which relative paths begin.
-        let path = &text[at + 1..];
+        let path = &text[at + 1..].replace(std::path::MAIN_SEPARATOR, "/");
         let path = path.strip_prefix("~/").unwrap_or(path);
         let path = Some(path).filter(|path| !matches!(*path, "" | "~"));
         let job = parse_single(&text[..at]).ok()?;

@@ -237,7 +237,12 @@ pub struct Results {
 
 fn download_path(text: &str) -> Result<String, String> {
     let text = &text.replace(std::path::MAIN_SEPARATOR, "/");
-    if text.is_empty() || text.starts_with('/') || text.split('/').any(|part| part == "..") {
+    let has_drive = cfg!(windows) && text.contains(':');
+    if text.is_empty()
+        || has_drive
+        || text.starts_with('/')
+        || text.split('/').any(|part| part == "..")
+    {
         return Err(
             "must be a path inside the working directory of the job, such as results".into(),
         );

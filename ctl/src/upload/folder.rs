@@ -46,8 +46,8 @@ pub struct Folder {
     omitted: BTreeMap<PathBuf, &'static str>,
     /// See [`Verdict::KeptByGit`].
     kept_by_git: Vec<PathBuf>,
-    /// Copies of the files that kept changing.
-    copies: Vec<tempfile::TempPath>,
+    /// Copies of the files that kept changing, and of converted scripts.
+    pub(super) copies: Vec<tempfile::TempPath>,
 }
 
 /// What is sent under one name.
@@ -105,7 +105,13 @@ impl Folder {
         let mut folder = Folder::default();
         let named = &paths.iter().map(|(_, name)| name.clone()).collect();
         for (path, name) in paths {
-            let top = path.canonicalize().map_err(unreadable(path))?;
+            let top = path.canonicalize().map_err(|error| {
+                let error = unreadable(path)(error);
+                if cfg!(windows) && path.to_string_lossy().contains(['*', '?']) {
+                    return error.hint("wildcards do not work here: name the folder");
+                }
+                error
+            })?;
             let rules = Some(Rules::above(&top)?);
             Walk {
                 folder: &mut folder,

@@ -35,6 +35,7 @@ struct Spool {
 pub fn is_path(text: &str) -> bool {
     text.starts_with(['.', '/'])
         || Path::new(text).is_absolute()
+        || cfg!(windows) && text.contains('\\')
         || text
             .rsplit('/')
             .next()
@@ -47,6 +48,14 @@ pub(super) async fn attach(
     request: &mut JobRequest,
     is_template: bool,
 ) -> Result<(), CliError> {
+    if let Some(name) = &request.image
+        && !is_path(name)
+        && Path::new(name).is_file()
+    {
+        crate::output::warn_once(&format!(
+            "--image {name} names an image in a registry; for the file, write ./{name}"
+        ));
+    }
     if let Some(image) = request.image.as_mut().filter(|name| is_path(name)) {
         let name = |own: String, archive: &ImageArchive| {
             let tag = if is_template {

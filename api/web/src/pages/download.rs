@@ -157,9 +157,10 @@ fn offer(clients: &Clients, system: System) -> Option<Markup> {
         p { a .button.primary href=(url_of(program)) { "goctl for " (system.title()) } }
         p { "Install it in " (system.terminal()) ":" }
         (ui::copyable(system.install_program()))
+        @if let Some(hint) = system.path_hint() { p { (hint) } }
         @if let Some(wheel) = clients.wheel(system) {
             p {
-                "With Python 3.11 or later, you can instead install "
+                "In an environment of Python 3.11 or later, you can instead install "
                 (link(wheel, "goctl together with the Python package")) ":"
             }
             (ui::copyable(&system.install_wheel(wheel)))

@@ -756,7 +756,9 @@ impl<'a> Writer<'a> {
         };
         match path.strip_prefix(unescape(&self.download.from)) {
             Ok(relative) if relative.components().all(is_name) => Ok(relative.into()),
-            Ok(_) | Err(_) => Err(io::Error::other("this name is not possible here")),
+            Ok(_) | Err(_) => Err(io::Error::other(
+                "this name is not possible here; goctl files archive fetches it",
+            )),
         }
     }
 
@@ -772,6 +774,9 @@ impl<'a> Writer<'a> {
         self.top = top;
         let path = PathBuf::from_iter(self.top.iter().chain(&below));
         self.names.claim(&path)?;
+        if let Some(earlier) = &mut self.earlier {
+            earlier.respell(&path)?;
+        }
         Ok((path, below.components().count()))
     }
 

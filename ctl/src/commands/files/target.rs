@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 
 use crate::error::CliError;
+use crate::local_files::is_file_name;
+use crate::output::format;
 
 /// Destination of a download.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -22,6 +24,11 @@ impl Target {
         name: &str,
         force: bool,
     ) -> Result<Target, CliError> {
+        let is_named_by_job = typed.as_ref().is_none_or(|path| path.is_dir());
+        if cfg!(windows) && is_named_by_job && !is_file_name(name) {
+            let message = format!("Windows cannot store the name {}", format::sanitize(name));
+            return Err(CliError::usage(message).hint("give another name after the path"));
+        }
         let file = match typed {
             Some(dash) if dash.as_os_str() == "-" => return Ok(Target::Out),
             Some(dir) if dir.is_dir() => dir.join(name),

@@ -51,7 +51,8 @@ pub async fn cp(session: &Session, args: &Cp) -> Result<(), CliError> {
         Location::Local(path) => {
             path.is_dir()
                 || path.to_str().is_some_and(|text| {
-                    VolumePath::parse(text).is_some() && text.ends_with(['/', ':'])
+                    VolumePath::parse(text).is_some()
+                        && text.ends_with(['/', std::path::MAIN_SEPARATOR, ':'])
                 })
         }
         Location::Job(_, path) => matches!(path.as_str(), "" | ".") || path.ends_with('/'),

@@ -91,6 +91,11 @@ fn value(session: &Session, name: &str, file: Option<&Path>) -> Result<SecretReq
     if bytes.is_empty() {
         return Err(CliError::usage("the value is empty").field("--file"));
     }
+    if bytes.starts_with(b"\xff\xfe") || bytes.starts_with("\u{feff}".as_bytes()) {
+        crate::output::warn_once("the value begins with a byte order mark, which jobs get too");
+    } else if bytes.ends_with(b"\r\n") {
+        crate::output::warn_once("the value ends with a Windows line ending, which jobs get too");
+    }
     Ok(match String::from_utf8(bytes) {
         Ok(text) => SecretRequest {
             value: Some(text),

@@ -182,6 +182,8 @@ fn line_that_can_be_a_comment_or_the_header_is_named_also_with_quiet() {
     let home = Home::offline();
     for (file, remedy) in [
         ("#made by export, version 2\npatient,fq\nanna,a.fq", Some(2)),
+        ("\"#made by export\",v2\npatient,fq\nanna,a.fq", Some(2)),
+        ("#id,depth\npatient,depth\nanna,3", Some(2)),
         ("#exported,sample\npatient,fq\nanna,a.fq", Some(2)),
         ("# patient, tissue\nanna,liver\nbert,lung", Some(1)),
         ("#SampleID,tissue\nanna,liver\nbert,lung", None),
@@ -281,4 +283,26 @@ fn each_kind_of_list_replaces_the_others() {
     assert_eq!(request("--from-json s.json"), json!({"entries": ["1"]}));
     let output = home.run("submit --dry-run --each-line s.csv -- true");
     assert_contains(&output.stderr, "use --each-row");
+}
+
+#[test]
+fn backslashes_and_line_endings_of_windows_are_named_in_an_upload() {
+    let home = Home::offline();
+    home.write("data/liver.fa", "ACGT\r\n");
+    home.write("conf.sh", "N=5\r\n");
+    home.write("s.csv", "sample,regex,file\nliver,\\d+,data\\liver.fa");
+    let upload = "--upload data --upload conf.sh";
+    let output = home.run(&format!(
+        "submit -q --dry-run {upload} --each-row s.csv -- true"
+    ));
+    output.success();
+    let warnings = Vec::from_iter(output.stderr.lines());
+    let [script, sheet] = warnings[..] else {
+        panic!("{output:?}");
+    };
+    assert!(
+        script.contains("has conf.sh as saved on Windows"),
+        "{script}"
+    );
+    assert!(sheet.ends_with("write data/liver.fa"), "{sheet}");
 }

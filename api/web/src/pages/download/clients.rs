@@ -69,6 +69,11 @@ impl System {
         }
     }
 
+    /// What to do if the shell then finds no `goctl`.
+    pub(super) fn path_hint(self) -> Option<&'static str> {
+        (self == System::Linux).then_some("If goctl is not found, log in to your computer again.")
+    }
+
     fn program_ending(self) -> &'static str {
         match self {
             System::Windows => "-windows-amd64.exe",

@@ -9,6 +9,7 @@ use std::{fs, io};
 
 use walkdir::WalkDir;
 
+use super::names::{are_one, folded};
 use crate::local_files::{create_directory, is_temporary};
 use crate::output::{format, print_stderr};
 use crate::receipt::{DIRECTORY, FileEntry, JobEntry, Receipt, TaskEntry, sha256_of};
@@ -23,6 +24,8 @@ pub(super) struct Earlier {
     pub(super) is_whole: bool,
     /// The earlier files, by all that may identify their task.
     by_key: HashMap<Key, Vec<PathBuf>>,
+    /// The earlier files and their folders, by their names without case. Built at the first need.
+    by_folded: Option<HashMap<String, PathBuf>>,
     /// What was moved aside, by the directory that has it now.
     moved: BTreeMap<PathBuf, BTreeSet<PathBuf>>,
     /// Superseded files that the user has changed.
@@ -53,6 +56,7 @@ impl Earlier {
             correction: None,
             is_whole: false,
             by_key,
+            by_folded: None,
             moved: BTreeMap::new(),
             edited: BTreeSet::new(),
             failed_runs: Vec::new(),
@@ -62,6 +66,58 @@ impl Earlier {
     pub(super) fn begin_task(&mut self, task: TaskEntry) {
         self.task = task.into();
         self.failed_runs.clear();
+    }
+
+    /// Renames an earlier file or folder that this disk takes for `path`, as after a correction
+    /// from `liver` to `Liver`. It would otherwise count as the user's, and the new one as edited.
+    pub(super) fn respell(&mut self, path: &Path) -> io::Result<()> {
+        if self.receipt.files.contains_key(path) || path.symlink_metadata().is_err() {
+            return Ok(());
+        }
+        let by_folded = self.by_folded.get_or_insert_with(|| {
+            let known = self.receipt.files.keys().flat_map(|file| file.ancestors());
+            let known = BTreeSet::from_iter(known);
+            known
+                .into_iter()
+                .map(|path| (folded(path), path.into()))
+                .collect()
+        });
+        let old = match by_folded.get(&folded(path)) {
+            Some(old) if old != path && are_one(old, path) => old.clone(),
+            Some(_) | None => return Ok(()),
+        };
+        // The folder of the download keeps the name that the user has given it.
+        if path
+            .parent()
+            .is_some_and(|parent| parent != self.receipt.base)
+        {
+            // Some file systems ignore a rename that changes only the case.
+            let between = path.with_file_name(format!("goctl-renamed-{}", std::process::id()));
+            fs::rename(&old, &between)?;
+            fs::rename(&between, path)?;
+        }
+        let respelled = |known: &Path| {
+            let below = known.strip_prefix(&old).ok()?;
+            Some(PathBuf::from_iter(path.iter().chain(below)))
+        };
+        let moved = self.receipt.files.range(old.clone()..);
+        let moved = moved.map_while(|(known, _)| Some((known.clone(), respelled(known)?)));
+        for (known, new) in Vec::from_iter(moved) {
+            let Some(file) = self.receipt.files.remove(&known) else {
+                continue;
+            };
+            for (before, after) in known.ancestors().zip(new.ancestors()) {
+                by_folded.insert(folded(before), after.into());
+            }
+            // After an interrupted download, the receipt may have both.
+            if !self.receipt.files.contains_key(&new) {
+                for key in keys(&file.task) {
+                    self.by_key.entry(key).or_default().push(new.clone());
+                }
+                self.receipt.add(&new, file)?;
+            }
+        }
+        Ok(())
     }
 
     /// The task whose unchanged result is at this path.

@@ -36,7 +36,9 @@ impl Names {
     }
 }
 
-fn folded(path: &Path) -> String {
+pub(super) fn folded(path: &Path) -> String {
+    // On Windows, a path may have both separators.
+    let path = PathBuf::from_iter(path.components());
     let text = path.to_string_lossy().to_uppercase().to_lowercase();
     DecomposingNormalizerBorrowed::new_nfd()
         .normalize(&text)
@@ -45,7 +47,7 @@ fn folded(path: &Path) -> String {
 
 /// True if both exist, and a folder does not list both spellings. Inodes would not tell: some
 /// network file systems make up one for each spelling.
-fn are_one(one: &Path, other: &Path) -> bool {
+pub(super) fn are_one(one: &Path, other: &Path) -> bool {
     let exists = |path: &Path| path.symlink_metadata().is_ok();
     let mut levels = one.ancestors().zip(other.ancestors());
     exists(one)

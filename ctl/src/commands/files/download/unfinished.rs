@@ -116,6 +116,8 @@ impl Unfinished {
     /// Gives the file its name.
     pub(super) fn complete(mut self) -> io::Result<()> {
         self.remove_unverified_end()?;
+        // Not all file systems of Windows replace a file that is open.
+        self.existing = None;
         match self.new {
             Some(new) => new.complete(Some(modified(&self.record))),
             None => self.path.metadata().map(drop),

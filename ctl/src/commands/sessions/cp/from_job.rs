@@ -32,7 +32,7 @@ impl Transfer<RawSftpSession> {
             (Some(name), true, _) => self.download_entry(from, &attrs, &to.join(name), 0).await,
             (None, true, _) => self.download_entries(from, to, 0).await,
             (_, false, FileType::File) => {
-                let create = || NewFile::in_place(to, mode(&attrs));
+                let create = || NewFile::for_named(to, mode(&attrs));
                 self.download_file(from, &attrs, to, create).await
             }
             (_, false, _) if !to.with_file_name(".").is_dir() => {
