@@ -27,7 +27,7 @@ godocker_cache=$GODOCKER_CACHE/vm/tools
 godocker_shared=false
 godocker_open_ports=true
 godocker_proxy=$PROXY
-godocker_trial_seconds=120
+godocker_trial_seconds=300
 godocker_config={"storage": {"min_free_mib": 512}}
 [heads]
 head1
@@ -71,7 +71,7 @@ run_two_ranks() {
         peer=\$(sed -n '2s/ .*//p' \$GO_HOSTFILE)
         for _ in 1 2 3 4 5; do busybox nc -w 3 \$peer 29500 </dev/null && break; sleep 2; done")
     wait_until has_finished "$job"
-    goctl -q logs "${job}_0" 2>&1
+    goctl -q logs "${job}_0" 2>/dev/null
     goctl -q logs --stderr "${job}_0" 2>&1 | grep --only-matching 'TCP does not reach' || true
 }
 
