@@ -116,6 +116,44 @@ def test_configuration_has_the_settings_of_all_hosts_and_of_its_own(tmp_path):
     }
 
 
+def test_first_job_passes_on_a_node_that_works_or_is_busy_and_fails_on_a_drained_one(tmp_path):
+    with Lab.create(PROGRAMS, is_isolated=True) as site:
+        site.init()
+        site.join("process1")
+        site.wait_ready()
+        env = [f"{name}={value}" for name, value in site.goctl_env("admin").items()]
+        variables = {
+            "godocker_goctl": shlex.join(["env", *env, f"{PROGRAMS}/goctl", "--quiet"]),
+            "godocker_dir": str(tmp_path),
+            "godocker_contact": "h1",
+            "godocker_host": {"node": {"name": "process1"}},
+        }
+        (tmp_path / "hosts.json").write_text(json.dumps({"heads": {"hosts": {"h1": {}}}}))
+
+        def trial(seconds):
+            (tmp_path / "untried").touch()
+            role = {"name": str(ROLES / "godocker"), "tasks_from": "trial"}
+            tasks = [
+                {"set_fact": variables | {"godocker_trial_seconds": seconds}},
+                {"import_role": role},
+                {"debug": {"msg": "{{ godocker_trial_failure | default('runs jobs') }}"}},
+            ]
+            done = run_playbook(tmp_path, ["h1"], tasks)
+            assert done.returncode == 0, done.stdout + done.stderr
+            message = re.search('"msg": "(.*)"', done.stdout)[1]
+            assert (tmp_path / "untried").exists() == (message != "runs jobs")
+            return message
+
+        assert trial(120) == "runs jobs"
+        job = site.goctl("admin", "submit", "-q", "--exclusive", "--", "sleep", "600")
+        wait_until(lambda: site.job(job)["state"] == "running", "the node is busy")
+        assert trial(1) == "runs jobs"
+        site.goctl("admin", "cancel", job)
+        wait_until(lambda: site.job(job)["state"] == "cancelled", "the node is free")
+        site.admin("node", "drain", "process1")
+        assert re.search("has not succeeded within 1 s: .*drained", trial(1))
+
+
 def run_playbook(folder, hosts, tasks):
     play = {"hosts": hosts, "connection": "local", "gather_facts": False, "tasks": tasks}
     (folder / "play.json").write_text(json.dumps([play]))

@@ -113,7 +113,8 @@
   ansible.builtin.assert:
     that:
       - godocker_proxy is match('(https?://[][A-Za-z0-9._:-]+/?)?$')
-      - godocker_no_proxy is string and godocker_no_proxy is match('([A-Za-z0-9._:/*-]* *(, *|$))*$')
+      - godocker_no_proxy is string and godocker_no_proxy is match(' *([A-Za-z0-9._:/*-]* *(, *|$))*$')
+      - "'://' not in godocker_no_proxy"
     fail_msg: godocker_proxy must be http://HOST:PORT without a password, and godocker_no_proxy hosts, domains and networks with commas between them.
     quiet: true
 

@@ -58,7 +58,7 @@
         quiet: true
 
 - name: Remove the empty file
-  when: godocker_proxy == '' and (godocker_may_restart | bool or not godocker_is_proxy_due | bool)
+  when: godocker_proxy == '' and godocker_engine_proxy.rc == 0 and (godocker_may_restart | bool or not godocker_is_proxy_due | bool)
   ansible.builtin.file:
     path: "{{ godocker_docker_proxy_file }}"
     state: absent

@@ -1,5 +1,5 @@
 ---
-# Runs a job on a node that has joined. The file `untried` stays until one has succeeded.
+# Runs a job on a node that has joined. The file `untried` stays until the node is known to run jobs.
 
 - name: Try a job on the node
   delegate_to: "{{ godocker_contact }}"
@@ -43,8 +43,8 @@
       ansible.builtin.command: "{{ godocker_goctl }} {{ item }}"
       loop:
         - why {{ godocker_trial.stdout }}
-        - show {{ godocker_trial.stdout }} -o state --no-headers
-        - ps -A --state running --node {{ godocker_host.node.name | quote }} -o id --no-headers
+        - show {{ godocker_trial.stdout }} -o json
+        - ps -A --state running --node {{ godocker_host.node.name | quote }} -o name
         - cancel {{ godocker_trial.stdout }}
       register: godocker_asked
       changed_when: item.startswith('cancel')
@@ -54,7 +54,9 @@
 - name: Note whether the node runs jobs
   ansible.builtin.set_fact:
     godocker_has_run_job: >-
-      {{ godocker_waited.rc == 0 or (godocker_asked.results[1].stdout == 'pending' and godocker_asked.results[2].stdout != '') }}
+      {{ godocker_waited.rc == 0 or godocker_state == 'succeeded' or (godocker_state == 'pending' and godocker_asked.results[2].stdout != '') }}
+  vars:
+    godocker_state: "{{ (godocker_asked.results[1].stdout | default('{}', true) | from_json).state | default('') }}"
 
 - name: Record that the node runs jobs
   when: godocker_has_run_job | bool
