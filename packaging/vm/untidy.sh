@@ -62,6 +62,7 @@ step_nfs_automounts() {
         'genomes reads direct ro genomes reads direct' "$(goctl logs "$job" 2>/dev/null | xargs)"
     expect "$1: a folder that cannot be mounted" 1 \
         "$(goctl logs --stderr "$job" 2>&1 | grep --count 'jobs lack /srv/auto/data/gone, which')"
+    wait_until health_has 'volume auto: jobs lack /srv/auto/data/gone'
 }
 
 step_nfs_messages() {
@@ -69,7 +70,6 @@ step_nfs_messages() {
     use_runtime docker
     goctl admin volume set projects --path /projects --mount /projects
     wait_until health_has 'volume projects: jobs find only those folders of the autofs map /projects'
-    wait_until health_has 'volume auto: jobs lack /srv/auto/data/gone'
     job=$(run_step --volume projects/reads --wrap 'cat /projects/file /projects/reads/file')
     expect 'a folder of that map' reads "$(goctl logs "$job" 2>/dev/null | grep -x reads)"
 

@@ -109,10 +109,19 @@ fn unmounted_folders(dir: &Path) -> BTreeSet<PathBuf> {
             folders.insert(trigger.point.clone());
         }
     }
-    for system in mounted.iter().filter(|system| system.kind != "autofs") {
-        folders.remove(&system.point);
-    }
+    folders.retain(|folder| !is_provided(folder, &mounted));
     folders
+}
+
+/// An entry may also be a link, a further map, or have mounts only in its subdirectories.
+fn is_provided(folder: &Path, mounted: &[FileSystem]) -> bool {
+    let is_own_trigger = |system: &FileSystem| {
+        system.point == folder && system.kind == "autofs" && !system.is_indirect_map
+    };
+    let mut inside = mounted
+        .iter()
+        .filter(|system| system.point.starts_with(folder));
+    inside.any(|system| !is_own_trigger(system)) || folder.is_symlink()
 }
 
 /// Each folder has at most one thread, for which jobs wait only until its deadline.
