@@ -14,7 +14,7 @@ use crate::error::CliError;
 use crate::limits::{JOB_FILE_BYTES_MAX, SCRIPT_BYTES_MAX};
 use crate::text;
 use crate::upload::folder::Folder;
-use crate::upload::from_windows::converted_script;
+use crate::upload::from_windows::is_converted_to;
 
 /// Part of the warning about a script without a `#!` line.
 const NO_INTERPRETER: &str = "does not begin with #!, so sh runs it";
@@ -139,7 +139,7 @@ pub fn run_in_place(request: &mut JobRequest, path: &str, warnings: &mut Vec<Str
     }
     // The uploaded copy may keep line endings and a byte order mark that shells cannot read.
     let is_usable = interpreter_of(path) == Some("python3")
-        || converted_script(Path::new(path)).is_some_and(|converted| converted == text)
+        || is_converted_to(Path::new(path), text)
         || Path::new(path).is_file()
             && std::fs::read(path).is_ok_and(|bytes| bytes == text.as_bytes());
     let folder = Folder::for_job(&crate::upload::local_paths(request), &[]).unwrap_or_default();

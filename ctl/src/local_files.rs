@@ -22,6 +22,8 @@ pub(crate) struct NewFile {
     path: PathBuf,
     /// True if it stays as a [`partial`] file.
     pub(crate) is_resumable: bool,
+    /// True if its content is finally copied to `path`, instead of a rename.
+    is_copied: bool,
 }
 
 impl NewFile {
@@ -32,26 +34,30 @@ impl NewFile {
             file: options(mode).create_new(true).open(&temporary)?,
             temporary: Some(temporary),
             is_resumable: false,
+            is_copied: false,
             path: path.into(),
         })
     }
 
-    /// Begins a file at a path that the user has named. An old file stays until the new one is
-    /// complete, and passes on its permissions. A link or a device, such as `/dev/stdout`, is written
-    /// to, and so is a file in a directory that takes no other.
+    /// Begins a file at a path that the user has named. An old file is overwritten only once the new
+    /// content is complete, and keeps its owner, permissions and links. A device such as
+    /// `/dev/stdout` is written to at once, and so is a file in a directory that takes no other.
     pub(crate) fn for_named(path: &Path, mode: u32) -> io::Result<NewFile> {
-        let old = path.symlink_metadata().ok();
-        let is_replaceable = |old: &fs::Metadata| old.is_file() && !old.permissions().readonly();
-        if old.as_ref().is_none_or(is_replaceable)
-            && let Ok(new) = NewFile::create(path, mode)
-        {
-            if let Some(old) = old {
-                // File systems without permissions refuse this.
-                let _ = new.file.set_permissions(old.permissions());
-            }
-            return Ok(new);
+        if path.symlink_metadata().is_err() {
+            return NewFile::create(path, mode);
         }
-        NewFile::in_place(path, mode)
+        if !path.is_file() || path.starts_with("/dev") {
+            return NewFile::in_place(path, mode);
+        }
+        options(mode).open(path)?;
+        match NewFile::create(path, 0o600) {
+            Ok(mut new) => {
+                new.is_copied = true;
+                Ok(new)
+            }
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => Err(error),
+            Err(_) => NewFile::in_place(path, mode),
+        }
     }
 
     fn in_place(path: &Path, mode: u32) -> io::Result<NewFile> {
@@ -59,11 +65,19 @@ impl NewFile {
             file: options(mode).create(true).truncate(true).open(path)?,
             temporary: None,
             is_resumable: false,
+            is_copied: false,
             path: path.into(),
         })
     }
 
     pub(crate) fn complete(mut self, modified: Option<SystemTime>) -> io::Result<()> {
+        if self.is_copied
+            && let Some(temporary) = &self.temporary
+        {
+            let mut old = NewFile::in_place(&self.path, 0o600)?;
+            io::copy(&mut File::open(temporary)?, &mut old.file)?;
+            return old.complete(modified);
+        }
         if self.temporary.is_some() || self.file.metadata().is_ok_and(|own| own.is_file()) {
             // Some file systems do not let users set times.
             let _ = modified.map(|time| self.file.set_modified(time));
@@ -216,6 +230,7 @@ mod tests {
         let dir = tempfile::tempdir()?;
         let path = dir.path().join("result");
         fs::write(&path, "old")?;
+        fs::hard_link(&path, dir.path().join("link"))?;
         NewFile::for_named(&path, 0o600)?
             .file
             .write_all(b"fragment")?;
@@ -223,7 +238,8 @@ mod tests {
         let mut new = NewFile::for_named(&path, 0o600)?;
         new.file.write_all(b"new")?;
         new.complete(None)?;
-        assert_eq!(fs::read_to_string(&path)?, "new");
+        assert_eq!(fs::read_to_string(dir.path().join("link"))?, "new");
+        assert_eq!(fs::read_dir(dir.path())?.count(), 2);
         Ok(())
     }
 

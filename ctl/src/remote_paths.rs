@@ -55,21 +55,23 @@ pub(crate) fn convert(request: &mut JobRequest) {
     }
 }
 
+/// Names such as `x86` and `xaa` are common, so only a path with slashes can have any escape.
 fn slashes_except_escapes(text: &str) -> String {
     let mut parts = text.split('\\');
     let mut converted = String::from(parts.next().unwrap_or_default());
     for part in parts {
-        converted.push(if begins_with_escape(part) { '\\' } else { '/' });
+        let byte = part
+            .strip_prefix('x')
+            .and_then(|rest| hex::decode(rest.get(..2)?).ok());
+        let is_escape = match byte.as_deref() {
+            Some(b":" | b"\\") => true,
+            Some([byte]) => !byte.is_ascii_graphic() && text.contains('/'),
+            Some(_) | None => false,
+        };
+        converted.push(if is_escape { '\\' } else { '/' });
         converted.push_str(part);
     }
     converted
-}
-
-/// Only these bytes are ever escaped, so a folder `x64` is none.
-fn begins_with_escape(text: &str) -> bool {
-    let digits = text.strip_prefix('x').and_then(|rest| rest.get(..2));
-    let byte = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
-    byte.is_some_and(|byte| !byte.is_ascii_graphic() || b"\\:".contains(&byte))
 }
 
 #[cfg(test)]
@@ -80,8 +82,9 @@ mod tests {
     fn backslashes_become_slashes_unless_they_escape_a_byte() {
         for (typed, meant) in [
             (r"work\results\qc\", "work/results/qc/"),
-            (r"work\x64\xenopus\x", "work/x64/xenopus/x"),
-            (r"2:a\x3ab\c\xff", r"2:a\x3ab/c\xff"),
+            (r"work\x86_64\xaa\x", "work/x86_64/xaa/x"),
+            (r"2:a\x3ab\c", r"2:a\x3ab/c"),
+            (r"work/caf\xe9", r"work/caf\xe9"),
         ] {
             assert_eq!(slashes_except_escapes(typed), meant);
         }

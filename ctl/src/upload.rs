@@ -213,7 +213,7 @@ pub fn scan(
         return Ok(None);
     }
     let mut folder = Folder::for_job(&paths, downloads).map_err(|error| error.field("--upload"))?;
-    let converted = from_windows::adapt_scripts(&mut folder)?;
+    let converted = from_windows::adapt_scripts(request, &mut folder)?;
     from_windows::warn_of_backslashes(request, &folder);
     if request.script.is_some() && folder.contains(Path::new("cmd.sh")) {
         let message = "the upload has a file cmd.sh, which the script of the job would replace";

@@ -105,12 +105,12 @@ def test_names_that_differ_in_case_are_reported(windows, study):
 
 
 def test_corrected_crlf_scripts_run_with_their_helpers(windows, study):
-    write(study / "bin/main.sh", '. "$(dirname "$0")/conf.sh"', "mkdir out", 'echo "$N." >out/n')
+    write(study / "bin/main.job", '. "$(dirname "$0")/conf.sh"', "mkdir out", 'echo "$N." >out/n')
     write(study / "bin/conf.sh", "N=5", encoding="utf-8-sig")
     options = ["--upload", ".", "--download", "out"]
-    windows.goctl("run", *options, r"bin\main.sh", cwd=study)
+    windows.goctl("run", *options, r"bin\main.job", cwd=study)
     assert contents(study / "out") == {"n": "5.\n"}
-    write(study / "bin/main.sh", "mkdir out", "echo new >out/n")
+    write(study / "bin/main.job", "mkdir out", "echo new >out/n")
     windows.goctl("rerun", "--changed", "last", *options, cwd=study)
     assert contents(study / "out") == {"n": "new\n"}
 
@@ -123,8 +123,8 @@ def test_equal_results_are_downloaded_again(windows, study):
 
 def test_paths_in_the_cluster_take_backslashes(lab, windows, study):
     write(study / "in.txt", "ACGT")
-    windows.goctl("cp", "in.txt", "data:raw\\reads\\", cwd=study)
-    options = ["--input", r"data/raw\reads\in.txt:in\a", "--output", "r\\qc\\a:data/out\\sub\\"]
+    windows.goctl("cp", "in.txt", "data:raw\\x86\\", cwd=study)
+    options = ["--input", r"data\raw\x86\in.txt:in\a", "--output", "r\\qc\\a:data/out\\sub\\"]
     options += ["--keep", r"r\qc", "--wrap", "mkdir -p r/qc; cp in/a r/qc"]
     windows.goctl("run", *options, cwd=study)
     assert contents(lab.data / "out") == {"sub/a": "ACGT\r\n"}
@@ -160,6 +160,19 @@ def test_download_follows_a_corrected_case(windows, study):
     expected = {"0_Liver/Plots/count.txt": "Liver.\n", "1_lung/Plots/count.txt": "lung.\n"}
     assert contents(study / "out") == expected
     assert "yours" not in done.stderr
+
+
+def test_old_spelling_in_the_receipt_of_an_interrupted_download_moves_nothing(windows, study):
+    write(study / "s.csv", "sample", "liver", "lung")
+    options = ["--each-row", "s.csv", "--download", "out"]
+    windows.goctl("run", *options, "--wrap", "mkdir out; echo 1 >out/n", cwd=study)
+    receipt = study / ".goctl-results/out.jsonl"
+    earlier_lines = receipt.read_text()
+    write(study / "s.csv", "sample", "Liver", "lung")
+    windows.goctl("rerun", "--changed", *options, "last", cwd=study)
+    receipt.write_text(earlier_lines + receipt.read_text())
+    windows.goctl("wait", "--download", "out", "last", cwd=study)
+    assert contents(study / "out") == {"0_Liver/n": "1\n", "1_lung/n": "1\n"}
 
 
 def test_forbidden_name_of_a_single_file_needs_another(windows, study):

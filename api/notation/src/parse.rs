@@ -246,8 +246,14 @@ pub fn label(text: &str) -> Result<(String, Option<String>), String> {
     }
 }
 
+/// A path in the cluster, which users of Windows may have written with backslashes.
+fn with_slashes(text: &str) -> String {
+    text.replace(std::path::MAIN_SEPARATOR, "/")
+}
+
 /// Parses a volume mount: `NAME` or `NAME/SUB/PATH`, with `:ro` for read-only.
 pub fn volume(text: &str) -> Result<VolumeMount, String> {
+    let text = &*with_slashes(text);
     let (what, mode) = text.split_once(':').unwrap_or((text, ""));
     let (name, sub_path) = what.split_once('/').unwrap_or((what, ""));
     let read_only = mode == "ro";

@@ -24,6 +24,7 @@ impl NewFile {
                 temporary: Some(temporary),
                 path: self.path.clone(),
                 is_resumable: true,
+                is_copied: false,
             },
             Err(_) => self,
         }

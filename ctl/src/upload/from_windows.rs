@@ -6,7 +6,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use api_types::jobs::request::JobRequest;
-use notation::job::unix_lines;
+use notation::rerun::name_in_place;
 
 use super::folder::{Folder, Item};
 use super::messages::unreadable;
@@ -19,13 +19,9 @@ const SHELL_EXTENSIONS: [&str; 2] = ["sh", "bash"];
 /// Other languages whose scripts run in place only with the line endings of Unix.
 const SCRIPT_EXTENSIONS: [&str; 5] = ["r", "pl", "rb", "jl", "js"];
 
-/// The text with which the script at `path` is uploaded, if that differs from its content.
-pub fn converted_script(path: &Path) -> Option<String> {
-    if cfg!(windows) {
-        unix_script(path, path)
-    } else {
-        None
-    }
+/// True if the script of a job, which is at `path`, is uploaded with this text.
+pub fn is_converted_to(path: &Path, text: &str) -> bool {
+    cfg!(windows) && unix_script(path, true).is_some_and(|converted| converted == text.as_bytes())
 }
 
 /// On Windows, replaces the scripts of a folder by copies that Linux can run, and returns a line
@@ -33,23 +29,37 @@ pub fn converted_script(path: &Path) -> Option<String> {
 ///
 /// # Errors
 /// Returns an error if a copy cannot be written.
-pub(super) fn adapt_scripts(folder: &mut Folder) -> Result<Option<String>, CliError> {
+pub(super) fn adapt_scripts(
+    request: &JobRequest,
+    folder: &mut Folder,
+) -> Result<Option<String>, CliError> {
+    let own_script = request
+        .script
+        .as_deref()
+        .and_then(name_in_place)
+        .map(PathBuf::from);
     let mut names = Vec::new();
     for (name, item) in &mut folder.items {
         let Item::File(file) = item else { continue };
-        if !cfg!(windows) && !has_extension(name, &SHELL_EXTENSIONS) {
+        let is_shell = has_extension(name, &SHELL_EXTENSIONS);
+        let is_script = is_shell
+            || has_extension(name, &SCRIPT_EXTENSIONS)
+            || own_script.as_ref() == Some(name);
+        let may_name_interpreter = name.extension().is_none() || has_extension(name, &["py"]);
+        let is_examined = is_shell || cfg!(windows) && (is_script || may_name_interpreter);
+        if !is_examined {
             continue;
         }
-        let Some(text) = unix_script(name, &file.path) else {
+        let Some(content) = unix_script(&file.path, is_script) else {
             continue;
         };
         names.push(name.clone());
         if cfg!(windows) {
             let mut copy = tempfile::NamedTempFile::new()?;
-            copy.write_all(text.as_bytes())?;
+            copy.write_all(&content)?;
             copy.as_file().set_modified(file.modified)?;
             let copy = copy.into_temp_path();
-            file.size = text.len() as u64;
+            file.size = content.len() as u64;
             file.modified = copy.metadata().map_err(unreadable(&copy))?.modified()?;
             file.path = copy.to_path_buf();
             folder.copies.push(copy);
@@ -69,39 +79,47 @@ pub(super) fn adapt_scripts(folder: &mut Folder) -> Result<Option<String>, CliEr
     Ok(None)
 }
 
-/// Warns of the first value of a sheet or list that names an uploaded file with backslashes.
+/// Warns of the first argument, or value of a sheet or list, that names an uploaded file with backslashes.
 pub(super) fn warn_of_backslashes(request: &JobRequest, folder: &Folder) {
-    let values = request.entries.iter().chain(request.rows.iter().flatten());
+    let cells = request.entries.iter().chain(request.rows.iter().flatten());
+    let values = cells.chain(&request.args).chain(&request.argv);
     for value in values.filter(|value| value.contains('\\')) {
         let meant = value.replace('\\', "/");
         let name = PathBuf::from(meant.trim_start_matches("./"));
         if folder.contains(&name) {
             return warn_once(&format!(
-                "the job will not find {value}, because paths in a sheet or list need slashes: \
+                "the job will not find {value}, because paths in it need slashes: \
                  write {meant}"
             ));
         }
         if cfg!(windows) && Path::new(value).is_absolute() && Path::new(value).exists() {
             return warn_once(&format!(
-                "the job will not find {value}, which is on this computer: name the files of a \
-                 sheet or list by their place in the upload, such as data/liver.fa"
+                "the job will not find {value}, which is on this computer: name files by their \
+                 place in the upload, such as data/liver.fa"
             ));
         }
     }
 }
 
-/// The text of a script without a byte order mark and CRLF; `None` for all other files.
-fn unix_script(name: &Path, path: &Path) -> Option<String> {
-    let is_script =
-        has_extension(name, &SHELL_EXTENSIONS) || has_extension(name, &SCRIPT_EXTENSIONS);
-    let may_name_interpreter = name.extension().is_none() || has_extension(name, &["py"]);
-    if !(is_script || may_name_interpreter) || path.metadata().ok()?.len() > SCRIPT_BYTES_MAX {
+/// The content of a script without a byte order mark and CRLF, in any encoding. `None` if it has
+/// neither, or if the file is not known as a script and does not begin with `#!`.
+fn unix_script(path: &Path, is_script: bool) -> Option<Vec<u8>> {
+    if path.metadata().ok()?.len() > SCRIPT_BYTES_MAX {
         return None;
     }
-    let saved = fs::read_to_string(path).ok()?;
-    let (text, _) = unix_lines(saved.trim_start_matches('\u{feff}').into());
-    let is_converted = text != saved && (is_script || text.starts_with("#!"));
-    is_converted.then_some(text)
+    let saved = fs::read(path).ok()?;
+    let text = saved.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&saved);
+    if text.contains(&0) || !is_script && !text.starts_with(b"#!") {
+        return None;
+    }
+    let mut converted = Vec::new();
+    for line in text.split_inclusive(|byte| *byte == b'\n') {
+        match line.strip_suffix(b"\r\n") {
+            Some(line) => converted.extend([line, b"\n"].concat()),
+            None => converted.extend(line),
+        }
+    }
+    (converted != saved).then_some(converted)
 }
 
 fn has_extension(name: &Path, extensions: &[&str]) -> bool {
@@ -118,21 +136,24 @@ mod tests {
     #[test]
     fn only_scripts_are_converted() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        for (name, saved, expected) in [
-            ("conf.sh", "N=5\r\n", Some("N=5\n")),
-            ("plot.R", "\u{feff}x <- 1\n", Some("x <- 1\n")),
-            ("tool", "#!/bin/sh\r\ntrue\r\n", Some("#!/bin/sh\ntrue\n")),
-            ("README", "text\r\n", None),
-            ("reads.fa", "#!\r\n", None),
-            ("helpers.py", "x = 1\r\n", None),
-            ("data.sh", "cat <<E\n1\r\nE\n", None),
-        ] {
+        let converted = |saved: &[u8], is_script| {
             fs::write(file.path(), saved).unwrap();
-            assert_eq!(
-                unix_script(name.as_ref(), file.path()).as_deref(),
-                expected,
-                "{name}"
-            );
-        }
+            unix_script(file.path(), is_script)
+        };
+        assert_eq!(
+            converted(b"# \xf6\nN=5\r\n", true).unwrap(),
+            b"# \xf6\nN=5\n"
+        );
+        assert_eq!(
+            converted("\u{feff}x <- 1\n".as_bytes(), true).unwrap(),
+            b"x <- 1\n"
+        );
+        assert_eq!(
+            converted(b"#!/bin/sh\r\ntrue\r", false).unwrap(),
+            b"#!/bin/sh\ntrue\r"
+        );
+        assert_eq!(converted(b"text\r\n", false), None);
+        assert_eq!(converted(b"tail -n +2 $0\n\0\r\n", true), None);
+        assert_eq!(converted(b"true\n", true), None);
     }
 }

@@ -16,6 +16,7 @@ const PARAMETERS_WITHOUT_COLON: [&str; 8] = [
 
 /// Parses `SOURCE[:PATH]`. The path follows the last colon after the host and its port.
 pub fn input(text: &str) -> Result<Input, String> {
+    let text = &*super::with_slashes(text);
     let host = text.find("://").map_or(0, |scheme| scheme + "://".len());
     let after_host = text[host..].find('/').map(|slash| host + slash);
     let colon = text
@@ -73,6 +74,7 @@ fn continues_url(source: &str, path: &str) -> bool {
 
 /// Parses `PATH:VOLUME/PATH` or `PATH:URL`.
 pub fn output(text: &str) -> Result<Output, String> {
+    let text = &*super::with_slashes(text);
     let (path, destination) = text.split_once(':').ok_or_else(|| {
         format!(
             "`{text}` is not PATH:VOLUME/PATH; standard output is always saved: use goctl logs JOB"

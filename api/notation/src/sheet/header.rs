@@ -305,14 +305,14 @@ fn may_be_header(comment: &Row, header: &Row) -> bool {
 }
 
 /// True for a header with `#`, also within quotes, unless it names the sample first or above a row
-/// of values. A row that repeats one of its names is no such row.
+/// of values. A row that repeats a name above numbers is no such row.
 fn may_be_comment(header: &Row, next: &Row, rest: &[&Row]) -> bool {
     if !header.is_comment && !header.cell(0).starts_with('#') {
         return false;
     }
     let repeats = |column| {
-        let name = header.cell(column);
-        next.cell(column) == name && rest.iter().all(|row| row.cell(column) != name)
+        let has_number = |row: &&Row| row.cell(column).parse::<f64>().is_ok();
+        next.cell(column).eq_ignore_ascii_case(header.cell(column)) && rest.iter().all(has_number)
     };
     if !rest.is_empty() && (1..header.width()).any(repeats) {
         return true;

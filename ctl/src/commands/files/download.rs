@@ -775,7 +775,8 @@ impl<'a> Writer<'a> {
         let path = PathBuf::from_iter(self.top.iter().chain(&below));
         self.names.claim(&path)?;
         if let Some(earlier) = &mut self.earlier {
-            earlier.respell(&path)?;
+            // The download itself keeps the name that it has here.
+            earlier.respell(&path, below.components().next().is_some())?;
         }
         Ok((path, below.components().count()))
     }

@@ -319,6 +319,9 @@ pub(in crate::commands) fn build_request(
     if let (Ok(request), Some(path)) = (&mut request, job.argv.first().filter(|_| is_script)) {
         job_request::run_in_place(request, path, &mut warnings);
     }
+    if let Ok(request) = &mut request {
+        crate::remote_paths::convert(request);
+    }
     for warning in warnings {
         crate::output::print_stderr(&format!("warning: {warning}"));
     }

@@ -186,6 +186,7 @@ fn line_that_can_be_a_comment_or_the_header_is_named_also_with_quiet() {
         ("#id,depth\npatient,depth\nanna,3", Some(2)),
         ("#exported,sample\npatient,fq\nanna,a.fq", Some(2)),
         ("# patient, tissue\nanna,liver\nbert,lung", Some(1)),
+        ("#SampleID,control\ns1,control\ns2,treated", None),
         ("#SampleID,tissue\nanna,liver\nbert,lung", None),
         ("# by Ada, today\nsample,tissue\nanna,liver", None),
         ("# by Ada\npatient,tissue\nanna,liver", None),

@@ -43,7 +43,8 @@ enum Key {
 
 impl Earlier {
     pub(super) fn open(to: &Path) -> io::Result<Earlier> {
-        let receipt = Receipt::open(to)?;
+        let mut receipt = Receipt::open(to)?;
+        forget_old_spellings(&mut receipt.files);
         let mut by_key = HashMap::<_, Vec<_>>::new();
         for (path, file) in &receipt.files {
             for key in keys(&file.task) {
@@ -70,7 +71,8 @@ impl Earlier {
 
     /// Renames an earlier file or folder that this disk takes for `path`, as after a correction
     /// from `liver` to `Liver`. It would otherwise count as the user's, and the new one as edited.
-    pub(super) fn respell(&mut self, path: &Path) -> io::Result<()> {
+    /// Without `renames`, only the receipt changes.
+    pub(super) fn respell(&mut self, path: &Path, renames: bool) -> io::Result<()> {
         if self.receipt.files.contains_key(path) || path.symlink_metadata().is_err() {
             return Ok(());
         }
@@ -86,15 +88,8 @@ impl Earlier {
             Some(old) if old != path && are_one(old, path) => old.clone(),
             Some(_) | None => return Ok(()),
         };
-        // The folder of the download keeps the name that the user has given it.
-        if path
-            .parent()
-            .is_some_and(|parent| parent != self.receipt.base)
-        {
-            // Some file systems ignore a rename that changes only the case.
-            let between = path.with_file_name(format!("goctl-renamed-{}", std::process::id()));
-            fs::rename(&old, &between)?;
-            fs::rename(&between, path)?;
+        if renames {
+            change_case(&old, path)?;
         }
         let respelled = |known: &Path| {
             let below = known.strip_prefix(&old).ok()?;
@@ -109,7 +104,6 @@ impl Earlier {
             for (before, after) in known.ancestors().zip(new.ancestors()) {
                 by_folded.insert(folded(before), after.into());
             }
-            // After an interrupted download, the receipt may have both.
             if !self.receipt.files.contains_key(&new) {
                 for key in keys(&file.task) {
                     self.by_key.entry(key).or_default().push(new.clone());
@@ -379,6 +373,41 @@ impl Earlier {
             .unwrap_or(path)
             .into()
     }
+}
+
+/// The receipt of an interrupted download still has the paths that it has respelled. They would
+/// stand for the new files.
+fn forget_old_spellings(files: &mut BTreeMap<PathBuf, FileEntry>) {
+    let mut by_age = Vec::from_iter(
+        files
+            .iter()
+            .map(|(path, file)| (file.task.job.id, path.clone())),
+    );
+    by_age.sort();
+    let mut newest = HashMap::new();
+    for (_, path) in by_age {
+        if let Some(older) = newest.insert(folded(&path), path.clone())
+            && are_one(&older, &path)
+        {
+            files.remove(&older);
+        }
+    }
+}
+
+/// Takes two steps, because some file systems ignore a rename that changes only the case.
+fn change_case(old: &Path, new: &Path) -> io::Result<()> {
+    let between = new.with_file_name(format!("goctl-renamed-{}", std::process::id()));
+    fs::rename(old, &between)?;
+    let renamed = match new.symlink_metadata() {
+        Ok(_) => Err(io::Error::other(
+            "another file has nearly the same name here",
+        )),
+        Err(_) => fs::rename(&between, new),
+    };
+    if renamed.is_err() {
+        fs::rename(&between, old)?;
+    }
+    renamed
 }
 
 fn keys(task: &TaskEntry) -> impl Iterator<Item = Key> + use<> {
