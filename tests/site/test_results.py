@@ -51,6 +51,12 @@ def test_python_names_a_sample_that_it_leaves_twice_by_default(study):
     assert len(study.files()) == 4
 
 
+def test_python_names_a_shell_script_with_the_line_endings_of_windows(study):
+    (study.folder / "conf.sh").write_bytes(b"N=5\r\n")
+    said = study.python("cluster.submit(argv=['true'], uploads=['conf.sh'], hold=True)").stderr
+    assert "a shell misreads conf.sh" in said
+
+
 def test_python_names_the_results_that_it_uploads_among_own_files(study):
     (study.folder / "out").mkdir()
     (study.folder / "out/README").touch()

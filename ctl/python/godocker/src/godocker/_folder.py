@@ -1,5 +1,6 @@
 """Lists the local files that are sent, and those that are left out, by the rules of goctl."""
 
+import codecs
 import logging
 import os
 import re
@@ -26,6 +27,8 @@ EARLIER_DOWNLOADS = "as earlier downloads"
 # Logs and files up to this size may change while they are sent.
 GROWING_BYTES_MAX = 1 << 20
 LOG = re.compile(r"(?<![a-z])(logs?|err|typescript)(?![a-z])|\.out$", re.IGNORECASE)
+# A larger script has an archive after its first lines.
+SCRIPT_BYTES_MAX = 1 << 20
 ITEMS_MAX = 2_000_000
 DEPTH_MAX = 120
 # Paths that one message names.
@@ -98,6 +101,7 @@ class Folder:
             else:
                 log.info("left out %s: %s%s", reason, shown, more)
         self._warn_of_results({path.resolve() for path in paths})
+        self._warn_of_windows_scripts()
 
     def copy_changed(self, directory: str) -> bool:
         """Replaces logs and small files that have changed by copies. Returns whether any has."""
@@ -116,6 +120,19 @@ class Folder:
                 log.warning("%s is being written: the job gets it as it is now", text)
                 has_copied = True
         return has_copied
+
+    def _warn_of_windows_scripts(self) -> None:
+        """Names the shell scripts with CRLF or a byte order mark."""
+        names = []
+        for name, item in self.items.items():
+            if not isinstance(item, File) or item.size > SCRIPT_BYTES_MAX:
+                continue
+            if name[-1].lower().endswith((".sh", ".bash")):
+                text = Path(item.path).read_bytes()
+                if b"\0" not in text and (b"\r\n" in text or text.startswith(codecs.BOM_UTF8)):
+                    names.append("/".join(name))
+        if names:
+            log.warning("a shell misreads %s: save with the line endings of Unix", listed(names))
 
     def _warn_of_results(self, named: set[Path]) -> None:
         """Names the downloads that are sent because they lie among the user's own files."""
