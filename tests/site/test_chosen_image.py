@@ -57,7 +57,7 @@ def test_entry_point_runs_only_on_request(site):
 
 @pytest.mark.long
 def test_profile_of_nextflow_runs_a_process_as_docker_would(site):
-    assert "your volumes are at" in site.shell("goctl slurm nextflow nowhere", code=2)
+    assert "your volumes: conda, shared" in site.shell("goctl slurm nextflow nowhere", code=2)
     profile = site.shell("goctl slurm nextflow conda:ro")
     tool = {"container": "biocontainers/tool:1"}
     on_gpus = {"container": "docker.io/lab/tool:2", "accelerator": {"request": 2, "type": "a100"}}
