@@ -39,8 +39,8 @@ impl NewFile {
         })
     }
 
-    /// Begins a file at a path that the user has named. An old file is overwritten only once the new
-    /// content is complete, and keeps its owner, permissions and links. A device such as
+    /// Begins a file at a path that the user has named. An old file is overwritten only once the
+    /// new content is complete, and keeps its owner, permissions and links. A device such as
     /// `/dev/stdout` is written to at once, and so is a file in a directory that takes no other.
     pub(crate) fn for_named(path: &Path, mode: u32) -> io::Result<NewFile> {
         if path.symlink_metadata().is_err() {

@@ -79,7 +79,8 @@ pub(super) fn adapt_scripts(
     Ok(None)
 }
 
-/// Warns of the first argument, or value of a sheet or list, that names an uploaded file with backslashes.
+/// Warns of the first argument, or value of a sheet or list, that names an uploaded file with
+/// backslashes.
 pub(super) fn warn_of_backslashes(request: &JobRequest, folder: &Folder) {
     let cells = request.entries.iter().chain(request.rows.iter().flatten());
     let values = cells.chain(&request.args).chain(&request.argv);
