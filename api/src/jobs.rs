@@ -9,6 +9,7 @@ pub(crate) mod diagnosis;
 mod image_checks;
 pub(crate) mod image_ids;
 pub(crate) mod images;
+pub(crate) mod joint_tasks;
 pub(crate) mod kept_status;
 pub(crate) mod lineage;
 pub(crate) mod list;

@@ -16,6 +16,7 @@ mod convert;
 mod request_id;
 mod service;
 
+mod analyses;
 mod apps;
 mod cluster;
 mod files;

@@ -24,6 +24,7 @@ use model::command::{Command, Precondition, Reply};
 use model::store::{CommitResult, ReplicatedStore, StoreError};
 use model::{LogIndex, NodeId, RecordKey, State, Timestamp};
 use results::study::sheet_index::SheetCache;
+use results::summary::SummaryCache;
 use serde::Serialize;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -56,6 +57,7 @@ pub(crate) struct Inner {
     pub(crate) hourly_usage: tokio::sync::Mutex<HourlyUsage>,
     pub(crate) results: results::Results,
     pub(crate) sheets: SheetCache,
+    pub(crate) summaries: SummaryCache,
     pub(crate) stopping: CancellationToken,
 }
 
@@ -111,6 +113,7 @@ impl Service {
             hourly_usage: tokio::sync::Mutex::default(),
             results,
             sheets: SheetCache::default(),
+            summaries: SummaryCache::default(),
             stopping,
         }))
     }

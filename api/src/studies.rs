@@ -4,5 +4,6 @@
 pub(crate) mod provenance;
 mod records;
 pub(crate) mod reruns;
+pub(crate) mod runs;
 pub(crate) mod scripts;
 mod submission;

@@ -15,6 +15,7 @@ use utoipa_axum::routes;
 
 use self::openapi::Access;
 use crate::admission::{connections, requests};
+use crate::analyses::{self, corrections, runs};
 use crate::app::AppState;
 use crate::apps::{access, definitions};
 use crate::cluster::{self, ca, health, policy, raft, snapshots, software, upgrade, web};
@@ -123,7 +124,29 @@ fn probe_routes() -> OpenApiRouter<AppState> {
 
 /// Routes that respond immediately.
 fn short_routes() -> OpenApiRouter<AppState> {
-    job_routes().merge(account_routes()).merge(cluster_routes())
+    job_routes()
+        .merge(analysis_routes())
+        .merge(account_routes())
+        .merge(cluster_routes())
+}
+
+/// Analyses, their runs, and the lists of results.
+fn analysis_routes() -> OpenApiRouter<AppState> {
+    OpenApiRouter::default()
+        .routes(routes!(analyses::list_analyses))
+        .routes(routes!(
+            analyses::show_analysis,
+            analyses::put_analysis,
+            analyses::remove_analysis
+        ))
+        .routes(routes!(analyses::arrange_samples))
+        .routes(routes!(runs::start_run))
+        .routes(routes!(analyses::status::show_run, corrections::remove_run))
+        .routes(routes!(corrections::show_run_form))
+        .routes(routes!(corrections::correct_run))
+        .routes(routes!(corrections::remove_run_inputs))
+        .routes(routes!(files::result_list::list_results))
+        .routes(routes!(files::result_list::put_title))
 }
 
 /// Jobs, nodes and volumes.

@@ -1,6 +1,7 @@
 //! How people write and read values. `goctl` and the web UI share it, so that both accept and show
 //! the same text. It does no I/O.
 
+pub mod analysis;
 pub mod availability;
 pub mod checkpoints;
 mod client;

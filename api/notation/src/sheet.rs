@@ -112,6 +112,11 @@ pub fn read(
         })
 }
 
+/// True if a column with this heading becomes a variable of the same name.
+pub fn is_plain_variable(name: &str) -> bool {
+    variable::name(name, 0) == name
+}
+
 /// The cells of a CSV or TSV file as they are, with titles and comments. `None` if it is neither.
 pub fn cells(bytes: &[u8]) -> Option<Vec<Vec<String>>> {
     let mut budget = Budget {

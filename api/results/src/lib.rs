@@ -3,6 +3,7 @@
 //! It reaches the cluster through three traits, [`Log`], [`node::Nodes`] and [`store::BlobStore`],
 //! so tests and the simulation run all of it. It knows neither HTTP nor permissions.
 
+pub mod analysis;
 mod cluster;
 mod comparisons;
 pub mod copy;
@@ -18,6 +19,7 @@ pub mod published;
 pub mod read;
 pub mod store;
 pub mod study;
+pub mod summary;
 
 pub use cluster::{Log, Results};
 pub use error::{ErrorKind, ReadError};

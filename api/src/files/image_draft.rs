@@ -146,6 +146,11 @@ impl NewImage {
             name,
         })
     }
+
+    /// The name that stands for this version.
+    pub(crate) fn pinned_name(&self) -> String {
+        format!("{}@{}", self.name.name(), self.id)
+    }
 }
 
 /// Those of the nodes with Docker, the most frequent first. A node that has not told its own since

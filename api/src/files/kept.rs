@@ -229,6 +229,7 @@ pub(crate) async fn change(
         ResultsChange::Release
         | ResultsChange::ReleaseInputs
         | ResultsChange::RemoveCheckpoints
+        | ResultsChange::SetTitle(_)
         | ResultsChange::Edit
         | ResultsChange::Read(_)
         | ResultsChange::Trim(_) => format!("job {job}"),

@@ -83,6 +83,7 @@ pub(crate) async fn push_image(
     }
     let state = caller.service.linearizable_snapshot().await?.data;
     let image = NewImage::new(&state, caller.name(), &request.name, draft)?;
+    let pinned_name = image.pinned_name();
     if let Some(create) = image.create {
         caller.apply_and_read(create).await?;
     }
@@ -94,7 +95,7 @@ pub(crate) async fn push_image(
     }
     Ok(Json(PushResponse {
         name: familiar(&image.name.to_string()),
-        pinned_name: format!("{}@{}", image.name.name(), image.id),
+        pinned_name,
         missing: missing.iter().map(|blob| blob.digest.to_string()).collect(),
     }))
 }

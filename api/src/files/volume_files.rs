@@ -162,7 +162,7 @@ pub(super) async fn open(
 }
 
 /// Checks access, and finds a node that has the directory of the volume.
-async fn find(
+pub(super) async fn find(
     caller: &Caller,
     name: &str,
     query: &VolumeFilesQuery,

@@ -292,7 +292,7 @@ fn is_among(input: &ResultInput, given: &BTreeSet<(Option<u32>, &str)>) -> bool 
 }
 
 /// Replaces the names of earlier jobs of a batch by their positions. A number is always an ID.
-pub(super) fn resolve_names(jobs: &mut [JobRequest]) -> Result<(), Error> {
+pub(crate) fn resolve_names(jobs: &mut [JobRequest]) -> Result<(), Error> {
     if jobs.iter().all(|job| job.results_of.is_empty()) {
         return Ok(());
     }

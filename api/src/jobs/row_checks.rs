@@ -452,7 +452,7 @@ impl Destinations {
 
 fn check_inputs(spec: &JobSpec, staging: &Staging, row: TaskRow<'_>) -> Result<(), String> {
     let mut inputs = Vec::new();
-    for input in &staging.inputs {
+    for input in staging.inputs.iter().filter(|input| !row.omits(input)) {
         // Its content has no placeholders, and may be long.
         let paths = Input {
             source: input.source.clone(),

@@ -477,7 +477,7 @@ impl ErrorFields {
 }
 
 /// Validates and converts a batch.
-fn prepare(
+pub(crate) fn prepare(
     owner: &UserName,
     key: Option<String>,
     mut batch: BatchSubmitRequest,
@@ -593,7 +593,8 @@ pub(crate) fn no_prefix(_index: usize) -> String {
     String::new()
 }
 
-fn prefix(index: usize) -> String {
+/// The prefix of the fields of a job in a batch.
+pub(crate) fn prefix(index: usize) -> String {
     format!("jobs[{index}].")
 }
 

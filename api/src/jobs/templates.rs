@@ -22,7 +22,9 @@ use crate::service::error::Error;
 )]
 pub(crate) async fn list_templates(caller: Caller) -> Result<Json<TemplateList>, Error> {
     let state = caller.read()?;
-    let items = state.templates_of(caller.name()).map(summary).collect();
+    let templates = state.templates_of(caller.name());
+    let of_jobs = templates.filter(|template| template.offer.is_none());
+    let items = of_jobs.map(summary).collect();
     Ok(Json(TemplateList { items }))
 }
 
@@ -83,6 +85,7 @@ pub(crate) async fn put_template(
         changed_at: Timestamp(0),
         lacks_read: false,
         uploads,
+        offer: None,
     };
     let state = caller
         .apply_and_read(Command::PutTemplate(template))
@@ -91,7 +94,7 @@ pub(crate) async fn put_template(
     Ok(Stored { is_new, object })
 }
 
-/// Delete a template of the caller, unless a schedule uses it.
+/// Delete a template or an analysis of the caller, unless a schedule uses it.
 #[utoipa::path(
     delete, path = "/templates/{name}", tag = "jobs",
     params(("name" = String, Path, description = "Template name")),
@@ -117,6 +120,10 @@ impl Caller {
     fn find_template(&self, state: &State, name: &str) -> Result<Template, Error> {
         let template = state.template(self.name(), name);
         let template = template.ok_or_else(|| Error::unknown("template", name))?;
+        if template.offer.is_some() {
+            let hint = "it is an analysis: use goctl analysis";
+            return Err(Error::unknown("template", name).with_hint(hint));
+        }
         let spec = serde_json::from_str(&template.request);
         let mut spec: JobRequest = spec.map_err(|error| Error::internal(error.to_string()))?;
         spec.restrict_to(self.revision);

@@ -36,10 +36,10 @@ use crate::service::{Snapshot, blocking};
 const COMPARED_IMAGES_MAX: usize = 16;
 
 /// Reads what one order needs.
-struct Planning<'a> {
+pub(super) struct Planning<'a> {
     caller: &'a Caller,
     snapshot: &'a Snapshot,
-    records: Records<'a>,
+    pub(super) records: Records<'a>,
     job: Job,
     /// Those about the rows of a rerun.
     warnings: Vec<String>,
@@ -132,7 +132,7 @@ pub(crate) async fn rerun_job(
 }
 
 impl<'a> Planning<'a> {
-    async fn new(
+    pub(super) async fn new(
         caller: &'a Caller,
         snapshot: &'a Snapshot,
         id: JobId,
@@ -281,7 +281,7 @@ impl<'a> Planning<'a> {
     }
 
     /// Checks a request, and reads its rows.
-    async fn describe(&self, mut request: JobRequest) -> Result<StudyJob, Error> {
+    pub(super) async fn describe(&self, mut request: JobRequest) -> Result<StudyJob, Error> {
         let caller = self.caller;
         let spec = caller.single_spec(request.clone())?;
         caller.check_uploads(std::slice::from_ref(&spec)).await?;
@@ -350,7 +350,7 @@ impl<'a> Planning<'a> {
     }
 
     /// Asks the nodes and the kept copies for the results of these steps.
-    async fn find_missing(
+    pub(super) async fn find_missing(
         &mut self,
         steps: impl FnOnce(&Study) -> Vec<JobId> + Send + 'static,
     ) -> Result<(), Error> {

@@ -121,7 +121,7 @@ pub(super) async fn submit(
 }
 
 /// The jobs that an earlier request with this key has submitted.
-pub(super) async fn replayed(
+pub(crate) async fn replayed(
     caller: &Caller,
     snapshot: &Snapshot,
     key: Option<&IdempotencyKey>,

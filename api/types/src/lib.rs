@@ -4,6 +4,7 @@
 //! Requests with unknown fields are rejected; later versions may add fields to responses. Times are
 //! RFC 3339 in UTC. Names of durations and sizes end in their unit.
 
+pub mod analyses;
 pub mod apps;
 pub mod files;
 pub mod header;
@@ -13,6 +14,7 @@ pub mod nodes;
 pub mod notifications;
 pub mod problem;
 pub mod projects;
+pub mod results;
 pub mod scheduling;
 pub mod sessions;
 pub mod users;

@@ -2,7 +2,7 @@
 
 use model::command::UploadChange;
 use model::files::upload::{Blob, Content, Digest, Part};
-use model::jobs::template::Template;
+use model::jobs::template::{Offer, Template};
 use model::users::UserName;
 use model::{Command, Timestamp};
 
@@ -17,6 +17,21 @@ pub(crate) fn put_template(user: UserName) -> Command {
         changed_at: Timestamp(0),
         uploads: Vec::new(),
         lacks_read: false,
+        offer: None,
+    })
+}
+
+pub(crate) fn put_analysis(user: UserName, project: &str) -> Command {
+    Command::PutTemplate(Template {
+        user,
+        name: "qc".into(),
+        request: "{}".into(),
+        changed_at: Timestamp(0),
+        uploads: Vec::new(),
+        lacks_read: false,
+        offer: Some(Offer {
+            projects: [project.into()].into(),
+        }),
     })
 }
 

@@ -36,7 +36,11 @@ impl Transfer {
         let mut http = self.http()?;
         let entry = self.entry(cache)?;
         for input in &staging.inputs {
-            let input = self.row(&entry).input(input)?;
+            let row = self.row(&entry);
+            if row.omits(input) {
+                continue;
+            }
+            let input = row.input(input)?;
             let fetched = self.fetch(&input, secrets, &mut http, options);
             fetched.map_err(|cause| {
                 let source = match input.source.as_str() {

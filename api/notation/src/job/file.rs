@@ -1,11 +1,13 @@
 //! Job files: a job request, or a batch of them, in TOML, YAML or JSON.
 
+mod analysis;
 mod cost;
 mod keys;
 mod node;
 
 use std::path::Path;
 
+use api_types::analyses::AnalysisRequest;
 use api_types::jobs::request::{BatchSubmitRequest, JobRequest};
 use serde::de::DeserializeOwned;
 
@@ -92,6 +94,11 @@ impl FileFormat {
             let Node::Map(entries) = tree else {
                 return Err(expected.into());
             };
+            if entries.iter().any(|(key, _)| key == "form") {
+                return Err(
+                    "it has a `form`: offer it with goctl template set NAME --batch".into(),
+                );
+            }
             if let Some((key, _)) = entries.iter().find(|(key, _)| key != "jobs") {
                 return Err(format!("unknown field `{key:.60}`: {expected}"));
             }
@@ -108,6 +115,18 @@ impl FileFormat {
                 scripts: Vec::new(),
             })
         })
+    }
+
+    /// Parses a file with a form and a list of jobs.
+    ///
+    /// # Errors
+    /// Returns what is wrong, and where.
+    pub fn parse_analysis(
+        self,
+        text: &str,
+        client: &dyn Client,
+    ) -> Result<AnalysisRequest, String> {
+        self.parse_or(text, |tree| analysis::read(tree, client))
     }
 
     /// Parses a file in the format of the API, or else converts its tree.

@@ -20,6 +20,7 @@ use model::files::repetition::Planned;
 use model::files::upload::Digest;
 use model::jobs::dependency::Parent;
 
+pub use self::correction::run::StepCorrection;
 use self::scripts::{LocalFiles, OldScript};
 use super::provenance::Outdated;
 use super::{Changes, Sheet, Study, StudyJob, Task};
@@ -185,17 +186,7 @@ impl Study {
     fn plan_steps(&self, order: &Order) -> Result<Plan, Refusal> {
         let root = self.root_of(order);
         let mut scope = self.scope(root, &order.without, order.is_correction());
-        let mut planner = Planner {
-            study: self.clone(),
-            successors: BTreeMap::new(),
-            is_correction: order.is_correction(),
-            local: order.local.clone(),
-            edited_scripts: BTreeMap::new(),
-            unseen_scripts: BTreeSet::new(),
-            plan: Plan::default(),
-            bytes: 0,
-            comparisons: 0,
-        };
+        let mut planner = Planner::new(self, order.is_correction(), order.local.clone());
         if let Some(job) = order
             .without
             .iter()
@@ -284,6 +275,20 @@ impl Study {
 }
 
 impl Planner {
+    fn new(study: &Study, is_correction: bool, local: LocalFiles) -> Planner {
+        Planner {
+            study: study.clone(),
+            successors: BTreeMap::new(),
+            is_correction,
+            local,
+            edited_scripts: BTreeMap::new(),
+            unseen_scripts: BTreeSet::new(),
+            plan: Plan::default(),
+            bytes: 0,
+            comparisons: 0,
+        }
+    }
+
     fn warn(&mut self, warning: String) {
         if !self.plan.warnings.contains(&warning) {
             self.plan.warnings.push(warning);

@@ -2,6 +2,7 @@
 //! corrected study. `SEED=N` replays one case, and `CASES=N` runs more.
 
 mod cluster;
+mod runs;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -29,6 +29,7 @@ pub(super) fn take(
             path: input.path,
             content: input.content,
             empty_directory: input.empty_directory,
+            optional: input.optional,
         });
     let outputs = mem::take(&mut request.outputs).into_iter();
     let outputs = outputs.map(|output| Output {
@@ -86,6 +87,7 @@ pub(super) fn inputs_to_api(spec: &JobSpec) -> Vec<staging::Input> {
         path: as_requested(spec, &input.path),
         content: input.content,
         empty_directory: input.empty_directory,
+        optional: input.optional,
     });
     inputs.collect()
 }

@@ -22,6 +22,10 @@ pub struct Input {
     /// Create a directory, instead of fetching a source.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub empty_directory: bool,
+    /// A task omits it if its row is empty in a column that `source` names.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[schema(write_only)]
+    pub optional: bool,
 }
 
 /// A file or directory that is copied to a volume or a server when the job ends.

@@ -354,6 +354,12 @@ impl JobRequest {
                 self.annotations
                     .insert(INCOMPLETE.into(), "it lacks `checkpoint`".into());
             }
+            for input in &mut self.inputs {
+                if std::mem::take(&mut input.optional) {
+                    self.annotations
+                        .insert(INCOMPLETE.into(), "an input lacks `optional`".into());
+                }
+            }
             let flags = [
                 ("allow_failed_results", &mut self.allow_failed_results),
                 ("allow_empty_results", &mut self.allow_empty_results),

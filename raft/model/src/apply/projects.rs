@@ -95,6 +95,7 @@ impl ApplyContext<'_> {
     /// access.
     fn remove_from_access_lists(&mut self, project: &str) {
         self.unshare_images(project);
+        self.withdraw_offers(project);
         let queues = self.state.queues.values();
         let queues = queues.filter(|queue| queue.access.projects.contains(project));
         for mut queue in queues.cloned().collect::<Vec<_>>() {

@@ -55,6 +55,8 @@ pub enum ResultsChange {
     /// Gives up its checkpoints.
     #[serde(with = "versioned::UnitVariantSince::<4>")]
     RemoveCheckpoints,
+    /// Sets the title of its results. An empty one removes it.
+    SetTitle(#[serde(with = "versioned::VariantSince::<4>")] String),
 }
 
 /// See [`super::Command::RecordCopy`]. The index in a step is that of the entry with its `Begin`.

@@ -30,6 +30,8 @@ pub const REPAIRS_MAX: usize = 100;
 pub const CONSUMERS_MAX: usize = 1_000;
 /// Jobs whose [`Relatives`] are in the state. The oldest are forgotten.
 pub const RELATED_JOBS_MAX: usize = 200_000;
+/// Characters of [`Relatives::title`].
+pub const TITLE_CHARS_MAX: usize = 120;
 /// How a colon is written in the path of a [`ResultInput`], which a plain one would end.
 pub const ESCAPED_COLON: &str = "\\x3a";
 
@@ -135,6 +137,9 @@ pub struct Relatives {
     /// True once these were too many, so that none is known.
     #[serde(default, with = "versioned::Since::<4>")]
     pub has_lost_readings: bool,
+    /// What its owner calls its results, and those of its corrections. Empty if that was removed.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub title: Option<String>,
 }
 
 /// What a head sends to a node for one [`ResultInput`].
@@ -335,6 +340,12 @@ impl FromStr for ResultInput {
             to: plain(to),
         })
     }
+}
+
+/// Why a text cannot be a title.
+pub fn title_error(title: &str) -> Option<String> {
+    let is_valid = title.chars().count() <= TITLE_CHARS_MAX && !title.contains(char::is_control);
+    (!is_valid).then(|| format!("must be one line of at most {TITLE_CHARS_MAX} characters"))
 }
 
 /// The column in `{row.COLUMN}`.

@@ -81,6 +81,9 @@ pub struct Input {
     pub content: Option<String>,
     /// True if it is an empty directory.
     pub empty_directory: bool,
+    /// True if a task omits it whose row is empty in a column that the source names.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub optional: bool,
 }
 
 /// A file or directory to copy from the working directory to a volume or a server.

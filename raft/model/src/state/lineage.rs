@@ -48,6 +48,24 @@ impl State {
             .max()
     }
 
+    /// The last correction of a job or of its original, or else that original.
+    pub fn newest_version_of(&self, job: JobId) -> JobId {
+        let mut job = self.original_of(job);
+        while let Some(next) = self.own_relatives(job).and_then(|own| own.corrected_by) {
+            job = next;
+        }
+        job
+    }
+
+    /// The title of the results of a job: its own, or that of the job which it has corrected.
+    pub fn title_of(&self, job: JobId) -> Option<&str> {
+        let mut own = self.relatives_of(job)?;
+        while own.title.is_none() {
+            own = self.relatives_of(own.corrects?)?;
+        }
+        own.title.as_deref().filter(|title| !title.is_empty())
+    }
+
     /// The record of the job itself, also if it is a repair.
     pub fn own_relatives(&self, job: JobId) -> Option<&Relatives> {
         self.relatives

@@ -51,6 +51,7 @@ impl Command {
                 | ResultsChange::Trim(_)
                 | ResultsChange::ReleaseInputs
                 | ResultsChange::RemoveCheckpoints
+                | ResultsChange::SetTitle(_)
                 | ResultsChange::Read(_)
                 | ResultsChange::Edit => own(Scope::Jobs, &results.user),
                 ResultsChange::Release | ResultsChange::Unshare(_) => {

@@ -318,6 +318,7 @@ pub(crate) fn template() -> Template {
     Template {
         uploads: Vec::new(),
         lacks_read: false,
+        offer: None,
         user: "alice".into(),
         name: "align".into(),
         request: r#"{"cpu":2.0}"#.into(),

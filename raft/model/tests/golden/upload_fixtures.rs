@@ -159,6 +159,30 @@ pub(crate) fn lineage(samples: &mut Samples, name: &str) {
     crate::published_fixtures::records(samples);
     crate::availability_fixtures::records(samples);
     corrections(samples);
+    analyses(samples);
+}
+
+fn analyses(samples: &mut Samples) {
+    use model::files::lineage::Relatives;
+    use model::files::staging::Input;
+    let mut template = fixtures::template();
+    template.offer = Some(model::jobs::template::Offer {
+        projects: ["lab".into()].into(),
+    });
+    samples.put("template.offer", &template, &form());
+    let relatives = Relatives {
+        title: Some("Livers".into()),
+        ..Relatives::default()
+    };
+    samples.put("relatives.title", &relatives, &form());
+    let change = model::command::ResultsChange::SetTitle("Livers".into());
+    samples.put("results.set_title", &change, &form());
+    let input = Input {
+        source: "nas/{row.mate}".into(),
+        optional: true,
+        ..Input::default()
+    };
+    samples.put("input.optional", &input, &form());
 }
 
 fn corrections(samples: &mut Samples) {

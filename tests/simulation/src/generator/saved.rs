@@ -39,6 +39,7 @@ impl CommandGenerator {
                 definition: self.rng.chance(70).then(|| "{}".into()),
             }),
             (5, _) => Command::RemoveTemplate(RemoveTemplate { user, name }),
+            (11, _) => samples::put_analysis(user, self.rng.choose(["default", "lab"])),
             _ if state.template(&user, &name).is_none() => samples::put_template(user),
             (6..10, Some(schedule)) => Command::AdvanceSchedule(Box::new(AdvanceSchedule {
                 user,
@@ -120,6 +121,10 @@ impl CommandGenerator {
                     guest: "root".into(),
                     name: "qc".into(),
                 });
+            }
+            2 if self.rng.chance(50) => {
+                let title = self.rng.choose(["Livers", "", "two\nlines"]);
+                return change(ResultsChange::SetTitle(title.into()));
             }
             2 => return change(ResultsChange::Unshare("root".into())),
             3..6 => {

@@ -104,7 +104,7 @@ fn canonical_key(option: &Declaration) -> &str {
 }
 
 /// The value of an option that takes none. YAML 1.1 has more words for it than the parser knows.
-fn flag(value: &Node) -> Option<Node> {
+pub(super) fn flag(value: &Node) -> Option<Node> {
     let is_set = match value {
         Node::Scalar(Value::String(word), _) => match word.to_ascii_lowercase().as_str() {
             "true" | "yes" | "on" => true,

@@ -2,6 +2,7 @@
 //! inherits the others.
 
 mod consumers;
+pub(super) mod run;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,6 +28,8 @@ struct Edit {
     added_uploads: Vec<String>,
     sheet: Option<Arc<Sheet>>,
     files: StudyFiles,
+    /// True if the tasks of an array run again too when their request has changed.
+    repeats_changed: bool,
 }
 
 /// What the consumers get of the first step.
@@ -69,6 +72,7 @@ impl Planner {
             changes,
             sheet: sheet.cloned(),
             files: order.files.clone(),
+            repeats_changed: false,
         };
         let draft = self.correct_step(study, root, &edit, true)?;
         self.warn_of_later_runs(study, root);
@@ -182,8 +186,8 @@ impl Planner {
                 let sheet = &draft.sheets[task.sheet];
                 task.fate = fate(study, &mut reads, earlier, variant, sheet, task.index);
                 if let Fate::Inherit(run) = task.fate
-                    && has_new_image
-                    && study.moved_images.contains(&run.job)
+                    && (has_new_image && study.moved_images.contains(&run.job)
+                        || edit.repeats_changed && has_other_request(study, run.job, variant))
                 {
                     task.fate = Fate::Run("changed");
                 }
@@ -435,6 +439,11 @@ fn fate(
         }
     }
     Fate::Inherit(run)
+}
+
+fn has_other_request(study: &Study, job: JobId, variant: &Variant<'_>) -> bool {
+    let job = study.job(job);
+    job.is_none_or(|job| !differences(&job.options, &variant.options).is_empty())
 }
 
 /// The steps before the plan that these requests name.

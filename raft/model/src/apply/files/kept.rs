@@ -71,6 +71,7 @@ impl ApplyContext<'_> {
                 });
             }
             ResultsChange::RemoveCheckpoints => self.remove_checkpoints(&user, job)?,
+            ResultsChange::SetTitle(title) => self.set_title(job, title)?,
             ResultsChange::Read(reading) => self.record_reading(job, reading),
             ResultsChange::Trim(trimmed) => {
                 let mut kept = self.kept_job(job)?;

@@ -1,13 +1,16 @@
 //! Links a new job to the job that it repairs, and to those whose results it takes.
 
 use alloc::format;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::apply::{ApplyContext, invalid, limit_exceeded};
 use crate::command::Rejection;
 use crate::files::kept::KeptJob;
-use crate::files::lineage::{CONSUMERS_MAX, RELATED_JOBS_MAX, REPAIRS_MAX, Relatives, ResultTasks};
+use crate::files::lineage::{
+    CONSUMERS_MAX, RELATED_JOBS_MAX, REPAIRS_MAX, Relatives, ResultTasks, title_error,
+};
 use crate::files::repetition::{PLANS_VERSION, Reading, add_reading};
 use crate::id::JobId;
 use crate::jobs::dependency::{After, Condition, Parent};
@@ -197,6 +200,14 @@ impl ApplyContext<'_> {
                 own.readings.clear();
             }
         });
+    }
+
+    pub(super) fn set_title(&mut self, job: JobId, title: String) -> Result<(), Rejection> {
+        if let Some(message) = title_error(&title) {
+            return Err(invalid("title", message));
+        }
+        self.change_relatives(self.state.original_of(job), |own| own.title = Some(title));
+        Ok(())
     }
 
     fn known_original(&self, job: JobId) -> Result<JobId, Rejection> {

@@ -1,11 +1,11 @@
-//! Creates, updates and removes templates, and the apps of the site.
+//! Creates, updates and removes templates, analyses, and the apps of the site.
 
 use alloc::format;
 use alloc::vec::Vec;
 
 use crate::apply::{ApplyContext, check_name, invalid, limit_exceeded, not_found};
 use crate::command::{ObjectKind, Rejection, RemoveTemplate, Reply, SetApp};
-use crate::jobs::template::{SITE, Template};
+use crate::jobs::template::{OFFER_PROJECTS_MAX, SITE, Template};
 use crate::limits::{TEMPLATE_BYTES_MAX, TEMPLATES_MAX, TEMPLATES_PER_USER_MAX};
 use crate::table::RecordKey;
 
@@ -22,6 +22,7 @@ impl ApplyContext<'_> {
             changed_at: self.now(),
             uploads: Vec::new(),
             lacks_read: false,
+            offer: None,
         })
     }
 
@@ -30,7 +31,53 @@ impl ApplyContext<'_> {
         template: Template,
     ) -> Result<Reply, Rejection> {
         self.user(&template.user)?;
+        self.check_offer(&template)?;
         self.store_template(template)
+    }
+
+    /// A template stays of its kind, so that no schedule gets an analysis.
+    fn check_offer(&self, template: &Template) -> Result<(), Rejection> {
+        let name = &template.name;
+        if let Some(earlier) = self.state.template(&template.user, name)
+            && earlier.offer.is_some() != template.offer.is_some()
+        {
+            let kind = if earlier.offer.is_some() {
+                "an analysis"
+            } else {
+                "the template of a job"
+            };
+            let what = format!("{name} is {kind}: remove it first, or choose another name");
+            return Err(Rejection::Conflict { what });
+        }
+        let Some(offer) = &template.offer else {
+            return Ok(());
+        };
+        if offer.projects.len() > OFFER_PROJECTS_MAX {
+            return Err(limit_exceeded(
+                "projects of one analysis",
+                OFFER_PROJECTS_MAX,
+            ));
+        }
+        for project in &offer.projects {
+            if self.state.member_project(&template.user, project).is_none() {
+                return Err(not_found(ObjectKind::Project, project));
+            }
+        }
+        Ok(())
+    }
+
+    /// A later project with the same name must not inherit the analyses of a removed one.
+    pub(in crate::apply) fn withdraw_offers(&mut self, project: &str) {
+        let templates = self.state.templates.clone();
+        for (key, template) in &templates {
+            let mut template = template.clone();
+            if let Some(offer) = &mut template.offer
+                && offer.projects.remove(project)
+            {
+                self.mark_dirty(RecordKey::Template(key.0.clone(), key.1.clone()));
+                self.state.templates.insert_mut(key.clone(), template);
+            }
+        }
     }
 
     fn store_template(&mut self, mut template: Template) -> Result<Reply, Rejection> {

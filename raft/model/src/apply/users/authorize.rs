@@ -94,9 +94,13 @@ impl ApplyContext<'_> {
             Command::ChangeImage(image) => {
                 matches!(image.change, crate::command::ImageChange::Share(..))
             }
+            Command::RemoveTemplate(remove) => {
+                let template = self.state.template(&remove.user, &remove.name);
+                template.is_some_and(|template| template.offer.is_some())
+            }
             other => matches!(other, Command::ChangeResults(_)),
         };
-        // Results and images outlive the account of their owner.
+        // Results, images and analyses outlive the account of their owner.
         if is_about_results && is_admin && self.state.meta().version >= 4 {
             return Ok(());
         }

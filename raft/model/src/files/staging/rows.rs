@@ -76,7 +76,16 @@ impl TaskRow<'_> {
             path: self.expand(input.target(), Syntax::Path)?,
             content: input.content.clone(),
             empty_directory: input.empty_directory,
+            optional: false,
         })
+    }
+
+    /// True if the input is optional, and this row lacks a value for its source.
+    pub fn omits(&self, input: &Input) -> bool {
+        let is_empty = |position| self.entry.split(SEPARATOR).nth(position) == Some("");
+        let mut positions =
+            braced_names(&input.source).filter_map(|name| position_of(name, self.columns));
+        input.optional && positions.any(is_empty)
     }
 
     /// An output without placeholders.

@@ -1,0 +1,397 @@
+//! Checks what a user has filled in, by field and by row.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api_types::analyses::run::{DIGEST_DIGITS, RunRequest, base_name, place_of, volume_path};
+use api_types::analyses::{Field, FieldKind, Form, SAMPLE_COLUMN, SampleTable};
+use api_types::problem::FieldError;
+use model::row;
+
+use super::{ERRORS_MAX, SAMPLES_MAX, invalid, pattern, quoted};
+
+const VALUE_BYTES_MAX: usize = 4_096;
+/// The name of a sample or of a file.
+pub(super) const NAME_BYTES_MAX: usize = 255;
+/// The unused files that a warning names.
+const NAMED_MAX: usize = 5;
+
+/// A form without errors.
+#[derive(Debug, Default)]
+pub struct Filled {
+    /// One for each field.
+    pub(super) values: Vec<Value>,
+    /// The name of each sample, and one value for each column.
+    pub(super) samples: Vec<(String, Vec<Value>)>,
+    /// What was left out.
+    pub warnings: Vec<String>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Value {
+    /// Also an optional file that is not given.
+    Text(String),
+    /// Without `upload`, an earlier request has brought it.
+    Uploaded {
+        place: String,
+        upload: Option<String>,
+    },
+    InVolume(VolumeFile),
+}
+
+/// A file that a user has picked.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct VolumeFile {
+    /// The name of the volume.
+    pub volume: String,
+    /// The path in it.
+    pub path: String,
+}
+
+/// What is wrong with a value.
+pub(super) struct Problem {
+    pub(super) message: String,
+    hint: &'static str,
+}
+
+/// Reads the values of one request.
+struct Reader<'a> {
+    /// By name.
+    files: BTreeMap<&'a str, Value>,
+    used: BTreeSet<&'a str>,
+    errors: Vec<FieldError>,
+}
+
+/// Checks a request. `known` has the places of the earlier files of a run, by their names.
+///
+/// # Errors
+/// The first values that are wrong or missing.
+pub fn fill(
+    form: &Form,
+    request: &RunRequest,
+    known: &BTreeMap<String, String>,
+) -> Result<Filled, Vec<FieldError>> {
+    let mut reader = Reader::new(request, known).map_err(|error| vec![error])?;
+    let mut filled = Filled::default();
+    for name in request.values.keys() {
+        if !form.fields.iter().any(|field| field.name == *name) {
+            let names = Vec::from_iter(form.fields.iter().map(|field| field.name.as_str()));
+            let hint = format!("its fields are: {}", names.join(", "));
+            let place = format!("{name:.64}");
+            return Err(vec![invalid(place, "the form has no such field", &hint)]);
+        }
+    }
+    for field in &form.fields {
+        let text = request.values.get(&field.name).map_or("", String::as_str);
+        filled.values.push(reader.value(field, text, field.label()));
+    }
+    if !form.samples.is_empty() {
+        let table = with_columns(&form.samples, &request.table, &mut filled.warnings)?;
+        filled.samples = reader.samples(&form.samples, &table);
+    } else if !request.table.rows.is_empty() {
+        let message = "this analysis takes none";
+        return Err(vec![invalid("Samples", message, "fill in its fields")]);
+    }
+    if !reader.errors.is_empty() {
+        return Err(reader.errors);
+    }
+    let names = request.files.iter().map(|file| file.name.as_str());
+    let unused = Vec::from_iter(names.filter(|name| !reader.used.contains(name)));
+    if !unused.is_empty() {
+        let first = Vec::from_iter(unused.iter().take(NAMED_MAX).map(|name| quoted(name)));
+        let (count, first) = (unused.len(), first.join(", "));
+        let warning = format!("no sample has {count} of the files, such as {first}");
+        filled.warnings.push(warning);
+    }
+    Ok(filled)
+}
+
+/// The same table with the columns of a form, in their order. Case is ignored in their names.
+///
+/// # Errors
+/// The columns that are missing.
+pub(super) fn with_columns(
+    fields: &[Field],
+    table: &SampleTable,
+    warnings: &mut Vec<String>,
+) -> Result<SampleTable, Vec<FieldError>> {
+    let mut columns = vec![SAMPLE_COLUMN.to_owned()];
+    columns.extend(fields.iter().map(|field| field.name.clone()));
+    if table.rows.is_empty() {
+        let rows = Vec::new();
+        return Ok(SampleTable { columns, rows });
+    }
+    if table.rows.len() > SAMPLES_MAX {
+        let message = format!("a run has at most {SAMPLES_MAX}");
+        return Err(vec![invalid("Samples", message, "split the study")]);
+    }
+    let width = table.columns.len();
+    if let Some(index) = table.rows.iter().position(|row| row.len() != width) {
+        let message = format!("does not have {width} values");
+        let place = format!("Row {}", index + 1);
+        return Err(vec![invalid(place, message, "give one for each column")]);
+    }
+    let positions = find_columns(fields, &table.columns)?;
+    let unused = (0..width).filter(|position| !positions.contains(&Some(*position)));
+    let unused = Vec::from_iter(unused.map(|position| quoted(&table.columns[position])));
+    if !unused.is_empty() {
+        let unused = unused.join(", ");
+        warnings.push(format!(
+            "the analysis does not use the columns {unused:.400}"
+        ));
+    }
+    let select = |row: &Vec<String>| {
+        let cell = |position: &Option<usize>| position.map_or("", |at| row[at].trim()).to_owned();
+        Vec::from_iter(positions.iter().map(cell))
+    };
+    let rows = table.rows.iter().map(select).collect();
+    Ok(SampleTable { columns, rows })
+}
+
+/// The position of the samples, and of each field.
+fn find_columns(
+    fields: &[Field],
+    columns: &[String],
+) -> Result<Vec<Option<usize>>, Vec<FieldError>> {
+    let mut errors = Vec::new();
+    let mut positions = Vec::new();
+    let given = columns.join(", ");
+    for field in fields {
+        let matching =
+            (0..columns.len()).filter(|at| columns[*at].eq_ignore_ascii_case(&field.name));
+        let matching = Vec::from_iter(matching);
+        if matching.len() > 1 {
+            let message = format!("the sheet has several columns `{}`", field.name);
+            errors.push(invalid("Samples", message, "remove all but one"));
+        } else if matching.is_empty() && field.is_required() {
+            let message = format!("the sheet lacks the column `{}`", field.name);
+            let hint = format!("add it, or rename one of {given:.300}");
+            errors.push(invalid("Samples", message, &hint));
+        }
+        positions.push(matching.first().copied());
+    }
+    // A first column without a usual name shows that the rule has found none.
+    let mut candidates = vec![""];
+    for (at, name) in columns.iter().enumerate() {
+        let is_taken = positions.contains(&Some(at));
+        candidates.push(if is_taken { "" } else { name });
+    }
+    let samples = row::sample_column(&candidates).checked_sub(1);
+    if samples.is_none() {
+        let message = format!("the sheet lacks the column `{SAMPLE_COLUMN}`");
+        let hint = format!("add it, or rename one of {given:.300}");
+        errors.insert(0, invalid("Samples", message, &hint));
+    }
+    positions.insert(0, samples);
+    if errors.is_empty() {
+        Ok(positions)
+    } else {
+        Err(errors)
+    }
+}
+
+impl Filled {
+    /// The picked files, each with the first field or row that names it.
+    pub fn volume_files(&self, form: &Form) -> BTreeMap<VolumeFile, String> {
+        let mut files = BTreeMap::new();
+        for (field, value) in form.fields.iter().zip(&self.values) {
+            if let Value::InVolume(file) = value {
+                files.insert(file.clone(), field.label().to_owned());
+            }
+        }
+        for (index, (sample, values)) in self.samples.iter().enumerate() {
+            for (field, value) in form.samples.iter().zip(values) {
+                if let Value::InVolume(file) = value {
+                    let place = || cell_place(index, sample, field.label());
+                    files.entry(file.clone()).or_insert_with(place);
+                }
+            }
+        }
+        files
+    }
+}
+
+impl<'a> Reader<'a> {
+    fn new(
+        request: &'a RunRequest,
+        known: &'a BTreeMap<String, String>,
+    ) -> Result<Reader<'a>, FieldError> {
+        let mut files = BTreeMap::new();
+        for (name, place) in known {
+            let (place, upload) = (place.clone(), None);
+            files.insert(name.as_str(), Value::Uploaded { place, upload });
+        }
+        let mut names = BTreeSet::new();
+        for file in &request.files {
+            let is_sent = file.digest.len() == DIGEST_DIGITS
+                && file.digest.bytes().all(|byte| byte.is_ascii_hexdigit())
+                && !file.upload.is_empty();
+            if !names.insert(&file.name) || !is_sent && !request.dry_run {
+                let message = format!("{} is listed twice, or is not uploaded", quoted(&file.name));
+                return Err(invalid("files", message, "give its `upload` and `digest`"));
+            }
+            let digest = if is_sent { &file.digest } else { "new" };
+            let value = Value::Uploaded {
+                place: place_of(digest, &file.name),
+                upload: is_sent.then(|| file.upload.clone()),
+            };
+            files.insert(&file.name, value);
+        }
+        Ok(Reader {
+            files,
+            used: BTreeSet::new(),
+            errors: Vec::new(),
+        })
+    }
+
+    fn refuse(&mut self, place: &str, message: String, hint: &str) {
+        if self.errors.len() < ERRORS_MAX {
+            self.errors.push(invalid(place, message, hint));
+        }
+    }
+
+    fn samples(&mut self, fields: &[Field], table: &SampleTable) -> Vec<(String, Vec<Value>)> {
+        if table.rows.is_empty() {
+            self.refuse("Samples", "there are none".into(), "add files or a sheet");
+        }
+        let mut rows_by_name = BTreeMap::new();
+        let mut volumes = vec![None; fields.len()];
+        let mut samples = Vec::new();
+        for (index, row) in table.rows.iter().enumerate() {
+            let name = &row[0];
+            let name_place = || cell_place(index, name, "Sample");
+            if !is_file_name(name) || name.contains('/') {
+                let hint = "use one line without `/`, since it may become the name of a file";
+                self.refuse(&name_place(), "is no valid name".into(), hint);
+            } else if let Some(other) = rows_by_name.insert(name, index + 1) {
+                let message = format!("row {other} has the same name");
+                self.refuse(&name_place(), message, "give each sample its own");
+            }
+            let mut values = Vec::new();
+            for ((field, text), volume) in fields.iter().zip(&row[1..]).zip(&mut volumes) {
+                let place = cell_place(index, name, field.label());
+                let value = self.value(field, text, &place);
+                if !matches!(value, Value::Text(_)) && values.contains(&value) {
+                    let message = format!("{} is in this row twice", quoted(text));
+                    self.refuse(&place, message, "choose the other file");
+                }
+                if let Value::InVolume(file) = &value
+                    && *volume.get_or_insert_with(|| file.volume.clone()) != file.volume
+                {
+                    let message = "earlier rows have a file of another volume here".into();
+                    self.refuse(&place, message, "copy the files of a column into one");
+                }
+                values.push(value);
+            }
+            samples.push((name.clone(), values));
+        }
+        samples
+    }
+
+    fn value(&mut self, field: &Field, text: &str, place: &str) -> Value {
+        let text = match text.trim() {
+            "" => field.default.as_deref().unwrap_or_default(),
+            text => text,
+        };
+        let value = if text.is_empty() && field.is_required() {
+            Err(problem("is empty".into(), "fill it in"))
+        } else if field.kind == FieldKind::File && !text.is_empty() {
+            self.file(field, text)
+        } else {
+            plain_value(field, text).map(Value::Text)
+        };
+        value.unwrap_or_else(|Problem { message, hint }| {
+            self.refuse(place, message, hint);
+            Value::Text(String::new())
+        })
+    }
+
+    fn file(&mut self, field: &Field, text: &str) -> Result<Value, Problem> {
+        let shown = quoted(text);
+        let (value, name) = if let Some((known, value)) = self.files.get_key_value(text) {
+            self.used.insert(known);
+            (value.clone(), base_name(text))
+        } else if let Some((volume, path)) = volume_path(text) {
+            if !path.split('/').all(is_file_name) {
+                let hint = "use VOLUME:PATH, without `..`";
+                return Err(problem(format!("{shown} is no path in a volume"), hint));
+            }
+            let file = VolumeFile {
+                volume: volume.into(),
+                path: path.into(),
+            };
+            (Value::InVolume(file), base_name(path))
+        } else {
+            let hint = "add that file, or name one in a volume as VOLUME:PATH";
+            return Err(problem(format!("the file {shown} is missing"), hint));
+        };
+        if !is_file_name(name) {
+            return Err(problem(format!("{shown} is no valid name"), "rename it"));
+        }
+        if !pattern::takes(field, name) {
+            let pattern = field.pattern.as_deref().unwrap_or_default();
+            let message = format!("{shown} does not match `{pattern}`");
+            return Err(problem(message, "choose a file of that kind"));
+        }
+        Ok(value)
+    }
+}
+
+/// The text of the variable for a value that is no file.
+pub(super) fn plain_value(field: &Field, text: &str) -> Result<String, Problem> {
+    let shown = quoted(text);
+    if text.len() > VALUE_BYTES_MAX || text.contains(char::is_control) {
+        let message = format!("is not one line of at most {VALUE_BYTES_MAX} bytes");
+        return Err(problem(message, "remove tabs and line breaks"));
+    }
+    match field.kind {
+        FieldKind::Flag => match text.to_ascii_lowercase().as_str() {
+            "true" | "yes" | "on" | "1" => Ok("true".into()),
+            "false" | "no" | "off" | "0" | "" => Ok("false".into()),
+            _ => Err(problem(format!("{shown} is no flag"), "use true or false")),
+        },
+        _ if text.is_empty() => Ok(String::new()),
+        FieldKind::Text | FieldKind::File => Ok(text.into()),
+        FieldKind::Choice if field.choices.iter().any(|choice| choice == text) => Ok(text.into()),
+        FieldKind::Choice => {
+            let message = format!("{shown} is none of {:.300}", field.choices.join(", "));
+            Err(problem(message, "choose one of these"))
+        }
+        FieldKind::Number => number(field, text),
+    }
+}
+
+fn number(field: &Field, text: &str) -> Result<String, Problem> {
+    let shown = quoted(text);
+    let Some(number) = text.parse().ok().filter(|it: &f64| it.is_finite()) else {
+        let hint = "use digits and a decimal point, as in 0.5";
+        return Err(problem(format!("{shown} is no number"), hint));
+    };
+    if let Some(min) = field.min.filter(|min| number < *min) {
+        return Err(problem(format!("{shown} is below {min}"), "raise it"));
+    }
+    if let Some(max) = field.max.filter(|max| number > *max) {
+        return Err(problem(format!("{shown} is above {max}"), "lower it"));
+    }
+    // A shell would read `010` as eight.
+    let is_whole = text.bytes().all(|byte| byte.is_ascii_digit());
+    Ok(match text.trim_start_matches('0') {
+        "" => "0".into(),
+        digits if is_whole => digits.into(),
+        _ => text.into(),
+    })
+}
+
+fn is_file_name(name: &str) -> bool {
+    !matches!(name, "" | "." | "..")
+        && name.len() <= NAME_BYTES_MAX
+        && !name.contains(char::is_control)
+}
+
+fn cell_place(index: usize, sample: &str, column: &str) -> String {
+    let sample = notation::format::sanitize(sample);
+    format!("Row {} ({sample:.40}), {column:.60}", index + 1)
+}
+
+fn problem(message: String, hint: &'static str) -> Problem {
+    Problem { message, hint }
+}

@@ -1,0 +1,256 @@
+//! Tables from the names of files, errors by row, and what an author may offer.
+
+use std::collections::BTreeMap;
+
+use api_types::analyses::run::{RunRequest, UploadedFile};
+use api_types::analyses::{AnalysisRequest, ArrangeRequest, Form, SampleTable};
+use api_types::problem::FieldError;
+use serde_json::{Value, json};
+
+use super::given::{Earlier, Given};
+use super::{StepMark, arrange, form, offer};
+
+fn paired() -> Form {
+    serde_json::from_value(json!({
+        "title": "QC",
+        "report": "report/index.html",
+        "fields": [
+            {"name": "MIN", "type": "number", "default": "20", "min": 0},
+            {"name": "TRIM", "type": "flag"},
+            {"name": "GENOME", "type": "file", "optional": true},
+        ],
+        "samples": [
+            {"name": "r1", "type": "file", "pattern": "*.fq *.fastq.gz"},
+            {"name": "r2", "type": "file", "pattern": "*.fq *.fastq.gz", "optional": true},
+        ],
+    }))
+    .unwrap()
+}
+
+/// Rows end in `;`, and the first has the columns.
+fn table(text: &str) -> SampleTable {
+    let cells = |row: &str| Vec::from_iter(row.trim().split(',').map(String::from));
+    let mut rows = text.split(';').map(cells);
+    SampleTable {
+        columns: rows.next().unwrap(),
+        rows: rows.collect(),
+    }
+}
+
+fn words(text: &str) -> Vec<String> {
+    text.split_whitespace().map(String::from).collect()
+}
+
+fn arranged(before: &str, known: &str, files: &str) -> (String, String) {
+    let request = ArrangeRequest {
+        samples: paired().samples,
+        table: table(before),
+        known_files: words(known),
+        files: words(files),
+    };
+    let done = arrange::arrange(&request).unwrap();
+    let rows = Vec::from_iter(done.table.rows.iter().map(|row| row.join(",")));
+    (rows.join("; "), done.notes.join("; "))
+}
+
+fn lines(errors: &[FieldError]) -> Vec<String> {
+    let line = |error: &FieldError| format!("{}: {}", error.field, error.message);
+    errors.iter().map(line).collect()
+}
+
+fn request(rows: &str, files: &str) -> RunRequest {
+    let uploaded = |name| UploadedFile {
+        name,
+        upload: "sha256:1".into(),
+        digest: "0123456789abcdef".into(),
+    };
+    RunRequest {
+        table: table(rows),
+        files: words(files).into_iter().map(uploaded).collect(),
+        ..RunRequest::default()
+    }
+}
+
+fn refusals(request: &RunRequest) -> Vec<String> {
+    lines(&form::fill(&paired(), request, &BTreeMap::new()).unwrap_err())
+}
+
+#[test]
+fn files_become_rows_with_their_mates() {
+    for (files, rows) in [
+        ("b_R2.fq a_R1.fq b_R1.fq", "a,a_R1.fq,; b,b_R1.fq,b_R2.fq"),
+        (
+            "x_S1_L001_R1_001.fastq.gz x_S1_L001_R2_001.fastq.gz x_S1_L002_R1_001.fastq.gz",
+            "x_S1_L001,x_S1_L001_R1_001.fastq.gz,x_S1_L001_R2_001.fastq.gz; \
+             x_S1_L002,x_S1_L002_R1_001.fastq.gz,",
+        ),
+        ("R1_R2.fq R1_R1.fq", "R1,R1_R1.fq,R1_R2.fq"),
+        ("SRR1_1.fq SRR1_2.fq", "SRR1,SRR1_1.fq,SRR1_2.fq"),
+        (
+            "m_1.fq m_2.fq m_3.fq",
+            "m_1,m_1.fq,; m_2,m_2.fq,; m_3,m_3.fq,",
+        ),
+        (
+            "s_01.fq s_02.fq p.A.FQ",
+            "p.A,p.A.FQ,; s_01,s_01.fq,; s_02,s_02.fq,",
+        ),
+        (
+            "v:a/x_R1.fq v:b/x_R1.fq v:a/x_R2.fq v:b/x_R2.fq",
+            "x,v:a/x_R1.fq,v:a/x_R2.fq; x,v:b/x_R1.fq,v:b/x_R2.fq",
+        ),
+        ("v:a/x_R1.fq v:b/x_R2.fq", "x,v:a/x_R1.fq,; x,,v:b/x_R2.fq"),
+    ] {
+        assert_eq!(arranged("", "", files).0, rows);
+    }
+    assert!(arranged("", "", "a_1.fq a_2.fq").1.contains("replicates"));
+    assert!(arranged("", "", "a.bam").1.contains("`a.bam` is left out"));
+}
+
+#[test]
+fn file_takes_the_cell_that_has_its_name() {
+    let sheet = "Sample,R1,age; liver,C:\\seq\\a.fq,3; lung,data/b.fq,4";
+    let (rows, notes) = arranged(sheet, "a.fq", "b.fq");
+    assert_eq!(rows, "liver,a.fq,; lung,b.fq,");
+    assert_eq!(notes, "the analysis does not use the columns `age`");
+
+    let picked = "sample,r1; a,v:run1/a.fq";
+    let (rows, notes) = arranged(picked, "v:run1/a.fq", "a.fq");
+    assert_eq!(
+        (&*rows, &*notes),
+        ("a,a.fq,", "`a.fq` replaces `v:run1/a.fq`")
+    );
+    assert_eq!(arranged(picked, "a.fq", "").0, "a,v:run1/a.fq,");
+    assert_eq!(
+        arranged(picked, "", "v:run2/a.fq").0,
+        "a,v:run1/a.fq,; a,v:run2/a.fq,"
+    );
+
+    // One file must not stand for two that a sheet tells apart.
+    let (rows, _) = arranged("sample,r1; one,1/a.fq; two,2/a.fq", "a.fq", "");
+    assert_eq!(rows, "one,1/a.fq,; two,2/a.fq,");
+}
+
+#[test]
+fn wrong_cells_are_refused_by_row() {
+    let rows = "sample,r1,r2; a,a.fq,a.fq; a,b.fq,; c,,; d/e,v:../x.fq,; f,v:x.bam,; \
+                g,v:g.fq,; h,w:h.fq,";
+    assert_eq!(
+        refusals(&request(rows, "a.fq")),
+        [
+            "Row 1 (a), r2: `a.fq` is in this row twice",
+            "Row 2 (a), Sample: row 1 has the same name",
+            "Row 2 (a), r1: the file `b.fq` is missing",
+            "Row 3 (c), r1: is empty",
+            "Row 4 (d/e), Sample: is no valid name",
+            "Row 4 (d/e), r1: `v:../x.fq` is no path in a volume",
+            "Row 5 (f), r1: `v:x.bam` does not match `*.fq *.fastq.gz`",
+            "Row 7 (h), r1: earlier rows have a file of another volume here",
+        ]
+    );
+    assert_eq!(
+        refusals(&request("patient,fq; a,a.fq", "a.fq")),
+        [
+            "Samples: the sheet lacks the column `sample`",
+            "Samples: the sheet lacks the column `r1`",
+        ]
+    );
+    for (name, value, refusal) in [
+        ("MIN", "2,5", "MIN: `2,5` is no number"),
+        ("MIN", "-1", "MIN: `-1` is below 0"),
+        ("MIN", "inf", "MIN: `inf` is no number"),
+        ("TRIM", "maybe", "TRIM: `maybe` is no flag"),
+        ("min", "1", "min: the form has no such field"),
+    ] {
+        let mut request = request("sample,r1; a,a.fq", "a.fq");
+        request.values.insert(name.into(), value.into());
+        assert_eq!(refusals(&request), [refusal]);
+    }
+}
+
+#[test]
+fn form_is_read_back_from_its_jobs() {
+    let mut request = request(
+        "sample,r1,r2; a,1/x.fq,v:{job}.fq; b,2/x.fq,",
+        "1/x.fq 2/x.fq",
+    );
+    request.files[1].digest = "f".repeat(16);
+    let values = [("MIN", "010"), ("TRIM", "Yes"), ("GENOME", "v:{a}/g.fa")];
+    request.values = values
+        .map(|(name, value)| (name.into(), value.into()))
+        .into();
+    let filled = form::fill(&paired(), &request, &BTreeMap::new()).unwrap();
+    let given = Given::new(&paired(), &filled, &BTreeMap::new());
+    let mark = StepMark {
+        each_sample: true,
+        ..StepMark::default()
+    };
+    let mut job = Default::default();
+    given.apply(&mark, &Default::default(), &mut job);
+    let sources = Vec::from_iter(job.inputs.iter().map(|input| input.source.as_str()));
+    assert_eq!(sources, ["v/{{a}/g.fa", "v/{row._r2_source}"]);
+
+    let earlier = Earlier::read(&paired(), &job, &given.table);
+    let values = Vec::from_iter(earlier.request.values.values());
+    assert_eq!(values, ["v:{a}/g.fa", "10", "true"]);
+    let rows = "sample,r1,r2; a,x.fq,v:{job}.fq; b,form-files/ffffffffffffffff/x.fq,";
+    assert_eq!(earlier.request.table, table(rows));
+    let filled = form::fill(&paired(), &earlier.request, &earlier.files).unwrap();
+    let again = Given::new(&paired(), &filled, &BTreeMap::new());
+    assert_eq!(again.table, given.table);
+}
+
+fn offered(options: &Value) -> Result<AnalysisRequest, String> {
+    let mut last = json!({"argv": ["true"]});
+    notation::rerun::changes::apply(&mut last, options.clone());
+    let steps = json!([{"each_sample": true, "request": {"image": "a:1"}}, {"request": last}]);
+    let analysis = json!({"form": paired(), "steps": steps});
+    let mut analysis = serde_json::from_value(analysis).unwrap();
+    let admitted = offer::admit(&mut analysis);
+    admitted.map(|()| analysis).map_err(|error| error.field)
+}
+
+#[test]
+fn analysis_has_no_option_beyond_its_form() {
+    for options in [
+        json!({"secrets": [{"name": "key"}]}),
+        json!({"full_api": true}),
+        json!({"mail_user": "author@lab"}),
+        json!({"webhook": "hook"}),
+        json!({"notify": ["end"]}),
+        json!({"run_as_root": true}),
+        json!({"ports": [80]}),
+        json!({"web_port": 80}),
+        json!({"save_image": "x"}),
+        json!({"container_reuse": "warm"}),
+        json!({"project": "other"}),
+        json!({"dependency": "afterok:@0"}),
+        json!({"results_of": ["7:out"]}),
+        json!({"results_of": ["@1:out"]}),
+        json!({"inputs": [{"source": "s3://bucket/key?secret=key"}]}),
+        json!({"outputs": [{"path": "x", "destination": "https://elsewhere/x"}]}),
+    ] {
+        let name = options.as_object().unwrap().keys().next().unwrap();
+        assert_eq!(offered(&options), Err(format!("jobs[1].{name}")));
+    }
+    let analysis = offered(&json!({
+        "network": "bridge",
+        "results_of": ["@0:out"],
+        "init_steps": [{"image": "b:2", "argv": ["true"]}],
+        "volumes": [{"name": "genomes", "read_only": true, "sub_path": "yeast"}],
+        "inputs": [{"source": "home/keys/a{task}"}],
+        "outputs": [{"path": "x", "destination": "nas/out/"}],
+        "keep_on": "nas/kept",
+    }))
+    .unwrap();
+    assert!(analysis.steps.iter().all(|step| step.request.no_api));
+    assert_eq!(analysis.steps[1].request.keep, ["report"]);
+    let shown = notation::analysis::describe_access(&offer::access(&analysis.steps));
+    assert_eq!(
+        shown.map(|(_, text)| text),
+        [
+            "a:1; b:2; none, so it can read the files of its node that you can",
+            "reads genomes:yeast; reads home:keys; can change nas:kept; can change nas:out/",
+            "yes, so it can send data elsewhere",
+        ]
+    );
+}
