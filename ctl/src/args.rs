@@ -4,6 +4,7 @@
 
 pub mod account;
 pub mod admin;
+pub mod analysis;
 pub mod app;
 pub mod files;
 mod frequent;
@@ -161,6 +162,9 @@ pub enum Command {
     /// Manage templates: saved jobs, which the web UI offers too
     #[command(visible_alias = "templates")]
     Template(job::Template),
+    /// Run an analysis that a colleague offers, and follow or correct the run
+    #[command(visible_alias = "analyses")]
+    Analysis(analysis::Analysis),
     /// Manage schedules: jobs that the cluster submits at set times
     #[command(visible_alias = "schedules")]
     Schedule(schedule::Schedule),
@@ -196,6 +200,8 @@ pub enum Command {
     },
     /// Store the results, logs, code and environment of a job until you remove them
     Keep(files::Keep),
+    /// List or search your kept, recent and shared results, or give one a title
+    Results(analysis::ResultList),
     /// Let other users see the results and logs of a job
     Share(files::Share),
     /// List volumes that jobs can mount

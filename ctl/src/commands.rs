@@ -1,5 +1,6 @@
 //! Implementations of the subcommands, one file per command.
 
+mod analyses;
 mod apps;
 pub mod cluster;
 pub mod files;
@@ -42,6 +43,8 @@ pub async fn run(session: &Session, command: Command) -> Result<u8, CliError> {
         Command::Shell(args) => return Box::pin(sessions::shell::shell(session, args)).await,
         Command::Exec(args) => return Box::pin(sessions::exec::exec(session, &args)).await,
         Command::Attach(args) => return Box::pin(sessions::attach::attach(session, args)).await,
+        Command::Analysis(args) => return Box::pin(analyses::run(session, args.action)).await,
+        Command::Results(args) => files::result_list::run(session, args).await,
         Command::App(args) => Box::pin(apps::run(session, args)).await,
         Command::PortForward(args) => {
             Box::pin(sessions::port_forward::port_forward(session, &args)).await

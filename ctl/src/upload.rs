@@ -3,6 +3,7 @@
 pub mod archive;
 pub mod environment;
 pub mod folder;
+pub mod form_files;
 pub mod from_windows;
 mod git;
 pub mod image;

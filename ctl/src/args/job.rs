@@ -167,11 +167,18 @@ pub enum TemplateAction {
     Set {
         /// Name of the template
         template: String,
+        /// Offer the `form` and the `jobs` of this file as an analysis; see goctl analysis. Job
+        /// options apply to every job
+        #[arg(long, value_name = "FILE", conflicts_with_all = ["wrap", "file", "argv"])]
+        batch: Option<PathBuf>,
+        /// Let the members of this project run the analysis; repeatable
+        #[arg(long, value_name = "PROJECT", requires = "batch")]
+        share: Vec<String>,
         /// Program to run and job options.
         #[command(flatten)]
         job: JobArgs,
     },
-    /// Delete a template
+    /// Delete a template, or withdraw an analysis
     #[command(visible_alias = "rm")]
     Remove {
         /// Name of the template

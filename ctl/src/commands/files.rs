@@ -8,6 +8,7 @@ pub mod logs;
 mod missing;
 pub mod origin;
 mod remove;
+pub mod result_list;
 pub mod results;
 pub mod share;
 pub mod storage;

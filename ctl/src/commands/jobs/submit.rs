@@ -3,7 +3,7 @@
 //! All retries of a submission use the same idempotency key, on all heads, so that a broken
 //! connection never creates a second job.
 
-mod batch;
+pub(super) mod batch;
 
 use std::path::Path;
 

@@ -1,5 +1,7 @@
 //! `template`: manage saved job requests.
 
+mod offer;
+
 use api_types::jobs::template::{Template, TemplateList};
 use reqwest::Method;
 
@@ -27,7 +29,13 @@ pub async fn run(session: &Session, action: Option<TemplateAction>) -> Result<()
             let template: Template = session.client()?.request_json(&request).await?;
             session.output.print_document(&template.full_request())
         }
-        TemplateAction::Set { template, job } => {
+        TemplateAction::Set {
+            template,
+            batch: Some(file),
+            share,
+            job,
+        } => Box::pin(offer::offer(session, &template, &file, share, &job)).await,
+        TemplateAction::Set { template, job, .. } => {
             let mut spec = submit::build_request(session, &job)?;
             crate::upload::attach_to_template(session, &mut spec).await?;
             let request = Request::new(Method::PUT, path(&template)).body(&spec)?;

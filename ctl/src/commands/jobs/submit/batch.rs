@@ -9,7 +9,7 @@ use notation::job::options::JobOptions;
 use notation::job::{Program, build_request};
 use serde_json::{Value, json};
 
-use crate::args::job::Submit;
+use crate::args::job::{JobArgs, Submit};
 use crate::args::jobs::Wait;
 use crate::client::Request;
 use crate::commands::files::keep;
@@ -87,17 +87,26 @@ async fn send(
     }
 }
 
-/// Reads the file and its scripts. Job options take precedence over the fields of a job, and those
-/// over its `#GO` lines.
 fn read(session: &Session, path: &Path, args: &Submit) -> Result<BatchSubmitRequest, CliError> {
     let parse = |format: FileFormat, text: &str| format.parse_batch(text, &session.environment);
     let batch = job_request::read_job_file(path, &mut std::io::stdin().lock(), parse)
         .map_err(|error| error.field("--batch"))?;
-    let (directives, environment) = (!args.job.no_directives, &session.environment);
+    with_scripts(session, path, &args.job, batch.jobs)
+}
+
+/// Reads the scripts of the jobs of a file. Job options take precedence over the fields of a job,
+/// and those over its `#GO` lines.
+pub(in crate::commands::jobs) fn with_scripts(
+    session: &Session,
+    path: &Path,
+    args: &JobArgs,
+    described: Vec<JobRequest>,
+) -> Result<BatchSubmitRequest, CliError> {
+    let (directives, environment) = (!args.no_directives, &session.environment);
     let (mut jobs, mut warnings) = (Vec::new(), Vec::new());
     let mut scripts = Scripts::default();
     let mut files = BTreeMap::<_, Vec<usize>>::new();
-    for (index, mut job) in batch.jobs.into_iter().enumerate() {
+    for (index, mut job) in described.into_iter().enumerate() {
         let file = job
             .script
             .as_deref()
@@ -111,7 +120,7 @@ fn read(session: &Session, path: &Path, args: &Submit) -> Result<BatchSubmitRequ
             job = with_fields(script, &job)?;
         }
         let program = Program::Description(job.into());
-        let request = build_request(program, &args.job.options, false, environment);
+        let request = build_request(program, &args.options, false, environment);
         let mut request = request.map_err(|mut error| {
             error.message = format!("jobs[{index}]: {}", error.message);
             error

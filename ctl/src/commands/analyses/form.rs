@@ -1,0 +1,179 @@
+//! Fills in the form of a run from the command line, and sends it with its files.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use api_types::analyses::run::{RunForm, RunResponse, UploadedFile, volume_path};
+use api_types::analyses::{ArrangeRequest, Arrangement, FieldKind, SampleTable};
+use reqwest::Method;
+
+use crate::args::analysis::FormArgs;
+use crate::client::{Request, new_idempotency_key};
+use crate::entries;
+use crate::error::CliError;
+use crate::output::format::sanitize;
+use crate::output::warn_once;
+use crate::session::Session;
+use crate::upload::form_files;
+
+/// The rows of an arranged table that are printed.
+const PRINTED_ROWS_MAX: usize = 50;
+
+pub(super) struct Filling<'a> {
+    session: &'a Session,
+    form: RunForm,
+    /// Where the request goes.
+    path: String,
+    /// The files on this computer, by what the request calls them.
+    local: BTreeMap<String, PathBuf>,
+}
+
+impl<'a> Filling<'a> {
+    pub(super) fn new(session: &'a Session, form: RunForm, path: String) -> Filling<'a> {
+        Filling {
+            session,
+            form,
+            path,
+            local: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the exit code.
+    pub(super) async fn submit(mut self, args: &FormArgs) -> Result<u8, CliError> {
+        for (name, value) in &args.set {
+            let mut fields = self.form.form.fields.iter();
+            let is_file = fields.any(|field| field.name == *name && field.kind == FieldKind::File);
+            if is_file && !value.is_empty() {
+                self.add_named(value)?;
+            }
+            self.form.request.values.insert(name.clone(), value.clone());
+        }
+        if let Some(sheet) = &args.each_row {
+            self.read_sheet(sheet, args)?;
+        } else if !args.files.is_empty() {
+            self.arrange(&args.files).await?;
+        }
+        let unsent = self.local.keys().map(|name| UploadedFile {
+            name: name.clone(),
+            ..UploadedFile::default()
+        });
+        self.form.request.files = unsent.collect();
+        if args.dry_run || !self.local.is_empty() {
+            // Errors are found before any file is sent.
+            let checked = self.post(true).await?;
+            if args.dry_run {
+                return self.print(&checked, true).map(|()| 0);
+            }
+            self.form.request.files = form_files::send(self.session, &self.local).await?;
+        }
+        let response = self.post(false).await?;
+        self.print(&response, false)?;
+        match response.id {
+            Some(run) if args.wait => super::status::show(self.session, run, true).await,
+            Some(_) | None => Ok(0),
+        }
+    }
+
+    /// A file on the command line must exist, also if the run has one of that name.
+    fn add_named(&mut self, name: &str) -> Result<(), CliError> {
+        let path = Path::new(name);
+        if path.is_file() {
+            self.local.insert(name.trim().into(), path.into());
+        } else if path.is_dir() {
+            let message = format!("{} is a folder", sanitize(name));
+            return Err(CliError::usage(message).hint("name its files"));
+        } else if volume_path(name).is_none() {
+            let message = format!("there is no file {}", sanitize(name));
+            return Err(CliError::usage(message).hint("for a file in a volume, use VOLUME:PATH"));
+        }
+        Ok(())
+    }
+
+    fn read_sheet(&mut self, file: &Path, args: &FormArgs) -> Result<(), CliError> {
+        let sheet = entries::read_sheet(file, &args.sheet_options(), true)?;
+        for note in &sheet.notes {
+            self.session.output.status(&sanitize(note));
+        }
+        let takes_files = |column: &String| {
+            let mut fields = self.form.form.samples.iter();
+            fields.any(|it| it.kind == FieldKind::File && it.name.eq_ignore_ascii_case(column))
+        };
+        let with_files = Vec::from_iter(sheet.columns.iter().map(takes_files));
+        for row in &sheet.rows {
+            for (cell, _) in row.iter().zip(&with_files).filter(|(_, is_file)| **is_file) {
+                if let Some(path) = beside(file, cell.trim())? {
+                    self.local.insert(cell.trim().into(), path);
+                }
+            }
+        }
+        self.form.request.table = SampleTable {
+            columns: sheet.columns,
+            rows: sheet.rows,
+        };
+        Ok(())
+    }
+
+    async fn arrange(&mut self, files: &[String]) -> Result<(), CliError> {
+        files.iter().try_for_each(|name| self.add_named(name))?;
+        let body = ArrangeRequest {
+            samples: self.form.form.samples.clone(),
+            table: std::mem::take(&mut self.form.request.table),
+            known_files: self.form.known_files.clone(),
+            files: files.iter().map(|name| name.trim().into()).collect(),
+        };
+        let request = Request::new(Method::POST, "/samples:arrange").idempotent();
+        let client = self.session.client()?;
+        let Arrangement { table, notes } = client.request_json(&request.body(&body)?).await?;
+        let is_new = |row: &&Vec<String>| row.iter().any(|cell| body.files.contains(cell));
+        let rows = table.rows.iter().filter(is_new).take(PRINTED_ROWS_MAX);
+        for row in [&table.columns].into_iter().chain(rows) {
+            let line = sanitize(&format!("  {}", row.join("  ")));
+            self.session.output.status(line.trim_end());
+        }
+        notes.iter().for_each(|note| warn_once(&sanitize(note)));
+        self.form.request.table = table;
+        Ok(())
+    }
+
+    async fn post(&mut self, dry_run: bool) -> Result<RunResponse, CliError> {
+        self.form.request.dry_run = dry_run;
+        let request = Request::new(Method::POST, &self.path).slow();
+        let request = request.idempotency_key(&new_idempotency_key()?);
+        let request = request.body(&self.form.request)?;
+        self.session.client()?.request_json(&request).await
+    }
+
+    fn print(&self, response: &RunResponse, is_dry_run: bool) -> Result<(), CliError> {
+        let output = &self.session.output;
+        for warning in &response.warnings {
+            warn_once(&sanitize(warning));
+        }
+        let mut lines = Vec::from_iter(response.summary.iter().map(|line| sanitize(line) + "\n"));
+        if lines.is_empty() && !output.quiet {
+            lines.push("all results are current, so nothing runs\n".into());
+        }
+        output.print_one(response, |_| match response.id {
+            Some(run) if output.quiet && !is_dry_run => format!("{run}\n"),
+            Some(run) if !is_dry_run && !response.summary.is_empty() => {
+                format!("{}run {run} submitted\n", lines.concat())
+            }
+            Some(_) | None => lines.concat(),
+        })
+    }
+}
+
+/// The file that a cell names, relative to its sheet or to the current directory.
+fn beside(sheet: &Path, cell: &str) -> Result<Option<PathBuf>, CliError> {
+    let in_folder = sheet.parent().unwrap_or(Path::new("")).join(cell);
+    let found = [in_folder, cell.into()].map(|path: PathBuf| {
+        let real = path.canonicalize().ok();
+        real.filter(|real| real.is_file())
+    });
+    match found {
+        [Some(one), Some(other)] if one != other => {
+            let message = format!("{} is both beside the sheet and here", sanitize(cell));
+            Err(CliError::usage(message).hint("run this in the folder of the sheet"))
+        }
+        [one, other] => Ok(one.or(other)),
+    }
+}
