@@ -1,6 +1,7 @@
 //! The pages. Each module has the routes and handlers of one part of the navigation.
 
 mod account;
+mod analyses;
 mod announcement;
 mod apps;
 mod audit;
@@ -21,6 +22,7 @@ mod policy;
 mod preview;
 mod projects;
 mod queues;
+mod results;
 mod schedules;
 mod secrets;
 mod sign_on;
@@ -35,6 +37,8 @@ use axum::Router;
 /// Routes that need a session.
 pub(crate) fn private_routes() -> Router {
     overview::routes()
+        .merge(analyses::routes())
+        .merge(results::routes())
         .merge(jobs::routes())
         .merge(job::routes())
         .merge(submit::routes())

@@ -3,16 +3,10 @@
 import { select } from "./folder.js";
 import { size } from "./format.js";
 import { FILE_BYTES_MAX, pack } from "./tar.js";
+import { Refusal, alertOf, parse, send, upload } from "./upload.js";
 
-/** The size of a part, as `POST /uploads` limits it. */
-const PART_BYTES = 4 << 20;
-/** How often the missing parts are sent. Each further round follows the loss of a head. */
-const ROUNDS_MAX = 5;
 /** Paths that one message names. */
 const NAMED_MAX = 8;
-
-/** An error whose message is for the user. `alert` is set if the head has rendered it. */
-class Refusal extends Error {}
 
 const find = (selector) => document.querySelector(`#attachments ${selector}`);
 const items = (kind) => [...find("ul").children].filter((item) => item.dataset.kind === kind);
@@ -30,7 +24,7 @@ document.addEventListener("change", async ({ target }) => {
     const attach = kind === "files" || kind === "folder" ? attachArchive : attachFile;
     find("ul").append(await attach(kind, files, Number(bytesMax), transfer.signal));
   } catch (error) {
-    if (!transfer.signal.aborted) find("#attachment-error").append(error.alert ?? alertOf(error));
+    if (!transfer.signal.aborted) find("#attachment-error").append(alertOf(error));
   }
   setBusy(form, false);
   target.value = "";
@@ -51,13 +45,6 @@ function showProgress(verb, done, total) {
   find("#transfer span").textContent = total ? `${verb} ${size(done)} of ${size(total)}` : verb;
 }
 
-function alertOf(error) {
-  const textContent = error instanceof Refusal
-    ? error.message
-    : `The upload was interrupted (${error.message}). Choose the same files again to resume it.`;
-  return element("p", { className: "alert bad", role: "alert", textContent });
-}
-
 /** Sends a sheet or an environment file. It replaces the previous one. */
 async function attachFile(kind, [file], bytesMax, signal) {
   if (file.size > bytesMax) {
@@ -67,7 +54,7 @@ async function attachFile(kind, [file], bytesMax, signal) {
   for (const { dataset, value } of document.querySelectorAll("#sheet-options input")) {
     if (kind === "sheet" && value) query.set(dataset.key, value);
   }
-  const path = `attach/${kind}?${query}`;
+  const path = `/submit/attach/${kind}?${query}`;
   const item = await parse(await send("POST", path, file, signal));
   for (const old of items(kind)) old.remove();
   return item;
@@ -79,8 +66,8 @@ async function attachArchive(kind, files, bytesMax, signal) {
     : { entries: files.map((file) => ({ path: file.name, file })), leftOut: [] };
   check(entries, Math.min(bytesMax, FILE_BYTES_MAX));
   const name = files[0].webkitRelativePath.split("/")[0] || list(files.map(({ name }) => name));
-  const { id, sent } = await upload(name, pack(entries), signal);
-  const item = await parse(await send("POST", `attach/files/${id}`, null, signal));
+  const { id, sent } = await upload(name, pack(entries), signal, showProgress);
+  const item = await parse(await send("POST", `/submit/attach/files/${id}`, null, signal));
   const notes = [
     `${entries.length} ${entries.length === 1 ? "file" : "files"}.`,
     sent > 0 ? `Sent ${size(sent)}.` : "The cluster had all of it.",
@@ -120,48 +107,6 @@ function check(entries, bytesMax) {
       `${list(largest.map(([name, bytes]) => `${name} (${size(bytes)})`))}. ` +
       "Name them in .goignore, or put them into a volume with goctl cp.",
   );
-}
-
-/** Sends the parts that the cluster lacks, one at a time. */
-async function upload(name, archive, signal) {
-  const parts = [];
-  const contents = new Map();
-  for (let offset = 0; offset < archive.size; offset += PART_BYTES) {
-    signal.throwIfAborted();
-    showProgress("Reading", offset, archive.size);
-    const content = archive.slice(offset, offset + PART_BYTES);
-    const hash = new Uint8Array(await crypto.subtle.digest("SHA-256", await content.arrayBuffer()));
-    const digits = Array.from(hash, (byte) => byte.toString(16).padStart(2, "0"));
-    const digest = `sha256:${digits.join("")}`;
-    parts.push({ digest, size_bytes: content.size });
-    contents.set(digest, content);
-  }
-  let sent = 0;
-  for (let round = 0; round < ROUNDS_MAX; round++) {
-    const response = await send("POST", "uploads", JSON.stringify({ name, parts }), signal);
-    const { id, missing } = await response.json();
-    if (missing.length === 0) return { id, sent };
-    const total = missing.reduce((sum, digest) => sum + contents.get(digest).size, sent);
-    for (const digest of missing) {
-      showProgress("Sending", sent, total);
-      const bytes = await contents.get(digest).arrayBuffer();
-      await send("PUT", `upload-parts/${digest}`, bytes, signal);
-      sent += bytes.byteLength;
-    }
-  }
-  throw new Refusal("The heads do not keep the upload. Ask an administrator to check them.");
-}
-
-async function send(method, path, body, signal) {
-  const headers = { "HX-Request": "true" };
-  const response = await fetch(`/submit/${path}`, { method, body, signal, headers });
-  if (!response.ok) throw new Error(`status ${response.status}`);
-  if (response.headers.get("HX-Trigger") !== "failed") return response;
-  throw Object.assign(new Refusal(), { alert: await parse(response) });
-}
-
-async function parse(response) {
-  return new DOMParser().parseFromString(await response.text(), "text/html").body.firstChild;
 }
 
 function list(names) {

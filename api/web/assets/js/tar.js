@@ -12,21 +12,35 @@ const padding = (size) => new Uint8Array((BLOCK_BYTES - (size % BLOCK_BYTES)) % 
 export function pack(entries) {
   const sorted = entries.toSorted((one, other) => (one.path < other.path ? -1 : 1));
   const blocks = sorted.flatMap(({ path, file }) => {
-    const name = encode(`${path}\0`);
-    const seconds = Math.max(0, Math.floor(file.lastModified / 1000));
-    const entry = [header(name, "0", file.size, seconds), file, padding(file.size)];
-    if (name.length <= NAME_BYTES_MAX) return entry;
-    const longName = header(encode("././@LongLink"), "L", name.length, 0);
-    return [longName, name, padding(name.length), ...entry];
+    // Browsers do not reveal modes, so every file is executable.
+    return entry(path, file, { modifiedMs: file.lastModified });
   });
+  return archive(blocks);
+}
+
+/** Returns a Blob with one entry. `attributes` are those of `header`, and `content` is a Blob. */
+export function packEntry(path, content, attributes) {
+  return archive(entry(path, content, attributes));
+}
+
+function archive(blocks) {
   return new Blob([...blocks, new Uint8Array(2 * BLOCK_BYTES)]);
 }
 
-/** A header in the GNU format. Browsers do not reveal modes, so every file is executable. */
-function header(name, type, size, seconds) {
+function entry(path, content, attributes) {
+  const name = encode(`${path}\0`);
+  const blocks = [header(name, content.size, attributes), content, padding(content.size)];
+  if (name.length <= NAME_BYTES_MAX) return blocks;
+  const longName = header(encode("././@LongLink"), name.length, { type: "L" });
+  return [longName, name, padding(name.length), ...blocks];
+}
+
+/** A header in the GNU format. */
+function header(name, size, { type = "0", mode = 0o755, modifiedMs = 0, linkName = "" }) {
   const octal = (number, digits) => number.toString(8).padStart(digits, "0");
-  const [mode, owner, checksum] = ["0000755\0", "0000000\0", " ".repeat(8)];
-  const fields = [mode, owner, owner, octal(size, 12), octal(seconds, 12), checksum, type];
+  const time = octal(Math.max(0, Math.floor(modifiedMs / 1000)), 12);
+  const [permissions, owner, checksum] = [`${octal(mode, 7)}\0`, "0000000\0", " ".repeat(8)];
+  const fields = [permissions, owner, owner, octal(size, 12), time, checksum, type, linkName];
   const block = new Uint8Array(BLOCK_BYTES);
   block.set(name.subarray(0, NAME_BYTES_MAX));
   block.set(encode(fields.join("")), NAME_BYTES_MAX);

@@ -16,6 +16,8 @@ const GROUPS: [(&str, &[Link]); 5] = [
         "",
         &[
             ("Overview", "/", Some(User)),
+            ("Analyses", "/analyses", Some(User)),
+            ("Results", "/results", Some(User)),
             ("Jobs", "/jobs", Some(User)),
             ("Submit", "/submit", Some(User)),
             ("Apps", "/apps", Some(User)),
