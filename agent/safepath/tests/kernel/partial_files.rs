@@ -89,6 +89,31 @@ fn foreign_file_and_link_are_not_continued() {
 }
 
 #[test]
+fn appended_file_stays_partial_and_gets_no_gap() {
+    with_fixture(|fixture| {
+        let (partial, reads) = (fixture.home.join(PARTIAL), fixture.home.join("reads"));
+        assert!(unpack(fixture, "append ab 2").is_err());
+        unpack(fixture, "append ab 0").unwrap();
+        unpack(fixture, "append ab 2").unwrap();
+        unpack(fixture, "append ab 1").unwrap();
+        assert!(unpack(fixture, "append ab 4").is_err());
+
+        let writer = File::open(&partial).unwrap();
+        writer.lock().unwrap();
+        assert!(unpack(fixture, "append ab 0").is_err());
+        assert!(unpack(fixture, "append ab 3").is_err());
+        writer.unlock().unwrap();
+        assert_eq!(fs::read(&partial).unwrap(), b"TTT");
+        assert!(!reads.exists());
+
+        fs::remove_file(&partial).unwrap();
+        file(&partial, "ACG", OTHER);
+        mode(&partial, 0o666);
+        assert!(unpack(fixture, "append ab 3").is_err());
+    })
+}
+
+#[test]
 fn other_names_of_a_complete_file_keep_their_time() {
     with_fixture(|fixture| {
         unpack(fixture, "begin ab").unwrap();

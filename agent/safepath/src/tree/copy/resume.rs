@@ -9,7 +9,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use rustix::fs::{
-    AtFlags, Dir, Mode, OFlags, Stat, fstat, ftruncate, openat, renameat, statat, unlinkat,
+    AtFlags, Dir, Mode, OFlags, Stat, fstat, fsync, ftruncate, openat, renameat, statat, unlinkat,
 };
 use tar::Header;
 
@@ -43,6 +43,8 @@ pub(super) enum Resumption {
         offset: u64,
         version: Version,
     },
+    /// Write it to a partial file from an offset, and leave that partial. Offset 0 creates it.
+    Append { name: String, offset: u64 },
     /// There is none: the file is complete, and gets the time of the entry.
     Touch(Version),
 }
@@ -82,6 +84,10 @@ impl Resumption {
                     version,
                 })
             }
+            ["append", id, offset] => Some(Resumption::Append {
+                name: name_of(id)?,
+                offset: offset.parse().ok()?,
+            }),
             ["touch", size, modified_ms] => {
                 Version::parse(size, modified_ms).map(Resumption::Touch)
             }
@@ -119,6 +125,9 @@ impl Target<'_> {
         let failed = error_of("write", self.path.bytes());
         let (file, name, offset) = match resumption {
             Resumption::Touch(version) => return self.touch(version, mode, modified, options),
+            Resumption::Append { name, offset } => {
+                return self.append(&name, offset, reader, mode, options);
+            }
             Resumption::Begin(name) => match self.create_partial(&name, mode) {
                 Some(file) => (file, name, 0),
                 None => return self.write_file(reader, Some(mode), modified, options),
@@ -130,7 +139,7 @@ impl Target<'_> {
             } => {
                 let file = self.lock_partial(&name).ok_or_else(|| self.changed())?;
                 let stat = fstat(&file).map_err(failed)?;
-                if !version.matches(&stat) || !self.is_own(&stat, options)? {
+                if !version.matches(&stat) || stat.st_uid != self.owner_of_new_files(options)? {
                     return Err(self.changed());
                 }
                 ftruncate(&file, offset).map_err(failed)?;
@@ -152,6 +161,40 @@ impl Target<'_> {
             let _ = unlinkat(&self.dir, &name, AtFlags::empty());
         }
         renamed
+    }
+
+    /// Needs no [`Version`]: the client compares the whole file before it is given its name.
+    fn append(
+        &self,
+        name: &str,
+        offset: u64,
+        reader: impl Read,
+        mode: u32,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), PathError> {
+        let failed = error_of("write", self.path.bytes());
+        let file = if offset == 0 {
+            self.create_partial(name, mode)
+        } else {
+            self.lock_partial(name)
+        };
+        // This comes first, because it fails with the cause if the directory is not writable.
+        let owner = self.owner_of_new_files(options)?;
+        let file = file.ok_or_else(|| self.changed())?;
+        let stat = fstat(&file).map_err(failed)?;
+        if size(&stat) < offset || stat.st_uid != owner {
+            return Err(self.changed());
+        }
+        ftruncate(&file, offset).map_err(failed)?;
+        let mut written = self.write_content(reader, &file, offset, options);
+        if written.is_ok() && options.is_durable {
+            written = fsync(&file).map_err(failed);
+        }
+        if !matches!(written, Ok(()) | Err(PathError::Reader(_))) && self.has_name(&file, name) {
+            // It must not keep a disk full.
+            let _ = unlinkat(&self.dir, name, AtFlags::empty());
+        }
+        written
     }
 
     fn touch(
@@ -204,11 +247,11 @@ impl Target<'_> {
         }
     }
 
-    /// True if a file has the owner that a new one gets. A file server may map the user to another.
-    fn is_own(&self, stat: &Stat, options: &CopyOptions<'_>) -> Result<bool, PathError> {
+    /// A file server may map the user to another.
+    fn owner_of_new_files(&self, options: &CopyOptions<'_>) -> Result<u32, PathError> {
         let probe = TemporaryName::new(&self.dir, options.temporary_name);
         let new = openat(&self.dir, probe.name, CREATE_FLAGS, Mode::empty()).and_then(fstat);
-        Ok(new.map_err(error_of("write", self.path.bytes()))?.st_uid == stat.st_uid)
+        Ok(new.map_err(error_of("write", self.path.bytes()))?.st_uid)
     }
 
     fn changed(&self) -> PathError {
