@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_types::cluster::health::NodeDiagnostics;
+use api_types::nodes::DiskSpace;
 use bytes::Bytes;
 use futures_util::Stream;
 use model::cluster::certificate::CaRotation;
@@ -44,6 +45,11 @@ pub trait Backend: Send + Sync {
     /// True if a node has told this head that its job directories cannot have overlays.
     fn lacks_overlays(&self, _node: NodeId) -> bool {
         false
+    }
+
+    /// What a connected node has told this head of its own disk, or of that of a volume.
+    fn disk_space(&self, _node: NodeId, _volume: Option<&str>) -> Option<DiskSpace> {
+        None
     }
 
     /// Opens the stdout or stderr of an attempt on its node.

@@ -344,6 +344,7 @@ pub(crate) fn find_node<'a>(state: &'a State, text: &str) -> Result<&'a Node, Er
 fn node_to_api(caller: &Caller, state: &State, node: &Node, leader: Option<NodeId>) -> api::Node {
     api::Node {
         retention_days: node.info.capacity.and(node.info.retention_days),
+        disk: caller.service.backend().disk_space(node.id, None),
         id: node.id.0,
         name: node.name.clone(),
         role: node.role,

@@ -122,7 +122,7 @@ def view(site):
     del seen["/users/alice/quota"]["used"]["disk_bytes"]
     # Nodes look for the directories again. workstation.py has volumes that they still find.
     for volume in seen["/volumes"]["items"]:
-        for key in ("nodes", "node_count", "missing", "shared"):
+        for key in ("nodes", "node_count", "missing", "shared", "disk"):
             volume.pop(key, None)
     events = site.api("admin", "GET", "/audit?limit=1000")["items"]
     seen["audit"] = {f"{event['index']} {event['request']}": event for event in events}

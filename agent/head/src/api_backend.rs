@@ -21,6 +21,7 @@ use api::backend::{
     Backend, BackendError, ClusterCa, Counters, LogRequest, LogResponse, RaftStatus,
 };
 use api_types::cluster::health::NodeDiagnostics;
+use api_types::nodes::DiskSpace;
 use model::cluster::certificate::{CA_KEY_AAD, CaRotation};
 use model::jobs::attempt::Usage;
 use model::nodes::NodeRole;
@@ -128,6 +129,14 @@ impl Backend for ApiBackend {
             .get(node)
             .and_then(|session| session.warnings());
         warnings.is_some_and(|warnings| warnings.lacks_overlays)
+    }
+
+    fn disk_space(&self, node: NodeId, volume: Option<&str>) -> Option<DiskSpace> {
+        let space = self.sessions.get(node)?.disk_space(volume)?;
+        Some(DiskSpace {
+            size_bytes: space.size_bytes,
+            available_bytes: space.available_bytes,
+        })
     }
 
     async fn open_log(&self, request: LogRequest) -> Result<LogResponse, BackendError> {

@@ -27,8 +27,8 @@ use model::unit::Millis;
 use model::{NodeId, State, Timestamp};
 use tokio::sync::{mpsc, watch};
 use transport::message::{
-    HeadAddr, HeartbeatAck, LeaderLease, NodeWarnings, SecretRequest, SecretResponse, ToHead,
-    ToWorker, WorkerCommand,
+    DiskSpace, HeadAddr, HeartbeatAck, LeaderLease, NodeWarnings, SecretRequest, SecretResponse,
+    ToHead, ToWorker, WorkerCommand,
 };
 use transport::{Connection, FrameReceiver, Protocol, Refusal, TransportError};
 
@@ -383,6 +383,17 @@ impl Session {
     /// The warnings of the node; `None` until it has compared the clocks.
     pub(crate) fn warnings(&self) -> Option<NodeWarnings> {
         self.warnings.borrow().clone()
+    }
+
+    /// The space on the node's own disk, or on that of a volume, as last reported.
+    pub(crate) fn disk_space(&self, volume: Option<&str>) -> Option<DiskSpace> {
+        let warnings = self.warnings.borrow();
+        let disks = &warnings.as_ref()?.disks;
+        let Some(volume) = volume else {
+            return disks.own;
+        };
+        let (_, space) = disks.volumes.iter().find(|(name, _)| name == volume)?;
+        Some(*space)
     }
 
     /// The certificate of the node, as last reported.

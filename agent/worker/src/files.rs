@@ -9,6 +9,7 @@
 pub(crate) mod arrays;
 pub(crate) mod attempt_dirs;
 pub(crate) mod disk_limit;
+pub(crate) mod disk_space;
 pub(crate) mod disk_usage;
 mod durability;
 mod extra_files;

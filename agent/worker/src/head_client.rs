@@ -4,6 +4,7 @@
 mod client;
 mod credit_sender;
 mod data_connection;
+mod disks;
 mod files;
 mod free_space;
 mod job_session;
@@ -39,6 +40,7 @@ impl HeadClient {
         tasks.spawn(self.runner.clone().run_health_checks());
         tasks.spawn(self.runner.clone().report_disk_usage());
         tasks.spawn(self.runner.clone().prepare_containers());
+        tasks.spawn(self.clone().measure_disks());
         let runner = self.runner.clone();
         tasks.spawn(async move { runner.reconcile().await });
         let mut sessions: BTreeMap<NodeId, (String, tokio::task::AbortHandle)> = BTreeMap::new();

@@ -41,7 +41,7 @@ pub(crate) async fn show_volume(
     let visible = |volume: &&policy::Volume| admin || caller.is_listed(&state, &volume.access);
     let volume = state.volume(&name).filter(visible);
     let volume = volume.ok_or_else(|| Error::unknown("volume", &name))?;
-    Ok(Json(volume_to_api(&state, volume, admin)))
+    Ok(Json(volume_to_api(&caller, &state, volume, admin)))
 }
 
 /// Create or update a volume. For administrators.
@@ -81,7 +81,8 @@ pub(crate) async fn put_volume(
     let state = caller
         .apply_and_read(Command::PutVolume(volume.clone()))
         .await?;
-    let object = volume_to_api(&state, state.volume(&volume.name).unwrap_or(&volume), true);
+    let stored = state.volume(&volume.name).unwrap_or(&volume);
+    let object = volume_to_api(&caller, &state, stored, true);
     Ok(Stored { object, is_new })
 }
 
@@ -127,7 +128,7 @@ impl Caller {
         let volumes = state
             .volumes()
             .filter(visible)
-            .map(|volume| volume_to_api(&state, volume, admin));
+            .map(|volume| volume_to_api(self, &state, volume, admin));
         Ok(VolumeList {
             items: volumes.collect(),
         })
@@ -135,7 +136,12 @@ impl Caller {
 }
 
 /// Converts a volume. Only administrators may see its host path and access list.
-fn volume_to_api(state: &State, volume: &policy::Volume, is_admin: bool) -> Volume {
+fn volume_to_api(
+    caller: &Caller,
+    state: &State,
+    volume: &policy::Volume,
+    is_admin: bool,
+) -> Volume {
     let (found, missing): (Vec<_>, Vec<_>) = state
         .volume_views(&volume.name)
         .partition(|(_, view)| view.missing.is_none());
@@ -149,7 +155,13 @@ fn volume_to_api(state: &State, volume: &policy::Volume, is_admin: bool) -> Volu
     let silent = state.nodes_without_view(&volume.name).filter(|_| is_admin);
     let reasons = reasons.chain(silent.map(|node| format!("{}: has not looked yet", node.name)));
     let sharing = volume.nodes.sharing;
+    let backend = caller.service.backend();
+    let disks = found
+        .iter()
+        .take(NAMED_NODES_MAX)
+        .filter_map(|(node, _)| backend.disk_space(node.id, Some(&volume.name)));
     Volume {
+        disk: disks.min_by_key(|disk| disk.available_bytes),
         node: volume.nodes.home.clone(),
         assume_shared: volume.nodes.is_assumed_shared,
         create_dirs: volume.nodes.creates_dirs,

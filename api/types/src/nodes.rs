@@ -74,6 +74,25 @@ pub struct Node {
     pub joined_at: String,
     /// The days for which it keeps the directories of finished jobs, if it runs any.
     pub retention_days: Option<u64>,
+    /// The file system of its data directory or of its job directories, whichever has less
+    /// available. Absent if the node is not connected to the responding head, or is too old.
+    pub disk: Option<DiskSpace>,
+}
+
+/// The space on a file system. Nodes measure it several times a minute.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct DiskSpace {
+    /// Its size in bytes.
+    pub size_bytes: u64,
+    /// The bytes that jobs can still write.
+    pub available_bytes: u64,
+}
+
+impl DiskSpace {
+    /// The available part of its size, from 0 to 1.
+    pub fn available_ratio(self) -> f64 {
+        self.available_bytes as f64 / self.size_bytes.max(1) as f64
+    }
 }
 
 /// A GPU of a node.

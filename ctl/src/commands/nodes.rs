@@ -61,6 +61,7 @@ pub fn print(session: &Session, nodes: &[Node]) -> Result<(), CliError> {
     .csv("gpus", |node, _| node.gpus.len().to_string());
     let mut columns = columns(gpu);
     columns.extend(optional_columns(nodes));
+    columns.push(disk_column());
     session.output.list(nodes, &columns)
 }
 
@@ -95,6 +96,18 @@ fn optional_columns(nodes: &[Node]) -> [Column<Node>; 3] {
             |node, _| format::sanitize(&withheld(node)),
         ),
     ]
+}
+
+fn disk_column() -> Column<Node> {
+    Column::right("disk-free", ColumnPriority::Wide, |node: &Node, _| {
+        format::or_empty(node.disk.map(|disk| format::size(disk.available_bytes)))
+    })
+    .csv("disk_available_bytes", |node, _| {
+        format::or_empty(node.disk.map(|disk| disk.available_bytes))
+    })
+    .csv("disk_bytes", |node, _| {
+        format::or_empty(node.disk.map(|disk| disk.size_bytes))
+    })
 }
 
 /// Formats the labels of a node: `rack=r1,ssd`.

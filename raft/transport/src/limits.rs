@@ -85,6 +85,8 @@ pub const USAGE_POINT_FRAME_MAX: usize = 1 << 10;
 pub const IMAGE_FRAME_MAX: usize = 64 << 10;
 /// Images that one node lists.
 pub const NODE_IMAGES_MAX: usize = 2_000;
+/// Volumes whose disk space one node reports.
+pub const VOLUME_DISKS_MAX: usize = 100;
 /// Concurrent requests of a node to the image cache of a head. Each occupies two frames there.
 pub const IMAGE_STREAMS_MAX: u32 = 32;
 /// Flow control window of a head on an image connection, in bytes. Small, because all nodes may

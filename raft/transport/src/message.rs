@@ -106,6 +106,28 @@ pub struct NodeWarnings {
     /// Its job directories cannot have overlays, so each task gets a copy of its uploads.
     #[serde(default, with = "versioned::Since::<3>")]
     pub lacks_overlays: bool,
+    /// The space on its disks, as last measured.
+    #[serde(default, with = "versioned::OptionalSince::<4>")]
+    pub disks: NodeDisks,
+}
+
+/// The space on the file systems that a node uses.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct NodeDisks {
+    /// That of its data directory or of its job directories, whichever has less available.
+    pub own: Option<DiskSpace>,
+    /// That of each volume whose directory it has, by name.
+    #[serde(deserialize_with = "bounded::volume_disks")]
+    pub volumes: Vec<(String, DiskSpace)>,
+}
+
+/// The space on one file system.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct DiskSpace {
+    /// Its size.
+    pub size_bytes: u64,
+    /// What users other than root can still write.
+    pub available_bytes: u64,
 }
 
 /// Messages from a worker to a head in a session.

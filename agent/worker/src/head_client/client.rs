@@ -10,7 +10,7 @@ use model::NodeId;
 use model::nodes::{NodeInfo, RuntimeKind};
 use model::unit::Millis;
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
-use transport::message::{Diagnostics, HeadAddr};
+use transport::message::{Diagnostics, HeadAddr, NodeDisks};
 
 use super::free_space::FreeSpaceCache;
 use crate::lease::Lease;
@@ -73,6 +73,7 @@ pub struct HeadClient {
     pub(super) archives: ConcurrencyLimit,
     pub(super) job_sessions: ConcurrencyLimit,
     pub(super) free_space: FreeSpaceCache,
+    pub(super) disks: watch::Sender<NodeDisks>,
     pub(super) failed: mpsc::Sender<StateDbError>,
 }
 
@@ -143,6 +144,7 @@ impl HeadClient {
                 JOB_SESSIONS_PER_USER_MAX,
             ),
             free_space: FreeSpaceCache::default(),
+            disks: watch::Sender::default(),
             failed: config.storage_errors,
         });
         client.update_heads(&[], false);

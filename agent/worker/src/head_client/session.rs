@@ -281,10 +281,12 @@ impl Session<'_> {
         };
         let lacks_overlays = self.client.runner.lacks_overlays();
         let degraded = self.degradation();
+        let disks = self.client.disks.borrow().clone();
         if self.warnings.as_ref().is_some_and(|reported| {
             reported.clock_offset_seconds.abs_diff(offset) <= tolerance
                 && reported.lacks_overlays == lacks_overlays
                 && reported.degraded == degraded
+                && reported.disks == disks
         }) {
             return Ok(());
         }
@@ -292,6 +294,7 @@ impl Session<'_> {
             clock_offset_seconds: offset,
             degraded,
             lacks_overlays,
+            disks,
         };
         self.warnings = Some(warnings.clone());
         Ok(self.sender.send(&ToHead::Warnings(warnings)).await?)

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use crate::nodes::DiskSpace;
 use crate::projects::AccessList;
 
 /// A volume.
@@ -38,6 +39,9 @@ pub struct Volume {
     /// For administrators: the first 100 nodes that lack it, each as `NODE: REASON`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<String>,
+    /// Its file system, on the one of `nodes` that has the least available. With variables in its
+    /// path, that of the directory above them. Absent until a node has measured it.
+    pub disk: Option<DiskSpace>,
 }
 
 /// Response of `GET /volumes`.

@@ -14,6 +14,7 @@ use model::projects::quota::QuotaSubject;
 use model::unit::Bytes;
 use serde::de::{self, Deserialize, Deserializer, SeqAccess, Visitor};
 
+use super::DiskSpace;
 use crate::limits;
 
 pub(super) fn status_updates<'de, D: Deserializer<'de>>(
@@ -28,6 +29,12 @@ pub(super) fn attempts<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Attempt
 
 pub(super) fn images<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<(String, u64)>, D::Error> {
     list(from, limits::NODE_IMAGES_MAX)
+}
+
+pub(super) fn volume_disks<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<Vec<(String, DiskSpace)>, D::Error> {
+    list(from, limits::VOLUME_DISKS_MAX)
 }
 
 pub(super) fn usage_points<'de, D: Deserializer<'de>>(

@@ -339,7 +339,7 @@ fn session_messages(samples: &mut Samples) {
         ToHead::Warnings(transport::message::NodeWarnings {
             clock_offset_seconds: -300,
             degraded: Some("no GPUs".into()),
-            lacks_overlays: false,
+            ..Default::default()
         }),
     ];
     samples.put_all(
@@ -354,6 +354,18 @@ fn session_messages(samples: &mut Samples) {
         ..Default::default()
     });
     samples.put("warnings.lacks_overlays", &copies, &framed());
+    let space = transport::message::DiskSpace {
+        size_bytes: 70_000,
+        available_bytes: 300,
+    };
+    let disks = ToHead::Warnings(transport::message::NodeWarnings {
+        disks: transport::message::NodeDisks {
+            own: Some(space),
+            volumes: vec![("nas".into(), space)],
+        },
+        ..Default::default()
+    });
+    samples.put("warnings.disks", &disks, &framed());
     let commands = [
         WorkerCommand::Assign(vec![fixtures::assignment()]),
         WorkerCommand::Stop(vec![fixtures::stop()]),

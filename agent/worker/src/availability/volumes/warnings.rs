@@ -8,10 +8,12 @@ use model::jobs::assignment::{Assignment, Mount};
 use safepath::Credentials;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
+use transport::message::DiskSpace;
 
 use super::Known;
 use crate::availability::owner::squashed_root;
 use crate::availability::{Watcher, automounts, lock};
+use crate::files::disk_space::disk_space;
 
 /// Jobs that name single folders of a map need no remedy, so its warning ends by itself.
 const AUTOMOUNT_WARNING_LIFETIME: Duration = Duration::from_secs(3_600);
@@ -22,12 +24,17 @@ pub(super) struct Warnings {
     squashed_root: Option<String>,
     /// With the time at which the volume was new, or a job has met this.
     automounts: Option<(String, Instant)>,
+    /// The space on its file system, when its directory was last there.
+    space: Option<DiskSpace>,
 }
 
 impl Known {
     pub(super) async fn look_for_trouble(&self) {
         let squashed = self.blocking(|own| squashed_root(&own.order.volume)).await;
         lock(&self.warnings).squashed_root = squashed.flatten();
+        let space = self.blocking(|own| disk_space(own.order.volume.fixed_path().as_ref()));
+        let space = space.await.flatten();
+        lock(&self.warnings).space = space;
         // The directory of one user or project is mounted when its path is resolved.
         if self.order.view.is_some() || self.order.volume.host_path.contains('$') {
             return;
@@ -64,6 +71,16 @@ impl Watcher {
             }
         }
         warnings
+    }
+
+    /// The space on the file system of each volume that has been measured, by name.
+    pub(crate) fn volume_disks(&self) -> Vec<(String, DiskSpace)> {
+        let (_, volumes) = &*self.volumes.list.borrow();
+        let measured = volumes.iter().filter_map(|(name, known)| {
+            let space = lock(&known.warnings).space?;
+            Some((name.clone(), space))
+        });
+        measured.collect()
     }
 
     pub(in crate::availability) fn volume_warnings(&self) -> Vec<String> {
