@@ -2,18 +2,23 @@
 
 use std::collections::BTreeMap;
 
-use api_types::files::storage::{StorageList, UserStorage};
+use api_types::files::storage::{StorageList, StorageQuery, UserStorage};
+use model::projects::quota::QuotaSubject;
 use model::users::{Role, Scope};
 
-use crate::front_end::extract::Json;
+use crate::front_end::extract::{Json, Query};
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 
 /// List the kept results, images, uploads and shares of each user. For administrators.
 #[utoipa::path(
-    get, path = "/storage", tag = "files", responses((status = 200, body = StorageList)),
+    get, path = "/storage", tag = "files", params(StorageQuery),
+    responses((status = 200, body = StorageList)),
 )]
-pub(crate) async fn list_storage(caller: Caller) -> Result<Json<StorageList>, Error> {
+pub(crate) async fn list_storage(
+    caller: Caller,
+    Query(query): Query<StorageQuery>,
+) -> Result<Json<StorageList>, Error> {
     caller.require(Scope::Admin, Role::Admin)?;
     let _permit = caller.permit(&caller.service.admission.overviews)?;
     let state = caller.service.linearizable_snapshot().await?.data;
@@ -35,6 +40,12 @@ pub(crate) async fn list_storage(caller: Caller) -> Result<Json<StorageList>, Er
             own.failing_jobs += u64::from(kept.trouble().is_some());
         }
         own.image_bytes = state.kept_usage(&user.name).0 - own.kept_bytes - own.checkpoint_bytes;
+        if query.include_jobs == Some(true) {
+            let on_nodes = state.disk_usage_by(&QuotaSubject::User(user.name.clone()));
+            let gpus = state.user_usage(&user.name).allocated.rounded_gpus();
+            own.job_bytes = Some(on_nodes.0).filter(|bytes| *bytes > 0);
+            own.gpus = Some(gpus).filter(|gpus| *gpus > 0);
+        }
         if own != UserStorage::default() {
             items.push(UserStorage {
                 user: user.name.0.clone(),

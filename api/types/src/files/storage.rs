@@ -1,7 +1,17 @@
 //! What the heads store for each user, and what a removal would take away.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
+
+/// Query parameters of `GET /storage`.
+#[serde_with_macros::skip_serializing_none]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub struct StorageQuery {
+    /// Also report what the jobs of each user take on the nodes, and list users who have only that.
+    pub include_jobs: Option<bool>,
+}
 
 /// The storage of all users who have any.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -36,6 +46,12 @@ pub struct UserStorage {
     pub upload_bytes: u64,
     /// The number of jobs with guests.
     pub shared_jobs: u64,
+    /// With `include_jobs`: the size of the directories of finished jobs on the nodes, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job_bytes: Option<u64>,
+    /// With `include_jobs`: the GPUs of running jobs, if any. Shares of a GPU are rounded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gpus: Option<u32>,
 }
 
 /// The jobs that a removal would harm.
