@@ -13,7 +13,7 @@ const test = base.extend({
       writeFileSync(`${cards}/0.1`, "C 9000\n");
       const standIn = new URL("../site/programs/gpus", import.meta.url).pathname;
       Object.assign(process.env, { CARDS: cards, PATH: `${standIn}:${before}` });
-      const cluster = await Cluster.start("--workers", "2");
+      const cluster = await Cluster.start("--workers", "2", "--runtime", "process");
       process.env.PATH = before;
       await use(cluster);
       await cluster.stop();
@@ -34,4 +34,25 @@ test("one page shows the state of every GPU, and who uses it", async ({ page, cl
   await expect(tiles("worker-1")).toHaveText([/^used outside.*24G.*root$/, /^free/]);
   await expect(tiles("worker-2").last()).toContainText(ATTACK);
   await checkPage(page);
+});
+
+test("a tile has the load and the time left, and only used GPU-hours count as used", async ({
+  page, cluster, context,
+}) => {
+  const ada = await cluster.createUser("ada");
+  await cluster.admin.api("PUT", "/users/ada/quota", { gpu_hours: 100 });
+  const id = await ada.goctl("submit", "-q", "--gpus", "1", "--time", "20h", "--", "sleep", "600");
+  await logIn(context, ada);
+  await page.goto("/nodes?view=gpus");
+  const tile = page.getByRole("listitem").filter({ hasText: `job ${id} of ada` });
+  await expect(tile).toContainText(/\d+% load.*at most 19h 59m left/);
+  await checkPage(page);
+  await page.goto("/");
+  await expect(page.getByText("0 of 100", { exact: true })).toBeVisible();
+  await expect(page.getByText(/and 20(\.\d+)? reserved by running jobs/)).toBeVisible();
+
+  await logIn(context, cluster.admin);
+  await page.goto("/admin/storage");
+  await expect(page.getByRole("row", { name: "ada" }).locator("[data-label='GPUs now']")).toHaveText("1");
+  await ada.goctl("cancel", id);
 });

@@ -5,6 +5,7 @@ mod analyses;
 mod announcement;
 mod apps;
 mod audit;
+mod disks;
 mod download;
 mod fair_share;
 mod handbook;
@@ -31,6 +32,7 @@ mod submit;
 mod tokens;
 mod usage;
 mod users;
+mod volumes;
 
 use axum::Router;
 
@@ -45,6 +47,7 @@ pub(crate) fn private_routes() -> Router {
         .merge(schedules::routes())
         .merge(apps::routes())
         .merge(storage::routes())
+        .merge(volumes::routes())
         .merge(sign_on::private_routes())
         .merge(nodes::routes())
         .merge(queues::routes())
@@ -58,6 +61,7 @@ pub(crate) fn private_routes() -> Router {
         .merge(keys::routes())
         .merge(secrets::routes())
         .merge(users::routes())
+        .merge(disks::routes())
         .merge(join_tokens::routes())
         .merge(identity_providers::routes())
         .merge(announcement::routes())

@@ -1,6 +1,7 @@
 //! Components that pages share. Their styles are in `assets/css/base.css`.
 
 pub(crate) mod chart;
+pub(crate) mod disk;
 pub(crate) mod field;
 pub(crate) mod pager;
 pub(crate) mod quota;
@@ -110,6 +111,12 @@ pub(crate) fn table(label: &str, columns: &[&str], rows: &Markup, empty: &str) -
             }
         }
     }
+}
+
+/// A [`table`] whose rows become blocks on a phone. Each row has a `th` as its heading, and each
+/// cell that needs the name of its column has it in `data-label`.
+pub(crate) fn records(label: &str, columns: &[&str], rows: &Markup, empty: &str) -> Markup {
+    html! { div .stacked.records { (table(label, columns, rows, empty)) } }
 }
 
 /// Names and values. Empty values are left out.

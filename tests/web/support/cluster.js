@@ -18,7 +18,8 @@ export class Cluster {
   /** Starts a cluster with these arguments of `goagent dev`. */
   static async start(...args) {
     const dir = mkdtempSync(`${tmpdir()}/godocker-web-`);
-    const options = ["--dir", dir, "--runtime", "docker", "--cpus", "16", "--memory-mib", "16384"];
+    const runtime = args.includes("--runtime") ? [] : ["--runtime", "docker"];
+    const options = ["--dir", dir, ...runtime, "--cpus", "16", "--memory-mib", "16384"];
     const child = spawn(program("goagent"), ["dev", "--bare", ...options, ...args], {
       stdio: ["ignore", "pipe", "pipe"],
     });

@@ -49,12 +49,13 @@ async fn show(session: Session, Query(Filter { project, page }): Query<Filter>) 
         @if !report.is_used {
             p .alert.warn { "The policy of this cluster does not order jobs by these factors." }
         }
-        (ui::table("Fair share", &COLUMNS, &rows, empty))
+        (ui::records("Fair share", &COLUMNS, &rows, empty))
         (pager)
     };
     let project = query.project.as_deref();
     let body = html! {
         p .muted.description {
+            "The cluster is divided among the projects and users that have jobs now. "
             "When jobs wait, those of users with a higher factor start first. The factor is 1 "
             "without recent usage, and 0.5 for a user who has used exactly their part. Usage "
             "counts half after " (format::span(report.half_life_seconds)) "."
@@ -86,12 +87,21 @@ fn row(row: &FairShareRow, is_first: bool, me: &str) -> Markup {
                     a href=(path(&["projects", &row.project])) { strong { (row.project) } }
                 }
             }
-            td .number { (format::or_empty(row.shares)) }
-            td { (part("Entitled to", row.entitled)) }
-            td { @if let Some(usage) = row.usage { (part("Recent usage", usage)) } }
-            td { @if let Some(value) = row.factor { (factor(value)) } }
-            td { @if row.active { (amount(row.running)) } @else { span .muted { "no jobs" } } }
-            td { (amount(row.average)) }
+            td .number data-label="Shares" { (format::or_empty(row.shares)) }
+            // Without jobs, the API reports the part that a first job would get. Those parts
+            // exclude each other, and their sum can exceed the cluster.
+            td data-label="Entitled to" {
+                @if row.active { (part("Entitled to", row.entitled)) }
+                @else { span .muted { "nothing while idle" } }
+            }
+            td data-label="Recent usage" {
+                @if let Some(usage) = row.usage { (part("Recent usage", usage)) }
+            }
+            td data-label="Factor" { @if let Some(value) = row.factor { (factor(value)) } }
+            td data-label="Running now" {
+                @if row.active { (amount(row.running)) } @else { span .muted { "no jobs" } }
+            }
+            td data-label="Recent average" { (amount(row.average)) }
         }
     }
 }

@@ -19,10 +19,10 @@ use crate::form::Query;
 use crate::page::Page;
 use crate::session::Session;
 use crate::ui::pager::paginate;
-use crate::ui::{self, Tone, field, resources};
+use crate::ui::{self, Tone, disk, field, resources};
 
 /// With more nodes, the list is too expensive to be read again whenever a job starts or ends.
-const FOLLOWED_NODES_MAX: usize = 500;
+pub(super) const FOLLOWED_NODES_MAX: usize = 500;
 
 /// The states of [`state`], the best first.
 const STATES: [(&str, Tone); 6] = [
@@ -154,25 +154,35 @@ async fn list(session: &Session, filter: &Filter) -> Result<Page> {
         ..=FOLLOWED_NODES_MAX => "/live?type=node,attempt",
         _ => "/live?type=node",
     };
-    let body = html! { (filter_form(filter)) (ui::live("nodes", content(&all, filter))) };
+    let nodes = selected(&all, filter);
+    let activity = match filter.view {
+        Some(View::Gpus) => gpus::Activity::of(session, &gpus::page(&nodes, filter).0).await,
+        _ => gpus::Activity::default(),
+    };
+    let content = content(&all, &nodes, filter, &activity);
+    let body = html! { (filter_form(filter)) (ui::live("nodes", content)) };
     Ok(Page::new("Nodes", body).stream(stream).command(["nodes"]))
 }
 
-fn content(all: &NodeList, filter: &Filter) -> Markup {
+fn selected<'a>(all: &'a NodeList, filter: &Filter) -> Vec<&'a Node> {
     let mut nodes: Vec<_> = (all.items.iter().filter(|node| filter.matches(node))).collect();
     nodes.sort_by_key(|node| name_order(&node.name));
+    nodes
+}
+
+fn content(all: &NodeList, nodes: &[&Node], filter: &Filter, activity: &gpus::Activity) -> Markup {
     html! {
         (alarms(&all.alarms))
         @if nodes.is_empty() {
             p .empty { "No node matches. " a href="/nodes" { "Show all nodes" } }
         } @else {
-            div .card { (summary(&nodes, filter)) }
+            div .card { (summary(nodes, filter)) }
             @if filter.view == Some(View::Map) {
-                (map::map(&nodes, filter))
+                (map::map(nodes, filter))
             } @else if filter.view == Some(View::Gpus) {
-                (gpus::picture(&nodes, filter))
+                (gpus::picture(nodes, filter, activity))
             } @else {
-                (table(&nodes, filter))
+                (table(nodes, filter))
             }
         }
     }
@@ -237,29 +247,34 @@ fn table(nodes: &[&Node], filter: &Filter) -> Markup {
         @for node in shown {
             @let reason = node.status_reason.as_ref().or(node.drain_reason.as_ref());
             tr {
-                td { a href=(path(&["nodes", &node.name])) { (node.name) } }
+                th scope="row" { a href=(path(&["nodes", &node.name])) { (node.name) } }
                 td { (state_badge(node)) }
                 td { (role(node)) }
                 @if let Some(all) = node.capacity {
                     @let used = node.allocated;
-                    td { (resources::cpus(used.cpu, all.cpu)) }
-                    td { (resources::memory(used.memory_bytes, all.memory_bytes)) }
-                    @if has_gpus {
-                        td { (resources::count("GPUs", used.gpus.into(), all.gpus.into())) }
+                    td data-label="CPUs" { (resources::cpus(used.cpu, all.cpu)) }
+                    td data-label="Memory" {
+                        (resources::memory(used.memory_bytes, all.memory_bytes))
                     }
-                    td .number { (node.jobs) }
+                    @if has_gpus {
+                        td data-label="GPUs" {
+                            (resources::count("GPUs", used.gpus.into(), all.gpus.into()))
+                        }
+                    }
+                    td .number data-label="Jobs" { (node.jobs) }
                 } @else {
                     td .muted colspan=(3 + u8::from(has_gpus)) { "runs no jobs" }
                 }
-                td .clip { (ui::line(&labels(node).join(", "))) }
+                td .number data-label="Disk free" { (disk::available(node.disk)) }
+                td .clip data-label="Labels" { (ui::line(&labels(node).join(", "))) }
                 td .clip { (ui::line(reason.map_or("", String::as_str))) }
             }
         }
     };
     let mut columns = vec!["Node", "State", "Role", "CPUs", "Memory"];
     columns.extend(has_gpus.then_some("GPUs"));
-    columns.extend(["#Jobs", "Labels", "Reason"]);
-    html! { (ui::table("Nodes", &columns, &rows, "")) (pager) }
+    columns.extend(["#Jobs", "#Disk free", "Labels", "Reason"]);
+    html! { (ui::records("Nodes", &columns, &rows, "")) (pager) }
 }
 
 async fn licenses(session: &Session, page: Option<usize>) -> Result<Page> {
@@ -305,10 +320,11 @@ mod tests {
     #[test]
     fn views_of_10000_nodes_are_small() {
         let (all, mut filter) = (cluster(10_000), Filter::default());
-        let table = content(&all, &filter).0;
+        let (nodes, activity) = (selected(&all, &filter), gpus::Activity::default());
+        let table = content(&all, &nodes, &filter, &activity).0;
         assert!(table.contains("1 to 50 of 10000") && table.contains(">node-50<"));
         filter.view = Some(View::Map);
-        let map = content(&all, &filter).0;
+        let map = content(&all, &nodes, &filter, &activity).0;
         assert!(map.contains("node-7751 to node-7800: 1 down"), "{map}");
         assert!(table.len() < 50_000 && map.len() < 80_000);
     }

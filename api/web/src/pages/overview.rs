@@ -1,4 +1,7 @@
-//! The first page: the user's jobs and quotas, and what the cluster does.
+//! The first page: the user's results, jobs and quotas, and what the cluster does. For operators,
+//! it begins with the health of the cluster.
+
+mod health;
 
 use api_types::history::usage::UsageRow;
 use api_types::jobs::overview::{Overview, WaitingJobs};
@@ -44,17 +47,29 @@ async fn show(session: Session) -> Result<Page> {
         .await
         .unwrap_or_else(|error| error.render());
     let quotas = quotas(&session).await?;
+    let results = super::results::recent_card(&session).await;
+    let is_operator = session.has_role(Role::Operator);
+    let (health, disks) = if is_operator {
+        Box::pin(health::cards(&session, overview.cluster.nodes)).await
+    } else {
+        Default::default()
+    };
     let content = html! {
+        (health)
         div .columns {
-            div .stack { (jobs) (waiting(&session, &overview.waiting)) }
+            div .stack { (results) (jobs) (waiting(&session, &overview.waiting)) }
             div .stack {
+                (disks)
                 (ui::card("The cluster now", cluster(&session, &overview)))
                 (ui::card("My quotas", quotas))
                 (ui::card("The last 24 hours", last_day(&session, &overview.hours)))
             }
         }
     };
-    let page = Page::new("Overview", ui::live("overview", content)).stream("/live");
+    let mut page = Page::new("Overview", ui::live("overview", content)).stream("/live");
+    if is_operator {
+        page = page.command(["admin", "health"]);
+    }
     let page = page.actions(html! { a .button.primary href="/submit" { "Submit a job" } });
     let page = page.command(["ps", "--all", "--count-by", "state"]);
     Ok(page.command(["quota"]).command(["overview"]))
@@ -67,12 +82,20 @@ async fn my_jobs(session: &Session, failed: &Filter) -> Result<Markup> {
         return Ok(first_steps());
     }
     let running = Filter::of_state("running");
+    let mut failures = latest(session, failed).await?;
+    failures.items.retain(|job| !is_repaired(job));
     let content = html! {
         (counts::by_state(session, &all).await?)
         (job_list("Running", &running, &latest(session, &running).await?))
-        (job_list("Recent failures", failed, &latest(session, failed).await?))
+        (job_list("Recent failures", failed, &failures))
     };
     Ok(ui::card("My jobs", content))
+}
+
+/// True if all tasks have a result, from this job or from its repairs.
+fn is_repaired(job: &Job) -> bool {
+    let counts = job.lineage.as_ref().and_then(|lineage| lineage.counts);
+    counts.is_some_and(|counts| counts.succeeded == counts.tasks)
 }
 
 async fn latest(session: &Session, filter: &Filter) -> Result<JobPage> {
@@ -85,8 +108,9 @@ async fn latest(session: &Session, filter: &Filter) -> Result<JobPage> {
 
 fn first_steps() -> Markup {
     let content = html! {
-        p { "You have no jobs yet." }
+        p { "You have not run anything yourself yet." }
         ol {
+            li { a href="/analyses" { "Run an analysis" } " of your lab on your own files." }
             li { a href="/submit?example=hello" { "Run an example" } " to see how a job works." }
             li { a href="/submit" { "Submit your own script" } " with its files and samples." }
             li { a href="/download" { "Install goctl" } " to do the same from a terminal." }
@@ -149,7 +173,6 @@ async fn quotas(session: &Session) -> Result<Markup> {
     let mut statuses = shown.iter().map(|(_, status)| status).chain([&own]);
     let is_explained = statuses.any(quota::needs_explanation);
     Ok(html! {
-        @if own.quota == Quota::default() { p .muted { "Your account has no limits." } }
         (quota::limited_bars(&own))
         @for (name, status) in &shown {
             h3 { "Project " a href=(path(&["projects", name])) { (name) } }

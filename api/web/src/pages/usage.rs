@@ -158,15 +158,16 @@ async fn report(session: &Session, filter: &Filter, period: Period) -> Result<Ma
             }
         }
     };
+    let ended = html! { p .muted { "Jobs that still run are counted once they have ended." } };
     if report.items.is_empty() {
-        return Ok(html! { p .empty { "No attempt ended in this period." } (note) });
+        return Ok(html! { p .empty { "No attempt ended in this period." } (ended) (note) });
     }
     let days = match by {
         UsageBy::Day => report.clone(),
         _ => fetch(session, &filter.query(period, UsageBy::Day)).await?,
     };
     Ok(html! {
-        div .card { (totals(&report.total)) }
+        div .card { (totals(&report.total)) (ended) }
         (charts::charts(period, &days.items))
         (table(&report, filter))
         (note)
@@ -207,27 +208,42 @@ fn table(report: &UsageReport, filter: &Filter) -> Markup {
                 th .clip scope="row" {
                     @if row.group.is_empty() { span .muted { "none" } } @else { (row.group) }
                 }
-                td { (ui::meter("Core-hours", row.core_hours, total, &hours)) }
-                td .number { (format::or_empty(cpu_used(row))) }
-                td .number { (format!("{:.2}", unused_core_hours(row))) }
-                td .number { (format!("{:.2}", row.memory_gib_hours)) }
-                td .number { (format::or_empty(unused_memory(row))) }
-                @if has_gpus { td .number { (format!("{:.2}", row.gpu_hours)) } }
-                @if has_gpus { td .number { (format::or_empty(unused_gpus(row))) } }
-                td .number { (format::size(row.memory_peak_bytes)) }
-                td .number { (row.attempts) }
-                td .number { (row.failed) }
-                td .number { (mean_wait(row)) }
+                td data-label="Core-hours" {
+                    (ui::meter("Core-hours", row.core_hours, total, &hours))
+                }
+                @for (label, value) in figures(row, has_gpus) {
+                    td .number data-label=(label) { (value) }
+                }
             }
         }
     };
-    let group = grouping(report.by).1;
-    let mut columns = vec![group, "Core-hours", "#CPU time used"];
-    columns.extend(["#Unused core-hours", "#GiB-hours", "#Unused GiB-hours"]);
-    columns.extend(has_gpus.then_some("#GPU-hours"));
-    columns.extend(has_gpus.then_some("#Unused GPU-hours"));
-    columns.extend(["#Peak memory", "#Attempts", "#Failed", "#Average wait"]);
-    html! { (ui::table("Usage", &columns, &rows, "")) (pager) }
+    let figures = figures(&report.total, has_gpus).into_iter();
+    let names = Vec::from_iter(figures.map(|(label, _)| format!("#{label}")));
+    let mut columns = vec![grouping(report.by).1, "Core-hours"];
+    columns.extend(names.iter().map(String::as_str));
+    html! { (ui::records("Usage", &columns, &rows, "")) (pager) }
+}
+
+/// The columns of the table after the core-hours, each with its value in a row.
+fn figures(row: &UsageRow, has_gpus: bool) -> Vec<(&'static str, String)> {
+    let hours = |hours: f64| format!("{hours:.2}");
+    let mut figures = vec![
+        ("CPU time used", format::or_empty(cpu_used(row))),
+        ("Unused core-hours", hours(unused_core_hours(row))),
+        ("GiB-hours", hours(row.memory_gib_hours)),
+        ("Unused GiB-hours", format::or_empty(unused_memory(row))),
+    ];
+    if has_gpus {
+        figures.push(("GPU-hours", hours(row.gpu_hours)));
+        figures.push(("Unused GPU-hours", format::or_empty(unused_gpus(row))));
+    }
+    figures.extend([
+        ("Peak memory", format::size(row.memory_peak_bytes)),
+        ("Attempts", row.attempts.to_string()),
+        ("Failed", row.failed.to_string()),
+        ("Average wait", mean_wait(row)),
+    ]);
+    figures
 }
 
 async fn download(session: Session, Query(filter): Query<Filter>) -> Result<impl IntoResponse> {

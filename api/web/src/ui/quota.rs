@@ -1,6 +1,6 @@
 //! A quota and its usage, as bars.
 
-use api_types::projects::QuotaStatus;
+use api_types::projects::{QuotaStatus, StorageQuota};
 use maud::{Markup, html};
 use notation::format;
 
@@ -9,8 +9,9 @@ use crate::ui;
 /// The usage of one resource.
 struct Line {
     name: &'static str,
-    /// Includes what running jobs have reserved.
     used: f64,
+    /// What running jobs may still use. It counts only against a limit.
+    reserved: f64,
     limit: Option<f64>,
     format: fn(f64) -> String,
 }
@@ -18,7 +19,16 @@ struct Line {
 impl Line {
     fn bar(&self, limit: f64) -> Markup {
         let text = format!("{} of {}", (self.format)(self.used), (self.format)(limit));
-        ui::meter(self.name, self.used, limit, &text)
+        html! {
+            (ui::meter(self.name, self.counted(), limit, &text))
+            @if self.reserved > 0.0 {
+                " " small { "and " ((self.format)(self.reserved)) " reserved by running jobs" }
+            }
+        }
+    }
+
+    fn counted(&self) -> f64 {
+        self.used + self.reserved
     }
 }
 
@@ -31,10 +41,12 @@ fn size(bytes: f64) -> String {
     format::size(bytes as u64)
 }
 
-fn lines(QuotaStatus { quota, used, .. }: &QuotaStatus) -> [Line; 10] {
+fn lines(status: &QuotaStatus) -> [Line; 12] {
+    let QuotaStatus { quota, used, .. } = status;
     let line = |name, used, limit, format: fn(f64) -> String| Line {
         name,
         used,
+        reserved: 0.0,
         limit,
         format,
     };
@@ -44,9 +56,14 @@ fn lines(QuotaStatus { quota, used, .. }: &QuotaStatus) -> [Line; 10] {
     let bytes = |name, used: u64, limit: Option<u64>| {
         line(name, used as f64, limit.map(|it| it as f64), size)
     };
-    let core = used.core_hours + used.reserved_core_hours;
-    let gib = used.memory_gib_hours + used.reserved_memory_gib_hours;
-    let disk = used.disk_bytes.saturating_add(used.reserved_disk_bytes);
+    let hours = |name, used, reserved, limit| Line {
+        reserved,
+        ..line(name, used, limit, format::hours)
+    };
+    let stored = |name, quota: Option<StorageQuota>| {
+        let used = quota.unwrap_or_default().used_bytes;
+        bytes(name, used, quota.map(|quota| quota.limit_bytes))
+    };
     [
         count("Running jobs", used.running_jobs, quota.running_jobs),
         count("Pending jobs", used.pending_jobs, quota.pending_jobs),
@@ -54,15 +71,30 @@ fn lines(QuotaStatus { quota, used, .. }: &QuotaStatus) -> [Line; 10] {
         bytes("Memory", used.memory_bytes, quota.memory_bytes),
         count("GPUs", used.gpus, quota.gpus),
         count("Licenses", used.licenses, quota.licenses),
-        line("Core-hours", core, quota.core_hours, format::hours),
-        line("GiB-hours", gib, quota.memory_gib_hours, format::hours),
-        line(
-            "GPU-hours",
-            used.gpu_hours + used.reserved_gpu_hours,
-            quota.gpu_hours,
-            format::hours,
+        hours(
+            "Core-hours",
+            used.core_hours,
+            used.reserved_core_hours,
+            quota.core_hours,
         ),
-        bytes("Disk", disk, quota.disk_bytes),
+        hours(
+            "GiB-hours",
+            used.memory_gib_hours,
+            used.reserved_memory_gib_hours,
+            quota.memory_gib_hours,
+        ),
+        hours(
+            "GPU-hours",
+            used.gpu_hours,
+            used.reserved_gpu_hours,
+            quota.gpu_hours,
+        ),
+        Line {
+            reserved: used.reserved_disk_bytes as f64,
+            ..bytes("Disk", used.disk_bytes, quota.disk_bytes)
+        },
+        stored("Uploads", status.uploads),
+        stored("Kept results and images", status.kept),
     ]
 }
 
@@ -111,7 +143,7 @@ pub(crate) fn explanation(status: &QuotaStatus) -> Markup {
     html! {
         small {
             "Hours are those of the last " (status.usage_window_days) " days. "
-            "Running jobs count with all the time and disk space that they may still use."
+            "Against a limit, running jobs reserve the time and disk space that they may still use."
         }
     }
 }
@@ -131,7 +163,7 @@ pub(crate) fn reset_button(action: &str, noun: &str, name: &str) -> Markup {
 pub(crate) fn nearest_limit(status: &QuotaStatus) -> Markup {
     let lines = lines(status);
     let limited = lines.iter().filter_map(|line| Some((line, line.limit?)));
-    let part = |(line, limit): &(&Line, f64)| line.used / limit.max(f64::MIN_POSITIVE);
+    let part = |(line, limit): &(&Line, f64)| line.counted() / limit.max(f64::MIN_POSITIVE);
     match limited.max_by(|a, b| part(a).total_cmp(&part(b))) {
         Some((line, limit)) => html! {
             span .meter { (line.bar(limit)) span .muted { (line.name) } }

@@ -13,6 +13,7 @@ use maud::{Markup, html};
 use notation::{format, parse};
 use serde::Deserialize;
 
+use super::gpus::{Activity, tiles};
 use super::{labels, role, state_badge};
 use crate::api::{path, with_query};
 use crate::error::{Error, Result};
@@ -21,7 +22,7 @@ use crate::form::{Form, Redirect, parse_field};
 use crate::page::Page;
 use crate::pages::losses::{self, Confirmed};
 use crate::session::Session;
-use crate::ui::{self, field, resources};
+use crate::ui::{self, disk, field, resources};
 
 pub(super) fn routes() -> Router {
     Router::new()
@@ -38,7 +39,7 @@ async fn show(session: Session, Path(name): Path<String>) -> Result<Page> {
         (alerts(&session, &node))
         div .card { (facts(&node)) }
         @if node.capacity.is_some() { (jobs(&session, &node).await?) }
-        div .columns { (label_card(&session, &node)) (gpus(&node)) }
+        div .columns { (label_card(&session, &node)) (gpus(&session, &node).await) }
     };
     Ok(
         Page::new(format!("Node {}", node.name), ui::live("node", content))
@@ -91,6 +92,7 @@ fn facts(node: &Node) -> Markup {
     });
     let role = html! { (role(node)) @if node.capacity.is_none() { "; runs no jobs" } };
     ui::facts(load.into_iter().flatten().chain([
+        ("Disk", disk::bar(node.disk)),
         ("Role", role),
         ("Last change of status", ui::ago(&node.status_since)),
         ("Joined", ui::ago(&node.joined_at)),
@@ -156,8 +158,12 @@ fn label_card(session: &Session, node: &Node) -> Markup {
     ui::card("Labels", ui::table("Labels", columns, &rows, empty))
 }
 
-fn gpus(node: &Node) -> Markup {
-    html! { @if !node.gpus.is_empty() { (ui::card("GPUs", super::gpus::tiles(node))) } }
+async fn gpus(session: &Session, node: &Node) -> Markup {
+    if node.gpus.is_empty() {
+        return html! {};
+    }
+    let activity = Activity::of(session, &[node]).await;
+    ui::card("GPUs", tiles(node, &activity))
 }
 
 fn actions(session: &Session, node: &Node) -> Markup {

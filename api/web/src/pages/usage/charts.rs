@@ -50,11 +50,14 @@ pub(super) fn charts(period: Period, rows: &[UsageRow]) -> Markup {
         }),
         series("failed", |row| row.failed as f64),
     ];
-    let chart = |what: &str, series: &[Series]| {
+    let chart = |what: &str, series: &[Series], is_outcome: bool| {
         let label = format!("{what} per {unit}");
-        ui::card(&label, stacked_bars(&label, &bars, series, number))
+        let bars = stacked_bars(&label, &bars, series, number);
+        ui::card(&label, html! { div .outcomes[is_outcome] { (bars) } })
     };
-    html! { div .columns { (chart("Core-hours", &hours)) (chart("Attempts", &attempts)) } }
+    html! {
+        div .columns { (chart("Core-hours", &hours, false)) (chart("Attempts", &attempts, true)) }
+    }
 }
 
 fn number(value: f64) -> String {
