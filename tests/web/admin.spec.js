@@ -34,6 +34,30 @@ test("an account is created, changed, reset and disabled", async ({ page, admin,
   expect((await admin.api("GET", `/users/${name}`)).disabled).toBe(true);
 });
 
+test("one dialog adds a person to the lab @short", async ({ page, admin, cluster, context }) => {
+  const [name, lab] = [uniqueName("ada"), uniqueName("lab")];
+  await admin.api("PUT", `/projects/${lab}`, {});
+  await page.goto("/admin/users");
+  await page.getByRole("button", { name: "Create user" }).click();
+  const dialog = page.getByRole("dialog");
+  await expect(dialog).toContainText("Jobs read and write files with these numbers");
+  await dialog.getByLabel("Name").fill(name);
+  await dialog.getByLabel("Project", { exact: true }).selectOption(lab);
+  await checkPage(page);
+  await dialog.getByRole("button", { name: "Create" }).click();
+  await expect(page.getByText(`a member of ${lab}, which is their default project`)).toBeVisible();
+  const password = await page.getByText(/^[0-9a-f]{32}$/).textContent();
+  const login = { user: name, password, new_password: "chosen by me" };
+  const user = new User(cluster, name, (await new User(cluster).api("POST", "/login", login)).token);
+  const job = await user.submit("true", "--wait");
+  expect((await user.api("GET", `/jobs/${job}`)).project).toBe(lab);
+
+  await logIn(context, user);
+  await page.goto("/submit");
+  await expect(page.getByLabel("Project").locator(":checked")).toHaveText(lab);
+  await admin.api("DELETE", `/projects/${lab}`);
+});
+
 test("an old page does not enable a disabled account", async ({ page, admin, cluster }) => {
   const { name } = await cluster.createUser(uniqueName("user"));
   await page.goto(`/admin/users/${name}`);
@@ -90,6 +114,7 @@ test("users are refused the pages of administrators @short", async ({ page, user
   await expect(page.getByRole("navigation", { name: "Main" })).not.toContainText("Administration");
   for (const name of [
     "users", `users/${user.name}`, "join-tokens", "identity-providers", "announcement", "audit",
+    "storage",
   ]) {
     expect((await page.request.get(`/admin/${name}`)).status(), name).toBe(403);
   }

@@ -150,6 +150,8 @@ test("a project has members, a quota, a share and usage", async ({
   await send(page, button(page, "New project"), values, "Create");
   await expectNotice(page, "Created");
   await send(page, button(page, "Add member"), { User: "ada" }, "Add");
+  await expectNotice(page, "Their default project is lab.");
+  expect((await admin.api("GET", "/users/ada")).default_project).toBe("lab");
   await button(row(page, "ada"), "Make manager").click();
   await expectNotice(page, "ada is now a manager");
   await link(page, "Edit project lab").click();
@@ -196,7 +198,7 @@ test("a project has members, a quota, a share and usage", async ({
   await logIn(context, admin);
   await page.goto("/fair-share?project=lab");
   await expect(row(page, "lab").getByRole("cell").first()).toHaveText("3");
-  await expect(row(page, "bob")).toContainText("%");
+  await expect(row(page, "bob")).toContainText(/nothing while idle.*%/);
   await checkPage(page);
   await link(page, "lab").click();
   await button(row(page, "bob"), "Remove").click();

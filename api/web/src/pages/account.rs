@@ -40,6 +40,7 @@ pub(super) fn facts(user: &User) -> Markup {
     ui::facts([
         ("User", html! { (user.name) }),
         ("Role", html! { (format::role(user.role)) }),
+        ("Default project", html! { (user.project()) }),
         ("Jobs run as", html! { (runs_as(user)) }),
         ("Groups", html! { (groups(user)) }),
         ("Home directory", html! { (user.home) }),

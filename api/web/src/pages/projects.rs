@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use api_types::problem::code;
-use api_types::projects::{MemberRequest, Project, ProjectList, QuotaStatus};
+use api_types::projects::{
+    DefaultProjectRequest, MemberRequest, Project, ProjectList, QuotaStatus,
+};
 use api_types::users::Role;
 use axum::Router;
 use axum::extract::Path;
@@ -26,6 +28,9 @@ use crate::ui::{self, Tone, field, quota};
 /// With more rows, the list is too expensive to be read again whenever a job changes: each row
 /// takes a request. It is then updated at most once a minute.
 const FOLLOWED_PROJECTS_MAX: usize = 5;
+
+/// The checkbox of the dialogs that add a member.
+pub(super) const DEFAULT_LABEL: &str = "Make it their default, so that their jobs count for it";
 
 static EDITOR: Editor = Editor {
     noun: "project",
@@ -157,7 +162,7 @@ async fn show(
     };
     let reset = format!("{}/reset-usage", EDITOR.url(&name));
     let actions = html! {
-        @if manages { (add_member_button(&name)) }
+        @if manages { (add_member_button(&name, is_admin)) }
         @if is_admin { (quota::reset_button(&reset, "project", &name)) (EDITOR.edit_link(&name)) }
     };
     Ok(
@@ -219,12 +224,20 @@ fn member_table(project: &Project, manages: bool, page: Option<usize>) -> Markup
     html! { (table) (pager) }
 }
 
-fn add_member_button(name: &str) -> Markup {
+fn add_member_button(name: &str, is_admin: bool) -> Markup {
     let roles = [("member", "Member"), ("manager", "Manager")];
     let fields = html! {
         (field::text("User", "user").required().autocomplete("off"))
         (field::select("Role", "role", roles, "member"))
         small { "Managers add and remove members, and see and cancel the project's jobs." }
+        @if is_admin {
+            (field::checkbox(DEFAULT_LABEL, "is_default", "true", true))
+        } @else {
+            p {
+                "Their jobs count for this project once they choose it, for example as their "
+                "default under Profile. Only administrators can do that for them."
+            }
+        }
     };
     let content = html! {
         (ui::form(&format!("{}/members", EDITOR.url(name)), "Add", fields))
@@ -245,6 +258,8 @@ enum MemberRole {
 struct MemberForm {
     user: String,
     role: MemberRole,
+    #[serde(default)]
+    is_default: bool,
 }
 
 async fn change_member(
@@ -269,8 +284,24 @@ async fn change_member(
     let manager = matches!(form.role, MemberRole::Manager);
     let call = session.api.put(&path).body(&MemberRequest { manager });
     call.send().await?;
-    let notice = format!("User {user} is now a {}.", role_name(manager));
+    let mut notice = format!("User {user} is now a {}.", role_name(manager));
+    if form.is_default {
+        notice += &match set_default(&session, user, &name).await {
+            Ok(()) => format!(" Their default project is {name}."),
+            Err(error) => format!(" Their default project is unchanged: {}.", error.0.detail),
+        };
+    }
     Ok(Redirect::to(EDITOR.url(&name)).notice(notice))
+}
+
+/// Sets the project of the jobs of a user that name none.
+pub(super) async fn set_default(session: &Session, user: &str, project: &str) -> Result<()> {
+    let request = DefaultProjectRequest {
+        project: project.into(),
+    };
+    let call = session.api.put(&["users", user, "default-project"]);
+    call.body(&request).send().await?;
+    Ok(())
 }
 
 async fn reset_usage(session: Session, Path(name): Path<String>) -> Result<Redirect> {

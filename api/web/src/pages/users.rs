@@ -2,6 +2,7 @@
 
 mod quota;
 
+use api_types::projects::{MemberRequest, ProjectList};
 use api_types::query::PageQuery;
 use api_types::users::token::TokenList;
 use api_types::users::{PasswordRequest, Role, User, UserList, UserRequest};
@@ -13,7 +14,7 @@ use notation::format;
 use notation::parse::update;
 use serde::Deserialize;
 
-use super::{account, tokens};
+use super::{account, disks, projects, tokens};
 use crate::api::{path, with_query};
 use crate::error::{Error, Result};
 use crate::form::{Form, Query, Redirect, parse_field};
@@ -45,22 +46,34 @@ async fn list(session: Session, Query(mut query): Query<PageQuery>) -> Result<Pa
                 td { a href=(url(&user.name)) { (user.name) } }
                 td { (format::role(user.role)) }
                 td { (login(user)) }
+                td { (user.project()) }
                 td { (account::runs_as(user)) }
                 td .wrap { (user.mail) }
             }
         }
     };
-    let columns = ["User", "Role", "Login", "Jobs run as", "Mail"];
+    let columns = [
+        "User",
+        "Role",
+        "Login",
+        "Default project",
+        "Jobs run as",
+        "Mail",
+    ];
     let body = html! {
         (ui::table("Users", &columns, &rows, "No users."))
         @if let Some(cursor) = &users.next_cursor {
             p { a href=(with_query("/admin/users", &[("cursor", cursor)])) { "Next page" } }
         }
     };
-    let fields = html! { (field::text("Name", "name").required()) (fields(None)) };
-    let form = ui::form("/admin/users", "Create", fields);
+    let projects: ProjectList = session.api.get(&["projects"]).json().await?;
+    let form = ui::form("/admin/users", "Create", creation_fields(&projects));
+    let actions = html! {
+        a .button href=(disks::PATH) { "Storage by person" }
+        (ui::dialog("create", "Create user", "Create a user", form))
+    };
     let page = Page::new("Users", body).command(["admin", "user", "list"]);
-    Ok(page.actions(ui::dialog("create", "Create user", "Create a user", form)))
+    Ok(page.actions(actions))
 }
 
 fn login(user: &User) -> Markup {
@@ -73,24 +86,60 @@ fn login(user: &User) -> Markup {
     }
 }
 
-fn fields(user: Option<&User>) -> Markup {
-    let text = |label, name, value: fn(&User) -> String| {
-        field::text(label, name).value(user.map(value).unwrap_or_default())
-    };
-    let roles = [Role::User, Role::Operator, Role::Admin].map(format::role);
-    let role = format::role(user.map_or(Role::User, |user| user.role));
+/// What a new person needs, with the rarer settings folded.
+fn creation_fields(projects: &ProjectList) -> Markup {
+    let open = projects.items.iter().filter(|project| !project.closed);
+    let names = open.map(|project| project.name.as_str());
+    let names = names.filter(|name| *name != "default");
+    let options = [("", "None")].into_iter();
+    let options = options.chain(names.map(|name| (name, name)));
+    let blank = User::default();
     html! {
         div .fields {
-            (field::select("Role", "role", roles.map(|role| (role, role)), role))
-            (text("User ID", "uid", |user| format::or_empty(user.uid)))
-            (text("Group ID", "gid", |user| format::or_empty(user.gid)))
+            (field::text("Name", "name").required().hint("For the login, such as ada."))
+            (field::text("Mail", "mail").hint("For notifications of jobs."))
         }
-        (text("More groups", "groups", account::groups).placeholder("2001,2002"))
-        (text("Home directory", "home", |user| user.home.clone()))
-        (text("Mail", "mail", |user| user.mail.clone()))
-        @if let Some(user) = user {
-            (field::checkbox("Disabled: cannot log in", "disabled", "true", user.disabled))
+        (field::select("Project", "project", options, ""))
+        (field::checkbox(projects::DEFAULT_LABEL, "is_default", "true", true))
+        (id_fields(&blank))
+        details {
+            summary { "Role, groups and home directory" }
+            div .form { (other_fields(&blank)) }
         }
+        p .muted { "The next page shows a first password, which you pass on." }
+    }
+}
+
+fn edit_fields(user: &User) -> Markup {
+    html! {
+        (id_fields(user))
+        (other_fields(user))
+        (field::text("Mail", "mail").value(&user.mail))
+        (field::checkbox("Disabled: cannot log in", "disabled", "true", user.disabled))
+    }
+}
+
+fn id_fields(user: &User) -> Markup {
+    html! {
+        div .fields {
+            (field::text("User ID", "uid").value(format::or_empty(user.uid)))
+            (field::text("Group ID", "gid").value(format::or_empty(user.gid)))
+        }
+        small {
+            "Jobs read and write files with these numbers, which " code { "id NAME" } " prints on "
+            "your file server. Without them, jobs run as the default user of the nodes, and the "
+            "cluster creates no personal folder in a volume."
+        }
+    }
+}
+
+fn other_fields(user: &User) -> Markup {
+    let roles = [Role::User, Role::Operator, Role::Admin].map(format::role);
+    let groups = field::text("More groups", "groups").value(account::groups(user));
+    html! {
+        (field::select("Role", "role", roles.map(|role| (role, role)), format::role(user.role)))
+        (groups.placeholder("2001,2002"))
+        (field::text("Home directory", "home").value(&user.home))
     }
 }
 
@@ -102,7 +151,7 @@ async fn show(session: Session, Path(name): Path<String>) -> Result<Page> {
     let edit = ui::form(
         &url(&name),
         "Save",
-        html! { (version) (fields(Some(&user))) },
+        html! { (version) (edit_fields(&user)) },
     );
     let actions = html! {
         a .button href=(with_query("/jobs", &[("user", &name)])) { "Jobs" }
@@ -137,6 +186,9 @@ struct UserForm {
     home: String,
     mail: String,
     disabled: bool,
+    /// The project that a new user joins.
+    project: Option<String>,
+    is_default: bool,
     /// Of the account as the form has shown it.
     version: String,
 }
@@ -162,7 +214,32 @@ async fn create(session: Session, Form(form): Form<UserForm>) -> Result<Page> {
     let call = session.api.put(&["users", name]).body(&form.request()?);
     call.send_if_absent(name).await?;
     let page = set_one_time_password(&session, name).await?;
-    Ok(page.command(["admin", "user", "create", name]))
+    let mut page = page.command(["admin", "user", "create", name]);
+    if let Some(project) = &form.project {
+        // The account exists, and its password is shown only now, so an error must not hide it.
+        let outcome = match join(&session, name, project, form.is_default).await {
+            Ok(()) => html! { p .alert.good { span {
+                "User " (name) " is a member of "
+                a href=(path(&["projects", project])) { (project) }
+                @if form.is_default { ", which is their default project" } "."
+            } } },
+            Err(error) => html! {
+                p { "The account exists, but its project " (project) " is not set up:" } (error)
+            },
+        };
+        page.body = html! { (outcome) (page.body) };
+        page = page.command(["project", "members", "add", project, name]);
+    }
+    Ok(page)
+}
+
+async fn join(session: &Session, name: &str, project: &str, is_default: bool) -> Result<()> {
+    let call = session.api.put(&["projects", project, "members", name]);
+    call.body(&MemberRequest { manager: false }).send().await?;
+    if is_default {
+        projects::set_default(session, name, project).await?;
+    }
+    Ok(())
 }
 
 async fn update(
