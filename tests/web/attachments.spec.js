@@ -125,6 +125,7 @@ test("a long sheet becomes an upload", async ({ page, user }) => {
     await attach(page, "Sample sheet", file("long.csv", `sample,note\n${rows.join("")}`));
     await saveAndOpenTemplate(page);
     await expect(attached(page)).toContainText(`${count / 1_000},000 rows`);
+    await page.getByText("More options").click();
     await page.getByText("Array of tasks").click();
     await field(page, "Only these indices").fill(`${count - 1}`);
     const task = `${await submit(page)}_${count - 1}`;
@@ -200,14 +201,18 @@ test("the form passes the cases of goctl and Python @short", async ({ page, user
   expect(listed.sort()).toEqual([...kept, ...Object.keys(rules)].sort());
 
   await page.goto("/submit");
-  await page.getByText("How to read the next sheet").click();
+  await page.getByText("Sheet options").click();
   for (const [index, [text, options, table]] of cases.sheets.entries()) {
-    for (const key of ["header_row", "separator", "keep"]) {
+    for (const key of ["header_row", "separator"]) {
       await page.locator(`#sheet-options [data-key=${key}]`).fill(`${options[key] ?? ""}`);
+    }
+    for (const box of await page.locator("#sheet-options [data-rule]").all()) {
+      await box.setChecked(options.keep === (await box.getAttribute("data-rule")));
     }
     await attach(page, "Sample sheet", file(`${index}.csv`, text));
     await expect(attached(page)).toContainText(`${index}.csv`);
     const [columns, ...rows] = table.split("/").map((row) => row.split("|"));
+    await expect(attached(page).getByRole("columnheader")).toHaveText(columns);
     const value = await attached(page).locator("input").getAttribute("value");
     for (const part of [columns, rows]) expect(value).toContain(JSON.stringify(part));
   }

@@ -10,7 +10,7 @@ const field = (page, label) => page.getByLabel(label, { exact: true });
 const button = (page, name) => page.getByRole("button", { name, exact: true });
 const script = (page) => page.getByRole("textbox", { name: "Script", exact: true });
 const jobFile = (page) => page.getByRole("textbox", { name: "Job file" });
-const unfold = (page, heading) => page.locator("summary", { hasText: heading }).click();
+const unfold = (page, heading) => page.locator("summary", { hasText: heading }).first().click();
 
 async function fill(page, values) {
   for (const [name, value] of Object.entries(values)) {
@@ -229,6 +229,7 @@ test.describe("without JavaScript", () => {
     await fill(page, { Image: IMAGE });
     await page.keyboard.press("Enter");
     await expect(page.locator("main > .alert")).toContainText("starts about now");
+    await unfold(page, "More options");
     await unfold(page, "Dependencies");
     await field(page, "Hold until I release it").check();
     await button(page, "Check").click();
@@ -279,4 +280,25 @@ test("a double click submits one job", async ({ page, user }) => {
   await page.waitForURL(/\/jobs\/\d+/);
   expect(await user.goctl("logs", "-f", "last")).toBe("hello");
   expect(await countJobs(user)).toBe(1);
+});
+
+test("a copy opens short, names what is folded, and has Submit in view @short", async ({ page, user }) => {
+  const id = await user.submit("true", "--hold", "--env", "DEPTH=30", "--tag", "rna");
+  await page.setViewportSize({ width: 375, height: 700 });
+  await page.goto(`/submit?from=${id}`);
+  await expect(page.locator("#verdict")).not.toBeEmpty();
+  await expect(button(page, "Submit")).toBeInViewport({ ratio: 1 });
+  await expect(page.locator("form.submit details[open]")).toHaveCount(0);
+  await expect(field(page, "Variables")).toBeHidden();
+  const more = page.locator("summary", { hasText: "More options" });
+  await expect(more).toContainText("Variables: DEPTH=30 · Tags: rna");
+  await checkPage(page);
+
+  await more.click();
+  await unfold(page, "Retries and stopping");
+  await fill(page, { Retries: "often" });
+  await expect(page.locator(".field-error")).toBeVisible();
+  await expect(more).toHaveText("More options");
+  await fill(page, { Retries: "" });
+  expect((await submit(page, user)).spec).toEqual((await user.api("GET", `/jobs/${id}`)).spec);
 });

@@ -25,6 +25,15 @@ document.addEventListener("htmx:afterSwap", () => {
     if (!label.control.ariaInvalid) continue;
     const note = { className: "field-error", textContent: message.slice(prefix.length) };
     label.after(Object.assign(document.createElement("small"), note));
-    label.closest("details")?.setAttribute("open", "");
+    for (const section of document.querySelectorAll(".submit details")) {
+      if (section.contains(label)) section.open = true;
+    }
+  }
+});
+
+// The values in the heading of a section would be outdated after a change in it.
+document.addEventListener("input", ({ target }) => {
+  for (const values of document.querySelectorAll(".submit summary > .values")) {
+    if (values.closest("details").contains(target)) values.remove();
   }
 });

@@ -19,13 +19,37 @@ use crate::ui::{self, resources};
 
 /// The name of the checkboxes.
 pub(super) const FIELD: &str = "attachment";
-/// The parameters of the API, and the options that messages name.
-const SHEET_OPTIONS: [(&str, &str); 4] = [
-    ("worksheet", "--worksheet"),
-    ("header_row", "--header-row"),
-    ("separator", "--separator"),
-    ("keep", "--sheet-keep"),
+/// How a sheet is read: the parameter of the API, its label, and a hint.
+const SHEET_OPTIONS: [(&str, &str, &str); 3] = [
+    ("worksheet", "Worksheet", "Its name or number"),
+    (
+        "header_row",
+        "Row with the column names",
+        "0 if there is none",
+    ),
+    (
+        "separator",
+        "Separator",
+        "One character, tab, space or none",
+    ),
 ];
+/// The values of the parameter `keep`, and their labels.
+const SHEET_RULES: [(&str, &str); 5] = [
+    ("comments", "Read lines that begin with # as rows"),
+    (
+        "row-numbers",
+        "Keep the row numbers that R or pandas has added",
+    ),
+    ("short-rows", "Accept rows with missing values"),
+    ("total", "Run a last row that looks like a total"),
+    (
+        "stored-values",
+        "Read numbers and dates as stored, not as shown",
+    ),
+];
+/// Rows and columns of a sheet that the form shows.
+const SHOWN_ROWS_MAX: usize = 4;
+const SHOWN_COLUMNS_MAX: usize = 8;
 /// Size of a sample sheet, in bytes.
 pub(super) const SHEET_BYTES_MAX: usize = 4 << 20;
 /// Size of a file that lists packages, in bytes.
@@ -178,14 +202,7 @@ pub(super) async fn fieldset(session: &Session, attachments: &[Attachment]) -> M
                 "one task for each row. An environment file, such as requirements.txt, installs "
                 "packages."
             }
-            details #sheet-options .needs-script {
-                summary { "How to read the next sheet" }
-                div .row {
-                    @for (key, option) in SHEET_OPTIONS {
-                        label { code { (option) } " " input type="text" data-key=(key); }
-                    }
-                }
-            }
+            (sheet_options())
             small .without-script { "Attaching needs JavaScript." }
             ul { @for attachment in attachments { (attachment.item(session, &[]).await) } }
             div #transfer .row hidden {
@@ -194,6 +211,35 @@ pub(super) async fn fieldset(session: &Session, attachments: &[Attachment]) -> M
                 button .small type="button" { "Stop" }
             }
             div #attachment-error {}
+        }
+    }
+}
+
+/// These fields are not sent with the form. `assets/js/sheet.js` joins the rules in `keep`.
+fn sheet_options() -> Markup {
+    html! {
+        details #sheet-options .needs-script {
+            summary { "Sheet options" }
+            div .form {
+                small { "They apply to the next sheet that you attach. Most sheets need none." }
+                div .fields { @for (key, label, hint) in SHEET_OPTIONS {
+                    div .field {
+                        label {
+                            span { (label) }
+                            input type="text" data-key=(key) placeholder="automatic";
+                        }
+                        // Messages name the option of `goctl`.
+                        small { (hint) br; "(--" (key.replace('_', "-")) ")" }
+                    }
+                } }
+                div { @for (rule, label) in SHEET_RULES {
+                    div { label .checkbox {
+                        input type="checkbox" value="" data-rule=(rule);
+                        span { (label) " " small { "(--sheet-keep " (rule) ")" } }
+                    } }
+                } }
+                input type="hidden" data-key="keep";
+            }
         }
     }
 }
@@ -240,6 +286,7 @@ impl Attachment {
                     input type="checkbox" name=(FIELD) value=(self.encode()) checked;
                     span { (text) }
                 }
+                @if let Attachment::Sheet(sheet) = self { (sheet.table()) }
                 @for note in notes { small .sentence { (note) } }
             }
         }
@@ -247,6 +294,27 @@ impl Attachment {
 }
 
 impl Sheet {
+    /// Its first rows, so that a wrong header or separator is seen. Empty if they are uploaded.
+    fn table(&self) -> Markup {
+        if self.rows.is_empty() || self.columns.is_empty() {
+            return html! {};
+        }
+        let names = self.columns.iter().take(SHOWN_COLUMNS_MAX);
+        let names = Vec::from_iter(names.map(|name| ui::line(name)));
+        let rows = html! {
+            @for row in self.rows.iter().take(SHOWN_ROWS_MAX) { tr {
+                @for cell in row.iter().take(SHOWN_COLUMNS_MAX) { td .clip { (ui::line(cell)) } }
+            } }
+        };
+        let columns = Vec::from_iter(names.iter().map(String::as_str));
+        html! {
+            (ui::table("First rows of the sheet", &columns, &rows, ""))
+            @if self.rows.len() > SHOWN_ROWS_MAX {
+                small { "The first " (SHOWN_ROWS_MAX) " rows are shown." }
+            }
+        }
+    }
+
     fn summary(&self) -> Markup {
         let variables = Vec::from_iter(self.columns.iter().map(|name| format!("${name:.64}")));
         html! {

@@ -66,9 +66,12 @@ pub(super) async fn show(session: Session, Path(id): Path<u64>) -> Result<Page> 
     };
     let page = Page::new(format!("Correct job {} · {}", job.id, job.name), body);
     let id = job.id.to_string();
-    Ok(page
-        .asset("attachments.js")
-        .command(["rerun", "--changed", &id, "--with-consumers"]))
+    Ok(page.asset("attachments.js").asset("sheet.js").command([
+        "rerun",
+        "--changed",
+        &id,
+        "--with-consumers",
+    ]))
 }
 
 /// Shows what would run, while the user edits the form.

@@ -11,12 +11,14 @@ use super::choices::Choices;
 use super::draft::{Draft, Mode};
 use super::fields::{self, Control, named};
 use crate::session::Session;
-use crate::ui::field;
+use crate::ui::{self, field};
 
 /// Patterns of allowed images that the hint names.
 const PATTERNS_MAX: usize = 5;
 /// The queue of a job that names none.
 const DEFAULT: &str = "default";
+/// Characters of a value in the heading of a folded section.
+const VALUE_CHARS_MAX: usize = 60;
 
 const SCRIPT_EXAMPLE: &str =
     "#!/bin/sh\n#GO --image debian:12 --cpu 2 --mem 4G --time 1h\necho hello";
@@ -74,37 +76,83 @@ impl Render for Editor<'_> {
         let resources = fields::ALL
             .iter()
             .filter(|input| input.field.section == RESOURCES);
-        let sections = fields::ALL
-            .chunk_by(|a, b| a.field.section == b.field.section)
-            .filter(|section| !section[0].field.section.heading.is_empty());
+        let mut sections: Vec<(&str, Vec<&Declaration>)> = Vec::new();
+        for section in fields::ALL.chunk_by(|a, b| a.field.section == b.field.section) {
+            let heading = section[0].field.section.heading;
+            if !heading.is_empty() {
+                let inputs = section.iter().copied().filter(is_folded);
+                sections.push((heading, inputs.collect()));
+            }
+        }
+        let places = html! {
+            (self.select(named("project"), projects.collect()))
+            (self.select(named("queue"), queues.collect()))
+        };
+        let has_places = choices.projects.len() > 1
+            || choices.queues.len() > 1
+            || !["", &choices.default_project].contains(&draft.get("project"))
+            || !["", DEFAULT].contains(&draft.get("queue"));
+        let mut folded = vec![named("args")];
+        folded.extend(sections.iter().flat_map(|(_, inputs)| inputs));
+        let more = html! {
+            div .fields { @if !has_places { (places) } (self.control(named("args"))) }
+            @for (heading, inputs) in &sections {
+                @let fields = html! { div .fields { @for it in inputs { (self.control(it)) } } };
+                (self.fold(heading, inputs, &fields))
+            }
+        };
         html! {
             div .fields.wide { (self.control(named("name"))) (self.image()) }
-            (field::text("Script", "script").value(draft.get("script")).rows(8))
+            (field::text("Script", "script").value(draft.get("script")).rows(12))
             @if draft.get("script").contains("#GO") { (self.control(named("no-directives"))) }
             @if has_command { (self.control(named("command"))) }
             (self.attachments)
             div .fields { @for input in resources { (self.control(input)) } }
-            div .fields {
-                (self.select(named("project"), projects.collect()))
-                (self.select(named("queue"), queues.collect()))
-                (self.control(named("args")))
-            }
+            @if has_places { div .fields { (places) } }
             (self.volumes())
             (self.secrets())
-            div {
-                @for section in sections {
-                    @let fields = section.iter().copied().filter(is_folded);
-                    details open[fields.clone().any(|input| !self.typed(input).is_empty())] {
-                        summary { (section[0].field.section.heading) }
-                        div .fields { @for input in fields { (self.control(input)) } }
-                    }
-                }
-            }
+            (self.fold("More options", &folded, &more))
         }
     }
 }
 
 impl Editor<'_> {
+    /// A folded section, whose heading names the values of its `inputs`. It is open only if one of
+    /// them is too long for that: a copied job has values in several, most of them defaults.
+    fn fold(&self, heading: &str, inputs: &[&Declaration], content: &Markup) -> Markup {
+        let (mut settings, mut is_open) = (Vec::new(), false);
+        for input in inputs {
+            if let Some(value) = self.value_in_words(input) {
+                is_open |= value.chars().count() > VALUE_CHARS_MAX;
+                let value = ui::clip(&value, VALUE_CHARS_MAX);
+                settings.push(format!("{}: {value}", input.field.label));
+            }
+        }
+        html! {
+            details open[is_open] {
+                summary {
+                    (heading)
+                    @if !settings.is_empty() { span .values { (settings.join(" · ")) } }
+                }
+                (content)
+            }
+        }
+    }
+
+    /// `None` if the field is empty.
+    fn value_in_words(&self, input: &Declaration) -> Option<String> {
+        let values = self.typed(input);
+        let first = *values.first()?;
+        Some(match fields::control(input) {
+            Control::Flag => "yes".into(),
+            Control::Choice(options) | Control::Flags(options) => {
+                let chosen = options.iter().find(|(value, _)| *value == first);
+                chosen.map_or(first, |(_, label)| label).into()
+            }
+            Control::Text | Control::Area | Control::Lines => values.join(", "),
+        })
+    }
+
     /// The values of a field, except those that [`Editor::volumes`] or [`Editor::secrets`] show.
     fn typed(&self, input: &Declaration) -> Vec<&str> {
         let mut values = self.draft.values(input);

@@ -36,11 +36,12 @@ pub(super) async fn page(
             (field::hidden("mode", draft.mode().name()))
             section .card aria-label="Job" { (tabs(draft.mode())) (editor) }
             div .stack {
-                section .card aria-label="Check and submit" { (buttons(draft)) }
-                (ui::card("The same with goctl", html! {
-                    div #equivalent .stack { (equivalent) }
-                }))
+                section .card.submit-bar aria-label="Check and submit" { (buttons(draft)) }
                 (ui::card("Templates", list(&templates.items)))
+                div .card { details {
+                    summary { "The same with goctl" }
+                    div #equivalent .stack { (equivalent) }
+                } }
                 (ui::card("From a file", upload()))
             }
         }
@@ -48,6 +49,7 @@ pub(super) async fn page(
     Page::new("Submit", body)
         .asset("submit.js")
         .asset("attachments.js")
+        .asset("sheet.js")
 }
 
 fn tabs(current: Mode) -> Markup {
