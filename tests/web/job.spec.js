@@ -298,12 +298,12 @@ test("dependencies are a live graph", async ({ page, user }) => {
     `${align} align`,
     `${report} report`,
   ]);
-  await expect(page.locator(".conditions")).toHaveText(`job ${first} must succeed not yet`);
+  await expect(page.locator(".conditions")).toHaveText(`Job ${first} must succeed: not yet.`);
   await checkPage(page);
   await user.goctl("cancel", `${first}`);
   const failed = "dependency failed";
   await expect(page.locator(".graph .state")).toHaveText(["cancelled", failed, failed]);
-  await expect(page.locator(".conditions .badge")).toHaveText("cannot be met");
+  await expect(page.locator(".conditions .badge")).toHaveText("no longer possible");
 });
 
 test("the graph of a task has the state of its array", async ({ page, user }) => {

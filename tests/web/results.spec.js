@@ -3,6 +3,7 @@
 import { execFileSync } from "node:child_process";
 import { chmodSync, mkdirSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
+import { IMAGE } from "./support/cluster.js";
 import { checkPage, confirm, expect, logIn, submitDialog, test, uniqueName } from "./support/test.js";
 
 const SVG = `<svg xmlns="http://www.w3.org/2000/svg" width="%s" height="9"/>`;
@@ -31,7 +32,9 @@ test("a report runs with its neighbours, and cannot use the web UI @short", asyn
   await page.goto(`/jobs/${await user.submit(script, "--wait")}`);
   await expect(page.locator("#results td.file-name")).toHaveText(["fig.svg", "report/index.html", "report/n.json", "report/js/a.js"]);
   await checkPage(page);
-  await link(page, "report/index.html").click();
+  await expect(page.locator("#actions .primary:visible")).toHaveText(["Open report"]);
+  await expect(page.locator(".suggested")).toHaveCount(0);
+  await link(page, "Open report").click();
   const report = page.frameLocator("iframe");
   await expect(report.locator("p")).toHaveText("42");
   await expect.poll(widths(report.locator("img"))).toEqual([7]);
@@ -57,8 +60,11 @@ test("an array has a gallery and one download, and is kept and shared @short", a
   const guest = await cluster.createUser(uniqueName("guest"));
   await submitDialog(page, "Share", { "Add users": guest.name });
   await expect(page.getByRole("definition").filter({ hasText: guest.name })).toBeVisible();
-  await submitDialog(page, "Keep", {});
-  await expect(page).toHaveURL("/storage");
+  await expect(page.locator("#results")).toContainText("1 failed task is not in the download.");
+  await submitDialog(page, "Keep", { Title: "Widths of three figures" });
+  await expect(page).toHaveURL("/results");
+  await expect(page.getByText("Widths of three figures").first()).toBeVisible();
+  await page.goto("/storage");
   await checkPage(page);
 
   await logIn(context, guest);
@@ -77,10 +83,56 @@ test("an array has a gallery and one download, and is kept and shared @short", a
   await page.goto("/storage");
   const kept = page.getByRole("table", { name: "Kept results" }).locator("tbody tr");
   await expect(kept).toHaveCount(1);
+  await expect(async () => {
+    await page.reload();
+    await expect(kept).toContainText(/All results, \d files/, { timeout: 1000 });
+  }).toPass();
+  await expect(kept).toContainText(new RegExp(`This deletes \\d kept files of jobs ${id} and \\d+\\.`));
   await confirm(kept, "Remove");
   await expect(page.getByText(/its repair \d+ loses its kept results/)).toBeVisible();
   await page.getByRole("button", { name: "Remove anyway" }).click();
   await expect(page.getByText("Nothing is kept.")).toBeVisible();
+});
+
+test("results say when they are deleted, and a guest opens the report", async ({ page, user, cluster, context }) => {
+  const script = "mkdir qc; echo '<p>notes' > a.html; echo '<p>all good' > qc/report.html";
+  const id = await user.submit(script, "--wait");
+  const job = await user.api("GET", `/jobs/${id}`);
+  const days = (await user.api("GET", `/nodes/${job.node}`)).retention_days;
+  await page.goto(`/jobs/${id}`);
+  const shown = await page.locator("#expiry time").getAttribute("datetime");
+  expect(Date.parse(shown)).toBe(Date.parse(job.finished_at) + days * 86_400_000);
+  await page.getByRole("button", { name: "Keep them" }).click();
+  await expect(page.getByRole("dialog")).toContainText(/Its files are deleted on \d+ \w+ \d{4}/);
+  await page.getByRole("button", { name: "Keep results" }).click();
+  await expect(page).toHaveURL("/results");
+  await page.goto(`/jobs/${id}`);
+  await expect(page.locator("#expiry")).toHaveText(/^Kept: All results, [^.]*\. $/);
+
+  const guest = await cluster.createUser(uniqueName("guest"));
+  await user.goctl("share", `${id}`, guest.name);
+  await logIn(context, guest);
+  await page.reload();
+  await link(page, "Open report").click();
+  await expect(page.frameLocator("iframe").locator("p")).toHaveText("all good");
+});
+
+test("the tables of all samples are shown as one, and caches come last @short", async ({ page, user }) => {
+  const script = `[ $GO_ENTRY != lung ] || exit 1; mkdir -p __pycache__ out; : > __pycache__/a.pyc
+    printf 'reads\\tlength\\n%s00\\t%s\\n' $GO_TASK_ID \${#GO_ENTRY} > out/stats.tsv`;
+  const entries = ["liver", "lung", "kidney"];
+  const { id } = await user.api("POST", "/jobs", { image: IMAGE, cpu: 0.1, script, entries });
+  await expect(user.goctl("wait", `${id}`)).rejects.toThrow();
+  await page.goto(`/jobs/${id}`);
+  await expect(page.locator("#results td.file-name")).toHaveText(["out/stats.tsv", "__pycache__/a.pyc"]);
+  await expect(page.locator("#results")).toContainText("1 failed sample is not in the download.");
+  await link(page, "out/stats.tsv").click();
+  await expect(page.getByRole("columnheader")).toHaveText(["Sample", "reads", "length", "File"]);
+  const cells = (sample) => page.getByRole("row", { name: sample }).getByRole("cell");
+  await expect(cells("liver")).toHaveText(["000", "5", /^Open/]);
+  await expect(cells("lung")).toHaveText(["", "", "failed"]);
+  await expect(cells("kidney")).toHaveText(["200", "6", /^Open/]);
+  await checkPage(page);
 });
 
 test("a volume is browsed, and a page in it cannot read the data beside it", async ({ page, user, cluster }) => {

@@ -66,6 +66,23 @@ pub(super) fn is_image(file: &str, size: u64) -> bool {
         )
 }
 
+/// True if pages show a file of this name as a table.
+pub(super) fn is_table(file: &str) -> bool {
+    matches!(&*extension(file), "csv" | "tsv")
+}
+
+/// True if a file of this name is a page, such as a report.
+pub(super) fn is_html(file: &str) -> bool {
+    matches!(&*extension(file), "html" | "htm")
+}
+
+/// The rows at the beginning of a table. Empty if the file cannot be read as one.
+pub(super) async fn rows(session: &Session, view: &View, file: &str) -> Vec<Vec<String>> {
+    let read = read(session, view, file).await.ok();
+    let rows = read.and_then(|(bytes, size)| cells(&bytes, size));
+    rows.unwrap_or_default()
+}
+
 pub(super) async fn render(session: &Session, view: &View, file: &str) -> Result<Markup> {
     let (bytes, size) = read(session, view, file).await?;
     let (url, name) = (view.url(file), file.rsplit('/').next().unwrap_or_default());
@@ -90,12 +107,7 @@ pub(super) async fn render(session: &Session, view: &View, file: &str) -> Result
         });
     }
     let is_cut = size > bytes.len() as u64;
-    let last_line = bytes
-        .iter()
-        .rposition(|byte| *byte == b'\n')
-        .filter(|_| is_cut);
-    let is_table = matches!(&*extension(file), "csv" | "tsv");
-    let rows = is_table.then(|| sheet::cells(&bytes[..last_line.unwrap_or(bytes.len())]));
+    let rows = is_table(file).then(|| cells(&bytes, size));
     let (content, is_shortened) = match rows.flatten() {
         Some(rows) => table(&rows),
         None if bytes.contains(&0) => return Ok(unavailable("This file is not text")),
@@ -107,6 +119,13 @@ pub(super) async fn render(session: &Session, view: &View, file: &str) -> Result
         }
         (content)
     })
+}
+
+/// The cells of the complete lines among the first bytes of a file.
+fn cells(bytes: &[u8], size: u64) -> Option<Vec<Vec<String>>> {
+    let last_line = bytes.iter().rposition(|byte| *byte == b'\n');
+    let end = last_line.filter(|_| size > bytes.len() as u64);
+    sheet::cells(&bytes[..end.unwrap_or(bytes.len())])
 }
 
 fn extension(file: &str) -> String {

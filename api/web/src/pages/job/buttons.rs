@@ -45,7 +45,7 @@ pub(super) async fn buttons(session: &Session, job: &Job) -> Markup {
             a #correct .button href={ "/jobs/" (job.id) "/correct" } { "Correct and run again" }
         }
         @if is_whole && (job.owner == session.name() || session.has_role(Role::Admin)) {
-            (super::results::access::dialogs(job))
+            (super::results::access::dialogs(session, job).await)
         }
         a #copy-job .button href={ "/submit?from=" (job.reference()) } { "Copy to new job" }
     }
@@ -223,5 +223,7 @@ fn rerun(session: &Session, job: &Job) -> Markup {
         (ui::form(&address(job, "rerun"), "Submit", fields))
         (command(job, &["rerun"], if only_failed { &["--failed"] } else { &[] }))
     };
-    dialog(job, "rerun", "Rerun", &content)
+    let has_succeeded = notation::rerun::joint_state(job) == JobState::Succeeded;
+    let dialog = dialog(job, "rerun", "Rerun", &content);
+    html! { div #rerun-button .suggested[!has_succeeded] { (dialog) } }
 }

@@ -90,24 +90,29 @@ pub(super) async fn show(session: Session, Path(id): Path<String>) -> Result<Pag
 fn conditions(dependency: &str, graph: &Graph) -> Markup {
     let condition = |text: &str| {
         let Some((kind, parent)) = text.split_once(':') else {
-            return html! { "no earlier job of this name and owner is active" };
+            return html! { "No earlier job of this name and owner may be active." };
         };
         let (id, minutes) = parent.split_once('+').unwrap_or((parent, ""));
-        let event = match kind {
-            "afterok" => "succeed",
-            "afternotok" => "finish without success",
-            "afterany" => "finish",
-            "aftercorr" => "succeed in the task with the same index",
-            _ => "start",
+        let (event, fact) = match kind {
+            "afterok" => ("succeed", "has succeeded"),
+            "afternotok" => ("finish without success", "has finished without success"),
+            "afterany" => ("finish", "has finished"),
+            "aftercorr" => ("succeed in the task with the same index", "has succeeded"),
+            _ => ("start", "has started"),
         };
         let parent = id
             .parse()
             .ok()
             .and_then(|id: u64| graph.jobs.get(&id)?.as_ref());
         html! {
-            "job " (id.parse::<u64>().map(job_link).unwrap_or_default()) " must " (event)
-            @if let Some(parent) = parent { " " (status(kind, parent)) }
-            @if !minutes.is_empty() { ", and then " (minutes) " minutes must pass" }
+            "Job " (id.parse::<u64>().map(job_link).unwrap_or_default()) " "
+            @match parent.map(|parent| obstacle(kind, parent)) {
+                Some(None) => (fact),
+                Some(Some((tone, text))) => { "must " (event) ": " (ui::badge(tone, text)) },
+                None => { "must " (event) },
+            }
+            "."
+            @if !minutes.is_empty() { " Then " (minutes) " minutes must pass." }
         }
     };
     let heading = if dependency.contains('?') {
@@ -126,25 +131,21 @@ fn conditions(dependency: &str, graph: &Graph) -> Markup {
     ui::card(heading, list)
 }
 
-/// Whether the job that a condition names has met it.
-fn status(kind: &str, parent: &Job) -> Markup {
+/// Why the job that a condition names has not met it. `None` if it has.
+fn obstacle(kind: &str, parent: &Job) -> Option<(Tone, &'static str)> {
     let has_succeeded = parent.state == JobState::Succeeded;
     let is_met = match kind {
         "after" if parent.started_at.is_some() => true,
-        "aftercorr" if !has_succeeded => return ui::badge(Tone::Neutral, "depends on the task"),
-        _ if !parent.state.is_finished() => return ui::badge(Tone::Warn, "not yet"),
+        "aftercorr" if !has_succeeded => return Some((Tone::Neutral, "depends on the task")),
+        _ if !parent.state.is_finished() => return Some((Tone::Warn, "not yet")),
         "afterok" => has_succeeded,
         "afternotok" if parent.state == JobState::DependencyFailed => {
-            return ui::badge(Tone::Neutral, "did not run");
+            return Some((Tone::Neutral, "did not run"));
         }
         "afternotok" => !has_succeeded,
         _ => true,
     };
-    if is_met {
-        ui::badge(Tone::Good, "met")
-    } else {
-        ui::badge(Tone::Bad, "cannot be met")
-    }
+    (!is_met).then_some((Tone::Bad, "no longer possible"))
 }
 
 impl Graph {

@@ -10,6 +10,7 @@ use api_types::jobs::{Attempt, Job, JobState};
 use axum::extract::Path;
 use maud::{Markup, html};
 use notation::efficiency::efficiency_of;
+use notation::kept::describe_in_words;
 use notation::life::Life;
 use notation::{format, outcome};
 use serde_json::Value;
@@ -33,7 +34,7 @@ pub(super) async fn show(session: Session, Path(id): Path<String>) -> Result<Pag
     let job = load(&session, &id).await?;
     let (output, results) = tokio::join!(
         Box::pin(output::cards(&session, &job)),
-        Box::pin(super::results::card(&session, &job))
+        Box::pin(super::results::overview(&session, &job))
     );
     let state = notation::rerun::joint_state(&job);
     let has_failed = state != JobState::Succeeded;
@@ -46,7 +47,7 @@ pub(super) async fn show(session: Session, Path(id): Path<String>) -> Result<Pag
         @if let Some(banner) = super::lineage::banner(&job) { (banner) }
         @if state == job.state && !is_repaired { (explanation::notices(&job)) }
         (explanation::why(&session, &job).await)
-        @if has_failed { (output) (results) } @else { (results) }
+        @if has_failed { (output) (results.card) } @else { (results.card) }
         @if !has_failed && state == job.state { (output) }
         @if has_failed || state == job.state {
             (Box::pin(explanation::diagnosis(&session, &job)).await)
@@ -62,6 +63,7 @@ pub(super) async fn show(session: Session, Path(id): Path<String>) -> Result<Pag
         (attempts(&session, &job))
     };
     let mut page = frame(&session, &job, Tab::Overview, ui::live("overview", content)).await;
+    page.actions = html! { (results.report_button) (page.actions) };
     if job.array.is_none() && !job.state.is_finished() {
         page = page.stream(format!("/jobs/{}/overview/live", job.reference()));
     }
@@ -159,7 +161,7 @@ fn details(job: &Job) -> Markup {
         ("Tags", tags),
         (
             "Kept",
-            html! { @if let Some(kept) = &lineage.kept { (notation::kept::describe(kept)) } },
+            html! { @if let Some(kept) = &lineage.kept { (describe_in_words(kept)) } },
         ),
         (
             "Checkpoints",

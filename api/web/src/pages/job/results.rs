@@ -1,6 +1,8 @@
 //! What a job has written: on its overview, and for an array one file across all its samples.
 
 pub(super) mod access;
+mod expiry;
+mod sample_table;
 mod written;
 
 use std::collections::BTreeMap;
@@ -15,6 +17,7 @@ use axum::response::Response;
 use axum::routing::get;
 use maud::{Markup, Render, html};
 use notation::format;
+use notation::outcome::{count_tasks, has_failed};
 use serde::Deserialize;
 use tokio::time::timeout;
 
@@ -25,7 +28,7 @@ use crate::api::with_query;
 use crate::error::Result;
 use crate::form::Query;
 use crate::page::Page;
-use crate::pages::preview::{View, is_image};
+use crate::pages::preview::{View, is_html, is_image};
 use crate::session::Session;
 use crate::ui;
 
@@ -35,6 +38,14 @@ const FIGURES_MAX: usize = 4;
 /// Tasks on one page of a gallery.
 const GALLERY_TASKS: usize = 60;
 const WORK: &str = "work";
+
+/// What the overview of a job shows of its results. Both parts may be empty.
+#[derive(Default)]
+pub(super) struct Overview {
+    pub(super) card: Markup,
+    /// The main button of a job that has succeeded and written an HTML report.
+    pub(super) report_button: Markup,
+}
 
 #[derive(Deserialize)]
 struct GalleryQuery {
@@ -49,11 +60,11 @@ pub(super) fn routes() -> Router {
 }
 
 /// The files that a finished job has written. For an array, those of one task stand for all.
-pub(super) async fn card(session: &Session, job: &Job) -> Markup {
+pub(super) async fn overview(session: &Session, job: &Job) -> Overview {
     let lineage = job.lineage.clone().unwrap_or_default();
     let has_others = job.array.is_some() && lineage.counts.is_some();
     if !job.state.is_finished() || job.started_at.is_none() && !has_others {
-        return html! {};
+        return Overview::default();
     }
     let kept = lineage.kept.iter().flat_map(|kept| {
         kept.paths
@@ -61,43 +72,46 @@ pub(super) async fn card(session: &Session, job: &Job) -> Markup {
             .filter(|path| *path != "." && !kept.empty_paths.contains(path))
     });
     let mut tops = Vec::from_iter(kept.map(|path| format!("{WORK}/{path}")));
-    let mut sections = Vec::new();
+    let (mut examples, mut problem) = (Vec::new(), html! {});
     match example(session, job, WORK).await {
-        Ok(None) => return html! {},
+        Ok(None) => return Overview::default(),
         Ok(Some(task)) => {
-            if let Some(problem) = &task.problem {
-                sections.push(html! { p .alert.warn { "Not all files can be read: " (problem) } });
+            if let Some(reason) = &task.problem {
+                problem = html! { p .alert.warn { "Not all files can be read: " (reason) } };
             }
-            sections.push(files(session, job, task).await);
+            examples.push(task);
             tops.insert(0, WORK.into());
         }
         Err(reason) => {
             for top in &tops {
                 match example(session, job, top).await {
-                    Ok(Some(task)) => sections.push(files(session, job, task).await),
-                    Ok(None) => {}
+                    Ok(task) => examples.extend(task),
                     Err(_) => break,
                 }
             }
-            let what = if sections.is_empty() {
+            let what = if examples.is_empty() {
                 "Its files"
             } else {
                 "Files that are not kept"
             };
-            sections.push(html! { p .muted { (what) " cannot be listed here: " (reason) } });
+            problem = html! { p .muted { (what) " cannot be listed here: " (reason) } };
         }
     }
-    let is_partial =
-        job.array.is_some() && notation::rerun::joint_state(job) != JobState::Succeeded;
-    let downloads = tops
-        .iter()
-        .filter(|_| job.array.is_some() || job.state == JobState::Succeeded);
+    let has_succeeded = match job.array {
+        Some(_) => notation::rerun::joint_state(job) == JobState::Succeeded,
+        None => job.state == JobState::Succeeded,
+    };
+    let report_button = html! { @if has_succeeded { (report_button(job, &examples)) } };
+    let has_samples = examples.iter().any(|task| task.sample.is_some());
+    if job.array.is_none() && !has_succeeded {
+        tops.clear();
+    }
     let base = format!("/jobs/{}/results", job.reference());
-    html! {
+    let card = html! {
         section #results .card {
             div .row.spread {
                 h2 { "Results" }
-                div .row { @for top in downloads {
+                div .row { @for top in &tops {
                     a .button href=(with_query(&base, &[("path", &**top), ("format", "zip")])) {
                         "Download " (top.strip_prefix("work/").unwrap_or("all"))
                     }
@@ -106,14 +120,72 @@ pub(super) async fn card(session: &Session, job: &Job) -> Markup {
             @if let Some(repair) = lineage.repaired_by.last() {
                 p { "Job " (job_link(*repair)) " is a repair. Downloads have the newest success." }
             }
-            @if is_partial {
-                p .alert.warn { "A download names the tasks without success in god.left-out." }
-            } @else if job.array.is_none() && job.state != JobState::Succeeded {
+            @if !has_succeeded && job.array.is_some() {
+                p .alert.warn { (left_out(job, has_samples)) }
+            } @else if !has_succeeded {
                 p .alert.warn { "It did not succeed, so its files may be incomplete or wrong." }
             }
-            @for section in sections { (section) }
+            (problem)
+            @for task in examples { (files(session, job, task).await) }
+            (expiry::line(session, job).await)
+        }
+    };
+    Overview {
+        card,
+        report_button,
+    }
+}
+
+/// Leads to the HTML file that is most likely the report. In an array, each task has its own.
+fn report_button(job: &Job, examples: &[Task]) -> Markup {
+    let files = examples
+        .iter()
+        .flat_map(|task| task.files.iter().map(move |file| (task, file)));
+    let pages = files.filter(|(_, file)| is_html(&file.path) && !is_byproduct(&file.path));
+    let report = pages.min_by_key(|(_, file)| report_rank(&file.path));
+    html! {
+        @if let Some((task, file)) = report {
+            @if job.array.is_some() {
+                a #open-report .button.primary href=(gallery_url(job.id, &file.path)) {
+                    "Open reports"
+                }
+            } @else {
+                a #open-report .button.primary href=(file_url(task.id, file)) { "Open report" }
+            }
         }
     }
+}
+
+/// Puts pages that are named like a report first, and then those in the fewest folders.
+fn report_rank(path: &str) -> (bool, usize, bool) {
+    let path = path.to_ascii_lowercase();
+    let is_index = path.ends_with("/index.html");
+    let is_named = is_index || path.contains("report");
+    (!is_named, path.matches('/').count(), !is_index)
+}
+
+/// True for hidden files and for the caches of interpreters, which nobody wants to open.
+fn is_byproduct(path: &str) -> bool {
+    path.contains("/.") || path.contains("/__pycache__/") || path.ends_with(".pyc")
+}
+
+/// Says how many tasks of an array have no result.
+fn left_out(job: &Job, has_samples: bool) -> String {
+    let counts = job.lineage.as_ref().and_then(|lineage| lineage.counts);
+    let unsuccessful = count_tasks(job, |state| state != JobState::Succeeded);
+    let count = counts.map_or(unsuccessful, |own| own.tasks.saturating_sub(own.succeeded));
+    let is_repairing = counts.is_some_and(|counts| counts.unfinished > 0);
+    let state = if is_repairing {
+        "failed or unfinished"
+    } else if unsuccessful > 0 && count_tasks(job, has_failed) == unsuccessful {
+        "failed"
+    } else {
+        "unsuccessful"
+    };
+    let noun = if has_samples { "sample" } else { "task" };
+    let verb = if count == 1 { " is" } else { "s are" };
+    let count = format::grouped(count);
+    format!("{count} {state} {noun}{verb} not in the download.")
 }
 
 /// The job, or the first successful task of an array that has files. Fails with a reason.
@@ -139,7 +211,7 @@ async fn example(session: &Session, job: &Job, path: &str) -> Result<Option<Task
 async fn files(session: &Session, job: &Job, mut task: Task) -> Markup {
     // A report comes before the many files that it loads.
     task.files
-        .sort_by_key(|file| (file.path.contains("/."), file.path.matches('/').count()));
+        .sort_by_key(|file| (is_byproduct(&file.path), file.path.matches('/').count()));
     let link = |file: &FileRecord| match job.array {
         Some(_) => gallery_url(job.id, &file.path),
         None => file_url(task.id, file),
@@ -204,9 +276,13 @@ async fn gallery(
     );
     let body = html! {
         div .row.spread { h2 { (name(path)) } a .button href=(zip) { "Download for all samples" } }
-        div .gallery { @for task in &tasks {
-            figure { (tile(task, &views)) figcaption { (label(task)) } }
-        } }
+        @if views.is_empty() {
+            (sample_table::render(&session, &tasks, path).await)
+        } @else {
+            div .gallery { @for task in &tasks {
+                figure { (tile(task, &views)) figcaption { (label(task)) } }
+            } }
+        }
         @if let Some(next) = next {
             p { a .button href={ (gallery_url(job.id, path)) "&from=" (next) } { "Next" } }
         }
@@ -226,26 +302,32 @@ fn tile(task: &Task, views: &BTreeMap<(u64, &str), View>) -> Markup {
         .or(task.files.first())
         .filter(|_| task.state.is_none())
     else {
-        let reason = task
-            .state
-            .or(task.problem.as_deref())
-            .unwrap_or("not written");
-        return html! { p .empty { (reason) } };
+        return html! { p .empty { (absence(task)) } };
     };
-    let index = task
-        .id
-        .task
-        .map(|index| format!("{index}/"))
-        .unwrap_or_default();
     let view = first_image(task).and_then(|image| views.get(&(task.id.job, image.path.as_str())));
     html! {
         a href=(file_url(task.id, file)) {
             @if let Some(view) = view {
-                img src=(view.url(&(index + &file.path))) loading="lazy" alt=(name(&file.path));
+                img src=(view.url(&path_in_view(task, &file.path))) loading="lazy"
+                    alt=(name(&file.path));
             } @else {
                 (name(&file.path)) " (" (format::size(file.size_bytes)) ")"
             }
         }
+    }
+}
+
+/// Why a task has no file to show.
+fn absence(task: &Task) -> &str {
+    let reason = task.state.or(task.problem.as_deref());
+    reason.unwrap_or("not written")
+}
+
+/// The view of an array has a folder for each task.
+fn path_in_view(task: &Task, path: &str) -> String {
+    match task.id.task {
+        Some(index) => format!("{index}/{path}"),
+        None => path.into(),
     }
 }
 

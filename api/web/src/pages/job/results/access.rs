@@ -4,12 +4,14 @@ use api_types::files::kept::KeepRequest;
 use api_types::files::share::GuestsRequest;
 use api_types::files::storage::LossList;
 use api_types::jobs::Job;
+use api_types::results::TitleRequest;
 use axum::Router;
 use axum::extract::Path;
 use axum::routing::{get, post};
 use maud::{Markup, html};
 use serde::Deserialize;
 
+use super::expiry;
 use crate::api::path;
 use crate::error::Result;
 use crate::form::{Form, Query, Redirect};
@@ -21,6 +23,7 @@ use crate::ui::{self, field};
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Fields {
+    title: String,
     paths: String,
     add: String,
     remove: Vec<String>,
@@ -35,9 +38,12 @@ pub(super) fn routes() -> Router {
 }
 
 /// The dialogs of a whole job, for its owner and for administrators.
-pub(in crate::pages::job) fn dialogs(job: &Job) -> Markup {
+pub(in crate::pages::job) async fn dialogs(session: &Session, job: &Job) -> Markup {
     let keep = html! {
+        (expiry::sentence(session, job).await)
         p { "Kept results stay until you remove them, with the logs, code and environment." }
+        (field::text("Title", "title").placeholder("optional")
+            .hint("The page Results lists and finds the job under this title."))
         (field::text("Files or folders", "paths").rows(2).value(".")
             .hint("One per line. A dot is all that the job has written."))
     };
@@ -55,7 +61,7 @@ pub(in crate::pages::job) fn dialogs(job: &Job) -> Markup {
     };
     html! {
         (dialog("keep", "Keep", "Keep results", keep))
-        (dialog("share", "Share", "Change guests", share))
+        (dialog("share", "Share", "Share", share))
     }
 }
 
@@ -64,6 +70,12 @@ async fn keep(
     Path(id): Path<String>,
     Form(form): Form<Fields>,
 ) -> Result<Redirect> {
+    // First, so that nothing is kept while the dialog shows an error.
+    if !form.title.trim().is_empty() {
+        let title = form.title.trim().into();
+        let call = session.api.put(&["jobs", &id, "title"]);
+        call.body(&TitleRequest { title }).send().await?;
+    }
     let request = KeepRequest {
         paths: split(&form.paths, &['\n']),
         remove: false,
@@ -74,7 +86,7 @@ async fn keep(
         .body(&request)
         .send()
         .await?;
-    Ok(Redirect::to("/storage"))
+    Ok(Redirect::to("/results").notice(format!("Job {id} is being kept.")))
 }
 
 async fn losses_of(session: &Session, id: &str) -> Result<LossList> {
@@ -134,7 +146,7 @@ async fn share(
         .body(&request)
         .send()
         .await?;
-    Ok(Redirect::to(path(&["jobs", &id])).notice("Saved. Guests find the job under Storage."))
+    Ok(Redirect::to(path(&["jobs", &id])).notice("Saved. Guests find the job under Results."))
 }
 
 fn split(text: &str, separators: &[char]) -> Vec<String> {
