@@ -260,7 +260,7 @@ test("a million tasks fit on a page, and one is cancelled", async ({ page, user 
   const id = await user.submit("true", "--array", "0-999999", "--hold");
   const response = await page.goto(`/jobs/${id}/tasks`);
   expect((await response.request().sizes()).responseBodySize).toBeLessThan(50_000);
-  const listed = page.getByRole("table", { name: "List of tasks" }).getByRole("link");
+  const listed = page.getByRole("table", { name: "List of tasks" }).locator("tbody").getByRole("link");
   await page.getByRole("link", { name: "Next page" }).click();
   await expect(listed.first()).toHaveText(`${id}_100`);
   await expect(listed).toHaveCount(100);

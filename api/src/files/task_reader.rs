@@ -349,6 +349,7 @@ pub(super) fn estimated_bytes(task: &Job) -> usize {
         &task.spec,
         &task.request,
         &task.result,
+        &task.fields,
         &task.entry,
         &task.tags,
         &task.message,

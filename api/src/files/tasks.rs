@@ -1,9 +1,12 @@
 //! Reads many tasks of an array in one request: their records, last lines, logs and files.
 
-use std::collections::BTreeSet;
+mod sweep;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use api_types::files::record::{FileRecord, TaskFilesQuery};
+use api_types::files::results::fields::Order;
 use api_types::jobs::tasks::{TASK_PAGE_MAX, TaskQuery};
 use api_types::jobs::{Job, JobPage};
 use axum::response::Response;
@@ -11,10 +14,12 @@ use bytes::Bytes;
 use model::JobRef;
 use model::files::kept::index::Omission;
 use model::files::record::{Extent, Position, RecordQuery, Tail};
+use model::jobs::index_set::IndexSet;
 use model::users::{Role, Scope};
 use results::read::{Audience, Reader, Request};
 use results::{Item, Kind, ReadError};
 
+use self::sweep::Sweep;
 use super::checksums::Checksums;
 use super::records::{Output, failure, require_version};
 use super::source::NOT_KEPT_REVISION;
@@ -43,7 +48,7 @@ const LAST_LINE_CHARS_MAX: usize = 300;
 /// The revision of the clients that get the targets of links, and the times of folders.
 const WHOLE_FOLDER_REVISION: u32 = 4;
 
-/// List the tasks of an array, by index.
+/// List the tasks of an array, by index or by a field.
 ///
 /// A job that is no array is its own only task.
 #[utoipa::path(
@@ -65,66 +70,155 @@ pub(crate) async fn list_tasks(
             "get further pages with `cursor`",
         ));
     }
-    let first = query.cursor.as_deref().map_or(Ok(0), str::parse);
+    let order = query.sort.as_deref().map(str::parse::<Order>).transpose();
+    let order = order.map_err(|message| Error::invalid("sort", message, "try -result.auc"))?;
+    if order.is_some() && query.full == Some(true) {
+        return Err(Error::invalid("sort", "excludes `full`", "omit one"));
+    }
+    let index = query.cursor.as_deref().filter(|_| order.is_none());
+    let first = index.map_or(Ok(0), str::parse);
     let first =
         first.map_err(|_| Error::invalid("cursor", "is not an index", "use `next_cursor`"))?;
     let _permit = caller.permit(&caller.service.admission.task_reads)?;
     let snapshot = caller.service.linearizable_snapshot().await?;
-    let selection = Selection {
-        indices: query.tasks.as_deref(),
-        states: query.state.as_deref(),
+    let listing = Listing {
+        caller: &caller,
+        snapshot: &snapshot,
+        id,
+        query: &query,
         first,
+        limit: limit as usize,
     };
-    let mut tasks = Tasks::select(&caller, &snapshot, id, selection).await?;
-    let view = if query.full == Some(true) {
-        View::Full
-    } else {
-        View::Basic
+    let page = match order {
+        Some(order) => Box::pin(listing.sorted_page(&order)).await?,
+        None => Box::pin(listing.page()).await?,
     };
+    Ok(snapshot.with(page))
+}
 
-    let deadline = Instant::now() + PAGE_TIME_MAX;
-    let mut page = JobPage::default();
-    let mut attempts = Vec::new();
-    let mut bytes = 0;
-    while let Some(index) = tasks.advance().await? {
-        let is_late = !page.items.is_empty() && Instant::now() > deadline;
-        if page.items.len() == limit as usize || bytes > PAGE_BYTES_MAX || is_late {
-            page.next_cursor = Some(index.to_string());
-            break;
+/// A request for a page of tasks.
+struct Listing<'a> {
+    caller: &'a Caller,
+    snapshot: &'a Snapshot,
+    id: JobRef,
+    query: &'a TaskQuery,
+    /// The lowest index.
+    first: u32,
+    limit: usize,
+}
+
+impl<'a> Listing<'a> {
+    async fn page(&self) -> Result<JobPage, Error> {
+        let mut sweep = self.select().await?;
+        let view = if self.query.full == Some(true) {
+            View::Full
+        } else {
+            View::Basic
+        };
+        let deadline = Instant::now() + PAGE_TIME_MAX;
+        let mut page = JobPage::default();
+        let mut attempts = Vec::new();
+        let mut bytes = 0;
+        while let Some(index) = sweep.advance().await? {
+            let is_late = !page.items.is_empty() && Instant::now() > deadline;
+            if page.items.len() == self.limit || bytes > PAGE_BYTES_MAX || is_late {
+                page.next_cursor = Some(index.to_string());
+                break;
+            }
+            let task = sweep.convert(index, view).await;
+            bytes += estimated_bytes(&task);
+            page.items.push(task);
+            attempts.push(started_attempt(&sweep));
         }
-        let mut task = tasks
-            .record
-            .to_api_as(&snapshot.data, caller.service.now(), view);
-        task.entry = tasks.sample(index).await;
-        bytes += estimated_bytes(&task);
-        page.items.push(task);
-        attempts.push(
-            tasks
-                .record
-                .attempt(None)
-                .ok()
-                .flatten()
-                .filter(|attempt| attempt.started),
-        );
+        page.fields = sweep.names.to_vec();
+        page.warnings = sweep.warnings();
+        self.add_last_lines(&sweep, &mut page.items, &attempts)
+            .await;
+        Ok(page)
     }
-    let wants_last_line = query.last_line == Some(true) && !tasks.record.shows_only_status;
-    if wants_last_line && require_version(&caller).is_ok() {
+
+    /// Reads all tasks for their order, and those of the page again. Both reads see one snapshot.
+    async fn sorted_page(&self, order: &Order) -> Result<JobPage, Error> {
+        let mut all = self.select().await?;
+        let ranking = all.sort(order).await?;
+        let mut page = JobPage {
+            fields: all.names.to_vec(),
+            warnings: all.warnings(),
+            ..JobPage::default()
+        };
+        if let Some(unknown) = all.names.unknown(&order.name) {
+            if !unknown.may_appear {
+                return Err(Error::invalid("sort", unknown.message, unknown.hint));
+            }
+            page.warnings.push(unknown.message);
+        }
+        let start = sweep::position(self.query.cursor.as_deref().unwrap_or("0"), &ranking)?;
+        let mut places = BTreeMap::new();
+        let mut bytes = 0;
+        for (place, task) in ranking.iter().enumerate().skip(start) {
+            if places.len() == self.limit || bytes > PAGE_BYTES_MAX {
+                page.next_cursor = Some(sweep::cursor_after(&ranking[..place]));
+                break;
+            }
+            bytes += task.bytes;
+            places.insert(task.index, place);
+        }
+
+        let mut sweep = self.select().await?;
+        sweep.retain(&IndexSet::from_iter(places.keys().copied()))?;
+        let mut attempts = Vec::new();
+        while let Some(index) = sweep.advance().await? {
+            page.items.push(sweep.convert(index, View::Basic).await);
+            attempts.push(started_attempt(&sweep));
+        }
+        self.add_last_lines(&sweep, &mut page.items, &attempts)
+            .await;
+        let place_of = |task: &Job| places.get(&task.task.unwrap_or(0)).copied();
+        page.items.sort_by_cached_key(place_of);
+        Ok(page)
+    }
+
+    async fn select(&self) -> Result<Sweep<'a>, Error> {
+        let selection = Selection {
+            indices: self.query.tasks.as_deref(),
+            states: self.query.state.as_deref(),
+            first: self.first,
+        };
+        let has_fields = self.query.fields == Some(true) || self.query.sort.is_some();
+        Sweep::select(self.caller, self.snapshot, self.id, selection, has_fields).await
+    }
+
+    async fn add_last_lines(
+        &self,
+        sweep: &Sweep<'_>,
+        tasks: &mut [Job],
+        attempts: &[Option<AttemptInfo>],
+    ) {
+        let is_wanted = self.query.last_line == Some(true) && !sweep.record().shows_only_status;
+        if !is_wanted || require_version(self.caller).is_err() {
+            return;
+        }
         let query = RecordQuery {
             logs: vec![LogStream::Stdout, LogStream::Stderr],
             tail: Some(LAST_LINES),
             ..RecordQuery::default()
         };
         let request = Request {
-            requester: caller.name().clone(),
-            owner: tasks.record.owner().clone(),
+            requester: self.caller.name().clone(),
+            owner: sweep.record().owner().clone(),
             path: String::new(),
             query,
             audience: Audience::User,
         };
-        let reader = Reader::new(&caller.service.results, request);
-        add_last_lines(reader, &mut page.items, &attempts).await;
+        let reader = Reader::new(&self.caller.service.results, request);
+        read_last_lines(reader, tasks, attempts).await;
     }
-    Ok(snapshot.with(page))
+}
+
+/// The last attempt of the current task, if it has started.
+fn started_attempt(sweep: &Sweep<'_>) -> Option<AttemptInfo> {
+    let attempt = sweep.record().attempt(None).ok().flatten();
+    attempt.filter(|attempt| attempt.started)
 }
 
 /// Read logs or files of many tasks in one stream.
@@ -301,7 +395,7 @@ impl Sink for Records {
     }
 }
 
-async fn add_last_lines(mut reader: Reader, tasks: &mut [Job], attempts: &[Option<AttemptInfo>]) {
+async fn read_last_lines(mut reader: Reader, tasks: &mut [Job], attempts: &[Option<AttemptInfo>]) {
     reader.set_open_timeout(crate::limits::LAST_LINE_TIMEOUT);
     let used_nodes = Vec::from_iter(BTreeSet::from_iter(
         attempts.iter().flatten().map(|attempt| attempt.node),

@@ -388,6 +388,7 @@ pub(crate) fn status_of(job: Job) -> Job {
         spec: None,
         request: None,
         last_line: None,
+        fields: None,
         sizing: None,
         omitted_attempts: job.omitted_attempts,
         reuse_prevented: Default::default(),

@@ -107,6 +107,7 @@ pub(crate) async fn list_jobs(
             .next
             .map(|next| pagination::cursor(next, &query, &caller.name().0)),
         active_total: count_active(&snapshot, &search),
+        ..JobPage::default()
     };
     Ok(snapshot.with(page))
 }

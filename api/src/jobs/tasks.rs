@@ -151,6 +151,12 @@ impl<'a> Tasks<'a> {
         self.unread.clone()
     }
 
+    /// Leaves out the other tasks, before the first [`Tasks::advance`].
+    pub(crate) fn retain(&mut self, indices: &IndexSet) -> Result<(), String> {
+        self.unread = self.unread.select(indices)?;
+        Ok(())
+    }
+
     async fn read_ahead(&mut self) -> Result<(), Error> {
         let indices = Vec::from_iter(self.unread.iter().take(READ_TASKS_MAX));
         self.unread = self

@@ -437,6 +437,7 @@ fn from_spec(
         schedule: spec.submitter.as_ref().and_then(|by| by.schedule.clone()),
         submitted_by_job: spec.lineage(id.job).nth(1).map(|job| job.0),
         last_line: None,
+        fields: None,
         kept_tasks: None,
         omitted_attempts: None,
         reuse_prevented: reuse_prevented(spec, view),

@@ -136,6 +136,10 @@ pub struct Job {
     /// The last line of its error output, or else of its output. Only set on request, in lists of
     /// tasks.
     pub last_line: Option<String>,
+    /// The columns of its row as `row.NAME`, and the values of its result as `result.NAME` or
+    /// `result.OUTER.INNER`. Only set on request, in lists of tasks. Guests get no columns.
+    #[schema(value_type = Option<Object>)]
+    pub fields: Option<std::collections::BTreeMap<String, serde_json::Value>>,
     /// What the cluster has chosen, for `auto_memory` and `auto_time`. Absent in lists.
     pub sizing: Option<Box<sizing::Sizing>>,
     /// How many of its tasks have failed and are kept for debugging. Their state is `running`.
@@ -410,4 +414,11 @@ pub struct JobPage {
     /// Number of matching jobs. Only set if the request selects active jobs only, and no filter but
     /// the owner.
     pub active_total: Option<u64>,
+    /// In a list of tasks with `fields`: the names of those of this page, or with `sort` of all
+    /// selected tasks. The columns of the sheet come first, in its order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fields: Vec<String>,
+    /// In such a list: why fields are missing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }

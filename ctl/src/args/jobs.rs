@@ -1,5 +1,6 @@
 //! Arguments of commands that list, show, follow and cancel jobs, and of `nodes` and `events`.
 
+use api_types::files::results::fields::Order;
 use api_types::history::usage::UsageBy;
 use api_types::jobs::overview::CountBy;
 use clap::Args;
@@ -85,6 +86,11 @@ pub struct Ps {
     /// condition: 'result.auc>0.9'. Repeatable
     #[arg(long = "where", value_name = "CONDITION")]
     pub conditions: Vec<String>,
+    /// Sort the tasks of the selected jobs by result.NAME, row.NAME, sample or task; descending
+    /// after a minus: -result.auc. These names, also as 'result.*', work in --columns too
+    #[arg(long, value_name = "FIELD", allow_hyphen_values = true)]
+    #[arg(conflicts_with_all = ["tree", "count_by"])]
+    pub sort: Option<Order>,
     /// Maximum number of jobs to show, 0 for all [default: 50]
     #[arg(short = 'n', long, value_name = "COUNT")]
     pub limit: Option<usize>,

@@ -3,10 +3,12 @@
 //! On a narrow terminal the least important columns are dropped first, then the last one is
 //! truncated. Other output is complete. For CSV see [`Column::csv`].
 
+use std::borrow::Cow;
+
 use unicode_width::UnicodeWidthChar;
 
 use super::View;
-use super::format::csv_line;
+use super::format::{csv_line, sanitize};
 use crate::error::CliError;
 
 /// Minimum width of a truncated last column; below that a column is dropped.
@@ -15,15 +17,23 @@ const LAST_COLUMN_MIN: usize = 16;
 /// A table column for items of type `T`.
 pub struct Column<T> {
     /// Name in `--columns`; in upper case, the header.
-    pub name: &'static str,
+    pub name: Cow<'static, str>,
     /// Right-aligned, for numbers.
     pub right: bool,
     /// Priority on a narrow terminal.
     pub priority: ColumnPriority,
     /// Formats the cell of an item.
-    pub render: fn(&T, &View) -> String,
+    pub render: Render<T>,
     /// Fields in CSV; empty to use `name` and `cell`.
     pub csv: Vec<CsvField<T>>,
+}
+
+/// The function that formats the cells of a column.
+pub enum Render<T> {
+    /// For a column that goctl defines.
+    Fixed(fn(&T, &View) -> String),
+    /// For a column that the items define. It gets the name of the column.
+    Named(fn(&T, &str) -> String),
 }
 
 /// A CSV field: its name and a function that formats it.
@@ -50,10 +60,10 @@ impl<T> Column<T> {
         cell: fn(&T, &View) -> String,
     ) -> Self {
         Column {
-            name,
+            name: Cow::Borrowed(name),
             right: false,
             priority,
-            render: cell,
+            render: Render::Fixed(cell),
             csv: Vec::new(),
         }
     }
@@ -65,10 +75,21 @@ impl<T> Column<T> {
         cell: fn(&T, &View) -> String,
     ) -> Self {
         Column {
-            name,
+            name: Cow::Borrowed(name),
             right: true,
             priority,
-            render: cell,
+            render: Render::Fixed(cell),
+            csv: Vec::new(),
+        }
+    }
+
+    /// Creates a left-aligned column whose name comes from the items.
+    pub fn named(name: String, priority: ColumnPriority, cell: fn(&T, &str) -> String) -> Self {
+        Column {
+            name: Cow::Owned(name),
+            right: false,
+            priority,
+            render: Render::Named(cell),
             csv: Vec::new(),
         }
     }
@@ -84,8 +105,18 @@ impl<T> Column<T> {
 
     /// Names the CSV field as in JSON, where that differs from the header.
     pub fn csv_name(self, name: &'static str) -> Self {
-        let render = self.render;
-        self.csv(name, render)
+        match self.render {
+            Render::Fixed(render) => self.csv(name, render),
+            Render::Named(_) => self,
+        }
+    }
+
+    /// Formats the cell of an item.
+    pub fn cell(&self, item: &T, view: &View) -> String {
+        match self.render {
+            Render::Fixed(render) => render(item, view),
+            Render::Named(render) => render(item, &self.name),
+        }
     }
 
     /// True if this is the name of the column or of one of its CSV fields.
@@ -93,11 +124,23 @@ impl<T> Column<T> {
         self.name == name || self.csv.iter().any(|(field, _)| *field == name)
     }
 
-    /// Returns the CSV fields.
-    fn fields(&self) -> Vec<CsvField<T>> {
+    /// Returns the names of the CSV fields.
+    fn csv_names(&self) -> Vec<String> {
         match self.csv[..] {
-            [] => vec![(self.name, self.render)],
-            _ => self.csv.clone(),
+            [] => vec![sanitize(&self.name)],
+            _ => self.csv.iter().map(|(name, _)| (*name).into()).collect(),
+        }
+    }
+
+    /// Formats the CSV fields of an item.
+    fn csv_cells(&self, item: &T, view: &View) -> Vec<String> {
+        match self.csv[..] {
+            [] => vec![self.cell(item, view)],
+            _ => self
+                .csv
+                .iter()
+                .map(|(_, field)| field(item, view))
+                .collect(),
         }
     }
 }
@@ -162,20 +205,15 @@ impl Layout<'_> {
             color: false,
             ..self.view
         };
-        let fields: Vec<CsvField<T>> = self
-            .selected(columns)?
-            .into_iter()
-            .flat_map(Column::fields)
-            .collect();
+        let selected = self.selected(columns)?;
         let mut text = String::new();
         if self.header {
-            let names = fields.iter().map(|(name, _)| (*name).to_owned());
+            let names = selected.iter().flat_map(|column| column.csv_names());
             text.push_str(&csv_line(names));
         }
         for item in items {
-            text.push_str(&csv_line(
-                fields.iter().map(|(_, field)| field(item, &view)),
-            ));
+            let cells = selected.iter().map(|column| column.csv_cells(item, &view));
+            text.push_str(&csv_line(cells.flatten()));
         }
         Ok(text)
     }
@@ -186,7 +224,7 @@ impl Layout<'_> {
             color: false,
             ..self.view
         };
-        let name = |item| format!("{}\n", (columns[0].render)(item, &view));
+        let name = |item| format!("{}\n", columns[0].cell(item, &view));
         items.iter().map(name).collect()
     }
 
@@ -203,9 +241,9 @@ impl Layout<'_> {
         for name in self.names {
             let name = name.strip_prefix('+').unwrap_or(name);
             let Some(column) = columns.iter().find(|column| column.has_name(name)) else {
-                let known: Vec<&str> = columns.iter().map(|column| column.name).collect();
+                let known: Vec<&str> = columns.iter().map(|column| &*column.name).collect();
                 return Err(CliError::usage(format!("unknown column `{name}`"))
-                    .hint(format!("columns: {}", known.join(","))));
+                    .hint(format!("columns: {}", sanitize(&known.join(",")))));
             };
             if !selected.iter().any(|other| other.name == column.name) {
                 selected.push(column);
@@ -215,10 +253,10 @@ impl Layout<'_> {
     }
 
     fn column_cells<T>(&self, items: &[T], column: &Column<T>) -> Vec<String> {
-        let header = self.header.then(|| column.name.to_uppercase());
+        let header = self.header.then(|| sanitize(&column.name).to_uppercase());
         let cells = items
             .iter()
-            .map(|item| plain(&(column.render)(item, &self.view)));
+            .map(|item| plain(&column.cell(item, &self.view)));
         header.into_iter().chain(cells).collect()
     }
 

@@ -35,6 +35,7 @@ mod secrets;
 mod selectors;
 mod simulate;
 mod slurm;
+mod sweeps;
 mod tls;
 mod usage;
 mod watch;

@@ -135,6 +135,15 @@ held = cluster.submit(image=image, script=ECHO, rows=long, hold=True)
 assert [(it.task, it.entry) for it in held.tasks()] == [(n, f"s{n}") for n in range(5001)]
 held.cancel()
 
+# A sweep is ranked by its results, and the task without one comes last.
+TRAIN = '[ $n = 0 ] || echo "{\\"auc\\": $n}" >$GO_RESULT'
+sweep = cluster.submit(image=image, script=TRAIN, rows=[{"n": n} for n in (0, 9, 10)])
+sweep.wait(check=True)
+table = sweep.table(sort="-result.auc")
+assert [(it["row.n"], it["result.auc"]) for it in table] == [("10", 10), ("9", 9), ("0", None)]
+assert list(table[0]) == ["job", "sample", "state", "row.n", "result.auc"], table
+assert table[0]["job"] == f"{sweep}_2"
+
 # The cluster reads included files too, and names their lines.
 write("software/requirements.txt", "numpy\n-r more.txt # tools\n")
 write("software/more.txt", "scipy\n\n--no-such-option\n")

@@ -1,5 +1,7 @@
 //! What jobs say about their own work: progress, summary, and filters on their results.
 
+pub mod fields;
+
 use std::cmp::Ordering;
 use std::str::FromStr;
 
@@ -7,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
+use self::fields::{Fields, RESULT_PREFIX};
 use crate::jobs::Job;
 
 /// Conditions of a [`ResultFilter`].
@@ -61,13 +64,16 @@ impl ResultFilter {
     pub fn matches(&self, job: &Job) -> bool {
         job.result
             .as_ref()
-            .is_some_and(|result| self.matches_value(result))
+            .is_some_and(|result| self.matches_value(result, job.fields.as_ref()))
     }
 
-    fn matches_value(&self, result: &Value) -> bool {
+    /// `fields` also has the names that contain a dot, such as R's `p.value`.
+    fn matches_value(&self, result: &Value, fields: Option<&Fields>) -> bool {
         self.0.iter().all(|condition| {
             let mut names = condition.path.split('.');
             let field = names.try_fold(result, |value, name| value.get(name));
+            let field =
+                field.or_else(|| fields?.get(&format!("{RESULT_PREFIX}{}", condition.path)));
             field.is_some_and(|field| {
                 condition
                     .accepted
@@ -93,7 +99,7 @@ impl FromStr for ResultFilter {
 }
 
 fn parse_condition(text: &str) -> Option<Condition> {
-    let text = text.trim().strip_prefix("result.")?;
+    let text = text.trim().strip_prefix(RESULT_PREFIX)?;
     let (path, rest) = text.split_at(text.find(['<', '>', '=', '!'])?);
     let (operand, accepted) = OPERATORS
         .into_iter()
@@ -137,7 +143,7 @@ mod tests {
             ("result.loss!=1", false),
         ] {
             let filter: ResultFilter = text.parse().unwrap();
-            assert_eq!(filter.matches_value(&result), expected, "{text}");
+            assert_eq!(filter.matches_value(&result, None), expected, "{text}");
         }
         for text in [
             "",

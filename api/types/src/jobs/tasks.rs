@@ -19,7 +19,8 @@ pub struct TaskQuery {
     /// Only these states, separated by commas. `any_failure` stands for all final states but
     /// `succeeded` and `cancelled`.
     pub state: Option<String>,
-    /// The lowest index: `next_cursor` of the previous page.
+    /// `next_cursor` of the previous page. A number is the lowest index, or with `sort` the number
+    /// of tasks to skip.
     pub cursor: Option<String>,
     /// Maximum number of tasks, from 1 to 5,000. A page may have fewer. Default: 1,000.
     pub limit: Option<u32>,
@@ -27,4 +28,12 @@ pub struct TaskQuery {
     pub full: Option<bool>,
     /// Read `last_line` from the nodes.
     pub last_line: Option<bool>,
+    /// Set `fields` of the tasks and of the page. A task that has succeeded in a later repair is
+    /// replaced by the task of that repair, also for `state`.
+    pub fields: Option<bool>,
+    /// Sort the selected tasks, at most 100,000, by `result.NAME`, `row.NAME`, `sample` or `task`;
+    /// after a `-` in descending order. Numbers precede texts, and tasks without a value come last.
+    /// Implies `fields`, and excludes `full`. A further page fails with 409 if the tasks before it
+    /// have changed their order.
+    pub sort: Option<String>,
 }

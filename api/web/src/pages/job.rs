@@ -14,6 +14,7 @@ mod markdown;
 mod overview;
 mod results;
 mod spec;
+mod task_export;
 mod task_table;
 mod tasks;
 mod terminal;
@@ -45,6 +46,7 @@ pub(super) fn routes() -> Router {
         .route("/jobs/{id}/usage", get(usage::show))
         .route("/jobs/{id}/usage/live", get(usage::follow))
         .route("/jobs/{id}/tasks", get(tasks::show))
+        .route("/jobs/{id}/tasks.csv", get(task_export::download))
         .route("/jobs/{id}/dependencies", get(dependencies::show))
         .route("/jobs/{id}/events", get(events::show))
         .route("/jobs/{id}/spec", get(spec::show))

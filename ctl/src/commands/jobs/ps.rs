@@ -1,6 +1,7 @@
 //! `ps`: list jobs.
 
 mod printer;
+mod sweep;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,6 +45,9 @@ pub async fn ps(session: &Session, args: Ps) -> Result<(), CliError> {
         return count(session, &query(session, &args)?, by).await;
     }
     columns.push(result_column(filter.is_some()));
+    if sweep::is_requested(&args, &session.output) {
+        return Box::pin(sweep::list(session, &args, filter.as_ref(), columns)).await;
+    }
     if !args.jobs.is_empty() {
         return Box::pin(selected(session, &args, filter.as_ref(), columns)).await;
     }
@@ -86,9 +90,7 @@ async fn selected(
     }
     let sample_at = columns.len();
     if !output.columns.is_empty() || selection.jobs.iter().any(|it| it.id.task.is_some()) {
-        let sample =
-            |job: &Job, _: &View| format::sanitize(job.entry.as_deref().unwrap_or_default());
-        columns.push(Column::left("sample", ColumnPriority::Wide, sample).csv_name("entry"));
+        columns.push(sample_column());
     }
     let mut printer = Printer::new(output);
     let mut tree = Vec::new();
@@ -216,6 +218,11 @@ fn query(session: &Session, args: &Ps) -> Result<JobQuery, CliError> {
 /// The conditions of `--where`, as the server expects them.
 fn conditions(args: &Ps) -> Option<String> {
     (!args.conditions.is_empty()).then(|| args.conditions.join(","))
+}
+
+fn sample_column() -> Column<Job> {
+    let sample = |job: &Job, _: &View| format::sanitize(job.entry.as_deref().unwrap_or_default());
+    Column::left("sample", ColumnPriority::Wide, sample).csv_name("entry")
 }
 
 fn result_column(is_filtered: bool) -> Column<Job> {

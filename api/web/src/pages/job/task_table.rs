@@ -1,5 +1,6 @@
-//! Tables of tasks with their sample, exit code and last line. Each takes one request.
+//! Tables of tasks with their sample, fields, exit code and last line. Each takes one request.
 
+use api_types::files::results::fields::{self, Order, ROW_PREFIX};
 use api_types::jobs::tasks::{ANY_FAILURE, TaskQuery};
 use api_types::jobs::{Job, JobPage};
 use maud::{Markup, html};
@@ -19,6 +20,17 @@ const GROUPS_MAX: usize = 10;
 const NAMED_TASKS_MAX: usize = 6;
 /// Characters of a sample in a group.
 const SAMPLE_CHARS_MAX: usize = 40;
+/// Columns of the rows that a table shows, and as many of the results.
+const SHOWN_FIELDS_MAX: usize = 12;
+
+/// Stands for an empty table.
+pub(super) const NO_TASKS: &str = "No such tasks.";
+
+/// A field that has a column.
+struct Field<'a> {
+    name: &'a str,
+    is_numeric: bool,
+}
 
 /// Reads tasks with their last lines, or without them if a node does not respond.
 pub(super) async fn read(session: &Session, job: u64, query: TaskQuery) -> Result<JobPage> {
@@ -39,26 +51,94 @@ pub(super) async fn read(session: &Session, job: u64, query: TaskQuery) -> Resul
     }
 }
 
-/// A row for each task.
-pub(super) fn table(tasks: &[Job]) -> Markup {
-    let has_samples = tasks.iter().any(|task| task.entry.is_some());
-    let rows = html! {
-        @for task in tasks {
-            @let url = format!("/jobs/{}", task.reference());
-            tr {
-                td { a href=(url) { (task.reference()) } }
-                @if has_samples { td .clip { (ui::line(task.entry.as_deref().unwrap_or(""))) } }
-                td { (ui::job_state(task.state)) }
-                (exit_code(task))
-                td .number data-label="ran" { (ui::run_time(task).unwrap_or_default()) }
-                (last_line(task))
+/// A row for each task. `sort_url` returns the address of the table in another order.
+pub(super) fn table(
+    page: &JobPage,
+    order: Option<&Order>,
+    sort_url: &dyn Fn(String) -> String,
+) -> Markup {
+    let tasks = &page.items;
+    if tasks.is_empty() {
+        return html! { p .empty { (NO_TASKS) } };
+    }
+    let shown = shown_fields(page, order);
+    let has_sample = |field: &Field<'_>| {
+        let value = |task| fields::value(task, field.name).and_then(|value| value.as_str());
+        tasks
+            .iter()
+            .all(|task| value(task) == task.entry.as_deref())
+    };
+    let has_samples = tasks.iter().any(|task| task.entry.is_some())
+        && (order.is_some_and(|order| order.name == "sample") || !shown.iter().any(has_sample));
+    let heading = |label: &str, name: &str, is_numeric: bool| {
+        let (state, arrow, sign) = match order.filter(|order| order.name == name) {
+            None => (None, "", ""),
+            Some(order) if order.is_descending => (Some("descending"), " ↓", ""),
+            Some(_) => (Some("ascending"), " ↑", "-"),
+        };
+        html! {
+            th .sortable.number[is_numeric] scope="col" aria-sort=[state] {
+                a href=(sort_url(format!("{sign}{name}"))) {
+                    (ui::line(label)) span aria-hidden="true" { (arrow) }
+                }
             }
         }
     };
-    let mut columns = vec!["Task"];
-    columns.extend(has_samples.then_some("Sample"));
-    columns.extend(["State", "#Exit code", "#Run time", "Last line"]);
-    html! { div .stacked { (ui::table("List of tasks", &columns, &rows, "No such tasks.")) } }
+    html! {
+        div #task-list .stacked {
+            div .table role="group" aria-label="List of tasks" tabindex="0" { table {
+                caption .hidden-label { "List of tasks" }
+                thead { tr {
+                    (heading("Task", "task", false))
+                    @if has_samples { (heading("Sample", "sample", false)) }
+                    th scope="col" { "State" }
+                    @for field in &shown { (heading(field.name, field.name, field.is_numeric)) }
+                    th .number scope="col" { "Exit code" }
+                    th .number scope="col" { "Run time" }
+                    th scope="col" { "Last line" }
+                } }
+                tbody { @for task in tasks { (task_row(task, has_samples, &shown)) } }
+            } }
+        }
+        @if shown.len() < page.fields.len() {
+            p .muted {
+                "These are " (shown.len()) " of " (page.fields.len()) " fields. The CSV has all."
+            }
+        }
+    }
+}
+
+/// The first fields of the rows and of the results, and the one by which the tasks are sorted.
+fn shown_fields<'a>(page: &'a JobPage, order: Option<&Order>) -> Vec<Field<'a>> {
+    let names = &page.fields;
+    let rows = names.partition_point(|name| name.starts_with(ROW_PREFIX));
+    let shown = names.iter().enumerate().filter(|(position, name)| {
+        position.checked_sub(rows).unwrap_or(*position) < SHOWN_FIELDS_MAX
+            || order.is_some_and(|order| order.name == **name)
+    });
+    let field = |(_, name): (usize, &'a String)| Field {
+        name,
+        is_numeric: fields::is_numeric(&page.items, name),
+    };
+    shown.map(field).collect()
+}
+
+fn task_row(task: &Job, has_samples: bool, shown: &[Field<'_>]) -> Markup {
+    html! {
+        tr {
+            td { a href={ "/jobs/" (task.reference()) } { (task.reference()) } }
+            @if has_samples { td .clip { (ui::line(task.entry.as_deref().unwrap_or(""))) } }
+            td { (ui::job_state(task.state)) }
+            @for field in shown {
+                td .clip.number[field.is_numeric] data-label=(ui::line(field.name)) {
+                    (ui::line(&fields::text(fields::value(task, field.name))))
+                }
+            }
+            (exit_code(task))
+            td .number data-label="ran" { (ui::run_time(task).unwrap_or_default()) }
+            (last_line(task))
+        }
+    }
 }
 
 /// The failed tasks of an array, with a row for each group of equal failures.

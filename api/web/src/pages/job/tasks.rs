@@ -43,8 +43,14 @@ pub(super) struct Window {
     failed: Option<bool>,
     from: Option<u64>,
     to: Option<u64>,
-    /// The index with which the table begins.
+    /// The index with which the table begins, or in a sorted one the number of tasks before it.
     cursor: Option<u32>,
+}
+
+/// The order of the table, as in the API: `-result.auc`.
+#[derive(Deserialize, Serialize)]
+pub(super) struct Sort {
+    pub(super) sort: Option<String>,
 }
 
 /// The indices `first`, `first + step` and so on.
@@ -67,53 +73,83 @@ pub(super) async fn show(
     session: Session,
     Path(id): Path<String>,
     Query(window): Query<Window>,
+    Query(sort): Query<Sort>,
 ) -> Result<Page> {
     let job = load(&session, &id).await?;
     let array = job.array.as_ref();
     let array = array.ok_or_else(|| Error::not_found(format!("job {id} is not an array")))?;
+    let table = Box::pin(table(&session, job.id, window, sort)).await;
     let content = html! {
         (states(&job))
         (ui::card(&heading(window), cells(job.id, window, &Grid::new(array, window))))
-        (table(&session, job.id, window).await.unwrap_or_else(|error| error.render()))
+        (table.unwrap_or_else(|error| error.render()))
     };
     let page = frame(&session, &job, Tab::Tasks, ui::live("tasks", content)).await;
     Ok(page.command(["show", &job.id.to_string()]))
 }
 
-async fn table(session: &Session, job: u64, window: Window) -> Result<Markup> {
-    let last = window.to.unwrap_or(u64::MAX).min(TASK_INDEX_MAX.into());
-    let first = window.from.max(window.cursor.map(u64::from)).unwrap_or(0);
-    if first > last {
-        return Ok(task_table::table(&[]));
-    }
-    let failures = (window.failed == Some(true)).then_some(ANY_FAILURE);
-    let query = TaskQuery {
-        tasks: window.to.map(|_| format!("{first}-{last}")),
-        state: window
-            .state
-            .map(JobState::as_str)
-            .or(failures)
-            .map(String::from),
-        cursor: Some(first.to_string()),
-        limit: Some(ROWS_PER_PAGE),
-        ..TaskQuery::default()
+async fn table(session: &Session, job: u64, window: Window, sort: Sort) -> Result<Markup> {
+    let Some(selected) = window.query() else {
+        return Ok(html! { p .empty { (task_table::NO_TASKS) } });
     };
-    let page = task_table::read(session, job, query).await?;
-    let next = page.next_cursor.and_then(|cursor| cursor.parse().ok());
-    let url = |cursor| address(job, Window { cursor, ..window });
+    let mut sort = sort.sort;
+    let mut query = TaskQuery {
+        cursor: window.cursor.map(|cursor| cursor.to_string()),
+        limit: Some(ROWS_PER_PAGE),
+        fields: Some(true),
+        sort: sort.clone(),
+        ..selected
+    };
+    let mut problems = Vec::new();
+    // A list that cannot be sorted is shown by index, and without its repairs if they are gone.
+    let page = loop {
+        match task_table::read(session, job, query.clone()).await {
+            Ok(page) => break page,
+            Err(error) if query.fields.is_none() => return Err(error),
+            Err(error) => problems.push(error),
+        }
+        if sort.take().is_some() {
+            (query.sort, query.cursor) = (None, None);
+        } else {
+            query.fields = None;
+        }
+    };
+    // A live page goes on at its position, also if the order has changed.
+    let next = page.next_cursor.as_deref();
+    let next = next.and_then(|cursor| cursor.split('.').next()?.parse().ok());
+    let url = |end: &str, cursor, sort| sorted_address(job, end, Window { cursor, ..window }, sort);
+    let sort_url = |sort| url("tasks", None, Some(sort));
+    let order = sort.as_deref().and_then(|sort| sort.parse().ok());
+    let has_repairs = page.items.iter().any(|task| task.id != job);
+    let lacks_tasks = page.items.is_empty() && (window.state.is_some() || window.failed.is_some());
     Ok(html! {
-        (task_table::table(&page.items))
-        @if window.cursor.is_some() || next.is_some() {
-            nav .row aria-label="Pages" {
-                @if window.cursor.is_some() { a .button href=(url(None)) { "First page" } }
-                @if next.is_some() { a .button rel="next" href=(url(next)) { "Next page" } }
+        @for problem in &problems { (problem) }
+        @for warning in &page.warnings { p .alert.warn { span .sentence { (warning) "." } } }
+        (task_table::table(&page, order.as_ref(), &sort_url))
+        @if has_repairs || lacks_tasks {
+            p .muted { "A repaired task is listed with the ID, state and values of its repair." }
+        }
+        nav .row aria-label="Pages" {
+            @if query.cursor.is_some() {
+                a .button href=(url("tasks", None, sort.clone())) { "First page" }
             }
+            @if next.is_some() {
+                a .button rel="next" href=(url("tasks", next, sort.clone())) { "Next page" }
+            }
+            a .button href=(url("tasks.csv", None, sort.clone())) { "Export CSV" }
         }
     })
 }
 
 fn address(job: u64, window: Window) -> String {
     with_query(&format!("/jobs/{job}/tasks"), &window)
+}
+
+fn sorted_address(job: u64, end: &str, window: Window, sort: Option<String>) -> String {
+    let address = with_query(&format!("/jobs/{job}/{end}"), &window);
+    let sort = with_query("", &Sort { sort });
+    let separator = if address.contains('?') { "&" } else { "?" };
+    address + &sort.replacen('?', separator, 1)
 }
 
 fn name(state: JobState) -> String {
@@ -198,6 +234,21 @@ fn cells(job: u64, window: Window, grid: &Grid) -> Markup {
         @if window != Window::default() {
             p { a href=(address(job, Window::default())) { "Show all tasks" } }
         }
+    }
+}
+
+impl Window {
+    /// Selects its tasks on all pages. `None` if its range is empty.
+    pub(super) fn query(self) -> Option<TaskQuery> {
+        let first = self.from.unwrap_or(0);
+        let last = self.to.unwrap_or(u64::MAX).min(TASK_INDEX_MAX.into());
+        let failures = (self.failed == Some(true)).then_some(ANY_FAILURE);
+        let state = self.state.map(JobState::as_str).or(failures);
+        (first <= last).then(|| TaskQuery {
+            tasks: self.from.or(self.to).map(|_| format!("{first}-{last}")),
+            state: state.map(String::from),
+            ..TaskQuery::default()
+        })
     }
 }
 

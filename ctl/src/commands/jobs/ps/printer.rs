@@ -7,7 +7,7 @@ use api_types::jobs::Job;
 use unicode_width::UnicodeWidthStr;
 
 use crate::error::CliError;
-use crate::output::table::{Column, ColumnPriority, Layout};
+use crate::output::table::{Column, ColumnPriority, Layout, Render};
 use crate::output::{Format, Output, View};
 
 /// Rows that are formatted at once.
@@ -58,7 +58,7 @@ impl<'a> Printer<'a> {
         let mut row = String::new();
         for (at, column) in columns.iter().enumerate() {
             if needs_all || column.priority != ColumnPriority::Wide {
-                let cell = (column.render)(&job, &output.view);
+                let cell = column.cell(&job, &output.view);
                 self.widths[at] = self.widths[at].max(width(&cell));
                 row.push_str(&cell);
             }
@@ -74,10 +74,10 @@ impl<'a> Printer<'a> {
         }
         let output = self.output;
         let columns = Vec::from_iter(columns.iter().zip(CELLS).map(|(column, render)| Column {
-            name: column.name,
+            name: column.name.clone(),
             right: column.right,
             priority: column.priority,
-            render,
+            render: Render::Fixed(render),
             csv: column.csv.iter().map(|(name, _)| (*name, render)).collect(),
         }));
         let layout = Layout {

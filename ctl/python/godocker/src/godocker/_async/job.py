@@ -7,7 +7,7 @@ from asyncio import sleep
 from collections.abc import AsyncIterator, Iterable
 from pathlib import Path
 from time import monotonic
-from typing import Literal, Self, Unpack
+from typing import Any, Literal, Self, Unpack
 
 import httpx
 
@@ -21,6 +21,7 @@ from ..rest.api.files import list_files
 from ..rest.api.jobs import cancel_job, list_tasks, show_job, wait_job
 from ..rest.types import UNSET, Unset
 from .download import Source, check_file, save
+from .origin import Origin, get_job
 from .plan import AsyncPlan, describe_changes, request_plan
 from .request import LocalInputs
 from .streams import LONG_POLL_SECONDS, LogStream, read_records
@@ -165,6 +166,8 @@ class AsyncJob:
         states: States = (),
         last_line: bool = False,
         full: bool = False,
+        fields: bool = False,
+        sort: str | None = None,
     ) -> AsyncIterator[models.Job]:
         """Yields the status of each task, by index. A job that is no array is its only task.
 
@@ -173,26 +176,65 @@ class AsyncJob:
             states: only tasks in these states
             last_line: set `last_line` to the end of the error output, or else of the output
             full: include the fields that lists omit, such as `spec`
+            fields: set `fields`, with names such as `row.lr` and `result.auc`; a repaired task
+                is replaced by that of its repair, and outdated results cause a warning
+            sort: `result.NAME`, `row.NAME`, `sample` or `task`, after a `-` in descending order;
+                implies `fields`, and excludes `full`
         """
+        if has_fields := fields or sort is not None:
+            await self._warn_if_outdated(indices)
+        warned: set[str] = set()
         state = ",".join(states)
         cursor: str | Unset = UNSET
         while True:
-            response = await list_tasks.asyncio_detailed(
-                str(self),
-                client=self._rest,
-                tasks=UNSET if indices is None else indices,
-                state=state or UNSET,
-                last_line=last_line,
-                full=full,
-                limit=PAGE_TASKS_MAX,
-                cursor=cursor,
-            )
-            page = parsed(response)
+            try:
+                response = await list_tasks.asyncio_detailed(
+                    str(self),
+                    client=self._rest,
+                    tasks=UNSET if indices is None else indices,
+                    state=state or UNSET,
+                    last_line=last_line,
+                    full=full,
+                    limit=PAGE_TASKS_MAX,
+                    cursor=cursor,
+                    fields=has_fields or UNSET,
+                    sort=UNSET if sort is None else sort,
+                )
+                page = parsed(response)
+            except ApiError as error:
+                if has_fields and "unknown field `" in error.detail:
+                    raise Error("this head is too old for fields and sort: upgrade it") from error
+                raise
+            for warning in set(page.warnings or []) - warned:
+                warned.add(warning)
+                logging.getLogger("godocker").warning("job %s: %s", self, warning)
             for task in page.items:
                 yield task
             if not page.next_cursor:
                 return
             cursor = page.next_cursor
+
+    async def table(
+        self, *, sort: str | None = None, indices: str | None = None, states: States = ()
+    ) -> list[dict[str, Any]]:
+        """Returns a dictionary for each task, for `pandas.DataFrame` or `csv.DictWriter`.
+
+        All have the same keys: `job`, `sample`, `state`, and the fields, such as `row.lr` and
+        `result.auc`. A value that a task lacks is None. For the arguments, see `tasks`.
+        """
+        rows: list[dict[str, Any]] = []
+        async for task in self.tasks(indices=indices, states=states, fields=True, sort=sort):
+            job = f"{task.id}_{task.task}" if isinstance(task.task, int) else f"{task.id}"
+            values = task.to_dict().get("fields") or {}
+            rows.append({"job": job, "sample": task.entry or None, "state": task.state, **values})
+        names = {name for row in rows for name in row if "." in name}
+        names_in_order = sorted(names, key=lambda name: (name.startswith("result."), name))
+        keys = ["job", "sample", "state", *names_in_order]
+        return [{key: row.get(key) for key in keys} for row in rows]
+
+    async def _warn_if_outdated(self, indices: str | None) -> None:
+        origin = Origin(self._http, await get_job(self._http, self.id), "")
+        await origin.warn_if_outdated(None, indices if self.task is None else str(self.task))
 
     async def task_logs(
         self,
