@@ -44,20 +44,7 @@ impl Command {
                 managed(Scope::Jobs, &change.user)
             }
             Command::ChangeSchedule(change) => own(Scope::Jobs, &change.user),
-            Command::ChangeResults(results) => match results.change {
-                ResultsChange::Keep(_)
-                | ResultsChange::Share { .. }
-                | ResultsChange::Withdraw(_)
-                | ResultsChange::Trim(_)
-                | ResultsChange::ReleaseInputs
-                | ResultsChange::RemoveCheckpoints
-                | ResultsChange::SetTitle(_)
-                | ResultsChange::Read(_)
-                | ResultsChange::Edit => own(Scope::Jobs, &results.user),
-                ResultsChange::Release | ResultsChange::Unshare(_) => {
-                    managed(Scope::Jobs, &results.user)
-                }
-            },
+            Command::ChangeResults(results) => for_results(&results.change, &results.user),
             Command::SetDefaultProject(user, _) => managed(Scope::Account, user),
             Command::PutTemplate(template) => own(Scope::Jobs, &template.user),
             Command::RemoveTemplate(remove) => own(Scope::Jobs, &remove.user),
@@ -139,6 +126,21 @@ impl Command {
             | Command::SetClusterVersion(_) => return None,
         };
         Some(permission)
+    }
+}
+
+fn for_results<'a>(change: &ResultsChange, user: &'a UserName) -> Permission<'a> {
+    match change {
+        ResultsChange::Keep(_)
+        | ResultsChange::Share { .. }
+        | ResultsChange::Withdraw(_)
+        | ResultsChange::Trim(_)
+        | ResultsChange::ReleaseInputs
+        | ResultsChange::RemoveCheckpoints
+        | ResultsChange::SetTitle(_)
+        | ResultsChange::Read(_)
+        | ResultsChange::Edit => own(Scope::Jobs, user),
+        ResultsChange::Release | ResultsChange::Unshare(_) => managed(Scope::Jobs, user),
     }
 }
 

@@ -41,7 +41,7 @@ impl CommandGenerator {
             (5, _) => Command::RemoveTemplate(RemoveTemplate { user, name }),
             (11, _) => samples::put_analysis(user, self.rng.choose(["default", "lab"])),
             _ if state.template(&user, &name).is_none() => samples::put_template(user),
-            (6..10, Some(schedule)) => Command::AdvanceSchedule(Box::new(AdvanceSchedule {
+            (6..=9, Some(schedule)) => Command::AdvanceSchedule(Box::new(AdvanceSchedule {
                 user,
                 name,
                 revision: LogIndex(schedule.revision.0 - self.rng.choose([0, 0, 0, 1])),
