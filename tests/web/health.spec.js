@@ -62,7 +62,7 @@ test("nodes and volumes show their free space, and people what they store", asyn
     expect(Math.abs(disk.available_bytes - bavail * bsize)).toBeLessThan(2 ** 32);
   }
   expect(await admin.goctl("nodes")).not.toContain("DISK");
-  expect(await admin.goctl("nodes", "-o", "wide")).toMatch(/DISK-FREE\n.* [\d.]+[MGT]\n/);
+  expect(await admin.goctl("nodes", "--columns", "+disk-free")).toMatch(/DISK-FREE\n.* [\d.]+[MGT]\n/);
 
   await page.goto("/");
   await expect(page.locator(".disks")).toContainText(/Volume data[\d.]+\w free of/);

@@ -99,7 +99,7 @@ fn optional_columns(nodes: &[Node]) -> [Column<Node>; 3] {
 }
 
 fn disk_column() -> Column<Node> {
-    Column::right("disk-free", ColumnPriority::Wide, |node: &Node, _| {
+    Column::right("disk-free", ColumnPriority::Named, |node: &Node, _| {
         format::or_empty(node.disk.map(|disk| format::size(disk.available_bytes)))
     })
     .csv("disk_available_bytes", |node, _| {

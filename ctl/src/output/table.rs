@@ -50,6 +50,8 @@ pub enum ColumnPriority {
     Low,
     /// Shown only with `-o wide`, `-o csv` or `--columns`.
     Wide,
+    /// Shown only with `--columns`, so that the wide table and CSV keep their released columns.
+    Named,
 }
 
 impl<T> Column<T> {
@@ -235,6 +237,7 @@ impl Layout<'_> {
             selected.extend(
                 columns
                     .iter()
+                    .filter(|c| c.priority != ColumnPriority::Named)
                     .filter(|c| self.wide || c.priority != ColumnPriority::Wide),
             );
         }
