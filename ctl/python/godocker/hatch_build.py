@@ -27,6 +27,7 @@ SYNC_NAMES = {
     "AsyncHTTPTransport": "HTTPTransport",
     "AsyncJob": "Job",
     "AsyncPlan": "Plan",
+    "AsyncRun": "Run",
     "aclose": "close",
     "aiter_bytes": "iter_bytes",
     "anext": "next",

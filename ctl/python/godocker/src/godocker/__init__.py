@@ -3,12 +3,14 @@
 from ._async.cluster import AsyncCluster
 from ._async.job import AsyncJob
 from ._async.plan import AsyncPlan
+from ._async.run import AsyncRun
 from ._config import Config
 from ._records import LogPart
 from ._responses import is_finished, parsed
 from ._sync.cluster import Cluster
 from ._sync.job import Job
 from ._sync.plan import Plan
+from ._sync.run import Run
 from .errors import (
     ApiError,
     ConfigError,
@@ -26,6 +28,7 @@ __all__ = [
     "AsyncCluster",
     "AsyncJob",
     "AsyncPlan",
+    "AsyncRun",
     "Cluster",
     "Config",
     "ConfigError",
@@ -38,6 +41,7 @@ __all__ = [
     "LogPart",
     "Missing",
     "Plan",
+    "Run",
     "UnavailableError",
     "is_finished",
     "parsed",

@@ -2,7 +2,7 @@
 
 import logging
 import uuid
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Iterable, Mapping
 from typing import Self, Unpack
 
 import httpx
@@ -15,8 +15,10 @@ from .._study import script_digest
 from ..rest import AuthenticatedClient, models
 from ..rest.api.jobs import cancel_jobs, list_jobs
 from ..rest.types import UNSET, Unset
+from .form import Filling, Value, find_analysis
 from .job import AsyncJob
 from .request import LocalInputs, complete
+from .run import AsyncRun
 from .transport import Failover
 from .upload import PathName
 
@@ -112,6 +114,65 @@ class AsyncCluster:
     def job(self, id: int, task: int | None = None) -> AsyncJob:
         """Returns a job or a task of an array, without checking that it exists."""
         return AsyncJob(self._http, self.rest, id, task)
+
+    async def analyses(self) -> list[models.Analysis]:
+        """Lists the analyses that you can run, with their forms and what they reach."""
+        response = await self._http.get("/api/v1/analyses")
+        return models.AnalysisList.from_dict(response.json()).items
+
+    async def run_analysis(
+        self,
+        analysis: str | models.Analysis,
+        *,
+        files: Iterable[PathName] = (),
+        samples: Iterable[Mapping[str, Value]] | None = None,
+        sheet: PathName | None = None,
+        values: Mapping[str, Value] | None = None,
+        title: str | None = None,
+        project: str | None = None,
+    ) -> AsyncRun:
+        """Starts a run of an analysis. Give one of `files`, `samples` and `sheet`.
+
+        A file is a path on this computer, or `"VOLUME:PATH"`.
+
+        Args:
+            analysis: `NAME` or `AUTHOR/NAME`; an item of `analyses` runs only in that version
+            files: they become samples by their names, with paired reads in one row
+            samples: for each one, its `sample` and its other columns
+            sheet: a file with these rows, which names files as paths beside it
+            values: those of the fields
+            title: what to call the run in your results
+            project: one of those to which the analysis is offered
+        """
+        found = await find_analysis(self._http, analysis)
+        request = {"version": found["version"], "title": title, "project": project}
+        filling = Filling(self._http, {"form": found["form"], "request": request})
+        await filling.add(files, samples, sheet, values)
+        started = await filling.submit(f"/api/v1/analyses/{found['author']}/{found['name']}/runs")
+        return self.run(started["id"])
+
+    def run(self, id: int) -> AsyncRun:
+        """Returns a run of an analysis, without checking that it exists."""
+        return AsyncRun(self._http, id, self.job)
+
+    async def results(
+        self, search: str = "", *, kind: str = "kept"
+    ) -> AsyncIterator[models.ListedResult]:
+        """Lists your `kept`, `recent` or `shared` results, the newest first.
+
+        All words of `search` must be in the title, the name, the tags or the samples.
+        """
+        query = {"search": search, "kind": kind}
+        while True:
+            response = await self._http.get("/api/v1/results", params=query)
+            page = models.ResultPage.from_dict(response.json())
+            if page.unreadable:
+                logging.getLogger("godocker").warning("the samples of some jobs cannot be read")
+            for result in page.items:
+                yield result
+            if not page.next_cursor:
+                return
+            query["cursor"] = page.next_cursor
 
     async def jobs(
         self,

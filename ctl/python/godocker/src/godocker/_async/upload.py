@@ -174,14 +174,14 @@ async def _send_folder(http: httpx.AsyncClient, folder: Folder) -> str:
     with tempfile.TemporaryDirectory() as copies:
         for _ in range(ROUNDS_MAX):
             try:
-                return await _send_listed(http, folder)
+                return await send_listed(http, folder)
             except InputError:
                 if not await call_in_thread(lambda: folder.copy_changed(copies)):
                     raise
-        return await _send_listed(http, folder)
+        return await send_listed(http, folder)
 
 
-async def _send_listed(http: httpx.AsyncClient, folder: Folder) -> str:
+async def send_listed(http: httpx.AsyncClient, folder: Folder) -> str:
     archive = await call_in_thread(lambda: Archive(folder))
     if len(archive) > PARTS_MAX:
         raise InputError(f"uploads: this is too much for one upload; {folder.remedy()}")
