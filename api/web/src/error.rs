@@ -85,7 +85,8 @@ impl Render for Error {
     fn render(&self) -> Markup {
         let problem = &self.0;
         let field = |error: &FieldError| {
-            html! { li { code { (error.field) } " " (error.message) ". " (error.hint) } }
+            let (message, hint) = (with_code(&error.message), with_code(&error.hint));
+            html! { li { code { (error.field) } " " (message) "; " (hint) } }
         };
         html! {
             div .alert.bad role="alert" {

@@ -26,7 +26,7 @@ export class SampleTable {
 
   set(rows) {
     this.rows = rows;
-    this.invalid = new Set();
+    this.invalid = new Map();
     this.render();
   }
 
@@ -38,10 +38,16 @@ export class SampleTable {
     document.querySelector("#samples tr:last-child input").focus();
   }
 
-  /** Marks the rows that these errors of the head begin with. */
-  markErrors(places) {
-    const numbers = places.map((place) => place.match(/^Row (\d+) /)?.[1]).filter(Boolean);
-    this.invalid = new Set(numbers.map((number) => this.rows[number - 1]));
+  /** Marks the cells that these errors of the head begin with, such as `Row 2 (lung), Reads`. */
+  markErrors(errors) {
+    this.invalid = new Map();
+    for (const error of errors) {
+      const row = this.rows[error.match(/^Row (\d+)/)?.[1] - 1];
+      if (!row) continue;
+      const column = this.fields.findIndex(({ name, label }) =>
+        [" ", ":"].some((end) => error.includes(`, ${label ?? name}${end}`)));
+      this.invalid.set(row, [...this.invalid.get(row) ?? [], Math.max(column, 0)]);
+    }
     this.render();
   }
 
@@ -73,9 +79,8 @@ export class SampleTable {
       const cell = line.appendChild(element("td"));
       cell.dataset.label = label;
       cell.append(control);
-      if (column > 0) continue;
-      const cause = this.causes.get(row[0]);
-      if (cause || this.invalid.has(row)) control.ariaInvalid = "true";
+      const cause = column === 0 && this.causes.get(row[0]);
+      if (cause || this.invalid.get(row)?.includes(column)) control.ariaInvalid = "true";
       if (cause) cell.append(element("small", { textContent: cause }));
     }
     const properties = { type: "button", textContent: "Remove" };

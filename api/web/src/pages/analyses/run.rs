@@ -150,7 +150,7 @@ fn explanation(task: &RunTask) -> Markup {
             p .sentence.muted {
                 (cause) ". "
                 @if task.state.is_finished() && !task.id.is_empty() {
-                    a href={ "/jobs/" (task.id) "/log" } { "Show the log" }
+                    a .underlined href={ "/jobs/" (task.id) "/log" } { "Show the log" }
                 }
             }
         }
@@ -209,7 +209,9 @@ async fn actions(session: &Session, run: &Run) -> Markup {
                 div #cancel-action { (ui::confirmation(&address("cancel"), "Cancel", "this run",
                     html! { p { "You can go on later with Correct and run again." } })) }
             } @else {
-                div #delete-action { (ui::dialog("delete", "Delete", "Delete this run?", deletion)) }
+                div #delete-action {
+                    (ui::dialog("delete", "Delete", "Delete this run?", deletion))
+                }
             }
         }
     }
