@@ -31,6 +31,7 @@ macro_rules! subjects {
 
 subjects! {
     accidents: accidents;
+    analyses: analyses;
     checkpoints: checkpoints;
     corrections: corrections;
     environments: environments;

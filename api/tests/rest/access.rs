@@ -425,6 +425,15 @@ const ROWS: &[Row] = &[
     ),
     ("GET", "/keys", "/keys", "", Users),
     ("POST", "/keys", "/keys", KEY, Users),
+    ("GET", "/analyses", "/analyses", "", Users),
+    ("GET", "/results", "/results?kind=recent", "", Users),
+    (
+        "POST",
+        "/samples:arrange",
+        "/samples:arrange",
+        r#"{"samples":[]}"#,
+        Users,
+    ),
     ("GET", "/templates", "/templates", "", Users),
     (
         "PUT",
@@ -604,7 +613,17 @@ const TIMEOUTS: &str = concat!(
 );
 
 /// Operations that succeed only once or need other setup. They are tested elsewhere.
-const ONCE: [(&str, &str); 35] = [
+const ONCE: [(&str, &str); 45] = [
+    ("GET", "/analyses/{author}/{name}"),
+    ("PUT", "/analyses/{author}/{name}"),
+    ("DELETE", "/analyses/{author}/{name}"),
+    ("POST", "/analyses/{author}/{name}/runs"),
+    ("GET", "/runs/{id}"),
+    ("DELETE", "/runs/{id}"),
+    ("DELETE", "/runs/{id}/inputs"),
+    ("GET", "/runs/{id}/form"),
+    ("POST", "/runs/{id}/corrections"),
+    ("PUT", "/jobs/{id}/title"),
     ("GET", "/stored-images:archive"),
     ("DELETE", "/jobs/{id}/kept/inputs"),
     ("DELETE", "/jobs/{id}/checkpoints"),

@@ -190,9 +190,11 @@ async fn confined_job_sees_only_the_status_of_an_unrelated_job() {
     let private = json!({"env": {"KEY": "hidden"}, "argv": ["true", "hidden"]});
     let other = id(running(&head, private).await);
     let entries = job(&json!({"entries": ["hidden"], "compat": "slurm", "env": {"A": "hidden"}}));
-    head.request("alice", "POST", "/jobs", &entries)
-        .await
-        .expect(201);
+    let rows = job(&json!({"columns": ["hidden"], "rows": [["hidden"]]}));
+    for array in [entries, rows] {
+        let response = head.request("alice", "POST", "/jobs", &array).await;
+        response.expect(201);
+    }
     let own = running(&head, json!({})).await;
     for path in [
         "/jobs",
@@ -203,6 +205,7 @@ async fn confined_job_sees_only_the_status_of_an_unrelated_job() {
     ]
     .into_iter()
     .chain(["/jobs/2/tasks?full=true&last_line=true", "/jobs?ids=1,2_0"])
+    .chain(["/jobs/2/tasks?sort=sample", "/jobs/3/tasks?fields=true"])
     {
         let text = call(&head, own, &format!("GET {path}"), "")
             .await
@@ -281,6 +284,9 @@ async fn confined_job_has_only_listed_operations_and_its_own_volumes() {
     )
     .await;
     for line in [
+        "GET /analyses",
+        "POST /analyses/alice/qc/runs",
+        "GET /results",
         "GET /templates",
         "PUT /templates/t",
         "GET /schedules",

@@ -8,6 +8,7 @@ mod support;
 mod workload;
 
 mod access;
+mod analyses;
 mod arrays_and_dependencies;
 mod confinement;
 mod credentials;

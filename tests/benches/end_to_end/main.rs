@@ -8,6 +8,7 @@
 //!     make bench PROFILE=test                 the profile that tests use
 //!     BENCH=submit,failover make bench        only these benchmarks, without a report
 //!     HISTORY_TASKS=100000 make bench         a smaller history than 5,000,000 tasks
+//!     KEPT_JOBS=2000 make bench               search fewer kept jobs than 20,000
 //!     PLAN_SAMPLES=10000 make bench           correct a smaller study than one of 100,000
 //!     READ_TASKS=500 make bench               arrays of 500 and 5,000 tasks, not ten times that
 //!     SAMPLES=300 make bench                  no study of 3,000 samples
@@ -17,6 +18,7 @@
 //!
 //! The results are printed. A full run also writes them to `target/bench/report.json`.
 
+mod analyses;
 mod apps;
 mod array_reads;
 mod arrays;
@@ -51,7 +53,7 @@ use tests::cluster::{Cluster, Layout};
 use tokio::runtime::Runtime;
 
 /// The benchmarks, in order.
-const PARTS: [&str; 23] = [
+const PARTS: [&str; 24] = [
     "plan",
     "start",
     "throughput",
@@ -70,6 +72,7 @@ const PARTS: [&str; 23] = [
     "reads",
     "results",
     "corrections",
+    "analyses",
     "volume",
     "images",
     "gpus",
@@ -157,6 +160,9 @@ fn main() -> anyhow::Result<()> {
     }
     if is_selected("corrections") {
         corrections::measure(&mut bench.report)?;
+    }
+    if is_selected("analyses") {
+        analyses::measure(&mut bench)?;
     }
     if is_selected("workers") {
         workers::measure(&mut bench.report)?;

@@ -1,0 +1,108 @@
+//! Tests of analyses: who sees them, and what their runs get.
+
+use serde_json::{Value, json};
+
+use crate::support::{TestHead, TestResponse};
+
+const PATH: &str = "/analyses/alice/qc";
+
+async fn set_members(head: &TestHead, members: &[&str]) {
+    let body = json!({"members": members}).to_string();
+    let response = head.request("admin", "PUT", "/projects/lab", &body).await;
+    assert!(response.status.is_success());
+}
+
+async fn offer(head: &TestHead, request: Value) -> TestResponse {
+    let form = json!({"title": "QC", "fields": [{"name": "NOTE"}], "report": "report"});
+    let body = json!({"form": form, "steps": [{"request": request}], "projects": ["lab"]});
+    head.request("alice", "PUT", PATH, &body.to_string()).await
+}
+
+async fn start(head: &TestHead, user: &str, version: &Value) -> TestResponse {
+    let body = json!({"version": version, "values": {"NOTE": "$(id)"}}).to_string();
+    head.request(user, "POST", &format!("{PATH}/runs"), &body)
+        .await
+}
+
+/// Alice offers an analysis to Bob. Also returns its version.
+async fn prepare() -> (TestHead, Value) {
+    let head = TestHead::new().await;
+    head.apply(model::Command::SetClusterVersion(4)).await;
+    set_members(&head, &["alice", "bob"]).await;
+    let offered = offer(&head, json!({"script": "echo $NOTE >report"})).await;
+    let version = offered.expect(201)["version"].clone();
+    (head, version)
+}
+
+#[tokio::test]
+async fn only_current_members_see_and_run_an_analysis() {
+    let (head, version) = prepare().await;
+    let count = async |user, path| {
+        let list = head.request(user, "GET", path, "").await.expect(200);
+        list["items"].as_array().unwrap().len()
+    };
+    assert_eq!(count("bob", "/analyses").await, 1);
+    assert_eq!(count("alice", "/templates").await, 0);
+    let withdrawn = head.request("bob", "DELETE", PATH, "").await;
+    withdrawn.expect_status(403);
+
+    set_members(&head, &["alice"]).await;
+    for user in ["bob", "op"] {
+        assert_eq!(count(user, "/analyses").await, 0);
+        head.request(user, "GET", PATH, "").await.expect_status(404);
+        start(&head, user, &version).await.expect_status(404);
+    }
+    let withdrawn = head.request("admin", "DELETE", PATH, "").await;
+    withdrawn.expect_status(204);
+}
+
+#[tokio::test]
+async fn run_is_the_members_job_without_calls() {
+    let (head, version) = prepare().await;
+    let id = start(&head, "bob", &version).await.expect(200)["id"].clone();
+    let path = format!("/jobs/{id}");
+    let job = head.request("bob", "GET", &path, "").await.expect(200);
+    assert_eq!([&job["owner"], &job["project"]], ["bob", "lab"]);
+    let request = &job["request"];
+    assert_eq!(request["no_api"], true);
+    assert_eq!(request["env"]["NOTE"], "$(id)");
+    assert_eq!(request["script"], "echo $NOTE >report");
+
+    let correction = json!({"version": version}).to_string();
+    for (method, end, body) in [
+        ("GET", "", ""),
+        ("GET", "/form", ""),
+        ("POST", "/corrections", &*correction),
+        ("DELETE", "/inputs", ""),
+        ("DELETE", "", ""),
+    ] {
+        let path = format!("/runs/{id}{end}");
+        let response = head.request("alice", method, &path, body).await;
+        response.problem(404, "NOT_FOUND");
+    }
+    let path = format!("/jobs/{id}/title");
+    let renamed = head.request("alice", "PUT", &path, r#"{"title":"x"}"#);
+    renamed.await.problem(404, "NOT_FOUND");
+}
+
+#[tokio::test]
+async fn run_has_the_version_that_its_form_showed() {
+    let (head, version) = prepare().await;
+    let changed = offer(&head, json!({"script": "rm -r ."})).await.expect(200);
+    start(&head, "bob", &version).await.expect_status(409);
+    start(&head, "bob", &changed["version"]).await.expect(200);
+}
+
+#[tokio::test]
+async fn option_that_the_form_cannot_show_is_refused() {
+    let (head, _) = prepare().await;
+    for (option, value) in [
+        ("secrets", json!([{"name": "key"}])),
+        ("mail_user", json!("alice@example.org")),
+        ("full_api", json!(true)),
+    ] {
+        let refused = offer(&head, json!({"script": "true", option: value})).await;
+        let text = refused.expect(422).to_string();
+        assert!(text.contains("not allowed in an analysis"), "{text}");
+    }
+}
