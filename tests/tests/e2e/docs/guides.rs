@@ -15,6 +15,7 @@ use crate::slapd::{READER_PASSWORD, Slapd};
 
 /// The pages whose examples need a cluster of their own.
 const PIPELINES: &str = "user/pipelines.md";
+const ANALYSES: &str = "user/analyses.md";
 const IMAGES: &str = "user/images.md";
 const KEEP: &str = "user/keep.md";
 const KEEP_ON: &str = "user/keep-on.md";
@@ -26,7 +27,8 @@ fn guide(dir: &str) -> anyhow::Result<String> {
     let links = contents.split("](").skip(1);
     let links = links.filter_map(|link| link.split(')').next());
     let pages = links.filter(|link| {
-        link.starts_with(dir) && ![MULTI_NODE, PIPELINES, KEEP, KEEP_ON, IMAGES].contains(link)
+        let with_own_cluster = [MULTI_NODE, PIPELINES, ANALYSES, KEEP, KEEP_ON, IMAGES];
+        link.starts_with(dir) && !with_own_cluster.contains(link)
     });
     let pages: anyhow::Result<Vec<String>> = pages
         .filter(|link| *link != PLUGINS)
@@ -167,6 +169,14 @@ fn multi_node_examples_work_as_shown() -> anyhow::Result<()> {
 #[test]
 fn pipeline_examples_work_as_shown() -> anyhow::Result<()> {
     run_page(&start(1, 2, "process", &[])?, PIPELINES)
+}
+
+#[test]
+fn analysis_examples_work_as_shown() -> anyhow::Result<()> {
+    let cluster = start(1, 1, "process", &[])?;
+    cluster.goctl(&["admin", "project", "set", "lab"])?;
+    cluster.goctl(&["project", "members", "add", "lab", "admin"])?;
+    run_page(&cluster, ANALYSES)
 }
 
 #[test]
