@@ -134,3 +134,22 @@ print_results() {
         fail "$input_reads reads in the input, but $output_reads in all.bam"
     log "$input_reads reads in the input, $output_reads in all.bam"
 }
+
+# --- The same pipeline as an analysis ---
+
+# Offers it to a project, and runs it on one lane.
+offer_analysis() {
+    local run job expected counted
+    mkdir analysis
+    cp genome.fa "$here/analysis.yaml" "$here/align.sh" "$here/report.sh" analysis
+    goctl admin project set lab >/dev/null 2>&1
+    goctl project members add lab admin >/dev/null
+    (cd analysis && show template set align --batch analysis.yaml --upload . --share lab)
+    run=$(goctl analysis run align --quiet lanes/L1_1.fq lanes/L1_2.fq 2>"$RUN/run.err") ||
+        fail "the run did not start: $(cat "$RUN/run.err")"
+    show analysis status --timeout "${JOB_SECONDS}s" --wait "$run" || fail "the run has failed"
+    job=$(goctl analysis status "$run" -o json | jq .report.job)
+    expected=$(($(cat lanes/L1_?.fq | wc -l) / 4))
+    counted=$(goctl files get "$job" work/report/reads.tsv - | awk '$1 == "L1" { print $2 }')
+    [ "$counted" = "$expected" ] || fail "lane L1 has $expected reads, but its report has $counted"
+}

@@ -14,7 +14,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 cd "$here/../.."
 export PATH=$PATH:/usr/sbin:/sbin
 
-STEPS=9
+STEPS=10
 
 step=0
 start_step() {
@@ -125,14 +125,16 @@ prepare_machine() {
 
 # Prints commands to try next, on this cluster if it keeps running.
 print_next_steps() {
-    local keep=$1
+    local keep=$1 lanes="the demo's lanes"
     if [ "$keep" = yes ]; then
+        lanes=$RUN/data/lanes
         printf '   %s\n' "The cluster is running. In another terminal:" "" \
             "export GOCTL_CONFIG=$GOCTL_CONFIG PATH=\$PATH:$(dirname "$GOCTL")"
     else
         printf '   %s\n' "make demo ARGS=--keep        # keeps the cluster running; then:"
     fi
     printf '   %s\n' "goctl open                   # the web UI" \
+        "  # there, choose Analyses, and drop the files of $lanes onto the form" \
         "goctl nodes" "goctl ps --finished" "goctl show $MERGE_JOB" \
         "goctl logs $ALIGN_JOB" \
         "goctl run --image godocker/bowtie2:1 --pull never -- samtools --version" "" \
@@ -176,6 +178,8 @@ main() {
     restart_killed_head
     start_step "results"
     print_results
+    start_step "offer the pipeline to the lab, as an analysis with a form"
+    offer_analysis
     start_step "try next"
     print_next_steps "$keep"
     [ "$keep" = no ] || wait_for_interrupt
