@@ -144,6 +144,7 @@ fn analysis_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(analyses::status::show_run, corrections::remove_run))
         .routes(routes!(corrections::show_run_form))
         .routes(routes!(corrections::correct_run))
+        .routes(routes!(corrections::cancel_run))
         .routes(routes!(corrections::remove_run_inputs))
         .routes(routes!(files::result_list::list_results))
         .routes(routes!(files::result_list::put_title))

@@ -140,7 +140,13 @@ def test_run_keeps_its_version_and_repeats_only_what_has_changed(bench):
 
     assert bench.titles("LUNG", "organs") == ["kept Organs"]
     assert bench.titles("lung", user="alice") == []
+    refused = bench.goctl("analysis", "correct", run, "extra.fq", code=2).stderr
+    assert "the field `EXTRA` has" in refused
+    bench.goctl("results", "--title", run, "Renamed")
+    bench.goctl("share", bench.status(run)["report"]["job"], "eve")
+    assert bench.titles("renamed", user="eve") == ["shared Renamed"]
     bench.goctl("analysis", "delete", run, "--yes")
+    assert bench.titles("renamed", user="eve") == []
     assert site.api("bob", "GET", "/kept")["items"] == []
 
 
@@ -163,11 +169,66 @@ def test_picked_file_grants_only_itself_and_is_compared(bench):
     sheet.write_text("sample,r1,r2\na,data:reads/a{job}.fq,\nb,data:reads/b.fq,\nc,c.fq,\n")
     run = bench.run("--each-row", sheet)
     assert bench.report(run) == ["a A v1 plain", "b B v1 plain", "c C v1 plain"]
+    assert bench.status(run)["report"]["kept"]["files"] == 1
     job = bench.site.api("bob", "GET", f"/jobs/{run}")
     assert (job["owner"], job["project"], job["request"]["no_api"]) == ("bob", "lab", True)
     (reads / "b.fq").write_text("Z\n")
     assert "runs 1 of 3 tasks; edited: b" in bench.correct(run)
     assert bench.report(run)[1] == "b Z v1 plain"
+
+
+def test_file_replaces_only_the_one_that_is_meant(bench):
+    bench.offer()
+    for folder in "abc":
+        (bench.folder / folder).mkdir()
+    bench.write(**{"a/x": "A", "b/x": "B", "c/y": "X", "y": "Y"})
+    (bench.folder / "s.csv").write_text("sample,r1\na,a/x.fq\nb,b/x.fq\ny,y.fq\n")
+    run = bench.run("--each-row", "s.csv", "--set", "EXTRA=c/y.fq")
+    bench.write(**{"x": "BB", "b/x": "BB", "y": "YY"})
+    refused = bench.goctl("analysis", "correct", run, "x.fq", code=2).stderr
+    assert "such as that of `a` and `b`" in refused
+    bench.correct(run, "y.fq")
+    assert bench.report(run) == ["a A X v1 plain", "b B X v1 plain", "y YY X v1 plain"]
+    bench.write(y="Z")
+    bench.correct(run, "--set", "EXTRA=y.fq")
+    assert bench.report(run) == ["a A Z v1 plain", "b B Z v1 plain", "y YY Z v1 plain"]
+    assert "runs 2 of 3 tasks; edited: b, y" in bench.correct(run, "--each-row", "s.csv")
+    assert bench.report(run) == ["a A Z v1 plain", "b BB Z v1 plain", "y Z Z v1 plain"]
+
+
+def test_run_without_its_report_has_failed(bench):
+    (bench.code / "report.sh").write_text(REPORT.replace("all.txt", "other.txt"))
+    bench.offer()
+    run = bench.status(bench.run(*bench.write(a="A"), "--title", "No report", code=1))
+    assert not run["report"]["is_ready"]
+    assert run["warnings"] == ["the last step has not written report/all.txt: tell the author"]
+    listed = bench.site.api("bob", "GET", "/results?search=no+report")["items"]
+    assert [(item["state"], item["kept"]["files"]) for item in listed] == [("failed", 1)]
+
+
+def test_picked_file_that_becomes_a_folder_is_not_given(bench):
+    reads = bench.site.directory("swapped")
+    (reads / "a.fq").write_text("A\n")
+    bench.offer()
+    bench.site.admin("node", "drain", "docker1")
+    run = bench.goctl("analysis", "run", bench.name, "-q", "data:swapped/a.fq").stdout.strip()
+    (reads / "a.fq").unlink()
+    (reads / "a.fq").mkdir()
+    bench.site.admin("node", "undrain", "docker1")
+    assert "is a directory" in bench.goctl("analysis", "status", run, "--wait", code=1).stdout
+
+
+def test_cancelled_run_continues(bench):
+    bench.offer()
+    bench.site.admin("node", "drain", "docker1")
+    run = bench.goctl("analysis", "run", bench.name, "-q", *bench.write(a="A")).stdout.strip()
+    bench.goctl("analysis", "cancel", run)
+    bench.site.admin("node", "undrain", "docker1")
+    said = bench.goctl("analysis", "status", run, "--wait", code=1).stdout
+    assert "it was cancelled" in said
+    assert f"to continue it: goctl analysis correct {run}\n" in said
+    bench.correct(run)
+    assert bench.report(run) == ["a A v1 plain"]
 
 
 def test_stranger_and_former_member_get_nothing(bench):

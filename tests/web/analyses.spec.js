@@ -115,7 +115,7 @@ test("twelve files, one of them truncated, become a kept report @short", async (
   await link(page, "Correct and run again").click();
   await expect(page.locator("#samples")).toContainText("unexpected end of file");
   await page.locator("#sample-files").setInputFiles([files[6]]);
-  await expect(page.locator("#notes")).toContainText("mouse16.fastq.gz replaces the earlier file");
+  await expect(page.locator("#notes")).toContainText("has the new mouse16.fastq.gz");
   await check(page, "correction");
   await button(page, "Run again").click();
 

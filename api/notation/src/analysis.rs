@@ -11,9 +11,12 @@ use crate::format::grouped;
 pub fn describe_access(access: &Access) -> [(&'static str, String); 3] {
     let mut images = access.images.clone();
     if access.sees_node {
-        images.push("none, so it can read the files of its node that you can".into());
+        images.push("none, so it can read and change all your files on its node".into());
     }
     let mut volumes = Vec::from_iter(access.volumes.iter().map(describe_volume));
+    if access.sees_node {
+        volumes.push("all that you can reach on its node".into());
+    }
     if volumes.is_empty() {
         volumes.push("only the files that you pick".into());
     }
@@ -64,6 +67,10 @@ pub fn describe_run(run: &Run) -> String {
         (ResultState::Succeeded, _, 0) => "it has succeeded".into(),
         (ResultState::Succeeded, _, 1) => "its sample is done".into(),
         (ResultState::Succeeded, ..) => format!("all {count} samples are done"),
+        (ResultState::Failed, 0, _) if run.steps.iter().all(|it| it.succeeded == it.tasks) => {
+            "its report is missing".into()
+        }
+        (ResultState::Failed, 0, _) if run.is_cancelled => "it was cancelled".into(),
         (ResultState::Failed, 0, _) => "a step has failed".into(),
         (ResultState::Failed, _, 1) => "its sample has failed".into(),
         (ResultState::Failed, ..) => format!("{failed} of {count} samples {verb} failed"),

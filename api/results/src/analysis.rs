@@ -6,6 +6,7 @@
 pub mod arrange;
 pub mod form;
 pub mod given;
+mod names;
 pub mod offer;
 mod pattern;
 #[cfg(test)]

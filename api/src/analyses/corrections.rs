@@ -1,10 +1,10 @@
-//! Corrects a run with the version that it has, and removes it.
+//! Corrects a run with the version that it has, cancels it, and removes it.
 
 use std::collections::BTreeSet;
 
 use api_types::analyses::SampleTable;
 use api_types::analyses::run::{RunForm, RunRequest, RunResponse};
-use api_types::jobs::request::JobRequest;
+use api_types::jobs::request::{BatchCancelRequest, JobRequest};
 use api_types::jobs::rerun::PlannedJob;
 use axum::http::{HeaderMap, StatusCode};
 use model::command::ResultsChange;
@@ -12,6 +12,7 @@ use model::files::upload::Digest;
 use model::users::Role;
 use model::{JobId, JobRef};
 use notation::rerun;
+use results::analysis::form;
 use results::analysis::given::Earlier;
 
 use super::copies::store_table;
@@ -41,18 +42,18 @@ pub(crate) async fn show_run_form(
     let snapshot = caller.service.linearizable_snapshot().await?;
     let run = Box::pin(RunRecord::read(&caller, &snapshot, id)).await?;
     run.require_own(&caller)?;
-    let Earlier { request, files } = Box::pin(earlier_form(&caller, &snapshot, &run)).await?;
+    let earlier = Box::pin(earlier_form(&caller, &snapshot, &run)).await?;
     let last = run.last();
     let request = RunRequest {
-        version: last.mark.version.clone(),
+        version: run.form_version(),
         project: Some(last.record.spec().project.clone()),
-        ..request
+        ..earlier.request
     };
     Ok(Json(RunForm {
         form: run.form,
         access: run.access,
         request,
-        known_files: files.into_keys().collect(),
+        known_files: earlier.files.into_keys().collect(),
     }))
 }
 
@@ -106,9 +107,43 @@ pub(crate) async fn correct_run(
     }))
 }
 
-/// Delete what is kept of a finished run and of its corrections, with its report.
+/// Cancel what has not finished of a run. A correction continues it.
 ///
-/// Its owner and administrators may.
+/// Its owner and operators may.
+#[utoipa::path(
+    post, path = "/runs/{id}/cancel", tag = "jobs",
+    params(("id" = String, Path, description = "Run (`42`)")),
+    responses((status = 204)),
+)]
+pub(crate) async fn cancel_run(
+    caller: Caller,
+    JobIdPath(id): JobIdPath,
+) -> Result<StatusCode, Error> {
+    let snapshot = caller.service.linearizable_snapshot().await?;
+    let state = &snapshot.data;
+    let run = Box::pin(RunRecord::read(&caller, &snapshot, id)).await?;
+    if !caller.has_role(Role::Operator) {
+        run.require_own(&caller)?;
+    }
+    let mut request = BatchCancelRequest::default();
+    // The last step goes first, so that it cannot start with some of the samples.
+    for step in run.steps.iter().rev() {
+        for job in state.result_sources(step.id, None) {
+            if state.job(job).is_some() {
+                request.ids.push(job.0);
+            }
+        }
+    }
+    if !request.ids.is_empty() {
+        caller.cancel_jobs(request).await?;
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Delete what is kept of a finished run and of its corrections, and stop sharing its reports.
+///
+/// Its files on the nodes and its uploads expire as those of any job. Its owner and administrators
+/// may.
 #[utoipa::path(
     delete, path = "/runs/{id}", tag = "jobs",
     params(("id" = String, Path, description = "Run (`42`)")),
@@ -123,7 +158,8 @@ pub(crate) async fn remove_run(
 
 /// Stop keeping the uploaded files and the software of a finished run.
 ///
-/// Its report stays, but it can no longer be corrected. Its owner and administrators may.
+/// Its report stays, but once they have expired, it cannot be corrected. Its owner and
+/// administrators may.
 #[utoipa::path(
     delete, path = "/runs/{id}/inputs", tag = "jobs",
     params(("id" = String, Path, description = "Run (`42`)")),
@@ -157,6 +193,13 @@ async fn release(caller: &Caller, id: JobRef, change: ResultsChange) -> Result<S
     let owner = run.last().record.owner();
     // The newest go first, so an interruption leaves no job without what it has inherited.
     for job in jobs.into_iter().rev() {
+        if change == ResultsChange::Release
+            && let Some(share) = state.share_of(owner, job)
+        {
+            for guest in &share.guests {
+                kept::change(caller, owner, job, ResultsChange::Unshare(guest.clone())).await?;
+            }
+        }
         if state.kept_job(job).is_some() {
             kept::change(caller, owner, job, change.clone()).await?;
         }
@@ -172,6 +215,8 @@ async fn earlier_form(
     let mut table = SampleTable::default();
     if let Some(step) = run.with_samples() {
         table = step.table(caller).await?;
+        let checked = form::check_size(&run.form.samples, table.rows.len());
+        checked.map_err(Error::invalid_fields)?;
     }
     let request = request_of(caller, snapshot, run.with_samples().unwrap_or(run.last()));
     let form = run.form.clone();
@@ -196,9 +241,14 @@ async fn changes(
 ) -> Result<Vec<StepChange>, Error> {
     let project = &run.last().record.spec().project;
     let is_other_project = request.project.as_ref().is_some_and(|own| own != project);
-    if request.version != run.last().mark.version || request.title.is_some() || is_other_project {
-        let message = "a correction has the version, the project and the title of its run";
-        return Err(Error::invalid("version", message, "start from its form"));
+    if request.title.is_some() || is_other_project {
+        let message = "a correction has the project and the title of its run";
+        return Err(Error::invalid("project", message, "start from its form"));
+    }
+    if request.version != run.form_version() {
+        let detail = format!("run {} was corrected after this form was opened", run.id);
+        let hint = "nothing was started: open its form again";
+        return Err(Error::conflict(detail, hint));
     }
     let mut has_failed = Vec::new();
     for step in &run.steps {

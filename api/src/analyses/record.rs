@@ -3,7 +3,7 @@
 use api_types::analyses::{Access, Form, SampleTable};
 use model::row::SEPARATOR;
 use model::{JobId, JobRef};
-use results::analysis::{SAMPLES_MAX, StepMark};
+use results::analysis::{SAMPLES_MAX, StepMark, offer};
 
 use crate::files::job_rows::Rows;
 use crate::jobs::record::JobRecord;
@@ -54,6 +54,7 @@ impl<'a> RunRecord<'a> {
         let mark = mark.filter(|mark| mark.step == 0 && is_original && id.task.is_none());
         let mut mark = mark.ok_or_else(unknown)?;
         let (form, access) = *mark.shown.take().ok_or_else(unknown)?;
+        offer::check_form(&form).map_err(|_| unknown())?;
         let mut steps = Vec::new();
         for step in 0..mark.step_count {
             let original = JobId(id.job.0.saturating_add(step.into()));
@@ -84,6 +85,12 @@ impl<'a> RunRecord<'a> {
     /// The step that writes the report.
     pub(super) fn last(&self) -> &StepRecord<'a> {
         &self.steps[self.steps.len() - 1]
+    }
+
+    /// Changes with each correction, so that an earlier form cannot undo one.
+    pub(super) fn form_version(&self) -> String {
+        let newest = self.steps.iter().map(|step| step.id).max();
+        format!("{}.{}", self.last().mark.version, newest.unwrap_or(self.id))
     }
 
     /// The first step that runs for each sample.

@@ -117,7 +117,7 @@ pub(crate) async fn start_run(
 fn check_request(shown: &Analysis, request: &RunRequest) -> Result<(String, String), Error> {
     if request.version != shown.version {
         return Err(Error::conflict(
-            format!("{} has changed this analysis meanwhile", shown.author),
+            format!("its author {} has changed this analysis", shown.author),
             "nothing was started: open its form again, and check what it shows",
         ));
     }

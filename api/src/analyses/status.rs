@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use api_types::analyses::run::{
     ResultState, Run, RunQuery, RunReport, RunSample, RunStep, RunTask,
 };
+use api_types::files::kept::KeptJob;
 use api_types::jobs::rerun::ProvenanceQuery;
 use api_types::jobs::tasks::TaskQuery;
 use api_types::jobs::{Job, JobState};
@@ -66,8 +67,9 @@ pub(crate) async fn show_run(
     run.samples = Vec::from_iter(page.take(limit as usize).map(|at| samples.at(at, &tasks)));
     drop(permit);
     Box::pin(add_causes(&caller, &mut run)).await;
-    let report = tasks.last().and_then(JointTasks::newest_job);
-    if run.report.is_ready && tasks.iter().any(|step| step.newest_job() > report) {
+    let end = record.id.0.saturating_add(tasks.len() as u64);
+    let is_repeated = tasks.iter().any(|it| it.newest_job() >= Some(JobId(end)));
+    if run.report.is_ready && is_repeated {
         let id = JobIdPath(JobId(run.report.job).into());
         let asked = job_provenance(caller.clone(), id, Query(ProvenanceQuery::default()));
         run.warnings.extend(Box::pin(asked).await?.0.warnings);
@@ -101,13 +103,26 @@ fn describe(snapshot: &Snapshot, record: &RunRecord<'_>, tasks: &[JointTasks]) -
     let written = tasks.last().and_then(|own| own.task(0));
     let job = written.map_or(last.id, |(task, _)| task.job);
     let kept = state.kept_job(job);
-    let report = RunReport {
+    let mut report = RunReport {
         job: job.0,
         path: record.form.report.clone(),
         is_ready: written.is_some_and(|(_, state)| state == JobState::Succeeded),
         kept: kept.map(|kept| kept_status::to_api(state, job, kept)),
     };
-    let joint_state = state_of(tasks);
+    let mut joint_state = state_of(tasks);
+    let mut warnings = Vec::new();
+    if report.is_ready && is_missing(report.kept.as_ref(), &report.path) {
+        let path = &report.path;
+        warnings.push(format!(
+            "the last step has not written {path}: tell the author"
+        ));
+        report.is_ready = false;
+        if joint_state == ResultState::Succeeded {
+            joint_state = ResultState::Failed;
+        }
+    } else if report.is_ready {
+        warnings = report_warnings(&report, joint_state);
+    }
     Run {
         id: record.id.0,
         title: state.title_of(last.id).unwrap_or(&last.mark.title).into(),
@@ -120,29 +135,44 @@ fn describe(snapshot: &Snapshot, record: &RunRecord<'_>, tasks: &[JointTasks]) -
         steps,
         sample_count: 0,
         failed_count: 0,
+        is_cancelled: tasks.iter().any(JointTasks::has_cancelled_task),
         samples: Vec::new(),
-        warnings: warnings(&report, joint_state),
+        warnings,
         report,
     }
 }
 
-fn warnings(report: &RunReport, state: ResultState) -> Vec<String> {
-    let mut warnings = Vec::new();
-    if !report.is_ready {
-        return warnings;
+/// The job under which a run is listed among the results, or this job if it is no run.
+pub(crate) async fn listed_job(caller: &Caller, snapshot: &Snapshot, job: JobId) -> JobId {
+    let record = Box::pin(RunRecord::read(caller, snapshot, job.into())).await;
+    record.map_or(job, |record| record.last().id)
+}
+
+/// True if the last step of a run, of which this is kept, has not written the report.
+pub(crate) async fn lacks_report(
+    caller: &Caller,
+    snapshot: &Snapshot,
+    run: JobId,
+    kept: &KeptJob,
+) -> bool {
+    if kept.empty_paths.is_empty() {
+        return false;
     }
+    let record = Box::pin(RunRecord::read(caller, snapshot, run.into())).await;
+    record.is_ok_and(|record| is_missing(Some(kept), &record.form.report))
+}
+
+fn is_missing(kept: Option<&KeptJob>, report: &str) -> bool {
+    kept.is_some_and(|kept| kept.empty_paths.iter().any(|path| path == report))
+}
+
+fn report_warnings(report: &RunReport, state: ResultState) -> Vec<String> {
+    let mut warnings = Vec::new();
     if state != ResultState::Succeeded {
         warnings.push("not all tasks have succeeded, so the report may lack samples".into());
     }
-    let top = report.path.split('/').next().unwrap_or_default();
     match &report.kept {
         None => warnings.push("the report is not kept, and will be deleted".into()),
-        Some(kept) if kept.empty_paths.iter().any(|path| path == top) => {
-            let path = &report.path;
-            warnings.push(format!(
-                "the last step has not written {path}: tell the author"
-            ));
-        }
         Some(kept) => {
             let problem = kept.message.as_ref();
             warnings.extend(problem.map(|cause| format!("the report is not fully kept: {cause}")));
@@ -188,7 +218,9 @@ impl Samples {
         let failed = Vec::from_iter(tasks.iter().map(JointTasks::failed));
         (0..).take(self.names.len()).partition(|at| {
             let mut own = self.indices(*at);
-            own.any(|(step, index)| index.is_some_and(|index| failed[step].contains(index)))
+            let lacks_result =
+                own.any(|(step, index)| index.is_some_and(|index| failed[step].contains(index)));
+            lacks_result && self.at(*at, tasks).tasks.iter().any(has_failed_itself)
         })
     }
 
@@ -220,6 +252,10 @@ impl Samples {
             tasks: own,
         }
     }
+}
+
+fn has_failed_itself(task: &RunTask) -> bool {
+    has_no_result(task.state) && task.state != JobState::Cancelled && !task.is_blocked
 }
 
 fn has_no_result(state: JobState) -> bool {

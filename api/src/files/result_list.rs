@@ -14,6 +14,7 @@ use tokio::time::{Duration, Instant};
 
 use self::search::{Found, Search};
 use super::kept;
+use crate::analyses::status::{lacks_report, listed_job};
 use crate::convert;
 use crate::front_end::extract::{JobIdPath, Json, Query};
 use crate::jobs::joint_tasks::{JointTasks, state_of};
@@ -86,7 +87,7 @@ pub(crate) async fn list_results(
 
 /// Set the title under which a job and its later corrections are listed among the results.
 ///
-/// Its owner and administrators may. Its name stays.
+/// Its owner and administrators may. Its name stays. The ID of a run stands for that run.
 #[utoipa::path(
     put, path = "/jobs/{id}/title", tag = "files",
     params(("id" = String, Path, description = "Job (`42`)")),
@@ -109,13 +110,8 @@ pub(crate) async fn put_title(
         let detail = format!("only {owner} can change the title of job {}", id.job);
         return Err(Error::forbidden(detail, "ask its owner"));
     }
-    kept::change(
-        &caller,
-        owner,
-        id.job,
-        ResultsChange::SetTitle(title.into()),
-    )
-    .await?;
+    let job = listed_job(&caller, &snapshot, id.job).await;
+    kept::change(&caller, owner, job, ResultsChange::SetTitle(title.into())).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -232,8 +228,15 @@ impl Listing<'_> {
         if self.kind == ResultKind::Recent && !has_success {
             return None;
         }
-        let joint_state = (tasks.len() == found.steps.len()).then(|| state_of(&tasks));
+        let mut joint_state = (tasks.len() == found.steps.len()).then(|| state_of(&tasks));
         let kept = state.kept_job(job);
+        let kept = kept.map(|kept| kept_status::to_api(state, job, kept));
+        if let Some((run, kept)) = found.run.zip(kept.as_ref())
+            && joint_state == Some(ResultState::Succeeded)
+            && lacks_report(self.caller, self.snapshot, run, kept).await
+        {
+            joint_state = Some(ResultState::Failed);
+        }
         let days = retention_days(state).min().filter(|_| kept.is_none());
         let stays_until = found.finished_at.zip(days).map(|(end, days)| {
             convert::time(end.plus(Millis::seconds(days.saturating_mul(86_400))))
@@ -252,7 +255,7 @@ impl Listing<'_> {
                 .filter(|_| has_finished)
                 .map(convert::time),
             stays_until,
-            kept: kept.map(|kept| kept_status::to_api(state, job, kept)),
+            kept,
         })
     }
 }

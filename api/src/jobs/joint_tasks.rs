@@ -76,6 +76,21 @@ impl JointTasks {
             .difference(&self.unfinished)
     }
 
+    /// True if the last try of a task without a result was cancelled.
+    pub(crate) fn has_cancelled_task(&self) -> bool {
+        let mut open = self.failed();
+        for (_, by_state) in &self.jobs {
+            for (state, tasks) in by_state {
+                let rest = open.difference(tasks);
+                if *state == JobState::Cancelled && rest.len() < open.len() {
+                    return true;
+                }
+                open = rest;
+            }
+        }
+        false
+    }
+
     /// The last of the jobs.
     pub(crate) fn newest_job(&self) -> Option<JobId> {
         self.jobs.first().map(|(job, _)| *job)

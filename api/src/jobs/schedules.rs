@@ -217,7 +217,8 @@ fn check_submission(caller: &Caller, snapshot: &Snapshot, template: &str) -> Res
 }
 
 fn template_request(state: &State, user: &UserName, name: &str) -> Result<JobRequest, Error> {
-    let template = state.template(user, name).ok_or_else(|| {
+    let template = state.template(user, name).filter(|it| it.offer.is_none());
+    let template = template.ok_or_else(|| {
         Error::unknown("template", name)
             .with_code(Code::ReferenceNotFound)
             .with_field("template")

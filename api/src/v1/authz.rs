@@ -277,6 +277,7 @@ pub const PERMISSIONS: &[Permission] = &[
     row("GET", "/runs/{id}", Read, User, VisibleJobs),
     row("DELETE", "/runs/{id}", Jobs, User, Own),
     row("DELETE", "/runs/{id}/inputs", Jobs, User, Own),
+    row("POST", "/runs/{id}/cancel", Jobs, User, Own),
     row("GET", "/runs/{id}/form", Read, User, OwnJobs),
     row("POST", "/runs/{id}/corrections", Jobs, User, OwnJobs),
     row("GET", "/results", Read, User, Own),

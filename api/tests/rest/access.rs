@@ -613,7 +613,7 @@ const TIMEOUTS: &str = concat!(
 );
 
 /// Operations that succeed only once or need other setup. They are tested elsewhere.
-const ONCE: [(&str, &str); 45] = [
+const ONCE: [(&str, &str); 46] = [
     ("GET", "/analyses/{author}/{name}"),
     ("PUT", "/analyses/{author}/{name}"),
     ("DELETE", "/analyses/{author}/{name}"),
@@ -622,6 +622,7 @@ const ONCE: [(&str, &str); 45] = [
     ("DELETE", "/runs/{id}"),
     ("DELETE", "/runs/{id}/inputs"),
     ("GET", "/runs/{id}/form"),
+    ("POST", "/runs/{id}/cancel"),
     ("POST", "/runs/{id}/corrections"),
     ("PUT", "/jobs/{id}/title"),
     ("GET", "/stored-images:archive"),

@@ -73,6 +73,7 @@ async fn run_is_the_members_job_without_calls() {
         ("GET", "", ""),
         ("GET", "/form", ""),
         ("POST", "/corrections", &*correction),
+        ("POST", "/cancel", ""),
         ("DELETE", "/inputs", ""),
         ("DELETE", "", ""),
     ] {
@@ -91,6 +92,27 @@ async fn run_has_the_version_that_its_form_showed() {
     let changed = offer(&head, json!({"script": "rm -r ."})).await.expect(200);
     start(&head, "bob", &version).await.expect_status(409);
     start(&head, "bob", &changed["version"]).await.expect(200);
+}
+
+#[tokio::test]
+async fn earlier_form_cannot_undo_a_correction() {
+    let (head, version) = prepare().await;
+    let id = start(&head, "bob", &version).await.expect(200)["id"].clone();
+    let call = async |method, end: &str, body: &str| {
+        let path = format!("/runs/{id}{end}");
+        head.request("bob", method, &path, body).await
+    };
+    call("POST", "/cancel", "").await.expect_status(204);
+    assert_eq!(call("GET", "", "").await.expect(200)["is_cancelled"], true);
+    let earlier = call("GET", "/form", "").await.expect(200)["request"].clone();
+    let mut changed = earlier.clone();
+    changed["values"]["NOTE"] = "new".into();
+    let corrected = call("POST", "/corrections", &changed.to_string()).await;
+    corrected.expect_status(200);
+    call("POST", "/cancel", "").await.expect_status(204);
+    let stale = call("POST", "/corrections", &earlier.to_string()).await;
+    let text = stale.expect(409).to_string();
+    assert!(text.contains("after this form was opened"), "{text}");
 }
 
 #[tokio::test]

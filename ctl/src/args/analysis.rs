@@ -66,11 +66,16 @@ pub enum AnalysisAction {
         #[command(flatten)]
         form: FormArgs,
     },
-    /// Delete a finished run with its report
+    /// Cancel what has not finished of a run; `correct` continues it
+    Cancel {
+        /// ID of the run
+        run: u64,
+    },
+    /// Delete the kept report and results of a finished run; its other files then expire
     Delete {
         /// ID of the run
         run: u64,
-        /// Give up only its uploaded files and its software; it can then no longer be corrected
+        /// Give up only its uploaded files and its software, without which it cannot be corrected
         #[arg(long)]
         inputs: bool,
         /// Do not ask
@@ -91,8 +96,8 @@ pub struct FormArgs {
     /// in one row. In a correction, a file replaces the one that has its name
     #[arg(value_name = "FILE", conflicts_with = "each_row")]
     pub files: Vec<String>,
-    /// The whole sample sheet (CSV, TSV or xlsx). It names files as paths beside it, or as
-    /// VOLUME:PATH
+    /// The whole sample sheet (CSV, TSV or xlsx). It names files as paths from its folder or from
+    /// the current one, or as VOLUME:PATH
     #[arg(long, value_name = "FILE")]
     pub each_row: Option<PathBuf>,
     /// The value of a field; repeatable
@@ -127,7 +132,7 @@ pub struct ResultList {
     /// The most results of each kind; 0 for all
     #[arg(long, value_name = "N", default_value_t = 20)]
     pub limit: usize,
-    /// List nothing, and give this job a title; an empty one removes it
+    /// List nothing, and give this job or run a title; an empty one removes it
     #[arg(long, num_args = 2, value_names = ["JOB", "TITLE"], conflicts_with = "words")]
     pub title: Option<Vec<String>>,
 }

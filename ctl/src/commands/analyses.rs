@@ -64,18 +64,24 @@ pub(super) async fn run(session: &Session, action: Option<AnalysisAction>) -> Re
             let filling = Filling::new(session, earlier, format!("/runs/{run}/corrections"));
             return Box::pin(filling.submit(&form)).await;
         }
+        AnalysisAction::Cancel { run } => {
+            let request = Request::new(Method::POST, format!("/runs/{run}/cancel")).idempotent();
+            client.execute(&request).await?;
+            let done = format!("what had not finished of run {run} is cancelled");
+            session.output.status(&done);
+        }
         AnalysisAction::Delete { run, inputs, yes } => {
             let (what, path) = if inputs {
                 ("the uploaded files and the software", "/inputs")
             } else {
-                ("the report and all kept results", "")
+                ("the report and the results", "")
             };
-            session.confirm(&format!("delete {what} of run {run}?"), yes)?;
+            session.confirm(&format!("stop keeping {what} of run {run}?"), yes)?;
             let request = Request::new(Method::DELETE, format!("/runs/{run}{path}"));
             client.execute(&request).await?;
-            session
-                .output
-                .status(&format!("deleted {what} of run {run}"));
+            session.output.status(&format!(
+                "{what} of run {run} are no longer kept, and will expire"
+            ));
         }
         AnalysisAction::Withdraw { analysis } => {
             let path = match analysis.split_once('/') {

@@ -75,7 +75,12 @@ impl Transfer {
             Location::Volume(found) => {
                 let volume = self.volume(found.volume, false)?;
                 let copied = work.copy_from_volume(&volume, Path::new(found.path), to, options);
-                copied.map_err(describe)
+                copied.map_err(describe)?;
+                // The source could change after a check, but the copy cannot.
+                if input.only_file {
+                    work.open_file(to).map_err(describe)?;
+                }
+                Ok(())
             }
             Location::Http(url) => {
                 let url = parse_url(url)?;

@@ -4,19 +4,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::analyses::run::{base_name, volume_path};
+use api_types::analyses::run::{field_of, volume_path};
 use api_types::analyses::{ArrangeRequest, Arrangement, Field, FieldKind};
 use api_types::problem::FieldError;
 
-use super::form::{NAME_BYTES_MAX, with_columns};
+use super::form::{NAME_BYTES_MAX, TABLE_BYTES_MAX, check_length, check_size, with_columns};
+use super::names::{
+    IndexReads, Mate, are_marked_alike, composed, is_beside, is_later_lane, name_key, own_name,
+    series_among, stem,
+};
 use super::{SAMPLES_MAX, invalid, offer, pattern, quoted};
 
-/// Extensions that follow another one.
-const OUTER_EXTENSIONS: [&str; 10] = [
-    "gz", "bz2", "xz", "zst", "zip", "bai", "crai", "csi", "tbi", "fai",
-];
-const SEPARATORS: [char; 3] = ['_', '.', '-'];
 const NOTES_MAX: usize = 30;
+/// The rows that an error names.
+const NAMED_ROWS_MAX: usize = 2;
+const BARE_PAIRS_NOTE: &str = "names that end in _1 and _2 are taken for paired reads; if they \
+                               are replicates, give each its own row";
+const SERIES_NOTE: &str = "names with R1, R2, R3 and so on are taken for replicates; if two of \
+                           them are paired reads, put them into one row";
+const LANES_NOTE: &str = "each lane, such as L001 and L002, is a sample of its own; to count \
+                          them together, join their files first";
 
 struct Table<'a> {
     fields: &'a [Field],
@@ -28,38 +35,57 @@ struct Table<'a> {
     /// The cells that have named a file before this request, by its name and then their text.
     cells: BTreeMap<String, BTreeMap<String, Vec<(usize, usize)>>>,
     notes: Vec<String>,
+    /// The size of the names that were put into such cells.
+    renamed_bytes: usize,
 }
 
-/// What the name of a file says about its mate.
-struct Mate {
-    sample: String,
-    /// 0 or 1, or more in a series such as `liver_3`.
-    number: usize,
-    /// True for `_1`, which may also count replicates, and false for `_R1`.
-    is_bare: bool,
-}
+type Errors = Vec<FieldError>;
+/// Files by their own names.
+type ByName<'a> = BTreeMap<String, BTreeSet<&'a str>>;
 
 /// Adds files to a table, or gives a sheet the columns of the form.
 ///
 /// # Errors
-/// The columns that a sheet lacks.
-pub fn arrange(request: &ArrangeRequest) -> Result<Arrangement, Vec<FieldError>> {
+/// The columns that a sheet lacks, or a file whose name does not say where it belongs.
+pub fn arrange(request: &ArrangeRequest) -> Result<Arrangement, Errors> {
     offer::check_fields(&request.samples).map_err(|error| vec![error])?;
     if request.files.len().max(request.known_files.len()) > 2 * SAMPLES_MAX {
         return Err(vec![invalid("files", "too many", "split the study")]);
     }
+    for file in request.files.iter().chain(&request.known_files) {
+        check_length(file).map_err(|error| vec![error])?;
+    }
     let mut notes = Vec::new();
     let mut arranged = with_columns(&request.samples, &request.table, &mut notes)?;
     let mut table = Table::new(&request.samples, std::mem::take(&mut arranged.rows), notes);
-    let known = BTreeSet::from_iter(request.known_files.iter().map(String::as_str));
-    table.fill_with_known(&known);
-    let names = request.files.iter().map(String::as_str);
-    let mut files = Vec::from_iter(BTreeSet::from_iter(names));
-    files.retain(|file| !table.replace(file, &known));
-    let series = series_among(&files);
-    for file in files {
-        table.add(file, &series);
+    let mut known = BTreeSet::from_iter(request.known_files.iter().map(String::as_str));
+    let fields = fields_by_file(&known);
+    known.retain(|file| field_of(file).is_none());
+    let given = by_own_name(request.files.iter().map(String::as_str));
+    table.fill_with_known(&known, &given)?;
+    let mut files = Vec::new();
+    for (name, namesakes) in &given {
+        for file in namesakes {
+            let is_placed = table.replace(file, namesakes.len(), &known)?;
+            match (is_placed, fields.get(name)) {
+                (false, None) => files.push(*file),
+                (false, Some(field)) => return Err(file_of_field(file, field)),
+                (true, None) => {}
+                (true, Some(field)) => {
+                    let (field, file) = (quoted(field), quoted(file));
+                    let note = format!("the field {field} keeps its own {file}");
+                    table.notes.push(note);
+                }
+            }
+        }
     }
+    files.sort_unstable();
+    let series = series_among(&files);
+    let mut filled_rows = BTreeSet::new();
+    for file in files {
+        filled_rows.extend(table.add(file, &series)?);
+    }
+    table.note_gaps(&filled_rows);
     arranged.rows = table.rows;
     if table.notes.len() > NOTES_MAX {
         let more = table.notes.len() - NOTES_MAX;
@@ -80,10 +106,10 @@ impl<'a> Table<'a> {
         let mut by_sample = BTreeMap::<_, Vec<_>>::new();
         let mut cells = BTreeMap::<_, BTreeMap<_, Vec<_>>>::new();
         for (index, row) in rows.iter().enumerate() {
-            by_sample.entry(row[0].clone()).or_default().push(index);
+            by_sample.entry(composed(&row[0])).or_default().push(index);
             for &column in &file_columns {
                 let text = &row[column];
-                let by_text = cells.entry(own_name(text).to_owned()).or_default();
+                let by_text = cells.entry(name_key(text)).or_default();
                 let places = by_text.entry(text.clone()).or_default();
                 places.push((index, column));
             }
@@ -95,51 +121,77 @@ impl<'a> Table<'a> {
             by_sample,
             cells,
             notes,
+            renamed_bytes: 0,
         }
     }
 
     /// A sheet may name a file with its folder on another computer.
-    fn fill_with_known(&mut self, known: &BTreeSet<&str>) {
-        let mut by_name = BTreeMap::<_, Vec<&str>>::new();
-        for file in known {
-            by_name.entry(own_name(file)).or_default().push(file);
-        }
-        for (name, files) in by_name {
-            if let [file] = files[..]
-                && let Some(text) = self.only_text(name)
+    fn fill_with_known(&mut self, known: &BTreeSet<&str>, new: &ByName<'_>) -> Result<(), Errors> {
+        for (name, files) in by_own_name(known.iter().copied()) {
+            if let Some(file) = files.first()
+                && files.len() == 1
+                && !new.contains_key(&name)
+                && let Some(text) = self.only_text(&name)
                 && !known.contains(text.as_str())
                 && volume_path(&text).is_none()
             {
-                self.rename(&text, file);
+                self.rename(&text, file)?;
             }
         }
+        Ok(())
     }
 
     /// Puts a file into the cells that have its name. False if it needs a cell of its own.
-    fn replace(&mut self, file: &str, known: &BTreeSet<&str>) -> bool {
-        let name = own_name(file);
-        let is_named = |texts: &BTreeMap<String, _>| texts.contains_key(file);
-        if self.cells.get(name).is_some_and(is_named) {
+    /// `namesakes` counts the new files of that name.
+    fn replace(
+        &mut self,
+        file: &str,
+        namesakes: usize,
+        known: &BTreeSet<&str>,
+    ) -> Result<bool, Errors> {
+        let Some(texts) = self.cells.get(&name_key(file)) else {
+            return Ok(false);
+        };
+        let sample_at = |places: &[(usize, usize)]| {
+            let row = places.first().map_or(0, |(row, _)| *row);
+            quoted(&self.rows[row][0])
+        };
+        if let Some(places) = texts.get(file) {
             if known.contains(file) && volume_path(file).is_none() {
-                let note = format!("{} replaces the earlier file of that name", quoted(file));
+                let (sample, file) = (sample_at(places), quoted(file));
+                let note = format!("the sample {sample} has the new {file}");
                 self.notes.push(note);
             }
-            return true;
+            return Ok(true);
         }
-        let Some(text) = self.only_text(name) else {
-            return false;
+        let Some((text, places)) = texts.first_key_value().filter(|it| !it.0.is_empty()) else {
+            return Ok(false);
         };
         // Two folders of a volume often have files of one name.
-        if volume_path(&text).is_some() && volume_path(file).is_some() {
-            return false;
+        let is_picked = volume_path(text).is_some();
+        if is_picked && volume_path(file).is_some() {
+            return Ok(false);
         }
-        if volume_path(&text).is_some() || known.contains(text.as_str()) {
-            let note = format!("{} replaces {}", quoted(file), quoted(&text));
+        let has_file = is_picked || known.contains(text.as_str());
+        if texts.len() > 1 || namesakes > 1 || has_file && places.len() > 1 {
+            let rows = texts.values().flatten().take(NAMED_ROWS_MAX);
+            let samples = Vec::from_iter(rows.map(|(row, _)| quoted(&self.rows[*row][0])));
+            let message = format!(
+                "several files or cells have the name of {}, such as that of {}",
+                quoted(file),
+                samples.join(" and ")
+            );
+            let hint = "name it in its cell of the table or of a sheet, or rename it";
+            return Err(vec![invalid("Samples", message, hint)]);
+        }
+        let text = text.clone();
+        if has_file {
+            let (sample, new, old) = (sample_at(places), quoted(file), quoted(&text));
+            let note = format!("the sample {sample} has {new} in place of {old}");
             self.notes.push(note);
         }
-        self.rename(&text, file);
-        self.cells.remove(name);
-        true
+        self.rename(&text, file)?;
+        Ok(true)
     }
 
     /// What the cells say that name such a file, if they all say the same.
@@ -148,123 +200,173 @@ impl<'a> Table<'a> {
         texts.keys().next().filter(|it| !it.is_empty()).cloned()
     }
 
-    fn rename(&mut self, text: &str, file: &str) {
-        let Some(texts) = self.cells.get_mut(own_name(text)) else {
-            return;
+    fn rename(&mut self, text: &str, file: &str) -> Result<(), Errors> {
+        let Some(texts) = self.cells.get_mut(&name_key(text)) else {
+            return Ok(());
         };
         let places = texts.remove(text).unwrap_or_default();
+        self.renamed_bytes += places.len() * file.len();
+        if self.renamed_bytes > TABLE_BYTES_MAX {
+            let message = "the table would be too large";
+            return Err(vec![invalid("Samples", message, "split the study")]);
+        }
         for &(row, column) in &places {
             self.rows[row][column] = file.into();
         }
         texts.insert(file.into(), places);
+        Ok(())
     }
 
-    fn add(&mut self, file: &str, series: &BTreeSet<String>) {
-        let name = own_name(file);
-        let mut columns = self.file_columns.clone();
-        columns.retain(|column| {
-            name.len() <= NAME_BYTES_MAX && pattern::takes(&self.fields[column - 1], name)
-        });
-        let Some(&first) = columns.first() else {
-            let note = format!("{} is left out: no column takes such a file", quoted(file));
-            return self.notes.push(note);
+    /// Returns the row of the file, unless it is left out.
+    fn add(&mut self, file: &str, series: &BTreeSet<String>) -> Result<Option<usize>, Errors> {
+        let columns = match self.columns_for(own_name(file)) {
+            Ok(columns) => columns,
+            Err(cause) => {
+                let note = format!("the file {} is left out: {cause}", quoted(file));
+                self.notes.push(note);
+                return Ok(None);
+            }
         };
-        let stem = stem(name);
+        let (sample, column) = self.place_of(file, &columns, series)?;
+        if is_later_lane(&sample) {
+            self.note_once(LANES_NOTE);
+        }
+        let last = self.by_sample.get(&sample).and_then(|rows| rows.last());
+        let row = match last {
+            Some(&row) if self.can_join(row, column, &columns, file) => row,
+            Some(_) | None => self.add_row(sample)?,
+        };
+        self.rows[row][column] = file.into();
+        Ok(Some(row))
+    }
+
+    /// The columns that take a file, or why there is none.
+    fn columns_for(&self, name: &str) -> Result<Vec<usize>, &'static str> {
+        let takes = |column: &usize, name: &str| pattern::takes(&self.fields[column - 1], name);
+        let mut columns = self.file_columns.clone();
+        columns.retain(|column| takes(column, name));
+        if columns.is_empty() || name.len() > NAME_BYTES_MAX {
+            return Err("no column takes such a file");
+        }
+        if name.starts_with("._") {
+            return Err("macOS writes such files beside the real ones");
+        }
+        if let Some(index) = IndexReads::of(name) {
+            columns.retain(|column| !takes(column, &index.name_of_reads));
+            if columns.is_empty() {
+                return Err("it has index reads, and no column is meant for those");
+            }
+        }
+        Ok(columns)
+    }
+
+    /// The sample of a file, and one of the `columns` that take it.
+    fn place_of(
+        &mut self,
+        file: &str,
+        columns: &[usize],
+        series: &BTreeSet<String>,
+    ) -> Result<(String, usize), Errors> {
+        let name = name_key(file);
+        let first = columns[0];
+        if let Some(index) = IndexReads::of(&name) {
+            let column = columns.get(index.number).copied().unwrap_or(first);
+            return Ok((index.sample, column));
+        }
+        let stem = stem(&name);
         // A pattern such as `*_R2*` names the mate itself.
         let has_pairs =
             |mate: &Mate| columns.len() > 1 || self.file_columns.len() > 1 && !mate.is_bare;
-        let mate = Mate::of(stem).filter(|mate| has_pairs(mate) && !series.contains(&mate.sample));
-        let (sample, column) = match mate {
-            Some(mate) => {
-                let column = columns.get(mate.number).copied().unwrap_or(first);
-                let note = "names that end in _1 and _2 are taken for paired reads; if they are \
-                            replicates, give each its own row";
-                if mate.is_bare && !self.notes.iter().any(|known| known == note) {
-                    self.notes.insert(0, note.into());
-                }
-                (mate.sample, column)
-            }
-            None => (stem.to_owned(), first),
+        let Some(mate) = Mate::of(stem).filter(has_pairs) else {
+            return Ok((stem.into(), first));
         };
-        let own = self.by_sample.entry(sample.clone()).or_default();
-        // Files of one name in two folders must not get each other's mates.
-        let free = own.last().copied().filter(|row| {
-            let cells = self.file_columns.iter().map(|at| &self.rows[*row][*at]);
-            let mut others = cells.filter(|other| !other.is_empty());
-            self.rows[*row][column].is_empty() && others.all(|other| is_beside(other, file))
-        });
-        let row = free.unwrap_or(self.rows.len());
-        if free.is_none() {
-            own.push(row);
-            let defaults = self.fields.iter().map(|field| field.default.clone());
-            let defaults = defaults.map(Option::unwrap_or_default);
-            self.rows
-                .push([sample].into_iter().chain(defaults).collect());
-        }
-        self.rows[row][column] = file.into();
-    }
-}
-
-impl Mate {
-    /// Finds the last `_R1` or `_R2`, or else a number at the end.
-    fn of(stem: &str) -> Option<Mate> {
-        let mut end = stem.len();
-        for (start, _) in stem.rmatch_indices(SEPARATORS) {
-            let number = match &stem[start + 1..end] {
-                "R1" | "r1" => Some(0),
-                "R2" | "r2" => Some(1),
-                _ => None,
-            };
-            if let Some(number) = number.filter(|_| start > 0) {
-                // Illumina's names always end so.
-                let rest = stem[end..].strip_suffix("_001").unwrap_or(&stem[end..]);
-                return Some(Mate {
-                    sample: format!("{}{rest}", &stem[..start]),
-                    number,
-                    is_bare: false,
-                });
+        if series.contains(&mate.sample) {
+            if !mate.is_bare {
+                self.note_once(SERIES_NOTE);
             }
-            end = start;
+            return Ok((stem.into(), first));
         }
-        let (sample, digits) = stem.rsplit_once(SEPARATORS)?;
-        let number = digits.parse::<usize>().ok()?.checked_sub(1)?;
-        let is_plain = !sample.is_empty() && !digits.starts_with(['0', '+']);
-        is_plain.then(|| Mate {
-            sample: sample.into(),
-            number,
-            is_bare: true,
-        })
+        if mate.has_second_number {
+            let message = format!("two numbers in {} can mark paired reads", quoted(file));
+            let hint = "attach a sheet that names the files of each sample";
+            return Err(vec![invalid("Samples", message, hint)]);
+        }
+        if mate.is_bare {
+            self.note_once(BARE_PAIRS_NOTE);
+        }
+        let column = columns.get(mate.number).copied().unwrap_or(first);
+        Ok((mate.sample, column))
+    }
+
+    /// True if a file belongs to the others in a row. It is a mate of those in its `columns`.
+    fn can_join(&self, row: usize, column: usize, columns: &[usize], file: &str) -> bool {
+        let cells = &self.rows[row];
+        let mut others = self
+            .file_columns
+            .iter()
+            .filter(|at| !cells[**at].is_empty());
+        // Files of one name in two folders must not get each other's mates.
+        let fits = |at: &usize| {
+            let other = &cells[*at];
+            is_beside(other, file) && (!columns.contains(at) || are_marked_alike(other, file))
+        };
+        cells[column].is_empty() && others.all(fits)
+    }
+
+    fn add_row(&mut self, sample: String) -> Result<usize, Errors> {
+        let row = self.rows.len();
+        check_size(self.fields, row + 1)?;
+        self.by_sample.entry(sample.clone()).or_default().push(row);
+        let mut cells = vec![sample];
+        for field in self.fields {
+            cells.push(field.default.clone().unwrap_or_default());
+        }
+        self.rows.push(cells);
+        Ok(row)
+    }
+
+    /// Names those of some rows that lack a file which other rows have.
+    fn note_gaps(&mut self, rows: &BTreeSet<usize>) {
+        for &column in &self.file_columns {
+            if self.rows.iter().all(|cells| cells[column].is_empty()) {
+                continue;
+            }
+            let label = quoted(self.fields[column - 1].label());
+            for cells in rows.iter().map(|row| &self.rows[*row]) {
+                if cells[column].is_empty() {
+                    let sample = quoted(&cells[0]);
+                    let note = format!("the sample {sample} has no file for {label}, as others do");
+                    self.notes.push(note);
+                }
+            }
+        }
+    }
+
+    /// Such a note comes first, so that it is never cut off.
+    fn note_once(&mut self, note: &str) {
+        if !self.notes.iter().take(NOTES_MAX).any(|known| known == note) {
+            self.notes.insert(0, note.into());
+        }
     }
 }
 
-/// The samples whose files are numbered beyond 2, and so are no pairs.
-fn series_among(files: &[&str]) -> BTreeSet<String> {
-    let mates = files
-        .iter()
-        .filter_map(|file| Mate::of(stem(own_name(file))));
-    let later = mates.filter(|mate| mate.number > 1);
-    later.map(|mate| mate.sample).collect()
-}
-
-/// The name of a file without its volume and folders.
-fn own_name(file: &str) -> &str {
-    base_name(volume_path(file).map_or(file, |(_, path)| path))
-}
-
-/// A file that a browser has given has no folder, and can be beside any other.
-fn is_beside(one: &str, other: &str) -> bool {
-    let [one, other] = [one, other].map(|file| &file[..file.len() - own_name(file).len()]);
-    one == other || one.is_empty() || other.is_empty()
-}
-
-/// A name without its extensions.
-fn stem(name: &str) -> &str {
-    let mut rest = name;
-    while let Some((before, extension)) = rest.rsplit_once('.').filter(|it| !it.0.is_empty()) {
-        rest = before;
-        if !OUTER_EXTENSIONS.contains(&extension.to_ascii_lowercase().as_str()) {
-            break;
-        }
+fn by_own_name<'a>(files: impl Iterator<Item = &'a str>) -> ByName<'a> {
+    let mut by_name = ByName::new();
+    for file in files {
+        by_name.entry(name_key(file)).or_default().insert(file);
     }
-    rest
+    by_name
+}
+
+/// The fields whose uploaded files are among these, by the names of those files.
+fn fields_by_file<'a>(files: &BTreeSet<&'a str>) -> BTreeMap<String, &'a str> {
+    let of_field = |file: &&'a str| Some((name_key(file), field_of(file)?));
+    files.iter().filter_map(of_field).collect()
+}
+
+fn file_of_field(file: &str, field: &str) -> Errors {
+    let (file, field) = (quoted(file), quoted(field));
+    let message = format!("no sample has the file {file}, but the field {field} has");
+    let hint = "give it to that field; for a new sample, rename it";
+    vec![invalid("Samples", message, hint)]
 }

@@ -7,11 +7,20 @@ use api_types::analyses::{Field, FieldKind, Form, SAMPLE_COLUMN, SampleTable};
 use api_types::problem::FieldError;
 use model::row;
 
+use super::names::{are_wrong_mates, composed};
 use super::{ERRORS_MAX, SAMPLES_MAX, invalid, pattern, quoted};
 
 const VALUE_BYTES_MAX: usize = 4_096;
 /// The name of a sample or of a file.
 pub(super) const NAME_BYTES_MAX: usize = 255;
+/// What a request calls a file.
+const PATH_BYTES_MAX: usize = 1_024;
+const UPLOAD_ID_BYTES_MAX: usize = 128;
+/// The memory that a table may need beyond the text of its request.
+pub(super) const TABLE_BYTES_MAX: usize = 128 << 20;
+/// What a cell needs of that without a default, and one for a file.
+const CELL_BYTES: usize = 32;
+const FILE_CELL_BYTES: usize = 256;
 /// The unused files that a warning names.
 const NAMED_MAX: usize = 5;
 
@@ -87,6 +96,7 @@ pub fn fill(
     if !form.samples.is_empty() {
         let table = with_columns(&form.samples, &request.table, &mut filled.warnings)?;
         filled.samples = reader.samples(&form.samples, &table);
+        filled.warnings.extend(doubts(&form.samples, &table));
     } else if !request.table.rows.is_empty() {
         let message = "this analysis takes none";
         return Err(vec![invalid("Samples", message, "fill in its fields")]);
@@ -105,6 +115,37 @@ pub fn fill(
     Ok(filled)
 }
 
+/// What looks like a slip in the files of a table: the first case of each kind.
+fn doubts(fields: &[Field], table: &SampleTable) -> Vec<String> {
+    let mut columns = (1..=fields.len()).filter(|at| fields[at - 1].kind == FieldKind::File);
+    let Some(first) = columns.next() else {
+        return Vec::new();
+    };
+    let mut doubts = Vec::new();
+    let mut samples_by_file = BTreeMap::new();
+    for row in table.rows.iter().filter(|row| !row[first].is_empty()) {
+        if let Some(other) = samples_by_file.insert(&row[first], &row[0]) {
+            let [other, own, file] = [other, &row[0], &row[first]].map(|text| quoted(text));
+            doubts.push(format!("the samples {other} and {own} both have {file}"));
+            break;
+        }
+    }
+    if let Some(second) = columns.next()
+        && fields[first - 1].pattern == fields[second - 1].pattern
+        && let Some(row) = table
+            .rows
+            .iter()
+            .find(|row| are_wrong_mates(&row[first], &row[second]))
+    {
+        let [sample, first, second] = [0, first, second].map(|at| quoted(&row[at]));
+        doubts.push(format!(
+            "the sample {sample} has {first} and {second}, which by their names are not its first \
+             and second reads"
+        ));
+    }
+    doubts
+}
+
 /// The same table with the columns of a form, in their order. Case is ignored in their names.
 ///
 /// # Errors
@@ -120,10 +161,7 @@ pub(super) fn with_columns(
         let rows = Vec::new();
         return Ok(SampleTable { columns, rows });
     }
-    if table.rows.len() > SAMPLES_MAX {
-        let message = format!("a run has at most {SAMPLES_MAX}");
-        return Err(vec![invalid("Samples", message, "split the study")]);
-    }
+    check_size(fields, table.rows.len())?;
     let width = table.columns.len();
     if let Some(index) = table.rows.iter().position(|row| row.len() != width) {
         let message = format!("does not have {width} values");
@@ -145,6 +183,24 @@ pub(super) fn with_columns(
     };
     let rows = table.rows.iter().map(select).collect();
     Ok(SampleTable { columns, rows })
+}
+
+/// Checks the number of the rows of a table with these columns.
+///
+/// # Errors
+/// How many it can have.
+pub fn check_size(fields: &[Field], row_count: usize) -> Result<(), Vec<FieldError>> {
+    let cell_bytes = |field: &Field| match field.kind {
+        FieldKind::File => FILE_CELL_BYTES,
+        _ => CELL_BYTES + field.default.as_ref().map_or(0, String::len),
+    };
+    let row_bytes = CELL_BYTES + fields.iter().map(cell_bytes).sum::<usize>();
+    let rows_max = SAMPLES_MAX.min(TABLE_BYTES_MAX / row_bytes);
+    if row_count <= rows_max {
+        return Ok(());
+    }
+    let message = format!("a run of this analysis has at most {rows_max}");
+    Err(vec![invalid("Samples", message, "split the study")])
 }
 
 /// The position of the samples, and of each field.
@@ -224,7 +280,8 @@ impl<'a> Reader<'a> {
         for file in &request.files {
             let is_sent = file.digest.len() == DIGEST_DIGITS
                 && file.digest.bytes().all(|byte| byte.is_ascii_hexdigit())
-                && !file.upload.is_empty();
+                && (1..=UPLOAD_ID_BYTES_MAX).contains(&file.upload.len());
+            check_length(&file.name)?;
             if !names.insert(&file.name) || !is_sent && !request.dry_run {
                 let message = format!("{} is listed twice, or is not uploaded", quoted(&file.name));
                 return Err(invalid("files", message, "give its `upload` and `digest`"));
@@ -262,9 +319,10 @@ impl<'a> Reader<'a> {
             if !is_file_name(name) || name.contains('/') {
                 let hint = "use one line without `/`, since it may become the name of a file";
                 self.refuse(&name_place(), "is no valid name".into(), hint);
-            } else if let Some(other) = rows_by_name.insert(name, index + 1) {
+            } else if let Some(other) = rows_by_name.insert(composed(name), index + 1) {
                 let message = format!("row {other} has the same name");
-                self.refuse(&name_place(), message, "give each sample its own");
+                let hint = "give each sample its own, or join the files of one sample first";
+                self.refuse(&name_place(), message, hint);
             }
             let mut values = Vec::new();
             for ((field, text), volume) in fields.iter().zip(&row[1..]).zip(&mut volumes) {
@@ -339,8 +397,12 @@ impl<'a> Reader<'a> {
 /// The text of the variable for a value that is no file.
 pub(super) fn plain_value(field: &Field, text: &str) -> Result<String, Problem> {
     let shown = quoted(text);
-    if text.len() > VALUE_BYTES_MAX || text.contains(char::is_control) {
-        let message = format!("is not one line of at most {VALUE_BYTES_MAX} bytes");
+    if text.len() > VALUE_BYTES_MAX {
+        let message = format!("is longer than {VALUE_BYTES_MAX} bytes");
+        return Err(problem(message, "shorten it"));
+    }
+    if text.contains(char::is_control) {
+        let message = "is not one line of plain text".into();
         return Err(problem(message, "remove tabs and line breaks"));
     }
     match field.kind {
@@ -372,6 +434,7 @@ fn number(field: &Field, text: &str) -> Result<String, Problem> {
     if let Some(max) = field.max.filter(|max| number > *max) {
         return Err(problem(format!("{shown} is above {max}"), "lower it"));
     }
+    let text = text.strip_prefix('+').unwrap_or(text);
     // A shell would read `010` as eight.
     let is_whole = text.bytes().all(|byte| byte.is_ascii_digit());
     Ok(match text.trim_start_matches('0') {
@@ -379,6 +442,14 @@ fn number(field: &Field, text: &str) -> Result<String, Problem> {
         digits if is_whole => digits.into(),
         _ => text.into(),
     })
+}
+
+pub(super) fn check_length(file: &str) -> Result<(), FieldError> {
+    if file.len() <= PATH_BYTES_MAX {
+        return Ok(());
+    }
+    let message = format!("{} is longer than {PATH_BYTES_MAX} bytes", quoted(file));
+    Err(invalid("files", message, "move it to a shorter path"))
 }
 
 fn is_file_name(name: &str) -> bool {

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::analyses::run::{DIGEST_DIGITS, RunRequest, base_name, place_of};
+use api_types::analyses::run::{DIGEST_DIGITS, RunRequest, base_name, field_file, place_of};
 use api_types::analyses::{Field, FieldKind, Form, SAMPLE_COLUMN, SampleTable};
 use api_types::files::staging::Input;
 use api_types::jobs::request::JobRequest;
@@ -50,11 +50,12 @@ impl Given {
     pub fn new(form: &Form, filled: &Filled, versions: &BTreeMap<VolumeFile, u64>) -> Given {
         let mut given = Given::default();
         for (field, value) in form.fields.iter().zip(&filled.values) {
-            let text = given.of_fields.add(value, versions);
+            let text = given.of_fields.add(value, versions, "fields");
             if let Value::InVolume(file) = value {
                 let input = Input {
                     source: escaped(&format!("{}/{}", file.volume, file.path)),
                     path: escaped(&text),
+                    only_file: true,
                     ..Input::default()
                 };
                 if !given.of_fields.inputs.contains(&input) {
@@ -102,7 +103,7 @@ impl Given {
         let mut row = vec![name.to_owned()];
         let mut sources = Vec::new();
         for (field, value) in form.samples.iter().zip(values) {
-            row.push(self.of_samples.add(value, versions));
+            row.push(self.of_samples.add(value, versions, "samples"));
             if let Value::InVolume(file) = value {
                 sources.push(file.path.clone());
                 let input = column_input(field, &file.volume);
@@ -119,8 +120,9 @@ impl Given {
 }
 
 impl Files {
-    /// Returns the text of the variable.
-    fn add(&mut self, value: &Value, versions: &BTreeMap<VolumeFile, u64>) -> String {
+    /// Returns the text of the variable. Two inputs cannot have one path, so each `group` has its
+    /// own copy of a picked file.
+    fn add(&mut self, value: &Value, versions: &BTreeMap<VolumeFile, u64>, group: &str) -> String {
         match value {
             Value::Text(text) => text.clone(),
             Value::Uploaded { place, upload } => {
@@ -130,7 +132,7 @@ impl Files {
             }
             Value::InVolume(file) => {
                 let version = versions.get(file).copied().unwrap_or_default();
-                let identity = format!("{}/{}\0{version}", file.volume, file.path);
+                let identity = format!("{}/{}\0{version}\0{group}", file.volume, file.path);
                 let digest = Digest(Sha256::digest(identity.as_bytes())).hex();
                 place_of(&digest[..DIGEST_DIGITS], &file.path)
             }
@@ -149,47 +151,56 @@ impl Earlier {
             let shown = match input {
                 _ if field.kind != FieldKind::File || text.is_empty() => text,
                 Some(input) => input.source.replace("{{", "{").replacen('/', ":", 1),
-                None => earlier.name_file(text),
+                None => {
+                    let name = field_file(&field.name, &text);
+                    earlier.files.insert(name.clone(), text);
+                    name
+                }
             };
             earlier.request.values.insert(field.name.clone(), shown);
         }
-        if form.samples.is_empty() {
-            return earlier;
+        if !form.samples.is_empty() {
+            earlier.read_table(form, step, table);
         }
-        let mut columns = vec![SAMPLE_COLUMN.to_owned()];
-        columns.extend(form.samples.iter().map(|field| field.name.clone()));
-        let mut rows = Vec::new();
-        for stored in &table.rows {
-            let cell = |column: &str| {
-                let position = table.columns.iter().position(|name| name == column);
-                position.and_then(|at| stored.get(at)).cloned()
-            };
-            let mut row = vec![cell(SAMPLE_COLUMN).unwrap_or_default()];
-            for field in &form.samples {
-                let text = cell(&field.name).unwrap_or_default();
-                let source = cell(&source_column(field)).unwrap_or_default();
-                row.push(if field.kind != FieldKind::File || text.is_empty() {
-                    text
-                } else if source.is_empty() {
-                    earlier.name_file(text)
-                } else {
-                    format!("{}:{source}", volume_of(step, field))
-                });
-            }
-            rows.push(row);
-        }
-        earlier.request.table = SampleTable { columns, rows };
         earlier
     }
 
-    /// A file is called by its own name, unless another has that.
-    fn name_file(&mut self, place: String) -> String {
-        let mut name = base_name(&place).to_owned();
-        if self.files.get(&name).is_some_and(|other| *other != place) {
-            name.clone_from(&place);
+    fn read_table(&mut self, form: &Form, step: &JobRequest, table: &SampleTable) {
+        let cells_of = |column: &str| {
+            let position = table.columns.iter().position(|name| name == column);
+            let cell = move |row: &Vec<String>| position.and_then(|at| row.get(at)).cloned();
+            table.rows.iter().map(cell).map(Option::unwrap_or_default)
+        };
+        let mut columns = vec![SAMPLE_COLUMN.to_owned()];
+        let mut rows = Vec::from_iter(cells_of(SAMPLE_COLUMN).map(|sample| vec![sample]));
+        let mut uploaded = Vec::new();
+        let mut cells_by_name = BTreeMap::<String, usize>::new();
+        for field in &form.samples {
+            let volume = volume_of(step, field);
+            let cells = cells_of(&field.name).zip(cells_of(&source_column(field)));
+            for (index, (mut text, source)) in cells.enumerate() {
+                if field.kind == FieldKind::File && !text.is_empty() {
+                    *cells_by_name.entry(base_name(&text).into()).or_default() += 1;
+                    if source.is_empty() {
+                        uploaded.push((index, columns.len()));
+                    } else {
+                        text = format!("{volume}:{source}");
+                    }
+                }
+                rows[index].push(text);
+            }
+            columns.push(field.name.clone());
         }
-        self.files.insert(name.clone(), place);
-        name
+        for (row, column) in uploaded {
+            let cell = &mut rows[row][column];
+            let place = cell.clone();
+            // A new file replaces the one that has its name, so a shared name must name none.
+            if cells_by_name[base_name(&place)] == 1 {
+                *cell = base_name(&place).into();
+            }
+            self.files.insert(cell.clone(), place);
+        }
+        self.request.table = SampleTable { columns, rows };
     }
 }
 
@@ -199,6 +210,7 @@ fn column_input(field: &Field, volume: &str) -> Input {
         source: format!("{volume}/{{row.{}}}", source_column(field)),
         path: format!("{{row.{}}}", field.name),
         optional: true,
+        only_file: true,
         ..Input::default()
     }
 }

@@ -68,6 +68,10 @@ pub fn admit(analysis: &mut AnalysisRequest) -> Result<(), FieldError> {
         if !keep.iter().any(|path| *path == top || path == ".") {
             keep.push(top);
         }
+        // The copy names each of its paths that has no file.
+        if !keep.contains(report) {
+            keep.push(report.clone());
+        }
     }
     Ok(())
 }
@@ -163,7 +167,11 @@ fn is_listed(option: &str) -> bool {
     OPTIONS.split_whitespace().any(|listed| listed == option)
 }
 
-fn check_form(form: &Form) -> Result<(), FieldError> {
+/// Checks a form.
+///
+/// # Errors
+/// The first thing that is wrong.
+pub fn check_form(form: &Form) -> Result<(), FieldError> {
     if form.title.trim().is_empty() {
         return Err(invalid("form.title", "is empty", "name the analysis"));
     }
@@ -244,7 +252,14 @@ fn field_problem(field: &Field) -> Option<(String, &'static str)> {
         let hint = "use `*`, and spaces between patterns: \"*.fastq.gz *.fq.gz\"";
         return Some(("its `pattern` is not valid".into(), hint));
     }
+    if field.min.zip(field.max).is_some_and(|(min, max)| min > max) {
+        return Some(("its `min` is above its `max`".into(), "correct one"));
+    }
     let default = field.default.as_deref()?;
+    if field.optional {
+        let hint = "remove one of them: an empty value gets the default";
+        return Some(("has both `optional` and a `default`".into(), hint));
+    }
     if field.kind == FieldKind::File {
         let hint = "make it `optional`, and let the script use a file of the upload";
         return Some(("a file has no `default`".into(), hint));

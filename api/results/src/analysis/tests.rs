@@ -41,6 +41,7 @@ fn words(text: &str) -> Vec<String> {
     text.split_whitespace().map(String::from).collect()
 }
 
+/// The rows and the notes, or no rows and the errors.
 fn arranged(before: &str, known: &str, files: &str) -> (String, String) {
     let request = ArrangeRequest {
         samples: paired().samples,
@@ -48,7 +49,10 @@ fn arranged(before: &str, known: &str, files: &str) -> (String, String) {
         known_files: words(known),
         files: words(files),
     };
-    let done = arrange::arrange(&request).unwrap();
+    let done = match arrange::arrange(&request) {
+        Ok(done) => done,
+        Err(errors) => return (String::new(), lines(&errors).join("; ")),
+    };
     let rows = Vec::from_iter(done.table.rows.iter().map(|row| row.join(",")));
     (rows.join("; "), done.notes.join("; "))
 }
@@ -98,12 +102,71 @@ fn files_become_rows_with_their_mates() {
             "v:a/x_R1.fq v:b/x_R1.fq v:a/x_R2.fq v:b/x_R2.fq",
             "x,v:a/x_R1.fq,v:a/x_R2.fq; x,v:b/x_R1.fq,v:b/x_R2.fq",
         ),
+        (
+            "w_R1.fq w_R2.fq w_R3.fq",
+            "w_R1,w_R1.fq,; w_R2,w_R2.fq,; w_R3,w_R3.fq,",
+        ),
+        (
+            "t_1_R1_val_1.fq t_1_R2_val_2.fq",
+            "t_1,t_1_R1_val_1.fq,t_1_R2_val_2.fq",
+        ),
+        (
+            "t_0.fq t_1.fq t_2.fq",
+            "t_0,t_0.fq,; t_1,t_1.fq,; t_2,t_2.fq,",
+        ),
+        ("b.fq b_2.fq", "b,b.fq,; b,,b_2.fq"),
+        ("a_2.fq a_R1.fq", "a,,a_2.fq; a,a_R1.fq,"),
+        ("._a.fq x_I1_001.fq x_R1_001.fq", "x,x_R1_001.fq,"),
         ("v:a/x_R1.fq v:b/x_R2.fq", "x,v:a/x_R1.fq,; x,,v:b/x_R2.fq"),
     ] {
         assert_eq!(arranged("", "", files).0, rows);
     }
-    assert!(arranged("", "", "a_1.fq a_2.fq").1.contains("replicates"));
-    assert!(arranged("", "", "a.bam").1.contains("`a.bam` is left out"));
+    for (files, note) in [
+        ("a_1.fq a_2.fq", "replicates"),
+        ("a.bam", "`a.bam` is left out"),
+        ("x_I2_001.fq", "index reads"),
+        ("x_L001_R1_001.fq x_L002_R1_001.fq", "each lane"),
+        ("a_R1.fq a_R2.fq b_R1.fq", "`b` has no file for `r2`"),
+    ] {
+        assert!(arranged("", "", files).1.contains(note), "{files}");
+    }
+    assert_eq!(arranged("", "", "a_R1.fq b_R1.fq").1, "");
+}
+
+#[test]
+fn index_reads_join_their_sample_in_a_column_for_them() {
+    let mut samples = paired().samples;
+    let index = json!({"name": "i1", "type": "file", "pattern": "*_I1_*"});
+    samples.push(serde_json::from_value(index).unwrap());
+    let request = ArrangeRequest {
+        samples,
+        files: words("x_I1_001.fq x_R1_001.fq x_R2_001.fq"),
+        ..ArrangeRequest::default()
+    };
+    let rows = arrange::arrange(&request).unwrap().table.rows;
+    assert_eq!(rows, [words("x x_R1_001.fq x_R2_001.fq x_I1_001.fq")]);
+}
+
+#[test]
+fn file_of_a_field_does_not_become_a_sample() {
+    let (rows, error) = arranged("sample,r1; a,a.fq", "a.fq (GENOME)/g.fq", "g.fq");
+    assert!(rows.is_empty() && error.contains("the field `GENOME` has"));
+    let (rows, _) = arranged("sample,r1; a,old/g.fq", "(GENOME)/g.fq", "");
+    assert_eq!(rows, "a,old/g.fq,");
+}
+
+#[test]
+fn slips_in_a_sheet_are_named() {
+    let files = "a_R1.fq a_R2.fq b_R2.fq";
+    for (rows, warning) in [
+        ("a,a_R1.fq,a_R2.fq; b,a_R1.fq,", "`a` and `b` both have"),
+        ("a,a_R2.fq,a_R1.fq", "are not its first and second"),
+        ("a,a_R1.fq,b_R2.fq", "are not its first and second"),
+    ] {
+        let request = request(&format!("sample,r1,r2; {rows}"), files);
+        let filled = form::fill(&paired(), &request, &BTreeMap::new()).unwrap();
+        assert!(filled.warnings[0].contains(warning), "{rows}");
+    }
 }
 
 #[test]
@@ -117,7 +180,10 @@ fn file_takes_the_cell_that_has_its_name() {
     let (rows, notes) = arranged(picked, "v:run1/a.fq", "a.fq");
     assert_eq!(
         (&*rows, &*notes),
-        ("a,a.fq,", "`a.fq` replaces `v:run1/a.fq`")
+        (
+            "a,a.fq,",
+            "the sample `a` has `a.fq` in place of `v:run1/a.fq`"
+        )
     );
     assert_eq!(arranged(picked, "a.fq", "").0, "a,v:run1/a.fq,");
     assert_eq!(
@@ -125,9 +191,45 @@ fn file_takes_the_cell_that_has_its_name() {
         "a,v:run1/a.fq,; a,v:run2/a.fq,"
     );
 
+    let (rows, _) = arranged("sample,r1; a,\u{fc}.fq", "", "u\u{308}.fq");
+    assert_eq!(rows, "a,u\u{308}.fq,");
+
     // One file must not stand for two that a sheet tells apart.
     let (rows, _) = arranged("sample,r1; one,1/a.fq; two,2/a.fq", "a.fq", "");
     assert_eq!(rows, "one,1/a.fq,; two,2/a.fq,");
+}
+
+#[test]
+fn file_that_can_belong_to_several_rows_is_refused() {
+    let shared = "sample,r1; a,form-files/1/x.fq; b,form-files/1/x.fq";
+    for (before, known, files) in [
+        ("sample,r1; a,1/x.fq; b,2/x.fq", "1/x.fq 2/x.fq", "x.fq"),
+        ("sample,r1; a,v:1/x.fq; b,v:2/x.fq", "", "x.fq"),
+        (shared, "form-files/1/x.fq", "x.fq"),
+        ("sample,r1; a,x.fq", "x.fq", "1/x.fq 2/x.fq"),
+    ] {
+        let (rows, error) = arranged(before, known, files);
+        assert!(rows.is_empty() && error.contains("that of `a`"), "{before}");
+    }
+    let sheet = "sample,r1; a,old/x.fq; b,old/x.fq";
+    let (rows, _) = arranged(sheet, "form-files/1/x.fq", "x.fq");
+    assert_eq!(rows, "a,x.fq,; b,x.fq,");
+    let (rows, error) = arranged("", "", "w_R1_1.fq w_R1_2.fq w_R2_1.fq w_R2_2.fq");
+    assert!(rows.is_empty() && error.contains("two numbers"), "{rows}");
+}
+
+#[test]
+fn defaults_cannot_multiply_a_request() {
+    let mut samples = paired().samples;
+    let long = |number| json!({"name": format!("c{number}"), "default": "x".repeat(4_000)});
+    samples.extend((0..40).map(|number| serde_json::from_value(long(number)).unwrap()));
+    let request = ArrangeRequest {
+        samples,
+        files: (0..1_000).map(|number| format!("s{number}.fq")).collect(),
+        ..ArrangeRequest::default()
+    };
+    let errors = arrange::arrange(&request).map(drop).unwrap_err();
+    assert!(errors[0].message.contains("has at most"), "{errors:?}");
 }
 
 #[test]
@@ -192,7 +294,8 @@ fn form_is_read_back_from_its_jobs() {
     let earlier = Earlier::read(&paired(), &job, &given.table);
     let values = Vec::from_iter(earlier.request.values.values());
     assert_eq!(values, ["v:{a}/g.fa", "10", "true"]);
-    let rows = "sample,r1,r2; a,x.fq,v:{job}.fq; b,form-files/ffffffffffffffff/x.fq,";
+    let rows = "sample,r1,r2; a,form-files/0123456789abcdef/x.fq,v:{job}.fq; \
+                b,form-files/ffffffffffffffff/x.fq,";
     assert_eq!(earlier.request.table, table(rows));
     let filled = form::fill(&paired(), &earlier.request, &earlier.files).unwrap();
     let again = Given::new(&paired(), &filled, &BTreeMap::new());
@@ -207,6 +310,17 @@ fn offered(options: &Value) -> Result<AnalysisRequest, String> {
     let mut analysis = serde_json::from_value(analysis).unwrap();
     let admitted = offer::admit(&mut analysis);
     admitted.map(|()| analysis).map_err(|error| error.field)
+}
+
+#[test]
+fn field_that_contradicts_itself_is_refused() {
+    for field in [
+        json!({"name": "N", "type": "number", "min": 2, "max": 1}),
+        json!({"name": "N", "optional": true, "default": "x"}),
+    ] {
+        let fields = [serde_json::from_value(field).unwrap()];
+        assert_eq!(offer::check_fields(&fields).unwrap_err().field, ".N");
+    }
 }
 
 #[test]
@@ -243,13 +357,17 @@ fn analysis_has_no_option_beyond_its_form() {
     }))
     .unwrap();
     assert!(analysis.steps.iter().all(|step| step.request.no_api));
-    assert_eq!(analysis.steps[1].request.keep, ["report"]);
+    assert_eq!(
+        analysis.steps[1].request.keep,
+        ["report", "report/index.html"]
+    );
     let shown = notation::analysis::describe_access(&offer::access(&analysis.steps));
     assert_eq!(
         shown.map(|(_, text)| text),
         [
-            "a:1; b:2; none, so it can read the files of its node that you can",
-            "reads genomes:yeast; reads home:keys; can change nas:kept; can change nas:out/",
+            "a:1; b:2; none, so it can read and change all your files on its node",
+            "reads genomes:yeast; reads home:keys; can change nas:kept; can change nas:out/; \
+             all that you can reach on its node",
             "yes, so it can send data elsewhere",
         ]
     );

@@ -30,6 +30,7 @@ pub(super) fn take(
             content: input.content,
             empty_directory: input.empty_directory,
             optional: input.optional,
+            only_file: input.only_file,
         });
     let outputs = mem::take(&mut request.outputs).into_iter();
     let outputs = outputs.map(|output| Output {
@@ -88,6 +89,7 @@ pub(super) fn inputs_to_api(spec: &JobSpec) -> Vec<staging::Input> {
         content: input.content,
         empty_directory: input.empty_directory,
         optional: input.optional,
+        only_file: input.only_file,
     });
     inputs.collect()
 }

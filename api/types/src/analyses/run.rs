@@ -79,7 +79,7 @@ pub struct RunForm {
     pub access: Access,
     /// What was last filled in.
     pub request: RunRequest,
-    /// The names of the uploaded files that it has.
+    /// The names of the uploaded files that its samples and fields have.
     pub known_files: Vec<String>,
 }
 
@@ -100,7 +100,7 @@ pub struct RunQuery {
 pub struct Run {
     /// The ID of its first job.
     pub id: u64,
-    /// Its title. `PUT /jobs/{id}/title` for the job of the report changes it.
+    /// Its title. `PUT /jobs/{id}/title` with its ID changes it.
     pub title: String,
     /// The user who has started it.
     pub owner: String,
@@ -118,8 +118,10 @@ pub struct Run {
     pub steps: Vec<RunStep>,
     /// The number of its samples.
     pub sample_count: u64,
-    /// Those that have failed in a step.
+    /// Those that have failed in a step, and were neither cancelled nor blocked by another failure.
     pub failed_count: u64,
+    /// True if a task has no result because it was cancelled.
+    pub is_cancelled: bool,
     /// One page of them: the failed ones first, and then in the order of the table.
     pub samples: Vec<RunSample>,
     /// Its report.
@@ -194,7 +196,7 @@ pub struct RunReport {
     pub job: u64,
     /// Its path in the working directory of that job.
     pub path: String,
-    /// True once that job has succeeded.
+    /// True once that job has succeeded, unless it has not written that path.
     pub is_ready: bool,
     /// How much of it is kept.
     pub kept: Option<KeptJob>,
@@ -203,6 +205,17 @@ pub struct RunReport {
 /// The path of a file of a run in the working directory.
 pub fn place_of(digest: &str, path: &str) -> String {
     format!("{FILES_FOLDER}/{digest}/{}", base_name(path))
+}
+
+/// What a request calls the uploaded file of a field. A sample can have another file of its name.
+pub fn field_file(field: &str, path: &str) -> String {
+    format!("({field})/{}", base_name(path))
+}
+
+/// The field for which [`field_file`] has made a name.
+pub fn field_of(name: &str) -> Option<&str> {
+    let (field, _) = name.strip_prefix('(')?.split_once(")/")?;
+    Some(field)
 }
 
 /// The last part of a path, also of one that was written on Windows.

@@ -26,6 +26,10 @@ pub struct Input {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[schema(write_only)]
     pub optional: bool,
+    /// The task fails if `source` is a directory in a volume.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[schema(write_only)]
+    pub only_file: bool,
 }
 
 /// A file or directory that is copied to a volume or a server when the job ends.

@@ -355,9 +355,9 @@ impl JobRequest {
                     .insert(INCOMPLETE.into(), "it lacks `checkpoint`".into());
             }
             for input in &mut self.inputs {
-                if std::mem::take(&mut input.optional) {
-                    self.annotations
-                        .insert(INCOMPLETE.into(), "an input lacks `optional`".into());
+                if std::mem::take(&mut input.optional) | std::mem::take(&mut input.only_file) {
+                    let cause = "an input lacks `optional` or `only_file`";
+                    self.annotations.insert(INCOMPLETE.into(), cause.into());
                 }
             }
             let flags = [

@@ -22,7 +22,7 @@ const project = () => form.elements.project?.value ?? shown.request.project;
 const dropped = new Map();
 /** The file on this computer for each field. Its name is the value of that field. */
 const chosen = new Map();
-/** The names of the files for samples that the table can have. */
+/** The names of the files that the table can have, and those of the fields of a run. */
 const known = new Set(shown.knownFiles);
 /** A request that is sent again starts no second run. */
 let last = { body: "", key: "" };
@@ -70,28 +70,36 @@ async function arrange(base, files) {
   return notes;
 }
 
-async function addFiles(files) {
-  const notes = await arrange(table.value, files.map(({ name }) => name.trim()));
+async function addFiles(base, files) {
+  const notes = await arrange(base, files.map(({ name }) => name.trim()));
   for (const file of files) dropped.set(file.name.trim(), file);
   return notes;
 }
 
-async function attachSheet(file) {
+async function attachSheet(file, others = []) {
   const query = new URLSearchParams({ name: file.name });
   const { columns, rows, notes, warnings } = await post(`/samples/sheet?${query}`, file);
-  return [...warnings, ...notes, ...await arrange({ columns, rows }, [])];
+  const earlier = new Set(table.fileNames);
+  const arranged = await addFiles({ columns, rows }, others);
+  const used = new Set(table.fileNames);
+  const unused = [...earlier].filter((name) => known.has(name) && !used.has(name));
+  if (unused.length > 0) {
+    arranged.push(`the sheet leaves out ${unused.length} of the files, such as ${unused[0]}`);
+  }
+  return [...warnings, ...notes, ...arranged];
 }
 
 /** A table among the dropped files is the sheet, unless the samples themselves can be tables. */
 async function addDropped(files) {
+  if (new Set(files.map(({ name }) => name.trim())).size < files.length) {
+    throw new Refusal("Two of the files have the same name. Rename one of them.");
+  }
   const takesTables = shown.samples.some(({ type, pattern }) =>
     type === "file" && (!pattern || pattern.split(" ").some((own) => SHEET.test(own))));
   const sheets = takesTables ? [] : files.filter(({ name }) => SHEET.test(name));
   if (sheets.length > 1) throw new Refusal("There are several sheets. Drop only one of them.");
-  const notes = sheets.length > 0 ? await attachSheet(sheets[0]) : [];
   const others = files.filter((file) => !sheets.includes(file));
-  if (others.length > 0) notes.push(...await addFiles(others));
-  return notes;
+  return sheets.length > 0 ? attachSheet(sheets[0], others) : addFiles(table.value, others);
 }
 
 if (shown.samples.length > 0) {
@@ -111,9 +119,6 @@ if (shown.samples.length > 0) {
     const all = [...files];
     change(async () => {
       if (hasFolder) throw new Refusal("Open the folder, and drop the files in it.");
-      if (new Set(all.map(({ name }) => name)).size < all.length) {
-        throw new Refusal("Two of the files have the same name. Rename one of them.");
-      }
       return addDropped(all);
     });
   });
@@ -161,10 +166,11 @@ function read() {
     if (!name.startsWith("value.")) continue;
     const field = name.slice("value.".length);
     request.values[field] = type === "checkbox" ? String(checked) : value;
-    if (chosen.get(name)?.name !== value) continue;
-    // A sample or another field may have another file of this name.
-    request.values[field] = `${field}/${value.trim()}`;
-    local.set(request.values[field], chosen.get(name));
+    const isChosen = chosen.get(name)?.name === value;
+    // See `field_file` in the types of the REST API.
+    const ownName = `(${field})/${value.trim()}`;
+    if (isChosen || ownName === shown.request.values[field]) request.values[field] = ownName;
+    if (isChosen) local.set(ownName, chosen.get(name));
   }
   if (shown.samples.length > 0) request.table = table.value;
   return { request, local };

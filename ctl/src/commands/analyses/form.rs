@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use api_types::analyses::run::{RunForm, RunResponse, UploadedFile, volume_path};
+use api_types::analyses::run::{RunForm, RunResponse, UploadedFile, field_file, volume_path};
 use api_types::analyses::{ArrangeRequest, Arrangement, FieldKind, SampleTable};
 use reqwest::Method;
 
@@ -43,10 +43,13 @@ impl<'a> Filling<'a> {
         for (name, value) in &args.set {
             let mut fields = self.form.form.fields.iter();
             let is_file = fields.any(|field| field.name == *name && field.kind == FieldKind::File);
-            if is_file && !value.is_empty() {
-                self.add_named(value)?;
+            let mut value = value.clone();
+            if is_file && !value.is_empty() && is_local(&value)? {
+                let path = PathBuf::from(&value);
+                value = field_file(name, value.trim());
+                self.local.insert(value.clone(), path);
             }
-            self.form.request.values.insert(name.clone(), value.clone());
+            self.form.request.values.insert(name.clone(), value);
         }
         if let Some(sheet) = &args.each_row {
             self.read_sheet(sheet, args)?;
@@ -74,21 +77,6 @@ impl<'a> Filling<'a> {
         }
     }
 
-    /// A file on the command line must exist, also if the run has one of that name.
-    fn add_named(&mut self, name: &str) -> Result<(), CliError> {
-        let path = Path::new(name);
-        if path.is_file() {
-            self.local.insert(name.trim().into(), path.into());
-        } else if path.is_dir() {
-            let message = format!("{} is a folder", sanitize(name));
-            return Err(CliError::usage(message).hint("name its files"));
-        } else if volume_path(name).is_none() {
-            let message = format!("there is no file {}", sanitize(name));
-            return Err(CliError::usage(message).hint("for a file in a volume, use VOLUME:PATH"));
-        }
-        Ok(())
-    }
-
     fn read_sheet(&mut self, file: &Path, args: &FormArgs) -> Result<(), CliError> {
         let sheet = entries::read_sheet(file, &args.sheet_options(), true)?;
         for note in &sheet.notes {
@@ -114,7 +102,11 @@ impl<'a> Filling<'a> {
     }
 
     async fn arrange(&mut self, files: &[String]) -> Result<(), CliError> {
-        files.iter().try_for_each(|name| self.add_named(name))?;
+        for name in files {
+            if is_local(name)? {
+                self.local.insert(name.trim().into(), name.into());
+            }
+        }
         let body = ArrangeRequest {
             samples: self.form.form.samples.clone(),
             table: std::mem::take(&mut self.form.request.table),
@@ -160,6 +152,20 @@ impl<'a> Filling<'a> {
             Some(_) | None => lines.concat(),
         })
     }
+}
+
+/// False for a file in a volume. A named file must exist, also if the run has one of that name.
+fn is_local(name: &str) -> Result<bool, CliError> {
+    let path = Path::new(name);
+    if path.is_dir() {
+        let message = format!("{} is a folder", sanitize(name));
+        return Err(CliError::usage(message).hint("name its files"));
+    }
+    if !path.is_file() && volume_path(name).is_none() {
+        let message = format!("there is no file {}", sanitize(name));
+        return Err(CliError::usage(message).hint("for a file in a volume, use VOLUME:PATH"));
+    }
+    Ok(path.is_file())
 }
 
 /// The file that a cell names, relative to its sheet or to the current directory.

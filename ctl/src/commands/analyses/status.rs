@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use api_types::analyses::run::{ResultState, Run, RunQuery, RunTask};
 use api_types::files::kept::KeptState;
+use api_types::jobs::JobState;
 use notation::analysis::{describe_run, describe_step, describe_task};
 
 use crate::client::Request;
@@ -109,13 +110,27 @@ fn describe(run: &Run) -> String {
         let top = shlex::try_quote(top).unwrap_or_default();
         lines.push(format!("report: goctl files get {} {top}", run.report.job));
     }
-    if run.state == ResultState::Failed {
-        lines.push(format!(
-            "to repair it: goctl analysis correct {} FILE",
-            run.id
-        ));
+    let has_failed_task = run.steps.iter().any(|step| step.succeeded < step.tasks);
+    if run.state == ResultState::Failed && has_failed_task {
+        lines.push(remedy(run));
     }
     lines.iter().map(|line| sanitize(line) + "\n").collect()
+}
+
+fn remedy(run: &Run) -> String {
+    let of_samples = run.samples.iter().flat_map(|sample| &sample.tasks);
+    let tasks = of_samples.chain(run.steps.iter().flat_map(|step| &step.task));
+    let has = |state| tasks.clone().any(|task| task.state == state);
+    let command = format!("goctl analysis correct {}", run.id);
+    if has(JobState::OutOfMemory) {
+        format!("to repair it: {command} --mem SIZE")
+    } else if has(JobState::TimedOut) {
+        format!("to repair it: {command} --time TIME")
+    } else if run.is_cancelled && run.failed_count == 0 {
+        format!("to continue it: {command}")
+    } else {
+        format!("to repair it: {command} FILE")
+    }
 }
 
 fn explanation(task: &RunTask) -> Option<String> {

@@ -84,6 +84,9 @@ pub struct Input {
     /// True if a task omits it whose row is empty in a column that the source names.
     #[serde(default, with = "versioned::Since::<4>")]
     pub optional: bool,
+    /// True if it fails unless its source in a volume is a regular file.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub only_file: bool,
 }
 
 /// A file or directory to copy from the working directory to a volume or a server.

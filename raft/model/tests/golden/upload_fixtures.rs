@@ -180,6 +180,7 @@ fn analyses(samples: &mut Samples) {
     let input = Input {
         source: "nas/{row.mate}".into(),
         optional: true,
+        only_file: true,
         ..Input::default()
     };
     samples.put("input.optional", &input, &form());

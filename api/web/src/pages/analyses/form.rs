@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use api_types::analyses::run::{ResultState, Run, RunForm, RunRequest};
+use api_types::analyses::run::{ResultState, Run, RunForm, RunRequest, base_name, field_file};
 use api_types::analyses::{Access, Analysis, Field, FieldKind};
 use api_types::jobs::JobState;
 use axum::extract::Path;
@@ -97,11 +97,11 @@ pub(super) async fn correction(session: Session, Path(id): Path<u64>) -> Result<
         button: "Run again",
         top: html! {
             @if run.state == ResultState::Running {
-                p .alert.warn { "This run has not finished. Wait for its end, or cancel it." }
+                p .alert.warn { "This run has not finished. Wait for its end, or stop it." }
             }
             p {
-                "A file that you add replaces the one with the same name. Only the samples that "
-                "have failed or changed run again. Another setting repeats all of them."
+                "A file that you add replaces a sample's file of the same name. Only the samples "
+                "that have failed or changed run again. Another setting repeats all of them."
             }
         },
         extra: limits(&session, &run).await?,
@@ -253,7 +253,8 @@ fn control(index: usize, own: &Field, given: Option<&String>) -> Markup {
         }
         FieldKind::Text | FieldKind::Number => field::text(&label, &name).value(value).render(),
         FieldKind::File => html! {
-            (field::text(&label, &name).value(value)
+            @let is_uploaded = field_file(&own.name, value) == value;
+            (field::text(&label, &name).value(if is_uploaded { base_name(value) } else { value })
                 .placeholder(own.pattern.as_deref().unwrap_or_default()))
             div .row {
                 button .small type="button" data-choose={ "file-" (index) }

@@ -3,7 +3,6 @@
 use api_types::analyses::run::{ResultState, Run, RunQuery, RunTask};
 use api_types::files::share::GuestsRequest;
 use api_types::jobs::Job;
-use api_types::jobs::request::BatchCancelRequest;
 use api_types::results::TitleRequest;
 use axum::Router;
 use axum::extract::Path;
@@ -75,7 +74,8 @@ fn banner(run: &Run) -> Markup {
     html! {
         div #run-outcome .alert.(tone(run.state).class()) {
             p .sentence { strong { (describe_run(run)) "." } }
-            @if run.state == ResultState::Failed && !run.report.is_ready {
+            @let has_failed_task = run.steps.iter().any(|step| step.succeeded < step.tasks);
+            @if run.state == ResultState::Failed && !run.report.is_ready && has_failed_task {
                 p { "There is no report until that is corrected. What has succeeded is not lost." }
             }
         }
@@ -188,9 +188,11 @@ async fn actions(session: &Session, run: &Run) -> Markup {
     let title = field::text("Title", "title").value(&run.title).render();
     let rename = ui::form(&address("title"), "Save", ui::replaceable(&title));
     let deletion = html! {
-        p { "This deletes the report and all kept results of this run and of its corrections." }
-        (field::checkbox("Delete only the files that I have uploaded, and keep the report. The \
-            run can then no longer be corrected.", "only_inputs", "true", false))
+        p { "This deletes the kept report and results of this run and of its corrections. The run "
+            "is among your recent results until its files on the nodes expire." }
+        (field::checkbox("Keep the report, and give up only the files that I have uploaded. They \
+            expire or make room for others, and the run can then no longer be corrected.",
+            "only_inputs", "true", false))
     };
     let deletion = ui::destructive_form(&address("delete"), "Delete", deletion);
     html! {
@@ -206,7 +208,7 @@ async fn actions(session: &Session, run: &Run) -> Markup {
             div #rename-action { (ui::dialog("rename", "Rename", "Rename this run", rename)) }
             @if run.report.is_ready { div #share-action { (share_dialog(session, run).await) } }
             @if is_running {
-                div #cancel-action { (ui::confirmation(&address("cancel"), "Cancel", "this run",
+                div #cancel-action { (ui::confirmation(&address("cancel"), "Stop", "this run",
                     html! { p { "You can go on later with Correct and run again." } })) }
             } @else {
                 div #delete-action {
@@ -262,8 +264,7 @@ async fn rename(
     Path(id): Path<u64>,
     Form(title): Form<TitleRequest>,
 ) -> Result<Redirect> {
-    let job = load(&session, id, 0, 0).await?.report.job.to_string();
-    let call = session.api.put(&["jobs", &job, "title"]);
+    let call = session.api.put(&["jobs", &id.to_string(), "title"]);
     call.body(&title).send().await?;
     Ok(Redirect::to(format!("/runs/{id}")))
 }
@@ -285,14 +286,8 @@ async fn share(
 }
 
 async fn cancel(session: Session, Path(id): Path<u64>) -> Result<Redirect> {
-    let run = load(&session, id, 0, 0).await?;
-    let request = BatchCancelRequest {
-        // The last step goes first, so that it cannot start with some of the samples.
-        ids: run.steps.iter().rev().map(|step| step.job).collect(),
-        ..BatchCancelRequest::default()
-    };
-    let call = session.api.post(&["jobs:cancel"]);
-    call.body(&request).send().await?;
+    let call = session.api.post(&["runs", &id.to_string(), "cancel"]);
+    call.send().await?;
     Ok(Redirect::to(format!("/runs/{id}")))
 }
 
@@ -308,5 +303,5 @@ async fn delete(
         return Ok(Redirect::to(format!("/runs/{id}")).notice(notice));
     }
     session.api.delete(&["runs", &id]).send().await?;
-    Ok(Redirect::to("/results").notice("The run is deleted."))
+    Ok(Redirect::to("/results").notice("The run is no longer kept."))
 }

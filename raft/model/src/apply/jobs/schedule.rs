@@ -196,7 +196,8 @@ impl ApplyContext<'_> {
                 limits::CRON_BYTES_MAX,
             ));
         }
-        if self.state.template(user, &spec.template).is_none() {
+        let template = self.state.template(user, &spec.template);
+        if template.is_none_or(|template| template.offer.is_some()) {
             return Err(not_found(ObjectKind::Template, &spec.template));
         }
         Ok(())

@@ -77,6 +77,7 @@ impl TaskRow<'_> {
             content: input.content.clone(),
             empty_directory: input.empty_directory,
             optional: false,
+            only_file: input.only_file,
         })
     }
 

@@ -54,8 +54,11 @@ class Filling:
             raise InputError("files, samples and sheet exclude each other: use one of them")
         for name, value in (values or {}).items():
             text = _text(value)
-            if text and name.lower() in self._file_names("fields"):
-                self._add_named(text)
+            if text and name.lower() in self._file_names("fields") and _is_local(text):
+                # A sample can have another file of this name.
+                path = Path(text)
+                text = f"({name})/{path.name}"
+                self._local[text] = path
             self.request.setdefault("values", {})[name] = text
         if paths:
             await self._arrange([_text(path) for path in paths])
@@ -86,13 +89,6 @@ class Filling:
     def _file_names(self, kind: str) -> set[str]:
         return {it["name"].lower() for it in self._form.get(kind, ()) if it["type"] == "file"}
 
-    def _add_named(self, name: str) -> None:
-        """A named file must exist, also if the run has one of that name."""
-        if Path(name).is_file():
-            self._local[name] = Path(name)
-        elif not VOLUME_PATH.match(name):
-            raise InputError(f"there is no file {name}: for one in a volume, use VOLUME:PATH")
-
     def _set_table(self, columns: list[str], rows: list[list[str]], folder: Path) -> None:
         with_files = self._file_names("samples")
         for row in rows:
@@ -107,8 +103,7 @@ class Filling:
         self.request["table"] = {"columns": columns, "rows": rows}
 
     async def _arrange(self, names: list[str]) -> None:
-        for name in names:
-            self._add_named(name)
+        self._local.update({name: Path(name) for name in names if _is_local(name)})
         body = {
             "samples": self._form.get("samples", []),
             "table": self.request.get("table", {"columns": [], "rows": []}),
@@ -150,6 +145,13 @@ async def find_analysis(http: httpx.AsyncClient, name: str | models.Analysis) ->
     if not matching:
         raise InputError(f"no analysis {name} is offered to you: analyses() lists those that are")
     return matching[0]
+
+
+def _is_local(name: str) -> bool:
+    """A named file must exist, also if the run has one of that name."""
+    if not Path(name).is_file() and not VOLUME_PATH.match(name):
+        raise InputError(f"there is no file {name}: for one in a volume, use VOLUME:PATH")
+    return Path(name).is_file()
 
 
 def _text(value: Value) -> str:

@@ -12,6 +12,7 @@ from ..errors import Error
 from ..rest import models
 from .form import Filling, Value
 from .job import AsyncJob
+from .transport import REPEATABLE
 from .upload import PathName
 
 POLL_SECONDS = 1.0
@@ -63,6 +64,8 @@ class AsyncRun:
         run = await self.status()
         if run.state != "succeeded":
             message = f"run {self.id} has failed, with {run.failed_count} failed samples"
+            if run.is_cancelled and not run.failed_count:
+                message = f"run {self.id} was cancelled"
             if check:
                 raise Error(message)
             log.warning("%s", message)
@@ -107,6 +110,10 @@ class AsyncRun:
         await filling.add(files, samples, sheet, values)
         response = await filling.submit(f"/api/v1/runs/{self.id}/corrections")
         return list(response["summary"])
+
+    async def cancel(self) -> None:
+        """Cancels what has not finished. `correct` continues the run."""
+        await self._http.post(f"/api/v1/runs/{self.id}/cancel", extensions={REPEATABLE: True})
 
     async def _read(self, offset: int, limit: int) -> models.Run:
         query = {"offset": offset, "limit": limit}
