@@ -53,7 +53,7 @@ pub(crate) async fn show_run_form(
         form: run.form,
         access: run.access,
         request,
-        known_files: earlier.files.into_keys().collect(),
+        earlier_files: earlier.files.into_keys().collect(),
     }))
 }
 

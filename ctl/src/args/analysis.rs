@@ -93,7 +93,7 @@ pub enum AnalysisAction {
 #[derive(Args, Debug)]
 pub struct FormArgs {
     /// Files on this computer or VOLUME:PATH. They become samples by their names, with paired reads
-    /// in one row. In a correction, a file replaces the one that has its name
+    /// in one row. In a correction, a file replaces a sample's file of its name
     #[arg(value_name = "FILE", conflicts_with = "each_row")]
     pub files: Vec<String>,
     /// The whole sample sheet (CSV, TSV or xlsx). It names files as paths from its folder or from

@@ -67,7 +67,7 @@ pub(super) async fn run(session: &Session, action: Option<AnalysisAction>) -> Re
         AnalysisAction::Cancel { run } => {
             let request = Request::new(Method::POST, format!("/runs/{run}/cancel")).idempotent();
             client.execute(&request).await?;
-            let done = format!("what had not finished of run {run} is cancelled");
+            let done = format!("run {run} is cancelled, unless it had finished");
             session.output.status(&done);
         }
         AnalysisAction::Delete { run, inputs, yes } => {

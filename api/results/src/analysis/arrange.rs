@@ -8,7 +8,9 @@ use api_types::analyses::run::{field_of, volume_path};
 use api_types::analyses::{ArrangeRequest, Arrangement, Field, FieldKind};
 use api_types::problem::FieldError;
 
-use super::form::{NAME_BYTES_MAX, TABLE_BYTES_MAX, check_length, check_size, with_columns};
+use super::form::{
+    NAME_BYTES_MAX, TABLE_BYTES_MAX, check_length, check_size, doubts, with_columns,
+};
 use super::names::{
     IndexReads, Mate, are_marked_alike, composed, is_beside, is_later_lane, name_key, own_name,
     series_among, stem,
@@ -49,20 +51,22 @@ type ByName<'a> = BTreeMap<String, BTreeSet<&'a str>>;
 /// The columns that a sheet lacks, or a file whose name does not say where it belongs.
 pub fn arrange(request: &ArrangeRequest) -> Result<Arrangement, Errors> {
     offer::check_fields(&request.samples).map_err(|error| vec![error])?;
-    if request.files.len().max(request.known_files.len()) > 2 * SAMPLES_MAX {
+    let lists = [&request.files, &request.known_files, &request.earlier_files];
+    if lists.iter().any(|files| files.len() > 2 * SAMPLES_MAX) {
         return Err(vec![invalid("files", "too many", "split the study")]);
     }
-    for file in request.files.iter().chain(&request.known_files) {
+    for file in lists.into_iter().flatten() {
         check_length(file).map_err(|error| vec![error])?;
     }
     let mut notes = Vec::new();
     let mut arranged = with_columns(&request.samples, &request.table, &mut notes)?;
     let mut table = Table::new(&request.samples, std::mem::take(&mut arranged.rows), notes);
-    let mut known = BTreeSet::from_iter(request.known_files.iter().map(String::as_str));
+    let mut known = BTreeSet::from_iter(request.earlier_files.iter().map(String::as_str));
     let fields = fields_by_file(&known);
-    known.retain(|file| field_of(file).is_none());
+    let of_form = request.known_files.iter().map(String::as_str);
+    known.extend(of_form.clone());
     let given = by_own_name(request.files.iter().map(String::as_str));
-    table.fill_with_known(&known, &given)?;
+    table.fill_with_known(by_own_name(of_form), &known, &given)?;
     let mut files = Vec::new();
     for (name, namesakes) in &given {
         for file in namesakes {
@@ -72,7 +76,7 @@ pub fn arrange(request: &ArrangeRequest) -> Result<Arrangement, Errors> {
                 (false, Some(field)) => return Err(file_of_field(file, field)),
                 (true, None) => {}
                 (true, Some(field)) => {
-                    let (field, file) = (quoted(field), quoted(file));
+                    let (field, file) = (quoted(field), quoted(name));
                     let note = format!("the field {field} keeps its own {file}");
                     table.notes.push(note);
                 }
@@ -87,6 +91,7 @@ pub fn arrange(request: &ArrangeRequest) -> Result<Arrangement, Errors> {
     }
     table.note_gaps(&filled_rows);
     arranged.rows = table.rows;
+    table.notes.splice(..0, doubts(&request.samples, &arranged));
     if table.notes.len() > NOTES_MAX {
         let more = table.notes.len() - NOTES_MAX;
         table.notes.truncate(NOTES_MAX);
@@ -125,9 +130,15 @@ impl<'a> Table<'a> {
         }
     }
 
-    /// A sheet may name a file with its folder on another computer.
-    fn fill_with_known(&mut self, known: &BTreeSet<&str>, new: &ByName<'_>) -> Result<(), Errors> {
-        for (name, files) in by_own_name(known.iter().copied()) {
+    /// A sheet may name a file `of_form` with its folder on another computer. The earlier files of
+    /// a run do not count: another folder may mean a new batch.
+    fn fill_with_known(
+        &mut self,
+        of_form: ByName<'_>,
+        known: &BTreeSet<&str>,
+        new: &ByName<'_>,
+    ) -> Result<(), Errors> {
+        for (name, files) in of_form {
             if let Some(file) = files.first()
                 && files.len() == 1
                 && !new.contains_key(&name)

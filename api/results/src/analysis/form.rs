@@ -116,7 +116,7 @@ pub fn fill(
 }
 
 /// What looks like a slip in the files of a table: the first case of each kind.
-fn doubts(fields: &[Field], table: &SampleTable) -> Vec<String> {
+pub(super) fn doubts(fields: &[Field], table: &SampleTable) -> Vec<String> {
     let mut columns = (1..=fields.len()).filter(|at| fields[at - 1].kind == FieldKind::File);
     let Some(first) = columns.next() else {
         return Vec::new();

@@ -43,10 +43,13 @@ fn words(text: &str) -> Vec<String> {
 
 /// The rows and the notes, or no rows and the errors.
 fn arranged(before: &str, known: &str, files: &str) -> (String, String) {
+    // The earlier files of a run follow a `|`.
+    let (known, earlier) = known.split_once('|').unwrap_or((known, ""));
     let request = ArrangeRequest {
         samples: paired().samples,
         table: table(before),
         known_files: words(known),
+        earlier_files: words(earlier),
         files: words(files),
     };
     let done = match arrange::arrange(&request) {
@@ -149,10 +152,16 @@ fn index_reads_join_their_sample_in_a_column_for_them() {
 
 #[test]
 fn file_of_a_field_does_not_become_a_sample() {
-    let (rows, error) = arranged("sample,r1; a,a.fq", "a.fq (GENOME)/g.fq", "g.fq");
+    let (rows, error) = arranged("sample,r1; a,a.fq", "| a.fq (GENOME)/g.fq", "g.fq");
     assert!(rows.is_empty() && error.contains("the field `GENOME` has"));
-    let (rows, _) = arranged("sample,r1; a,old/g.fq", "(GENOME)/g.fq", "");
+    let (rows, _) = arranged("sample,r1; a,old/g.fq", "| (GENOME)/g.fq", "");
     assert_eq!(rows, "a,old/g.fq,");
+}
+
+#[test]
+fn sheet_with_another_folder_does_not_get_the_earlier_files() {
+    let (rows, _) = arranged("sample,r1; a,batch2/a.fq; c,batch2/c.fq", "| a.fq", "c.fq");
+    assert_eq!(rows, "a,batch2/a.fq,; c,c.fq,");
 }
 
 #[test]
@@ -166,6 +175,8 @@ fn slips_in_a_sheet_are_named() {
         let request = request(&format!("sample,r1,r2; {rows}"), files);
         let filled = form::fill(&paired(), &request, &BTreeMap::new()).unwrap();
         assert!(filled.warnings[0].contains(warning), "{rows}");
+        let (_, notes) = arranged(&format!("sample,r1,r2; {rows}"), "", "");
+        assert!(notes.contains(warning), "{rows}");
     }
 }
 

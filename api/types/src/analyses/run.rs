@@ -80,7 +80,7 @@ pub struct RunForm {
     /// What was last filled in.
     pub request: RunRequest,
     /// The names of the uploaded files that its samples and fields have.
-    pub known_files: Vec<String>,
+    pub earlier_files: Vec<String>,
 }
 
 /// Query parameters of `GET /runs/{id}`.

@@ -22,8 +22,8 @@ const project = () => form.elements.project?.value ?? shown.request.project;
 const dropped = new Map();
 /** The file on this computer for each field. Its name is the value of that field. */
 const chosen = new Map();
-/** The names of the files that the table can have, and those of the fields of a run. */
-const known = new Set(shown.knownFiles);
+/** The names of the files for samples that this form was given. */
+const known = new Set();
 /** A request that is sent again starts no second run. */
 let last = { body: "", key: "" };
 let pending = Promise.resolve();
@@ -63,7 +63,8 @@ function change(work) {
 }
 
 async function arrange(base, files) {
-  const body = { samples: shown.samples, table: base, known_files: [...known], files };
+  const given = { known_files: [...known], earlier_files: shown.earlierFiles, files };
+  const body = { samples: shown.samples, table: base, ...given };
   const { table: arranged, notes } = await post("/samples/arrange", body);
   table.set(arranged.rows);
   for (const name of files) known.add(name);
@@ -82,9 +83,9 @@ async function attachSheet(file, others = []) {
   const earlier = new Set(table.fileNames);
   const arranged = await addFiles({ columns, rows }, others);
   const used = new Set(table.fileNames);
-  const unused = [...earlier].filter((name) => known.has(name) && !used.has(name));
+  const unused = [...earlier].filter((name) => name !== "" && !used.has(name));
   if (unused.length > 0) {
-    arranged.push(`the sheet leaves out ${unused.length} of the files, such as ${unused[0]}`);
+    arranged.push(`the table no longer has ${unused.length} of its files, such as ${unused[0]}`);
   }
   return [...warnings, ...notes, ...arranged];
 }

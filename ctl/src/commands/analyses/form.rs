@@ -1,6 +1,6 @@
 //! Fills in the form of a run from the command line, and sends it with its files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use api_types::analyses::run::{RunForm, RunResponse, UploadedFile, field_file, volume_path};
@@ -110,7 +110,8 @@ impl<'a> Filling<'a> {
         let body = ArrangeRequest {
             samples: self.form.form.samples.clone(),
             table: std::mem::take(&mut self.form.request.table),
-            known_files: self.form.known_files.clone(),
+            known_files: Vec::new(),
+            earlier_files: self.form.earlier_files.clone(),
             files: files.iter().map(|name| name.trim().into()).collect(),
         };
         let request = Request::new(Method::POST, "/samples:arrange").idempotent();
@@ -123,6 +124,10 @@ impl<'a> Filling<'a> {
             self.session.output.status(line.trim_end());
         }
         notes.iter().for_each(|note| warn_once(&sanitize(note)));
+        let cells = BTreeSet::from_iter(table.rows.iter().flatten());
+        for left_out in body.files.iter().filter(|file| !cells.contains(file)) {
+            self.local.remove(left_out);
+        }
         self.form.request.table = table;
         Ok(())
     }

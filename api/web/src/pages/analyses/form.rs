@@ -67,7 +67,7 @@ pub(super) async fn new(
         },
         form: analysis.form,
         access: analysis.access,
-        known_files: Vec::new(),
+        earlier_files: Vec::new(),
     };
     let page = Page::new(
         &shown.form.title,
@@ -147,7 +147,7 @@ fn render(shown: &RunForm, setting: &Setting, project_count: usize) -> Markup {
     let data = json!({
         "samples": form.samples,
         "request": shown.request,
-        "knownFiles": shown.known_files,
+        "earlierFiles": shown.earlier_files,
         "causes": setting.causes,
     });
     let project = shown

@@ -36,7 +36,7 @@ class Filling:
     def __init__(self, http: httpx.AsyncClient, shown: dict[str, Any]) -> None:
         self._http = http
         self._form: dict[str, Any] = shown["form"]
-        self._known: list[str] = shown.get("known_files", [])
+        self._earlier: list[str] = shown.get("earlier_files", [])
         self._local: dict[str, Path] = {}
         given = shown["request"].items()
         self.request: dict[str, Any] = {key: value for key, value in given if value is not None}
@@ -107,7 +107,7 @@ class Filling:
         body = {
             "samples": self._form.get("samples", []),
             "table": self.request.get("table", {"columns": [], "rows": []}),
-            "known_files": self._known,
+            "earlier_files": self._earlier,
             "files": names,
         }
         response = await self._http.post(
@@ -117,6 +117,8 @@ class Filling:
         for note in arranged["notes"]:
             log.warning("%s", note)
         self.request["table"] = arranged["table"]
+        for left_out in set(names).difference(*arranged["table"]["rows"]):
+            self._local.pop(left_out, None)
 
     async def _send_files(self) -> list[dict[str, str]]:
         folder, digests = await call_in_thread(lambda: _list_files(self._local))

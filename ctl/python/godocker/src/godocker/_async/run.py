@@ -64,6 +64,8 @@ class AsyncRun:
         run = await self.status()
         if run.state != "succeeded":
             message = f"run {self.id} has failed, with {run.failed_count} failed samples"
+            if not run.failed_count:
+                message = "; ".join([f"run {self.id} has failed", *run.warnings])
             if run.is_cancelled and not run.failed_count:
                 message = f"run {self.id} was cancelled"
             if check:
