@@ -28,6 +28,7 @@ pub mod process;
 mod sandbox;
 pub mod script;
 pub mod shim;
+mod small_file;
 pub mod systemd;
 pub mod usage;
 

@@ -20,8 +20,8 @@ use model::nodes::RuntimeKind;
 use shim::sandbox::{Namespaces, READ_ONLY};
 
 use self::mounts::HostPaths;
-use crate::sandbox::Sandboxes;
 use crate::sandbox::cgroup::Cgroup;
+use crate::sandbox::{Kind, Sandboxes};
 use crate::shim::{Shims, io_error};
 use crate::usage::CgroupPaths;
 use crate::{Runtime, blocking, script};
@@ -122,8 +122,14 @@ impl Runtime for ProcessRuntime {
         let ids = assignment.runs_as(self.config.default_ids);
         script::write_files(attempt_dir, assignment, (ids.uid, ids.gid)).await?;
         let paths = self.host_paths(assignment, attempt_dir).await?;
-        let tmp = self.sandboxes.tmp_dir(attempt_dir);
-        let spec = spec::sandbox_spec(&self.config, assignment, attempt_dir, &tmp, &paths);
+        let kind = Kind {
+            job: Some(attempt_dir.attempt.task.job),
+            limits: assignment.spec.resources,
+            pids_max: self.config.pids_max,
+            parent: Cgroup(self.config.parent_cgroup()),
+        };
+        let place = self.sandboxes.place(assignment, attempt_dir, kind);
+        let spec = spec::sandbox_spec(&self.config, assignment, attempt_dir, place, &paths);
         let mut spec = spec.map_err(|error| io_error(&attempt_dir.work(), error))?;
         if let Some(sandbox) = &spec.launch.launch.sandbox
             && let Some(hosts) = hosts_file(assignment, attempt_dir, &sandbox.namespaces)

@@ -6,18 +6,16 @@
 //! started exists only in memory, and is then created again.
 
 pub(crate) mod cgroup;
+mod created;
 mod fork_server;
 mod prepared;
 mod removal;
 mod slot;
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::OwnedFd;
-
 use std::path::PathBuf;
-use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use agent_core::attempt_dir::AttemptDir;
@@ -26,19 +24,19 @@ use agent_core::cpu_set::CpuSet;
 use agent_core::runtime_error::RuntimeError;
 use model::jobs::assignment::AttemptRef;
 use model::jobs::attempt::{ExitStatus, StartInfo, Usage};
-use model::resource::Resources;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use self::slot::{IDLE_TIMEOUT, Slot, Slots};
+use self::slot::Slots;
 use crate::blocking;
-use crate::shim::{
-    Connection, LaunchSpec, STATUS, ShimState, ShimStatus, Shims, SlotFiles, older_attempts,
-};
+use crate::shim::{Connection, LaunchSpec, STATUS, ShimState, ShimStatus, Shims, older_attempts};
 use crate::usage::{CgroupPaths, UsageSamples};
 use cgroup::Cgroup;
+use created::Created;
+pub(crate) use created::{Place, SandboxSpec};
 use fork_server::ForkServer;
 pub(crate) use prepared::Prepared;
+pub(crate) use slot::Kind;
 
 /// Timeout of calls that only use this host's kernel and disk.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -55,34 +53,6 @@ pub(crate) struct Sandboxes {
     slots: Arc<Slots>,
 }
 
-/// An attempt that this process has created.
-struct Created {
-    spec: SandboxSpec,
-    slot: Slot,
-    /// Its status, once that cannot change.
-    exited: OnceLock<ShimStatus>,
-    /// Only its status file is left.
-    is_released: AtomicBool,
-    /// The CPUs to start it on; empty: all.
-    cpus: tokio::sync::watch::Sender<CpuSet>,
-    /// The connection to the shim of its slot, and whether that was seen to be idle.
-    shim: Mutex<Option<(Connection, bool)>>,
-    /// A shim that waits for its turn, and the CPUs that its slot has.
-    waiting: Mutex<Option<(Connection, CpuSet)>>,
-}
-
-/// How to start a sandboxed attempt.
-pub(crate) struct SandboxSpec {
-    pub(crate) launch: LaunchSpec,
-    pub(crate) info: SandboxInfo,
-    pub(crate) limits: Resources,
-    /// Maximum number of processes and threads.
-    pub(crate) pids_max: u32,
-
-    /// A pidfd of the container whose namespaces it joins.
-    pub(crate) container: Option<Arc<OwnedFd>>,
-}
-
 /// What is stored about a sandboxed attempt in its status file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct SandboxInfo {
@@ -90,6 +60,12 @@ pub(crate) struct SandboxInfo {
     /// Reported with the time of the start.
     #[serde(flatten)]
     pub(crate) start_info: StartInfo,
+    /// The name of its slot, which has a record of its own.
+    #[serde(skip)]
+    slot: Option<String>,
+    /// Another task may have that slot.
+    #[serde(skip)]
+    is_released: bool,
 }
 
 impl Sandboxes {
@@ -110,16 +86,35 @@ impl Sandboxes {
 
     /// The directory on the host that a sandbox mounts as `/tmp`.
     pub(crate) fn tmp_dir(&self, attempt_dir: &AttemptDir) -> PathBuf {
-        self.shims.shim(attempt_dir).path(TMP)
+        match self.info(attempt_dir) {
+            Some(SandboxInfo {
+                slot: Some(slot),
+                is_released: false,
+                ..
+            }) => self.shims.file(&slot, TMP),
+            Some(_) | None => self.shims.shim(attempt_dir).path(TMP),
+        }
     }
 
     /// The cgroup and start of a sandboxed attempt; `None` for any other.
     pub(crate) fn info(&self, attempt_dir: &AttemptDir) -> Option<SandboxInfo> {
         if let Some(created) = self.find(attempt_dir) {
-            return Some(created.spec.info.clone());
+            return Some(SandboxInfo {
+                is_released: created.info.slot.is_some() && created.slot().is_none(),
+                ..created.info.clone()
+            });
         }
         let status = self.shims.shim(attempt_dir).launched().ok()??;
-        serde_json::from_slice(&status.metadata).ok()
+        Some(SandboxInfo {
+            is_released: status.released_with.is_some(),
+            slot: status.slot,
+            ..serde_json::from_slice(&status.metadata).ok()?
+        })
+    }
+
+    /// True for a sandboxed attempt.
+    pub(crate) fn has(&self, attempt_dir: &AttemptDir) -> bool {
+        self.find(attempt_dir).is_some() || self.info(attempt_dir).is_some()
     }
 
     /// True if an attempt runs in the container of this name, or if that is unknown.
@@ -156,53 +151,9 @@ impl Sandboxes {
         attempt_dir: &AttemptDir,
         spec: SandboxSpec,
     ) -> Result<(), RuntimeError> {
-        let created = self.describe(attempt_dir, spec)?;
-        self.created().insert(attempt_dir.attempt_ref(), created);
+        self.created()
+            .insert(attempt_dir.attempt_ref(), Created::new(spec)?);
         Ok(())
-    }
-
-    fn describe(
-        &self,
-        attempt_dir: &AttemptDir,
-        mut spec: SandboxSpec,
-    ) -> Result<Arc<Created>, RuntimeError> {
-        let metadata = serde_json::to_vec(&spec.info);
-        spec.launch.metadata = metadata.map_err(|error| unavailable("create", &error))?;
-        let oom_counter = spec.info.cgroup.oom_counter();
-        spec.launch.launch.oom_counters = oom_counter.into_iter().collect();
-        let launch = &spec.launch.launch;
-        let sandbox = launch
-            .sandbox
-            .as_ref()
-            .zip(launch.shared_mounts)
-            .map(|(sandbox, count)| {
-                (
-                    sandbox.uid,
-                    sandbox
-                        .mounts
-                        .iter()
-                        .take(count)
-                        .map(|mount| mount.target.clone())
-                        .collect(),
-                )
-            });
-        let slot = Slot {
-            sandbox,
-            job: (!spec.launch.is_in_series).then_some(attempt_dir.attempt.task.job),
-            limits: spec.limits,
-            pids_max: spec.pids_max,
-            cgroup: spec.info.cgroup.clone(),
-            tmp: self.tmp_dir(attempt_dir),
-        };
-        Ok(Arc::new(Created {
-            spec,
-            slot,
-            exited: OnceLock::new(),
-            is_released: AtomicBool::new(false),
-            cpus: Default::default(),
-            shim: Mutex::default(),
-            waiting: Mutex::default(),
-        }))
     }
 
     /// Starts the attempt, unless it is running or has run.
@@ -217,51 +168,48 @@ impl Sandboxes {
             return Ok(status);
         }
         let created = self.find(attempt_dir).ok_or(RuntimeError::NotFound)?;
-        let spec = &created.spec.launch;
+        let spec = &created.launch;
         let mut connection = match created.take_waiting() {
             Some(mut connection) => shim
                 .give_turn(&mut connection, spec)
                 .await?
                 .then_some(connection),
             None => {
-                self.send_launch(attempt_dir, &created, &created.launch_spec())
+                self.send_launch(attempt_dir, &created, created.launch_spec())
                     .await?
             }
         };
         let (status, is_idle) = shim.wait_executed(connection.as_mut(), spec).await?;
         created.remember(&status);
-        if created.slot.sandbox.is_some() {
+        if created.info.slot.is_some() {
             *created.shim() = connection.map(|connection| (connection, is_idle));
         }
         Ok(status)
     }
 
-    /// Gives the attempt a slot. Returns the connection to its shim, if that has got the message.
+    /// Returns the connection to the shim of the attempt, if that has got the message.
     async fn send_launch(
         &self,
         attempt_dir: &AttemptDir,
         created: &Arc<Created>,
-        launch: &LaunchSpec,
+        mut launch: LaunchSpec,
     ) -> Result<Option<Connection>, RuntimeError> {
-        let mut idle = self.slots.take(&created.slot);
-        let kept = idle.as_mut().and_then(|idle| idle.shim.take());
-        let (mut connection, files) = match kept.filter(|(connection, _)| connection.is_open()) {
-            Some(kept) => kept,
+        let mut connection = match created.take_kept_shim() {
+            Some(kept) => {
+                launch.omit_shared_filters();
+                kept
+            }
             // First, because the server's scope contains the cgroup.
-            None => (self.server.fork().await?, SlotFiles::default()),
+            None => self.server.fork().await?,
         };
-        let container = created
-            .spec
-            .container
-            .as_deref()
-            .map(OwnedFd::try_clone)
-            .transpose();
-        let container = container.map_err(|error| unavailable("start", &error))?;
+        let container = created.container.as_deref().map(OwnedFd::try_clone);
+        let container = container
+            .transpose()
+            .map_err(|error| unavailable("start", &error))?;
         let shared = created.clone();
         let prepare = move || {
             shared
-                .prepare(idle)
-                .map(|()| files)
+                .prepare()
                 .map_err(|error| unavailable("start", &error))
         };
         let shim = self.shims.shim(attempt_dir);
@@ -285,12 +233,15 @@ impl Sandboxes {
             created.cpus.send_replace(cpus.clone());
             return Ok(());
         }
-        let cgroup = self.info(attempt_dir).ok_or(RuntimeError::NotFound)?.cgroup;
-        let cpus = cpus.clone();
+        let info = self.info(attempt_dir).ok_or(RuntimeError::NotFound)?;
+        let (created, cpus) = (self.find(attempt_dir), cpus.clone());
         blocking("update", move || {
-            cgroup
-                .set_cpus(&cpus)
-                .map_err(|error| unavailable("update", &error))
+            let result = match created {
+                Some(created) => created.set_cpus(&cpus),
+                None if info.is_released => Ok(()),
+                None => info.cgroup.set_cpus(&cpus),
+            };
+            result.map_err(|error| unavailable("update", &error))
         })
         .await
     }
@@ -357,15 +308,26 @@ impl Sandboxes {
         Ok(status.and_then(ShimStatus::missing_output))
     }
 
+    /// `None` once another task may have it. From then on, an earlier result acts on nothing.
     pub(crate) fn cgroup(&self, attempt_dir: &AttemptDir) -> Option<CgroupPaths> {
-        self.info(attempt_dir)?.cgroup.paths().ok()
+        if let Some(created) = self.find(attempt_dir) {
+            let mut paths = created.info.cgroup.paths().ok()?;
+            if created.info.slot.is_some() {
+                paths.slot = Some(Arc::downgrade(&created.slot().as_ref()?.cgroup_files));
+            }
+            return Some(paths);
+        }
+        let info = self.info(attempt_dir).filter(|info| !info.is_released)?;
+        info.cgroup.paths().ok()
     }
 
     /// The usage of the attempt, or the last known one if its cgroup does not exist. After its
     /// exit, it includes the CPU time of the shim, which is outside of the cgroup.
     pub(crate) fn usage(&self, attempt_dir: &AttemptDir) -> Result<Usage, RuntimeError> {
-        let cgroup = self.cgroup(attempt_dir).ok_or(RuntimeError::NotFound)?;
-        if let Ok(sample) = cgroup.read() {
+        if !self.has(attempt_dir) {
+            return Err(RuntimeError::NotFound);
+        }
+        if let Some(Ok(sample)) = self.cgroup(attempt_dir).map(|cgroup| cgroup.read()) {
             self.samples.add(attempt_dir.attempt, sample);
         }
         self.sampled_usage(attempt_dir)
@@ -383,39 +345,26 @@ impl Sandboxes {
         Ok(usage)
     }
 
-    /// Kills the attempts of an earlier node that lost this data directory. Returns their names.
-    /// Also deletes idle slots, with their cgroups below `parent`.
-    pub(crate) async fn remove_stale(
-        &self,
-        parent: Option<Cgroup>,
-    ) -> Result<Vec<String>, RuntimeError> {
-        let dir = self.shims.attempts_dir();
-        blocking("list", move || {
-            let cgroups = parent
-                .iter()
-                .flat_map(|parent| parent.dirs().chain(parent.separate_cpuset()));
-            for parent in cgroups.chain([dir.clone()]) {
-                slot::remove_idle(&parent);
-            }
-            fork_server::kill_orphaned(&dir)
-        })
-        .await
-    }
-
     /// Kills the job without its shim. Also kills a shim that is stuck in the start.
     async fn force_kill(&self, attempt_dir: &AttemptDir) -> Result<(), RuntimeError> {
-        let Some(SandboxInfo { cgroup, .. }) = self.info(attempt_dir) else {
+        let (Some(info), Some(paths)) = (self.info(attempt_dir), self.cgroup(attempt_dir)) else {
             return Ok(());
         };
-        let (shim, dir) = (self.shims.shim(attempt_dir), self.shims.attempts_dir());
+        let (shims, shim) = (self.shims.clone(), self.shims.shim(attempt_dir));
         blocking("kill", move || {
+            let Ok(_held) = paths.hold() else {
+                return Ok(());
+            };
             if shim
                 .status()?
                 .is_some_and(|it| it.state == ShimState::Starting)
             {
-                fork_server::kill_shim(&dir, &shim.path(STATUS))?;
+                let name = info.slot.as_deref().unwrap_or(shim.name());
+                fork_server::kill_shim(&shims.attempts_dir(), &shims.file(name, STATUS))?;
             }
-            cgroup.kill().map_err(|error| unavailable("kill", &error))
+            info.cgroup
+                .kill()
+                .map_err(|error| unavailable("kill", &error))
         })
         .await
     }
@@ -460,47 +409,6 @@ impl Sandboxes {
 
     fn created(&self) -> MutexGuard<'_, BTreeMap<AttemptRef, Arc<Created>>> {
         self.created.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Created {
-    fn launch_spec(&self) -> Cow<'_, LaunchSpec> {
-        let mut spec = Cow::Borrowed(&self.spec.launch);
-        if !self.cpus.borrow().is_empty()
-            && let Some(dir) = self.slot.cgroup.separate_cpuset()
-            && let Some(sandbox) = &mut spec.to_mut().launch.sandbox
-        {
-            sandbox.cgroup_files.push(dir.join("tasks"));
-        }
-        spec
-    }
-
-    /// Creates its slot. Blocking.
-    fn prepare(&self, idle: Option<slot::Idle>) -> std::io::Result<()> {
-        Slots::create(&self.slot, idle)?;
-        let cpus = self.cpus.borrow().clone();
-        if cpus.is_empty() {
-            Ok(())
-        } else {
-            self.slot.cgroup.set_cpus(&cpus)
-        }
-    }
-
-    fn shim(&self) -> MutexGuard<'_, Option<(Connection, bool)>> {
-        self.shim.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// The shim of an attempt that has exited, if it can run another.
-    async fn idle_shim(&self) -> Option<Connection> {
-        let (mut connection, is_idle) = self.shim().take()?;
-        (is_idle || timeout(IDLE_TIMEOUT, connection.wait_idle()).await == Ok(true))
-            .then_some(connection)
-    }
-
-    fn remember(&self, status: &ShimStatus) {
-        if matches!(status.state, ShimState::Exited(_)) {
-            self.exited.get_or_init(|| status.clone());
-        }
     }
 }
 

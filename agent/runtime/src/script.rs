@@ -99,12 +99,15 @@ fn remove_if_exists(path: &Path) -> io::Result<()> {
 }
 
 fn write_file(path: &Path, text: &str, mode: u32, owner: Option<(u32, u32)>) -> io::Result<()> {
-    remove_if_exists(path)?;
-    let mut file: File = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o700)
-        .open(path)?;
+    let mut options = OpenOptions::new();
+    options.write(true).create_new(true).mode(0o700);
+    let mut file: File = match options.open(path) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+            remove_if_exists(path)?;
+            options.open(path)?
+        }
+        opened => opened?,
+    };
     file.write_all(text.as_bytes())?;
     file.set_permissions(fs::Permissions::from_mode(mode))?;
     // Only root may change a file's owner. An agent without root runs jobs as its own user.

@@ -29,14 +29,14 @@ use model::AttemptId;
 use model::jobs::assignment::AttemptRef;
 use model::{FencingToken, Millis};
 use shim::deadline::{self, Deadlines};
-use shim::request::Request;
 use tokio::time::sleep;
 
 use crate::atomic_file::replace_file;
 
 pub use connection::Connection;
 pub use launch::LaunchSpec;
-pub(crate) use slot_files::{IDLE, SlotFiles};
+pub use shim::request::{Request, Response};
+pub(crate) use slot_files::SlotFiles;
 pub use state::{ShimState, ShimStatus};
 pub use stop_time::{DEADLINE_MARGIN, StopTime};
 
@@ -74,6 +74,7 @@ struct ShimsDir {
     client: Mutex<Option<Vec<PathBuf>>>,
     /// See [`shim::launch::Launch::usage_interval_ms`].
     records_usage: AtomicBool,
+    has_slots: AtomicBool,
 }
 
 /// The shim of one attempt, which may not exist yet.
@@ -111,6 +112,7 @@ impl Shims {
                 syncs: Default::default(),
                 client: Mutex::default(),
                 records_usage: AtomicBool::new(false),
+                has_slots: AtomicBool::new(false),
             })
         };
         let dir = open().map_err(|error| io_error(path, error))?;
@@ -122,11 +124,12 @@ impl Shims {
     /// Lets new shims write what the oldest release that may run in this cluster can read.
     pub fn set_cluster_version(&self, version: u8) {
         self.0.records_usage.store(version >= 3, Ordering::Relaxed);
+        self.0.has_slots.store(version >= 4, Ordering::Relaxed);
     }
 
-    /// True if the tasks of a slot may share a status file.
-    pub(crate) fn has_journals(&self) -> bool {
-        self.0.records_usage.load(Ordering::Relaxed)
+    /// True if tasks may pass their shims, files and cgroups on.
+    pub(crate) fn has_slots(&self) -> bool {
+        self.0.has_slots.load(Ordering::Relaxed)
     }
 
     /// The absolute path of the directory.
@@ -137,6 +140,11 @@ impl Shims {
     /// The directory with the files of attempts.
     pub(crate) fn attempts_dir(&self) -> PathBuf {
         self.0.path.join("attempts")
+    }
+
+    /// A file of the attempt or of the slot with this name.
+    pub(crate) fn file(&self, name: &str, extension: &str) -> PathBuf {
+        self.attempts_dir().join(format!("{name}.{extension}"))
     }
 
     /// Writes the executable unless it exists, and returns its path. Each release has its own file.
@@ -236,8 +244,7 @@ impl Shim {
 
     /// A file of the attempt, beside those of its shim.
     pub(crate) fn path(&self, extension: &str) -> PathBuf {
-        let name = format!("{}.{extension}", self.name);
-        self.shims.attempts_dir().join(name)
+        self.shims.file(&self.name, extension)
     }
 
     /// Waits until the attempt is no longer running, and returns its status. Cancel safe.
@@ -247,15 +254,15 @@ impl Shim {
     pub async fn wait(&self) -> Result<Option<ShimStatus>, RuntimeError> {
         let mut is_repeated = false;
         loop {
-            match self.status()? {
-                Some(status) if status.state.is_alive() => {}
+            let slot = match self.status()? {
+                Some(status) if status.state.is_alive() => status.slot,
                 status => return Ok(status),
-            }
+            };
             if std::mem::replace(&mut is_repeated, true) {
                 sleep(POLL_INTERVAL).await;
             }
             // The socket of a slot also exists after the exit.
-            if let Ok(connection) = self.connect().await
+            if let Ok(connection) = self.connect(slot.as_deref()).await
                 && self.status()?.is_some_and(|status| status.state.is_alive())
             {
                 connection.closed().await;
@@ -301,10 +308,17 @@ impl Shim {
     /// # Errors
     /// [`RuntimeError::Io`].
     pub fn remove(&self) -> Result<(), RuntimeError> {
-        for extension in ETC_FILES.iter().chain(&[SOCKET, STATUS]) {
+        for extension in ETC_FILES.iter().chain(&[SOCKET]) {
             let path = self.path(extension);
             ignore_missing(fs::remove_file(&path)).map_err(|error| io_error(&path, error))?;
         }
+        self.remove_status()
+    }
+
+    /// Like [`Shim::remove`], for a task whose other files were those of a slot.
+    pub(crate) fn remove_status(&self) -> Result<(), RuntimeError> {
+        let path = self.path(STATUS);
+        ignore_missing(fs::remove_file(&path)).map_err(|error| io_error(&path, error))?;
         self.shims.waiting().remove(&self.attempt);
         self.shims.launched().remove(&self.attempt);
         Ok(())

@@ -4,17 +4,18 @@
 //! the few that it needs, because every task is sampled at its end. Reading a deleted cgroup is an
 //! error, never a sample of zeros.
 
-pub(crate) mod files;
+mod files;
 pub mod gpus;
 mod network;
 pub(crate) mod oom;
+mod open_files;
 pub mod processes;
 mod samples;
 
 use std::error::Error;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock, Weak};
 
 use cgroups_rs::fs::cgroup::get_cgroups_relative_paths_by_pid;
 use cgroups_rs::fs::hierarchies;
@@ -23,6 +24,7 @@ use model::jobs::attempt::Usage;
 use shim::memory_stat::{MemoryStat, total_and_peak_files};
 
 pub use files::UsageError;
+pub(crate) use open_files::OpenFiles;
 pub(crate) use samples::UsageSamples;
 pub use samples::{UsageSample, merge};
 
@@ -31,7 +33,7 @@ static HIERARCHIES: LazyLock<Hierarchies> = LazyLock::new(Hierarchies::find);
 
 /// The directories with the statistics of one cgroup: one per controller with v1, the same for all
 /// with v2.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Debug)]
 pub struct CgroupPaths {
     /// True for cgroup v2.
     pub unified: bool,
@@ -45,6 +47,8 @@ pub struct CgroupPaths {
     pub io: Option<PathBuf>,
     /// Directory of the freezer, which not every kernel has.
     pub freezer: Option<PathBuf>,
+    /// In a slot: its files, until it goes to the next task.
+    pub(crate) slot: Option<Weak<OpenFiles>>,
 }
 
 impl CgroupPaths {
@@ -100,6 +104,7 @@ impl CgroupPaths {
             processes: path_of("pids")?,
             io: path_of("blkio").ok(),
             freezer: path_of("freezer").ok(),
+            slot: None,
         })
     }
 
@@ -113,7 +118,21 @@ impl CgroupPaths {
             processes: dir.clone(),
             io: Some(dir.clone()),
             freezer: Some(dir),
+            slot: None,
         }
+    }
+
+    /// While the result exists, the cgroup goes to no other task.
+    ///
+    /// # Errors
+    /// [`UsageError::Gone`] if it has.
+    pub(crate) fn hold(&self) -> Result<Arc<OpenFiles>, UsageError> {
+        let Some(slot) = &self.slot else {
+            return Ok(Arc::default());
+        };
+        slot.upgrade().ok_or_else(|| UsageError::Gone {
+            path: self.processes.clone(),
+        })
     }
 
     /// Reads the current usage of the cgroup.
@@ -121,14 +140,15 @@ impl CgroupPaths {
     /// # Errors
     /// [`UsageError`]; `Gone` also if the cgroup is deleted while it is read.
     pub fn read(&self) -> Result<UsageSample, UsageError> {
-        let (total, total_peak) = self.read_memory()?;
-        let stat = self.read_memory_stat()?;
+        let files = self.hold()?;
+        let (total, total_peak) = self.read_memory(&files)?;
+        let stat = self.read_memory_stat(&files)?;
         let page_cache = stat.page_cache(total).min(total);
-        let (processes, processes_peak) = self.read_processes()?;
-        let (io_read, io_written) = self.read_io()?;
+        let (processes, processes_peak) = self.read_processes(&files)?;
+        let (io_read, io_written) = self.read_io(&files)?;
         let memory = Bytes(total - page_cache);
         let usage = Usage {
-            cpu_micros: self.read_cpu()?,
+            cpu_micros: self.read_cpu(&files)?,
             memory,
             memory_peak: memory,
             processes,
@@ -149,7 +169,7 @@ impl CgroupPaths {
     /// # Errors
     /// [`UsageError`].
     pub fn mapped_files(&self) -> Result<Bytes, UsageError> {
-        Ok(Bytes(self.read_memory_stat()?.mapped_files()))
+        Ok(Bytes(self.read_memory_stat(&*self.hold()?)?.mapped_files()))
     }
 
     /// Number of processes in the cgroup that the OOM killer has killed, for a limit of the cgroup
@@ -158,48 +178,51 @@ impl CgroupPaths {
     /// # Errors
     /// [`UsageError`].
     pub fn oom_kills(&self) -> Result<u64, UsageError> {
+        let files = self.hold()?;
         if self.unified {
-            return files::read_value(&self.memory.join("memory.events"), "oom_kill");
+            return files.read_value(&self.memory.join("memory.events"), "oom_kill");
         }
-        files::read_value(&self.memory.join("memory.oom_control"), "oom_kill")
+        files.read_value(&self.memory.join("memory.oom_control"), "oom_kill")
     }
 
-    fn read_cpu(&self) -> Result<u64, UsageError> {
+    fn read_cpu(&self, files: &OpenFiles) -> Result<u64, UsageError> {
         if self.unified {
-            return files::read_value(&self.cpu.join("cpu.stat"), "usage_usec");
+            return files.read_value(&self.cpu.join("cpu.stat"), "usage_usec");
         }
-        Ok(files::required_number(&self.cpu.join("cpuacct.usage"))? / 1_000)
+        Ok(files.required_number(&self.cpu.join("cpuacct.usage"))? / 1_000)
     }
 
     /// Current and peak memory, including the page cache.
-    fn read_memory(&self) -> Result<(u64, u64), UsageError> {
+    fn read_memory(&self, files: &OpenFiles) -> Result<(u64, u64), UsageError> {
         let (current, peak) = total_and_peak_files(self.unified);
         // With v2, the files are missing if the controller is not enabled. `memory.peak` needs
         // Linux 5.19.
-        let current = files::number(&self.memory.join(current))?.unwrap_or(0);
-        let peak = files::number(&self.memory.join(peak))?.unwrap_or(0);
+        let current = files.number(&self.memory.join(current))?.unwrap_or(0);
+        let peak = files.number(&self.memory.join(peak))?.unwrap_or(0);
         Ok((current, peak.max(current)))
     }
 
-    fn read_memory_stat(&self) -> Result<MemoryStat, UsageError> {
-        let text = files::text(&self.memory.join("memory.stat"))?;
+    fn read_memory_stat(&self, files: &OpenFiles) -> Result<MemoryStat, UsageError> {
+        let text = files.text(&self.memory.join("memory.stat"))?;
         Ok(MemoryStat::parse(&text.unwrap_or_default(), self.unified))
     }
 
-    fn read_processes(&self) -> Result<(u64, u64), UsageError> {
-        let current = files::required_number(&self.processes.join("pids.current"))?;
-        let peak = files::number(&self.processes.join("pids.peak"))?.unwrap_or(0);
+    fn read_processes(&self, files: &OpenFiles) -> Result<(u64, u64), UsageError> {
+        let current = files.required_number(&self.processes.join("pids.current"))?;
+        let peak = files
+            .number(&self.processes.join("pids.peak"))?
+            .unwrap_or(0);
         Ok((current, peak.max(current)))
     }
 
-    fn read_io(&self) -> Result<(u64, u64), UsageError> {
+    fn read_io(&self, files: &OpenFiles) -> Result<(u64, u64), UsageError> {
         let Some(dir) = &self.io else {
             return Ok((0, 0));
         };
         if self.unified {
-            return files::io_stat(&dir.join("io.stat"));
+            return files.io_stat(&dir.join("io.stat"));
         }
-        files::service_bytes(dir)
+        files.service_bytes(dir)
     }
 }
 

@@ -8,6 +8,7 @@ use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt;
+use std::rc::Rc;
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -21,7 +22,8 @@ use shim::status::{self, Exit, ProcessUsage, Record, StopReason};
 use crate::attempt_timer::{Action, AttemptTimer, Limits, Next};
 use crate::clock::{boot_millis, cpu_micros, unix_millis};
 use crate::container_stop::ContainerStop;
-use crate::memory_peak::MemorySampler;
+use crate::host_files::HostFiles;
+use crate::memory_peak::{MemorySampler, has_oom_kills};
 use crate::output::{self, Output};
 use crate::processes::process_exit;
 use crate::redirect::Redirection;
@@ -59,7 +61,7 @@ struct Attempt {
     /// A pidfd of PID 1 of the warm container.
     container: Option<OwnedFd>,
     container_stop: Option<ContainerStop>,
-    oom_counter: Option<File>,
+    oom_counter: Option<Rc<File>>,
     memory: Option<MemorySampler>,
     /// The result of `memory`, once the program has exited.
     memory_peak_bytes: Option<u64>,
@@ -172,7 +174,7 @@ impl Attempt {
     /// Returns the record of the failure if the program was not started. `turn` is the connection
     /// on which it waits for its turn, until that has come.
     fn start(
-        launch: Launch,
+        mut launch: Launch,
         files: LaunchFiles,
         turn: &mut Option<&UnixStream>,
         mut slot: Option<&mut Slot<'_>>,
@@ -184,14 +186,14 @@ impl Attempt {
         let listener = files.listener.or(kept.map(OwnedFd::from));
         let listener = listener.ok_or_else(|| io::Error::other("the launch has no socket"))?;
         let signals = kernel::Signals::block_all()?;
-        let (oom_counter, cgroup) = launch
-            .oom_counters
-            .iter()
-            .find_map(|path| Some((File::open(path).ok()?, path.parent()?)))
-            .unzip();
-        let memory = cgroup
-            .zip(launch.usage_interval_ms)
-            .and_then(|(dir, interval_ms)| MemorySampler::open(dir, interval_ms));
+        let (oom_counter, memory) = match &mut slot {
+            Some(slot) => {
+                slot.files
+                    .begin_task(std::mem::take(&mut launch.kept_paths));
+                open_memory_files(&launch, &mut slot.files)
+            }
+            None => open_memory_files(&launch, &mut HostFiles::default()),
+        };
         let enter = |sandbox| {
             let slot = slot.ok_or(io::Error::from(io::ErrorKind::Unsupported))?;
             slot.enter(sandbox, launch.shared_mounts, files.namespaces.as_ref())
@@ -205,9 +207,9 @@ impl Attempt {
                 (streams, logs, Some(master))
             }
             None => {
-                let (streams, [_, stdout, stderr]) = spawner.pipes()?;
+                let (streams, [stdout, stderr]) = spawner.output_pipes()?;
                 let logs = vec![(stdout, files.stdout), (stderr, files.stderr)];
-                (spawner.as_user(|| streams.without_input())?, logs, None)
+                (streams, logs, None)
             }
         };
         let slave = master.as_ref().map(|_| streams.clone_output());
@@ -234,7 +236,14 @@ impl Attempt {
             output,
             redirection,
             has_copier_failed: false,
-            sessions: Sessions::new(listener, spawner, program, master, launch.slurm),
+            sessions: Sessions::new(
+                listener,
+                spawner,
+                program,
+                master,
+                launch.slurm,
+                launch.attempt,
+            ),
             lease: launch.stop_on_lease_expiry.then(|| files.lease.into()),
             container: files.namespaces,
             container_stop,
@@ -302,7 +311,11 @@ impl Attempt {
         if code == 0 || self.is_stopping()? {
             return Ok(());
         }
-        self.was_oom_killed = self.oom_counter.take().is_some_and(has_oom_kills);
+        self.was_oom_killed = self
+            .oom_counter
+            .take()
+            .as_deref()
+            .is_some_and(has_oom_kills);
         status::append(&self.status, &Record::Kept(code))?;
         let until = boot_millis().saturating_add(millis);
         while boot_millis() < until && !self.is_stopping()? {
@@ -437,7 +450,8 @@ impl Attempt {
         let exit = Exit {
             at,
             program: program.unwrap_or(failed),
-            oom_killed: self.was_oom_killed || self.oom_counter.is_some_and(has_oom_kills),
+            oom_killed: self.was_oom_killed
+                || self.oom_counter.as_deref().is_some_and(has_oom_kills),
             stopped: self.stopped,
             output_lost,
             shim_cpu_micros: cpu_micros().saturating_sub(setup_micros),
@@ -449,9 +463,17 @@ impl Attempt {
     }
 }
 
-fn has_oom_kills(counter: File) -> bool {
-    let mut text = String::with_capacity(1 << 10);
-    let _ = counter.take(u64::MAX).read_to_string(&mut text);
-    let mut counts = text.lines().filter_map(|it| it.strip_prefix("oom_kill "));
-    counts.any(|count| count != "0")
+/// Opens the counter of OOM kills, and the statistics beside it.
+fn open_memory_files(
+    launch: &Launch,
+    files: &mut HostFiles,
+) -> (Option<Rc<File>>, Option<MemorySampler>) {
+    for path in &launch.oom_counters {
+        if let Ok(counter) = files.for_reading(path) {
+            let sampler = (path.parent().zip(launch.usage_interval_ms))
+                .and_then(|(dir, interval_ms)| MemorySampler::open(dir, interval_ms, files));
+            return (Some(counter), sampler);
+        }
+    }
+    (None, None)
 }

@@ -33,9 +33,10 @@ impl Deadlines {
     /// # Errors
     /// If the file cannot be read.
     pub fn read(status: &File) -> io::Result<Deadlines> {
+        let [terminate_at, kill_at] = read_times(status)?;
         Ok(Deadlines {
-            terminate_at: read_time(status, 0)?,
-            kill_at: read_time(status, 8)?,
+            terminate_at,
+            kill_at,
         })
     }
 
@@ -57,7 +58,7 @@ impl Deadlines {
 /// # Errors
 /// If the file cannot be read.
 pub fn read_lease(lease: &File) -> io::Result<u64> {
-    read_time(lease, 0)
+    read_times(lease).map(|[expires_at]| expires_at)
 }
 
 /// Writes when the lease of the node expires.
@@ -69,13 +70,13 @@ pub fn write_lease(lease: &File, expires_at: u64) -> io::Result<()> {
 }
 
 /// Reads until two results agree: a read during a write may return bytes of both values.
-fn read_time(file: &File, offset: u64) -> io::Result<u64> {
+fn read_times<const COUNT: usize>(file: &File) -> io::Result<[u64; COUNT]> {
     let mut previous = None;
     loop {
-        let mut bytes = [0; 8];
-        file.read_exact_at(&mut bytes, offset)?;
-        if previous.replace(bytes) == Some(bytes) {
-            return Ok(u64::from_le_bytes(bytes));
+        let mut times = [[0; 8]; COUNT];
+        file.read_exact_at(times.as_flattened_mut(), 0)?;
+        if previous.replace(times) == Some(times) {
+            return Ok(times.map(u64::from_le_bytes));
         }
     }
 }

@@ -46,6 +46,7 @@ fn serve(agent: UnixStream) -> io::Result<()> {
     let pid_namespace = File::open("/proc/self/ns/pid")?;
     let signals = kernel::Signals::block_all()?;
     let networks = SpareNetworks::new()?;
+    let rlimits = kernel::own_rlimits();
     let mut own_files = Some((agent, pid_namespace, signals));
     while let Some((agent, _, signals)) = &own_files {
         let mut sources = [agent.as_fd(), signals.as_fd()].map(readable);
@@ -68,7 +69,7 @@ fn serve(agent: UnixStream) -> io::Result<()> {
             let _ = kernel::unshare(UnshareFlags::NEWPID).and_then(|()| {
                 kernel::fork(|| {
                     own_files = None;
-                    run_slot(connection.into(), &networks)
+                    run_slot(connection.into(), Slot::new(&networks, &rlimits))
                 })
             });
             if let Some((_, pid_namespace, _)) = &own_files {
@@ -85,8 +86,7 @@ fn readable(source: std::os::fd::BorrowedFd<'_>) -> PollFd<'_> {
 }
 
 /// Runs attempts until `goagent` closes the connection, or one leaves something in the slot.
-fn run_slot(mut agent: UnixStream, networks: &SpareNetworks) -> u8 {
-    let mut slot = Slot::new(networks);
+fn run_slot(mut agent: UnixStream, mut slot: Slot<'_>) -> u8 {
     while let Ok(launched) = attempt::receive(agent) {
         agent = match attempt::run(launched, Some(&mut slot)) {
             Ok((_, Some(agent))) => agent,

@@ -3,7 +3,8 @@
 use std::cell::Cell;
 use std::fs::File;
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::PathBuf;
+use std::rc::Rc;
 
 use rustix::process::{Gid, Uid};
 use rustix::thread::{
@@ -12,26 +13,22 @@ use rustix::thread::{
 use shim::sandbox::{Namespaces, Sandbox};
 
 use crate::context::Context;
+use crate::host_files::HostFiles;
 use crate::kernel;
 
 /// A sandbox with its open cgroup.
 pub(crate) struct Isolation {
     pub(crate) sandbox: Sandbox,
-    cgroup_files: Vec<File>,
+    cgroup_files: Vec<Rc<File>>,
     /// With v2, the directory of its only cgroup, until the program is started.
     pub(crate) cgroup: Cell<Option<File>>,
 }
 
 impl Isolation {
     /// Must be called in the mount namespace of the host.
-    pub(crate) fn open(sandbox: Sandbox) -> io::Result<Isolation> {
-        let open = |path| {
-            File::options()
-                .write(true)
-                .open(path)
-                .context(Path::display(path))
-        };
-        let cgroup_files = sandbox.cgroup_files.iter().map(AsRef::as_ref).map(open);
+    pub(crate) fn open(sandbox: Sandbox, files: &mut HostFiles) -> io::Result<Isolation> {
+        let open = |path: &PathBuf| files.for_writing(path).context(path.display());
+        let cgroup_files = sandbox.cgroup_files.iter().map(open);
         let cgroup_files = cgroup_files.collect::<io::Result<_>>()?;
         let cgroup = match &sandbox.cgroup_files[..] {
             [file] if file.ends_with("cgroup.procs") => File::open(file.with_file_name("")).ok(),
@@ -53,8 +50,10 @@ impl Isolation {
     /// Makes this process, a child of PID 1, a process of the job.
     pub(crate) fn restrict(&self, is_in_cgroup: bool) -> io::Result<()> {
         let sandbox = &self.sandbox;
-        for mut file in self.cgroup_files.iter().filter(|_| !is_in_cgroup) {
-            file.write_all(b"0").context("cannot join the cgroup")?;
+        for file in self.cgroup_files.iter().filter(|_| !is_in_cgroup) {
+            file.as_ref()
+                .write_all(b"0")
+                .context("cannot join the cgroup")?;
         }
         if sandbox.namespaces == Namespaces::Container {
             kernel::unshare(UnshareFlags::NEWCGROUP)?;

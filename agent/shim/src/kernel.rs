@@ -259,6 +259,24 @@ pub(crate) fn set_rlimit(limit: Rlimit) -> io::Result<()> {
     check(unsafe { libc::setrlimit(limit.resource, &raw const values) }).map(drop)
 }
 
+/// All resource limits of this process.
+pub(crate) fn own_rlimits() -> Vec<Rlimit> {
+    let read = |resource| {
+        let mut values = libc::rlimit {
+            rlim_cur: 0,
+            rlim_max: 0,
+        };
+        // SAFETY: the structure outlives the call.
+        check(unsafe { libc::getrlimit(resource, &raw mut values) }).ok()?;
+        Some(Rlimit {
+            resource,
+            soft: values.rlim_cur,
+            hard: values.rlim_max,
+        })
+    };
+    (0..).map_while(read).collect()
+}
+
 /// Adds `MOUNT_ATTR_*` attributes to a mount and those below it.
 pub(crate) fn set_mount_attributes(mount: BorrowedFd<'_>, attributes: u32) -> io::Result<()> {
     let change = libc::mount_attr {

@@ -53,6 +53,12 @@ pub struct Launch {
     /// The shim sets the sandbox up, and executes the program only after one more byte.
     #[serde(default, with = "versioned::Since::<3>")]
     pub waits_for_turn: bool,
+    /// In a slot: what [`crate::request::Request::Attempt`] must say.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub attempt: Option<String>,
+    /// The files and directories of the host that are the same as for the shim's previous task.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub kept_paths: Vec<PathBuf>,
 }
 
 /// The parts of an image's configuration that apply to a job.

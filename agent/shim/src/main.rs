@@ -13,6 +13,7 @@ mod context;
 mod environment;
 mod exec_error;
 mod fork_server;
+mod host_files;
 mod isolation;
 mod kernel;
 mod launchers;

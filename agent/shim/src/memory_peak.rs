@@ -7,10 +7,12 @@
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::rc::Rc;
 
-use shim::memory_stat::{MemoryStat, total_and_peak_files};
+use shim::memory_stat::{MemoryStat, key, total_and_peak_files};
 
 use crate::clock::cpu_micros;
+use crate::host_files::HostFiles;
 
 /// The statistics are read when the total has changed, and after this many intervals: mapping a
 /// cached file does not change it.
@@ -29,10 +31,10 @@ const READ_BYTES: usize = 8 << 10;
 /// Samples the memory of one cgroup. Times are milliseconds since boot.
 pub(crate) struct MemorySampler {
     is_unified: bool,
-    stat: File,
-    total: File,
+    stat: Rc<File>,
+    total: Rc<File>,
     /// With v2, it needs Linux 5.19.
-    total_peak: Option<File>,
+    total_peak: Option<Rc<File>>,
     /// The time between two readings of the total.
     interval_ms: u64,
     last_total: Option<u64>,
@@ -62,8 +64,12 @@ struct Peak {
 
 impl MemorySampler {
     /// Opens the files of the cgroup in `dir`; `None` if it has no memory controller.
-    pub(crate) fn open(dir: &Path, interval_ms: u64) -> Option<MemorySampler> {
-        let open = |name| File::open(dir.join(name)).ok();
+    pub(crate) fn open(
+        dir: &Path,
+        interval_ms: u64,
+        files: &mut HostFiles,
+    ) -> Option<MemorySampler> {
+        let mut open = |name| files.for_reading(&dir.join(name)).ok();
         let stat = open("memory.stat")?;
         let (is_unified, total, total_peak) = [true, false].into_iter().find_map(|is_unified| {
             let (total, peak) = total_and_peak_files(is_unified);
@@ -128,7 +134,7 @@ impl MemorySampler {
         let sample = Sample {
             in_use: stat.in_use(),
             page_cache: stat.reclaimable(),
-            total_peak: self.total_peak.as_ref().and_then(read_number),
+            total_peak: self.total_peak.as_deref().and_then(read_number),
         };
         self.peak
             .add(sample, (now - self.polled_at) / self.interval_ms);
@@ -165,6 +171,12 @@ impl Peak {
     }
 }
 
+/// True if the file with this counter of a cgroup shows a kill.
+pub(crate) fn has_oom_kills(counter: &File) -> bool {
+    let kills = read(counter, |text| key(text, "oom_kill"));
+    kills.flatten().is_some_and(|count| count > 0)
+}
+
 fn read_number(file: &File) -> Option<u64> {
     read(file, |text| text.trim().parse().ok())?
 }
@@ -199,7 +211,8 @@ mod tests {
                 std::fs::write(dir.path().join(peak_file), format!("{peak}\n")).unwrap();
             };
             write([0; 4]);
-            let mut sampler = MemorySampler::open(dir.path(), 20).unwrap().starting_at(0);
+            let sampler = MemorySampler::open(dir.path(), 20, &mut HostFiles::default());
+            let mut sampler = sampler.unwrap().starting_at(0);
             let (at_exit, earlier) = readings.split_last().unwrap();
             for reading in earlier {
                 write(*reading);

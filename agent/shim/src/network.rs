@@ -5,8 +5,9 @@
 //! of the same user. A job has no privileges to change anything else in it.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::os::fd::AsFd;
+use std::os::unix::fs::FileExt;
 use std::os::unix::net::UnixDatagram;
 
 use rustix::net::sockopt::set_socket_send_buffer_size;
@@ -17,6 +18,8 @@ use crate::kernel;
 
 /// Limits the spare namespaces to about 80: the kernel doubles it, and charges 768 bytes for each.
 const QUEUE_BYTES: usize = 32 << 10;
+/// More than the counters of a namespace with only a loopback interface.
+const COUNTERS_BYTES: usize = 4 << 10;
 
 /// Unused network namespaces, as messages in a socket that all shims of a fork server share.
 pub(crate) struct SpareNetworks {
@@ -49,7 +52,7 @@ impl SpareNetworks {
 
     /// Offers the namespace of this process, if it is unused, after the job has exited.
     pub(crate) fn offer(&self, uid: u32) -> io::Result<()> {
-        if is_unused() {
+        if Counters::open()?.are_zero() {
             let namespace = File::open("/proc/self/ns/net")?;
             send_with_files(self.sender.as_fd(), &uid.to_le_bytes(), &[namespace.into()])?;
         }
@@ -57,20 +60,33 @@ impl SpareNetworks {
     }
 }
 
-/// True if the namespace of this process has no socket, and has carried no packet.
-pub(crate) fn is_unused() -> bool {
-    let read = |name| {
-        // These files have no size, and would be read in small steps.
-        let mut text = String::with_capacity(4 << 10);
-        File::open(format!("/proc/self/net/{name}"))?
-            .take(u64::MAX)
-            .read_to_string(&mut text)
-            .map(|_| text)
-    };
-    let (Ok(socket_counters), Ok(devices)) = (read("sockstat"), read("dev")) else {
-        return false;
-    };
-    let mut devices = devices.lines().filter_map(|line| line.split_once(':'));
-    socket_counters.starts_with("sockets: used 0\n")
-        && devices.all(|(_, counters)| counters.split_whitespace().all(|count| count == "0"))
+/// The files with the sockets and the packets of a network namespace.
+pub(crate) struct Counters {
+    sockets: File,
+    devices: File,
+}
+
+impl Counters {
+    /// Opens those of this process.
+    pub(crate) fn open() -> io::Result<Counters> {
+        Ok(Counters {
+            sockets: File::open("/proc/self/net/sockstat")?,
+            devices: File::open("/proc/self/net/dev")?,
+        })
+    }
+
+    /// True if the namespace has no socket, and has carried no packet.
+    pub(crate) fn are_zero(&self) -> bool {
+        let read = |file: &File| {
+            let mut buffer = [0; COUNTERS_BYTES];
+            let length = file.read_at(&mut buffer, 0).ok()?;
+            String::from_utf8(buffer[..length].into()).ok()
+        };
+        let (Some(sockets), Some(devices)) = (read(&self.sockets), read(&self.devices)) else {
+            return false;
+        };
+        let mut devices = devices.lines().filter_map(|line| line.split_once(':'));
+        sockets.starts_with("sockets: used 0\n")
+            && devices.all(|(_, counters)| counters.split_whitespace().all(|count| count == "0"))
+    }
 }

@@ -29,6 +29,9 @@ pub enum Request {
         /// IPv6 instead of IPv4.
         ipv6: bool,
     },
+    /// Names the attempt for which the following requests are meant, and has no response. The shim
+    /// of a slot needs it first, and closes the connection if it runs another attempt.
+    Attempt(#[serde(with = "versioned::VariantSince::<4>")] String),
 }
 
 /// A process to start in a running attempt, with the job's user, environment and limits. If it

@@ -28,6 +28,8 @@ pub(crate) struct Sessions {
     /// The master of the job's terminal.
     terminal: Option<OwnedFd>,
     slurm: Option<SlurmJob>,
+    /// See [`shim::launch::Launch::attempt`].
+    attempt: Option<String>,
     /// `goagent` has requested SIGTERM or SIGKILL.
     pub(crate) is_stop_requested: bool,
 }
@@ -39,6 +41,8 @@ struct Connection {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
+    /// It may be meant for an earlier task of the slot.
+    Unnamed,
     Idle,
     Attached,
     /// It has started this process, which is not reaped yet.
@@ -55,6 +59,7 @@ impl Sessions {
         program: Pid,
         terminal: Option<OwnedFd>,
         slurm: Option<SlurmJob>,
+        attempt: Option<String>,
     ) -> Sessions {
         Sessions {
             listener: listener.into(),
@@ -64,6 +69,7 @@ impl Sessions {
             program,
             terminal,
             slurm,
+            attempt,
         }
     }
 
@@ -137,7 +143,10 @@ impl Sessions {
         if self.connections.len() < CONNECTIONS_MAX {
             stream.set_read_timeout(Some(MESSAGE_TIMEOUT))?;
             stream.set_write_timeout(Some(MESSAGE_TIMEOUT))?;
-            let state = State::Idle;
+            let state = match self.attempt {
+                Some(_) => State::Unnamed,
+                None => State::Idle,
+            };
             self.connections.push(Connection { stream, state });
         }
         Ok(())
@@ -162,6 +171,10 @@ impl Sessions {
         let connection = &self.connections[index];
         let (request, _) = message::receive(&connection.stream)?;
         let result = match (request, connection.state) {
+            (Request::Attempt(name), State::Unnamed) if self.attempt.as_ref() == Some(&name) => {
+                self.connections[index].state = State::Idle;
+                return Ok(());
+            }
             (Request::Signal(signal), State::Running(pid)) => {
                 signal_group(pid, signal);
                 return Ok(());
@@ -172,9 +185,7 @@ impl Sessions {
                     matches!(request, Request::Kill | Request::Signal(libc::SIGTERM));
                 self.execute(request)
             }
-            (_, State::Running(_) | State::Exited | State::Attached | State::Closed) => {
-                return Err(ErrorKind::InvalidData.into());
-            }
+            (_, _) => return Err(ErrorKind::InvalidData.into()),
         };
         let connection = &mut self.connections[index];
         match result {
@@ -195,6 +206,7 @@ impl Sessions {
         match request {
             Request::Signal(signal) => self.signal_job(signal),
             Request::Kill => kernel::kill_job(),
+            Request::Attempt(_) => return Err(ErrorKind::InvalidData.into()),
             _ if self.connections.len() > limit => {
                 let reason = format!("the job has {limit} sessions already: close one");
                 return Err(io::Error::other(reason));

@@ -15,13 +15,14 @@ use rustix::thread::{
     LinkNameSpaceType, ThreadNameSpaceType, UnshareFlags, move_into_link_name_space,
     move_into_thread_name_spaces,
 };
-use shim::sandbox::{Mount, MountSource, Namespaces, Sandbox};
+use shim::sandbox::{Mount, MountSource, Namespaces, Rlimit, Sandbox};
 use shim::status::Record;
 
 use crate::context::Context;
+use crate::host_files::HostFiles;
 use crate::isolation::Isolation;
 use crate::mounts::{Attached, Opened};
-use crate::network::{self, SpareNetworks};
+use crate::network::{Counters, SpareNetworks};
 use crate::{kernel, seccomp};
 
 const MOUNT_NAMESPACE: &str = "/proc/self/ns/mnt";
@@ -33,6 +34,9 @@ const SHARED_MEMORY: &str = "/dev/shm";
 /// The sandbox of a shim that the fork server has started.
 pub(crate) struct Slot<'a> {
     networks: &'a SpareNetworks,
+    /// Those of the shim, which a task need not set again.
+    rlimits: &'a [Rlimit],
+    pub(crate) files: HostFiles,
     /// The user, if it has a network namespace of its own.
     network_owner: Option<u32>,
     /// Set if further tasks may follow.
@@ -48,6 +52,8 @@ struct Shared {
     host_namespace: File,
     namespace: File,
     last_pid: File,
+    /// Those of its own network namespace.
+    counters: Option<Counters>,
     mounts: Vec<(Attached, Source)>,
     /// The filters that the processes of a task do not inherit.
     seccomp_filters: Vec<Vec<u8>>,
@@ -56,10 +62,12 @@ struct Shared {
 /// Device and inode of a mounted path of the host.
 type Source = Option<(u64, u64)>;
 
-impl Slot<'_> {
-    pub(crate) fn new(networks: &SpareNetworks) -> Slot<'_> {
+impl<'a> Slot<'a> {
+    pub(crate) fn new(networks: &'a SpareNetworks, rlimits: &'a [Rlimit]) -> Slot<'a> {
         Slot {
             networks,
+            rlimits,
+            files: HostFiles::default(),
             network_owner: None,
             shared: None,
             own_mounts: Vec::new(),
@@ -75,8 +83,11 @@ impl Slot<'_> {
         shared_mounts: Option<usize>,
         container: Option<&OwnedFd>,
     ) -> Result<Isolation, Record> {
-        let mut isolation = Isolation::open(sandbox)?;
+        let mut isolation = Isolation::open(sandbox, &mut self.files)?;
         let sandbox = &mut isolation.sandbox;
+        sandbox
+            .rlimits
+            .retain(|limit| !self.rlimits.contains(limit));
         let (shared, own) = sandbox
             .mounts
             .split_at(shared_mounts.unwrap_or(0).min(sandbox.mounts.len()));
@@ -85,7 +96,7 @@ impl Slot<'_> {
             .map(Opened::new)
             .collect::<io::Result<Vec<_>>>()?;
         match &mut self.shared {
-            Some(existing) => existing.enter(shared)?,
+            Some(existing) => existing.enter(shared, &self.files)?,
             None => self.create(sandbox, shared, container)?,
         }
         let hostname = match &sandbox.namespaces {
@@ -132,6 +143,7 @@ impl Slot<'_> {
                 host_namespace,
                 namespace: File::open(MOUNT_NAMESPACE)?,
                 last_pid,
+                counters: self.network_owner.and_then(|_| Counters::open().ok()),
                 mounts,
                 seccomp_filters: seccomp::install_shared(&sandbox.seccomp_filters)
                     .context("cannot install the seccomp filter")?,
@@ -149,7 +161,7 @@ impl Slot<'_> {
                 .rev()
                 .all(|mount| mount.detach().is_ok())
                 && fs::read_dir(SHARED_MEMORY).is_ok_and(|mut files| files.next().is_none())
-                && (self.network_owner.is_none() || network::is_unused())
+                && (self.network_owner.is_none() || shared.counters.iter().any(Counters::are_zero))
                 && kernel::unshare(UnshareFlags::NEWIPC).is_ok()
                 && shared.last_pid.write_all_at(b"1", 0).is_ok()
                 && enter_mounts(&shared.host_namespace).is_ok()
@@ -191,9 +203,12 @@ impl Slot<'_> {
 
 impl Shared {
     /// Replaces the mounts whose directory `goagent` could not pass on.
-    fn enter(&mut self, mounts: &[Mount]) -> Result<(), Record> {
+    fn enter(&mut self, mounts: &[Mount], files: &HostFiles) -> Result<(), Record> {
         let mut replaced = Vec::new();
         for (mount, (attached, old)) in mounts.iter().zip(&mut self.mounts) {
+            if matches!(&mount.source, MountSource::Host(path) if files.is_kept(path)) {
+                continue;
+            }
             let new = source(mount)?;
             if std::mem::replace(old, new) != new {
                 replaced.push((attached, Opened::new(mount)?));

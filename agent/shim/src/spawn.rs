@@ -88,6 +88,17 @@ impl Spawner {
         Ok((streams, [stdin.1, stdout.0, stderr.0]))
     }
 
+    /// Like [`Spawner::pipes`], with `/dev/null` as the standard input.
+    pub(crate) fn output_pipes(&self) -> io::Result<(Streams, [OwnedFd; 2])> {
+        let stdin = self.as_user(|| File::open("/dev/null"))?;
+        let (stdout, stderr) = (self.pipe()?, self.pipe()?);
+        let streams = Streams {
+            child: [stdin.into(), stdout.1, stderr.1],
+            is_terminal: false,
+        };
+        Ok((streams, [stdout.0, stderr.0]))
+    }
+
     fn pipe(&self) -> io::Result<(OwnedFd, OwnedFd)> {
         let (read, write) = pipe_with(PipeFlags::CLOEXEC)?;
         self.give_to_user(&read)?;
@@ -301,12 +312,6 @@ impl Spawner {
 }
 
 impl Streams {
-    /// Replaces the standard input by `/dev/null`.
-    pub(crate) fn without_input(mut self) -> io::Result<Streams> {
-        self.child[0] = File::open("/dev/null")?.into();
-        Ok(self)
-    }
-
     /// Another descriptor of the standard output.
     pub(crate) fn clone_output(&self) -> io::Result<OwnedFd> {
         self.child[1].try_clone()

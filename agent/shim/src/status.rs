@@ -55,6 +55,9 @@ pub enum Record {
     /// `goagent` has passed the slot on, whose cgroup had counted this usage. Without one, it has
     /// passed on only the container.
     Released(#[serde(with = "versioned::VariantSince::<3>")] Vec<u8>),
+    /// Follows a [`Record::Section`]. Until the attempt is released, it has the socket, the files
+    /// and the cgroups of the slot with this name.
+    Slot(#[serde(with = "versioned::VariantSince::<4>")] String),
 }
 
 impl From<io::Error> for Record {
@@ -131,6 +134,14 @@ pub fn create(mut status: &File, deadlines: Deadlines, first: &Record) -> io::Re
 /// If the file cannot be written.
 pub fn append(mut status: &File, record: &Record) -> io::Result<()> {
     status.write_all(&encode(record))
+}
+
+/// Appends several records with one write.
+///
+/// # Errors
+/// If the file cannot be written.
+pub fn append_all(mut status: &File, records: &[Record]) -> io::Result<()> {
+    status.write_all(&Vec::from_iter(records.iter().flat_map(encode)))
 }
 
 /// The complete records in the content of a status file, and why the next one does not decode. An

@@ -89,10 +89,11 @@ fn status_files_match_the_golden_file() {
         Record::Kept(3),
         Record::Section("1-2-1-5".into()),
         Record::Released(b"{}".into()),
+        Record::Slot("slot-1a-2".into()),
     ];
     let mut samples = Samples::default();
     let all = variants!(Record: Created, Starting, SetupFailed, StartFailed, Started, Exited,
-        Terminated, Kept, Section, Released);
+        Terminated, Kept, Section, Released, Slot);
     samples.put_all(all, &records, &whole_file);
     let with_usage = Record::Exited(Exit {
         at: 70_001,
@@ -131,8 +132,9 @@ fn messages_match_the_golden_file() {
         exec(Program::Sftp),
         Request::Attach,
         Request::Socket { ipv6: true },
+        Request::Attempt("1-2-1-5".into()),
     ];
-    let all = variants!(Request: Signal, Kill, Exec, Attach, Socket);
+    let all = variants!(Request: Signal, Kill, Exec, Attach, Socket, Attempt);
     samples.put_all(all, &requests, &framed());
     let responses = [
         Response::Ok,
@@ -170,6 +172,12 @@ fn messages_match_the_golden_file() {
         ..launch()
     };
     samples.put("launch.usage_interval", &measured, &framed());
+    let named = Launch {
+        attempt: Some("1-2-1-5".into()),
+        kept_paths: vec!["/slot-1a-2.tmp".into()],
+        ..launch()
+    };
+    samples.put("launch.attempt", &named, &framed());
     check(&samples, "messages");
 }
 
@@ -180,6 +188,8 @@ fn launch() -> Launch {
         usage_interval_ms: None,
         keeps_listener: false,
         waits_for_turn: false,
+        attempt: None,
+        kept_paths: Vec::new(),
         argv: vec!["bwa".into()],
         env: vec![("A".into(), "b".into())],
         workdir: "/job/cwd".into(),

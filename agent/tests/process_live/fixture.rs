@@ -48,6 +48,7 @@ impl Fixture {
             NODES.fetch_add(1, Ordering::Relaxed) * 1_000_000 + u64::from(std::process::id());
         let config = ProcessConfig::new(dir.path(), ClusterId([0x7e; 16]), NodeId(node));
         let runtime = ProcessRuntime::new(config.clone()).unwrap();
+        runtime.shims().unwrap().set_cluster_version(4);
         Fixture {
             runtime,
             config,
@@ -136,10 +137,16 @@ impl Fixture {
 
     /// The attempt's cgroups that exist.
     pub fn cgroups(&self, attempt_dir: &AttemptDir) -> Vec<PathBuf> {
-        let name = self.config.cgroup_path(attempt_dir);
+        let own = PathBuf::from(self.config.cgroup_path(attempt_dir));
+        let mut names = vec![own.clone()];
+        if let Some(paths) = self.runtime.cgroup(attempt_dir) {
+            // That of its slot.
+            names.push(own.with_file_name(paths.memory.file_name().unwrap()));
+            names.dedup();
+        }
         let roots = std::fs::read_dir("/sys/fs/cgroup").unwrap().flatten();
         let roots = roots.map(|one| one.path()).chain(["/sys/fs/cgroup".into()]);
-        let groups = roots.map(|root| root.join(&name));
+        let groups = roots.flat_map(|root| names.iter().map(move |name| root.join(name)));
         groups.filter(|group| group.exists()).collect()
     }
 

@@ -4,10 +4,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use agent_core::attempt_dir::AttemptDir;
+use agent_core::container::{ContainerState, Signal};
 use model::FencingToken;
 use model::jobs::attempt::{ExitStatus, Usage};
 use model::unit::Bytes;
 use runtime::Runtime;
+use runtime::shim::{Connection, Request, Response, StopTime};
+use runtime::usage::CgroupPaths;
 
 use crate::fixture::{Fixture, TEST_TIMEOUT, argv, with_spec};
 
@@ -43,6 +47,49 @@ async fn run(fixture: &Fixture, token: u64, mib: u64, line: &str) -> Ran {
     };
     fixture.remove_and_verify(&dir).await;
     ran
+}
+
+async fn start_task(fixture: &Fixture, index: u32, line: &str) -> AttemptDir {
+    let mut task = argv(1, &["sh", "-c", line]);
+    task.array = Some(Default::default());
+    task.attempt.task.index = index;
+    let mut dir = fixture.attempt_dir(1, task.fencing_token.0);
+    dir.attempt = task.attempt;
+    std::fs::create_dir_all(dir.work()).unwrap();
+    fixture.runtime.create(&task, &dir).await.unwrap();
+    fixture.runtime.start(&dir).await.unwrap();
+    dir
+}
+
+fn slot_of(fixture: &Fixture, dir: &AttemptDir) -> Option<String> {
+    let shim = fixture.runtime.shims().unwrap().shim(dir);
+    shim.status().unwrap().unwrap().slot
+}
+
+/// A released task with the cgroup that it had, and a running task in the same slot.
+async fn two_in_one_slot(fixture: &Fixture) -> (AttemptDir, CgroupPaths, AttemptDir) {
+    for round in 0..u32::try_from(TRIES).unwrap() {
+        let first = start_task(fixture, 2 * round, "true").await;
+        fixture.wait_exit(&first).await;
+        let cgroup = fixture.runtime.cgroup(&first).unwrap();
+        fixture.runtime.release(&first).await;
+        let next = start_task(fixture, 2 * round + 1, "touch /tmp/own; exec sleep 600").await;
+        if slot_of(fixture, &first).unwrap() == slot_of(fixture, &next).unwrap() {
+            return (first, cgroup, next);
+        }
+        fixture.runtime.remove(&next).await.unwrap();
+    }
+    panic!("no slot was used again");
+}
+
+/// Ends a task, which must have run until then.
+async fn assert_runs(runtime: &dyn Runtime, dir: &AttemptDir) {
+    let state = runtime.inspect(dir).await.unwrap().unwrap().state;
+    assert!(matches!(state, ContainerState::Running(_)), "it was hit");
+    runtime.signal(dir, Signal::Term).await.unwrap();
+    let exit = tokio::time::timeout(TEST_TIMEOUT, runtime.wait(dir)).await;
+    assert_eq!(exit.unwrap().unwrap().signal, Some(15), "it was hit");
+    runtime.remove(dir).await.unwrap();
 }
 
 fn allocate(mib: u64) -> String {
@@ -116,17 +163,24 @@ async fn task_has_its_own_limit_and_the_last_leaves_nothing() {
     for (token, (limit, used, is_killed)) in (1..).zip(steps) {
         let ran = run(&fixture, token, limit, &allocate(used)).await;
         assert_eq!(ran.exit.oom_killed, is_killed, "task {token}");
-        idle.extend(ran.cgroups.iter().map(|dir| dir.with_extension("idle")));
+        idle.extend(ran.cgroups);
     }
     let began = Instant::now();
     while let Some(dir) = idle.iter().find(|dir| dir.exists()) {
         assert!(began.elapsed() < TEST_TIMEOUT, "{dir:?} stays");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    // As a killed agent leaves them.
+    let files = fixture.config.shims.join("attempts");
+    while let Some(file) = files.read_dir().unwrap().next() {
+        assert!(began.elapsed() < TEST_TIMEOUT, "{file:?} stays");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    // As a killed agent leaves them, and one of release 0.3.0.
     let left = [
-        idle.remove(0),
-        fixture.config.shims.join("attempts/1-0-1-1.idle"),
+        idle[0].with_file_name("slot-1-1"),
+        files.join("slot-1-1.tmp"),
+        idle[0].with_file_name("1-0-1-1.idle"),
+        files.join("1-0-1-1.idle"),
     ];
     left.iter()
         .for_each(|dir| std::fs::create_dir(dir).unwrap());
@@ -167,17 +221,9 @@ async fn shim_is_passed_on_without_what_a_task_has_left() {
 #[tokio::test]
 async fn released_tasks_keep_their_results_through_a_restart() {
     let fixture = Fixture::new();
-    fixture.runtime.shims().unwrap().set_cluster_version(3);
     let mut tasks = Vec::new();
     for code in 0..30 {
-        let mut task = argv(1, &["sh", "-c", &format!("exit {code}")]);
-        task.array = Some(Default::default());
-        task.attempt.task.index = code;
-        let mut dir = fixture.attempt_dir(1, task.fencing_token.0);
-        dir.attempt = task.attempt;
-        std::fs::create_dir_all(dir.work()).unwrap();
-        fixture.runtime.create(&task, &dir).await.unwrap();
-        fixture.runtime.start(&dir).await.unwrap();
+        let dir = start_task(&fixture, code, &format!("exit {code}")).await;
         fixture.wait_exit(&dir).await;
         let usage = fixture.runtime.usage(&dir).await.unwrap();
         fixture.runtime.release(&dir).await;
@@ -203,4 +249,56 @@ async fn released_tasks_keep_their_results_through_a_restart() {
         assert_eq!(restarted.usage(&dir).await.unwrap(), usage);
         restarted.remove(&dir).await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn nothing_for_a_task_hits_the_next_of_its_slot() {
+    let fixture = Fixture::new();
+    let (first, cgroup, next) = two_in_one_slot(&fixture).await;
+    assert!(cgroup.pids().is_empty(), "it sees the next task");
+    assert!(cgroup.read().is_err() && cgroup.freeze().is_none());
+    assert_eq!(cgroup.kill().unwrap(), 0);
+    fixture.runtime.signal(&first, Signal::Kill).await.unwrap();
+    let shims = fixture.runtime.shims().unwrap();
+    let at_once = StopTime::Kill(model::Millis(0));
+    shims.shim(&first).set_deadlines(at_once.into()).unwrap();
+    let refused = shims.shim(&first).request(&Request::Kill).await;
+    assert!(refused.is_err(), "it was hit");
+
+    let socket = format!("attempts/{}.sock", slot_of(&fixture, &next).unwrap());
+    let stream = tokio::net::UnixStream::connect(shims.path().join(socket));
+    let mut unnamed = Connection(stream.await.unwrap());
+    unnamed.send(&Request::Kill, &[]).await.unwrap();
+    assert!(unnamed.receive::<Response>().await.is_err(), "it was hit");
+    fixture.runtime.remove(&first).await.unwrap();
+    assert_runs(&fixture.runtime, &next).await;
+}
+
+#[tokio::test]
+async fn restarted_agent_leaves_a_slot_to_its_last_task() {
+    let fixture = Fixture::new();
+    let (first, _, next) = two_in_one_slot(&fixture).await;
+    let cgroups = fixture.cgroups(&next);
+    let restarted = fixture.restarted();
+    assert!(restarted.cgroup(&first).is_none(), "it has the next task");
+    restarted.remove(&first).await.unwrap();
+    assert!(restarted.remove_stale().await.unwrap().is_empty());
+    let tmp = restarted.extra_files(&next).await.unwrap().remove(0);
+    let began = Instant::now();
+    while !tmp.join("own").exists() {
+        assert!(began.elapsed() < TEST_TIMEOUT, "its files are lost");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    assert_runs(&restarted, &next).await;
+    assert!(!tmp.exists() && !cgroups.iter().any(|dir| dir.exists()));
+}
+
+#[tokio::test]
+async fn slots_wait_for_cluster_version_4() {
+    let fixture = Fixture::new();
+    fixture.runtime.shims().unwrap().set_cluster_version(3);
+    let dir = start_task(&fixture, 0, "exec sleep 600").await;
+    assert_eq!(slot_of(&fixture, &dir), None);
+    fixture.runtime.shims().unwrap().set_cluster_version(4);
+    assert_runs(&fixture.runtime, &dir).await;
 }

@@ -34,7 +34,7 @@ use super::DockerRuntime;
 use super::engine::Engine;
 use super::responses::Image;
 use crate::container::JOB_DIR;
-use crate::sandbox::{SandboxInfo, SandboxSpec, Sandboxes};
+use crate::sandbox::{Kind, SandboxSpec, Sandboxes};
 use crate::shim::{LaunchSpec, ShimState, Shims};
 use crate::{blocking, environment, script};
 use container::WarmContainer;
@@ -242,12 +242,23 @@ impl DockerRuntime {
         env.extend(inherited.map(|(name, value)| (name.into(), value.into())));
         env.extend(image.variables(assignment));
         let name = self.shims.shim(attempt_dir);
-        let cgroup = container.profile.cgroup.child(name.name());
-        let (work, tmp) = (attempt_dir.work(), self.warm.sandboxes.tmp_dir(attempt_dir));
-        let work = std::path::absolute(&work).unwrap_or(work);
-        let (sandbox, shared_mounts) = container.profile.sandbox(assignment, &cgroup, work, tmp);
         launch.is_in_series = assignment.array.is_none() && series::may_include(&assignment.spec);
-        launch.share_mounts(assignment, shared_mounts);
+        let mut limits = assignment.spec.resources;
+        limits.cpu = limits.cpu.min(self.info.cpus);
+        let kind = Kind {
+            job: (!launch.is_in_series).then_some(attempt_dir.attempt.task.job),
+            limits,
+            pids_max: self.config.pids_max,
+            parent: container.profile.cgroup.clone(),
+        };
+        let place = self.warm.sandboxes.place(assignment, attempt_dir, kind);
+        let (work, tmp) = (attempt_dir.work(), place.tmp.clone());
+        let work = std::path::absolute(&work).unwrap_or(work);
+        let (sandbox, shared_mounts) =
+            container
+                .profile
+                .sandbox(assignment, &place.cgroup, work, tmp);
+        launch.share_mounts(place.slot(), shared_mounts);
         launch.launch.sandbox = Some(sandbox);
         if has_own_name {
             container.hostname.replace(hostname, &mut launch, &name);
@@ -258,14 +269,10 @@ impl DockerRuntime {
             reuse: Some(ContainerUse::Warm),
             ..StartInfo::default()
         };
-        let mut limits = assignment.spec.resources;
-        limits.cpu = limits.cpu.min(self.info.cpus);
         Ok(SandboxSpec {
             launch,
-            info: SandboxInfo { cgroup, start_info },
-            limits,
-            pids_max: self.config.pids_max,
-
+            place,
+            start_info,
             container: Some(container.pidfd.clone()),
         })
     }
@@ -382,7 +389,7 @@ impl WarmContainers {
 
     /// The runner of the attempt, if it is a task of a warm container.
     pub(super) fn sandboxes_with(&self, attempt_dir: &AttemptDir) -> Option<&Sandboxes> {
-        self.sandboxes.info(attempt_dir).map(|_| &self.sandboxes)
+        self.sandboxes.has(attempt_dir).then_some(&self.sandboxes)
     }
 
     /// Waits for an idle container as long as `enough` containers run short tasks.

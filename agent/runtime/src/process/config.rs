@@ -47,7 +47,7 @@ impl ProcessConfig {
         }
     }
 
-    /// The attempt's cgroup, relative to the root of every hierarchy.
+    /// The cgroup of an attempt without that of a slot, relative to the root of every hierarchy.
     pub fn cgroup_path(&self, attempt_dir: &AttemptDir) -> String {
         let parent = self.parent_cgroup();
         let (name, token) = (attempt_dir.name(), attempt_dir.fencing_token);

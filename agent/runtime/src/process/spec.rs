@@ -16,8 +16,7 @@ use shim::sandbox::{Namespaces, Rlimit, Sandbox};
 use super::config::ProcessConfig;
 use super::mounts::{GANG_DIR, HostPaths, TMP_DIRS, own_mounts};
 use crate::nesting::check_nesting;
-use crate::sandbox::cgroup::Cgroup;
-use crate::sandbox::{SandboxInfo, SandboxSpec};
+use crate::sandbox::{Place, SandboxSpec};
 use crate::shim::{LaunchSpec, io_error};
 use crate::{SECRETS_DIR, environment};
 
@@ -123,12 +122,12 @@ fn invalid_request(reason: String) -> Result<(), RuntimeError> {
     Err(RuntimeError::InvalidRequest { reason })
 }
 
-/// Describes the sandbox of an attempt whose temporary files are in `tmp`.
+/// Describes the sandbox of an attempt.
 pub(super) fn sandbox_spec(
     config: &ProcessConfig,
     assignment: &Assignment,
     attempt_dir: &AttemptDir,
-    tmp: &Path,
+    place: Place,
     paths: &HostPaths,
 ) -> std::io::Result<SandboxSpec> {
     let host_work = paths.work(attempt_dir);
@@ -147,7 +146,6 @@ pub(super) fn sandbox_spec(
         // As with Docker. Programs resolve their host name, and send it to their peers.
         Network::Host => (true, nix::unistd::gethostname()?.to_string_lossy().into()),
     };
-    let cgroup = Cgroup(config.cgroup_path(attempt_dir));
     let UnixIds { uid, gid, groups } = assignment.runs_as(config.default_ids);
     let open_files = getrlimit(Resource::RLIMIT_NOFILE)?.1.min(FILES_MAX);
     let rlimit = |resource: Resource, limit| Rlimit {
@@ -165,8 +163,8 @@ pub(super) fn sandbox_spec(
     let argv = argv(&assignment.spec.program, &work);
     let mut launch = LaunchSpec::new(assignment, argv, work.clone());
     launch.launch.env.extend(environment(assignment, &work));
-    let mut mounts = paths.shared_mounts(assignment, tmp);
-    launch.share_mounts(assignment, mounts.len());
+    let mut mounts = paths.shared_mounts(assignment, &place.tmp);
+    launch.share_mounts(place.slot(), mounts.len());
     mounts.extend(own_mounts(assignment, &host_work));
     launch.launch.sandbox = Some(Sandbox {
         namespaces: Namespaces::Host {
@@ -174,7 +172,7 @@ pub(super) fn sandbox_spec(
             host_network,
         },
         mounts,
-        cgroup_files: cgroup.join_files(),
+        cgroup_files: place.cgroup.join_files(),
         uid,
         gid,
         groups,
@@ -183,13 +181,10 @@ pub(super) fn sandbox_spec(
         apparmor_profile: None,
         hostname: None,
     });
-    let start_info = StartInfo::default();
     Ok(SandboxSpec {
         launch,
-        info: SandboxInfo { cgroup, start_info },
-        limits: assignment.spec.resources,
-        pids_max: config.pids_max,
-
+        place,
+        start_info: StartInfo::default(),
         container: None,
     })
 }

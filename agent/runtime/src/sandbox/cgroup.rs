@@ -22,8 +22,7 @@ use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
 use crate::shim::ignore_missing;
-use crate::usage::files;
-use crate::usage::{CgroupPaths, UsageError, cgroup_error};
+use crate::usage::{CgroupPaths, OpenFiles, UsageError, cgroup_error};
 
 /// The kernel's default period of the CPU quota, in microseconds.
 const PERIOD_MICROS: u64 = 100_000;
@@ -59,53 +58,62 @@ impl Cgroup {
         Cgroup(format!("{}/{name}", self.0))
     }
 
-    /// Creates the cgroup with a CPU quota, memory without swap, and a number of processes.
-    /// Takes the directories of `idle`, which has the same limits, as far as they can be reset.
-    /// Returns true if it has taken all.
+    /// The cgroup above this one.
+    pub(crate) fn parent(&self) -> Option<Cgroup> {
+        let (parent, _) = self.0.rsplit_once('/')?;
+        Some(Cgroup(parent.into()))
+    }
+
+    /// The last part of its path.
+    pub(crate) fn name(&self) -> &str {
+        self.0.rsplit('/').next().unwrap_or_default()
+    }
+
+    /// Creates the cgroup with a CPU quota, memory without swap, and a number of processes. With
+    /// `used`, it exists with these limits, and only what cannot be reset is created again. Returns
+    /// the directories that have stayed.
     pub(crate) fn create(
         &self,
         limits: &Resources,
         processes: u32,
-        idle: Option<&Cgroup>,
-    ) -> io::Result<bool> {
-        let mut created = Vec::new();
+        used: Option<&OpenFiles>,
+    ) -> io::Result<Vec<PathBuf>> {
+        let quota = signed(limits.cpu.0.saturating_mul(PERIOD_MICROS / 1_000));
+        let (mut created, mut kept) = (Vec::new(), Vec::new());
         for hierarchy in HIERARCHIES
             .iter()
             .filter(|hierarchy| hierarchy.has_attempt_cgroups())
         {
             let dir = hierarchy.root.join(&self.0);
-            let old = idle.map(|idle| hierarchy.root.join(&idle.0));
-            if !old.is_some_and(|old| hierarchy.reset(&old) && fs::rename(old, &dir).is_ok()) {
-                create_readable_dir(&dir).map_err(|error| with_path(&dir, &error))?;
-                created.push(hierarchy);
+            if let Some(files) = used {
+                if hierarchy.reset(&dir, quota, files) {
+                    kept.push(dir);
+                    continue;
+                }
+                files.close_in(&dir);
+                delete_dir(&dir)?;
             }
+            create_readable_dir(&dir).map_err(|error| with_path(&dir, &error))?;
+            created.push(hierarchy);
         }
         if is_unified() {
             self.enable_controllers(&CONTROLLERS_V2);
         }
-        // This also gives back what an earlier task has used of the current period.
-        let quota = signed(limits.cpu.0.saturating_mul(PERIOD_MICROS / 1_000));
-        let cpu = self.controller("cpu", CpuController::new)?;
-        cpu.set_cfs_quota(quota).map_err(cgroup_error)?;
-
-        if created.iter().any(|hierarchy| hierarchy.has("memory")) {
+        let is_new = |controller| created.iter().any(|hierarchy| hierarchy.has(controller));
+        // Also fails if the kernel lacks the controller.
+        if used.is_none() || is_new("cpu") {
+            let cpu = self.controller("cpu", CpuController::new)?;
+            cpu.set_cfs_quota(quota).map_err(cgroup_error)?;
+        }
+        if is_new("memory") {
             self.limit_memory(signed(limits.memory.0))?;
         }
-        if created.iter().any(|hierarchy| hierarchy.has("pids")) {
+        if is_new("pids") {
             self.controller("pids", PidController::new)?
                 .set_pid_max(MaxValue::Value(processes.into()))
                 .map_err(cgroup_error)?;
         }
-        Ok(created.is_empty())
-    }
-
-    /// Renames it within its parent, which only v1 can. Returns true on success.
-    pub(crate) fn rename(&self, to: &Cgroup) -> bool {
-        !is_unified()
-            && self
-                .dirs()
-                .zip(to.dirs())
-                .all(|(old, new)| fs::rename(old, new).is_ok())
+        Ok(kept)
     }
 
     fn limit_memory(&self, bytes: i64) -> io::Result<()> {
@@ -203,12 +211,10 @@ impl Cgroup {
         })
     }
 
-    /// Deletes the empty cgroup. Succeeds if it does not exist. Blocking.
+    /// Deletes the empty cgroup and its cpuset. Succeeds if it does not exist. Blocking.
     pub(crate) fn delete(&self) -> io::Result<()> {
-        // The kernel removes a killed process from its cgroup with a short delay.
-        self.dirs().try_for_each(|dir| {
-            retry(|| ignore_missing(fs::remove_dir(&dir)).map_err(|it| with_path(&dir, &it)))
-        })
+        let mut dirs = self.separate_cpuset().into_iter().chain(self.dirs());
+        dirs.try_for_each(|dir| delete_dir(&dir))
     }
 
     /// Enables missing controllers of v2 in all parents. Writing a limit shows whether that worked.
@@ -249,32 +255,28 @@ impl Hierarchy {
     }
 
     /// Makes an empty cgroup of v1 count like a new one. Returns false if that is not possible.
-    fn reset(&self, dir: &Path) -> bool {
-        let clear = |name| fs::write(dir.join(name), "0").is_ok();
-        let text = |name| {
-            files::text(&dir.join(name))
-                .ok()
-                .flatten()
-                .unwrap_or_default()
-        };
-        let number = |name| files::number(&dir.join(name));
-        !is_unified()
-            && self
-                .controllers
-                .iter()
-                .all(|controller| match controller.as_str() {
-                    "cpu" => true,
-                    "cpuacct" => clear("cpuacct.usage"),
-                    "memory" => {
-                        matches!(number("memory.usage_in_bytes"), Ok(Some(..=LEFT_BYTES_MAX)))
-                            && clear("memory.max_usage_in_bytes")
-                    }
-                    // The peak cannot be reset, but every task reaches 1. Older kernels have none.
-                    "pids" => matches!(number("pids.peak"), Ok(None | Some(..=1))),
-                    "blkio" => matches!(files::service_bytes(dir), Ok((0, 0))),
-                    "freezer" => text("freezer.state").trim() == "THAWED",
-                    _ => false,
-                })
+    fn reset(&self, dir: &Path, quota: i64, files: &OpenFiles) -> bool {
+        let write = |name, text: &str| files.write(&dir.join(name), text).is_ok();
+        let number = |name| files.number(&dir.join(name));
+        self.controllers
+            .iter()
+            .all(|controller| match controller.as_str() {
+                // This gives back what an earlier task has used of the current period.
+                "cpu" => write("cpu.cfs_quota_us", &quota.to_string()),
+                "cpuacct" => write("cpuacct.usage", "0"),
+                "memory" => {
+                    matches!(number("memory.usage_in_bytes"), Ok(Some(..=LEFT_BYTES_MAX)))
+                        && write("memory.max_usage_in_bytes", "0")
+                }
+                // The peak cannot be reset, but every task reaches 1. Older kernels have none.
+                "pids" => matches!(number("pids.peak"), Ok(None | Some(..=1))),
+                "blkio" => matches!(files.service_bytes(dir), Ok((0, 0))),
+                "freezer" => {
+                    let state = files.text(&dir.join("freezer.state"));
+                    matches!(state, Ok(Some(text)) if text.trim() == "THAWED")
+                }
+                _ => false,
+            })
     }
 
     fn has_attempt_cgroups(&self) -> bool {
@@ -321,6 +323,11 @@ fn create_readable_dir(dir: &Path) -> io::Result<()> {
         }
         (Err(error), _) => Err(error),
     }
+}
+
+fn delete_dir(dir: &Path) -> io::Result<()> {
+    // The kernel removes a killed process from its cgroup with a short delay.
+    retry(|| ignore_missing(fs::remove_dir(dir)).map_err(|error| with_path(dir, &error)))
 }
 
 fn retry(mut attempt: impl FnMut() -> io::Result<()>) -> io::Result<()> {

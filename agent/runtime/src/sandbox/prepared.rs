@@ -14,15 +14,8 @@ use super::{Cgroup, Created, SandboxSpec, Sandboxes, TMP, without_dir};
 use crate::blocking;
 use crate::shim::{Connection, ignore_missing, io_error};
 
-/// A sandbox that must be given to [`Sandboxes::adopt`] or [`Sandboxes::discard`].
+/// A sandbox that must be given to [`Sandboxes::adopt`] or [`Sandboxes::abandon`].
 pub(crate) struct Prepared(Arc<Created>);
-
-impl Prepared {
-    /// Ends its shim, and returns what [`Sandboxes::discard`] needs.
-    pub(crate) fn into_cgroup(self) -> Cgroup {
-        self.0.slot.cgroup.clone()
-    }
-}
 
 impl Sandboxes {
     /// Sets a sandbox up, on the CPUs of the task that it follows.
@@ -32,16 +25,16 @@ impl Sandboxes {
         spec: SandboxSpec,
         front: AttemptRef,
     ) -> Result<Prepared, RuntimeError> {
-        let created = self.describe(attempt_dir, spec)?;
+        let created = Created::new(spec)?;
         let front = self
             .find(&without_dir(front))
             .ok_or(RuntimeError::NotFound)?;
         let cpus = front.cpus.borrow().clone();
         created.cpus.send_replace(cpus.clone());
-        let mut launch = created.launch_spec().into_owned();
+        let mut launch = created.launch_spec();
         launch.launch.waits_for_turn = true;
         // After an error, the start sets it up again.
-        if let Ok(Some(connection)) = self.send_launch(attempt_dir, &created, &launch).await {
+        if let Ok(Some(connection)) = self.send_launch(attempt_dir, &created, launch).await {
             *created
                 .waiting
                 .lock()
@@ -55,6 +48,22 @@ impl Sandboxes {
         self.created().insert(attempt_dir.attempt_ref(), prepared.0);
     }
 
+    /// Ends the shim of a prepared sandbox, and removes it.
+    pub(crate) async fn abandon(
+        &self,
+        attempt_dir: &AttemptDir,
+        Prepared(created): Prepared,
+    ) -> Result<(), RuntimeError> {
+        let cgroup = created.info.cgroup.clone();
+        blocking("remove", move || {
+            // What remains is removed as stale.
+            let _ = created.slot().take().map(|slot| slot.delete());
+            Ok(())
+        })
+        .await?;
+        self.discard(attempt_dir, Some(cgroup)).await
+    }
+
     /// Removes what a preparation or an interrupted start has left of an attempt that has not run.
     pub(crate) async fn discard(
         &self,
@@ -64,7 +73,7 @@ impl Sandboxes {
         let shim = self.shims.shim(attempt_dir);
         blocking("remove", move || {
             // It has no processes, so it uses nothing if it remains.
-            let _ = cgroup.map(|cgroup| cgroup.delete_cpuset().and(cgroup.delete()));
+            let _ = cgroup.map(|cgroup| cgroup.delete());
             let tmp = shim.path(TMP);
             ignore_missing(fs::remove_dir(&tmp)).map_err(|error| io_error(&tmp, error))?;
             shim.remove()
@@ -88,7 +97,7 @@ impl Created {
             .take()?;
         let cpus = self.cpus.borrow().clone();
         let has_cpus = cpus == before
-            || !before.is_empty() && !cpus.is_empty() && self.slot.cgroup.set_cpus(&cpus).is_ok();
+            || !before.is_empty() && !cpus.is_empty() && self.set_cpus(&cpus).is_ok();
         (has_cpus && connection.is_open()).then_some(connection)
     }
 }

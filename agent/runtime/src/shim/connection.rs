@@ -34,8 +34,13 @@ impl Shim {
         request: &Request,
     ) -> Result<(Connection, Vec<OwnedFd>), RuntimeError> {
         let call = "request to the shim";
+        let slot = self.status()?.and_then(|status| status.slot);
         let exchange = async {
-            let mut connection = self.connect().await?;
+            let mut connection = self.connect(slot.as_deref()).await?;
+            if slot.is_some() {
+                let attempt = Request::Attempt(self.name.clone());
+                connection.send(&attempt, &[]).await?;
+            }
             connection.send(request, &[]).await?;
             io::Result::Ok((connection.receive().await?, connection))
         };
@@ -51,16 +56,20 @@ impl Shim {
         }
     }
 
-    pub(super) async fn connect(&self) -> io::Result<Connection> {
-        UnixStream::connect(self.socket_path())
+    pub(super) async fn connect(&self, slot: Option<&str>) -> io::Result<Connection> {
+        UnixStream::connect(self.socket_path(slot))
             .await
             .map(Connection)
     }
 
-    /// A short path of the socket.
-    pub(super) fn socket_path(&self) -> PathBuf {
+    /// A short path of the socket of its slot, or else of its own.
+    pub(super) fn socket_path(&self, slot: Option<&str>) -> PathBuf {
         let dir = self.shims.0.attempts.as_raw_fd();
-        format!("/proc/self/fd/{dir}/{}.{SOCKET}", self.name).into()
+        format!(
+            "/proc/self/fd/{dir}/{}.{SOCKET}",
+            slot.unwrap_or(&self.name)
+        )
+        .into()
     }
 }
 

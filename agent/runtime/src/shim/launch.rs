@@ -5,11 +5,12 @@
 //! A prefetched task needs no sync, because the worker never starts it after a reboot.
 
 use std::fs::{self, File, Permissions};
-use std::io::{self, Write};
+use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -26,13 +27,15 @@ use shim::launch::{Launch, LaunchFiles, ProcessPaths, SlurmJob, Terminal};
 use shim::request::WindowSize;
 use shim::sandbox::Mount;
 use shim::status::{self, Record};
+use tempfile::NamedTempFile;
 use tokio::io::AsyncWriteExt;
 use tokio::time::{sleep, timeout};
 
 use super::commands::mount_point;
+use super::slot_files::EtcFile;
 use super::state::{BOOT_ID, waiting_record};
 use super::{
-    Connection, POLL_INTERVAL, SOCKET, STATUS, Shim, ShimState, ShimStatus, SlotFiles, StopTime,
+    Connection, POLL_INTERVAL, STATUS, Shim, ShimState, ShimStatus, Shims, SlotFiles, StopTime,
     ignore_missing, io_error,
 };
 use crate::{blocking, output_bytes};
@@ -63,7 +66,16 @@ pub struct LaunchSpec {
     /// A single job that passes its slot on to another job.
     pub(crate) is_in_series: bool,
     /// The names and contents of its [`super::ETC_FILES`].
-    pub(crate) etc_files: Vec<(&'static str, String)>,
+    etc_files: Vec<(&'static str, String)>,
+    pub(crate) slot: Option<Arc<SlotFiles>>,
+}
+
+/// What the files of a launch begin with.
+struct NewFiles {
+    deadlines: Deadlines,
+    records: Vec<Record>,
+    etc_files: Vec<(&'static str, String)>,
+    slot: Option<Arc<SlotFiles>>,
 }
 
 impl LaunchSpec {
@@ -109,13 +121,21 @@ impl LaunchSpec {
             is_prefetched: assignment.chain().is_some(),
             is_in_series: false,
             etc_files: Vec::new(),
+            slot: None,
         }
     }
 
-    /// Lets the next task of an array use the sandbox with its first `count` mounts.
-    pub(crate) fn share_mounts(&mut self, assignment: &Assignment, count: usize) {
-        let may_be_followed = assignment.array.is_some() && assignment.hosts().is_empty();
-        self.launch.shared_mounts = (may_be_followed || self.is_in_series).then_some(count);
+    /// Lets the next task of the slot use the sandbox with its first `count` mounts.
+    pub(crate) fn share_mounts(&mut self, slot: Option<&Arc<SlotFiles>>, count: usize) {
+        self.slot = slot.cloned();
+        self.launch.shared_mounts = slot.map(|_| count);
+    }
+
+    /// The shim of a slot applies the seccomp filters of its first task to all.
+    pub(crate) fn omit_shared_filters(&mut self) {
+        if let Some(sandbox) = &mut self.launch.sandbox {
+            sandbox.seccomp_filters = Vec::new();
+        }
     }
 
     /// Replaces a file in `/etc` of its sandbox. A slot keeps the mount, unless a volume hides it.
@@ -129,7 +149,11 @@ impl LaunchSpec {
         let Some(sandbox) = &mut self.launch.sandbox else {
             return;
         };
-        let mount = Mount::bind(shim.path(name), Path::new("/etc").join(name), attributes);
+        let source = match &self.slot {
+            Some(slot) => slot.path(name),
+            None => shim.path(name),
+        };
+        let mount = Mount::bind(source, Path::new("/etc").join(name), attributes);
         let hides = |other: &Mount| mount.target.starts_with(&other.target);
         match &mut self.launch.shared_mounts {
             Some(count) if !sandbox.mounts[*count..].iter().any(hides) => {
@@ -220,9 +244,15 @@ impl Shim {
         attempt_dir: &AttemptDir,
         namespaces: Option<OwnedFd>,
     ) -> Result<ShimStatus, RuntimeError> {
-        let prepare = || Ok(SlotFiles::default());
+        let prepare = || Ok(Vec::new());
         let is_sent = self
-            .send_launch(prepare, &mut connection, spec, attempt_dir, namespaces)
+            .send_launch(
+                prepare,
+                &mut connection,
+                spec.clone(),
+                attempt_dir,
+                namespaces,
+            )
             .await?;
         let (status, _) = self
             .wait_executed(is_sent.then_some(&mut connection), spec)
@@ -231,28 +261,23 @@ impl Shim {
     }
 
     /// The first half of [`Shim::launch`], which calls `prepare` on the thread that creates the
-    /// files. Returns true if the shim has got the message.
+    /// files, for [`Launch::kept_paths`]. Returns true if the shim has got the message.
     pub(crate) async fn send_launch(
         &self,
-        prepare: impl FnOnce() -> Result<SlotFiles, RuntimeError> + Send + 'static,
+        prepare: impl FnOnce() -> Result<Vec<PathBuf>, RuntimeError> + Send + 'static,
         connection: &mut Connection,
-        spec: &LaunchSpec,
+        spec: LaunchSpec,
         attempt_dir: &AttemptDir,
         namespaces: Option<OwnedFd>,
     ) -> Result<bool, RuntimeError> {
         let (shim, attempt_dir) = (self.clone(), attempt_dir.clone());
-        let (deadlines, etc_files) = (spec.deadlines(), spec.etc_files.clone());
-        let is_in_journal = spec.launch.shared_mounts.is_some() && self.shims.has_journals();
-        let mut records = Vec::from_iter(is_in_journal.then(|| Record::Section(self.name.clone())));
-        records.push(if spec.launch.waits_for_turn {
-            waiting_record()
-        } else {
-            spec.created_record()
+        let new = self.new_files(&spec);
+        let created = blocking("start", move || {
+            let mut kept_paths = prepare()?;
+            let files = shim.create_files(&attempt_dir, &new, &mut kept_paths)?;
+            Ok((files, kept_paths))
         });
-        let files = blocking("start", move || {
-            shim.create_files(&attempt_dir, deadlines, &records, &etc_files, prepare()?)
-        });
-        let files = files.await?;
+        let (files, kept_paths) = created.await?;
         if !spec.is_prefetched {
             let shims = self.shims.clone();
             self.shims
@@ -271,7 +296,9 @@ impl Shim {
         let launch = Launch {
             usage_interval_ms: spec.launch.usage_interval_ms.filter(|_| records_usage),
             keeps_listener: files.listener.is_none(),
-            ..spec.launch.clone()
+            attempt: spec.slot.as_ref().map(|_| self.name.clone()),
+            kept_paths,
+            ..spec.launch
         };
         let files = LaunchFiles {
             namespaces,
@@ -357,14 +384,32 @@ impl Shim {
         }
     }
 
-    /// Returns `None` if the attempt was launched before.
+    fn new_files(&self, spec: &LaunchSpec) -> NewFiles {
+        let mut records = Vec::new();
+        if let Some(slot) = &spec.slot {
+            records.push(Record::Section(self.name.clone()));
+            records.push(Record::Slot(slot.name().into()));
+        }
+        records.push(if spec.launch.waits_for_turn {
+            waiting_record()
+        } else {
+            spec.created_record()
+        });
+        NewFiles {
+            deadlines: spec.deadlines(),
+            records,
+            etc_files: spec.etc_files.clone(),
+            slot: spec.slot.clone(),
+        }
+    }
+
+    /// Returns `None` if the attempt was launched before. Adds to `kept_paths` the files for `/etc`
+    /// that its slot had.
     fn create_files(
         &self,
         attempt_dir: &AttemptDir,
-        deadlines: Deadlines,
-        records: &[Record],
-        etc_files: &[(&str, String)],
-        mut slot: SlotFiles,
+        new: &NewFiles,
+        kept_paths: &mut Vec<PathBuf>,
     ) -> Result<Option<LaunchFiles>, RuntimeError> {
         match self.status()?.map(|status| status.state) {
             Some(ShimState::NotStarted(_)) => self.remove()?,
@@ -372,22 +417,25 @@ impl Shim {
             None => {}
         }
         let state_error = |error| io_error(&self.path(STATUS), error);
-        let status = match slot.continue_journal(self, deadlines, records) {
-            None => self
-                .create_status(deadlines, records)
-                .map_err(state_error)?,
-            journal => journal,
-        };
-        let Some(status) = status else {
-            return Ok(None);
+        let status = match self.create_status(new) {
+            // A concurrent call has created it.
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(None),
+            result => result.map_err(state_error)?,
         };
         self.shims.launched().insert(self.attempt);
-        for (name, text) in etc_files {
-            slot.give(name, self);
-            let path = self.path(name);
-            write_etc_file(&path, text).map_err(|error| io_error(&path, error))?;
+        let slot = new.slot.as_deref();
+        for (name, text) in &new.etc_files {
+            let path = slot.map_or_else(|| self.path(name), |slot| slot.path(name));
+            let has_existed = match slot {
+                Some(slot) => slot.write_etc_file(name, text),
+                None => EtcFile::create(&path, text).map(|_| false),
+            };
+            if has_existed.map_err(|error| io_error(&path, error))? {
+                kept_paths.push(path);
+            }
         }
-        let listener = (!slot.give(SOCKET, self)).then(|| self.listen());
+        let needs_listener = slot.is_none_or(SlotFiles::needs_listener);
+        let listener = needs_listener.then(|| self.listen(slot.map(SlotFiles::name)));
         let dir = &self.shims.0;
         let output = |path: PathBuf| create_output(&path).map_err(|error| io_error(&path, error));
         let files = LaunchFiles {
@@ -407,28 +455,39 @@ impl Shim {
         Ok(Some(files))
     }
 
-    /// Creates the status file, complete and locked; `None` if a concurrent call has.
-    fn create_status(&self, deadlines: Deadlines, records: &[Record]) -> io::Result<Option<File>> {
-        let mut file = tempfile::Builder::new();
-        let file = file.append(true).tempfile_in(self.shims.attempts_dir())?;
-        file.as_file().lock()?;
-        status::create(file.as_file(), deadlines, &records[0])?;
-        records[1..]
-            .iter()
-            .try_for_each(|record| status::append(file.as_file(), record))?;
-        match file.persist_noclobber(self.path(STATUS)) {
-            Ok(file) => Ok(Some(file)),
-            Err(error) if error.error.kind() == io::ErrorKind::AlreadyExists => Ok(None),
-            Err(error) => Err(error.error),
-        }
+    /// Creates the status file, complete and locked. Fails if it exists.
+    fn create_status(&self, new: &NewFiles) -> io::Result<File> {
+        let Some(slot) = &new.slot else {
+            let file = self.shims.new_status(new.deadlines, &new.records)?;
+            return Ok(file.persist_noclobber(self.path(STATUS))?);
+        };
+        let journal = slot.begin_section(new.deadlines, &new.records)?;
+        fs::hard_link(slot.path(STATUS), self.path(STATUS))?;
+        Ok(journal)
     }
 
-    fn listen(&self) -> io::Result<UnixListener> {
-        let path = self.socket_path();
+    fn listen(&self, slot: Option<&str>) -> io::Result<UnixListener> {
+        let path = self.socket_path(slot);
         ignore_missing(fs::remove_file(&path))?;
         let listener = UnixListener::bind(&path)?;
         listener.set_nonblocking(true)?;
         Ok(listener)
+    }
+}
+
+impl Shims {
+    /// Writes and locks a status file that has no name yet.
+    pub(super) fn new_status(
+        &self,
+        deadlines: Deadlines,
+        records: &[Record],
+    ) -> io::Result<NamedTempFile> {
+        let mut file = tempfile::Builder::new();
+        let file = file.append(true).tempfile_in(self.attempts_dir())?;
+        file.as_file().lock()?;
+        status::create(file.as_file(), deadlines, &records[0])?;
+        status::append_all(file.as_file(), &records[1..])?;
+        Ok(file)
     }
 }
 
@@ -437,21 +496,6 @@ fn exec_timed_out() -> RuntimeError {
         call: "execute the program",
         seconds: EXEC_TIMEOUT.as_secs(),
     }
-}
-
-/// Keeps the inode, which a slot has mounted. ext4 would flush a file that was truncated first.
-fn write_etc_file(path: &Path, text: &str) -> io::Result<()> {
-    let mut file = File::options()
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .open(path)?;
-    file.write_all(text.as_bytes())?;
-    let metadata = file.metadata()?;
-    if metadata.len() > text.len() as u64 {
-        file.set_len(text.len() as u64)?;
-    }
-    file.set_permissions(Permissions::from_mode(0o644))
 }
 
 /// Opens an output file. It belongs to the agent, in a directory that the job cannot write to.
@@ -467,10 +511,10 @@ fn create_output(path: &Path) -> io::Result<OwnedFd> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shim::{Shims, parse_status_name};
+    use crate::shim::{SOCKET, parse_status_name};
 
     /// Creates the files of a task, whose deadline and `hosts` are its index.
-    fn create(dir: &Path, index: u64, slot: SlotFiles) -> (Shim, LaunchFiles) {
+    fn create(dir: &Path, index: u64, slot: Option<&Arc<SlotFiles>>) -> (Shim, LaunchFiles) {
         let id = parse_status_name(&format!("1-{index}-1-5.status")).unwrap();
         let attempt_dir = AttemptDir {
             attempt: id.attempt,
@@ -482,24 +526,22 @@ mod tests {
             terminate_at: index,
             kill_at: index,
         };
-        let records = [
+        let records = vec![
             Record::Section(shim.name.clone()),
             Record::Created {
                 boot_id: *BOOT_ID,
                 metadata: Vec::new(),
             },
         ];
-        let files = shim.create_files(
-            &attempt_dir,
+        let new = NewFiles {
             deadlines,
-            &records,
-            &[("hosts", index.to_string())],
-            slot,
-        );
-        assert_eq!(
-            fs::read_to_string(shim.path("hosts")).unwrap(),
-            index.to_string()
-        );
+            records,
+            etc_files: vec![("hosts", index.to_string())],
+            slot: slot.cloned(),
+        };
+        let files = shim.create_files(&attempt_dir, &new, &mut Vec::new());
+        let hosts = slot.map_or(shim.path("hosts"), |slot| slot.path("hosts"));
+        assert_eq!(fs::read_to_string(hosts).unwrap(), index.to_string());
         (shim, files.unwrap().unwrap())
     }
 
@@ -507,28 +549,25 @@ mod tests {
     fn second_try_of_a_launch_still_has_its_hosts_file() {
         let dir = tempfile::tempdir().unwrap();
         for _ in 0..2 {
-            create(dir.path(), 1, SlotFiles::default());
+            create(dir.path(), 1, None);
         }
     }
 
     #[test]
     fn task_has_only_its_own_section_of_a_journal() {
         let dir = tempfile::tempdir().unwrap();
-        let (first, files) = create(dir.path(), 10, SlotFiles::default());
+        let slot = Arc::new(SlotFiles::new(&Shims::open(dir.path()).unwrap()));
+        let (first, files) = create(dir.path(), 10, Some(&slot));
         let end = Record::StartFailed {
             code: 127,
             reason: String::new(),
         };
         status::append(&files.status.into(), &end).unwrap();
-        assert!(first.record_released(&Default::default()).unwrap());
+        slot.end_section(&Default::default(), true).unwrap();
         let before = first.status().unwrap();
         let length = first.path(STATUS).metadata().unwrap().len();
 
-        let (second, files) = create(
-            dir.path(),
-            2,
-            first.pass_on(&[("hosts", String::new())], true),
-        );
+        let (second, files) = create(dir.path(), 2, Some(&slot));
         assert!(files.listener.is_none() && !first.path(SOCKET).exists());
         assert_eq!(
             first.status().unwrap(),

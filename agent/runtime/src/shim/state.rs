@@ -1,7 +1,7 @@
 //! The state of an attempt, from the status file of its shim.
 
 use std::fs::{File, TryLockError};
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, ErrorKind};
 use std::sync::LazyLock;
 
 use agent_core::clock;
@@ -13,9 +13,7 @@ use shim::status::{self, Exit, Record, StopReason};
 use versioned::DecodeError;
 
 use super::{STATUS, Shim, io_error};
-
-/// Longest status file to read, in bytes.
-const STATUS_BYTES_MAX: u64 = 1 << 20;
+use crate::small_file;
 
 pub(super) static BOOT_ID: LazyLock<u128> = LazyLock::new(clock::boot_id);
 
@@ -35,8 +33,8 @@ pub struct ShimStatus {
     pub was_terminated: bool,
     /// See [`Record::Kept`].
     pub kept_with: Option<u8>,
-    /// See [`Record::Section`].
-    pub is_in_journal: bool,
+    /// See [`Record::Slot`].
+    pub slot: Option<String>,
     /// See [`Record::Released`].
     pub released_with: Option<Usage>,
     /// Another task may have its container.
@@ -124,15 +122,20 @@ pub(super) fn waiting_record() -> Record {
 }
 
 fn read(file: File, name: &str) -> io::Result<ShimStatus> {
+    if let (records, None) = status::parse(&small_file::read(&file)?) {
+        let status = ShimStatus::new(section(records, name), false, *BOOT_ID);
+        // Only this state does not depend on the lock.
+        if matches!(status.state, ShimState::Exited(_)) {
+            return Ok(status);
+        }
+    }
     // The lock first: once the shim has released it, no more records are written.
     let is_locked = match file.try_lock_shared() {
         Ok(()) => false,
         Err(TryLockError::WouldBlock) => true,
         Err(TryLockError::Error(error)) => return Err(error),
     };
-    let mut content = Vec::with_capacity(10 << 10);
-    file.take(STATUS_BYTES_MAX).read_to_end(&mut content)?;
-    let (records, error) = status::parse(&content);
+    let (records, error) = status::parse(&small_file::read(&file)?);
     let mut status = ShimStatus::new(section(records, name), is_locked, *BOOT_ID);
     match error {
         None => {}
@@ -176,7 +179,7 @@ impl ShimStatus {
             kept_with: None,
             released_with: None,
             has_left_container: false,
-            is_in_journal: false,
+            slot: None,
         };
         for record in records {
             status.state = match record {
@@ -199,8 +202,9 @@ impl ShimStatus {
                     status.started_at = Some(Timestamp(at));
                     if_locked(ShimState::Running, ShimState::Crashed)
                 }
-                Record::Section(_) => {
-                    status.is_in_journal = true;
+                Record::Section(_) => status.state,
+                Record::Slot(name) => {
+                    status.slot = Some(name);
                     status.state
                 }
                 Record::Released(usage) => {

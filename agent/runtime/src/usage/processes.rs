@@ -13,7 +13,7 @@ use safepath::Process;
 use cgroups_rs::FreezerState;
 use cgroups_rs::fs::freezer::FreezerController;
 
-use super::{CgroupPaths, cgroup_error, files};
+use super::{CgroupPaths, cgroup_error};
 
 /// Depth of the cgroups below a job's that are searched. Engines create at most one level.
 const DEPTH_MAX: usize = 8;
@@ -50,6 +50,9 @@ impl CgroupPaths {
     /// The processes in the cgroup and below it, by their pids in the caller's pid namespace.
     pub fn pids(&self) -> BTreeSet<u32> {
         let mut pids = BTreeSet::new();
+        let Ok(_held) = self.hold() else {
+            return pids;
+        };
         let mut dirs = vec![(self.processes.clone(), 0)];
         while let Some((dir, depth)) = dirs.pop() {
             let text = fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default();
@@ -146,6 +149,7 @@ impl CgroupPaths {
     }
 
     fn write_freezer(&self, frozen: bool) -> io::Result<()> {
+        let _held = self.hold().map_err(|_| ErrorKind::NotFound)?;
         let freezer = self.freezer()?;
         let written = if frozen {
             freezer.freeze()
@@ -161,7 +165,9 @@ impl CgroupPaths {
         };
         // With v2, cgroups-rs reads what was requested, not whether the processes have stopped.
         if self.unified {
-            return files::read_value(&dir.join("cgroup.events"), "frozen").is_ok_and(|it| it == 1);
+            let events = dir.join("cgroup.events");
+            let frozen = self.hold().and_then(|it| it.read_value(&events, "frozen"));
+            return frozen.is_ok_and(|it| it == 1);
         }
         self.freezer()
             .is_ok_and(|freezer| matches!(freezer.state(), Ok(FreezerState::Frozen)))

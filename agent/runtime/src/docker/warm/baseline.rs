@@ -1,12 +1,13 @@
 //! Detects what a task has left in the parts of its container that the next task would share: the
 //! writable layer, the image's volumes, and the network namespace.
 
-use std::fs;
+use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::profile::Unsupported;
+use crate::small_file;
 
 /// Most files in the writable parts of a new container. Each is checked after every task.
 const FILES_MAX: usize = 256;
@@ -16,8 +17,16 @@ const FILES_MAX: usize = 256;
 pub(super) struct Baseline {
     /// Parents before their children.
     files: Vec<(PathBuf, Version)>,
-    /// The file with the socket counters of its network namespace, and their values.
-    sockets: Option<(PathBuf, Vec<String>)>,
+    /// The sockets of its network namespace, and their counters.
+    sockets: Option<(Sockets, Vec<String>)>,
+}
+
+/// The files that list the sockets of a network namespace.
+#[derive(Debug)]
+struct Sockets {
+    /// For IPv4, and for IPv6 if the kernel has it.
+    counters: Vec<File>,
+    unix: File,
 }
 
 /// Inode and time of its last change. A new entry changes the time of its directory, and no user
@@ -43,8 +52,8 @@ impl Baseline {
             files.push((path, version(&metadata)));
         }
         let sockets = pid.map(|pid| {
-            let path = PathBuf::from(format!("/proc/{pid}/net"));
-            socket_counters(&path).map(|counters| (path, counters))
+            let sockets = Sockets::open(Path::new(&format!("/proc/{pid}/net")))?;
+            sockets.read().map(|counters| (sockets, counters))
         });
         let sockets = sockets.transpose().map_err(unreadable)?;
         Ok(Baseline { files, sockets })
@@ -56,7 +65,7 @@ impl Baseline {
             fs::symlink_metadata(path).is_ok_and(|now| version(&now) == *before)
         };
         let has_same_sockets =
-            |(path, before): &(PathBuf, _)| socket_counters(path).is_ok_and(|now| now == *before);
+            |(sockets, before): &(Sockets, _)| sockets.read().is_ok_and(|now| now == *before);
         self.files.iter().all(is_unchanged) && self.sockets.iter().all(has_same_sockets)
     }
 }
@@ -65,19 +74,27 @@ fn version(metadata: &fs::Metadata) -> Version {
     (metadata.ino(), metadata.ctime(), metadata.ctime_nsec())
 }
 
-/// The counters of TCP sockets that are in use or in `TIME_WAIT`. They outlive their process, and
-/// occupy its ports. And the list of Unix sockets: one that was sent to itself keeps any
-/// descriptors open until the kernel collects it.
-fn socket_counters(net_dir: &Path) -> io::Result<Vec<String>> {
-    let mut text = fs::read_to_string(net_dir.join("sockstat"))?;
-    // Missing without IPv6.
-    text += &fs::read_to_string(net_dir.join("sockstat6")).unwrap_or_default();
-    let lines = text.lines().filter(|line| line.starts_with("TCP"));
-    let words: Vec<&str> = lines.flat_map(str::split_whitespace).collect();
-    // The other counters are those of the whole host.
-    let own = words
-        .windows(2)
-        .filter(|it| matches!(it[0], "inuse" | "tw"));
-    let unix = fs::read_to_string(net_dir.join("unix"))?;
-    Ok(own.map(|pair| pair[1].to_owned()).chain([unix]).collect())
+impl Sockets {
+    fn open(net_dir: &Path) -> io::Result<Sockets> {
+        let mut counters = vec![File::open(net_dir.join("sockstat"))?];
+        counters.extend(File::open(net_dir.join("sockstat6")));
+        let unix = File::open(net_dir.join("unix"))?;
+        Ok(Sockets { counters, unix })
+    }
+
+    /// The counters of TCP sockets that are in use or in `TIME_WAIT`. They outlive their process,
+    /// and occupy its ports. And the first Unix sockets, of which a new container has none: one that
+    /// was sent to itself keeps any descriptors open until the kernel collects it.
+    fn read(&self) -> io::Result<Vec<String>> {
+        let texts = self.counters.iter().map(small_file::read_text);
+        let text = texts.collect::<io::Result<String>>()?;
+        let lines = text.lines().filter(|line| line.starts_with("TCP"));
+        let words: Vec<&str> = lines.flat_map(str::split_whitespace).collect();
+        // The other counters are those of the whole host.
+        let own = words
+            .windows(2)
+            .filter(|it| matches!(it[0], "inuse" | "tw"));
+        let unix = small_file::read_text(&self.unix)?;
+        Ok(own.map(|pair| pair[1].to_owned()).chain([unix]).collect())
+    }
 }

@@ -71,7 +71,7 @@ impl DockerRuntime {
 impl WarmContainers {
     /// See [`crate::Runtime::can_prepare`]. A task that waits for a container would get it first.
     pub(in crate::docker) fn can_prepare(&self, front: AttemptId) -> bool {
-        self.sandboxes.shims().has_journals()
+        self.sandboxes.shims().has_slots()
             && self.queue.try_lock().is_ok()
             && self.state().in_use.keys().any(|key| key.attempt == front)
     }
@@ -129,8 +129,6 @@ impl WarmContainers {
         let Some(next) = self.state().next.remove(&attempt_dir.attempt_ref()) else {
             return Ok(());
         };
-        self.sandboxes
-            .discard(attempt_dir, Some(next.sandbox.into_cgroup()))
-            .await
+        self.sandboxes.abandon(attempt_dir, next.sandbox).await
     }
 }

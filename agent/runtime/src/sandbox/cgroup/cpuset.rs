@@ -5,8 +5,8 @@ use std::{fs, io};
 
 use agent_core::cpu_set::{self, CpuSet};
 
-use super::{Cgroup, HIERARCHIES, create_readable_dir, is_unified, retry, with_path};
-use crate::shim::ignore_missing;
+use super::{Cgroup, HIERARCHIES, create_readable_dir, is_unified, with_path};
+use crate::usage::OpenFiles;
 
 const CONTROLLER: &str = "cpuset";
 const CPUS: &str = "cpuset.cpus";
@@ -38,16 +38,10 @@ impl Cgroup {
         Some(hierarchy.root.join(&self.0))
     }
 
-    /// Gives [`Cgroup::separate_cpuset`] to a sibling. False if it has kept its name. Blocking.
-    pub(crate) fn rename_cpuset(&self, to: &Cgroup) -> bool {
-        let dirs = self.separate_cpuset().zip(to.separate_cpuset());
-        dirs.is_none_or(|(old, new)| ignore_missing(fs::rename(old, new)).is_ok())
-    }
-
-    /// Deletes [`Cgroup::separate_cpuset`]. Succeeds if it does not exist. Blocking.
-    pub(crate) fn delete_cpuset(&self) -> io::Result<()> {
-        self.separate_cpuset()
-            .map_or(Ok(()), |dir| retry(|| ignore_missing(fs::remove_dir(&dir))))
+    /// Changes a [`Cgroup::separate_cpuset`] that exists. Blocking.
+    pub(crate) fn change_cpus(&self, cpus: &CpuSet, files: &OpenFiles) -> io::Result<()> {
+        let dir = self.separate_cpuset().ok_or(io::ErrorKind::NotFound)?;
+        files.write(&dir.join(CPUS), &cpu_set::format(cpus))
     }
 }
 
