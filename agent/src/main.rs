@@ -14,6 +14,7 @@ use agent::systemd::{self, Notifier};
 use agent::{AgentError, check, daemon, dev, package, recovery, telemetry};
 use anyhow::Context;
 use clap::{CommandFactory, Parser, Subcommand};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use runtime::kernel;
 
 /// Timeout for running tasks when the process restarts itself.
@@ -177,6 +178,11 @@ async fn run(
     notifier: Option<&Notifier>,
 ) -> anyhow::Result<ExitReason> {
     agent::allocator::trim_periodically().context("start the thread that trims memory")?;
+    // Each slot keeps files open. Outside of its service, the soft limit is often 1,024.
+    let (_, files_max) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    if let Err(error) = setrlimit(Resource::RLIMIT_NOFILE, files_max, files_max) {
+        tracing::warn!(%error, "cannot raise the limit of open files");
+    }
     let ready = move || {
         if let Some(path) = ready_file
             && let Err(error) = std::fs::write(&path, "ready\n")

@@ -15,6 +15,7 @@ mod slot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -100,7 +101,7 @@ impl Sandboxes {
     pub(crate) fn info(&self, attempt_dir: &AttemptDir) -> Option<SandboxInfo> {
         if let Some(created) = self.find(attempt_dir) {
             return Some(SandboxInfo {
-                is_released: created.info.slot.is_some() && created.slot().is_none(),
+                is_released: created.has_left_slot.load(Ordering::Relaxed),
                 ..created.info.clone()
             });
         }
@@ -308,14 +309,10 @@ impl Sandboxes {
         Ok(status.and_then(ShimStatus::missing_output))
     }
 
-    /// `None` once another task may have it. From then on, an earlier result acts on nothing.
+    /// `None` while another task may have it. After its release, an earlier result acts on nothing.
     pub(crate) fn cgroup(&self, attempt_dir: &AttemptDir) -> Option<CgroupPaths> {
         if let Some(created) = self.find(attempt_dir) {
-            let mut paths = created.info.cgroup.paths().ok()?;
-            if created.info.slot.is_some() {
-                paths.slot = Some(Arc::downgrade(&created.slot().as_ref()?.cgroup_files));
-            }
-            return Some(paths);
+            return created.cgroup();
         }
         let info = self.info(attempt_dir).filter(|info| !info.is_released)?;
         info.cgroup.paths().ok()

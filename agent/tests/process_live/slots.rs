@@ -302,3 +302,17 @@ async fn slots_wait_for_cluster_version_4() {
     fixture.runtime.shims().unwrap().set_cluster_version(4);
     assert_runs(&fixture.runtime, &dir).await;
 }
+
+#[tokio::test]
+async fn task_has_no_usage_before_its_start() {
+    let fixture = Fixture::new();
+    run(&fixture, 1, 128, &allocate(60)).await;
+    let mut task = with_spec(argv(1, &["true"]), |spec| {
+        spec.resources.memory = Bytes::mebi(128)
+    });
+    task.array = Some(Default::default());
+    task.fencing_token = FencingToken(2);
+    let dir = fixture.prepare(&task).await.unwrap();
+    assert_eq!(fixture.runtime.usage(&dir).await.unwrap(), Usage::default());
+    fixture.remove_and_verify(&dir).await;
+}

@@ -4,7 +4,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::cpu_set::CpuSet;
@@ -17,6 +17,7 @@ use super::cgroup::Cgroup;
 use super::slot::{self, IDLE_TIMEOUT, Kind, Slot};
 use super::{SandboxInfo, Sandboxes, TMP, unavailable};
 use crate::shim::{Connection, LaunchSpec, ShimState, ShimStatus, SlotFiles};
+use crate::usage::{CgroupPaths, OpenFiles};
 
 /// The cgroup and the `/tmp` of an attempt: those of a slot, or its own.
 pub(crate) struct Place {
@@ -42,8 +43,11 @@ pub(super) struct Created {
     pub(super) container: Option<Arc<OwnedFd>>,
     kind: Kind,
     tmp: PathBuf,
-    /// Empty once it was passed on or deleted.
+    /// Empty once it was passed on or deleted. Locked during calls that block.
     slot: Mutex<Option<Slot>>,
+    pub(super) has_left_slot: AtomicBool,
+    /// Those of its slot, once they no longer count for the previous task.
+    cgroup_files: Mutex<Weak<OpenFiles>>,
     /// Its status, once that cannot change.
     pub(super) exited: OnceLock<ShimStatus>,
     /// Only its status file is left.
@@ -118,6 +122,8 @@ impl Created {
             kind: place.kind,
             tmp: place.tmp,
             slot: Mutex::new(place.slot),
+            has_left_slot: AtomicBool::new(false),
+            cgroup_files: Mutex::default(),
             exited: OnceLock::new(),
             is_released: AtomicBool::new(false),
             cpus: Default::default(),
@@ -159,6 +165,7 @@ impl Created {
             let mut slot = self.slot();
             let slot = slot.as_mut().ok_or(io::ErrorKind::NotFound)?;
             kept = slot.begin_task(&self.info.cgroup)?;
+            *self.cgroup_files() = Arc::downgrade(&slot.cgroup_files);
             let sandbox = self.launch.launch.sandbox.iter();
             let files = sandbox.flat_map(|sandbox| &sandbox.cgroup_files);
             let is_of_container = |file: &&PathBuf| {
@@ -185,6 +192,25 @@ impl Created {
             None if self.info.slot.is_some() => Ok(()),
             None => self.info.cgroup.set_cpus(cpus),
         }
+    }
+
+    /// `None` while the cgroup of its slot is that of another task.
+    pub(super) fn cgroup(&self) -> Option<CgroupPaths> {
+        let mut paths = self.info.cgroup.paths().ok()?;
+        if self.info.slot.is_some() {
+            let files = self.cgroup_files().clone();
+            if files.strong_count() == 0 {
+                return None;
+            }
+            paths.slot = Some(files);
+        }
+        Some(paths)
+    }
+
+    fn cgroup_files(&self) -> MutexGuard<'_, Weak<OpenFiles>> {
+        self.cgroup_files
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn slot(&self) -> MutexGuard<'_, Option<Slot>> {

@@ -94,7 +94,6 @@ fn socket_pair() -> io::Result<(Connection, OwnedFd)> {
 /// Kills shims whose status file is gone, and their jobs: an earlier node lost this data directory.
 /// Returns what was killed. Blocking.
 pub(super) fn kill_orphaned(attempts_dir: &Path) -> Result<Vec<String>, RuntimeError> {
-    let identity = |path: &Path| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
     kill_shims(attempts_dir, |name, opened| {
         identity(opened).is_some_and(|it| Some(it) != identity(&attempts_dir.join(name)))
     })
@@ -123,10 +122,14 @@ fn kill_shims(
     let is_match = |file: fs::DirEntry| {
         let target = fs::read_link(file.path()).unwrap_or_default();
         let name = target.file_name().unwrap_or_default();
-        // The shim of a slot may have gone on to its next task meanwhile.
-        name.to_string_lossy().contains(".status")
-            && matches(name, &file.path())
+        if !name.to_string_lossy().contains(".status") {
+            return false;
+        }
+        let opened = identity(&file.path());
+        // The shim of a slot may go on to its next journal meanwhile, which has the same name.
+        matches(name, &file.path())
             && fs::read_link(file.path()).is_ok_and(|now| now == target)
+            && identity(&file.path()) == opened
     };
     let mut killed = Vec::new();
     for process in safepath::processes_by_command_line(is_own) {
@@ -138,4 +141,9 @@ fn kill_shims(
         }
     }
     Ok(killed)
+}
+
+/// The device and the inode of a file.
+fn identity(path: &Path) -> Option<(u64, u64)> {
+    fs::metadata(path).ok().map(|it| (it.dev(), it.ino()))
 }

@@ -122,7 +122,7 @@ impl Sandboxes {
             let mut may_have_tmp = true;
             match (&created, &info) {
                 (Some(created), _) => may_have_tmp = leave_slot(created, &shim, release, &slots)?,
-                (None, Some(info)) => delete_earlier_slot(&shims, &shim, info)?,
+                (None, Some(info)) => delete_earlier_slot(&shims, info)?,
                 (None, None) => {}
             }
             if let Some(info) = info.filter(|info| info.cgroup.name() == shim.name()) {
@@ -158,30 +158,35 @@ fn leave_slot(
     let Some(slot) = &mut *own else {
         return Ok(true);
     };
-    let has_moved_tmp = slot.move_used_tmp(&shim.path(TMP))?;
+    // On a full disk that can fail. The slot is then deleted with its `/tmp`.
+    let has_moved_tmp = slot.move_used_tmp(&shim.path(TMP));
     // Without that record, a restarted `goagent` would kill the next task for this one.
+    let mut is_released = false;
     if let Some(release) = release
-        && slot
+        && has_moved_tmp.is_ok()
+    {
+        is_released = slot
             .files
             .end_section(&release.usage, release.is_last_use)
-            .is_ok()
-    {
+            .is_ok();
         slot.shim = release.shim;
-        own.take().into_iter().for_each(|slot| slots.put_back(slot));
-    } else {
-        slot.delete()?;
-        *own = None;
     }
-    Ok(has_moved_tmp)
+    if !is_released {
+        slot.delete()?;
+    }
+    created.has_left_slot.store(true, Ordering::Relaxed);
+    if let Some(slot) = own.take()
+        && is_released
+    {
+        slots.put_back(slot);
+    }
+    Ok(has_moved_tmp.unwrap_or(false))
 }
 
 /// Deletes the slot that an attempt of an earlier process still has. Blocking.
-fn delete_earlier_slot(shims: &Shims, shim: &Shim, info: &SandboxInfo) -> io::Result<()> {
+fn delete_earlier_slot(shims: &Shims, info: &SandboxInfo) -> io::Result<()> {
     match &info.slot {
-        Some(name) if !info.is_released => {
-            ignore_missing(fs::rename(shims.file(name, TMP), shim.path(TMP)))?;
-            slot::delete(shims, name, info.cgroup.parent().as_ref())
-        }
+        Some(name) if !info.is_released => slot::delete(shims, name, info.cgroup.parent().as_ref()),
         Some(_) | None => Ok(()),
     }
 }

@@ -273,6 +273,11 @@ impl Shim {
         let (shim, attempt_dir) = (self.clone(), attempt_dir.clone());
         let new = self.new_files(&spec);
         let created = blocking("start", move || {
+            // A call that has timed out goes on, and must leave the slot to its repetition.
+            let _turn = new.slot.as_deref().map(SlotFiles::lock_launch);
+            if !shim.make_room()? {
+                return Ok((None, Vec::new()));
+            }
             let mut kept_paths = prepare()?;
             let files = shim.create_files(&attempt_dir, &new, &mut kept_paths)?;
             Ok((files, kept_paths))
@@ -403,7 +408,16 @@ impl Shim {
         }
     }
 
-    /// Returns `None` if the attempt was launched before. Adds to `kept_paths` the files for `/etc`
+    /// Removes the files of a launch that has executed nothing. False if it was launched before.
+    fn make_room(&self) -> Result<bool, RuntimeError> {
+        match self.status()?.map(|status| status.state) {
+            Some(ShimState::NotStarted(_)) => self.remove().map(|()| true),
+            Some(_) => Ok(false),
+            None => Ok(true),
+        }
+    }
+
+    /// Returns `None` if a concurrent call has created them. Adds to `kept_paths` the files for `/etc`
     /// that its slot had.
     fn create_files(
         &self,
@@ -411,14 +425,8 @@ impl Shim {
         new: &NewFiles,
         kept_paths: &mut Vec<PathBuf>,
     ) -> Result<Option<LaunchFiles>, RuntimeError> {
-        match self.status()?.map(|status| status.state) {
-            Some(ShimState::NotStarted(_)) => self.remove()?,
-            Some(_) => return Ok(None),
-            None => {}
-        }
         let state_error = |error| io_error(&self.path(STATUS), error);
         let status = match self.create_status(new) {
-            // A concurrent call has created it.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(None),
             result => result.map_err(state_error)?,
         };
@@ -539,6 +547,7 @@ mod tests {
             etc_files: vec![("hosts", index.to_string())],
             slot: slot.cloned(),
         };
+        assert!(shim.make_room().unwrap());
         let files = shim.create_files(&attempt_dir, &new, &mut Vec::new());
         let hosts = slot.map_or(shim.path("hosts"), |slot| slot.path("hosts"));
         assert_eq!(fs::read_to_string(hosts).unwrap(), index.to_string());

@@ -32,6 +32,7 @@ pub(crate) struct SlotFiles {
     shims: Shims,
     name: String,
     open: Mutex<Open>,
+    launch: Mutex<()>,
 }
 
 #[derive(Debug, Default)]
@@ -81,6 +82,7 @@ impl SlotFiles {
             shims: shims.clone(),
             name: format!("{PREFIX}{:x}-{number}", clock::now().0),
             open: Mutex::default(),
+            launch: Mutex::default(),
         }
     }
 
@@ -105,6 +107,11 @@ impl SlotFiles {
     /// Must be called before a new shim gets the slot.
     pub(crate) fn forget_shim(&self) {
         self.open().has_listener = false;
+    }
+
+    /// Excludes other launches in this slot.
+    pub(super) fn lock_launch(&self) -> MutexGuard<'_, ()> {
+        self.launch.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// True if the caller must create the socket.

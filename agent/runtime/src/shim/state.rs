@@ -78,7 +78,7 @@ impl Shim {
             )));
         }
         let path = self.path(STATUS);
-        match File::open(&path).and_then(|file| read(file, &self.name)) {
+        match File::open(&path).and_then(|file| read(&file, &self.name)) {
             Ok(status) => Ok(Some(status)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(io_error(&path, error)),
@@ -91,7 +91,7 @@ impl Shim {
     /// If the status file cannot be written.
     pub fn record_synced(&self) -> io::Result<()> {
         let file = File::options().append(true).open(self.path(STATUS))?;
-        let status = read(File::open(self.path(STATUS))?, &self.name)?;
+        let status = read(&File::open(self.path(STATUS))?, &self.name)?;
         if let ShimState::Exited(exit) = status.state
             && status.released_with.is_none()
             && exit.is_unsynced
@@ -121,8 +121,8 @@ pub(super) fn waiting_record() -> Record {
     Record::SetupFailed("it has not had its turn".into())
 }
 
-fn read(file: File, name: &str) -> io::Result<ShimStatus> {
-    if let (records, None) = status::parse(&small_file::read(&file)?) {
+fn read(file: &File, name: &str) -> io::Result<ShimStatus> {
+    if let (records, None) = status::parse(&small_file::read(file)?) {
         let status = ShimStatus::new(section(records, name), false, *BOOT_ID);
         // Only this state does not depend on the lock.
         if matches!(status.state, ShimState::Exited(_)) {
@@ -135,7 +135,7 @@ fn read(file: File, name: &str) -> io::Result<ShimStatus> {
         Err(TryLockError::WouldBlock) => true,
         Err(TryLockError::Error(error)) => return Err(error),
     };
-    let (records, error) = status::parse(&small_file::read(&file)?);
+    let (records, error) = status::parse(&small_file::read(file)?);
     let mut status = ShimStatus::new(section(records, name), is_locked, *BOOT_ID);
     match error {
         None => {}
@@ -386,7 +386,7 @@ mod tests {
             };
             status::create(file.as_file(), shim::deadline::Deadlines::NONE, &created)?;
             io::Write::write_all(&mut file, tail)?;
-            read(file.reopen()?, "")
+            read(&file.reopen()?, "")
         };
         assert!(read_with(&[]).is_ok_and(|status| !status.is_launched()));
         assert!(read_with(&[99]).is_ok_and(|status| status.state == ShimState::Crashed));

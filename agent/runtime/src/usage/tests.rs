@@ -239,5 +239,8 @@ fn own_process_can_be_read() {
     let paths = CgroupPaths::of_pid(std::process::id()).unwrap();
     assert!(paths.memory.is_dir(), "{paths:?}");
     // The root cgroup has no `pids.current`, so check only files that every cgroup has.
-    assert!(paths.read_cpu(&OpenFiles::default()).unwrap() > 0, "{paths:?}");
+    assert!(
+        paths.read_cpu(&OpenFiles::default()).unwrap() > 0,
+        "{paths:?}"
+    );
 }
