@@ -301,13 +301,17 @@ impl ArrayFiles {
         let _replacing = self.replacing.read();
         let is_unseen = lock(&self.unseen).remove(&attempt_dir.attempt);
         let [stdout, stderr] = [attempt_dir.stdout(), attempt_dir.stderr()];
-        let log_bytes = stdout.metadata()?.len() + stderr.metadata()?.len();
+        let lengths = [stdout.metadata()?.len(), stderr.metadata()?.len()];
+        let log_bytes = lengths[0] + lengths[1];
         if !is_unseen || log_bytes > log_bytes_max || !self.is_unchanged(attempt_dir)? {
             return Ok(None);
         }
         let mut range = None;
         if log_bytes > 0 {
-            let logs = [fs::read(stdout)?, fs::read(stderr)?];
+            let logs = [
+                read_log(&stdout, lengths[0])?,
+                read_log(&stderr, lengths[1])?,
+            ];
             range = Some(self.dir.append_logs(&logs)?);
         }
         let Some(record) = self.template.record(summary, range) else {
@@ -394,6 +398,18 @@ pub(crate) fn is_written_by_job(path: &Path) -> bool {
         .ok()
         .and_then(|rest| rest.components().next());
     matches!(first, Some(Component::Normal(name)) if name != SCRIPT)
+}
+
+/// Reads a short log whose length is known.
+fn read_log(path: &Path, length: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; length.try_into().map_err(io::Error::other)?];
+    if length > 0 {
+        log_options()
+            .read(true)
+            .open(path)?
+            .read_exact(&mut bytes)?;
+    }
+    Ok(bytes)
 }
 
 fn has_mode(path: &Path, mode: u32) -> io::Result<bool> {

@@ -23,7 +23,7 @@ mod sync;
 mod turn;
 mod usage;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use agent_core::attempt_dir::AttemptDir;
@@ -82,6 +82,8 @@ pub(super) struct AttemptRunner {
     failures: u32,
     run: RunState,
     has_prolog: bool,
+    /// Whether the node has an epilog when the attempt ends.
+    has_epilog: OnceLock<bool>,
     /// The syncs of the node that had failed before it.
     sync_failures: u64,
     /// What [`Action::Finalize`] has found, for the report.
@@ -164,6 +166,7 @@ impl AttemptRunner {
             attempt_ref,
             failures: 0,
             has_prolog: run.prolog,
+            has_epilog: OnceLock::new(),
             run,
             exit: Default::default(),
             inputs: None,

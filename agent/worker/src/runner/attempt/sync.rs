@@ -57,14 +57,12 @@ impl AttemptRunner {
 
     /// True if outputs, a checkpoint or an epilog follow the exit.
     pub(super) fn has_later_stages(&self) -> bool {
+        let mut hooks = self.shared.options.hooks.iter();
         self.run.stages.outputs
             || self.run.stages.checkpoint
-            || self
-                .shared
-                .options
-                .hooks
-                .iter()
-                .any(|hooks| hooks.has("epilog"))
+            || *self
+                .has_epilog
+                .get_or_init(|| hooks.any(|it| it.has("epilog")))
     }
 
     /// Outputs and an epilog can take long. A reboot meanwhile must not cost the job its success.
