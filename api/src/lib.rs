@@ -39,6 +39,7 @@ mod peer;
 mod request_log;
 mod router;
 mod server;
+mod shared_route;
 mod write_timeout;
 
 mod legacy;

@@ -21,6 +21,7 @@ use crate::jobs::confinement::check_operation;
 use crate::metrics::requests::count_requests;
 use crate::request_log::{log_request, on_panic};
 use crate::service::Service;
+use crate::shared_route::shared;
 use crate::{legacy, tes, v1};
 
 /// The complete API on top of a backend, without sockets.
@@ -34,19 +35,20 @@ pub(crate) fn build(app: &AppState) -> Router {
     v1::routes(app)
         .merge(tes::routes(app))
         .merge(legacy::routes(app))
-        .layer(from_fn_with_state(app.clone(), check_operation))
-        .layer(from_fn_with_state(app.service.clone(), mark_stale))
-        .layer(from_fn_with_state(unauthenticated, record_denied))
+        .layer(shared((
+            from_fn_with_state(unauthenticated, record_denied),
+            from_fn_with_state(app.service.clone(), mark_stale),
+            from_fn_with_state(app.clone(), check_operation),
+        )))
         .with_state(app.clone())
-        .layer(CatchPanicLayer::custom(on_panic))
-        .layer(from_fn_with_state(app.metrics.clone(), count_requests))
-        .layer(from_fn(write_problems))
-        .layer(map_response_with_state(
-            app.service.clone(),
-            name_retired_cas,
-        ))
-        .layer(from_fn(log_request))
-        .layer(from_fn(drain_rejected_body))
+        .layer(shared((
+            from_fn(drain_rejected_body),
+            from_fn(log_request),
+            map_response_with_state(app.service.clone(), name_retired_cas),
+            from_fn(write_problems),
+            from_fn_with_state(app.metrics.clone(), count_requests),
+            CatchPanicLayer::custom(on_panic),
+        )))
 }
 
 /// Marks what a head reads from its own state while no quorum confirms that it is current.

@@ -26,6 +26,7 @@ use crate::limits::{
     STREAMS_MAX,
 };
 use crate::service::Service;
+use crate::shared_route::shared;
 use crate::{router, ssh};
 
 /// Serves the REST API, and the SSH gateway if it has a listener, until `shutdown` resolves.
@@ -55,7 +56,7 @@ pub async fn serve(
     let api = router::build(&app);
     let apps = Gateway::new(service.clone());
     let routes = wrap(api.clone())
-        .layer(from_fn_with_state(apps.clone(), dispatch))
+        .layer(shared(from_fn_with_state(apps.clone(), dispatch)))
         .layer(Extension(admission.pages.clone()))
         .into_make_service_with_connect_info::<SocketAddr>();
     let handle = Handle::new();

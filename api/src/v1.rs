@@ -32,6 +32,7 @@ use crate::notifications::events;
 use crate::projects::{self, queues, quota};
 use crate::scheduling::{preview, priority, reservations, why};
 use crate::sessions::websocket;
+use crate::shared_route::shared;
 use crate::users::{
     self, device_login, identity_providers, keys, login, login_code, secrets, sign_on, tokens,
 };
@@ -66,13 +67,13 @@ pub(crate) fn routes(app: &AppState) -> Router<AppState> {
 
 /// Requires a valid token, and the permission for the route.
 fn require_auth(app: &AppState, routes: OpenApiRouter<AppState>) -> OpenApiRouter<AppState> {
-    // The layer added last runs first: unauthenticated requests take no permit.
-    let service = &app.service;
-    let routes = routes.route_layer(from_fn(connections::count_user));
-    let conditional = from_fn_with_state(service.clone(), conditional::conditional);
-    let routes = routes.route_layer(conditional);
-    let routes = routes.route_layer(from_fn(authz::authorize));
-    routes.route_layer(from_fn_with_state(service.clone(), auth::bearer))
+    // Unauthenticated requests take no permit.
+    routes.route_layer(shared((
+        from_fn_with_state(app.service.clone(), auth::bearer),
+        from_fn(authz::authorize),
+        from_fn_with_state(app.service.clone(), conditional::conditional),
+        from_fn(connections::count_user),
+    )))
 }
 
 fn describe(
