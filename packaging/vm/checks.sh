@@ -19,6 +19,8 @@ HERE=$(dirname "$0")
 CONFIG=/etc/godocker/goagent.toml
 STATE_FILE=$HERE/interrupted-jobs
 CGROUP_DIR=/sys/fs/cgroup/godocker.slice
+# The system calls of a short task with each runtime; docs/src/concepts/performance.md has the figures.
+declare -A TASK_CALLS_MAX=([docker]=420 [process]=350)
 
 source "$HERE/expect.sh"
 source "$HERE/nfs.sh"
@@ -207,6 +209,21 @@ check_warm_containers() {
     wait_until has_finished "$task"
 }
 
+# Counts the system calls of goagent and its shims for the tasks of an array. Those that wait, futex
+# and epoll_wait, depend on the speed of the machine and are left out.
+check_task_cost() {
+    local tasks=200 counts=$HERE/counts array
+    local filter='(comm ~ "goshim*" || comm == "short-tasks" || comm == "tokio-rt-worker")'
+    # shellcheck disable=SC2016 # expanded by the job's shell
+    array=$(CPUS=1 submit --hold --array "1-$tasks" --wrap 'echo $GO_TASK_ID')
+    perf stat -a -x, -o "$counts" -e raw_syscalls:sys_enter \
+        --filter "$filter && id != 202 && id != 232" -- \
+        sh -c "goctl release $array && goctl wait $array" >/dev/null
+    expect "$KIND: output of short tasks" "$(seq "$tasks")" "$(goctl logs "$array" 2>/dev/null)"
+    expect_within "$KIND: system calls for each of them" 60 "${TASK_CALLS_MAX[$KIND]}" \
+        "$(awk -F, -v tasks="$tasks" '/sys_enter/ { print int($1 / tasks) }' "$counts")"
+}
+
 check_leftovers() {
     # The fork server exits with goagent.
     systemctl restart goagent
@@ -265,6 +282,7 @@ step_jobs() {
     check_suspension
     check_retry_with_more_memory
     [ "$KIND" = process ] || check_warm_containers
+    check_task_cost
     check_leftovers
 }
 

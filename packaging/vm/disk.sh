@@ -17,7 +17,7 @@ DISK_SIZE=8G
 # Dependencies of GO-Docker with Docker jobs, and what the checks and Ansible use.
 PACKAGES='systemd systemd-sysv dbus udev kmod iproute2 procps util-linux ca-certificates
     docker.io apparmor iptables busybox-static jq openssh-server python3 linux-image-cloud-amd64
-    nfs-kernel-server autofs xfsprogs ufw tinyproxy-bin'
+    nfs-kernel-server autofs xfsprogs ufw tinyproxy-bin linux-perf'
 [ "$SUITE" = bookworm ] || PACKAGES+=' docker-cli e2fsprogs'
 
 log() { printf 'vm: %s\n' "$*" >&2; }

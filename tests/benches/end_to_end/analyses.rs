@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
-use api_types::files::kept::{KeptList, KeptState};
+use api_types::files::kept::KeptList;
 use serde_json::json;
 
 use crate::Bench;
@@ -56,7 +56,8 @@ pub(crate) fn measure(bench: &mut Bench) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// They are cancelled before their start, which leaves their records and samples as they are.
+/// They are cancelled before their start, which leaves their records and samples as they are. The
+/// leader settles 20 jobs of a user in a second, and goes on with that during the search.
 async fn keep_jobs(client: &HeadClient, count: usize) -> anyhow::Result<()> {
     for batch in Vec::from_iter(0..count).chunks(BATCH_JOBS) {
         let jobs = batch.iter().map(|number| {
@@ -72,14 +73,9 @@ async fn keep_jobs(client: &HeadClient, count: usize) -> anyhow::Result<()> {
         let body = json!({ "ids": Vec::from_iter(ids) });
         let _: serde_json::Value = client.post("/jobs:cancel", &body).await?;
     }
-    loop {
-        let kept: KeptList = client.get("/kept").await?;
-        ensure!(kept.items.len() == count + 2, "{} jobs", kept.items.len());
-        if kept.items.iter().all(|job| job.state != KeptState::Pending) {
-            return Ok(());
-        }
-        tokio::time::sleep(Duration::from_secs(2)).await;
-    }
+    let kept: KeptList = client.get("/kept").await?;
+    ensure!(kept.items.len() == count + 2, "{} jobs", kept.items.len());
+    Ok(())
 }
 
 /// The median time of a page that has a text. A head reads each job once, so the first requests

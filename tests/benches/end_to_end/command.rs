@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use tests::cluster::{Cluster, Layout, binary};
 
 /// The CPU time of [`computation`].
@@ -69,4 +69,13 @@ pub(crate) fn measure(cluster: &Cluster, dir: &Path, line: &str) -> anyhow::Resu
         seconds,
         peak_mib: read("peak")?.trim().parse::<f64>()? / 1024.0,
     })
+}
+
+/// The first counter in a file of `perf stat -x,`.
+pub(crate) fn perf_count(file: &Path) -> anyhow::Result<f64> {
+    let text = std::fs::read_to_string(file)?;
+    let mut counts = text
+        .lines()
+        .filter_map(|line| line.split_once(',')?.0.parse().ok());
+    counts.next().with_context(|| format!("perf: {text}"))
 }

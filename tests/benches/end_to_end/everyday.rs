@@ -9,9 +9,12 @@ use tests::cluster::{Cluster, Layout};
 
 use crate::command;
 use crate::engine::{IMAGE, socket};
-use crate::report::Report;
+use crate::report::{Better, Report};
 
 const SAMPLE_BYTES: u32 = 100_000;
+/// So many that the start of their containers hardly counts.
+const COUNTED_TASKS: u32 = 4_000;
+const SYSTEM_CALLS_GOAL: f64 = 60.0;
 
 /// A cluster with a second user, and a folder with the scripts.
 struct Site<'a> {
@@ -44,6 +47,11 @@ pub(crate) fn measure(report: &mut Report) -> anyhow::Result<()> {
         let ratio = site.seconds(&xargs(script, tasks))? / site.seconds(&line)?;
         report.add_ratio(&format!("{name}_to_xargs"), ratio);
     }
+    drop(site);
+    let site = Site::start(dir.path())?;
+    let calls = site.system_calls(&array("line", COUNTED_TASKS))?;
+    report.add("printing_task_system_calls", calls, "calls", Better::Lower);
+    report.add_ratio("printing_task_calls_to_goal", calls / SYSTEM_CALLS_GOAL);
     Ok(())
 }
 
@@ -107,6 +115,20 @@ impl Site<'_> {
         report.add_ratio(&format!("study_{samples}_disk_to_folder"), disk);
         ensure!(disk > 1.0, "the worker has less than the folder");
         Ok(())
+    }
+
+    /// The calls of the worker, its fork server and its shims for each task of an array. `perf`
+    /// follows new processes, so no task may have run yet. Those of the script are subtracted.
+    fn system_calls(&self, submit: &str) -> anyhow::Result<f64> {
+        let count = |target: &str| -> anyhow::Result<f64> {
+            self.seconds(&format!(
+                "perf stat -x, -e raw_syscalls:sys_enter -o counts {target}"
+            ))?;
+            command::perf_count(&self.dir.join("counts"))
+        };
+        let worker = self.cluster.node("worker-1")?.pid;
+        let all = count(&format!("-p {worker} -- {submit}"))?;
+        Ok(all / f64::from(COUNTED_TASKS) - count("-- busybox sh line.sh")?)
     }
 
     fn disk_bytes(&self) -> anyhow::Result<f64> {

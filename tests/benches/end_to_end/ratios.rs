@@ -29,6 +29,7 @@ pub(crate) fn limit(metric: &str) -> Option<Limit> {
         "two_arrays_to_xargs" => AtLeast(0.72),
         "printing_tasks_to_xargs" => AtLeast(0.1),
         "two_printing_arrays_to_xargs" => AtLeast(0.12),
+        "printing_task_calls_to_goal" => AtMost(6.0),
 
         "process_tasks_to_xargs" | "docker_tasks_to_xargs" => AtLeast(0.16),
         "process_tasks_to_hyperqueue" => AtLeast(0.65),

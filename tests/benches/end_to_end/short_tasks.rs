@@ -141,11 +141,7 @@ fn count_system_calls(bench: &mut Bench, tasks: usize) -> anyhow::Result<()> {
         dir.path(),
         &format!("perf stat -a -x, -e raw_syscalls:sys_enter -o counts -- {submit}"),
     )?;
-    let counts = std::fs::read_to_string(dir.path().join("counts"))?;
-    let calls = counts
-        .lines()
-        .find_map(|line| line.split_once(',')?.0.parse::<f64>().ok());
-    let each = calls.with_context(|| format!("perf: {counts}"))? / f64::from(u32::try_from(tasks)?);
+    let each = command::perf_count(&dir.path().join("counts"))? / f64::from(u32::try_from(tasks)?);
     bench
         .report
         .add("process_task_system_calls", each, "calls", Better::Lower);
