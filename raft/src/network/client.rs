@@ -43,7 +43,12 @@ pub(crate) struct Client {
     addr: String,
     priority: Priority,
     heartbeat_timeout: Duration,
+    /// The stream on which the last heartbeat was accepted.
+    heartbeats: Option<Heartbeats>,
 }
+
+/// A stream with at most one heartbeat that has no response.
+struct Heartbeats(transport::Stream);
 
 impl Factory {
     fn client(&self, node: u64, at: &BasicNode, priority: Priority) -> Client {
@@ -53,6 +58,7 @@ impl Factory {
             addr: at.addr.clone(),
             priority,
             heartbeat_timeout: self.heartbeat_timeout,
+            heartbeats: None,
         }
     }
 }
@@ -107,6 +113,41 @@ impl Client {
                 "timed out opening a stream".into(),
             ))),
         }
+    }
+
+    /// Sends a heartbeat. They share a stream, because a new one wakes several tasks on both heads.
+    /// Returns `None` if the response is overdue: openraft sends no further heartbeat until then.
+    async fn send_heartbeat(&mut self, request: &rpc::AppendRequest) -> Option<Rpc<Appended>> {
+        let deadline = tokio::time::Instant::now() + self.heartbeat_timeout;
+        if let Some(stream) = self.heartbeats.take() {
+            let sent = tokio::time::timeout_at(deadline, self.exchange(stream, request));
+            // After an error, there may be a new connection.
+            if let Ok(response) = sent.await.ok()? {
+                return Some(Ok(response));
+            }
+        }
+        let opened = self.open_stream(&Request::StreamAppend, self.heartbeat_timeout);
+        let stream = match opened.await {
+            Ok(stream) => Heartbeats(stream),
+            Err(error) => return Some(Err(error)),
+        };
+        let sent = tokio::time::timeout_at(deadline, self.exchange(stream, request));
+        Some(sent.await.ok()?.map_err(network_error))
+    }
+
+    /// Keeps the stream unless the peer ends it, which it does after a rejection.
+    async fn exchange(
+        &mut self,
+        mut stream: Heartbeats,
+        request: &rpc::AppendRequest,
+    ) -> Result<Appended, TransportError> {
+        stream.0.sender.send(request).await?;
+        let response: Option<rpc::StreamResponse> = stream.0.receiver.receive().await?;
+        let response = response.ok_or_else(|| TransportError::Closed("no response".into()))?;
+        if response.is_ok() {
+            self.heartbeats = Some(stream);
+        }
+        Ok(to_appended(response))
     }
 
     async fn send_snapshot(
@@ -192,14 +233,20 @@ impl RaftNetworkV2<TypeConfig> for Client {
     /// The timeout in the option is the heartbeat interval, which is too short for slow links.
     fn stream_append<'s, S>(
         &'s mut self,
-        input: S,
+        mut input: S,
         _option: RPCOption,
     ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<Appended>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
-            let deadline = tokio::time::Instant::now() + self.heartbeat_timeout;
+            if matches!(self.priority, Priority::Heartbeat) {
+                let mut responses = Vec::new();
+                while let Some(request) = input.next().await {
+                    responses.extend(self.send_heartbeat(&(&request).into()).await);
+                }
+                return Ok(stream::iter(responses).boxed());
+            }
             let stream = self
                 .open_stream(&Request::StreamAppend, self.heartbeat_timeout)
                 .await?;
@@ -221,18 +268,12 @@ impl RaftNetworkV2<TypeConfig> for Client {
                 match responses.next().await {
                     Ok(Some(response)) => {
                         let rest = response.is_ok().then_some(responses);
-                        let matched = response.map(|last| last.map(Into::into));
-                        Some((Ok(matched.map_err(Into::into)), rest))
+                        Some((Ok(to_appended(response)), rest))
                     }
                     Ok(None) => None,
                     Err(error) => Some((Err(network_error(error)), None)),
                 }
             });
-            // openraft sends no further heartbeat until this stream has ended.
-            if matches!(self.priority, Priority::Heartbeat) {
-                let overdue = tokio::time::sleep_until(deadline);
-                return Ok(responses.take_until(overdue).boxed());
-            }
             Ok(responses.boxed())
         })
     }
@@ -289,6 +330,14 @@ impl RaftNetworkV2<TypeConfig> for Client {
         let response: rpc::TransferResponse =
             self.call(Priority::Heartbeat, &request, &option).await?;
         Ok(response.map_err(Into::into))
+    }
+}
+
+impl Drop for Heartbeats {
+    /// A reset would discard a heartbeat that is still on its way.
+    fn drop(&mut self) {
+        // An error means that it is closed already.
+        let _ = self.0.sender.finish();
     }
 }
 
@@ -369,6 +418,11 @@ impl ResponseStream {
             }
         }
     }
+}
+
+fn to_appended(response: rpc::StreamResponse) -> Appended {
+    let matched = response.map(|last| last.map(Into::into));
+    matched.map_err(Into::into)
 }
 
 fn unreachable(error: TransportError) -> RPCError<TypeConfig> {
