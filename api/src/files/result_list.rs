@@ -146,6 +146,7 @@ impl Listing<'_> {
             let query = FinishedJobQuery {
                 owner: Some(self.caller.name().clone()),
                 since: Some(since),
+                skips_kept: true,
                 after: self.position,
                 limit: READ_JOBS_MAX,
                 ..FinishedJobQuery::default()

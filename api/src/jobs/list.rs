@@ -344,6 +344,7 @@ pub(crate) fn job_query(
         name: query.name.clone(),
         since,
         until,
+        skips_kept: false,
         after: None,
         limit: 0,
     };

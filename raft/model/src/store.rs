@@ -145,6 +145,8 @@ pub struct FinishedJobQuery {
     pub since: Option<Timestamp>,
     /// Only jobs that finished before this time.
     pub until: Option<Timestamp>,
+    /// The store may leave out kept jobs, which saves reading them.
+    pub skips_kept: bool,
     /// Cursor: continue after this finish time and job id; see [`FinishedJobPage::next`].
     pub after: Option<(Timestamp, JobId)>,
     /// Maximum number of jobs to return.

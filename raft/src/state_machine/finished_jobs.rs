@@ -19,7 +19,7 @@ use model::jobs::FinishedJob;
 use model::jobs::attempt::Outcome;
 use model::jobs::task::FinishedTask;
 use model::store::{FinishedJobPage, FinishedJobQuery};
-use model::{JobId, TaskId, Timestamp};
+use model::{JobId, State, TaskId, Timestamp};
 
 use super::keys::{self, IndexedField, SortKey};
 use super::segment::{MissingSegment, Record};
@@ -139,7 +139,7 @@ pub(crate) fn page_with_steps(
     let (mut page, steps) = db.read(|reader| {
         let mut lists = lists(reader, query, first)?;
         let mut intersection = Intersection { last, steps: 0 };
-        let page = intersection.page(reader, &mut lists, query, first)?;
+        let page = intersection.page(reader, &view.state, &mut lists, query, first)?;
         Ok((page, intersection.steps))
     })?;
     add_open_jobs(view, query, &mut page);
@@ -315,6 +315,7 @@ impl Intersection {
     fn page(
         &mut self,
         reader: &Reader<'_>,
+        state: &State,
         lists: &mut [Merge<'_>],
         query: &FinishedJobQuery,
         first: SortKey,
@@ -332,6 +333,10 @@ impl Intersection {
                 break;
             }
             let (_, id) = at.job();
+            if query.skips_kept && state.kept_job(id).is_some() {
+                at = at.next();
+                continue;
+            }
             self.steps += RECORD_STEPS;
             let record = reader.get(&keys::finished_job(id))?;
             let job = parse(id, record.as_deref())?;
