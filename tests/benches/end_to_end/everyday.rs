@@ -14,6 +14,7 @@ use crate::report::{Better, Report};
 const SAMPLE_BYTES: u32 = 100_000;
 /// So many that the start of their containers hardly counts.
 const COUNTED_TASKS: u32 = 4_000;
+/// That is the goal for the worker alone, so the ratio errs upwards.
 const SYSTEM_CALLS_GOAL: f64 = 60.0;
 
 /// A cluster with a second user, and a folder with the scripts.

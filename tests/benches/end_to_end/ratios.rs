@@ -19,7 +19,7 @@ const NO_GROWTH: Limit = AtMost(1.5);
 /// Returns `None` for an unknown ratio.
 pub(crate) fn limit(metric: &str) -> Option<Limit> {
     Some(match metric {
-        "submit_single_to_etcd" => AtLeast(0.42),
+        "submit_single_to_etcd" => AtLeast(0.46),
         "docker_rate_ratio" => AtLeast(4.2),
 
         "study_300_to_xargs" | "study_3000_to_xargs" => AtLeast(0.68),
@@ -27,12 +27,13 @@ pub(crate) fn limit(metric: &str) -> Option<Limit> {
         "study_3000_disk_to_folder" => AtMost(1.6),
         "separate_jobs_to_xargs" => AtLeast(0.5),
         "two_arrays_to_xargs" => AtLeast(0.72),
-        "printing_tasks_to_xargs" => AtLeast(0.1),
-        "two_printing_arrays_to_xargs" => AtLeast(0.12),
-        "printing_task_calls_to_goal" => AtMost(6.0),
+        "printing_tasks_to_xargs" => AtLeast(0.17),
+        "two_printing_arrays_to_xargs" => AtLeast(0.16),
+        "printing_task_calls_to_goal" => AtMost(5.5),
 
-        "process_tasks_to_xargs" | "docker_tasks_to_xargs" => AtLeast(0.16),
-        "process_tasks_to_hyperqueue" => AtLeast(0.65),
+        "process_tasks_to_xargs" => AtLeast(0.28),
+        "docker_tasks_to_xargs" => AtLeast(0.24),
+        "process_tasks_to_hyperqueue" => AtLeast(0.8),
         "process_tasks_time_tenfold" => LINEAR_GROWTH,
         "process_tasks_memory_tenfold" => NO_GROWTH,
 
