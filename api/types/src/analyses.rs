@@ -167,7 +167,7 @@ pub struct ArrangeRequest {
     /// The table so far, or a sheet.
     #[serde(default)]
     pub table: SampleTable,
-    /// The files that this form was given before. They fill the cells that name them, and add no row.
+    /// The files that this form was given. They fill the cells that name them, and add no row.
     #[serde(default)]
     pub known_files: Vec<String>,
     /// In a correction: the `earlier_files` of its form. A cell must have exactly such a name.

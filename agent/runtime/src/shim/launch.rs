@@ -417,8 +417,8 @@ impl Shim {
         }
     }
 
-    /// Returns `None` if a concurrent call has created them. Adds to `kept_paths` the files for `/etc`
-    /// that its slot had.
+    /// Returns `None` if a concurrent call has created them. Adds to `kept_paths` the files for
+    /// `/etc` that its slot had.
     fn create_files(
         &self,
         attempt_dir: &AttemptDir,

@@ -110,8 +110,8 @@ impl OpenFiles {
         Ok((sum("rbytes"), sum("wbytes")))
     }
 
-    /// Bytes read and written with v1, from lines of `8:0 Read 1` per device and operation. Uses the
-    /// throttling layer's files, because the I/O scheduler's are empty with most schedulers.
+    /// Bytes read and written with v1, from lines of `8:0 Read 1` per device and operation. Uses
+    /// the throttling layer's files, because the I/O scheduler's are empty with most schedulers.
     pub(crate) fn service_bytes(&self, dir: &Path) -> Result<(u64, u64), UsageError> {
         let name = "blkio.throttle.io_service_bytes_recursive";
         let fallback_name = "blkio.throttle.io_service_bytes";

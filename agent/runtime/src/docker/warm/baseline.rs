@@ -83,8 +83,8 @@ impl Sockets {
     }
 
     /// The counters of TCP sockets that are in use or in `TIME_WAIT`. They outlive their process,
-    /// and occupy its ports. And the first Unix sockets, of which a new container has none: one that
-    /// was sent to itself keeps any descriptors open until the kernel collects it.
+    /// and occupy its ports. And the first Unix sockets, of which a new container has none: one
+    /// that was sent to itself keeps any descriptors open until the kernel collects it.
     fn read(&self) -> io::Result<Vec<String>> {
         let texts = self.counters.iter().map(small_file::read_text);
         let text = texts.collect::<io::Result<String>>()?;
