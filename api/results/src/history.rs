@@ -66,7 +66,7 @@ impl Results {
         Ok(records)
     }
 
-    /// The same without the copy.
+    /// As [`Results::finished_tasks`], but without looking in the kept copy.
     pub(crate) async fn recorded_tasks(
         &self,
         ids: &[TaskId],
@@ -81,7 +81,7 @@ impl Results {
         Ok(records)
     }
 
-    /// Sets aside those of these records that are needed, before the history drops them.
+    /// Sets aside the records that are still needed, before the history drops them.
     pub async fn set_aside(&self, records: Vec<JobHistory>) -> Result<(), ReadError> {
         let state = self.log.state();
         let mut owners = BTreeMap::new();
@@ -171,6 +171,9 @@ impl Batch {
     fn push(&mut self, record: SetAside) -> Option<Vec<SetAside>> {
         self.bytes += model::format::encode(&record).len();
         self.records.push(record);
-        (self.bytes >= Batch::BYTES).then(|| std::mem::take(self).records)
+        if self.bytes < Batch::BYTES {
+            return None;
+        }
+        Some(std::mem::take(self).records)
     }
 }

@@ -29,7 +29,7 @@ pub use self::sheet::Sheet;
 pub struct Study {
     /// The jobs that the caller may read.
     pub jobs: BTreeMap<JobId, Arc<StudyJob>>,
-    /// The records of these, of the jobs that they name, and of all corrections in between.
+    /// The relatives of `jobs`, of the jobs that they name, and of all corrections in between.
     pub relatives: BTreeMap<JobId, Relatives>,
     /// The tasks of steps whose results cannot be read.
     pub missing: BTreeSet<TaskId>,
@@ -48,13 +48,13 @@ pub struct StudyJob {
     pub options: JobRequest,
     /// Its indices and rows.
     pub sheet: Arc<Sheet>,
-    /// That of its spec.
+    /// The lineage in its spec.
     pub lineage: Lineage,
     /// Its tasks.
     pub tasks: IndexSet,
-    /// Those that have succeeded.
+    /// The tasks that have succeeded.
     pub succeeded: IndexSet,
-    /// Those that were cancelled.
+    /// The tasks that were cancelled.
     pub cancelled: IndexSet,
     /// True if somebody has cancelled it as a whole.
     pub is_cancelled: bool,
@@ -72,7 +72,7 @@ pub struct StudyJob {
 #[derive(Clone, Copy)]
 struct Task<'a> {
     index: u32,
-    /// The last job that has it, except for repairs in which it was cancelled.
+    /// The last job that has this task, except for repairs in which the task was cancelled.
     newest: &'a StudyJob,
     /// The last job in which it has succeeded.
     result: Option<&'a StudyJob>,
@@ -103,7 +103,8 @@ impl Study {
         repairs.iter().rev().copied().chain([step])
     }
 
-    /// The job to read for the results of a step: an array, or else its last success.
+    /// The job to read for the results of a step. That is the step itself if it is an array or has
+    /// never succeeded, and otherwise the last of its jobs that has succeeded.
     pub fn job_with_results(&self, step: JobId) -> JobId {
         let mut jobs = self.members(step).filter_map(|id| self.job(id));
         let success = jobs.find(|job| job.sheet.indices.is_none() && job.succeeded == job.tasks);
@@ -140,12 +141,13 @@ impl Study {
         self.jobs.get(&id).map(Arc::as_ref)
     }
 
-    /// `None` if one of them cannot be read.
+    /// The jobs of a step, the newest first; `None` if one of them cannot be read.
     fn jobs_of(&self, step: JobId) -> Option<Vec<&StudyJob>> {
         self.members(step).map(|id| self.job(id)).collect()
     }
 
-    /// In the order of their indices; `None` if a job of the step cannot be read.
+    /// The tasks of a step, in the order of their indices; `None` if one of its jobs cannot be
+    /// read.
     fn tasks(&self, step: JobId) -> Option<Vec<Task<'_>>> {
         let jobs = self.jobs_of(step)?;
         let task = |index| {
@@ -170,7 +172,8 @@ impl Study {
 }
 
 impl StudyJob {
-    /// The task that has computed the result of one of its own.
+    /// The task that has computed the result at this index. It is in another job if the result is
+    /// inherited.
     fn run_of(&self, index: u32) -> TaskId {
         self.lineage.run_of(self.id.task_at(index))
     }

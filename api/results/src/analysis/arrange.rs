@@ -34,10 +34,11 @@ struct Table<'a> {
     rows: Vec<Vec<String>>,
     /// The rows of each sample.
     by_sample: BTreeMap<String, Vec<usize>>,
-    /// The cells that have named a file before this request, by its name and then their text.
+    /// The row and column of each cell that named a file before this request: by the own name of
+    /// the file, and then by the text of the cell.
     cells: BTreeMap<String, BTreeMap<String, Vec<(usize, usize)>>>,
     notes: Vec<String>,
-    /// The size of the names that were put into such cells.
+    /// The size of the names that were written over the texts of `cells`.
     renamed_bytes: usize,
 }
 
@@ -71,15 +72,16 @@ pub fn arrange(request: &ArrangeRequest) -> Result<Arrangement, Errors> {
     for (name, namesakes) in &given {
         for file in namesakes {
             let is_placed = table.replace(file, namesakes.len(), &known)?;
-            match (is_placed, fields.get(name)) {
-                (false, None) => files.push(*file),
-                (false, Some(field)) => return Err(file_of_field(file, field)),
-                (true, None) => {}
-                (true, Some(field)) => {
-                    let (field, file) = (quoted(field), quoted(name));
-                    let note = format!("the field {field} keeps its own {file}");
-                    table.notes.push(note);
+            if let Some(field) = fields.get(name) {
+                if !is_placed {
+                    return Err(file_of_field(file, field));
                 }
+                let field = quoted(field);
+                let file = quoted(name);
+                let note = format!("the field {field} keeps its own {file}");
+                table.notes.push(note);
+            } else if !is_placed {
+                files.push(*file);
             }
         }
     }
@@ -169,22 +171,27 @@ impl<'a> Table<'a> {
         };
         if let Some(places) = texts.get(file) {
             if known.contains(file) && volume_path(file).is_none() {
-                let (sample, file) = (sample_at(places), quoted(file));
+                let sample = sample_at(places);
+                let file = quoted(file);
                 let note = format!("the sample {sample} has the new {file}");
                 self.notes.push(note);
             }
             return Ok(true);
         }
-        let Some((text, places)) = texts.first_key_value().filter(|it| !it.0.is_empty()) else {
+        let Some((text, places)) = texts.first_key_value() else {
             return Ok(false);
         };
+        if text.is_empty() {
+            return Ok(false);
+        }
         // Two folders of a volume often have files of one name.
         let is_picked = volume_path(text).is_some();
         if is_picked && volume_path(file).is_some() {
             return Ok(false);
         }
         let has_file = is_picked || known.contains(text.as_str());
-        if texts.len() > 1 || namesakes > 1 || has_file && places.len() > 1 {
+        let is_ambiguous = texts.len() > 1 || namesakes > 1 || (has_file && places.len() > 1);
+        if is_ambiguous {
             let rows = texts.values().flatten().take(NAMED_ROWS_MAX);
             let samples = Vec::from_iter(rows.map(|(row, _)| quoted(&self.rows[*row][0])));
             let message = format!(
@@ -197,7 +204,9 @@ impl<'a> Table<'a> {
         }
         let text = text.clone();
         if has_file {
-            let (sample, new, old) = (sample_at(places), quoted(file), quoted(&text));
+            let sample = sample_at(places);
+            let new = quoted(file);
+            let old = quoted(&text);
             let note = format!("the sample {sample} has {new} in place of {old}");
             self.notes.push(note);
         }
@@ -205,7 +214,7 @@ impl<'a> Table<'a> {
         Ok(true)
     }
 
-    /// What the cells say that name such a file, if they all say the same.
+    /// The text of the cells that name a file with this own name, if they all have the same text.
     fn only_text(&self, name: &str) -> Option<String> {
         let texts = self.cells.get(name).filter(|texts| texts.len() == 1)?;
         texts.keys().next().filter(|it| !it.is_empty()).cloned()
@@ -309,7 +318,8 @@ impl<'a> Table<'a> {
         Ok((mate.sample, column))
     }
 
-    /// True if a file belongs to the others in a row. It is a mate of those in its `columns`.
+    /// True if `column` of a row is empty, and a file fits the other files of the row: it is beside
+    /// them, and is marked like those in the `columns` that take it.
     fn can_join(&self, row: usize, column: usize, columns: &[usize], file: &str) -> bool {
         let cells = &self.rows[row];
         let mut others = self
@@ -336,7 +346,7 @@ impl<'a> Table<'a> {
         Ok(row)
     }
 
-    /// Names those of some rows that lack a file which other rows have.
+    /// Adds a note for each of `rows` that lacks a file in a column in which another row has one.
     fn note_gaps(&mut self, rows: &BTreeSet<usize>) {
         for &column in &self.file_columns {
             if self.rows.iter().all(|cells| cells[column].is_empty()) {
@@ -353,7 +363,7 @@ impl<'a> Table<'a> {
         }
     }
 
-    /// Such a note comes first, so that it is never cut off.
+    /// Puts a note first, so that it is never cut off, unless the table already has it.
     fn note_once(&mut self, note: &str) {
         if !self.notes.iter().take(NOTES_MAX).any(|known| known == note) {
             self.notes.insert(0, note.into());
@@ -376,7 +386,8 @@ fn fields_by_file<'a>(files: &BTreeSet<&'a str>) -> BTreeMap<String, &'a str> {
 }
 
 fn file_of_field(file: &str, field: &str) -> Errors {
-    let (file, field) = (quoted(file), quoted(field));
+    let file = quoted(file);
+    let field = quoted(field);
     let message = format!("no sample has the file {file}, but the field {field} has");
     let hint = "give it to that field; for a new sample, rename it";
     vec![invalid("Samples", message, hint)]

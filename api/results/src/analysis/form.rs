@@ -18,7 +18,7 @@ const PATH_BYTES_MAX: usize = 1_024;
 const UPLOAD_ID_BYTES_MAX: usize = 128;
 /// The memory that a table may need beyond the text of its request.
 pub(super) const TABLE_BYTES_MAX: usize = 128 << 20;
-/// What a cell needs of that without a default, and one for a file.
+/// The memory that a cell needs beside its default, and that a cell for a file needs.
 const CELL_BYTES: usize = 32;
 const FILE_CELL_BYTES: usize = 256;
 /// The unused files that a warning names.
@@ -108,7 +108,8 @@ pub fn fill(
     let unused = Vec::from_iter(names.filter(|name| !reader.used.contains(name)));
     if !unused.is_empty() {
         let first = Vec::from_iter(unused.iter().take(NAMED_MAX).map(|name| quoted(name)));
-        let (count, first) = (unused.len(), first.join(", "));
+        let count = unused.len();
+        let first = first.join(", ");
         let warning = format!("no sample has {count} of the files, such as {first}");
         filled.warnings.push(warning);
     }
@@ -188,7 +189,7 @@ pub(super) fn with_columns(
 /// Checks the number of the rows of a table with these columns.
 ///
 /// # Errors
-/// How many it can have.
+/// If there are too many rows. The error says how many a run can have.
 pub fn check_size(fields: &[Field], row_count: usize) -> Result<(), Vec<FieldError>> {
     let cell_bytes = |field: &Field| match field.kind {
         FieldKind::File => FILE_CELL_BYTES,
@@ -225,7 +226,8 @@ fn find_columns(
         }
         positions.push(matching.first().copied());
     }
-    // A first column without a usual name shows that the rule has found none.
+    // `sample_column` falls back on the first column. An empty name in that place reveals that no
+    // column has a usual name for samples.
     let mut candidates = vec![""];
     for (at, name) in columns.iter().enumerate() {
         let is_taken = positions.contains(&Some(at));
@@ -273,8 +275,11 @@ impl<'a> Reader<'a> {
     ) -> Result<Reader<'a>, FieldError> {
         let mut files = BTreeMap::new();
         for (name, place) in known {
-            let (place, upload) = (place.clone(), None);
-            files.insert(name.as_str(), Value::Uploaded { place, upload });
+            let value = Value::Uploaded {
+                place: place.clone(),
+                upload: None,
+            };
+            files.insert(name.as_str(), value);
         }
         let mut names = BTreeSet::new();
         for file in &request.files {

@@ -50,14 +50,18 @@ impl Mate {
                 && start > 0
             {
                 let rest = &stem[end..];
-                let without_ending = TOOL_ENDINGS.iter().find_map(|it| rest.strip_suffix(it));
+                let without_ending = TOOL_ENDINGS
+                    .iter()
+                    .find_map(|ending| rest.strip_suffix(ending));
                 let sample = format!("{}{}", &stem[..start], without_ending.unwrap_or(rest));
-                let second = Mate::numbered(&sample).filter(|_| sample.len() > start);
+                let continues_after_mark = sample.len() > start;
+                let has_second_number = continues_after_mark
+                    && Mate::numbered(&sample).is_some_and(|second| second.number < 2);
                 return Some(Mate {
                     sample,
                     number: usize::from(digit - b'1'),
                     is_bare: false,
-                    has_second_number: second.is_some_and(|second| second.number < 2),
+                    has_second_number,
                 });
             }
             end = start;
@@ -68,8 +72,10 @@ impl Mate {
     fn numbered(stem: &str) -> Option<Mate> {
         let (sample, digits) = stem.rsplit_once(SEPARATORS)?;
         let number = digits.parse::<usize>().ok()?.checked_sub(1)?;
-        let is_plain = !sample.is_empty() && !digits.starts_with(['0', '+']);
-        is_plain.then(|| Mate {
+        if sample.is_empty() || digits.starts_with(['0', '+']) {
+            return None;
+        }
+        Some(Mate {
             sample: sample.into(),
             number,
             is_bare: true,
@@ -157,7 +163,9 @@ pub(super) fn is_beside(one: &str, other: &str) -> bool {
 /// A name without its extensions.
 pub(super) fn stem(name: &str) -> &str {
     let mut rest = name;
-    while let Some((before, extension)) = rest.rsplit_once('.').filter(|it| !it.0.is_empty()) {
+    while let Some((before, extension)) = rest.rsplit_once('.')
+        && !before.is_empty()
+    {
         rest = before;
         if !OUTER_EXTENSIONS.contains(&extension.to_ascii_lowercase().as_str()) {
             break;

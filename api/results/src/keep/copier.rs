@@ -62,7 +62,7 @@ struct Copier<'a> {
     writer: CopyWriter,
     /// The kept paths, as in items. A directory comes before the paths in it.
     tops: BTreeSet<String>,
-    /// Those at which no task has had a file so far.
+    /// The kept paths at which no task has had a file so far.
     empty: BTreeSet<String>,
     awaited: BTreeSet<NodeId>,
     names_max: usize,
@@ -78,10 +78,10 @@ struct Copier<'a> {
 struct Task {
     attempt: Attempt,
     has_started: bool,
-    /// True if the earlier copy has such a log. The logs are then requested one by one.
+    /// True if the earlier copy has an unreadable log. The logs are then requested one by one.
     has_unreadable_log: bool,
     entry: TaskEntry,
-    /// What the earlier copy has of it.
+    /// The entry of this task in the earlier copy.
     earlier: TaskEntry,
     /// The targets of its links that are still to be copied, each with the gap if that fails.
     targets: BTreeMap<String, String>,
@@ -162,8 +162,8 @@ pub(super) async fn write(results: &Results, order: &Order) -> Result<Draft, Abo
 }
 
 impl Draft {
-    /// True if it has the files of a copy whose index is gone. One of version 3 can be compared
-    /// only by their number and their times.
+    /// True if the draft has the files of a copy whose index is gone. A copy of version 3 can be
+    /// compared only by the number and the times of its files.
     pub(super) fn matches(&self, old: &KeptCopy) -> bool {
         if old.summary.recipe.is_some() {
             return self.summary.recipe == old.summary.recipe;
@@ -315,14 +315,12 @@ impl Copier<'_> {
     /// True if a task without a record must have had one.
     fn is_purged(&self, index: u32) -> bool {
         let job = &self.order.job;
-        if job
+        let run = job
             .spec
             .attachments()
             .lineage()
-            .run_of(job.id.task_at(index))
-            .job
-            != job.id
-        {
+            .run_of(job.id.task_at(index));
+        if run.job != job.id {
             return false;
         }
         let is_old = job.submitted_at < self.results.log.state().meta().purged.jobs.time;
@@ -388,7 +386,7 @@ impl Copier<'_> {
                     .any(|(top, _)| Path::new(top).starts_with(&target));
                 let has_room = trees.len() < self.targets_max() + self.tops.len() + LOGS.len();
                 // The top of a tree has no escapes.
-                let mut is_whole = was_kept || has_room && !overlaps && !target.contains('\\');
+                let mut is_whole = was_kept || (has_room && !overlaps && !target.contains('\\'));
                 if is_whole {
                     self.has_targets = true;
                     self.reader.request.path.clone_from(&target);
@@ -497,7 +495,8 @@ impl Copier<'_> {
         Ok(())
     }
 
-    /// Names what else is in the working directory. Without it, readers say that there may be more.
+    /// Records the names of the other entries of the working directory. Without this outline,
+    /// readers say that there may be more.
     async fn copy_outline(&mut self, task: &mut Task) -> Result<(), Abort> {
         let mut tree = self.begin_tree(task, WORK);
         let mut others = 0;
@@ -564,13 +563,13 @@ impl Copier<'_> {
             gap = gap.map(|gap| format!("{}: {gap}", task.attempt.id.task));
         }
         let is_dropped = |path: &str| has(&task.earlier, path) && !has(&task.entry, path);
-        if self
+        let drops_path = self
             .tops
             .iter()
             .chain(self.wanted_trees(&task.earlier))
-            .any(|top| is_dropped(top))
-            || LOGS.map(log_name).into_iter().any(is_dropped)
-        {
+            .any(|top| is_dropped(top));
+        let drops_log = LOGS.map(log_name).into_iter().any(is_dropped);
+        if drops_path || drops_log {
             return Err(ErrorKind::NodeUnavailable
                 .because(gap.unwrap_or_default())
                 .into());

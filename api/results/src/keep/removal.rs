@@ -36,17 +36,17 @@ pub enum Refusal {
 }
 
 impl Results {
-    /// True if a path is in a kept one, or in the kept target of a link. Only the copy knows these
-    /// targets; while it cannot be read, none count.
+    /// True if a path is in a kept path, or in the kept target of a link. Only the copy knows these
+    /// targets, so no target counts while the copy cannot be read.
     pub async fn is_kept(&self, attempt: AttemptId, path: &str) -> bool {
         let job = attempt.task.job;
-        let is_covered = self
-            .log
-            .state()
-            .kept_job(job)
-            .map(|kept| covers(kept, path));
-        if is_covered != Some(false) || !path.starts_with(WORK) {
-            return is_covered == Some(true);
+        match self.log.state().kept_job(job) {
+            None => return false,
+            Some(kept) if covers(kept, path) => return true,
+            Some(_) => {}
+        }
+        if !path.starts_with(WORK) {
+            return false;
         }
         let Ok(Some(copy)) = self.open_copy(job).await else {
             return false;

@@ -69,8 +69,8 @@ impl Results {
         repaired.and(copied)
     }
 
-    /// Finds the newer copies of all jobs, during the first day after a recovery. Later, that is
-    /// done when a copy is missed.
+    /// During the first day after a recovery, finds the newer copies of all jobs. Later, a job's
+    /// newer copy is sought only when its copy is missed.
     pub async fn adopt_newer_copies(&self) -> Result<(), ReadError> {
         let state = self.log.state();
         let recovery = state.meta().recoveries.last();
@@ -106,19 +106,21 @@ impl Results {
         else {
             return Ok(());
         };
-        let is_older = state
+        let predates_recovery = state
             .meta()
             .recoveries
             .iter()
             .any(|recovery| job.0 < recovery.skipped_jobs.start);
-        if !is_older || !self.has_attributes() || !state.may_adopt(job, LogIndex(fence.index.0 - 1))
+        if !predates_recovery
+            || !self.has_attributes()
+            || !state.may_adopt(job, LogIndex(fence.index.0 - 1))
         {
             return Ok(());
         }
         let copies = bucket
             .copies(&format!("{}/{job}/", state.meta().cluster))
             .await?;
-        // What has no root may be half deleted, and must not replace a copy that still exists.
+        // A copy without a root may be half deleted, and must not replace a copy that still exists.
         let has_own = kept.copy.as_ref().is_some_and(|own| {
             let mut places = copies.iter();
             !own.location.is_in_bucket || places.any(|(place, _)| place.copy == own.location.id)
@@ -305,7 +307,7 @@ impl Results {
         }
         let mut written = Box::pin(copier::write(self, &order)).await?;
         // Without a digest, nothing would show what was removed from the nodes.
-        let is_comparable = kept.recipe().is_some() || !kept.trimmed.files && !kept.trimmed.logs;
+        let is_comparable = kept.recipe().is_some() || (!kept.trimmed.files && !kept.trimmed.logs);
         if let Some(error) = unreadable
             && !(is_comparable && written.matches(&old))
         {
@@ -398,12 +400,12 @@ impl Results {
             // A draft of a restored state may have become the only complete copy since.
             let may_be_newest = state.may_adopt(job, copy);
             let bucket = self.bucket()?;
-            if !may_be_newest
-                || bucket
-                    .find_root(&place, &bucket.listed(&place).await?)
-                    .await?
-                    .is_none()
-            {
+            let mut must_stay = false;
+            if may_be_newest {
+                let listed = bucket.listed(&place).await?;
+                must_stay = bucket.find_root(&place, &listed).await?.is_some();
+            }
+            if !must_stay {
                 bucket.delete(&place).await?;
             }
             self.record_copy(job, CopyStep::Deleted(copy)).await?;
@@ -411,7 +413,8 @@ impl Results {
         Ok(())
     }
 
-    /// The record of a job, if this is still its draft.
+    /// The record of a kept job, and its draft. Fails if the draft is no longer the one with this
+    /// id.
     fn with_draft(&self, job: JobId, id: LogIndex) -> Result<(KeptJob, CopyLocation), ReadError> {
         let kept = self.log.state().kept_job(job).cloned().unwrap_or_default();
         match kept.draft {

@@ -177,5 +177,8 @@ pub(super) fn loose_link(tops: &BTreeSet<String>, item: &Item) -> Option<String>
     }
     let name = path.strip_prefix(Path::new(WORK)).ok()?.display();
     let is_kept = tops.iter().any(|top| path.starts_with(top));
-    (!is_kept).then(|| format!("{} is only a link: keep {name} too", item.path))
+    if is_kept {
+        return None;
+    }
+    Some(format!("{} is only a link: keep {name} too", item.path))
 }

@@ -314,6 +314,9 @@ impl<T: serde::Serialize> Page<T> {
 
     /// Takes the items once they have this size.
     fn take_from(&mut self, bytes_min: usize) -> Option<Vec<T>> {
-        (self.bytes >= bytes_min).then(|| std::mem::replace(self, Page::EMPTY).items)
+        if self.bytes < bytes_min {
+            return None;
+        }
+        Some(std::mem::replace(self, Page::EMPTY).items)
     }
 }

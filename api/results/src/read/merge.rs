@@ -41,7 +41,7 @@ enum Node {
     Asked,
     Sending,
     Done,
-    /// It has sent nothing.
+    /// The node has failed before it sent any item.
     Failed(ReadError),
 }
 
@@ -148,7 +148,8 @@ impl Merge {
                 Err(error) => {
                     let can_do_without =
                         self.selection.is_covered || self.request.audience != Audience::Copier;
-                    // Once the node has begun, it is too late to name all that only it has.
+                    // Once the node has sent items, the copy can no longer name all the files that
+                    // only the node has.
                     if matches!(self.node, Node::Sending)
                         || error.kind == ErrorKind::NodeBusy
                         || !can_do_without
@@ -268,7 +269,7 @@ impl Merge {
         Ok(item)
     }
 
-    /// Notes an item, and takes out what was not asked for.
+    /// Records an item as the last one, and removes its attributes unless the query asks for them.
     fn finish(&mut self, mut item: Item) -> Item {
         if let (Kind::Directory, Some(attributes)) = (&item.kind, &item.attributes) {
             let path = unescape(&item.path);

@@ -121,7 +121,10 @@ impl Packing {
     /// Takes out the bytes so far, if they are worth sending.
     pub fn chunk(&mut self) -> Option<Bytes> {
         let mut bytes = self.output.lock();
-        (bytes.len() >= CHUNK_BYTES_MIN).then(|| take(&mut *bytes).into())
+        if bytes.len() < CHUNK_BYTES_MIN {
+            return None;
+        }
+        Some(take(&mut *bytes).into())
     }
 
     /// Returns the rest, with the list of what is left out and the end of the archive.

@@ -35,12 +35,12 @@ pub struct Reader {
     pub(crate) request: Request,
     /// The copies of the jobs so far, or why they cannot be read.
     pub(crate) copies: BTreeMap<JobId, Result<Option<Arc<StoredCopy>>, ReadError>>,
-    /// Of the jobs whose index could not be read.
+    /// For each job whose index could not be read, how its copy compares with its nodes.
     comparisons: BTreeMap<JobId, Comparison>,
-    /// Those of them that were compared for this reader.
+    /// The jobs for which this reader has demanded a new comparison.
     newly_compared: BTreeSet<JobId>,
     nodes: Streams,
-    /// For an attempt whose copy has failed after its batch was requested.
+    /// The streams for an attempt whose copy has failed after its batch was requested.
     late: Streams,
     content: Content,
     /// The attempts of the batch for which the node is not the only source.
@@ -126,7 +126,8 @@ impl Reader {
         }
     }
 
-    /// A reader for the target of a link. The copies of this one may have that beside their paths.
+    /// A reader for the target of a link. It shares the copies of this reader, which may have the
+    /// target beside their kept paths.
     pub(super) fn for_target(&self, request: Request) -> Reader {
         Reader {
             copies: self.copies.clone(),
@@ -242,7 +243,7 @@ impl Reader {
         self.comparisons.get(&job).cloned()
     }
 
-    /// A slow store is given up if the node can answer.
+    /// Reads what the copy has for an attempt. Gives up on a slow store if the node can answer.
     async fn select_once(&mut self, attempt: Attempt) -> Result<Option<Selection>, ReadError> {
         let job = attempt.id.task.job;
         let Reader {
@@ -454,7 +455,8 @@ impl Fallback {
                     continue;
                 }
             }
-            if Some(unescape(&item.path)) > self.after {
+            let path = unescape(&item.path);
+            if self.after.as_ref().is_none_or(|after| path > *after) {
                 return Ok(Some(item));
             }
         }

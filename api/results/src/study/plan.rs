@@ -27,7 +27,7 @@ use super::{Changes, Sheet, Study, StudyJob, Task};
 
 /// The id of the first planned job while it is planned. No cluster reaches it.
 const FIRST_PLANNED: u64 = 1 << 62;
-/// The jobs of one plan, their size, and the results that it compares.
+/// The limits of one plan: its jobs, their size, and the results that it compares.
 const JOBS_MAX: usize = 2_000;
 const BYTES_MAX: usize = 24 << 20;
 const COMPARISONS_MAX: u64 = 30_000_000;
@@ -36,7 +36,7 @@ const COMPARISONS_MAX: u64 = 30_000_000;
 pub struct Order {
     /// The job that is named.
     pub job: JobId,
-    /// What becomes of it.
+    /// Whether that job is corrected or rerun.
     pub kind: Kind,
     /// True if its consumers are planned too.
     pub with_consumers: bool,
@@ -81,7 +81,7 @@ pub struct StudyFiles {
 /// The jobs to submit together.
 #[derive(Default)]
 pub struct Plan {
-    /// They name each other by their positions.
+    /// The new jobs, which name each other by their positions in this list.
     pub jobs: Vec<NewJob>,
     /// The job with the results of each step, in their order.
     pub steps: Vec<Parent>,
@@ -105,7 +105,7 @@ pub struct NewJob {
     pub repairs: Option<JobId>,
     /// The names of its files.
     pub files: StudyFiles,
-    /// Without its horizon.
+    /// What the job records of the plan. The horizon is not set yet.
     pub planned: Planned,
     /// What runs and why.
     pub summary: String,
@@ -123,7 +123,7 @@ pub struct Refusal {
 }
 
 struct Planner {
-    /// With the planned jobs.
+    /// The study, with the jobs that are planned so far.
     study: Study,
     /// The new jobs of each step that is repeated.
     successors: BTreeMap<JobId, Vec<JobId>>,
@@ -170,7 +170,8 @@ impl Study {
         Ok(plan)
     }
 
-    /// For a correction, the rerun of a whole consumer counts as a correction of that.
+    /// Returns a study in which each consumer that was rerun as a whole counts as corrected by its
+    /// rerun, and these reruns by step. Only a correction with consumers has any.
     fn with_reruns(&self, order: &Order) -> (Study, BTreeMap<JobId, JobId>) {
         let mut study = self.clone();
         let mut reruns = BTreeMap::new();
@@ -187,11 +188,8 @@ impl Study {
         let root = self.root_of(order);
         let mut scope = self.scope(root, &order.without, order.is_correction());
         let mut planner = Planner::new(self, order.is_correction(), order.local.clone());
-        if let Some(job) = order
-            .without
-            .iter()
-            .find(|job| !scope.abandoned.contains_key(&self.newest(**job)))
-        {
+        let is_left_out = |job: JobId| scope.abandoned.contains_key(&self.newest(job));
+        if let Some(job) = order.without.iter().find(|job| !is_left_out(**job)) {
             return Err(Refusal::new(
                 format!("job {job} is none of your jobs that take results of job {root}"),
                 "a dry run lists these",

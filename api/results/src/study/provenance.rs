@@ -81,7 +81,8 @@ impl Study {
             .or_else(|| self.describe_reads(job, Some(tasks)).inexact)
     }
 
-    /// A rerun would wait for such a repair, and take its results.
+    /// Names an unfinished repair of a producer of `job`. A rerun would wait for that repair, and
+    /// take its results.
     fn running_repair(&self, job: &StudyJob) -> Option<String> {
         let mut inputs = job.lineage.producers().flat_map(|step| self.members(step));
         let repair =
@@ -102,8 +103,8 @@ impl Study {
         })
     }
 
-    /// The warnings for jobs that are about to take the results of these. Changes by hand matter
-    /// only for the `editable` ones.
+    /// The warnings for jobs that are about to take the results of `producers`. Changes by hand
+    /// matter only for the jobs in `editable`.
     pub fn warnings_for(
         &self,
         producers: &BTreeMap<JobId, Option<IndexSet>>,
@@ -267,7 +268,8 @@ impl<'a> Outdated<'a> {
                     None => Some(Taken::Nothing),
                 };
                 let cause = match reads.past(job, position, index).zip(current) {
-                    None => (may_differ || is_behind).then_some(Cause::Unknown(newest)),
+                    None if may_differ || is_behind => Some(Cause::Unknown(newest)),
+                    None => None,
                     Some((past, current)) if !past.equals(&current) => {
                         Some(Cause::Replaced(newest))
                     }
@@ -293,7 +295,8 @@ impl<'a> Outdated<'a> {
         causes
     }
 
-    /// Set if a job had the sheet of a producer or as many tasks, which has more samples now.
+    /// Finds a producer that has more samples now than `job`, although `job` had its sheet or as
+    /// many tasks.
     fn added_samples(&self, job: &StudyJob) -> Option<Cause> {
         let study = self.study;
         let count = |job: &StudyJob| job.tasks.len();

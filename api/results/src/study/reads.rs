@@ -11,10 +11,10 @@ use sha2::{Digest, Sha256};
 use super::sheet_index::{self, Holder};
 use super::{Sheet, Study, StudyJob};
 
-/// Answers these questions. `None` means that the cluster cannot tell.
+/// Finds what tasks have read, and would read now. `None` means that the cluster cannot tell.
 pub(super) struct Reads<'a> {
     study: &'a Study,
-    /// Each of all tasks, or of a group of them.
+    /// A cache of the results of whole steps, and of groups of their tasks.
     wholes: BTreeMap<(Sources, Option<Group>), Rc<Whole>>,
 }
 
@@ -44,14 +44,15 @@ pub(super) enum Taken {
 
 /// The results of all tasks of a step, or of a group of them.
 pub(super) struct Whole {
-    /// Differs for each one that is made.
+    /// Identifies it among the wholes of one [`Reads`].
     pub(super) number: usize,
-    /// Each in the job that delivers it, or else in the last in which it has failed.
+    /// Each task in the job that delivers its result, or else in the last job in which it has
+    /// failed.
     pub(super) tasks: Vec<TaskId>,
     jobs: BTreeSet<JobId>,
     /// The number of all tasks, also of those without a result.
     size: u64,
-    /// Of the indices, which are in the names of the folders, and of the runs.
+    /// The digest of the indices, which are in the names of the folders, and of the runs.
     digest: [u8; 32],
 }
 
@@ -250,8 +251,7 @@ fn own_index(sheet: &Sheet, jobs: &[&StudyJob], index: u32) -> Option<Result<u32
         Some(own) if sheets.clone().all(|other| other.is_some()) => {
             Some(own.find_among(sheets.flatten(), index))
         }
-        _ => sheet
-            .agrees(&jobs.first()?.sheet, index)
-            .then_some(Ok(index)),
+        _ if sheet.agrees(&jobs.first()?.sheet, index) => Some(Ok(index)),
+        _ => None,
     }
 }

@@ -9,7 +9,7 @@ use super::{Study, StudyJob};
 /// The steps after the one that is repeated.
 #[derive(Default)]
 pub(super) struct Scope {
-    /// Each comes after those whose results it takes.
+    /// The consumers to repeat. Each comes after the steps whose results it takes.
     pub(super) steps: Vec<JobId>,
     /// Why steps are no longer wanted. They are among `steps` only outside a correction.
     pub(super) abandoned: BTreeMap<JobId, String>,
@@ -22,7 +22,7 @@ struct Consumer<'a> {
     main: &'a StudyJob,
     /// The steps that the newest requests of its tasks name.
     producers: BTreeSet<JobId>,
-    /// The first jobs of these.
+    /// The family of each producer.
     families: BTreeSet<JobId>,
     has_results: bool,
     is_complete: bool,
@@ -30,7 +30,8 @@ struct Consumer<'a> {
 }
 
 impl Study {
-    /// A correction follows earlier ones, and leaves out the consumers that are abandoned.
+    /// Finds the consumers of `root`. A correction follows earlier corrections, and leaves out the
+    /// consumers that are abandoned.
     pub(super) fn scope(
         &self,
         root: JobId,
@@ -154,12 +155,13 @@ impl Study {
         })?;
         let mut producers = main.lineage.producers();
         let had_inputs = producers.all(|step| self.was_complete_before(step, main.id));
-        had_inputs.then(|| {
-            format!(
-                "it has failed, and job {} has replaced it",
-                successor.main.id
-            )
-        })
+        if !had_inputs {
+            return None;
+        }
+        Some(format!(
+            "it has failed, and job {} has replaced it",
+            successor.main.id
+        ))
     }
 
     /// True if its producer in the same plan was cancelled, so that the user has stopped the plan.
@@ -179,7 +181,7 @@ impl Study {
     }
 }
 
-/// Those that take results of `root`, also through others.
+/// The consumers that take results of `root`, directly or through other consumers.
 fn downstream(root: JobId, mut others: Vec<Consumer<'_>>) -> Vec<Consumer<'_>> {
     let mut found = Vec::new();
     let mut unvisited = vec![root];

@@ -31,13 +31,16 @@ impl Sheet {
     /// The names of these fields.
     pub const FIELDS: [&str; 5] = ["array", "columns", "rows", "entries", "entries_upload"];
 
-    /// Moves them out of a request. The caller adds the index.
+    /// Moves the fields of a sheet out of a request. The caller adds the index.
     pub fn take(request: &mut JobRequest) -> Sheet {
         let count = u32::try_from(request.rows.len() + request.entries.len()).unwrap_or(u32::MAX);
-        let listed = request.array.take().and_then(|text| text.parse().ok());
+        let mut indices = request.array.take().and_then(|text| text.parse().ok());
+        if indices.is_none() && count > 0 {
+            indices = Some(IndexSet::below(count));
+        }
         request.only_tasks = None;
         Sheet {
-            indices: listed.or((count > 0).then(|| IndexSet::below(count))),
+            indices,
             index: None,
             by_column: BTreeMap::new(),
             columns: take(&mut request.columns),

@@ -239,7 +239,10 @@ impl Case {
 
     /// `goctl rerun --changed`. No task may compute again what its step has from the same inputs.
     fn correct(&mut self, name: &str, with_consumers: bool) -> Plan {
-        let has_sheet = self.steps.iter().any(|step| step.0 == name && step.1);
+        let has_sheet = self
+            .steps
+            .iter()
+            .any(|&(step, has_sheet, _)| step == name && has_sheet);
         let mut changes = Changes::new();
         if name == "index" {
             changes.insert(

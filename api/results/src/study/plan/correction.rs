@@ -38,7 +38,7 @@ struct Corrected<'a> {
     /// The sheets that its tasks have now, and their uploads.
     sheets: Vec<Arc<Sheet>>,
     uploads: BTreeSet<Vec<String>>,
-    /// What the user has named. That also replaces the repairs of consumers.
+    /// The changes that the user has given. They also replace those of the repairs of consumers.
     edit: Edit,
 }
 
@@ -136,7 +136,8 @@ impl Planner {
         Ok(())
     }
 
-    /// An array that the user has named gets a new job for any changed option.
+    /// Plans the correction of one step. An array that the user has named (`is_named`) gets a new
+    /// job for any changed option.
     fn correct_step<'a>(
         &mut self,
         study: &'a Study,
@@ -178,18 +179,20 @@ impl Planner {
         let mut is_changed = !draft.omitted.is_empty();
         let mut has_moved = false;
         let is_array = main.sheet.indices.is_some();
-        // Its user has named the tag again.
+        // The user has named the image again, and its tag may have moved.
         let has_new_image = !is_array && edit.changes.contains_key("image");
         for (task, earlier) in draft.tasks.iter_mut().zip(earlier) {
             if let Some(earlier) = earlier {
                 let variant = &draft.variants[task.variant];
                 let sheet = &draft.sheets[task.sheet];
                 task.fate = fate(study, &mut reads, earlier, variant, sheet, task.index);
-                if let Fate::Inherit(run) = task.fate
-                    && (has_new_image && study.moved_images.contains(&run.job)
-                        || edit.repeats_changed && has_other_request(study, run.job, variant))
-                {
-                    task.fate = Fate::Run("changed");
+                if let Fate::Inherit(run) = task.fate {
+                    let has_old_image = has_new_image && study.moved_images.contains(&run.job);
+                    if has_old_image
+                        || (edit.repeats_changed && has_other_request(study, run.job, variant))
+                    {
+                        task.fate = Fate::Run("changed");
+                    }
                 }
                 has_moved |= earlier.index != task.index;
                 // A row that is restored after a failed repair must become the newest request.
@@ -208,13 +211,10 @@ impl Planner {
                 let own = &variant.job.options;
                 patched(own, &edit.changes).is_ok_and(|new| new != *own)
             });
-        if is_changed || is_array && (has_new_options || has_new_request) {
+        let keeps_other_paths = |variant: &Variant<'_>| variant.options.keep != main.kept_paths;
+        if is_changed || (is_array && (has_new_options || has_new_request)) {
             self.add(step, &draft, Relation::Correction)?;
-        } else if draft
-            .variants
-            .iter()
-            .any(|one| one.options.keep != main.kept_paths)
-        {
+        } else if draft.variants.iter().any(keeps_other_paths) {
             let message = format!("job {step} is current, so no new job would keep its results");
             return Err(Refusal::new(message, format!("use goctl keep {step}")));
         } else if has_new_options {
@@ -228,7 +228,8 @@ impl Planner {
         Ok(draft)
     }
 
-    /// A corrected sheet can be much longer than the old one.
+    /// Fails if the plan would compare too many results. A corrected sheet can be much longer than
+    /// the old one.
     fn count_comparisons(&mut self, draft: &Draft<'_>) -> Result<(), Refusal> {
         let tasks = draft.tasks.len() as u64;
         let mut most = 0;
@@ -314,7 +315,8 @@ impl Planner {
         };
         let has_new_paths =
             options.outputs.iter().any(names_row) && draft.tasks.iter().any(is_edited);
-        if has_new_paths || writes_elsewhere && (has_moved || !draft.omitted.is_empty()) {
+        let has_moved_or_omitted = has_moved || !draft.omitted.is_empty();
+        if has_new_paths || (writes_elsewhere && has_moved_or_omitted) {
             self.warn(format!(
                 "{title}: what it has written to volumes or with --output stays under the earlier \
                  names, also for rows that are now moved, edited or omitted; remove that yourself"
@@ -329,7 +331,7 @@ impl Planner {
                 .relatives
                 .get(&producer)
                 .and_then(|own| own.edited_before);
-            if inherited.keys().any(|job| Some(*job) < edited) {
+            if edited.is_some_and(|before| inherited.keys().any(|job| *job < before)) {
                 self.warn(format!(
                     "{title}: files of job {producer} were changed by hand, which repeats nothing"
                 ));
@@ -338,7 +340,8 @@ impl Planner {
     }
 }
 
-/// A list that only adds to the old one must not undo the later uploads of repairs and consumers.
+/// If the new list of uploads only extends the old one, removes it from `changes` and returns the
+/// added uploads. Replacing the list would undo the later uploads of repairs and consumers.
 fn take_added_uploads(changes: &mut Changes, old: &[String]) -> Vec<String> {
     let listed = changes.get("uploads").cloned().unwrap_or_default();
     let new: Vec<String> = serde_json::from_value(listed).unwrap_or_default();
@@ -423,10 +426,10 @@ fn fate(
     }
     for (position, (old, new)) in job.lineage.inputs.iter().zip(&variant.inputs).enumerate() {
         let producer = new.producer().unwrap_or_default();
-        // It has continued from its own earlier run, or its producer is hidden and unchanged.
-        let is_settled = study.newest(producer) == task.job
-            || study.job(producer).is_none() && study.members(producer).all(|id| id < job.id);
-        if old == new && is_settled {
+        let continues_own_run = study.newest(producer) == task.job;
+        let is_hidden_and_unchanged =
+            study.job(producer).is_none() && study.members(producer).all(|id| id < job.id);
+        if old == new && (continues_own_run || is_hidden_and_unchanged) {
             continue;
         }
         let past = reads.past(job, position, earlier.index);

@@ -28,7 +28,7 @@ pub(super) struct Draft<'a> {
     pub(super) sheets: Vec<Arc<Sheet>>,
     /// In the order of their indices.
     pub(super) tasks: Vec<NewTask>,
-    /// The rows that it no longer has.
+    /// The rows that the step no longer has.
     pub(super) omitted: Names,
     pub(super) files: StudyFiles,
 }
@@ -89,7 +89,8 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Begins with the sheet that has all these tasks, and the newest rows of most of them.
+    /// Chooses the usual sheet: among the sheets with the indices of `main`, the one that has the
+    /// newest rows of most tasks.
     pub(super) fn choose_sheet(&mut self, main: &StudyJob, tasks: &[Task<'_>]) {
         let jobs = [main].into_iter().chain(holders(tasks));
         let sheets = jobs
@@ -187,7 +188,11 @@ impl Planner {
         }
         dependency.conditions.sort_unstable();
         dependency.conditions.dedup();
-        options.dependency = (!dependency.conditions.is_empty()).then(|| dependency.to_string());
+        options.dependency = if dependency.conditions.is_empty() {
+            None
+        } else {
+            Some(dependency.to_string())
+        };
         Ok(Variant {
             job,
             options,
@@ -196,7 +201,7 @@ impl Planner {
     }
 
     /// Adds a job with all tasks of a draft, and a part for each further request. A part also has
-    /// the inherited tasks with its request, so that the next plan finds that.
+    /// the inherited tasks with its request, so that the next plan finds their request.
     pub(super) fn add(
         &mut self,
         step: JobId,
@@ -358,8 +363,9 @@ impl Planner {
                 .map(|id| Condition::After(parent(*id), after))
                 .collect();
         }
-        // Taking its results waits for it, and requires a success, which a repair may have had.
-        let is_implied = after == After::Any || after == After::Ok && self.is_correction;
+        // A job that takes the results of a producer already waits for it, and requires a success,
+        // which a repair may have had.
+        let is_implied = after == After::Any || (after == After::Ok && self.is_correction);
         if is_implied && producers.contains(&newest) {
             return Vec::new();
         }
@@ -375,9 +381,10 @@ impl Planner {
         repairs: Option<JobId>,
     ) -> JobId {
         let id = JobId(FIRST_PLANNED + self.plan.jobs.len() as u64);
-        let original = repairs.or(planned
+        let main_job = planned
             .part_number
-            .map(|number| JobId(id.0 - u64::from(number))));
+            .map(|number| JobId(id.0 - u64::from(number)));
+        let original = repairs.or(main_job);
         let relatives = &mut self.study.relatives;
         if let Some(original) = original {
             relatives.entry(original).or_default().repairs.push(id);
@@ -413,7 +420,7 @@ pub(super) fn holders<'a>(tasks: &[Task<'a>]) -> Vec<&'a StudyJob> {
     jobs.into_values().collect()
 }
 
-/// The same, beginning with those that compute as the first job of their step does.
+/// The [`holders`] of these tasks, those first whose options differ least from those of `main`.
 pub(super) fn usual_first<'a>(main: &StudyJob, tasks: &[Task<'a>]) -> Vec<&'a StudyJob> {
     let mut jobs = holders(tasks);
     jobs.sort_by_cached_key(|job| differences(&main.options, &job.options).len());

@@ -249,12 +249,12 @@ impl Planner {
             let (runs, _) = study.runs(step);
             if matches!(finding, Finding::Current | Finding::Edited) && !runs.is_empty() {
                 let has_old_results =
-                    self.has_edited_script(study, runs.iter().map(|run| run.1.job));
-                finding = match (finding, has_old_results) {
-                    (_, false) => Finding::Current,
-                    (Finding::Current, true) => Finding::Inherited,
-                    (other, true) => other,
-                };
+                    self.has_edited_script(study, runs.iter().map(|(_, run)| run.job));
+                if !has_old_results {
+                    finding = Finding::Current;
+                } else if matches!(finding, Finding::Current) {
+                    finding = Finding::Inherited;
+                }
             }
             let file = job.lineage.script.as_deref();
             self.report(study, step, (job, &job.options), file, finding);
@@ -342,7 +342,9 @@ fn has_namesake(study: &Study, job: &StudyJob) -> bool {
 fn is_copy(script: &str, file: Digest) -> bool {
     // It adds this line to a script that names no interpreter.
     let added = script.strip_prefix("#!/usr/bin/env ");
-    let rest = added.and_then(|added| Some(added.split_once('\n')?.1));
+    let rest = added
+        .and_then(|added| added.split_once('\n'))
+        .map(|(_, rest)| rest);
     let mut texts = [script].into_iter().chain(rest);
     texts.any(|text| {
         let saved = [text.into(), text.replace('\n', "\r\n")];

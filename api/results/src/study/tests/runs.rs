@@ -34,10 +34,17 @@ const STEPS: [(&str, bool, &[&str]); 5] = [
 #[derive(Default)]
 struct User {
     minimum: u32,
-    /// Each with its state, the version of its file, and whether that is in a volume.
-    samples: Vec<(String, &'static str, u64, bool)>,
+    samples: Vec<Sample>,
     /// The places of the files in each upload.
     uploads: BTreeMap<String, BTreeSet<String>>,
+}
+
+#[derive(Clone, PartialEq, Debug)]
+struct Sample {
+    name: String,
+    state: &'static str,
+    file_version: u64,
+    is_in_volume: bool,
 }
 
 fn form() -> Form {
@@ -66,7 +73,8 @@ fn corrected_run_equals_a_fresh_one() {
         (0..3).for_each(|_| user.add_sample(rng));
         let mut cluster = user.start();
         for _ in 0..CORRECTIONS {
-            let before = (user.minimum, user.samples.clone());
+            let old_minimum = user.minimum;
+            let old_samples = user.samples.clone();
             user.edit(rng);
             let first_new = cluster.next_id();
             user.correct(&mut cluster, rng);
@@ -74,7 +82,7 @@ fn corrected_run_equals_a_fresh_one() {
             assert_eq!(report(&cluster), report(&user.start()), "SEED={seed}");
             let qc = cluster.results(cluster.study.newest(JobId(3)));
             for (sample, output) in user.samples.iter().zip(qc.values()) {
-                let is_unchanged = before.0 == user.minimum && before.1.contains(sample);
+                let is_unchanged = old_minimum == user.minimum && old_samples.contains(sample);
                 let has_run = output.is_some_and(|output| output.run.job >= first_new);
                 assert!(!(is_unchanged && has_run), "SEED={seed}: {sample:?}");
             }
@@ -85,8 +93,12 @@ fn corrected_run_equals_a_fresh_one() {
 impl User {
     fn add_sample(&mut self, rng: &mut Rng) {
         let state = if rng.u8(..4) == 0 { BROKEN } else { "good" };
-        let sample = (format!("s{}", rng.u64(..)), state, 0, rng.bool());
-        self.samples.push(sample);
+        self.samples.push(Sample {
+            name: format!("s{}", rng.u64(..)),
+            state,
+            file_version: 0,
+            is_in_volume: rng.bool(),
+        });
     }
 
     fn edit(&mut self, rng: &mut Rng) {
@@ -96,9 +108,9 @@ impl User {
             1 => self.add_sample(rng),
             2 if self.samples.len() > 1 => drop(self.samples.remove(at)),
             3 => rng.shuffle(&mut self.samples),
-            4 => self.samples[at].3 ^= true,
-            5 => self.samples.iter_mut().for_each(|own| own.1 = "good"),
-            _ => self.samples[at].2 += 1,
+            4 => self.samples[at].is_in_volume ^= true,
+            5 => self.samples.iter_mut().for_each(|own| own.state = "good"),
+            _ => self.samples[at].file_version += 1,
         }
     }
 
@@ -112,12 +124,16 @@ impl User {
             .insert("MIN".into(), self.minimum.to_string());
         request.table.columns = ["sample", "reads", "state"].map(String::from).into();
         let mut versions = BTreeMap::new();
-        for (sample, state, version, is_in_volume) in &self.samples {
-            let (mut name, digest) = (format!("{sample}.fq"), format!("{version:016x}"));
+        for sample in &self.samples {
+            let mut name = format!("{}.fq", sample.name);
+            let digest = format!("{:016x}", sample.file_version);
             let place = place_of(&digest, &name);
-            if *is_in_volume {
-                let (volume, path) = ("nas".into(), name.clone());
-                versions.insert(VolumeFile { volume, path }, *version);
+            if sample.is_in_volume {
+                let file = VolumeFile {
+                    volume: "nas".into(),
+                    path: name.clone(),
+                };
+                versions.insert(file, sample.file_version);
                 name = format!("nas:{name}");
             } else if sends_all || earlier.get(&name) != Some(&place) {
                 places.insert(place);
@@ -127,7 +143,7 @@ impl User {
                     digest,
                 });
             }
-            let row = vec![sample.clone(), name, (*state).into()];
+            let row = vec![sample.name.clone(), name, sample.state.into()];
             request.table.rows.push(row);
         }
         Given::new(
