@@ -59,7 +59,8 @@ pub fn describe_field(field: &Field) -> String {
 
 /// Such as `1 of 12 samples has failed`.
 pub fn describe_run(run: &Run) -> String {
-    let (count, failed) = (grouped(run.sample_count), grouped(run.failed_count));
+    let count = grouped(run.sample_count);
+    let failed = grouped(run.failed_count);
     let verb = if run.failed_count == 1 { "has" } else { "have" };
     match (run.state, run.failed_count, run.sample_count) {
         (ResultState::Running, 0, _) => "it is running".into(),

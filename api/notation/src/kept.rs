@@ -100,8 +100,12 @@ pub fn removed_with(job: u64, items: &[KeptJob]) -> String {
 pub fn deletion_time(job: &Job, nodes: &[Node]) -> Option<Timestamp> {
     let days = nodes.iter().filter_map(|node| node.retention_days).min()?;
     let end = job.finished_at.as_ref()?;
-    let start = job.started_at.as_ref().filter(|_| job.array.is_some());
-    let since: Timestamp = start.unwrap_or(end).parse().ok()?;
+    let since = if job.array.is_some() {
+        job.started_at.as_ref().unwrap_or(end)
+    } else {
+        end
+    };
+    let since: Timestamp = since.parse().ok()?;
     let seconds = i64::try_from(days).ok()?.checked_mul(86_400)?;
     since.checked_add(SignedDuration::from_secs(seconds)).ok()
 }

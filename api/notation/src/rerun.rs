@@ -103,7 +103,8 @@ pub fn request(job: &Job, selection: &Selection) -> Result<JobRequest, Refusal> 
         }
         None => {
             if is_by_state {
-                request.only_tasks = tasks_by_state(job, selection)?.filter(|_| !is_gang);
+                let tasks = tasks_by_state(job, selection)?;
+                request.only_tasks = if is_gang { None } else { tasks };
             }
             if (is_gang || !is_by_state) && !job.state.is_finished() {
                 return Err(Refusal::Unfinished);
@@ -233,12 +234,13 @@ pub fn older_results(old: &JobRequest, new: &JobRequest, original: u64) -> Optio
     ];
     let changed = changes.into_iter().filter(|(_, differs)| *differs);
     let changed = Vec::from_iter(changed.map(|(what, _)| what)).join(" and ");
-    (!changed.is_empty()).then(|| {
-        format!(
-            "the other tasks keep their results from the earlier {changed}; if your change affects \
-             them, rerun all of job {original}"
-        )
-    })
+    if changed.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "the other tasks keep their results from the earlier {changed}; if your change affects \
+         them, rerun all of job {original}"
+    ))
 }
 
 /// The name of the uploaded script, if `script` is what `goctl` writes to start one.

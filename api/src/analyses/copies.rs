@@ -113,7 +113,8 @@ impl<'a> Copies<'a> {
     }
 
     async fn copy_missing(&self, id: Digest) -> Result<(), Error> {
-        let (uploads, user) = (self.caller.service.backend().uploads(), self.caller.name());
+        let uploads = self.caller.service.backend().uploads();
+        let user = self.caller.name();
         let missing = uploads.missing(user.clone(), id).await?;
         let copies = missing.into_iter().map(|blob| async move {
             let content = uploads.read(self.author.clone(), blob).await?;

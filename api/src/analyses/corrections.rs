@@ -258,7 +258,8 @@ async fn changes(
         }
         has_failed.push(!tasks.failed().is_empty());
     }
-    let (memory, time) = (request.memory_bytes, request.time_limit_seconds);
+    let memory = request.memory_bytes;
+    let time = request.time_limit_seconds;
     let known = Box::pin(earlier_form(caller, snapshot, run)).await?.files;
     let (mut given, own) = Box::pin(read_form(caller, &run.form, project, request, known)).await?;
     warnings.extend(own);
@@ -281,8 +282,8 @@ async fn changes(
         check_stored(caller, snapshot, &old, &new)?;
         if has_failed {
             let memory = memory.filter(|bytes| Some(*bytes) > old.memory_bytes);
-            let time =
-                time.filter(|seconds| old.time_limit_seconds.is_some_and(|it| it < *seconds));
+            let old_time = old.time_limit_seconds;
+            let time = time.filter(|seconds| old_time.is_some_and(|limit| limit < *seconds));
             rerun::resize(&mut new, memory, time);
         }
         changes.push(StepChange {

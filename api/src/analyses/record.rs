@@ -138,7 +138,8 @@ impl StepRecord<'_> {
             job: Some(self.id),
             spec: self.record.spec(),
         };
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         let limited = |row: &str| {
             count += 1;
             bytes += row.len() + row.matches(SEPARATOR).count() * size_of::<String>();

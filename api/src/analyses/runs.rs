@@ -49,7 +49,8 @@ pub(crate) async fn start_run(
     let key = idempotency_key(key_in_headers(&headers), &kind, &request)?;
     let state = caller.service.linearizable_snapshot().await?.data;
     let mut response = RunResponse::default();
-    if let Some(key) = key.as_ref().filter(|_| !request.dry_run)
+    if !request.dry_run
+        && let Some(key) = &key
         && let Some(earlier) = state.idempotency_record(caller.name(), &key.key)
         && earlier.digest == key.digest
     {
@@ -102,7 +103,8 @@ pub(crate) async fn start_run(
         job.project = Some(project.clone());
         batch.jobs.push(job);
     }
-    let (state, now) = (caller.service.state(), caller.service.now());
+    let state = caller.service.state();
+    let now = caller.service.now();
     let (_, specs) = prepare(caller.name(), None, batch, &state, now)?;
     let submitted = Box::pin(caller.submit_specs(caller.name(), key, specs, prefix)).await?;
     let jobs = (submitted.first..).take(submitted.count as usize);

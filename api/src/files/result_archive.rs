@@ -335,7 +335,11 @@ impl Sink for Archive<'_> {
             folder: None,
             has_folder: false,
             has_inputs: false,
-            label: task_label(&header).filter(|_| self.labels_tasks),
+            label: if self.labels_tasks {
+                task_label(&header)
+            } else {
+                None
+            },
             has_files: false,
             skips_file: false,
         });

@@ -117,13 +117,16 @@ pub(crate) async fn put_title(
 
 impl Listing<'_> {
     async fn list_from_state(&mut self) {
-        let (state, user) = (&self.snapshot.data, self.caller.name());
+        let state = &self.snapshot.data;
+        let user = self.caller.name();
         let mut jobs = Vec::new();
         if self.kind == ResultKind::Kept {
             let own = state.kept_jobs_of(user);
             jobs.extend(own.map(|(job, kept)| (job, user, &kept.request.name)));
         } else {
-            let shares = state.shares().filter(|it| it.2.guests.contains(user));
+            let shares = state
+                .shares()
+                .filter(|(_, _, share)| share.guests.contains(user));
             jobs.extend(shares.map(|(owner, job, share)| (job, owner, &share.name)));
             jobs.sort_unstable_by_key(|(job, ..)| *job);
         }
@@ -172,7 +175,7 @@ impl Listing<'_> {
     /// Adds a job if it belongs on the page. False once the page is complete.
     async fn examine(&mut self, position: Position, owner: &UserName, name: &str) -> bool {
         tokio::task::consume_budget().await;
-        let job = position.1;
+        let (_, job) = position;
         if self.is_listed(job)
             && let Some(found) = self.search.find(job, owner, name).await
             && let Some(item) = Box::pin(self.describe(job, owner, found)).await
@@ -229,7 +232,8 @@ impl Listing<'_> {
         if self.kind == ResultKind::Recent && !has_success {
             return None;
         }
-        let mut joint_state = (tasks.len() == found.steps.len()).then(|| state_of(&tasks));
+        let has_all_steps = tasks.len() == found.steps.len();
+        let mut joint_state = has_all_steps.then(|| state_of(&tasks));
         let kept = state.kept_job(job);
         let kept = kept.map(|kept| kept_status::to_api(state, job, kept));
         if let Some((run, kept)) = found.run.zip(kept.as_ref())
@@ -238,11 +242,16 @@ impl Listing<'_> {
         {
             joint_state = Some(ResultState::Failed);
         }
-        let days = retention_days(state).min().filter(|_| kept.is_none());
+        let days = if kept.is_some() {
+            None
+        } else {
+            retention_days(state).min()
+        };
         let stays_until = found.finished_at.zip(days).map(|(end, days)| {
             convert::time(end.plus(Millis::seconds(days.saturating_mul(86_400))))
         });
-        let has_finished = joint_state != Some(ResultState::Running);
+        let is_running = joint_state == Some(ResultState::Running);
+        let finished_at = if is_running { None } else { found.finished_at };
         Some(ListedResult {
             job: job.0,
             run: found.run.map(|run| run.0),
@@ -251,10 +260,7 @@ impl Listing<'_> {
             owner: owner.0.clone(),
             state: joint_state,
             sample_count: self.search.sample_count(job, owner).await,
-            finished_at: found
-                .finished_at
-                .filter(|_| has_finished)
-                .map(convert::time),
+            finished_at: finished_at.map(convert::time),
             stays_until,
             kept,
         })

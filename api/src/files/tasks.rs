@@ -75,8 +75,10 @@ pub(crate) async fn list_tasks(
     if order.is_some() && query.full == Some(true) {
         return Err(Error::invalid("sort", "excludes `full`", "omit one"));
     }
-    let index = query.cursor.as_deref().filter(|_| order.is_none());
-    let first = index.map_or(Ok(0), str::parse);
+    let first = match &query.cursor {
+        Some(index) if order.is_none() => index.parse(),
+        Some(_) | None => Ok(0),
+    };
     let first =
         first.map_err(|_| Error::invalid("cursor", "is not an index", "use `next_cursor`"))?;
     let _permit = caller.permit(&caller.service.admission.task_reads)?;

@@ -194,12 +194,13 @@ fn quota_warning(state: &State, owner: &UserName, specs: &[JobSpec]) -> Option<S
     specs.iter().find(needs_quota)?;
     let used = state.kept_usage(owner).0;
     let quota = state.keep_quota().0;
-    (used >= quota / 100 * FULL_PERCENT).then(|| {
-        format!(
-            "only {} of your quota of {} for kept results and logs are left, and more will wait \
-             on its nodes; make room with goctl keep --remove JOB",
-            size(quota.saturating_sub(used)),
-            size(quota)
-        )
-    })
+    if used < quota / 100 * FULL_PERCENT {
+        return None;
+    }
+    Some(format!(
+        "only {} of your quota of {} for kept results and logs are left, and more will wait \
+         on its nodes; make room with goctl keep --remove JOB",
+        size(quota.saturating_sub(used)),
+        size(quota)
+    ))
 }

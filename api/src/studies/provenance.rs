@@ -77,8 +77,13 @@ pub(crate) async fn job_provenance(
         "the results of job {id} are outdated, or may be: {} has corrected the study since",
         reader.name()
     );
+    let warnings = if found.warnings.is_empty() {
+        Vec::new()
+    } else {
+        vec![warning]
+    };
     Ok(Json(Provenance {
-        warnings: Vec::from_iter((!found.warnings.is_empty()).then_some(warning)),
+        warnings,
         newer,
         ..Provenance::default()
     }))

@@ -48,7 +48,8 @@ pub(crate) async fn correct(
             rows.argv = vec!["true".into()];
             sheet = Some(Box::pin(planning.describe(rows)).await?.sheet);
         }
-        let (old, new) = (json!(change.old), json!(change.new));
+        let old = json!(change.old);
+        let new = json!(change.new);
         corrections.push(StepCorrection {
             step: change.step,
             uploads: change.new.uploads,

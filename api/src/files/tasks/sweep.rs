@@ -91,7 +91,8 @@ impl<'a> Sweep<'a> {
     /// Takes each task from the newest later repair in which it has succeeded, as a download does.
     /// The selected states then apply to that task.
     async fn add_repairs(&mut self, id: JobRef, selection: Selection<'_>) -> Result<(), Error> {
-        let (caller, snapshot) = (self.caller, self.snapshot);
+        let caller = self.caller;
+        let snapshot = self.snapshot;
         let mut repairs = snapshot.data.result_sources(id.job, None);
         repairs.retain(|repair| *repair > id.job);
         if repairs.is_empty() {

@@ -65,7 +65,9 @@ async fn show(
         Some(url) => vec!["login", url],
         None => vec!["login", head, "--ca-sha256", &cluster.ca_sha256],
     };
-    if let Some(session) = session.as_ref().filter(|_| methods.providers.is_empty()) {
+    if methods.providers.is_empty()
+        && let Some(session) = &session
+    {
         login.extend(["--user", session.name()]);
     }
     let clients = Clients::read(&clients_dir()?).await;

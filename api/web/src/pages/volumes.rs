@@ -104,7 +104,7 @@ fn is_partial(name: &str) -> bool {
 fn upload_form(user: &str, volume: &Volume, query: &VolumeFilesQuery) -> Markup {
     // If all nodes have the same files, an upload outlasts the node that has listed them.
     let is_shared = volume.assume_shared || volume.shared == Some(true);
-    let node = query.node.as_ref().filter(|_| !is_shared);
+    let node = if is_shared { None } else { query.node.as_ref() };
     let new_folder = html! {
         form #new-folder .form {
             (field::text("Name", "name").autocomplete("off").required())

@@ -14,7 +14,8 @@ pub(super) fn read(tree: &Node, client: &dyn Client) -> Result<AnalysisRequest, 
     let Node::Map(entries) = tree else {
         return Err(EXPECTED.into());
     };
-    let (mut form, mut jobs) = (None, None);
+    let mut form = None;
+    let mut jobs = None;
     for (key, node) in entries {
         match (key.as_str(), node) {
             ("form", Node::Map(entries)) if form.is_none() => form = Some(read_form(entries)?),

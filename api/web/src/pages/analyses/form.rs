@@ -150,11 +150,11 @@ fn render(shown: &RunForm, setting: &Setting, project_count: usize) -> Markup {
         "earlierFiles": shown.earlier_files,
         "causes": setting.causes,
     });
-    let project = shown
-        .request
-        .project
-        .as_deref()
-        .filter(|_| project_count < 2);
+    let project = if project_count < 2 {
+        shown.request.project.as_deref()
+    } else {
+        None
+    };
     html! {
         noscript { p .alert.warn { "This form needs JavaScript." } }
         form #analysis .analysis data-action=(setting.action) data-form=(data) novalidate {

@@ -88,7 +88,7 @@ fn steps(run: &Run) -> Markup {
         @for step in &run.steps { tr {
             th scope="row" { (ui::line(&step.name)) }
             td .wrap {
-                @if let Some(task) = step.task.as_ref().filter(|_| step.tasks == 1) {
+                @if let (1, Some(task)) = (step.tasks, &step.task) {
                     (outcome(task))
                 } @else {
                     (ui::meter(&step.name, step.succeeded as f64, step.tasks as f64,
@@ -158,7 +158,11 @@ fn explanation(task: &RunTask) -> Markup {
 }
 
 fn details(session: &Session, run: &Run) -> Markup {
-    let kept = run.report.kept.as_ref().filter(|_| run.report.is_ready);
+    let kept = if run.report.is_ready {
+        run.report.kept.as_ref()
+    } else {
+        None
+    };
     let kept = kept.map(|kept| match kept.state {
         api_types::files::kept::KeptState::Kept => "Kept until you delete the run".into(),
         _ => notation::kept::describe(kept),
@@ -238,7 +242,8 @@ async fn report(session: Session, Path(id): Path<u64>) -> Result<Page> {
     if !run.report.is_ready {
         return Err(Error::not_found("this run has no report yet"));
     }
-    let (job, file) = (run.report.job, format!("work/{}", run.report.path));
+    let job = run.report.job;
+    let file = format!("work/{}", run.report.path);
     let view = View::of_job(&session, job.into(), None, &file).await?;
     let shown = preview::render(&session, &view, &file).await;
     let top = run.report.path.split('/').next().unwrap_or_default();

@@ -63,8 +63,13 @@ pub(super) async fn render(session: &Session, tasks: &[Task], path: &str) -> Mar
 
 fn sample(task: &Task, rows: &Rows, width: usize, path: &str) -> Markup {
     let count = rows.len().clamp(1, ROWS_MAX);
+    let first_file = if task.state.is_none() {
+        task.files.first()
+    } else {
+        None
+    };
     let file = html! {
-        @if let Some(file) = task.files.first().filter(|_| task.state.is_none()) {
+        @if let Some(file) = first_file {
             a .underlined href=(file_url(task.id, file)) {
                 @if file.path == path { "Open" } @else { (name(&file.path)) }
             }
@@ -105,7 +110,11 @@ async fn read(session: &Session, tasks: &[Task], path: &str) -> Result<Vec<Rows>
     for group in tasks.chunks(READS_MAX) {
         let mut reads = Vec::new();
         for task in group {
-            let view = views.get(&task.id.job).filter(|_| has_file(task));
+            let view = if has_file(task) {
+                views.get(&task.id.job)
+            } else {
+                None
+            };
             reads.push(first_rows(session, view, path_in_view(task, path)));
         }
         tables.extend(join_all(reads).await);
