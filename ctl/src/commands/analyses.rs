@@ -105,7 +105,8 @@ async fn start(
     args: &FormArgs,
 ) -> Result<u8, CliError> {
     let project = request.project.as_ref().unwrap_or(&analysis.project);
-    let (name, version) = (analysis.full_name(), &analysis.version);
+    let name = analysis.full_name();
+    let version = &analysis.version;
     let heading = format!("{name}, version {version}, runs as you in project {project}");
     session.output.status(&sanitize(&heading));
     for (label, text) in describe_access(&analysis.access) {
@@ -143,7 +144,8 @@ async fn find(session: &Session, name: &str) -> Result<Analysis, CliError> {
 }
 
 fn path(author: &str, name: &str) -> String {
-    let (author, name) = (percent_encode(author), percent_encode(name));
+    let author = percent_encode(author);
+    let name = percent_encode(name);
     format!("/analyses/{author}/{name}")
 }
 

@@ -81,9 +81,12 @@ pub(super) fn own_directories(folder: &Path) -> BTreeSet<PathBuf> {
     let marker = read(MARKER)
         .or_else(|_| read(MIXED_MARKER))
         .unwrap_or(EXISTED.into());
-    let Some(lines) = marker.strip_prefix(EXISTED).filter(|_| folder.is_dir()) else {
+    let Some(lines) = marker.strip_prefix(EXISTED) else {
         return BTreeSet::new();
     };
+    if !folder.is_dir() {
+        return BTreeSet::new();
+    }
     let listed = |sign| {
         BTreeSet::from_iter(
             lines
@@ -91,8 +94,11 @@ pub(super) fn own_directories(folder: &Path) -> BTreeSet<PathBuf> {
                 .filter_map(|line| line.strip_prefix(sign).map(PathBuf::from)),
         )
     };
-    let own = &(&empty_directories(folder) - &listed('-'))
-        | &(&listed('+') & &entries(folder, true).collect());
+    let of_jobs = listed('-');
+    let of_user = listed('+');
+    let mut own = empty_directories(folder);
+    own.retain(|dir| !of_jobs.contains(dir));
+    own.extend(entries(folder, true).filter(|dir| of_user.contains(dir)));
     own.iter()
         .flat_map(|dir| dir.ancestors())
         .chain([Path::new("")])

@@ -87,7 +87,8 @@ fn describe(run: &Run) -> String {
         describe_run(run)
     )];
     for step in &run.steps {
-        let (name, job) = (&step.name, step.job);
+        let name = &step.name;
+        let job = step.job;
         lines.push(format!("  {name} (job {job}): {}", describe_step(step)));
         lines.extend(step.task.iter().filter_map(explanation));
     }
@@ -135,6 +136,7 @@ fn remedy(run: &Run) -> String {
 
 fn explanation(task: &RunTask) -> Option<String> {
     let line = task.last_line.as_ref().map(|line| format!(": {line}"));
-    let (id, cause) = (&task.id, task.cause.as_ref()?);
+    let id = &task.id;
+    let cause = task.cause.as_ref()?;
     Some(format!("    {id} {cause}{}", line.unwrap_or_default()))
 }

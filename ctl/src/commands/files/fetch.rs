@@ -381,9 +381,13 @@ fn find_partial(to: &Path) -> Option<Part> {
             .strip_suffix(".part")
             .filter(|tag| tag.len() >= TAG_DIGITS_MIN);
         let tag = rest.strip_suffix(partial::SUFFIX).or(of_earlier)?;
-        let plain = !tag.is_empty() && tag.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let is_hex = !tag.is_empty() && tag.bytes().all(|byte| byte.is_ascii_hexdigit());
         let metadata = entry.metadata().ok()?;
-        (plain && metadata.is_file() && metadata.len() > 0).then(|| Part {
+        let has_content = metadata.is_file() && metadata.len() > 0;
+        if !is_hex || !has_content {
+            return None;
+        }
+        Some(Part {
             path: entry.path(),
             tag: tag.into(),
             is_unverified: true,

@@ -170,7 +170,8 @@ impl Wanted {
             return None;
         }
         if self.indices.len() > LISTED_INDICES_MAX {
-            let (first, last) = (self.indices.first()?, self.indices.last()?);
+            let first = self.indices.first()?;
+            let last = self.indices.last()?;
             return Some(format!("{first}-{last}"));
         }
         Some(Vec::from_iter(self.indices.iter().map(u32::to_string)).join(","))
@@ -215,9 +216,12 @@ fn expand(columns: &[String], names: &[String]) -> Vec<String> {
     let mut expanded = Vec::new();
     for column in columns {
         let name = column.trim_start_matches('+');
-        let Some(prefix) = name.strip_suffix('*').filter(|_| fields::is_field(name)) else {
-            expanded.push(column.clone());
-            continue;
+        let prefix = match name.strip_suffix('*') {
+            Some(prefix) if fields::is_field(name) => prefix,
+            Some(_) | None => {
+                expanded.push(column.clone());
+                continue;
+            }
         };
         let sign = if column.starts_with('+') { "+" } else { "" };
         let matching = names.iter().filter(|name| name.starts_with(prefix));

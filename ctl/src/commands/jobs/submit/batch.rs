@@ -102,8 +102,10 @@ pub(in crate::commands::jobs) fn with_scripts(
     args: &JobArgs,
     described: Vec<JobRequest>,
 ) -> Result<BatchSubmitRequest, CliError> {
-    let (directives, environment) = (!args.no_directives, &session.environment);
-    let (mut jobs, mut warnings) = (Vec::new(), Vec::new());
+    let directives = !args.no_directives;
+    let environment = &session.environment;
+    let mut jobs = Vec::new();
+    let mut warnings = Vec::new();
     let mut scripts = Scripts::default();
     let mut files = BTreeMap::<_, Vec<usize>>::new();
     for (index, mut job) in described.into_iter().enumerate() {
@@ -225,18 +227,23 @@ fn print_submitted(session: &Session, submitted: &BatchSubmitResponse) -> Result
     for warning in &submitted.warnings {
         crate::output::warn_once(warning);
     }
-    let (output, first) = (&session.output, submitted.first);
+    let output = &session.output;
+    let first = submitted.first;
     let last = last_id(submitted);
     if (output.quiet || output.format == Format::Name) && !output.is_document() {
         return (first..=last).try_for_each(|id| output.stdout(&format!("{id}\n")));
     }
-    let (jobs, was) = match first == last {
-        true => (format!("job {first}"), "was"),
-        false => (format!("jobs {first}-{last}"), "were"),
+    let (jobs, was) = if first == last {
+        (format!("job {first}"), "was")
+    } else {
+        (format!("jobs {first}-{last}"), "were")
     };
-    output.print_one(submitted, |_| match submitted.replayed {
-        true => format!("{jobs} {was} already submitted with this key\n"),
-        false => format!("{jobs} submitted\n"),
+    output.print_one(submitted, |_| {
+        if submitted.replayed {
+            format!("{jobs} {was} already submitted with this key\n")
+        } else {
+            format!("{jobs} submitted\n")
+        }
     })
 }
 

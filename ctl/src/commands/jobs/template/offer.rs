@@ -45,7 +45,8 @@ pub(super) async fn offer(
         sent.insert(paths, job.uploads.clone());
         step.request = job;
     }
-    let (author, name) = (percent_encode(&me.user.name), percent_encode(name));
+    let author = percent_encode(&me.user.name);
+    let name = percent_encode(name);
     let request = Request::new(Method::PUT, format!("/analyses/{author}/{name}"));
     let saved: Analysis = client.request_json(&request.body(&analysis)?).await?;
     session.output.print_one(&saved, |_| {
