@@ -148,12 +148,16 @@ impl Known {
         &self,
         work: impl FnOnce(&Known) -> T + Send + 'static,
     ) -> Option<T> {
-        let (own, access) = (self.clone(), self.access.clone().lock_owned());
+        let own = self.clone();
+        let access = self.access.clone().lock_owned();
         let done = async {
             let access = access.await;
-            spawn_blocking(move || (work(&own), drop(access)).0)
-                .await
-                .ok()
+            let task = spawn_blocking(move || {
+                let result = work(&own);
+                drop(access);
+                result
+            });
+            task.await.ok()
         };
         timeout(LOOK_TIMEOUT, done).await.ok()?
     }

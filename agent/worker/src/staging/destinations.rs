@@ -94,12 +94,13 @@ impl Transfer {
             .err()?;
         // An account that may only write is denied this request.
         let code = failure.s3_code?;
-        ["NoSuchBucket", "InvalidAccessKeyId"]
-            .contains(&&*code)
-            .then(|| Obstacle {
-                cause: failure.message,
-                is_certain: self.assignment.spec.network == Some(Network::None),
-            })
+        if !["NoSuchBucket", "InvalidAccessKeyId"].contains(&&*code) {
+            return None;
+        }
+        Some(Obstacle {
+            cause: failure.message,
+            is_certain: self.assignment.spec.network == Some(Network::None),
+        })
     }
 }
 

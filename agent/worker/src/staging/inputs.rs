@@ -62,7 +62,8 @@ impl Transfer {
         http: &mut Http<'_>,
         options: &mut CopyOptions<'_>,
     ) -> Result<(), TransferError> {
-        let (work, to) = (self.work()?, Path::new(&input.path));
+        let work = self.work()?;
+        let to = Path::new(&input.path);
         if let Some(content) = &input.content {
             let written = work.copy_stream(content.as_bytes(), None, to, options);
             return written.map_err(describe);
@@ -105,7 +106,9 @@ impl Transfer {
         http: &mut Http<'_>,
         options: &mut CopyOptions<'_>,
     ) -> Result<(), TransferError> {
-        let (bucket, mut token, mut is_empty) = (Bucket::of(prefix, secrets)?, None, true);
+        let bucket = Bucket::of(prefix, secrets)?;
+        let mut token = None;
+        let mut is_empty = true;
         let mut last_keys = BTreeSet::new();
         for _ in 0..LISTING_PAGES_MAX {
             let (keys, next) = bucket.list(http, prefix.key, token)?;

@@ -30,7 +30,8 @@ pub(super) type Part = ResultPart<Chunk>;
 /// As a reader, it yields the archive.
 pub(super) struct Response<'a> {
     transfer: &'a AttemptUploads,
-    parts: (mpsc::Sender<()>, duplex::Receiver<Part>),
+    _sender: mpsc::Sender<()>,
+    receiver: duplex::Receiver<Part>,
     current: Bytes,
     /// The part that has followed the data.
     pub(super) end: Option<Part>,
@@ -81,11 +82,12 @@ pub(super) fn request(
 impl<'a> Response<'a> {
     fn new(
         transfer: &'a AttemptUploads,
-        parts: (mpsc::Sender<()>, duplex::Receiver<Part>),
+        (sender, receiver): (mpsc::Sender<()>, duplex::Receiver<Part>),
     ) -> Response<'a> {
         Response {
             transfer,
-            parts,
+            _sender: sender,
+            receiver,
             current: Bytes::new(),
             end: None,
             taken: Taken::default(),
@@ -99,7 +101,7 @@ impl<'a> Response<'a> {
     }
 
     fn next_part(&mut self) -> io::Result<Part> {
-        let part = self.transfer.block_on(self.parts.1.receive())?;
+        let part = self.transfer.block_on(self.receiver.receive())?;
         Ok(part.unwrap_or(Part::Busy))
     }
 }
