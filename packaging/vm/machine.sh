@@ -8,6 +8,7 @@
 #   packaging/vm/machine.sh run NAME CMD…   run a command there as root; without CMD, a shell
 #   packaging/vm/machine.sh tty NAME CMD…   the same in a terminal
 #   packaging/vm/machine.sh reboot NAME     reboot it cleanly and wait until it is up
+#   packaging/vm/machine.sh soft_reboot NAME  the same, but keep the kernel (Debian 13)
 #   packaging/vm/machine.sh reset NAME      reboot it as after a power failure
 #   packaging/vm/machine.sh stop NAME       switch it off and discard its disk
 #   packaging/vm/machine.sh list            print the names of the running machines
@@ -138,7 +139,7 @@ is_alive() { [ -s "$DIR/pid" ] && kill -0 "$(<"$DIR/pid")" 2>/dev/null; }
 # Waits until the VM is up and its boot id is not $1.
 wait_for_boot() {
     local old_boot_id=$1 boot_id deadline=$((SECONDS + BOOT_SECONDS))
-    until boot_id=$(run_ssh -n cat /proc/sys/kernel/random/boot_id 2>/dev/null) &&
+    until boot_id=$(print_boot 2>/dev/null) &&
         [ "$boot_id" != "$old_boot_id" ]; do
         disconnect
         if ! is_alive || [ "$SECONDS" -ge "$deadline" ]; then
@@ -148,6 +149,11 @@ wait_for_boot() {
         sleep 1
     done
     run_ssh -n 'systemctl is-system-running --wait >/dev/null || true'
+}
+
+# Prints a text that changes with each reboot, also with a soft one.
+print_boot() {
+    run_ssh -n 'cat /proc/sys/kernel/random/boot_id && systemctl show -P SoftRebootsCount'
 }
 
 # Prints /etc/hosts. The machine's own name has a loopback address, as Debian's installer sets it.
@@ -182,13 +188,14 @@ copy() {
 # Runs command $1 in the VM after the ssh connection is closed, and waits for the reboot it causes.
 restart_with() {
     local old_boot_id
-    old_boot_id=$(run_ssh -n cat /proc/sys/kernel/random/boot_id)
+    old_boot_id=$(print_boot)
     run_ssh -n "(sleep 2; $1) >/dev/null 2>&1 </dev/null &"
     disconnect
     wait_for_boot "$old_boot_id"
 }
 
 reboot() { restart_with 'systemctl reboot'; }
+soft_reboot() { restart_with 'systemctl soft-reboot'; }
 reset() { restart_with 'echo b >/proc/sysrq-trigger'; }
 
 stop() {
@@ -227,8 +234,8 @@ destroy() {
 
 case ${1:-} in
     create | list | ssh_config | destroy) "$@" ;;
-    start | copy | stop | reboot | reset) select_machine "${2:-}"; "$1" "${@:3}" ;;
+    start | copy | stop | reboot | soft_reboot | reset) select_machine "${2:-}"; "$1" "${@:3}" ;;
     run) select_machine "${2:-}"; run_ssh "${@:3}" ;;
     tty) select_machine "${2:-}"; run_ssh -tt "${@:3}" ;;
-    *) fail "usage: machine.sh create|start|copy|run|tty|reboot|reset|stop|list|destroy" ;;
+    *) fail "usage: machine.sh create|start|copy|run|tty|reboot|soft_reboot|reset|stop|list|destroy" ;;
 esac

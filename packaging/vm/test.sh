@@ -4,6 +4,7 @@
 #   packaging/vm/test.sh [STAGE…]      default: all stages, in this order
 #
 #   node              one node: limits, usage, restarts, reboot, power failure (checks.sh)
+#   soft-reboot       jobs that a soft reboot of Debian 13 interrupts (checks.sh)
 #   nfs               a study with its results on an NFS server with root_squash (nfs.sh)
 #   hosts             the playbook on hosts with a firewall, XFS, a proxy and autofs (hosts.sh)
 #   lab               the playbook on Debian 12 and 13, and "Everyday work" as a user (lab.sh)
@@ -19,7 +20,7 @@
 #   restore           destroy all heads, and restore a backup on a new machine
 #   remove            remove and purge the packages (install.sh)
 #
-# The first six start fresh machines. The others continue on the cluster of an earlier stage.
+# The first seven start fresh machines. The others continue on the cluster of an earlier stage.
 #
 #   KEEP=yes           leaves the machines running, for machine.sh or for a call with further stages
 #   PREVIOUS           the commit from which to upgrade; default: the last release
@@ -30,8 +31,10 @@ shopt -s inherit_errexit
 cd "$(dirname "$0")/../.."
 source packaging/env.sh
 
-ALL_STAGES='node nfs hosts lab install install-previous upgrade certificates storage head-only
-    backup replace recover restore remove'
+ALL_STAGES='node soft-reboot nfs hosts lab install install-previous upgrade certificates storage
+    head-only backup replace recover restore remove'
+# The pattern of the stages that start fresh machines.
+FRESH_STAGES='@(node|soft-reboot|nfs|hosts|lab|install|install-previous)'
 MACHINE=packaging/vm/machine.sh
 PACKAGES=$GODOCKER_CACHE/vm/packages
 # What later stages need to know about the cluster, a transcript of the examples, and journals.
@@ -99,6 +102,19 @@ stage_node() {
     check_node postreboot
 }
 
+stage_soft_reboot() {
+    local runtime
+    "$MACHINE" create node1
+    SUITE=trixie start_machines node1
+    download_packages current node1
+    check_node install
+    for runtime in docker process; do
+        check_node prereboot "$runtime"
+        "$MACHINE" soft_reboot node1
+        check_node postreboot
+    done
+}
+
 stage_nfs() {
     local runtime
     "$MACHINE" create node1
@@ -127,7 +143,8 @@ for stage in "${stages[@]}"; do
     declare -F "stage_${stage//-/_}" >/dev/null ||
         fail "unknown stage $stage: use some of $(xargs <<<"$ALL_STAGES")"
 done
-if [[ ${stages[0]} != @(node|nfs|hosts|lab|install|install-previous) && -z $("$MACHINE" list) ]]; then
+# shellcheck disable=SC2053 # a pattern
+if [[ ${stages[0]} != $FRESH_STAGES && -z $("$MACHINE" list) ]]; then
     fail "stage ${stages[0]} needs a cluster: put the stage install before it"
 fi
 
@@ -136,7 +153,8 @@ packaging/setup.sh vm
 build_packages . current
 [[ " ${stages[*]} " != *' install-previous '* ]] || (build_previous_packages)
 
-[[ ${stages[0]} != @(node|nfs|hosts|lab|install|install-previous) ]] || rm -rf "$STATE"
+# shellcheck disable=SC2053 # a pattern
+[[ ${stages[0]} != $FRESH_STAGES ]] || rm -rf "$STATE"
 mkdir -p "$STATE"
 touch "$STATE"/{ca,examples-run}
 trap clean_up EXIT

@@ -3,6 +3,7 @@
 use std::fs::{File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::sync::LazyLock;
+use std::time::UNIX_EPOCH;
 
 use agent_core::clock;
 use agent_core::container::{ContainerState, ShimExit, ShimStop};
@@ -16,6 +17,17 @@ use super::{STATUS, Shim, io_error};
 use crate::small_file;
 
 pub(super) static BOOT_ID: LazyLock<u128> = LazyLock::new(clock::boot_id);
+
+/// `godocker-shutdown.service` writes this file when it stops the jobs. The file outlasts only
+/// `systemctl soft-reboot`, which keeps the kernel and therefore the boot ID.
+const SHUTDOWN_MARK: &str = "/run/godocker-shutdown";
+
+/// When the host last shut down with the running kernel. `goagent` stops before that.
+static SOFT_REBOOT: LazyLock<Option<Timestamp>> = LazyLock::new(|| {
+    let written = std::fs::metadata(SHUTDOWN_MARK).ok()?.modified().ok()?;
+    let since_epoch = written.duration_since(UNIX_EPOCH).ok()?;
+    u64::try_from(since_epoch.as_millis()).ok().map(Timestamp)
+});
 
 /// What the status file of an attempt says.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -79,7 +91,7 @@ impl Shim {
         }
         let path = self.path(STATUS);
         match File::open(&path).and_then(|file| read(&file, &self.name)) {
-            Ok(status) => Ok(Some(status)),
+            Ok(status) => Ok(Some(status.after_soft_reboot(*SOFT_REBOOT))),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(io_error(&path, error)),
         }
@@ -233,6 +245,16 @@ impl ShimStatus {
         status
     }
 
+    /// Counts a soft reboot as a restart of the host, if the program had started before it.
+    fn after_soft_reboot(mut self, soft_reboot: Option<Timestamp>) -> ShimStatus {
+        if let (Some(started), Some(shutdown)) = (self.started_at, soft_reboot)
+            && started <= shutdown
+        {
+            self.is_of_current_boot = false;
+        }
+        self
+    }
+
     pub(crate) fn is_launched(&self) -> bool {
         !matches!(self.state, ShimState::NotStarted(_))
     }
@@ -355,6 +377,25 @@ mod tests {
         assert!(is_killed(1, true, 0), "the job has handled the signal");
         assert!(!is_killed(1, false, 143), "the job has ended before");
         assert!(!is_killed(2, true, 143), "the host has not restarted");
+    }
+
+    #[test]
+    fn soft_reboot_is_no_success_of_a_job_that_handles_its_signal() {
+        let is_killed = |soft_reboot: Option<u64>| {
+            let created = Record::Created {
+                boot_id: 2,
+                metadata: Vec::new(),
+            };
+            let started = Record::Started { at: 100 };
+            let records = vec![created, started, Record::Terminated, exited(0, false)];
+            let status = ShimStatus::new(records, false, 2);
+            let status = status.after_soft_reboot(soft_reboot.map(Timestamp));
+            let state = status.container_state(StartInfo::default());
+            matches!(state, ContainerState::Exited { killed_by_engine, .. } if killed_by_engine)
+        };
+        assert!(is_killed(Some(200)), "the soft reboot has stopped the job");
+        assert!(!is_killed(Some(50)), "the job has started afterwards");
+        assert!(!is_killed(None), "the host has not shut down");
     }
 
     #[test]
