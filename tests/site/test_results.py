@@ -270,8 +270,11 @@ def test_guest_gets_no_upload_that_the_job_has_moved_or_touched(study, options):
         assert found == ["result"], path
     assert "patients" not in get("bob", "files/content?path=work/in/smith.lnk")
     assert "written nothing" in get("bob", "files?path=work/in/patients")
-    for name in f"{job}.zip", f"{job}.tar.gz":
+    for name in f"{job}.zip", f"{job}.tar.gz", "/dev/null":
         assert "incomplete" in site.goctl("bob", "files", "archive", job, "--to", name, code=1)
+    plain = study.submit("--wait", "--wrap", "mkdir out; echo 1 > out/result")
+    study.goctl("share", plain, "bob")
+    site.goctl("bob", "files", "archive", plain, "work/out", "--to", "/dev/null")
     assert "MADE-UP" in get("bob", "files/content?path=work/in/result")
     site.goctl("bob", "run", "--results-of", f"{job}:in", "--", "true", code=125)
 

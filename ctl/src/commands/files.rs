@@ -4,6 +4,7 @@ pub mod build;
 pub mod download;
 mod fetch;
 pub mod keep;
+mod left_out;
 pub mod logs;
 mod missing;
 pub mod origin;
@@ -28,6 +29,7 @@ use reqwest::Method;
 use serde_json::json;
 
 use self::download::{Download, Overwrite};
+use self::left_out::StreamCheck;
 use super::jobs::wait::or_interrupt;
 use crate::args::files::{Archive, Files, Get, Listed, Ls, Put, without_dots};
 use crate::client::{Client, Request};
@@ -287,7 +289,7 @@ async fn get_file(session: &Session, job: JobRef, args: &Get) -> Result<(), CliE
     };
     let downloaded = match &target {
         Target::Out | Target::Device(_) => match client.send(&source.request()?).await {
-            Ok(response) => fetch::whole(response, &target)
+            Ok(response) => fetch::whole(response, &target, None)
                 .await
                 .map(fetch::Fetched::of_size),
             Err(error) => Err(error),
@@ -332,42 +334,24 @@ async fn archive(session: &Session, args: Archive) -> Result<(), CliError> {
         format: Some(target.format()?.into()),
     };
     let request = Request::get(format!("/jobs/{job}/files/archive")).query(&query)?;
-    let only_kept = receive_archive(session, &request, &target).await?;
-    Box::pin(warn_of_newer(client, job)).await;
-    let lacks_node = only_kept.is_some();
-    let has_only_kept = only_kept.is_some_and(|value| value == "paths");
     let is_guest = resolve::job(client, job)
         .await
         .is_ok_and(|job| job.is_for_guest());
-    let must_be_whole = is_guest || has_only_kept;
-    let hint = "its file god.left-out says what it lacks";
-    match &target {
-        Target::File(to) if must_be_whole || lacks_node => {
-            if lacks_files(to, target.format()?).unwrap_or(false) {
-                let message = format!("{} is incomplete", to.display());
-                if must_be_whole {
-                    return Err(CliError::failed(message).hint(hint));
-                }
-                print_stderr(&format!("warning: {message}: {hint}"));
-            }
-            Ok(())
-        }
-        _ if is_guest => Err(
-            CliError::failed("the archive of a shared job may lack files")
-                .hint("write it to a file, which goctl checks"),
-        ),
-        _ if has_only_kept => Err(CliError::failed(
-            "without its node, the archive has only the kept paths",
-        )
-        .hint(hint)),
-        _ if lacks_node => {
-            print_stderr(&format!(
-                "warning: the archive has only what is kept: {hint}"
-            ));
-            Ok(())
-        }
-        _ => Ok(()),
+    let received = receive_archive(session, &request, &target, is_guest).await?;
+    Box::pin(warn_of_newer(client, job)).await;
+    if !received.lacks_files {
+        return Ok(());
     }
+    let message = match &target {
+        Target::File(to) => format!("{} is incomplete", to.display()),
+        Target::Out | Target::Device(_) => "the archive is incomplete".to_owned(),
+    };
+    let hint = "its file god.left-out says what it lacks";
+    if is_guest || received.has_only_kept_paths {
+        return Err(CliError::failed(message).hint(hint));
+    }
+    print_stderr(&format!("warning: {message}: {hint}"));
+    Ok(())
 }
 
 /// Downloads an archive to a file or to `-`. In a directory, the file gets this name.
@@ -379,23 +363,38 @@ pub(super) async fn save(
     force: bool,
 ) -> Result<(), CliError> {
     let target = Target::choose(Some(to), name, force)?;
-    receive_archive(session, request, &target).await.map(drop)
+    receive_archive(session, request, &target, false)
+        .await
+        .map(drop)
 }
 
-/// Returns its header [`api_types::header::ONLY_KEPT`].
+/// What is known of a downloaded archive.
+struct ReceivedArchive {
+    /// Checked only if the archive is for a guest, or comes from a kept copy.
+    lacks_files: bool,
+    /// Its node is away, and the job has more results than it has kept.
+    has_only_kept_paths: bool,
+}
+
 async fn receive_archive(
     session: &Session,
     request: &Request,
     target: &Target,
-) -> Result<Option<reqwest::header::HeaderValue>, CliError> {
+    is_guest: bool,
+) -> Result<ReceivedArchive, CliError> {
+    let unchecked = |error| CliError::failed(format!("cannot check the archive: {error}"));
     let mut only_kept = None;
+    let mut stream_check = None;
     let download = async {
         let response = session.client()?.send(request).await?;
         only_kept = response
             .headers()
             .get(api_types::header::ONLY_KEPT)
             .cloned();
-        fetch::whole(response, target).await
+        if (is_guest || only_kept.is_some()) && !matches!(target, Target::File(_)) {
+            stream_check = Some(StreamCheck::start().map_err(unchecked)?);
+        }
+        fetch::whole(response, target, stream_check.as_mut()).await
     };
     let stop = || interrupted("archives cannot be resumed; the partial file was removed");
     let bytes = match target {
@@ -403,31 +402,17 @@ async fn receive_archive(
         Target::Out | Target::Device(_) => download.await?,
     };
     print_size(session, target, bytes);
-    Ok(only_kept)
-}
-
-/// True if an archive ends with the list of what it lacks.
-fn lacks_files(path: &std::path::Path, format: &str) -> std::io::Result<bool> {
-    use std::io::{Read, Seek, SeekFrom};
-    const NAME: &[u8] = b"god.left-out";
-    let mut file = std::fs::File::open(path)?;
-    let tar: Box<dyn Read> = match format {
-        "zip" => {
-            // The last entry of its directory is in these bytes.
-            let mut end = Vec::new();
-            file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(256)))?;
-            file.read_to_end(&mut end)?;
-            return Ok(end.windows(NAME.len()).any(|bytes| bytes == NAME));
+    let lacks_files = match (stream_check, target) {
+        (Some(check), _) => check.finish(),
+        (None, Target::File(to)) if is_guest || only_kept.is_some() => {
+            left_out::is_in_file(to, target.format()?)
         }
-        "tar" => Box::new(file),
-        _ => Box::new(flate2::read::MultiGzDecoder::new(file)),
+        (None, _) => Ok(false),
     };
-    let mut archive = tar::Archive::new(tar);
-    Ok(archive
-        .entries()?
-        .last()
-        .transpose()?
-        .is_some_and(|last| *last.path_bytes() == *NAME))
+    Ok(ReceivedArchive {
+        lacks_files: lacks_files.map_err(unchecked)?,
+        has_only_kept_paths: only_kept.is_some_and(|value| value == "paths"),
+    })
 }
 
 /// The error for an interrupted download.

@@ -18,6 +18,7 @@ use api_types::problem::code;
 use reqwest::{Response, StatusCode};
 use tokio::time::Instant;
 
+use super::left_out::StreamCheck;
 use super::target::Target;
 use crate::checksums::{Hasher, is_same_version, read_if_equal};
 use crate::client::records::RecordStream;
@@ -133,15 +134,20 @@ impl Source<'_> {
     }
 }
 
-/// Downloads a response that is not resumed, and returns the number of bytes.
-pub(super) async fn whole(response: Response, target: &Target) -> Result<u64, CliError> {
+/// Downloads a response that is not resumed, and returns the number of bytes. Unless the target
+/// is a file, `check` gets these bytes too.
+pub(super) async fn whole(
+    response: Response,
+    target: &Target,
+    check: Option<&mut StreamCheck>,
+) -> Result<u64, CliError> {
     match target {
-        Target::Out => copy(response, write_stdout).await,
+        Target::Out => copy(response, check, write_stdout).await,
         Target::Device(to) => {
             let file = OpenOptions::new().write(true).open(to);
             let mut file = file.map_err(|error| failed(to, &error))?;
             let write = |chunk: &[u8]| file.write_all(chunk).map_err(|error| failed(to, &error));
-            copy(response, write).await
+            copy(response, check, write).await
         }
         Target::File(to) => whole_to_file(response, to).await,
     }
@@ -149,6 +155,7 @@ pub(super) async fn whole(response: Response, target: &Target) -> Result<u64, Cl
 
 async fn copy(
     mut response: Response,
+    mut check: Option<&mut StreamCheck>,
     mut write: impl FnMut(&[u8]) -> Result<(), CliError>,
 ) -> Result<u64, CliError> {
     let mut bytes = 0;
@@ -158,6 +165,9 @@ async fn copy(
         .map_err(|error| response_interrupted(&error))?
     {
         write(&chunk)?;
+        if let Some(check) = &mut check {
+            check.add(&chunk);
+        }
         bytes += chunk.len() as u64;
     }
     Ok(bytes)

@@ -1,0 +1,97 @@
+//! Finds out whether an archive ends with `god.left-out`, the list of the files that it lacks.
+
+use std::fs::File;
+use std::io::{self, PipeWriter, Read, Seek, SeekFrom, Write};
+use std::path::Path;
+use std::thread::JoinHandle;
+
+use flate2::read::MultiGzDecoder;
+
+const NAME: &[u8] = b"god.left-out";
+/// The last entry of the directory of a zip file is within this many bytes of its end.
+const ZIP_END_BYTES: u64 = 256;
+
+/// Reads a `.tar.gz` that goes to a pipe or a device, from which it cannot be read back.
+pub(super) struct StreamCheck {
+    writer: PipeWriter,
+    reader: JoinHandle<io::Result<bool>>,
+}
+
+impl StreamCheck {
+    pub(super) fn start() -> io::Result<StreamCheck> {
+        let (pipe, writer) = io::pipe()?;
+        let reader = std::thread::Builder::new().spawn(|| is_in_tar(MultiGzDecoder::new(pipe)))?;
+        Ok(StreamCheck { writer, reader })
+    }
+
+    pub(super) fn add(&mut self, chunk: &[u8]) {
+        // The reader closes the pipe after the last entry, or with an error that `finish` returns.
+        let _ = self.writer.write_all(chunk);
+    }
+
+    /// True if the archive lacks files.
+    pub(super) fn finish(self) -> io::Result<bool> {
+        drop(self.writer);
+        let panicked = |_| io::Error::other("the check has failed");
+        self.reader.join().map_err(panicked)?
+    }
+}
+
+/// True if the archive in a file lacks files.
+pub(super) fn is_in_file(path: &Path, format: &str) -> io::Result<bool> {
+    let mut file = File::open(path)?;
+    match format {
+        "zip" => {
+            let start = file.metadata()?.len().saturating_sub(ZIP_END_BYTES);
+            file.seek(SeekFrom::Start(start))?;
+            let mut end = Vec::new();
+            file.read_to_end(&mut end)?;
+            Ok(end.windows(NAME.len()).any(|bytes| bytes == NAME))
+        }
+        "tar" => is_in_tar(file),
+        _ => is_in_tar(MultiGzDecoder::new(file)),
+    }
+}
+
+fn is_in_tar(tar: impl Read) -> io::Result<bool> {
+    let mut is_last = false;
+    for entry in tar::Archive::new(tar).entries()? {
+        is_last = *entry?.path_bytes() == *NAME;
+    }
+    Ok(is_last)
+}
+
+#[cfg(test)]
+mod tests {
+    use flate2::Compression;
+    use flate2::write::GzEncoder;
+
+    use super::*;
+
+    fn packed(names: &[&str]) -> Vec<u8> {
+        let mut tar = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::none()));
+        // More than a pipe holds.
+        let content = vec![7; 200_000];
+        for name in names {
+            let mut header = tar::Header::new_gnu();
+            header.set_size(content.len() as u64);
+            tar.append_data(&mut header, name, &content[..]).unwrap();
+        }
+        tar.into_inner().unwrap().finish().unwrap()
+    }
+
+    fn lacks_files(archive: &[u8]) -> io::Result<bool> {
+        let mut check = StreamCheck::start()?;
+        archive.chunks(1000).for_each(|chunk| check.add(chunk));
+        check.finish()
+    }
+
+    #[test]
+    fn stream_lacks_files_only_if_it_ends_with_their_list() {
+        let whole = packed(&["work/a", "work/god.left-out"]);
+        assert!(!lacks_files(&whole).unwrap());
+        assert!(lacks_files(&packed(&["work/a", "god.left-out"])).unwrap());
+        assert!(lacks_files(&whole[..100_000]).is_err());
+        assert!(lacks_files(&vec![1; 200_000]).is_err());
+    }
+}
