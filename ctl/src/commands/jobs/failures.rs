@@ -229,7 +229,21 @@ async fn of_array(client: &Client, job: &Job, view: View) -> Vec<Field> {
         .state
         .is_finished()
         .then(|| format!("goctl rerun {resume}{only_failed}{options}{id}"));
-    vec![("failures", table), ("rerun", rerun)]
+    let mut correction = None;
+    if rerun.is_some()
+        && job.lineage.as_ref().is_some_and(|own| own.sheet.is_some())
+        && job
+            .full_request()
+            .is_some_and(|own| !own.columns.is_empty())
+    {
+        let command = format!("goctl rerun --changed {id} --each-row FILE --with-consumers");
+        correction = Some(format!("{command}, after you have edited the sheet"));
+    }
+    vec![
+        ("failures", table),
+        ("rerun", rerun),
+        ("correct", correction),
+    ]
 }
 
 /// True if an array has lost tasks with a node, which may also have had the output of others.

@@ -307,9 +307,9 @@ async fn submit_unplanned(
         successors.insert(consumer.original, submitted.id);
     }
     let others = Vec::from_iter(successors.into_values().filter(|id| *id != submitted.id));
-    if waits && let Some(code) = wait_for_earlier(session, &others, submitted.id).await? {
+    if waits && let Some(failed) = wait_for_earlier(session, &others, submitted.id).await? {
         submit::print_submitted(session, &submitted, None)?;
-        return Ok(code);
+        return Ok(report_failure(session, &failed));
     }
     let code = Box::pin(submit::after_submission(
         session,
@@ -325,25 +325,29 @@ async fn submit_unplanned(
     Ok(code)
 }
 
-/// Returns the exit code of the first job that fails. Its consumers may take an older success.
+/// Returns the first job that fails. Its consumers may take an older success.
 async fn wait_for_earlier(
     session: &Session,
     jobs: &[u64],
     last: u64,
-) -> Result<Option<u8>, CliError> {
+) -> Result<Option<Job>, CliError> {
     for id in jobs {
         let finished = wait::until_finished(session.client()?, (*id).into());
         let finished =
             Box::pin(wait::or_interrupt(finished, || wait::detached(last.into()))).await?;
         if finished.state != JobState::Succeeded {
-            print_stderr(&outcome::describe(&finished));
-            return Ok(Some(outcome::exit_code(
-                &finished,
-                session.environment.cli_error_code(),
-            )));
+            return Ok(Some(finished));
         }
     }
     Ok(None)
+}
+
+/// Prints how a job has failed, and returns the exit code for it.
+fn report_failure(session: &Session, job: &Job) -> u8 {
+    print_stderr(&outcome::describe(job));
+    let hint = format!("  to find the cause: goctl why {}", job.id);
+    session.output.status(&hint);
+    outcome::exit_code(job, session.environment.cli_error_code())
 }
 
 /// `--keep` of a repair holds for all tasks of its results.

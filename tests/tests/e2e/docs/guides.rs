@@ -20,6 +20,7 @@ const IMAGES: &str = "user/images.md";
 const KEEP: &str = "user/keep.md";
 const KEEP_ON: &str = "user/keep-on.md";
 const MULTI_NODE: &str = "user/multi-node.md";
+const TUTORIAL: &str = "tutorial.md";
 
 /// Returns the text of all pages in a directory of the book, in the order of its table of contents.
 fn guide(dir: &str) -> anyhow::Result<String> {
@@ -188,6 +189,16 @@ fn keep_examples_work_as_shown() -> anyhow::Result<()> {
 
 #[test]
 fn keep_on_examples_work_as_shown() -> anyhow::Result<()> {
+    run_page_with_volume(KEEP_ON)
+}
+
+#[test]
+fn tutorial_works_as_shown() -> anyhow::Result<()> {
+    run_page_with_volume(TUTORIAL)
+}
+
+/// Runs a page on a cluster with the writable volume `nas` and a second user, `bob`.
+fn run_page_with_volume(name: &str) -> anyhow::Result<()> {
     let volume = tempfile::tempdir()?;
     std::fs::set_permissions(&volume, Permissions::from_mode(0o777))?;
     let path = format!("--path={}", volume.path().display());
@@ -201,7 +212,8 @@ fn keep_on_examples_work_as_shown() -> anyhow::Result<()> {
         "--mount=/mnt",
         "--rw",
     ])?;
-    run_page(&cluster, KEEP_ON)
+    cluster.goctl(&["admin", "user", "create", "bob"])?;
+    run_page(&cluster, name)
 }
 
 #[test]

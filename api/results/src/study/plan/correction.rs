@@ -54,7 +54,7 @@ impl Planner {
         let root = study.newest(order.job);
         if root != study.step_of(order.job) {
             let note = format!(
-                "job {root} has corrected job {}, so this corrects that",
+                "job {root} is the newest correction of job {}, so job {root} is corrected",
                 order.job
             );
             self.plan.notes.push(note);

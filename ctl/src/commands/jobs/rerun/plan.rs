@@ -7,7 +7,7 @@ use notation::rerun::{self, changes};
 use reqwest::Method;
 use serde_json::json;
 
-use super::{apply_options, apply_script, exact, wait_for_earlier};
+use super::{apply_options, apply_script, exact, report_failure, wait_for_earlier};
 use crate::args::job::{JobArgs, Rerun, Results};
 use crate::client::{Client, Request};
 use crate::commands::files::download;
@@ -232,11 +232,15 @@ async fn print_and_wait(
             .filter(|id| *id != last),
     );
     let waits = args.wait || !args.results.download.is_empty();
-    if waits && let Some(code) = wait_for_earlier(session, &others, last).await? {
+    if waits && let Some(failed) = wait_for_earlier(session, &others, last).await? {
         if let Some(submitted) = &newest {
             submit::print_submitted(session, submitted, None)?;
         }
-        if args.changed && plan.steps.len() > 2 {
+        let code = report_failure(session, &failed);
+        let takes_results = failed
+            .full_request()
+            .is_some_and(|own| !own.results_of.is_empty());
+        if args.changed && plan.steps.len() > 2 && takes_results {
             let hint = "to leave out a consumer that you no longer need, add --without JOB";
             session.output.status(hint);
         }
