@@ -44,7 +44,10 @@ impl Results {
             let records = self.tasks_of_one_array(own).await?;
             found.extend(own.iter().zip(records));
         }
-        Ok(ids.iter().map(|id| found.remove(id).flatten()).collect())
+        Ok(ids
+            .iter()
+            .map(|id| found.get(id).cloned().flatten())
+            .collect())
     }
 
     async fn tasks_of_one_array(
