@@ -45,7 +45,8 @@ pub const FIRST: u8 = 1;
 /// | | repairs and consumers; kept and shared jobs; stored and pinned images |
 /// | 4 | attributes and digests in kept copies; their damage; records that are set aside |
 /// | | results that are passed on, failed or empty; notes for consumers; links as results |
-/// | | checkpoints |
+/// | | checkpoints; results on volumes; columns of a row in paths |
+/// | | analyses and their runs; titles of jobs; free disk space of nodes; slots with one name |
 /// | | corrections and inherited tasks; what consumers have read |
 /// | | who has cancelled tasks of an array |
 pub const NEWEST: u8 = 4;

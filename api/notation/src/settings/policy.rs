@@ -258,7 +258,7 @@ const SOFTWARE: &[Declaration] = &[
         .field(UPLOADS, 2, "Keep unused uploads for")
         .or("7d"),
     option("keep-quota", "keep_quota_bytes", Size)
-        .help("Size of the kept results of each user [initially: 50G]")
+        .help("Size of the kept results, images and checkpoints of each user [initially: 50G]")
         .field(UPLOADS, 3, "Kept results of each user")
         .or("50G"),
     option("default-image", "default_image", Name)

@@ -19,7 +19,7 @@ pub async fn run(session: &Session) -> Result<(), CliError> {
         .await?;
     session.output.list(&list.items, &columns())?;
     session.output.status(&format!(
-        "each user may have {} of kept results and images, and {} of uploads",
+        "each user may have {} of kept results, images and checkpoints, and {} of uploads",
         format::size(list.keep_quota_bytes),
         format::size(list.upload_quota_bytes)
     ));
