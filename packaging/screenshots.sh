@@ -13,7 +13,8 @@ eval "$engine"
 export DOCKER_HOST GODOCKER_BIN_DIR=$CARGO_TARGET_DIR/debug SCREENSHOTS=$GODOCKER_CACHE/screenshots
 packaging/images.sh godocker/busybox:1 godocker/python:3
 tests/web/run.sh screenshots
-grep -rhoP '/screenshots/\K[^)]+' README.md docs/src | while read -r name; do
+PICTURES=$SCREENSHOTS/light tests/web/run.sh analyses --grep=@short
+grep -rhoP '[(/]screenshots/\K[^)]+' README.md docs/src | while read -r name; do
     cp "$SCREENSHOTS/light/$name" docs/src/screenshots/
 done
 echo "screenshots: $SCREENSHOTS"

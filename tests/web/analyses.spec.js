@@ -86,7 +86,7 @@ async function check(page, name) {
   if (!process.env.PICTURES) return;
   for (const width of [375, 1280]) {
     await page.setViewportSize({ width, height: 800 });
-    await page.screenshot({ path: `${process.env.PICTURES}/${name}-${width}.png`, fullPage: true });
+    await page.screenshot({ path: `${process.env.PICTURES}/analysis-${name}-${width}.png`, fullPage: true });
   }
 }
 
