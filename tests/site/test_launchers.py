@@ -89,7 +89,7 @@ def with_mpi(mpi, script):
     if mpi == "debian":
         return script.replace("mpirun", "mpirun.openmpi")
     if mpi == "openmpi":
-        # As docs/src/user/multi-node.md advises for programs that exit at once.
+        # As docs/src/reference/jobs.md advises for programs that exit at once.
         script = f"export PRTE_MCA_odls_base_max_threads=0\n{script}"
     return activate(mpi) + script.replace("-ppn", "-n 2 -ppn")
 
