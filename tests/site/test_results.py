@@ -272,9 +272,10 @@ def test_guest_gets_no_upload_that_the_job_has_moved_or_touched(study, options):
     assert "written nothing" in get("bob", "files?path=work/in/patients")
     for name in f"{job}.zip", f"{job}.tar.gz", "/dev/null":
         assert "incomplete" in site.goctl("bob", "files", "archive", job, "--to", name, code=1)
-    plain = study.submit("--wait", "--wrap", "mkdir out; echo 1 > out/result")
+    plain = study.submit("--wait", "--wrap", "mkdir out; echo 1 > out/god.left-out")
     study.goctl("share", plain, "bob")
-    site.goctl("bob", "files", "archive", plain, "work/out", "--to", "/dev/null")
+    for name in f"{plain}.zip", "/dev/null":
+        site.goctl("bob", "files", "archive", plain, "work/out", "--to", name)
     assert "MADE-UP" in get("bob", "files/content?path=work/in/result")
     site.goctl("bob", "run", "--results-of", f"{job}:in", "--", "true", code=125)
 

@@ -334,10 +334,7 @@ async fn archive(session: &Session, args: Archive) -> Result<(), CliError> {
         format: Some(target.format()?.into()),
     };
     let request = Request::get(format!("/jobs/{job}/files/archive")).query(&query)?;
-    let is_guest = resolve::job(client, job)
-        .await
-        .is_ok_and(|job| job.is_for_guest());
-    let received = receive_archive(session, &request, &target, is_guest).await?;
+    let received = receive_archive(session, &request, &target, Some(job)).await?;
     Box::pin(warn_of_newer(client, job)).await;
     if !received.lacks_files {
         return Ok(());
@@ -347,7 +344,7 @@ async fn archive(session: &Session, args: Archive) -> Result<(), CliError> {
         Target::Out | Target::Device(_) => "the archive is incomplete".to_owned(),
     };
     let hint = "its file god.left-out says what it lacks";
-    if is_guest || received.has_only_kept_paths {
+    if received.is_for_guest || received.has_only_kept_paths {
         return Err(CliError::failed(message).hint(hint));
     }
     print_stderr(&format!("warning: {message}: {hint}"));
@@ -363,7 +360,7 @@ pub(super) async fn save(
     force: bool,
 ) -> Result<(), CliError> {
     let target = Target::choose(Some(to), name, force)?;
-    receive_archive(session, request, &target, false)
+    receive_archive(session, request, &target, None)
         .await
         .map(drop)
 }
@@ -374,19 +371,26 @@ struct ReceivedArchive {
     lacks_files: bool,
     /// Its node is away, and the job has more results than it has kept.
     has_only_kept_paths: bool,
+    is_for_guest: bool,
 }
 
+/// `job` is the job whose files the archive holds, if the caller may be its guest.
 async fn receive_archive(
     session: &Session,
     request: &Request,
     target: &Target,
-    is_guest: bool,
+    job: Option<JobRef>,
 ) -> Result<ReceivedArchive, CliError> {
     let unchecked = |error| CliError::failed(format!("cannot check the archive: {error}"));
     let mut only_kept = None;
+    let mut is_guest = false;
     let mut stream_check = None;
     let download = async {
-        let response = session.client()?.send(request).await?;
+        let client = session.client()?;
+        let response = client.send(request).await?;
+        if let Some(job) = job {
+            is_guest = resolve::job(client, job).await?.is_for_guest();
+        }
         only_kept = response
             .headers()
             .get(api_types::header::ONLY_KEPT)
@@ -412,6 +416,7 @@ async fn receive_archive(
     Ok(ReceivedArchive {
         lacks_files: lacks_files.map_err(unchecked)?,
         has_only_kept_paths: only_kept.is_some_and(|value| value == "paths"),
+        is_for_guest: is_guest,
     })
 }
 

@@ -8,8 +8,12 @@ use std::thread::JoinHandle;
 use flate2::read::MultiGzDecoder;
 
 const NAME: &[u8] = b"god.left-out";
-/// The last entry of the directory of a zip file is within this many bytes of its end.
+/// The entry with that name is within this many bytes of the end of a zip file.
 const ZIP_END_BYTES: u64 = 256;
+/// Begins an entry of the directory of a zip file. The offsets count from it.
+const ZIP_ENTRY: &[u8] = b"PK\x01\x02";
+const ZIP_NAME_LENGTH_OFFSET: usize = 28;
+const ZIP_NAME_OFFSET: usize = 46;
 
 /// Reads a `.tar.gz` that goes to a pipe or a device, from which it cannot be read back.
 pub(super) struct StreamCheck {
@@ -46,11 +50,22 @@ pub(super) fn is_in_file(path: &Path, format: &str) -> io::Result<bool> {
             file.seek(SeekFrom::Start(start))?;
             let mut end = Vec::new();
             file.read_to_end(&mut end)?;
-            Ok(end.windows(NAME.len()).any(|bytes| bytes == NAME))
+            Ok(last_name_in_zip(&end) == Some(NAME))
         }
         "tar" => is_in_tar(file),
         _ => is_in_tar(MultiGzDecoder::new(file)),
     }
+}
+
+/// The name of the last entry that begins in these final bytes of a zip file.
+fn last_name_in_zip(end: &[u8]) -> Option<&[u8]> {
+    let start = end
+        .windows(ZIP_ENTRY.len())
+        .rposition(|bytes| bytes == ZIP_ENTRY)?;
+    let entry = &end[start..];
+    let length = entry.get(ZIP_NAME_LENGTH_OFFSET..)?.first_chunk()?;
+    let length = usize::from(u16::from_le_bytes(*length));
+    entry.get(ZIP_NAME_OFFSET..ZIP_NAME_OFFSET + length)
 }
 
 fn is_in_tar(tar: impl Read) -> io::Result<bool> {
