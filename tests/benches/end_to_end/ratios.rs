@@ -22,7 +22,8 @@ pub(crate) fn limit(metric: &str) -> Option<Limit> {
         "submit_single_to_etcd" => AtLeast(0.46),
         "docker_rate_ratio" => AtLeast(4.2),
 
-        "study_300_to_xargs" | "study_3000_to_xargs" => AtLeast(0.68),
+        "study_300_to_xargs" => AtLeast(0.85),
+        "study_3000_to_xargs" => AtLeast(0.68),
         "study_300_disk_to_folder" => AtMost(3.5),
         "study_3000_disk_to_folder" => AtMost(1.6),
         "separate_jobs_to_xargs" => AtLeast(0.5),
@@ -33,7 +34,7 @@ pub(crate) fn limit(metric: &str) -> Option<Limit> {
 
         "process_tasks_to_xargs" => AtLeast(0.28),
         "docker_tasks_to_xargs" => AtLeast(0.24),
-        "process_tasks_to_hyperqueue" => AtLeast(0.8),
+        "process_tasks_to_hyperqueue" => AtLeast(1.0),
         "process_tasks_time_tenfold" => LINEAR_GROWTH,
         "process_tasks_memory_tenfold" => NO_GROWTH,
 
