@@ -297,7 +297,7 @@ def test_what_stays_uncorrected_is_named(study):
     (study.folder / "data").write_text("22")
     (study.folder / "a.sh").write_text("sort data > n")
     changes = ["--upload", "data", "-e", "Q=2", "--with-consumers", "--dry-run"]
-    said = study.goctl("rerun", "--changed", first, *changes).stderr
+    said = study.goctl("rerun", "--changed", first, *changes, "--without", rerun).stderr
     for text in (f"job {rerun} is a later", "a.sh has changed", "earlier Q", "the rows of job"):
         assert text in said
 
@@ -442,3 +442,25 @@ def test_script_is_named_if_its_results_are_inherited_or_its_folder_is_another(s
     assert f'job {last} "one" keeps its own copy of one.sh, which the cluster cannot' in said
     (other.folder / "one.sh").unlink()
     assert "edits of one.sh do not count" in other.goctl("rerun", "--changed", last).stderr
+
+
+def test_correction_does_not_return_to_the_results_before_a_rerun(study):
+    script = study.folder / "count.sh"
+    script.write_text('mkdir call; echo "old $n" > call/n')
+    first = finish(study, study.submit(*study.sheet("a,1"), "count.sh"))
+    step(study, "merge", MERGE, "--results-of", f"{first}:call")
+    script.write_text('mkdir call; echo "new $n" > call/n')
+    said = correct(study, first, "a,1", "count.sh", code=9).stderr
+    assert "no task would run with the new script" in said
+    whole = study.goctl("rerun", "-q", "--wait", "--with-consumers", first, "count.sh")
+    rerun = whole.stdout.split()[0]
+
+    def values(job, *options):
+        merge = correct(study, job, "a,1 b,2", "-q", "--wait", *options).stdout.split()[-1]
+        return [line.split(":")[-1] for line in table(study, merge).splitlines()]
+
+    assert f"name job {rerun} in place" in correct(study, first, "a,1 b,2", code=9).stderr
+    assert values(first, "--without", rerun) == ["old 1", "old 2"]
+    assert values(first) == ["old 1", "old 2"]
+    assert values(rerun) == ["new 1", "new 2"]
+    correct(study, first, "a,1 b,2", code=9)

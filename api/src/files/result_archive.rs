@@ -297,8 +297,8 @@ async fn require_success(reader: &mut TaskReader<'_>, job: JobId) -> Result<(), 
     }
     let hint = format!(
         "use goctl rerun --failed --with-consumers {job}, or --allow-missing-results to do without \
-         these files, or --allow-failed-results to take them as they are; if job {job} has itself \
-         lacked results, rerun the job that has failed first"
+         these files, or --allow-failed-results to take them as they are; if job {job} has failed \
+         to fetch an input, goctl why {job} names the earlier job that you must repair instead"
     );
     Err(Error::new(
         Code::Conflict,

@@ -230,14 +230,17 @@ async fn of_array(client: &Client, job: &Job, view: View) -> Vec<Field> {
         .is_finished()
         .then(|| format!("goctl rerun {resume}{only_failed}{options}{id}"));
     let mut correction = None;
+    // A task that has reached a limit needs the options of the rerun, not another row.
     if rerun.is_some()
+        && options.is_empty()
+        && resume.is_empty()
         && job.lineage.as_ref().is_some_and(|own| own.sheet.is_some())
         && job
             .full_request()
             .is_some_and(|own| !own.columns.is_empty())
     {
         let command = format!("goctl rerun --changed {id} --each-row FILE --with-consumers");
-        correction = Some(format!("{command}, after you have edited the sheet"));
+        correction = Some(format!("{command} [EDITED_SCRIPT]"));
     }
     vec![
         ("failures", table),

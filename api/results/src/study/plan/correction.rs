@@ -54,7 +54,7 @@ impl Planner {
         let root = study.newest(order.job);
         if root != study.step_of(order.job) {
             let note = format!(
-                "job {root} is the newest correction of job {}, so job {root} is corrected",
+                "continuing from job {root}, the newest correction of job {}",
                 order.job
             );
             self.plan.notes.push(note);
@@ -75,6 +75,7 @@ impl Planner {
             repeats_changed: false,
         };
         let draft = self.correct_step(study, root, &edit, true)?;
+        require_task_for_script(study.known(root)?, &draft)?;
         self.warn_of_later_runs(study, root);
         if !edit.added_uploads.is_empty() {
             self.warn(
@@ -289,8 +290,7 @@ impl Planner {
             if !what.is_empty() {
                 self.warn(format!(
                     "{title}: the results for {names} stay those of the {what} of job {}; if the \
-                     difference affects them, use goctl rerun JOB_TASK --with-consumers with these \
-                     tasks of the new job, or with all of it",
+                     difference affects them, repeat the new job with goctl rerun --with-consumers",
                     job.id
                 ));
             }
@@ -338,6 +338,28 @@ impl Planner {
             }
         }
     }
+}
+
+/// Fails if the user has given an array another script, with which no task would run.
+fn require_task_for_script(job: &StudyJob, draft: &Draft<'_>) -> Result<(), Refusal> {
+    let has_new_script = draft
+        .variants
+        .iter()
+        .any(|own| own.job.id == job.id && own.options.script != job.options.script);
+    let runs = |task: &NewTask| matches!(task.fate, Fate::Run(_));
+    if !has_new_script || draft.tasks.iter().any(runs) {
+        return Ok(());
+    }
+    Err(Refusal::new(
+        format!(
+            "no row of job {} has failed or changed, so no task would run with the new script",
+            job.id
+        ),
+        format!(
+            "to run all rows with it, use goctl rerun --with-consumers {} SCRIPT",
+            job.id
+        ),
+    ))
 }
 
 /// If the new list of uploads only extends the old one, removes it from `changes` and returns the

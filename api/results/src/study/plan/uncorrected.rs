@@ -13,15 +13,10 @@ use crate::study::{Study, StudyJob};
 impl Planner {
     /// Names the later runs of the study from which a correction of this step inherits nothing.
     pub(super) fn warn_of_later_runs(&mut self, study: &Study, step: JobId) {
-        let family = study.relatives.get(&study.family(step));
-        if let Some(rerun) = family.and_then(|own| study.job(own.rerun_by?))
-            && rerun.is_own
-            && study.newest(rerun.id) != step
-        {
+        if let Some(rerun) = study.separate_rerun(step) {
             self.warn(format!(
-                "job {0} is a later rerun of this study, whose changes and results do not count \
-                 here; to correct that one, use goctl rerun --changed {0}",
-                rerun.id
+                "job {rerun} is a later rerun of this study, whose changes and results do not \
+                 count here; to correct that one, use goctl rerun --changed {rerun}"
             ));
         }
         if let Some(earlier) = study.relatives.get(&step).and_then(|own| own.corrects)

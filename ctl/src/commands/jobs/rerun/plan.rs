@@ -240,7 +240,8 @@ async fn print_and_wait(
         let takes_results = failed
             .full_request()
             .is_some_and(|own| !own.results_of.is_empty());
-        if args.changed && plan.steps.len() > 2 && takes_results {
+        let is_consumer = takes_results && others.first() != Some(&failed.id);
+        if args.changed && plan.steps.len() > 2 && is_consumer {
             let hint = "to leave out a consumer that you no longer need, add --without JOB";
             session.output.status(hint);
         }
