@@ -8,6 +8,7 @@ import random
 import signal
 import subprocess
 import time
+import zipfile
 
 import pytest
 
@@ -274,8 +275,8 @@ def test_guest_gets_no_upload_that_the_job_has_moved_or_touched(study, options):
         assert "incomplete" in site.goctl("bob", "files", "archive", job, "--to", name, code=1)
     plain = study.submit("--wait", "--wrap", "mkdir out; echo 1 > out/god.left-out")
     study.goctl("share", plain, "bob")
-    for name in f"{plain}.zip", "/dev/null":
-        site.goctl("bob", "files", "archive", plain, "work/out", "--to", name)
+    for name in f"{plain}.zip", f"{plain}.tar", "/dev/null":
+        site.goctl("bob", "files", "archive", plain, "--to", name)
     assert "MADE-UP" in get("bob", "files/content?path=work/in/result")
     site.goctl("bob", "run", "--results-of", f"{job}:in", "--", "true", code=125)
 
@@ -574,3 +575,18 @@ def test_folder_equals_a_model_after_each_step(study, seed, clients):
         print(step, model.rows)
         getattr(model, step)()
         model.check()
+
+
+def test_owner_is_warned_of_an_archive_that_lacks_a_file(study):
+    job = study.submit("--wait", "--wrap", "echo mine > god.left-out; ln -s god.left-out link")
+    said = study.goctl("files", "archive", job, "work", "--to", "a.zip").stderr
+    assert "warning: a.zip is incomplete" in said
+    with zipfile.ZipFile(study.folder / "a.zip") as archive:
+        assert archive.read("god.left-out") == b"mine\n"
+        assert b"link: a symbolic link" in archive.read("god.left-out~")
+    assert "warning" not in study.goctl("files", "archive", job, "--to", "a.tar").stderr
+    job = study.submit("--wait", "--wrap", "mkfifo pipe")
+    for name in "b.tar", "b.tar.gz", "/dev/null":
+        assert "is incomplete" in study.goctl("files", "archive", job, "--to", name).stderr
+    job = study.submit("--wait", "--wrap", "echo 1 > result")
+    assert "warning" not in study.goctl("files", "archive", job, "--to", "c.zip").stderr

@@ -11,6 +11,7 @@ pub use left_out::{LEFT_OUT_LINES_MAX, LEFT_OUT_NAME, SkipReason, left_out_text}
 /// Content is passed on in blocks of this size, because a compressor gives other bytes for other
 /// blocks. So a node and a head make the same archive.
 const BLOCK_BYTES: usize = 8 << 10;
+const LEFT_OUT_NAME_BYTES_MAX: usize = 32;
 
 /// Begins the name of the group in a tar header if the nanoseconds of its time follow. Unlike a
 /// PAX header, this adds no bytes to an archive (ADR 59).
@@ -105,13 +106,17 @@ impl<W: Write> Packer<W> {
                 ..Metadata::default()
             };
             let kind = Kind::File(left_out.len() as u64);
-            // In a zip archive, a user's file of this name takes precedence.
-            if self
-                .begin(LEFT_OUT_NAME.as_bytes(), kind, metadata)?
-                .is_ok()
-            {
-                self.write_all(left_out.as_bytes())?;
+            // A zip archive refuses the name of a user's file.
+            let mut name = LEFT_OUT_NAME.to_owned();
+            while self.begin(name.as_bytes(), kind, metadata)?.is_err() {
+                name.push('~');
+                if name.len() > LEFT_OUT_NAME_BYTES_MAX {
+                    return Err(io::Error::other(
+                        "no name is free for the list of missing files",
+                    ));
+                }
             }
+            self.write_all(left_out.as_bytes())?;
         }
         self.flush()?;
         match self.writer {

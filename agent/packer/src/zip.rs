@@ -11,6 +11,8 @@ use crate::{Kind, Metadata, SkipReason};
 
 /// Files from this size on use zip64. Below it, deflate cannot produce more than 4 GiB.
 const LARGE_BYTES: u64 = 3 << 30;
+/// The links that every job directory has, with their targets. An archive is complete without them.
+const LOG_LINKS: [(&[u8], &[u8]); 2] = [(b"god.log", b"stdout.log"), (b"god.err", b"stderr.log")];
 
 pub(crate) struct Zip<W: Write>(ZipWriter<StreamWriter<W>>);
 
@@ -28,6 +30,7 @@ impl<W: Write> Zip<W> {
         map_duplicate(match kind {
             Kind::File(size) => self.0.start_file(portable(name), options(metadata, size)?),
             Kind::Directory => self.0.add_directory(portable(name), options(metadata, 0)?),
+            Kind::Link(target) if LOG_LINKS.contains(&(name, target)) => Ok(()),
             Kind::Link(_) => return Ok(Err(SkipReason::Link)),
         })
     }

@@ -26,6 +26,7 @@ use api_types::files::{
 use api_types::jobs::{JobRef, JobState};
 use api_types::problem::code;
 use reqwest::Method;
+use reqwest::header::HeaderValue;
 use serde_json::json;
 
 use self::download::{Download, Overwrite};
@@ -334,21 +335,39 @@ async fn archive(session: &Session, args: Archive) -> Result<(), CliError> {
         format: Some(target.format()?.into()),
     };
     let request = Request::get(format!("/jobs/{job}/files/archive")).query(&query)?;
-    let received = receive_archive(session, &request, &target, Some(job)).await?;
+    let mut stream_check = None;
+    if !matches!(target, Target::File(_)) {
+        stream_check = Some(StreamCheck::start().map_err(unchecked)?);
+    }
+    let only_kept = receive_archive(session, &request, &target, stream_check.as_mut()).await?;
     Box::pin(warn_of_newer(client, job)).await;
-    if !received.lacks_files {
+    let lacks_files = match (stream_check, &target) {
+        (Some(check), _) => check.finish(),
+        (None, Target::File(to)) => left_out::is_in_file(to, target.format()?),
+        (None, _) => Ok(false),
+    };
+    if matches!(lacks_files, Ok(false)) {
         return Ok(());
     }
+    // What the job's own node cannot pack, such as a socket, is no failure of the download.
+    let may_lack_results = only_kept.is_some_and(|value| value == "paths")
+        || resolve::job(client, job).await?.is_for_guest();
     let message = match &target {
         Target::File(to) => format!("{} is incomplete", to.display()),
         Target::Out | Target::Device(_) => "the archive is incomplete".to_owned(),
     };
     let hint = "its file god.left-out says what it lacks";
-    if received.is_for_guest || received.has_only_kept_paths {
-        return Err(CliError::failed(message).hint(hint));
+    match lacks_files {
+        Err(error) if may_lack_results => return Err(unchecked(error)),
+        Err(_) => {}
+        Ok(_) if may_lack_results => return Err(CliError::failed(message).hint(hint)),
+        Ok(_) => print_stderr(&format!("warning: {message}: {hint}")),
     }
-    print_stderr(&format!("warning: {message}: {hint}"));
     Ok(())
+}
+
+fn unchecked(error: impl std::fmt::Display) -> CliError {
+    CliError::failed(format!("cannot check the archive: {error}"))
 }
 
 /// Downloads an archive to a file or to `-`. In a directory, the file gets this name.
@@ -365,40 +384,21 @@ pub(super) async fn save(
         .map(drop)
 }
 
-/// What is known of a downloaded archive.
-struct ReceivedArchive {
-    /// Checked only if the archive is for a guest, or comes from a kept copy.
-    lacks_files: bool,
-    /// Its node is away, and the job has more results than it has kept.
-    has_only_kept_paths: bool,
-    is_for_guest: bool,
-}
-
-/// `job` is the job whose files the archive holds, if the caller may be its guest.
+/// Returns the header with which a head says that the archive comes from a kept copy.
 async fn receive_archive(
     session: &Session,
     request: &Request,
     target: &Target,
-    job: Option<JobRef>,
-) -> Result<ReceivedArchive, CliError> {
-    let unchecked = |error| CliError::failed(format!("cannot check the archive: {error}"));
+    stream_check: Option<&mut StreamCheck>,
+) -> Result<Option<HeaderValue>, CliError> {
     let mut only_kept = None;
-    let mut is_guest = false;
-    let mut stream_check = None;
     let download = async {
-        let client = session.client()?;
-        let response = client.send(request).await?;
-        if let Some(job) = job {
-            is_guest = resolve::job(client, job).await?.is_for_guest();
-        }
+        let response = session.client()?.send(request).await?;
         only_kept = response
             .headers()
             .get(api_types::header::ONLY_KEPT)
             .cloned();
-        if (is_guest || only_kept.is_some()) && !matches!(target, Target::File(_)) {
-            stream_check = Some(StreamCheck::start().map_err(unchecked)?);
-        }
-        fetch::whole(response, target, stream_check.as_mut()).await
+        fetch::whole(response, target, stream_check).await
     };
     let stop = || interrupted("archives cannot be resumed; the partial file was removed");
     let bytes = match target {
@@ -406,18 +406,7 @@ async fn receive_archive(
         Target::Out | Target::Device(_) => download.await?,
     };
     print_size(session, target, bytes);
-    let lacks_files = match (stream_check, target) {
-        (Some(check), _) => check.finish(),
-        (None, Target::File(to)) if is_guest || only_kept.is_some() => {
-            left_out::is_in_file(to, target.format()?)
-        }
-        (None, _) => Ok(false),
-    };
-    Ok(ReceivedArchive {
-        lacks_files: lacks_files.map_err(unchecked)?,
-        has_only_kept_paths: only_kept.is_some_and(|value| value == "paths"),
-        is_for_guest: is_guest,
-    })
+    Ok(only_kept)
 }
 
 /// The error for an interrupted download.

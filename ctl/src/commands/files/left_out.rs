@@ -24,7 +24,7 @@ pub(super) struct StreamCheck {
 impl StreamCheck {
     pub(super) fn start() -> io::Result<StreamCheck> {
         let (pipe, writer) = io::pipe()?;
-        let reader = std::thread::Builder::new().spawn(|| is_in_tar(MultiGzDecoder::new(pipe)))?;
+        let reader = std::thread::Builder::new().spawn(|| is_in_tar_gz(pipe))?;
         Ok(StreamCheck { writer, reader })
     }
 
@@ -50,10 +50,10 @@ pub(super) fn is_in_file(path: &Path, format: &str) -> io::Result<bool> {
             file.seek(SeekFrom::Start(start))?;
             let mut end = Vec::new();
             file.read_to_end(&mut end)?;
-            Ok(last_name_in_zip(&end) == Some(NAME))
+            Ok(last_name_in_zip(&end).is_some_and(is_name_of_list))
         }
-        "tar" => is_in_tar(file),
-        _ => is_in_tar(MultiGzDecoder::new(file)),
+        "tar" => ends_with_list(tar::Archive::new(file).entries_with_seek()?),
+        _ => is_in_tar_gz(file),
     }
 }
 
@@ -68,9 +68,19 @@ fn last_name_in_zip(end: &[u8]) -> Option<&[u8]> {
     entry.get(ZIP_NAME_OFFSET..ZIP_NAME_OFFSET + length)
 }
 
-fn is_in_tar(tar: impl Read) -> io::Result<bool> {
+/// In a zip file, the name gets a `~` for each file of the user that has it already.
+fn is_name_of_list(name: &[u8]) -> bool {
+    name.strip_prefix(NAME)
+        .is_some_and(|rest| rest.iter().all(|byte| *byte == b'~'))
+}
+
+fn is_in_tar_gz(compressed: impl Read) -> io::Result<bool> {
+    ends_with_list(tar::Archive::new(MultiGzDecoder::new(compressed)).entries()?)
+}
+
+fn ends_with_list(entries: tar::Entries<'_, impl Read>) -> io::Result<bool> {
     let mut is_last = false;
-    for entry in tar::Archive::new(tar).entries()? {
+    for entry in entries {
         is_last = *entry?.path_bytes() == *NAME;
     }
     Ok(is_last)
