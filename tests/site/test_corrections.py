@@ -464,3 +464,37 @@ def test_correction_does_not_return_to_the_results_before_a_rerun(study):
     assert values(first) == ["old 1", "old 2"]
     assert values(rerun) == ["new 1", "new 2"]
     correct(study, first, "a,1 b,2", code=9)
+
+
+def counted_study(study):
+    """Two samples and their merge. The script is edited afterwards."""
+    script = study.folder / "count.sh"
+    script.write_text('mkdir call; echo "old $n" > call/n')
+    first = finish(study, study.submit(*study.sheet("a,1 b,2"), "count.sh"))
+    step(study, "merge", MERGE, "--results-of", f"{first}:call")
+    script.write_text('mkdir call; echo "new $n" > call/n')
+    return first
+
+
+def merged_values(study, done):
+    return [line.split(":")[-1] for line in table(study, done.stdout.split()[-1]).splitlines()]
+
+
+def test_whole_rerun_does_not_return_to_the_sheet_before_a_correction(study):
+    first = counted_study(study)
+    assert "to remove rows" in correct(study, first, "a,1", "count.sh", code=9).stderr
+    corrected = correct(study, first, "a,1", "-q", "--wait").stdout.split()[0]
+    whole = ["rerun", "-q", "--with-consumers"]
+    assert f"name job {corrected} in" in study.goctl(*whole, first, "count.sh", code=9).stderr
+    assert merged_values(study, study.goctl(*whole, "--wait", corrected, "count.sh")) == ["new 1"]
+
+
+def test_consumers_that_stay_with_an_earlier_run_are_named(study):
+    first = counted_study(study)
+    alone = study.goctl("rerun", "-q", "--wait", first, "count.sh").stdout.strip()
+    said = correct(study, alone, "a,1 b,3", "-q", "--wait").stderr
+    assert f"goctl rerun --with-consumers {first}, and then correct" in said
+    whole = study.goctl("rerun", "-q", "--wait", "--with-consumers", first, "count.sh")
+    done = correct(study, whole.stdout.split()[0], "a,1 b,3", "-q", "--wait")
+    assert merged_values(study, done) == ["new 1", "new 3"]
+    assert "no job takes" not in whole.stderr + done.stderr

@@ -219,8 +219,8 @@ pub fn lacks_repair(job: u64, repair: u64) -> String {
 pub fn lacks_correction(job: u64, correction: u64) -> String {
     format!(
         "job {correction} has corrected job {job}; this rerun has the uncorrected sheet and files, \
-         and does not count for that job: use goctl rerun --changed {job}, or rerun tasks of job \
-         {correction} with --with-consumers"
+         and does not count for that job: rerun job {correction} or its tasks instead, with \
+         --with-consumers"
     )
 }
 

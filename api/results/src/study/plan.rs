@@ -192,6 +192,8 @@ impl Study {
         if order.is_correction() {
             self.require_choice_of_run(root, order)?;
             rerun = self.separate_rerun(root);
+        } else {
+            self.require_newest_version(root, order)?;
         }
         let is_left_out =
             |job: JobId| rerun == Some(job) || scope.abandoned.contains_key(&self.newest(job));
@@ -234,6 +236,9 @@ impl Study {
         planner.warn_of_outdated_inputs(self, &scope.steps, root);
         if order.with_consumers {
             planner.warn_of_forgotten_consumers(self, &covered);
+            if scope.steps.is_empty() && scope.abandoned.is_empty() {
+                planner.warn_of_consumers_of_earlier_run(self, root);
+            }
         }
         planner.warn_of_unseen_scripts();
         let mut steps = scope.steps;
@@ -267,6 +272,33 @@ impl Study {
             format!(
                 "name job {rerun} in place of job {named}; to correct the earlier results, add \
                  --without {rerun}"
+            ),
+        ))
+    }
+
+    /// Fails if a whole study would run again from a job that has been corrected. The new job would
+    /// have the earlier sheet, and the consumers of the correction would not follow it.
+    fn require_newest_version(&self, step: JobId, order: &Order) -> Result<(), Refusal> {
+        let newest = self.newest(step);
+        let is_repair = matches!(
+            order.kind,
+            Kind::Rerun {
+                is_repair: true,
+                ..
+            }
+        );
+        if newest == step || is_repair || !order.with_consumers {
+            return Ok(());
+        }
+        let named = order.job;
+        Err(Refusal::new(
+            format!(
+                "job {newest} has corrected job {named}, so this rerun would bring back the \
+                 uncorrected sheet and files"
+            ),
+            format!(
+                "name job {newest} in place of job {named}; to repeat only the earlier job, omit \
+                 --with-consumers"
             ),
         ))
     }

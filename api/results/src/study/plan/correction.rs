@@ -290,7 +290,7 @@ impl Planner {
             if !what.is_empty() {
                 self.warn(format!(
                     "{title}: the results for {names} stay those of the {what} of job {}; if the \
-                     difference affects them, repeat the new job with goctl rerun --with-consumers",
+                     difference affects them, use goctl rerun --with-consumers NEW_JOB",
                     job.id
                 ));
             }
@@ -350,16 +350,18 @@ fn require_task_for_script(job: &StudyJob, draft: &Draft<'_>) -> Result<(), Refu
     if !has_new_script || draft.tasks.iter().any(runs) {
         return Ok(());
     }
-    Err(Refusal::new(
-        format!(
-            "no row of job {} has failed or changed, so no task would run with the new script",
-            job.id
-        ),
-        format!(
-            "to run all rows with it, use goctl rerun --with-consumers {} SCRIPT",
-            job.id
-        ),
-    ))
+    let id = job.id;
+    let hint = if draft.omitted.is_empty() {
+        format!("to run all rows with it, use goctl rerun --with-consumers {id} SCRIPT")
+    } else {
+        "to remove rows, correct the sheet without the script; then run the other rows with it by \
+         goctl rerun --with-consumers NEW_JOB SCRIPT"
+            .to_owned()
+    };
+    let message = format!(
+        "no row of job {id} is new, edited or failed, so no task would run with the new script"
+    );
+    Err(Refusal::new(message, hint))
 }
 
 /// If the new list of uploads only extends the old one, removes it from `changes` and returns the
