@@ -3,6 +3,8 @@
 import json
 import os
 import random
+import re
+import shlex
 import shutil
 
 import pytest
@@ -483,18 +485,42 @@ def merged_values(study, done):
 def test_whole_rerun_does_not_return_to_the_sheet_before_a_correction(study):
     first = counted_study(study)
     assert "to remove rows" in correct(study, first, "a,1", "count.sh", code=9).stderr
-    corrected = correct(study, first, "a,1", "-q", "--wait").stdout.split()[0]
     whole = ["rerun", "-q", "--with-consumers"]
-    assert f"name job {corrected} in" in study.goctl(*whole, first, "count.sh", code=9).stderr
-    assert merged_values(study, study.goctl(*whole, "--wait", corrected, "count.sh")) == ["new 1"]
+    runs = [first, study.goctl(*whole, "--wait", first).stdout.split()[0]]
+    corrected = correct(study, runs[-1], "a,1", "-q", "--wait").stdout.split()[0]
+    for job in runs:
+        assert f"name job {corrected} in" in study.goctl(*whole, job, "count.sh", code=9).stderr
+    done = study.goctl(*whole, "--wait", corrected, "count.sh")
+    assert merged_values(study, done) == ["new 1"]
+    newest = done.stdout.split()[0]
+    assert f"name job {newest} in" in study.goctl(*whole, first, code=9).stderr
+    done = study.goctl(*whole, "--wait", first, "--without", newest)
+    assert merged_values(study, done) == ["old 1", "old 2"]
+    assert "is a later, corrected run" in done.stderr
 
 
-def test_consumers_that_stay_with_an_earlier_run_are_named(study):
-    first = counted_study(study)
-    alone = study.goctl("rerun", "-q", "--wait", first, "count.sh").stdout.strip()
-    said = correct(study, alone, "a,1 b,3", "-q", "--wait").stderr
-    assert f"goctl rerun --with-consumers {first}, and then correct" in said
-    whole = study.goctl("rerun", "-q", "--wait", "--with-consumers", first, "count.sh")
-    done = correct(study, whole.stdout.split()[0], "a,1 b,3", "-q", "--wait")
-    assert merged_values(study, done) == ["new 1", "new 3"]
-    assert "no job takes" not in whole.stderr + done.stderr
+@pytest.mark.parametrize("has_rows", [False, True])
+def test_consumers_that_stay_with_an_earlier_run_are_named(study, has_rows):
+    (study.folder / "count.sh").write_text('mkdir out; echo "$V $n" > out/n')
+    sheet = study.sheet("a,1 b,2")
+    job = finish(study, study.submit(*sheet, "-e", "V=0", "count.sh"))
+    job = study.goctl("rerun", "-q", "--wait", job, "-e", "V=1").stdout.strip()
+    taken = f"{job}:out:call"
+    if has_rows:
+        copy = step(study, "copy", "mv out call", *sheet, "--results-of", f"{job}_{{task}}:out")
+        taken = f"{copy}:call"
+    step(study, "merge", MERGE, "--results-of", taken)
+    job = study.goctl("rerun", "-q", "--wait", job, "-e", "V=2").stdout.strip()
+    step(study, "peek", "true", "--results-of", f"{job}:out")
+    said = correct(study, job, "b,3 c,4", "-q", "--wait").stderr
+    (command,) = re.findall("to give it the new ones, use goctl (.*)", said)
+    done = study.goctl(*shlex.split(command.replace("FILE", "s.csv")), "-q", "--wait")
+    assert merged_values(study, done) == ["2 3", "2 4"]
+    done = correct(study, job, "b,3 c,5", "-q", "--wait")
+    assert "earlier run" not in done.stderr
+    merge = next(one for one in done.stdout.split() if name_of(study, one) == "merge")
+    assert table(study, merge) == "call/0_b/n:2 3\ncall/1_c/n:2 5\n"
+
+
+def name_of(study, job):
+    return study.site.api("alice", "GET", f"/jobs/{job}")["name"]

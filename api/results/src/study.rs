@@ -29,6 +29,8 @@ pub use self::sheet::Sheet;
 pub struct Study {
     /// The jobs that the caller may read.
     pub jobs: BTreeMap<JobId, Arc<StudyJob>>,
+    /// The newest version of each run of the job that is to be repeated, and their consumers.
+    pub other_runs: BTreeMap<JobId, Arc<StudyJob>>,
     /// The relatives of `jobs`, of the jobs that they name, and of all corrections in between.
     pub relatives: BTreeMap<JobId, Relatives>,
     /// The tasks of steps whose results cannot be read.
@@ -92,6 +94,27 @@ impl Study {
             step = next;
         }
         step
+    }
+
+    /// The first job of the family of a step, and its reruns as a whole.
+    pub fn runs_of_family(&self, step: JobId) -> Vec<JobId> {
+        let first = self.family(step);
+        let mut runs = vec![first];
+        if let Some(own) = self.relatives.get(&first) {
+            runs.extend(&own.reruns);
+        }
+        runs
+    }
+
+    /// The jobs that take the results of a step, or of one of its corrections.
+    pub fn consumers_of_versions(&self, step: JobId) -> Vec<JobId> {
+        let mut consumers = Vec::new();
+        let mut version = self.relatives.get(&step);
+        while let Some(own) = version {
+            consumers.extend(&own.consumers);
+            version = own.corrected_by.and_then(|next| self.relatives.get(&next));
+        }
+        consumers
     }
 
     /// A step and its repairs, the newest first.

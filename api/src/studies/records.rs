@@ -22,6 +22,8 @@ use crate::service::error::{Code, Error};
 /// The jobs of a study, and the size of their specs.
 const JOBS_MAX: usize = 5_000;
 const BYTES_MAX: usize = 64 << 20;
+/// The consumers of its other runs that are read. Older ones are not named in warnings.
+const OTHER_CONSUMERS_MAX: usize = 200;
 /// The rows of its different sheets.
 const ROWS_MAX: u64 = 4_000_000;
 /// Its tasks, each counted once for each of its inputs, and for each job that may deliver that.
@@ -108,8 +110,8 @@ impl<'a> Records<'a> {
             };
             let first = job.lineage.rerun_of.unwrap_or(step);
             self.add(first).await?;
-            if let Some(rerun) = state.own_relatives(first).and_then(|own| own.rerun_by) {
-                self.add(rerun).await?;
+            if let Some(rerun) = state.own_relatives(first).and_then(|own| own.reruns.last()) {
+                self.add(*rerun).await?;
             }
             // Its repairs may be later than the correction.
             let earlier = state.own_relatives(step).and_then(|own| own.corrects);
@@ -121,6 +123,26 @@ impl<'a> Records<'a> {
                 version = own.corrects.and_then(|earlier| state.relatives_of(earlier));
             }
         }
+        Ok(())
+    }
+
+    /// Reads the other runs of a job that has been read, and their newest consumers. They stay
+    /// apart from the jobs of the study, since no plan covers them.
+    pub(super) async fn add_other_runs(&mut self, job: JobId) -> Result<(), Error> {
+        let mut others = Records::new(&self.caller, self.snapshot);
+        let mut consumers = BTreeSet::new();
+        for run in self.study.runs_of_family(self.study.newest(job)) {
+            self.add_relatives(run)?;
+            others.add(self.study.newest(run)).await?;
+            if self.study.newest(run) != self.study.newest(job) {
+                consumers.extend(self.study.consumers_of_versions(run));
+            }
+        }
+        for consumer in consumers.into_iter().rev().take(OTHER_CONSUMERS_MAX) {
+            self.add_relatives(consumer)?;
+            others.add(self.study.newest(consumer)).await?;
+        }
+        self.study.other_runs = others.study.jobs;
         Ok(())
     }
 

@@ -170,6 +170,7 @@ impl<'a> Planning<'a> {
 
     async fn read(&mut self, request: &RerunRequest) -> Result<(), Error> {
         self.records.add_with_consumers(JobId(self.job.id)).await?;
+        Box::pin(self.records.add_other_runs(JobId(self.job.id))).await?;
         let changed = request
             .changes
             .as_ref()

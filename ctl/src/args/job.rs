@@ -110,8 +110,8 @@ pub struct Rerun {
     /// the last of them
     #[arg(long)]
     pub with_consumers: bool,
-    /// Leave out these consumers, and the jobs that take their results. With --changed, also a
-    /// later rerun of the job, whose results must not count
+    /// Leave out these consumers, and the jobs that take their results. Or leave out a later
+    /// run of the job, whose results must not count
     #[arg(long, value_name = "JOB", value_delimiter = ',')]
     pub without: Vec<u64>,
     /// Check and print the plan, and submit nothing; files are uploaded for the comparison

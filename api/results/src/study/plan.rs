@@ -5,6 +5,7 @@
 
 mod correction;
 mod draft;
+mod other_runs;
 mod rerun;
 mod rows;
 pub mod scripts;
@@ -40,7 +41,7 @@ pub struct Order {
     pub kind: Kind,
     /// True if its consumers are planned too.
     pub with_consumers: bool,
-    /// The consumers that stay out, and a later rerun of the job whose results do not count.
+    /// The consumers that stay out, and other runs of the job whose results do not count.
     pub without: BTreeSet<JobId>,
     /// The names of the corrected files.
     pub files: StudyFiles,
@@ -188,15 +189,10 @@ impl Study {
         let root = self.root_of(order);
         let mut scope = self.scope(root, &order.without, order.is_correction());
         let mut planner = Planner::new(self, order.is_correction(), order.local.clone());
-        let mut rerun = None;
-        if order.is_correction() {
-            self.require_choice_of_run(root, order)?;
-            rerun = self.separate_rerun(root);
-        } else {
-            self.require_newest_version(root, order)?;
-        }
-        let is_left_out =
-            |job: JobId| rerun == Some(job) || scope.abandoned.contains_key(&self.newest(job));
+        self.require_choice_of_run(root, order)?;
+        let is_left_out = |job: JobId| {
+            self.is_other_run(job, root) || scope.abandoned.contains_key(&self.newest(job))
+        };
         if let Some(job) = order.without.iter().find(|job| !is_left_out(**job)) {
             return Err(Refusal::new(
                 format!("job {job} is none of your jobs that take results of job {root}"),
@@ -236,71 +232,13 @@ impl Study {
         planner.warn_of_outdated_inputs(self, &scope.steps, root);
         if order.with_consumers {
             planner.warn_of_forgotten_consumers(self, &covered);
-            if scope.steps.is_empty() && scope.abandoned.is_empty() {
-                planner.warn_of_consumers_of_earlier_run(self, root);
-            }
+            planner.warn_of_consumers_of_earlier_runs(self, root, &scope);
         }
         planner.warn_of_unseen_scripts();
         let mut steps = scope.steps;
         steps.retain(|step| order.is_correction() || planner.successors.contains_key(step));
         steps.insert(0, root);
         Ok(planner.finish(&steps))
-    }
-
-    /// The user's last rerun of the whole step, unless the step is that rerun or its correction.
-    fn separate_rerun(&self, step: JobId) -> Option<JobId> {
-        let family = self.relatives.get(&self.family(step))?;
-        let rerun = self.job(family.rerun_by?)?;
-        (rerun.is_own && self.newest(rerun.id) != step).then_some(rerun.id)
-    }
-
-    /// Fails if a correction would return to the results from before a rerun, unless the user has
-    /// left that rerun out.
-    fn require_choice_of_run(&self, step: JobId, order: &Order) -> Result<(), Refusal> {
-        let Some(rerun) = self.separate_rerun(step) else {
-            return Ok(());
-        };
-        if self.newest(rerun) < step || order.without.contains(&rerun) {
-            return Ok(());
-        }
-        let named = order.job;
-        Err(Refusal::new(
-            format!(
-                "job {named} has run again as job {rerun}, so its correction would bring back the \
-                 earlier results"
-            ),
-            format!(
-                "name job {rerun} in place of job {named}; to correct the earlier results, add \
-                 --without {rerun}"
-            ),
-        ))
-    }
-
-    /// Fails if a whole study would run again from a job that has been corrected. The new job would
-    /// have the earlier sheet, and the consumers of the correction would not follow it.
-    fn require_newest_version(&self, step: JobId, order: &Order) -> Result<(), Refusal> {
-        let newest = self.newest(step);
-        let is_repair = matches!(
-            order.kind,
-            Kind::Rerun {
-                is_repair: true,
-                ..
-            }
-        );
-        if newest == step || is_repair || !order.with_consumers {
-            return Ok(());
-        }
-        let named = order.job;
-        Err(Refusal::new(
-            format!(
-                "job {newest} has corrected job {named}, so this rerun would bring back the \
-                 uncorrected sheet and files"
-            ),
-            format!(
-                "name job {newest} in place of job {named}; to repeat only the earlier job, omit \
-                 --with-consumers"
-            ),
-        ))
     }
 
     fn root_of(&self, order: &Order) -> JobId {

@@ -30,8 +30,8 @@ pub struct RerunRequest {
     pub resume: bool,
     /// Also plans the caller's jobs that take its results, and theirs.
     pub with_consumers: bool,
-    /// The consumers that stay out, with the jobs that take their results. For a correction of a
-    /// job that has since run again as a whole, also that rerun.
+    /// The consumers that stay out, with the jobs that take their results. Also a later run of
+    /// the job, whose results must not count.
     pub without: Vec<u64>,
     /// The fields of a job request that change, as a JSON merge patch. A corrected sheet is
     /// `entries`, or `columns` with `rows`, or `entries_upload` with `array` and any `columns`.

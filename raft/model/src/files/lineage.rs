@@ -28,6 +28,8 @@ pub const RESULT_INPUTS_MAX: usize = 1_000;
 pub const REPAIRS_MAX: usize = 100;
 /// The consumers that are recorded for one job. The oldest are forgotten.
 pub const CONSUMERS_MAX: usize = 1_000;
+/// The reruns that are recorded for one family. The oldest are forgotten.
+pub const RERUNS_MAX: usize = 50;
 /// Jobs whose [`Relatives`] are in the state. The oldest are forgotten.
 pub const RELATED_JOBS_MAX: usize = 200_000;
 /// Characters of [`Relatives::title`].
@@ -122,9 +124,9 @@ pub struct Relatives {
     /// The job that has corrected it.
     #[serde(default, with = "versioned::Since::<4>")]
     pub corrected_by: Option<JobId>,
-    /// The last rerun of its family that is neither a repair nor a correction.
+    /// The reruns of its family that are neither repairs nor corrections, the oldest first.
     #[serde(default, with = "versioned::Since::<4>")]
-    pub rerun_by: Option<JobId>,
+    pub reruns: Vec<JobId>,
     /// The jobs from which it inherits, and its parts. From here on, a repair has its own fields.
     #[serde(default, with = "versioned::Since::<4>")]
     pub inherits_from: BTreeSet<JobId>,

@@ -195,7 +195,7 @@ fn corrections(samples: &mut Samples) {
         heirs: vec![JobId(304)],
         readings: vec![reading()],
         has_lost_readings: true,
-        rerun_by: Some(JobId(9)),
+        reruns: vec![JobId(9)],
         ..Relatives::default()
     };
     samples.put("relatives.corrected", &relatives, &form());

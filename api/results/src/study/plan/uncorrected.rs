@@ -29,28 +29,6 @@ impl Planner {
         }
     }
 
-    /// For a step without consumers. If it comes from a rerun, they may have stayed with an earlier
-    /// run. The state knows only the first and the last run, so any array gets the warning.
-    pub(super) fn warn_of_consumers_of_earlier_run(&mut self, study: &Study, step: JobId) {
-        let first = study.family(step);
-        let earlier = study.newest(first);
-        let has_consumers = |job| {
-            let own = study.relatives.get(&job);
-            own.is_some_and(|own| !own.consumers.is_empty())
-        };
-        let is_array = study
-            .job(step)
-            .is_some_and(|job| job.sheet.indices.is_some());
-        let may_have_consumers = is_array || has_consumers(first) || has_consumers(earlier);
-        if earlier != study.newest(step) && may_have_consumers {
-            self.warn(format!(
-                "no job takes the results of job {step}, and the consumers of its earlier runs \
-                 keep their results; to repeat them, give your changes to goctl rerun \
-                 --with-consumers {earlier}, and then correct the new job"
-            ));
-        }
-    }
-
     /// Names a step whose rows a producer had before its correction.
     pub(super) fn warn_of_earlier_sheet(&mut self, study: &Study, job: &StudyJob) {
         let has_others = |producer: &StudyJob| {

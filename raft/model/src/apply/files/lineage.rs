@@ -9,7 +9,7 @@ use crate::apply::{ApplyContext, invalid, limit_exceeded};
 use crate::command::Rejection;
 use crate::files::kept::KeptJob;
 use crate::files::lineage::{
-    CONSUMERS_MAX, RELATED_JOBS_MAX, REPAIRS_MAX, Relatives, ResultTasks, title_error,
+    CONSUMERS_MAX, RELATED_JOBS_MAX, REPAIRS_MAX, RERUNS_MAX, Relatives, ResultTasks, title_error,
 };
 use crate::files::repetition::{PLANS_VERSION, Reading, add_reading};
 use crate::id::JobId;
@@ -159,7 +159,11 @@ impl ApplyContext<'_> {
             && self.state.meta.version >= PLANS_VERSION
             && !self.state.has_forgotten_repairs(first)
         {
-            self.change_relatives(first, |own| own.rerun_by = Some(id));
+            self.change_relatives(first, |own| {
+                own.reruns.push(id);
+                own.reruns
+                    .drain(..own.reruns.len().saturating_sub(RERUNS_MAX));
+            });
         }
         let mut sources = lineage.source_jobs();
         for source in &sources {

@@ -128,8 +128,8 @@ class AsyncJob:
             indices: select these tasks, such as `1-5,9`
             resume: go on from the checkpoints of the tasks, which the new job takes over
             with_consumers: also run your jobs that take its results, and theirs
-            without: the consumers that stay out, with the jobs that take their results; for
-                `changed`, also a later rerun of this job whose results must not count
+            without: the consumers that stay out, with the jobs that take their results; also a
+                later run of this job whose results must not count
             dry_run: send the local files and return the plan, but submit none of its jobs
         """
         if self.task is not None and indices is not None:
