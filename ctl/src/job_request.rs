@@ -64,7 +64,7 @@ pub fn load_program(
     match &job.argv[..] {
         [path, args @ ..] if !job.is_command => {
             let program = load_script(path, args, !job.no_directives, stdin, warnings)?;
-            warnings.extend(misplaced(path, args));
+            warnings.extend(misplaced::<Submit>(path, args));
             Ok(program)
         }
         [] if !job.options.has("image") => {
@@ -291,9 +291,10 @@ fn script(
     Ok((text, origin))
 }
 
-/// Returns a warning if an option follows the script, where it is an argument of the script.
-pub fn misplaced(path: &str, args: &[String]) -> Option<String> {
-    let line = Submit::augment_args(clap::Command::new("submit"));
+/// Returns a warning if an option of the command follows the script, where it is an argument of the
+/// script.
+pub fn misplaced<Command: Args>(path: &str, args: &[String]) -> Option<String> {
+    let line = Command::augment_args(clap::Command::new("goctl"));
     // Other global options, such as --verbose, are as likely to be meant for the script.
     let line = line.arg(clap::Arg::new("context").long("context"));
     let is_ours = |word: &&String| {

@@ -480,7 +480,7 @@ fn replace_script(
             "{path} finds the files beside it only with a new --upload"
         ));
     }
-    warnings.extend(job_request::misplaced(path, args));
+    warnings.extend(job_request::misplaced::<Rerun>(path, args));
     request.script = Some(text);
     request.argv.clear();
     if !args.is_empty() {
