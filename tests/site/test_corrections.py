@@ -496,7 +496,22 @@ def test_whole_rerun_does_not_return_to_the_sheet_before_a_correction(study):
     assert f"name job {newest} in" in study.goctl(*whole, first, code=9).stderr
     done = study.goctl(*whole, "--wait", first, "--without", newest)
     assert merged_values(study, done) == ["old 1", "old 2"]
-    assert "is a later, corrected run" in done.stderr
+    assert "goes back to the earlier script and rows" in done.stderr
+    assert f"name job {newest} in" in study.goctl(*whole, first, code=9).stderr
+
+
+def test_rerun_of_an_earlier_run_names_what_it_lacks(study):
+    first = counted_study(study)
+    merge = study.last()
+    whole = ["rerun", "-q", "--wait", "--with-consumers"]
+    second, later_merge = study.goctl(*whole, first, "count.sh").stdout.split()
+    said = study.goctl("rerun", "-q", "--wait", merge).stderr
+    assert f"again as job {later_merge}, and this rerun goes back to the earlier results" in said
+    assert "goes back" not in study.goctl(*whole, first, "count.sh").stderr
+    study.goctl(*whole, *study.sheet("a,1 b,5"), second)
+    assert "goes back to the earlier rows;" in study.goctl(*whole, first, "count.sh").stderr
+    said = study.goctl("rerun", first, "count.sh", "--with-consumers").stderr
+    assert "--with-consumers follows count.sh" in said
 
 
 @pytest.mark.parametrize("has_rows", [False, True])
@@ -510,14 +525,16 @@ def test_consumers_that_stay_with_an_earlier_run_are_named(study, has_rows):
         copy = step(study, "copy", "mv out call", *sheet, "--results-of", f"{job}_{{task}}:out")
         taken = f"{copy}:call"
     step(study, "merge", MERGE, "--results-of", taken)
-    job = study.goctl("rerun", "-q", "--wait", job, "-e", "V=2").stdout.strip()
+    (study.folder / "count.sh").write_text('mkdir out; echo $V $n > out/n')
+    job = study.goctl("rerun", "-q", "--wait", "-e", "V=2", job, "count.sh").stdout.strip()
     step(study, "peek", "true", "--results-of", f"{job}:out")
     said = correct(study, job, "b,3 c,4", "-q", "--wait").stderr
     (command,) = re.findall("to give it the new ones, use goctl (.*)", said)
     done = study.goctl(*shlex.split(command.replace("FILE", "s.csv")), "-q", "--wait")
+    assert "count.sh has changed" not in done.stderr
     assert merged_values(study, done) == ["2 3", "2 4"]
     done = correct(study, job, "b,3 c,5", "-q", "--wait")
-    assert "earlier run" not in done.stderr
+    assert "another run" not in done.stderr
     merge = next(one for one in done.stdout.split() if name_of(study, one) == "merge")
     assert table(study, merge) == "call/0_b/n:2 3\ncall/1_c/n:2 5\n"
 

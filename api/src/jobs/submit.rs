@@ -38,7 +38,7 @@ use crate::limits::{BATCH_BYTES_MAX, FIELD_ERRORS_MAX, SPEC_BYTES_MAX, SUBMISSIO
 use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
 use crate::service::{Service, Snapshot, blocking};
-use crate::studies::provenance::Producers;
+use crate::studies::provenance::{Producers, warning_of_later_run};
 
 /// Minimum number of jobs in a batch that is converted on a blocking thread.
 const LARGE_BATCH_JOBS: usize = 100;
@@ -200,8 +200,9 @@ impl Caller {
         self.check_options(&request)?;
         let mut spec = self.service.single_spec(owner, request)?;
         let mut warnings = Vec::new();
+        let earlier = query.rerun_of.map(model::JobId);
         if query.resume == Some(true) {
-            warnings = Box::pin(self.resume(&mut spec, query.rerun_of.map(model::JobId))).await?;
+            warnings = Box::pin(self.resume(&mut spec, earlier)).await?;
         }
         Box::pin(self.add_lineage(&mut spec, query)).await?;
         let name = spec.name.clone();
@@ -209,6 +210,10 @@ impl Caller {
         let specs = vec![spec];
         let producers = Producers::of(&specs);
         let submission = self.submit_specs(owner, key, specs, no_prefix).await?;
+        if let Some(earlier) = earlier {
+            let new = model::JobId(submission.first);
+            warnings.extend(Box::pin(warning_of_later_run(self, earlier, new)).await);
+        }
         Ok(SubmitResponse {
             id: submission.first,
             name,

@@ -163,6 +163,24 @@ impl Producers {
     }
 }
 
+/// Names what a later run of the job `named` has changed, and its rerun `new` lacks.
+pub(crate) async fn warning_of_later_run(
+    caller: &Caller,
+    named: JobId,
+    new: JobId,
+) -> Option<String> {
+    let snapshot = caller.service.local_snapshot();
+    let mut records = Records::new(caller, &snapshot);
+    records.add(new).await.ok()?;
+    let new = records.study.jobs.get(&new)?.clone();
+    let repairs_tasks = new.lineage.repairs.is_some() && new.sheet.indices.is_some();
+    if repairs_tasks {
+        return None;
+    }
+    records.add_other_runs(named).await.ok()?;
+    records.study.warning_of_later_run(named, &new)
+}
+
 /// See [`Study::changed_inputs`].
 pub(crate) async fn changed_inputs(
     caller: &Caller,

@@ -126,23 +126,35 @@ impl<'a> Records<'a> {
         Ok(())
     }
 
-    /// Reads the other runs of a job that has been read, and their newest consumers. They stay
-    /// apart from the jobs of the study, since no plan covers them.
+    /// Reads a job and the newest version of each of its runs. These stay apart from the jobs of
+    /// the study, since no plan covers them.
     pub(super) async fn add_other_runs(&mut self, job: JobId) -> Result<(), Error> {
-        let mut others = Records::new(&self.caller, self.snapshot);
+        self.add(job).await?;
+        self.add(self.study.step_of(job)).await?;
+        let own = self.study.jobs.get(&job);
+        self.add_relatives(own.and_then(|own| own.lineage.rerun_of).unwrap_or(job))?;
+        self.add_apart(self.study.runs_of_family(job)).await
+    }
+
+    /// The same for the newest consumers of these runs.
+    pub(super) async fn add_consumers_of_other_runs(&mut self, job: JobId) -> Result<(), Error> {
         let mut consumers = BTreeSet::new();
-        for run in self.study.runs_of_family(self.study.newest(job)) {
-            self.add_relatives(run)?;
-            others.add(self.study.newest(run)).await?;
+        for run in self.study.runs_of_family(job) {
             if self.study.newest(run) != self.study.newest(job) {
                 consumers.extend(self.study.consumers_of_versions(run));
             }
         }
-        for consumer in consumers.into_iter().rev().take(OTHER_CONSUMERS_MAX) {
-            self.add_relatives(consumer)?;
-            others.add(self.study.newest(consumer)).await?;
+        let newest = consumers.into_iter().rev().take(OTHER_CONSUMERS_MAX);
+        self.add_apart(newest.collect()).await
+    }
+
+    async fn add_apart(&mut self, jobs: Vec<JobId>) -> Result<(), Error> {
+        let mut others = Records::new(&self.caller, self.snapshot);
+        for job in jobs {
+            self.add_relatives(job)?;
+            others.add(self.study.newest(job)).await?;
         }
-        self.study.other_runs = others.study.jobs;
+        self.study.other_runs.extend(others.study.jobs);
         Ok(())
     }
 
@@ -247,7 +259,7 @@ impl<'a> Records<'a> {
     }
 
     /// `None` if it is purged, or the caller may not read it.
-    async fn add(&mut self, id: JobId) -> Result<Option<Arc<JobSpec>>, Error> {
+    pub(super) async fn add(&mut self, id: JobId) -> Result<Option<Arc<JobSpec>>, Error> {
         if self.sought.insert(id) {
             check("jobs", self.sought.len() as u64, JOBS_MAX as u64)?;
             self.add_relatives(id)?;

@@ -169,8 +169,10 @@ impl<'a> Planning<'a> {
     }
 
     async fn read(&mut self, request: &RerunRequest) -> Result<(), Error> {
-        self.records.add_with_consumers(JobId(self.job.id)).await?;
-        Box::pin(self.records.add_other_runs(JobId(self.job.id))).await?;
+        let id = JobId(self.job.id);
+        self.records.add_with_consumers(id).await?;
+        Box::pin(self.records.add_other_runs(id)).await?;
+        Box::pin(self.records.add_consumers_of_other_runs(id)).await?;
         let changed = request
             .changes
             .as_ref()

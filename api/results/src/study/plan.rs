@@ -17,9 +17,11 @@ use std::sync::Arc;
 
 use api_types::jobs::request::JobRequest;
 use model::JobId;
+use model::files::lineage::ResultInput;
 use model::files::repetition::Planned;
 use model::files::upload::Digest;
 use model::jobs::dependency::Parent;
+use serde_json::Value;
 
 pub use self::correction::run::StepCorrection;
 use self::scripts::{LocalFiles, OldScript};
@@ -204,11 +206,9 @@ impl Study {
             unplanned = std::mem::take(&mut scope).steps;
         }
         let covered = [&[root], &scope.steps[..]].concat();
-        if order.is_correction() {
-            planner.compare_scripts_before(self, &covered);
-        }
         match &order.kind {
             Kind::Correction { changes, sheet } => {
+                planner.compare_scripts_before(self, &covered, producers_in(changes).as_deref());
                 planner.correct(self, order, changes, sheet.as_ref(), &scope.steps)?;
             }
             Kind::Rerun {
@@ -232,7 +232,7 @@ impl Study {
         planner.warn_of_outdated_inputs(self, &scope.steps, root);
         if order.with_consumers {
             planner.warn_of_forgotten_consumers(self, &covered);
-            planner.warn_of_consumers_of_earlier_runs(self, root, &scope);
+            planner.warn_of_consumers_of_other_runs(self, root, &scope);
         }
         planner.warn_of_unseen_scripts();
         let mut steps = scope.steps;
@@ -386,6 +386,13 @@ impl Refusal {
             )
         }
     }
+}
+
+/// The producers that replace those of the corrected job, if the changes name any.
+fn producers_in(changes: &Changes) -> Option<Vec<JobId>> {
+    let texts = changes.get("results_of")?.as_array()?;
+    let producer = |text: &Value| text.as_str()?.parse::<ResultInput>().ok()?.producer();
+    Some(texts.iter().filter_map(producer).collect())
 }
 
 /// The position of a planned job.

@@ -99,6 +99,14 @@ impl Sheet {
         is_equal && has_task(self) && has_task(other)
     }
 
+    /// True if both requests have the same fields for their rows. It needs no index.
+    pub(super) fn is_copy_of(&self, other: &Sheet) -> bool {
+        self.columns == other.columns
+            && self.rows == other.rows
+            && self.entries == other.entries
+            && self.upload == other.upload
+    }
+
     /// True if both have the same rows, in any order.
     pub(super) fn has_rows_of(&self, other: &Sheet) -> bool {
         match (&self.index, &other.index) {

@@ -3,6 +3,7 @@
 //! unless the user knows.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use model::JobId;
 use model::files::lineage::ResultInput;
@@ -10,10 +11,11 @@ use model::jobs::dependency::Parent;
 use notation::rerun::as_argument;
 
 use super::{Kind, Order, Planner, Refusal};
+use crate::study::options::differences;
 use crate::study::scope::Scope;
 use crate::study::{Study, StudyJob};
 
-/// The consumers of earlier runs that one plan names.
+/// The consumers of other runs that one plan names.
 const NAMED_CONSUMERS_MAX: usize = 5;
 
 impl Study {
@@ -63,14 +65,47 @@ impl Study {
         is_separate.then_some(rerun)
     }
 
-    /// The newest version of the study, if any of its runs has been corrected after this step.
-    pub(super) fn later_corrected_run(&self, step: JobId) -> Option<JobId> {
+    /// If any run has been corrected after this step, the newest job with the corrected sheet and
+    /// files.
+    fn later_corrected_run(&self, step: JobId) -> Option<JobId> {
         let runs = self.own_runs(step);
-        let is_corrected_later = |run: &JobId| self.newest(*run) > step.max(*run);
-        if !runs.iter().any(is_corrected_later) {
+        let corrected = runs.iter().filter(|run| self.newest(**run) != **run);
+        let last = corrected.map(|run| self.newest(*run)).max()?;
+        if last <= step {
             return None;
         }
-        runs.iter().map(|run| self.newest(*run)).max()
+        let correction = self.other_runs.get(&last)?;
+        let has_corrections = |job: &&Arc<StudyJob>| {
+            job.sheet.is_copy_of(&correction.sheet)
+                && job.options.uploads == correction.options.uploads
+        };
+        let jobs = runs
+            .iter()
+            .filter_map(|run| self.other_runs.get(&self.newest(*run)));
+        jobs.filter(has_corrections).map(|job| job.id).max()
+    }
+
+    /// Names what the user's last run has changed, if a rerun of an earlier job does not have it.
+    pub fn warning_of_later_run(&self, named: JobId, new: &StudyJob) -> Option<String> {
+        let old = self.job(named)?;
+        let step = self.step_of(named);
+        let runs = self.own_runs(step).into_iter().map(|run| self.newest(run));
+        let later = runs.filter(|id| *id != new.id).max()?;
+        // The corrections of the step itself have their own warning.
+        if later <= self.newest(step) {
+            return None;
+        }
+        let changed_now = changes_between(old, new);
+        let mut lost = changes_between(old, self.other_runs.get(&later)?);
+        lost.retain(|subject| !changed_now.contains(subject));
+        if lost.is_empty() {
+            return None;
+        }
+        Some(format!(
+            "job {named} has run again as job {later}, and this rerun goes back to the earlier {}; \
+             to go on from the later run, name job {later} instead",
+            lost.join(" and ")
+        ))
     }
 
     /// True if the job belongs to the family of the step, and is no earlier version of that step.
@@ -89,15 +124,28 @@ impl Study {
         runs
     }
 
-    fn takes_earlier_run(&self, input: &ResultInput, step: JobId) -> bool {
-        let is_earlier = |job| self.is_other_run(job, step) && self.newest(job) < step;
-        input.producer().is_some_and(is_earlier)
+    fn takes_other_run(&self, input: &ResultInput, step: JobId) -> bool {
+        input
+            .producer()
+            .is_some_and(|job| self.is_other_run(job, step))
     }
 }
 
+/// What differs between two jobs, of all that decides their results.
+fn changes_between(old: &StudyJob, new: &StudyJob) -> Vec<&'static str> {
+    let mut subjects = differences(&old.options, &new.options);
+    if !old.sheet.is_copy_of(&new.sheet) {
+        subjects.push("rows");
+    }
+    if old.options.results_of != new.options.results_of {
+        subjects.push("results of --results-of");
+    }
+    subjects
+}
+
 impl Planner {
-    /// Names the consumers that a rerun has left with an earlier run.
-    pub(super) fn warn_of_consumers_of_earlier_runs(
+    /// Names the consumers that a rerun has left with another run.
+    pub(super) fn warn_of_consumers_of_other_runs(
         &mut self,
         study: &Study,
         step: JobId,
@@ -106,23 +154,28 @@ impl Planner {
         let reached = scope.steps.iter().chain(scope.abandoned.keys());
         let mut families = BTreeSet::from_iter(reached.map(|job| study.family(*job)));
         families.insert(study.family(step));
-        let stayed = study.other_runs.values().rev().filter(|job| {
+        let mut stayed = Vec::new();
+        for job in study.other_runs.values().rev().filter(|job| job.is_own) {
+            let is_newest_of_family = families.insert(job.lineage.rerun_of.unwrap_or(job.id));
             let mut inputs = job.lineage.inputs.iter();
-            let is_behind = inputs.any(|input| study.takes_earlier_run(input, step));
-            let is_newest = is_behind && families.insert(job.lineage.rerun_of.unwrap_or(job.id));
-            is_newest && job.is_own && !job.is_cancelled
-        });
-        for job in stayed.take(NAMED_CONSUMERS_MAX) {
+            if is_newest_of_family
+                && !job.is_cancelled
+                && inputs.any(|input| study.takes_other_run(input, step))
+            {
+                stayed.push(job);
+            }
+        }
+        for job in stayed.into_iter().take(NAMED_CONSUMERS_MAX) {
             let command = self.command_to_move(study, job, step);
             self.warn(format!(
-                "{} takes the results of an earlier run than job {step}, and is not repeated; to \
+                "{} takes the results of another run than job {step}, and is not repeated; to \
                  give it the new ones, use {command}",
                 job.title()
             ));
         }
     }
 
-    /// The correction after which a consumer of an earlier run takes the results of this step.
+    /// The correction after which a consumer of another run takes the results of this step.
     fn command_to_move(&self, study: &Study, consumer: &StudyJob, step: JobId) -> String {
         // A correction finds the later corrections of the step by itself.
         let mut new = "NEW_JOB".to_owned();
@@ -133,7 +186,7 @@ impl Planner {
         for input in &consumer.lineage.inputs {
             let mut text = input.to_string();
             if let Parent::Job(old) = input.job
-                && study.takes_earlier_run(input, step)
+                && study.takes_other_run(input, step)
             {
                 text = text.replacen(&old.to_string(), &new, 1);
             }

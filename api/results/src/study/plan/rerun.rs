@@ -40,11 +40,10 @@ impl Planner {
                 step.0,
                 study.newest(step).0,
             ));
-        } else if !is_repair && let Some(later) = study.later_corrected_run(step) {
-            self.warn(format!(
-                "job {later} is a later, corrected run of this study, whose sheet and files do not \
-                 count here"
-            ));
+        }
+        if !is_repair || new.sheet.indices.is_none() {
+            let warning = study.warning_of_later_run(named.id, new);
+            self.plan.warnings.extend(warning);
         }
         let has_others = step != named.id || !named.succeeded.difference(&new.tasks).is_empty();
         if is_repair && has_others && new.sheet.indices.is_some() {

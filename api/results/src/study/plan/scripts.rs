@@ -224,18 +224,27 @@ impl Planner {
     }
 
     /// Compares the scripts of the steps whose results these take, also through others.
-    pub(super) fn compare_scripts_before(&mut self, study: &Study, steps: &[JobId]) {
+    /// `new_producers` replace the producers of the first step.
+    pub(super) fn compare_scripts_before(
+        &mut self,
+        study: &Study,
+        steps: &[JobId],
+        new_producers: Option<&[JobId]>,
+    ) {
         let mut visited = BTreeSet::from_iter(steps.iter().copied());
         let mut unvisited = Vec::from(steps);
         let mut earlier = Vec::new();
         while let Some(step) = unvisited.pop() {
             let jobs = study.members(step).filter_map(|id| study.job(id));
-            for job in jobs.filter(|job| job.is_own) {
-                for producer in job.lineage.producers().map(|id| study.newest(id)) {
-                    if visited.insert(producer) {
-                        unvisited.push(producer);
-                        earlier.push(producer);
-                    }
+            let own = jobs.filter(|job| job.is_own);
+            let producers = match new_producers {
+                Some(new) if steps.first() == Some(&step) => new.to_vec(),
+                Some(_) | None => own.flat_map(|job| job.lineage.producers()).collect(),
+            };
+            for producer in producers.into_iter().map(|id| study.newest(id)) {
+                if visited.insert(producer) {
+                    unvisited.push(producer);
+                    earlier.push(producer);
                 }
             }
         }
