@@ -30,6 +30,7 @@ def configure(site, has_usb_disk=False):
 def join(site):
     configure(site, has_usb_disk=True)
     site.join(NAME)
+    wait_until(lambda: site.api("admin", "GET", f"/nodes/{NAME}")["status"] == "ready", NAME)
     for name, options in VOLUMES.items():
         site.goctl("admin", *shlex.split(f"admin volume set {name} --mount /mnt {options}"))
     wait_until(lambda: volume(site, "usb").get("nodes") == [NAME], "the node has seen its disk")
