@@ -496,20 +496,27 @@ def test_whole_rerun_does_not_return_to_the_sheet_before_a_correction(study):
     assert f"name job {newest} in" in study.goctl(*whole, first, code=9).stderr
     done = study.goctl(*whole, "--wait", first, "--without", newest)
     assert merged_values(study, done) == ["old 1", "old 2"]
-    assert "goes back to the earlier script and rows" in done.stderr
+    assert f"lacks the newer rows of job {corrected}" in done.stderr
+    assert f"lacks the newer script of job {newest}" in done.stderr
     assert f"name job {newest} in" in study.goctl(*whole, first, code=9).stderr
 
 
 def test_rerun_of_an_earlier_run_names_what_it_lacks(study):
+    def lacking(*args):
+        done = study.goctl("rerun", "-q", "--wait", *args)
+        return re.findall(r"lacks the newer (.*?) of job (\d+)", done.stderr), done.stdout.split()
+
     first = counted_study(study)
     merge = study.last()
-    whole = ["rerun", "-q", "--wait", "--with-consumers"]
-    second, later_merge = study.goctl(*whole, first, "count.sh").stdout.split()
-    said = study.goctl("rerun", "-q", "--wait", merge).stderr
-    assert f"again as job {later_merge}, and this rerun goes back to the earlier results" in said
-    assert "goes back" not in study.goctl(*whole, first, "count.sh").stderr
-    study.goctl(*whole, *study.sheet("a,1 b,5"), second)
-    assert "goes back to the earlier rows;" in study.goctl(*whole, first, "count.sh").stderr
+    _, (second, later_merge) = lacking("--with-consumers", first, "count.sh")
+    for _ in range(2):
+        assert lacking(merge)[0] == [("inputs", later_merge)]
+    assert lacking(later_merge)[0] == []
+    said, (third,) = lacking(*study.sheet("a,1 b,5"), "-e", "V=2", second)
+    assert said == []
+    for options in ["--with-consumers"], ["-e", "X=1"]:
+        assert lacking(*options, first, "count.sh")[0] == [("rows and variable V", third)]
+    assert lacking("-e", "X=1", third)[0] == []
     said = study.goctl("rerun", first, "count.sh", "--with-consumers").stderr
     assert "--with-consumers follows count.sh" in said
 
@@ -525,7 +532,7 @@ def test_consumers_that_stay_with_an_earlier_run_are_named(study, has_rows):
         copy = step(study, "copy", "mv out call", *sheet, "--results-of", f"{job}_{{task}}:out")
         taken = f"{copy}:call"
     step(study, "merge", MERGE, "--results-of", taken)
-    (study.folder / "count.sh").write_text('mkdir out; echo $V $n > out/n')
+    (study.folder / "count.sh").write_text("mkdir out; echo $V $n > out/n")
     job = study.goctl("rerun", "-q", "--wait", "-e", "V=2", job, "count.sh").stdout.strip()
     step(study, "peek", "true", "--results-of", f"{job}:out")
     said = correct(study, job, "b,3 c,4", "-q", "--wait").stderr

@@ -38,7 +38,7 @@ use crate::limits::{BATCH_BYTES_MAX, FIELD_ERRORS_MAX, SPEC_BYTES_MAX, SUBMISSIO
 use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
 use crate::service::{Service, Snapshot, blocking};
-use crate::studies::provenance::{Producers, warning_of_later_run};
+use crate::studies::provenance::{Producers, warnings_of_other_runs};
 
 /// Minimum number of jobs in a batch that is converted on a blocking thread.
 const LARGE_BATCH_JOBS: usize = 100;
@@ -212,7 +212,7 @@ impl Caller {
         let submission = self.submit_specs(owner, key, specs, no_prefix).await?;
         if let Some(earlier) = earlier {
             let new = model::JobId(submission.first);
-            warnings.extend(Box::pin(warning_of_later_run(self, earlier, new)).await);
+            warnings.extend(warnings_of_other_runs(self, earlier, new).await);
         }
         Ok(SubmitResponse {
             id: submission.first,

@@ -163,22 +163,32 @@ impl Producers {
     }
 }
 
-/// Names what a later run of the job `named` has changed, and its rerun `new` lacks.
-pub(crate) async fn warning_of_later_run(
+/// Names what other runs of the job `named` have changed, and its submitted rerun `new` lacks.
+pub(crate) async fn warnings_of_other_runs(
     caller: &Caller,
     named: JobId,
     new: JobId,
-) -> Option<String> {
-    let snapshot = caller.service.local_snapshot();
-    let mut records = Records::new(caller, &snapshot);
-    records.add(new).await.ok()?;
-    let new = records.study.jobs.get(&new)?.clone();
-    let repairs_tasks = new.lineage.repairs.is_some() && new.sheet.indices.is_some();
-    if repairs_tasks {
-        return None;
-    }
-    records.add_other_runs(named).await.ok()?;
-    records.study.warning_of_later_run(named, &new)
+) -> Vec<String> {
+    let judged = async {
+        // This head may not have applied the submission yet.
+        let snapshot = caller.service.linearizable_snapshot().await?;
+        let mut records = Records::new(caller, &snapshot);
+        records.add(new).await?;
+        let Some(new) = records.study.jobs.get(&new).cloned() else {
+            return Ok(Vec::new());
+        };
+        if new.lineage.repairs.is_some() && new.sheet.indices.is_some() {
+            return Ok(Vec::new());
+        }
+        records.add_other_runs(named).await?;
+        Ok(records.study.warnings_of_other_runs(named, &new))
+    };
+    Box::pin(judged).await.unwrap_or_else(|error: Error| {
+        let cause = &error.detail;
+        vec![format!(
+            "it may lack changes of other runs of job {named}: {cause}"
+        )]
+    })
 }
 
 /// See [`Study::changed_inputs`].

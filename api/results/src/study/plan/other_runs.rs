@@ -2,7 +2,7 @@
 //! consumers. A plan covers one run. It must not undo another one, or pass over its consumers,
 //! unless the user knows.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::JobId;
@@ -17,6 +17,8 @@ use crate::study::{Study, StudyJob};
 
 /// The consumers of other runs that one plan names.
 const NAMED_CONSUMERS_MAX: usize = 5;
+/// The last runs with which a rerun is compared. Each is compared with all the others.
+const COMPARED_RUNS_MAX: usize = 10;
 
 impl Study {
     /// Fails if an order would return to an earlier state of the study, unless the user has left
@@ -85,27 +87,40 @@ impl Study {
         jobs.filter(has_corrections).map(|job| job.id).max()
     }
 
-    /// Names what the user's last run has changed, if a rerun of an earlier job does not have it.
-    pub fn warning_of_later_run(&self, named: JobId, new: &StudyJob) -> Option<String> {
-        let old = self.job(named)?;
+    /// Names the changes of the user's other runs that a rerun of the job `named` does not have.
+    pub fn warnings_of_other_runs(&self, named: JobId, new: &StudyJob) -> Vec<String> {
+        let Some(old) = self.job(named) else {
+            return Vec::new();
+        };
         let step = self.step_of(named);
-        let runs = self.own_runs(step).into_iter().map(|run| self.newest(run));
-        let later = runs.filter(|id| *id != new.id).max()?;
-        // The corrections of the step itself have their own warning.
-        if later <= self.newest(step) {
-            return None;
+        let mut runs = BTreeMap::from([(named, old)]);
+        for run in self
+            .own_runs(step)
+            .into_iter()
+            .rev()
+            .take(COMPARED_RUNS_MAX)
+        {
+            let newest = self.newest(run);
+            // The corrections of the step itself have their own warning.
+            if newest != new.id && newest != self.newest(step) {
+                runs.extend(self.other_runs.get(&newest).map(|job| (newest, &**job)));
+            }
         }
         let changed_now = changes_between(old, new);
-        let mut lost = changes_between(old, self.other_runs.get(&later)?);
-        lost.retain(|subject| !changed_now.contains(subject));
-        if lost.is_empty() {
-            return None;
+        let mut lacking = BTreeMap::<JobId, Vec<String>>::new();
+        for (subject, run) in last_changes(&Vec::from_iter(runs.into_values())) {
+            if !changed_now.contains(&subject) && changes_between(old, run).contains(&subject) {
+                lacking.entry(run.id).or_default().push(subject);
+            }
         }
-        Some(format!(
-            "job {named} has run again as job {later}, and this rerun goes back to the earlier {}; \
-             to go on from the later run, name job {later} instead",
-            lost.join(" and ")
-        ))
+        let warning = |(run, subjects): (JobId, Vec<String>)| {
+            format!(
+                "this rerun lacks the newer {:.200} of job {run}, another run of job {named}; to \
+                 go on from that run, name job {run} instead",
+                subjects.join(" and ")
+            )
+        };
+        lacking.into_iter().map(warning).collect()
     }
 
     /// True if the job belongs to the family of the step, and is no earlier version of that step.
@@ -131,14 +146,38 @@ impl Study {
     }
 }
 
+/// For each subject, the last of these runs in which it has a value that it never had before. So a
+/// run that has only gone back to an earlier value does not count.
+fn last_changes<'a>(runs: &[&'a StudyJob]) -> BTreeMap<String, &'a StudyJob> {
+    let mut last = BTreeMap::new();
+    for (position, run) in runs.iter().enumerate() {
+        let changes = runs[..position]
+            .iter()
+            .map(|earlier| changes_between(earlier, run));
+        let new_values = changes.reduce(|all, next| &all & &next);
+        for subject in new_values.unwrap_or_default() {
+            last.insert(subject, *run);
+        }
+    }
+    last
+}
+
 /// What differs between two jobs, of all that decides their results.
-fn changes_between(old: &StudyJob, new: &StudyJob) -> Vec<&'static str> {
+fn changes_between(old: &StudyJob, new: &StudyJob) -> BTreeSet<String> {
     let mut subjects = differences(&old.options, &new.options);
+    subjects.retain(|subject| *subject != "variables");
     if !old.sheet.is_copy_of(&new.sheet) {
         subjects.push("rows");
     }
     if old.options.results_of != new.options.results_of {
-        subjects.push("results of --results-of");
+        subjects.push("inputs");
+    }
+    let mut subjects = BTreeSet::from_iter(subjects.into_iter().map(str::to_owned));
+    let (before, after) = (&old.options.env, &new.options.env);
+    for name in before.keys().chain(after.keys()) {
+        if before.get(name) != after.get(name) {
+            subjects.insert(format!("variable {name}"));
+        }
     }
     subjects
 }

@@ -42,8 +42,8 @@ impl Planner {
             ));
         }
         if !is_repair || new.sheet.indices.is_none() {
-            let warning = study.warning_of_later_run(named.id, new);
-            self.plan.warnings.extend(warning);
+            let warnings = study.warnings_of_other_runs(named.id, new);
+            self.plan.warnings.extend(warnings);
         }
         let has_others = step != named.id || !named.succeeded.difference(&new.tasks).is_empty();
         if is_repair && has_others && new.sheet.indices.is_some() {
