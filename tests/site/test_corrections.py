@@ -509,7 +509,7 @@ def test_rerun_of_an_earlier_run_names_what_it_lacks(study):
     first = counted_study(study)
     merge = study.last()
     _, (second, later_merge) = lacking("--with-consumers", first, "count.sh")
-    for _ in range(2):
+    for _ in range(12):
         assert lacking(merge)[0] == [("inputs", later_merge)]
     assert lacking(later_merge)[0] == []
     said, (third,) = lacking(*study.sheet("a,1 b,5"), "-e", "V=2", second)
@@ -548,3 +548,12 @@ def test_consumers_that_stay_with_an_earlier_run_are_named(study, has_rows):
 
 def name_of(study, job):
     return study.site.api("alice", "GET", f"/jobs/{job}")["name"]
+
+
+def test_rerun_with_the_uncorrected_sheet_does_not_count_as_newer(study):
+    first = counted_study(study)
+    corrected = correct(study, first, "a,1", "-q", "--wait").stdout.split()[0]
+    stale = study.goctl("rerun", "-q", "--wait", first).stdout.strip()
+    assert "lacks" not in study.goctl("rerun", "--dry-run", corrected).stderr
+    said = study.goctl("rerun", "--dry-run", stale).stderr
+    assert f"lacks the newer rows of job {corrected}" in said

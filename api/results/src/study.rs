@@ -29,7 +29,7 @@ pub use self::sheet::Sheet;
 pub struct Study {
     /// The jobs that the caller may read.
     pub jobs: BTreeMap<JobId, Arc<StudyJob>>,
-    /// The newest version of each run of the job that is to be repeated, and their consumers.
+    /// The first and the newest version of each run of the named job, and their consumers.
     pub other_runs: BTreeMap<JobId, Arc<StudyJob>>,
     /// The relatives of `jobs`, of the jobs that they name, and of all corrections in between.
     pub relatives: BTreeMap<JobId, Relatives>,

@@ -126,14 +126,19 @@ impl<'a> Records<'a> {
         Ok(())
     }
 
-    /// Reads a job and the newest version of each of its runs. These stay apart from the jobs of
-    /// the study, since no plan covers them.
+    /// Reads a job and the first and newest version of each of its runs. These stay apart from the
+    /// jobs of the study, since no plan covers them.
     pub(super) async fn add_other_runs(&mut self, job: JobId) -> Result<(), Error> {
         self.add(job).await?;
         self.add(self.study.step_of(job)).await?;
         let own = self.study.jobs.get(&job);
         self.add_relatives(own.and_then(|own| own.lineage.rerun_of).unwrap_or(job))?;
-        self.add_apart(self.study.runs_of_family(job)).await
+        let mut versions = Vec::new();
+        for run in self.study.runs_of_family(job) {
+            self.add_relatives(run)?;
+            versions.extend([run, self.study.newest(run)]);
+        }
+        self.add_apart(versions).await
     }
 
     /// The same for the newest consumers of these runs.
@@ -144,15 +149,18 @@ impl<'a> Records<'a> {
                 consumers.extend(self.study.consumers_of_versions(run));
             }
         }
-        let newest = consumers.into_iter().rev().take(OTHER_CONSUMERS_MAX);
-        self.add_apart(newest.collect()).await
+        let mut versions = Vec::new();
+        for consumer in consumers.into_iter().rev().take(OTHER_CONSUMERS_MAX) {
+            self.add_relatives(consumer)?;
+            versions.push(self.study.newest(consumer));
+        }
+        self.add_apart(versions).await
     }
 
     async fn add_apart(&mut self, jobs: Vec<JobId>) -> Result<(), Error> {
         let mut others = Records::new(&self.caller, self.snapshot);
         for job in jobs {
-            self.add_relatives(job)?;
-            others.add(self.study.newest(job)).await?;
+            others.add(job).await?;
         }
         self.study.other_runs.extend(others.study.jobs);
         Ok(())

@@ -17,7 +17,7 @@ use crate::study::{Study, StudyJob};
 
 /// The consumers of other runs that one plan names.
 const NAMED_CONSUMERS_MAX: usize = 5;
-/// The last runs with which a rerun is compared. Each is compared with all the others.
+/// The earlier runs with which each run is compared: the first, and the last ones with new values.
 const COMPARED_RUNS_MAX: usize = 10;
 
 impl Study {
@@ -94,23 +94,22 @@ impl Study {
         };
         let step = self.step_of(named);
         let mut runs = BTreeMap::from([(named, old)]);
-        for run in self
-            .own_runs(step)
-            .into_iter()
-            .rev()
-            .take(COMPARED_RUNS_MAX)
-        {
-            let newest = self.newest(run);
-            // The corrections of the step itself have their own warning.
-            if newest != new.id && newest != self.newest(step) {
-                runs.extend(self.other_runs.get(&newest).map(|job| (newest, &**job)));
+        for run in self.own_runs(step) {
+            for id in [run, self.newest(run)] {
+                runs.extend(self.other_runs.get(&id).map(|job| (id, &**job)));
             }
         }
+        runs.remove(&new.id);
         let changed_now = changes_between(old, new);
         let mut lacking = BTreeMap::<JobId, Vec<String>>::new();
         for (subject, run) in last_changes(&Vec::from_iter(runs.into_values())) {
-            if !changed_now.contains(&subject) && changes_between(old, run).contains(&subject) {
-                lacking.entry(run.id).or_default().push(subject);
+            let newest = self.newest(run.id);
+            // The corrections of the step itself have their own warning.
+            if newest != self.newest(step)
+                && !changed_now.contains(&subject)
+                && changes_between(old, run).contains(&subject)
+            {
+                lacking.entry(newest).or_default().push(subject);
             }
         }
         let warning = |(run, subjects): (JobId, Vec<String>)| {
@@ -150,14 +149,17 @@ impl Study {
 /// run that has only gone back to an earlier value does not count.
 fn last_changes<'a>(runs: &[&'a StudyJob]) -> BTreeMap<String, &'a StudyJob> {
     let mut last = BTreeMap::new();
-    for (position, run) in runs.iter().enumerate() {
-        let changes = runs[..position]
-            .iter()
-            .map(|earlier| changes_between(earlier, run));
-        let new_values = changes.reduce(|all, next| &all & &next);
-        for subject in new_values.unwrap_or_default() {
-            last.insert(subject, *run);
+    let mut known: Vec<&StudyJob> = Vec::new();
+    for run in runs {
+        let changes = known.iter().map(|earlier| changes_between(earlier, run));
+        let new_values = changes.reduce(|all, next| &all & &next).unwrap_or_default();
+        if known.is_empty() || !new_values.is_empty() {
+            known.push(run);
         }
+        if known.len() > COMPARED_RUNS_MAX {
+            known.remove(1);
+        }
+        last.extend(new_values.into_iter().map(|subject| (subject, *run)));
     }
     last
 }
