@@ -148,9 +148,10 @@ async fn submit(client: &HeadClient, count: usize) -> anyhow::Result<()> {
 
 /// Loads a page repeatedly. Returns the times, and the size of its body over the wire.
 async fn load(client: &HeadClient, path: &str) -> anyhow::Result<(Vec<Duration>, usize)> {
-    // A page that shows an error has the status 200 too.
+    // A page that shows an error has the status 200 too. Findings of health have no such role.
     let text = client.page(path).send().await?.text().await?;
-    let has_rows = text.contains("<tbody>") && !text.contains("alert bad");
+    let has_error = text.contains(r#"class="alert bad" role="alert""#);
+    let has_rows = text.contains("<tbody>") && !has_error;
     ensure!(has_rows, "{path}: {text}");
     let (mut times, mut bytes) = (Vec::new(), 0);
     for _ in 0..ROUNDS {
