@@ -368,7 +368,7 @@ impl JobRecord<'_> {
         for spec in job
             .spec
             .iter_mut()
-            .chain(job.request.as_deref_mut())
+            .chain(&mut job.request)
             .filter(|_| self.spec().compat == Some(Compat::Slurm))
         {
             if self.is_own {

@@ -428,7 +428,7 @@ fn from_spec(
         request: request
             .as_mut()
             .and_then(|request| request.split_off_additions()),
-        spec: request,
+        spec: request.map(Box::new),
         environment_build: spec
             .attachments()
             .build

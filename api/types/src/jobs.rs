@@ -123,7 +123,8 @@ pub struct Job {
     #[serde(default)]
     pub attempts: Vec<Attempt>,
     /// The submitted request with defaults filled in. It can be submitted again. Absent in lists.
-    pub spec: Option<JobRequest>,
+    // Boxed, because a request is larger than all other fields, and lists move many jobs.
+    pub spec: Option<Box<JobRequest>>,
     /// The complete request, if it has fields that `spec` omits for older clients: those that are
     /// marked as write-only.
     pub request: Option<Box<JobRequest>>,
@@ -178,7 +179,7 @@ impl Job {
 
     /// Its request with all fields; `None` in lists.
     pub fn full_request(&self) -> Option<&JobRequest> {
-        self.request.as_deref().or(self.spec.as_ref())
+        self.request.as_deref().or(self.spec.as_deref())
     }
 
     /// The ID of the job or task.

@@ -132,7 +132,7 @@ async fn jobs(
         _ => None,
     };
     let rows = selection.rows(context, jobs).await?;
-    let records = rows.iter().map(|row| job(context, row, spec.as_ref()));
+    let records = rows.iter().map(|row| job(context, row, spec.as_deref()));
     Ok(records.collect())
 }
 
