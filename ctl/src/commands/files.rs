@@ -336,7 +336,7 @@ async fn archive(session: &Session, args: Archive) -> Result<(), CliError> {
     };
     let request = Request::get(format!("/jobs/{job}/files/archive")).query(&query)?;
     let mut stream_check = None;
-    if !matches!(target, Target::File(_)) {
+    if !matches!(target.format()?, "zip" | "tar") {
         stream_check = Some(StreamCheck::start().map_err(unchecked)?);
     }
     let only_kept = receive_archive(session, &request, &target, stream_check.as_mut()).await?;
@@ -359,7 +359,7 @@ async fn archive(session: &Session, args: Archive) -> Result<(), CliError> {
     let hint = "its file god.left-out says what it lacks";
     match lacks_files {
         Err(error) if may_lack_results => return Err(unchecked(error)),
-        Err(_) => {}
+        Err(error) => print_stderr(&format!("warning: {}", unchecked(error).message)),
         Ok(_) if may_lack_results => return Err(CliError::failed(message).hint(hint)),
         Ok(_) => print_stderr(&format!("warning: {message}: {hint}")),
     }

@@ -241,9 +241,10 @@ fn interrupted_download_to_stdout_fails() {
 #[test]
 fn archive_is_complete_or_absent() {
     let cluster = running();
-    // An archive of the mock node contains the name of its format.
+    // An archive of the mock node contains only the name of its format.
     let output = cluster.run("files archive 1");
-    output.assert_output("", "job-1.tar.gz: 5 bytes\n");
+    let unchecked = "warning: cannot check the archive";
+    output.assert_exit(0, &["job-1.tar.gz: 5 bytes\n", unchecked]);
     let archive = |to| cluster.run(&format!("files archive 1 work/ --to {to}"));
     for (to, format) in [("a.tar", "Tar"), ("a.TGZ", "TarGz"), ("a.zip", "Zip")] {
         assert_eq!(archive(to).requests[0].query["path"], "work");

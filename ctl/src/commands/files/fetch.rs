@@ -134,8 +134,8 @@ impl Source<'_> {
     }
 }
 
-/// Downloads a response that is not resumed, and returns the number of bytes. Unless the target
-/// is a file, `check` gets these bytes too.
+/// Downloads a response that is not resumed, and returns the number of bytes. `check` gets these
+/// bytes too.
 pub(super) async fn whole(
     response: Response,
     target: &Target,
@@ -149,7 +149,7 @@ pub(super) async fn whole(
             let write = |chunk: &[u8]| file.write_all(chunk).map_err(|error| failed(to, &error));
             copy(response, check, write).await
         }
-        Target::File(to) => whole_to_file(response, to).await,
+        Target::File(to) => whole_to_file(response, check, to).await,
     }
 }
 
@@ -173,7 +173,11 @@ async fn copy(
     Ok(bytes)
 }
 
-async fn whole_to_file(response: Response, to: &Path) -> Result<u64, CliError> {
+async fn whole_to_file(
+    response: Response,
+    check: Option<&mut StreamCheck>,
+    to: &Path,
+) -> Result<u64, CliError> {
     let mut part = Part {
         path: sibling(to, "new"),
         tag: String::new(),
@@ -184,7 +188,7 @@ async fn whole_to_file(response: Response, to: &Path) -> Result<u64, CliError> {
     };
     // A partial archive is useless, so remove it on any error or interrupt.
     let temp_file = TempFile(part.path.clone());
-    let got = part.append(response).await;
+    let got = part.append(response, check).await;
     got.map_err(|error| error.hint("run the command again: archives cannot be resumed"))?;
     rename(&part.path, to)?;
     drop(temp_file);
@@ -315,7 +319,7 @@ async fn fetch_range(
         });
     }
     match part {
-        Some(part) => part.append(response).await,
+        Some(part) => part.append(response, None).await,
         None => Ok(()),
     }
 }
@@ -336,7 +340,11 @@ impl Part {
     }
 
     /// Appends a response to the partial file.
-    async fn append(&mut self, mut response: Response) -> Result<(), CliError> {
+    async fn append(
+        &mut self,
+        mut response: Response,
+        mut check: Option<&mut StreamCheck>,
+    ) -> Result<(), CliError> {
         let total = response.content_length().map(|more| self.bytes + more);
         let mut file = self.open().map_err(|error| failed(&self.path, &error))?;
         let mut progress = Progress::new(total);
@@ -349,6 +357,9 @@ impl Part {
                 .map_err(|error| failed(&self.path, &error))?;
             self.bytes += chunk.len() as u64;
             progress.show(self.bytes);
+            if let Some(check) = &mut check {
+                check.add(&chunk);
+            }
             if let Some(hasher) = &mut self.hasher {
                 hasher.update(chunk);
             }

@@ -15,7 +15,7 @@ const ZIP_ENTRY: &[u8] = b"PK\x01\x02";
 const ZIP_NAME_LENGTH_OFFSET: usize = 28;
 const ZIP_NAME_OFFSET: usize = 46;
 
-/// Reads a `.tar.gz` that goes to a pipe or a device, from which it cannot be read back.
+/// Reads a `.tar.gz` while it is downloaded, because its end cannot be read without the rest.
 pub(super) struct StreamCheck {
     writer: PipeWriter,
     reader: JoinHandle<io::Result<bool>>,
@@ -41,20 +41,17 @@ impl StreamCheck {
     }
 }
 
-/// True if the archive in a file lacks files.
+/// True if the `zip` or `tar` archive in a file lacks files.
 pub(super) fn is_in_file(path: &Path, format: &str) -> io::Result<bool> {
     let mut file = File::open(path)?;
-    match format {
-        "zip" => {
-            let start = file.metadata()?.len().saturating_sub(ZIP_END_BYTES);
-            file.seek(SeekFrom::Start(start))?;
-            let mut end = Vec::new();
-            file.read_to_end(&mut end)?;
-            Ok(last_name_in_zip(&end).is_some_and(is_name_of_list))
-        }
-        "tar" => ends_with_list(tar::Archive::new(file).entries_with_seek()?),
-        _ => is_in_tar_gz(file),
+    if format == "tar" {
+        return ends_with_list(tar::Archive::new(file).entries_with_seek()?);
     }
+    let start = file.metadata()?.len().saturating_sub(ZIP_END_BYTES);
+    file.seek(SeekFrom::Start(start))?;
+    let mut end = Vec::new();
+    file.read_to_end(&mut end)?;
+    Ok(last_name_in_zip(&end).is_some_and(is_name_of_list))
 }
 
 /// The name of the last entry that begins in these final bytes of a zip file.
