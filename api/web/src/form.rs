@@ -90,6 +90,8 @@ pub(crate) fn parse_field<T>(
 pub(crate) struct Redirect {
     pub(crate) location: String,
     pub(crate) notice: Option<String>,
+    /// They follow the notice.
+    pub(crate) warnings: Vec<String>,
 }
 
 impl Redirect {
@@ -101,6 +103,7 @@ impl Redirect {
         Redirect {
             location: if is_local { path } else { "/".into() },
             notice: None,
+            warnings: Vec::new(),
         }
     }
 
@@ -109,12 +112,17 @@ impl Redirect {
         Redirect {
             location,
             notice: None,
+            warnings: Vec::new(),
         }
     }
 
     pub(crate) fn notice(self, text: impl Into<String>) -> Redirect {
         let notice = Some(text.into());
         Redirect { notice, ..self }
+    }
+
+    pub(crate) fn warnings(self, warnings: Vec<String>) -> Redirect {
+        Redirect { warnings, ..self }
     }
 }
 

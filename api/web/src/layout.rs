@@ -72,7 +72,7 @@ pub(crate) async fn render(cookies: CookieJar, request: Request, next: Next) -> 
     } else if let Some(error) = parts.extensions.remove() {
         frame.error(&error).await
     } else if let Some(redirect) = parts.extensions.remove() {
-        frame.redirect(redirect)
+        frame.redirect(redirect).await
     } else {
         return Response::from_parts(parts, body);
     };
@@ -82,6 +82,20 @@ pub(crate) async fn render(cookies: CookieJar, request: Request, next: Next) -> 
         }
     }
     response
+}
+
+/// Shows what is too long for a cookie, with a link in place of the redirect.
+fn long_notice(redirect: &Redirect) -> Page {
+    let body = html! {
+        section #notice .card.stack aria-label="Notice" {
+            @if let Some(notice) = &redirect.notice { p .alert.good role="status" { (notice) } }
+            @for warning in &redirect.warnings {
+                p .alert.warn { span .sentence { (warning) "." } }
+            }
+            div { a .button.primary href=(redirect.location) { "Continue" } }
+        }
+    };
+    Page::new("Please note", body)
 }
 
 impl Frame {
@@ -110,10 +124,15 @@ impl Frame {
         (error.status(), self.page(&page).await).into_response()
     }
 
-    fn redirect(self, redirect: Redirect) -> Response {
+    async fn redirect(self, redirect: Redirect) -> Response {
         let mut cookies = CookieJar::new();
-        if let Some(notice) = redirect.notice {
-            let notice: String = notice.chars().take(NOTICE_CHARS_MAX).collect();
+        if let Some(mut notice) = redirect.notice.clone() {
+            for warning in &redirect.warnings {
+                notice += &format!(" Note that {warning}.");
+            }
+            if notice.chars().count() > NOTICE_CHARS_MAX {
+                return self.page(&long_notice(&redirect)).await;
+            }
             cookies = cookies.add(cookie(NOTICE_COOKIE, notice));
         }
         let (status, name) = match self.requester {

@@ -12,7 +12,7 @@ pub(crate) const FORM_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const API_RESPONSE_BYTES_MAX: usize = 16 << 20;
 /// Rows of a table that has more pages.
 pub(crate) const ROWS_PER_PAGE: u32 = 100;
-/// Length of a notice, in characters. It is passed in a cookie.
+/// Length of a notice that is passed in a cookie, in characters. A longer one gets its own page.
 pub(crate) const NOTICE_CHARS_MAX: usize = 300;
 /// Compression level of pages, from 1 to 9.
 pub(crate) const GZIP_LEVEL: i32 = 2;

@@ -260,14 +260,12 @@ impl Parsed {
             Err(error) => return Err(self.draft.name_fields(error)),
         };
         let (id, tab) = (submitted.id, request.terminal.map_or("", |_| "/terminal"));
-        let mut notice = match submitted.replayed {
+        let notice = match submitted.replayed {
             true => format!("This form was already submitted, as job {id}."),
             false => format!("Job {id} submitted."),
         };
-        if let Some(warning) = submitted.warnings.first() {
-            notice += &format!(" Note that {warning}.");
-        }
-        Ok(Redirect::to(format!("/jobs/{id}{tab}")).notice(notice))
+        let redirect = Redirect::to(format!("/jobs/{id}{tab}"));
+        Ok(redirect.notice(notice).warnings(submitted.warnings))
     }
 
     async fn save(&mut self, session: &Session) -> Result<Markup> {

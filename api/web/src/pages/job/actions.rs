@@ -226,12 +226,10 @@ async fn run_again(
     link.resume = form.resume.then_some(true);
     let call = session.api.post(&["jobs"]).query(&link).body(&request);
     let new: SubmitResponse = call.header(IDEMPOTENCY_KEY, form.key).json().await?;
-    let mut notice = format!("Job {} is a rerun of {id}.", new.id);
+    let notice = format!("Job {} is a rerun of {id}.", new.id);
     // The page of a task does not know the repairs of its job.
-    if let Some(warning) = new.warnings.first().or(rerun::caveats(&job).first()) {
-        notice += &format!(" Note that {warning}.");
-    }
-    Ok(back(new.id, notice))
+    let warnings = [new.warnings, rerun::caveats(&job)].concat();
+    Ok(back(new.id, notice).warnings(warnings))
 }
 
 async fn mark_lost(session: Session, Path(id): Path<String>) -> Result<Redirect> {

@@ -82,7 +82,7 @@ pub(super) async fn preview(session: Session, Path(id): Path<u64>, posted: Poste
     })
 }
 
-/// Submits the plan. Its page has the warnings, which a notice would be too short for.
+/// Submits the plan, and shows it with its warnings.
 pub(super) async fn run(session: Session, Path(id): Path<u64>, posted: Posted) -> Result<Page> {
     let plan = send(&session, id, &posted.draft, false).await?;
     let body = html! {
