@@ -517,6 +517,9 @@ def test_rerun_of_an_earlier_run_names_what_it_lacks(study):
     for options in ["--with-consumers"], ["-e", "X=1"]:
         assert lacking(*options, first, "count.sh")[0] == [("rows and variable V", third)]
     assert lacking("-e", "X=1", third)[0] == []
+    said = study.python(f"cluster.job({first}).rerun()").stderr
+    assert f"lacks the newer script of job {second}" in said
+    assert f"lacks the newer rows and variable V of job {third}" in said
     said = study.goctl("rerun", first, "count.sh", "--with-consumers").stderr
     assert "--with-consumers follows count.sh" in said
 

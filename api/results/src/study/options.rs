@@ -19,6 +19,9 @@ pub fn patched(request: &JobRequest, changes: &Changes) -> Result<JobRequest, St
     serde_json::from_value(merged).map_err(|error| error.to_string())
 }
 
+/// How [`differences`] names the environment variables.
+pub(super) const VARIABLES: &str = "variables";
+
 /// What differs between two requests, of all that decides what a task computes from its inputs.
 pub(super) fn differences(old: &JobRequest, new: &JobRequest) -> Vec<&'static str> {
     let is_same_program = old.script == new.script
@@ -41,7 +44,7 @@ pub(super) fn differences(old: &JobRequest, new: &JobRequest) -> Vec<&'static st
         ("files", old.uploads == new.uploads),
         ("packages", old.environment == new.environment),
         ("image", old.image == new.image),
-        ("variables", old.env == new.env),
+        (VARIABLES, old.env == new.env),
         (
             "options",
             has_same_paths && old.secrets == new.secrets && old.nodes == new.nodes,

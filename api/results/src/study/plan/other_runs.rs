@@ -11,7 +11,7 @@ use model::jobs::dependency::Parent;
 use notation::rerun::as_argument;
 
 use super::{Kind, Order, Planner, Refusal};
-use crate::study::options::differences;
+use crate::study::options::{VARIABLES, differences};
 use crate::study::scope::Scope;
 use crate::study::{Study, StudyJob};
 
@@ -167,7 +167,8 @@ fn last_changes<'a>(runs: &[&'a StudyJob]) -> BTreeMap<String, &'a StudyJob> {
 /// What differs between two jobs, of all that decides their results.
 fn changes_between(old: &StudyJob, new: &StudyJob) -> BTreeSet<String> {
     let mut subjects = differences(&old.options, &new.options);
-    subjects.retain(|subject| *subject != "variables");
+    // Each variable is a subject of its own here.
+    subjects.retain(|subject| *subject != VARIABLES);
     if !old.sheet.is_copy_of(&new.sheet) {
         subjects.push("rows");
     }
@@ -175,7 +176,8 @@ fn changes_between(old: &StudyJob, new: &StudyJob) -> BTreeSet<String> {
         subjects.push("inputs");
     }
     let mut subjects = BTreeSet::from_iter(subjects.into_iter().map(str::to_owned));
-    let (before, after) = (&old.options.env, &new.options.env);
+    let before = &old.options.env;
+    let after = &new.options.env;
     for name in before.keys().chain(after.keys()) {
         if before.get(name) != after.get(name) {
             subjects.insert(format!("variable {name}"));
