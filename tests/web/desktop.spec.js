@@ -59,10 +59,10 @@ test("a desktop runs what its owner types, and lets nobody else in", async ({ pa
   }).toPass({ timeout: 60_000 });
 
   const terminals = () => inJob("cat /proc/[0-9]*/comm | grep -cx xterm");
+  // The button "Menu", and its first entry.
   await screen.click({ position: { x: 20, y: 686 } });
   await page.screenshot({ path: test.info().outputPath("desktop.png") });
-  await page.keyboard.press("ArrowDown");
-  await page.keyboard.press("Enter");
+  await screen.click({ position: { x: 40, y: 628 } });
   await expect.poll(terminals).toBe("2");
 
   // In hexadecimal: 127.0.0.1:6080, and the state LISTEN.
