@@ -19,7 +19,8 @@ use model::files::volume_view::{MountPoints, VolumeOrder};
 use model::jobs::Job;
 use model::jobs::assignment::AttemptRef;
 use model::jobs::attempt::AttemptResult;
-use model::nodes::availability::Observation;
+use model::nodes::availability::{Observation, Withheld};
+use model::nodes::gpu::Gpu;
 use model::store::{ReplicatedStore, StoreError};
 use model::text::truncated;
 use model::users::UserName;
@@ -327,13 +328,12 @@ impl Calls {
     ) -> Result<Target, CallError> {
         self.require_leader()?;
         if let Observation::Withheld(withheld) = &*observation
-            && self
-                .raft
-                .read()
-                .node(node)
-                .is_some_and(|node| node.availability.withheld == *withheld)
+            && let Some(known) = self.raft.read().node(node)
         {
-            return Ok(Target::Nothing);
+            if known.availability.withheld == *withheld {
+                return Ok(Target::Nothing);
+            }
+            require_registered(&known.info.gpus, withheld)?;
         }
         let _permit = self
             .observing
@@ -432,4 +432,43 @@ fn step_request(
         },
     };
     Ok((target.node, request))
+}
+
+/// A node can report before the leader has registered its GPUs. The state would ignore them, and
+/// show them as free until the next report. With this error, the node tries again at once.
+fn require_registered(registered: &[Gpu], withheld: &Withheld) -> Result<(), CallError> {
+    let is_registered = |id: &String| registered.iter().any(|gpu| gpu.id == *id);
+    if withheld.gpus.keys().all(is_registered) {
+        return Ok(());
+    }
+    Err(CallError::unavailable(
+        "the GPUs of the node are not registered yet",
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use model::nodes::availability::GpuCondition;
+
+    use super::*;
+
+    #[test]
+    fn withheld_gpu_is_reported_again_until_it_is_registered() {
+        let gpus = ["GPU-0", "GPU-1"].map(|id| Gpu {
+            id: id.into(),
+            model: "a100".into(),
+            memory: Default::default(),
+            overhead: Default::default(),
+        });
+        let mut withheld = Withheld::default();
+        assert!(require_registered(&[], &withheld).is_ok());
+        let faulty = (GpuCondition::Faulty, "it is lost".to_owned());
+        withheld.gpus.insert("GPU-1".into(), faulty);
+        for registered in [&[], &gpus[..1]] {
+            let result = require_registered(registered, &withheld);
+            let is_repeated = matches!(result, Err(CallError::Unavailable(_)));
+            assert!(is_repeated, "the report is lost");
+        }
+        assert!(require_registered(&gpus, &withheld).is_ok());
+    }
 }
