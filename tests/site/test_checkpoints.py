@@ -343,6 +343,10 @@ def test_backup_has_no_checkpoint_and_the_job_is_told(site, study):
 
 @pytest.mark.long
 def test_checkpoints_expire_only_after_the_end_of_their_job(site, study):
+    # A single head does not believe a clock that has jumped.
+    for head in "head2", "head3":
+        site.join(head)
+    wait_until(lambda: site.admin("raft", "status").count("voter") >= 3, "three voters", 60)
     site.admin("policy", "set", "--upload-retention", "1h")
     ended = [study.start(*store, attempts=[FAILS_FIRST]) for store in ([], ON_VOLUME)]
     for job in ended:
@@ -353,10 +357,12 @@ def test_checkpoints_expire_only_after_the_end_of_their_job(site, study):
         site.admin("node", "drain", node)
     study.goctl("requeue", waiting)
     wait_until(lambda: site.job(waiting)["state"] == "pending", "it is requeued")
-    for name in "process1", "process2", "head1":
+    for name in list(site.nodes):
         site.stop(name)
     site.set_clock(time.time() + 4 * 3_600)
-    for name in "head1", "process1", "process2":
+    for name in "head1", "head2":
+        site.start(name, needs_quorum=False)
+    for name in "head3", "process1", "process2":
         site.start(name)
     wait_until(lambda: "can go on" not in study.goctl("show", ended[1]).stdout, "expiry", 90)
     for job in ended:
