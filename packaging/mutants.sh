@@ -102,16 +102,22 @@ build_tests() {
     fi
 }
 
-# Exits unless the tests of a line of layer_of exist and pass.
+# Runs the tests of a line of layer_of.
+run_tests() {
+    local -x PYTEST_ADDOPTS=${4:+-k $4}
+    # pytest fails if it finds no test, so `kept` must not also select the suite `kept_stores`.
+    cargo_test "$1" "$2" -- ${3:+"$3"} ${4:+--exact}
+}
+
+# Fails unless the tests of a line of layer_of exist and pass.
 require_pass() {
     local log=$scratch/unchanged.log
-    local -x PYTEST_ADDOPTS=${4:+-k $4}
     echo "without a mutant: $*"
-    if ! { build_tests "$1" "$2" && cargo_test "$1" "$2" -- ${3:+"$3"}; } >"$log" 2>&1 ||
+    if ! { build_tests "$1" "$2" && run_tests "$@"; } >"$log" 2>&1 ||
         ! grep --quiet '^test result: ok\. [1-9]' "$log"; then
         tail -n 30 "$log" >&2
         echo "mutants: \`$*\` fails without a mutant, or selects no test" >&2
-        exit 1
+        return 1
     fi
 }
 
@@ -119,7 +125,10 @@ require_pass() {
 test_mutant() {
     local name=$1 patch=$2 package target filter function expected log begin elapsed message
     read -r package target filter function <<<"$(layer_of "$patch")"
-    local -x PYTEST_ADDOPTS=${function:+-k $function}
+    if [ -n "${failing[$package $target $filter $function]:-}" ]; then
+        print_row "$name" "$package $target $filter" - "NOT TESTED: the tests fail without it"
+        return 1
+    fi
     expected=$(patch_field 'caught by' "$patch")
     log=$scratch/$name.log
     if ! build_tests "$package" "$target" >"$log" 2>&1; then
@@ -127,7 +136,7 @@ test_mutant() {
         return 1
     fi
     begin=$SECONDS
-    if cargo_test "$package" "$target" -- ${filter:+"$filter"} >"$log" 2>&1; then
+    if run_tests "$package" "$target" "$filter" "$function" >"$log" 2>&1; then
         print_row "$name" "$package $target $filter" - "MISSED: the tests pass"
         return 1
     fi
@@ -157,8 +166,11 @@ if grep --quiet --extended-regexp '^[^ ]+ (e2e|docker_live|clients|web|worker)' 
     mapfile -t images < <(packaging/images.sh wanted)
     packaging/images.sh "${images[@]}"
 fi
-while read -r -a layer; do
-    require_pass "${layer[@]}" </dev/null 9>&-
+# A run takes hours, so it goes on with the other mutants if some tests fail without one.
+declare -A failing
+while read -r package target filter function; do
+    require_pass "$package" "$target" "$filter" "$function" </dev/null 9>&- ||
+        failing[$package $target $filter $function]=yes
 done <<<"$layers"
 
 print_row mutant tests 'caught in s' message
