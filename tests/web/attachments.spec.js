@@ -5,7 +5,7 @@ import { createHash, randomBytes } from "node:crypto";
 import { chmodSync, mkdirSync, readFileSync, truncateSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { IMAGE } from "./support/cluster.js";
-import { ATTACK, checkPage, expect, test } from "./support/test.js";
+import { ATTACK, checkPage, chooseFiles, expect, test } from "./support/test.js";
 
 const field = (page, label) => page.getByLabel(label, { exact: true });
 const button = (page, name) => page.getByRole("button", { name, exact: true });
@@ -30,7 +30,7 @@ async function openForm(page, script) {
 }
 
 async function attach(page, label, files) {
-  await field(page, label).setInputFiles(files);
+  await chooseFiles(field(page, label), files);
   await expect(page.locator("#transfer")).toBeHidden();
 }
 
@@ -216,4 +216,17 @@ test("the form passes the cases of goctl and Python @short", async ({ page, user
     const value = await attached(page).locator("input").getAttribute("value");
     for (const part of [columns, rows]) expect(value).toContain(JSON.stringify(part));
   }
+});
+
+test("no file can be chosen before its script has loaded @short", async ({ page, user }) => {
+  const requested = new Promise((resolve) => page.route("**/attachments.js*", resolve));
+  await page.goto("/submit", { waitUntil: "commit" });
+  const script = await requested;
+  await expect(page.locator("html")).toHaveClass(/has-script/);
+  const input = page.locator("input[data-kind=sheet]");
+  await expect(input).toBeAttached();
+  await expect(input).toBeHidden();
+  await script.continue();
+  await chooseFiles(input, file("samples.csv", "sample\nliver\n"));
+  await expect(attached(page)).toContainText("samples.csv");
 });

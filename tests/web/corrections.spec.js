@@ -1,13 +1,13 @@
 // Corrections: a job with its repairs, outdated results, and "Correct and run again".
 
 import { writeFileSync } from "node:fs";
-import { checkPage, expect, test, uniqueName } from "./support/test.js";
+import { checkPage, chooseFiles, expect, test, uniqueName } from "./support/test.js";
 
 const COUNT = 'mkdir out; echo "$sample $n $(cat $sample.txt)" > out/n; [ $n != 0 ]';
 const csv = (rows) => `sample,n\n${rows.replaceAll(" ", "\n")}\n`;
 
 async function attach(page, kind, name, text) {
-  await page.locator(`input[data-kind=${kind}]`).setInputFiles({ name, mimeType: "text/plain", buffer: Buffer.from(text) });
+  await chooseFiles(page.locator(`input[data-kind=${kind}]`), { name, mimeType: "text/plain", buffer: Buffer.from(text) });
   await expect(page.locator(`#attachments li[data-kind=${kind}]`).last()).toContainText(name);
 }
 

@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 import { createHash, randomBytes } from "node:crypto";
 import * as fs from "node:fs";
 import { dirname } from "node:path";
-import { ATTACK, checkPage, expect, submitDialog, test as base, uniqueName } from "./support/test.js";
+import { ATTACK, checkPage, chooseFiles, expect, submitDialog, test as base, uniqueName } from "./support/test.js";
 
 const MIB = 1 << 20;
 const CONTENT = "**/volume-files/*/content*";
@@ -29,7 +29,7 @@ const test = base.extend({
 const digest = (path) => createHash("sha256").update(fs.readFileSync(path)).digest("hex");
 const outcome = (page) => page.locator("#upload-outcome");
 const button = (page, name) => page.getByRole("button", { name, exact: true });
-const choose = (page, paths) => page.getByLabel("Upload files").setInputFiles(paths);
+const choose = (page, paths) => chooseFiles(page.getByLabel("Upload files"), paths);
 
 /** Writes files below `dir`, and returns their paths. */
 function write(dir, files) {
@@ -104,7 +104,7 @@ test("a folder is uploaded into a new one, and dropping it again sends only what
   await page.keyboard.press("Escape");
   await submitDialog(page, "New folder", { Name: "study 1" });
   await expect(page.getByRole("navigation", { name: "Path" })).toContainText("study 1");
-  await page.getByLabel("Upload a folder").setInputFiles(`${laptop}/run`);
+  await chooseFiles(page.getByLabel("Upload a folder"), `${laptop}/run`);
   await expect(outcome(page)).toHaveText("Uploaded 4 files.");
 
   write(`${laptop}/run`, { "deep/new": "n" });

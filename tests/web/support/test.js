@@ -71,6 +71,12 @@ export async function submitDialog(page, button, fields) {
   await dialog.locator("form button").last().press("Enter");
 }
 
+/** Chooses files once a user could: `setInputFiles` alone does not wait until it is visible. */
+export async function chooseFiles(input, files) {
+  await expect(input).toBeVisible();
+  await input.setInputFiles(files);
+}
+
 /** Presses the button of an action in `scope` that asks first, and confirms it. */
 export async function confirm(scope, verb) {
   await scope.getByRole("button", { name: verb, exact: true }).press("Enter");

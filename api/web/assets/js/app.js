@@ -4,6 +4,8 @@ import { duration } from "./format.js";
 import { isConnected, on } from "./stream.js";
 
 document.documentElement.classList.add("has-script");
+// This event follows the last script of the page.
+addEventListener("DOMContentLoaded", () => document.documentElement.classList.add("is-ready"));
 const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
 document.cookie = `zone=${zone}; Path=/; Secure; SameSite=Lax`;
 
