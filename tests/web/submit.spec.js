@@ -247,6 +247,15 @@ test.describe("without JavaScript", () => {
     expect(await (await resend("false")).text()).toContain("has submitted another job already");
     expect(await countJobs(user)).toBe(1);
   });
+
+  test("a submission names the lines that are ignored @short", async ({ page, user }) => {
+    await page.goto("/submit");
+    await fill(page, { Image: IMAGE, Script: "true\n#GO --mem 64M", CPUs: "0.1" });
+    await submit(page, user);
+    await expect(page.locator("main > .alert.good")).toContainText(
+      "line 2 of the script has a problem: this #GO line is ignored",
+    );
+  });
 });
 
 test("a field that cannot be read does not empty the others", async ({ page, user }) => {

@@ -265,7 +265,11 @@ impl Parsed {
             false => format!("Job {id} submitted."),
         };
         let redirect = Redirect::to(format!("/jobs/{id}{tab}"));
-        Ok(redirect.notice(notice).warnings(submitted.warnings))
+        let mut warnings = submitted.warnings;
+        for (line, what) in preview::ignored_lines(&self.draft, &request) {
+            warnings.push(format!("line {line} of the script has a problem: {what}"));
+        }
+        Ok(redirect.notice(notice).warnings(warnings))
     }
 
     async fn save(&mut self, session: &Session) -> Result<Markup> {

@@ -43,10 +43,6 @@ pub(super) async fn verdict(session: &Session, draft: &Draft, job: &JobRequest) 
         (Some(_), true) => Tone::Good,
         (_, _) => Tone::Warn,
     };
-    let script = job.script.as_deref().filter(|_| draft.mode() != Mode::File);
-    let ignored = script
-        .map(directive::ignored_directives)
-        .unwrap_or_default();
     Ok(html! {
         p .alert.(tone.class()) { span .sentence { (line) "." } }
         @if let Some(selection) = notation::rerun::rows::describe_selection(job) {
@@ -54,11 +50,21 @@ pub(super) async fn verdict(session: &Session, draft: &Draft, job: &JobRequest) 
         }
         @for warning in &checked.warnings { p .alert.warn { span .sentence { (warning) "." } } }
         @for blocker in &checked.blockers { p .sentence { (with_code(&blocker.reason)) } }
-        @for (line, what) in ignored.iter().take(WARNINGS_MAX) { p { "Line " (line) ": " (what) } }
+        @for (line, what) in ignored_lines(draft, job) { p { "Line " (line) ": " (what) } }
         @if job.script.is_none() && job.argv.is_empty() && job.terminal.is_none() {
             p { "There is no script, so the default command of the image runs." }
         }
     })
+}
+
+/// The first lines of the script that look like options and have no effect, with the reasons.
+pub(super) fn ignored_lines(draft: &Draft, job: &JobRequest) -> Vec<(usize, String)> {
+    let script = job.script.as_deref().filter(|_| draft.mode() != Mode::File);
+    let mut ignored = script
+        .map(directive::ignored_directives)
+        .unwrap_or_default();
+    ignored.truncate(WARNINGS_MAX);
+    ignored
 }
 
 fn nodes(checked: &Explanation) -> Option<String> {
