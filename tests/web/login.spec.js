@@ -46,6 +46,18 @@ test.describe("without JavaScript", () => {
     await page.getByRole("button", { name: "Dark" }).click();
     await expect(page.locator("html")).toHaveAttribute("data-theme", "dark");
   });
+
+  test("the theme can be chosen on the answer to a form @short", async ({ page, user, expectedErrors }) => {
+    expectedErrors.push(/status of 409/);
+    const id = await user.submit("true", "--hold");
+    await page.goto(`/jobs/${id}`);
+    await user.goctl("cancel", id);
+    await page.locator("#actions").getByRole("button", { name: "Release" }).click();
+    await expect(page).toHaveURL(`/jobs/${id}/release`);
+    await page.getByRole("button", { name: "Dark" }).click();
+    await expect(page).toHaveURL("/");
+    await expect(page.locator("html")).toHaveAttribute("data-theme", "dark");
+  });
 });
 
 test("changes from other origins are refused @short", async ({ page, user, cluster }) => {

@@ -46,6 +46,7 @@ enum Requester {
 /// What the layout needs from a request.
 struct Frame {
     requester: Requester,
+    method: Method,
     uri: Uri,
     session: Option<Session>,
     cookies: CookieJar,
@@ -62,6 +63,7 @@ pub(crate) async fn render(cookies: CookieJar, request: Request, next: Next) -> 
     };
     let frame = Frame {
         requester,
+        method: request.method().clone(),
         uri: request.uri().clone(),
         session: request.extensions().get().cloned(),
         cookies,
@@ -149,6 +151,11 @@ impl Frame {
             (Some(session), Some(_)) => Some(connection_alert(session).await),
             _ => None,
         };
+        // The address of a page that answers a form may accept only POST.
+        let return_to = match self.uri.path_and_query() {
+            Some(here) if self.method == Method::GET => here.as_str(),
+            _ => "/",
+        };
         html! {
             (DOCTYPE)
             html lang="en" data-theme=[theme] {
@@ -164,7 +171,7 @@ impl Frame {
                 }
                 body {
                     a .skip href="#main" { "Skip to content" }
-                    (navigation::sidebar(self.session.as_ref(), &self.uri, theme))
+                    (navigation::sidebar(self.session.as_ref(), &self.uri, theme, return_to))
                     main #main tabindex="-1" {
                         @if let Some(alert) = connection { (alert) }
                         @if let Some(notice) = self.cookies.get(NOTICE_COOKIE) {

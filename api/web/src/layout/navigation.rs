@@ -69,7 +69,13 @@ const GROUPS: [(&str, &[Link]); 5] = [
     ),
 ];
 
-pub(super) fn sidebar(session: Option<&Session>, uri: &Uri, theme: Option<&str>) -> Markup {
+/// A change of the theme leads to `return_to`.
+pub(super) fn sidebar(
+    session: Option<&Session>,
+    uri: &Uri,
+    theme: Option<&str>,
+    return_to: &str,
+) -> Markup {
     let is_visible = |(_, _, role): &&Link| {
         role.is_none_or(|role| session.is_some_and(|session| session.has_role(role)))
     };
@@ -95,18 +101,17 @@ pub(super) fn sidebar(session: Option<&Session>, uri: &Uri, theme: Option<&str>)
                         }
                     }
                 }
-                (footer(session, uri, theme))
+                (footer(session, theme, return_to))
             }
         }
     }
 }
 
-fn footer(session: Option<&Session>, uri: &Uri, theme: Option<&str>) -> Markup {
-    let here = uri.path_and_query().map(|path| path.as_str());
+fn footer(session: Option<&Session>, theme: Option<&str>, return_to: &str) -> Markup {
     html! {
         div .sidebar-footer {
             form .segments method="post" action="/theme" aria-label="Theme" {
-                input type="hidden" name="next" value=[here];
+                input type="hidden" name="next" value=(return_to);
                 @for (value, label) in [("light", "Light"), ("dark", "Dark"), ("system", "Auto")] {
                     button name="theme" value=(value)
                         aria-pressed=(theme.unwrap_or("system") == value) { (label) }
