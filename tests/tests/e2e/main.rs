@@ -22,6 +22,7 @@ mod notifications;
 mod peer_protocol;
 mod scheduler_plugin;
 mod service;
+mod shutdown;
 mod simulate;
 mod ssh;
 mod upgrade;
