@@ -219,7 +219,7 @@ test("the form passes the cases of goctl and Python @short", async ({ page, user
 });
 
 test("no file can be chosen before its script has loaded @short", async ({ page, user }) => {
-  const requested = new Promise((resolve) => page.route("**/attachments.js*", resolve));
+  const requested = new Promise((resolve) => page.route("**/attachments.js", resolve, { times: 1 }));
   await page.goto("/submit", { waitUntil: "commit" });
   const script = await requested;
   await expect(page.locator("html")).toHaveClass(/has-script/);
@@ -229,4 +229,10 @@ test("no file can be chosen before its script has loaded @short", async ({ page,
   await script.continue();
   await chooseFiles(input, file("samples.csv", "sample\nliver\n"));
   await expect(attached(page)).toContainText("samples.csv");
+  await field(page, "Image").fill(IMAGE);
+  await field(page, "CPUs").fill("0.1");
+  await page.getByRole("textbox", { name: "Script", exact: true }).fill("echo $sample");
+  await button(page, "Submit").click();
+  await page.waitForURL(/\/jobs\/\d+/);
+  expect(await user.goctl("logs", "-f", "last")).toContain("liver");
 });

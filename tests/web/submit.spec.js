@@ -201,6 +201,19 @@ test("templates are saved, loaded and removed", async ({ page, user, cluster }) 
   expect((await user.api("GET", "/templates")).items).toEqual([]);
 });
 
+test("a script that is chosen while the page loads is opened @short", async ({ page, user }) => {
+  const requested = new Promise((resolve) => page.route("**/app.js", resolve, { times: 1 }));
+  await page.goto("/submit", { waitUntil: "commit" });
+  const held = await requested;
+  const buffer = Buffer.from(`#GO --image ${IMAGE} --cpu 0.1\necho early\n`);
+  const script = { name: "a.sh", mimeType: "text/plain", buffer };
+  await field(page, "Script or job file").setInputFiles(script);
+  await held.continue();
+  await expect(page.getByRole("textbox", { name: "Script", exact: true })).toHaveValue(/echo early/);
+  const { id } = await submit(page, user);
+  expect(await user.goctl("logs", "-f", `${id}`)).toBe("early");
+});
+
 test.describe("without JavaScript", () => {
   test.use({ javaScriptEnabled: false });
 
@@ -255,6 +268,10 @@ test.describe("without JavaScript", () => {
     await expect(page.locator("main > .alert.good")).toContainText(
       "line 2 of the script has a problem: this #GO line is ignored",
     );
+    await page.goto("/submit");
+    await fill(page, { Image: IMAGE, Script: `${"# GO --mem 64M\n".repeat(7)}true`, CPUs: "0.1" });
+    await button(page, "Submit").click();
+    await expect(page.locator("#notice")).toContainText("7 such problems in all");
   });
 });
 

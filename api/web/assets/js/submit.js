@@ -4,9 +4,13 @@ function press(form, action) {
   form.querySelector(`button[name=action][value=${action}]`).click();
 }
 
-document.addEventListener("change", ({ target }) => {
-  if (target.name === "upload" && target.files.length > 0) press(target.form, "open");
-});
+function openChosen(input) {
+  if (input?.name === "upload" && input.files.length > 0) press(input.form, "open");
+}
+
+document.addEventListener("change", ({ target }) => openChosen(target));
+// This input also works without scripts, so a file may have been chosen before they loaded.
+addEventListener("load", () => openChosen(document.querySelector("input[name=upload]")));
 
 // The job is checked while the user types, so Enter has nothing to do in most fields.
 document.addEventListener("keydown", (event) => {

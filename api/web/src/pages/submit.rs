@@ -266,9 +266,7 @@ impl Parsed {
         };
         let redirect = Redirect::to(format!("/jobs/{id}{tab}"));
         let mut warnings = submitted.warnings;
-        for (line, what) in preview::ignored_lines(&self.draft, &request) {
-            warnings.push(format!("line {line} of the script has a problem: {what}"));
-        }
+        warnings.extend(preview::ignored_lines(&self.draft, &request));
         Ok(redirect.notice(notice).warnings(warnings))
     }
 

@@ -50,21 +50,27 @@ pub(super) async fn verdict(session: &Session, draft: &Draft, job: &JobRequest) 
         }
         @for warning in &checked.warnings { p .alert.warn { span .sentence { (warning) "." } } }
         @for blocker in &checked.blockers { p .sentence { (with_code(&blocker.reason)) } }
-        @for (line, what) in ignored_lines(draft, job) { p { "Line " (line) ": " (what) } }
+        @for warning in ignored_lines(draft, job) { p .sentence { (warning) } }
         @if job.script.is_none() && job.argv.is_empty() && job.terminal.is_none() {
             p { "There is no script, so the default command of the image runs." }
         }
     })
 }
 
-/// The first lines of the script that look like options and have no effect, with the reasons.
-pub(super) fn ignored_lines(draft: &Draft, job: &JobRequest) -> Vec<(usize, String)> {
+/// Warnings about the lines of the script that look like options and have no effect.
+pub(super) fn ignored_lines(draft: &Draft, job: &JobRequest) -> Vec<String> {
     let script = job.script.as_deref().filter(|_| draft.mode() != Mode::File);
-    let mut ignored = script
+    let ignored = script
         .map(directive::ignored_directives)
         .unwrap_or_default();
-    ignored.truncate(WARNINGS_MAX);
-    ignored
+    let mut warnings = Vec::new();
+    for (line, what) in ignored.iter().take(WARNINGS_MAX) {
+        warnings.push(format!("line {line} of the script has a problem: {what}"));
+    }
+    if ignored.len() > WARNINGS_MAX {
+        warnings.push(format!("it has {} such problems in all", ignored.len()));
+    }
+    warnings
 }
 
 fn nodes(checked: &Explanation) -> Option<String> {
