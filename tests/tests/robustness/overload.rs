@@ -116,7 +116,7 @@ fn overload_is_rejected_with_bounded_memory() -> anyhow::Result<()> {
 
     let mut others = capacity.merge(overload);
     others.accepted.push(readers.writer.clone());
-    readers.resume(&env)?;
+    readers.resume(&env, others.accepted.len())?;
     env.validate_with(Tolerance::default(), others)
 }
 

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use api_types::jobs::request::SubmitResponse;
-use api_types::notifications::event::Event;
-use reqwest::Response;
+use api_types::notifications::event::{Event, kind};
+use reqwest::{Response, StatusCode};
 use tests::client::{CallResult, Client};
 use tests::cluster::eventually;
 use tests::execution_log::{Ack, Submission};
@@ -26,6 +26,8 @@ const LINE_CHARS: usize = 1_000;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Streams that are read later.
 const RESUMED_STREAMS: usize = 3;
+/// A head stores the events of at least this many jobs of the test.
+const JOBS_STORED_MIN: usize = 100_000;
 
 /// The open streams.
 pub(crate) struct Readers {
@@ -77,29 +79,16 @@ impl Readers {
         })
     }
 
-    /// Reads some of the streams, and closes the others.
-    pub(crate) fn resume(self, env: &NetnsEnv) -> anyhow::Result<()> {
+    /// Reads some of the streams, and closes the others. `jobs` have run since they were opened.
+    pub(crate) fn resume(self, env: &NetnsEnv, jobs: usize) -> anyhow::Result<()> {
         let goal = env.raft_status(crate::netns_cluster::HEADS[0])?.applied;
-        let (after, client) = (self.after, env.client());
-        let expected = env.block_on(async move {
-            let path = format!("/events?after={after}&follow=false");
-            client.events(0, &path).await
-        })?;
-        let expected: Vec<(u64, u32)> = expected
-            .iter()
-            .map(position)
-            .filter(|at| at.0 <= goal)
-            .collect();
-        ensure!(!expected.is_empty(), "there were no events");
+        let after = self.after;
+        let stored = env.block_on(stored_events(env.client(), after, goal))?;
+        let mut count = 0;
         for stream in self.events.into_iter().take(RESUMED_STREAMS) {
-            let client = env.client();
-            let received = env.block_on(read_events(client, stream, after, goal))?;
-            ensure!(
-                received == expected,
-                "a slow reader received {} of {} events",
-                received.len(),
-                expected.len()
-            );
+            let received = env.block_on(read_events(env.client(), stream, after, goal))?;
+            check_events(&received, stored.as_deref(), jobs)?;
+            count = received.events.len();
         }
         for stream in self.logs.into_iter().take(RESUMED_STREAMS) {
             let written = env.block_on(read_log(env.client(), stream, self.job))?;
@@ -111,8 +100,7 @@ impl Readers {
         }
         print_line(&format!(
             "{EVENT_STREAMS} event streams and {LOG_STREAMS} log streams were left unread and \
-             then resumed with all {} events",
-            expected.len()
+             then resumed with {count} events and no gap"
         ));
         Ok(())
     }
@@ -151,13 +139,71 @@ fn position(event: &Event) -> (u64, u32) {
     (event.index, event.sequence)
 }
 
+/// What a slow reader has received.
+struct Received {
+    events: Vec<Event>,
+    /// The head has responded that the further events are no longer stored.
+    is_expired: bool,
+}
+
+/// A fast host runs so many `jobs` that the first events expire. Then `stored` is `None`, and a
+/// reader may get only a part, but no gap.
+fn check_events(received: &Received, stored: Option<&[Event]>, jobs: usize) -> anyhow::Result<()> {
+    ensure!(!received.events.is_empty(), "there were no events");
+    if stored.is_none() || received.is_expired {
+        ensure!(jobs > JOBS_STORED_MIN, "the events of {jobs} jobs expired");
+    }
+    let mut next_job = None;
+    for event in &received.events {
+        if event.kind == kind::JOB_SUBMITTED {
+            let first = event.job.context("a submission has no job")?;
+            let expected = next_job.unwrap_or(first);
+            ensure!(first == expected, "a slow reader missed job {expected}");
+            next_job = Some(first + u64::from(event.count.unwrap_or(1)));
+        }
+    }
+    if let Some(stored) = stored
+        && !received.is_expired
+    {
+        let positions = received.events.iter().map(position);
+        ensure!(
+            positions.eq(stored.iter().map(position)),
+            "a slow reader received {} of {} events",
+            received.events.len(),
+            stored.len()
+        );
+    }
+    Ok(())
+}
+
+/// The events from log index `after` up to `goal`, or `None` if the first have expired.
+async fn stored_events(
+    client: Client,
+    after: u64,
+    goal: u64,
+) -> anyhow::Result<Option<Vec<Event>>> {
+    let path = format!("/events?after={after}&follow=false");
+    let mut events = match client.events(0, &path).await {
+        Ok(events) => events,
+        Err(error) => {
+            let status = error.downcast_ref().and_then(reqwest::Error::status);
+            if status == Some(StatusCode::GONE) {
+                return Ok(None);
+            }
+            return Err(error);
+        }
+    };
+    events.retain(|event| event.index <= goal);
+    Ok(Some(events))
+}
+
 /// Reads a stream up to log index `goal`. If it was closed, resumes after the last id.
 async fn read_events(
     client: Client,
     mut stream: Response,
     after: u64,
     goal: u64,
-) -> anyhow::Result<Vec<(u64, u32)>> {
+) -> anyhow::Result<Received> {
     let (mut seen, mut last, mut buffer) = (Vec::new(), after, String::new());
     while last < goal {
         let chunk = tokio::time::timeout(IDLE_TIMEOUT, stream.chunk()).await;
@@ -171,21 +217,28 @@ async fn read_events(
         }
     }
     // Events after the last id are sent again.
-    seen.retain(|at: &(u64, u32)| at.0 <= last);
+    seen.retain(|event: &Event| event.index <= last.min(goal));
+    let mut is_expired = false;
     if last < goal {
-        let path = format!("/events?after={last}&follow=false");
-        seen.extend(client.events(0, &path).await?.iter().map(position));
+        match stored_events(client, last, goal).await? {
+            Some(rest) => seen.extend(rest),
+            None => is_expired = true,
+        }
     }
-    seen.retain(|at| at.0 <= goal);
-    Ok(seen)
+    Ok(Received {
+        events: seen,
+        is_expired,
+    })
 }
 
-fn parse_event(message: &str, seen: &mut Vec<(u64, u32)>, last: &mut u64) -> anyhow::Result<()> {
+fn parse_event(message: &str, seen: &mut Vec<Event>, last: &mut u64) -> anyhow::Result<()> {
+    // The stream ends with it. The attempt to resume gets the same error.
+    if message.lines().any(|line| line == "event: error") {
+        return Ok(());
+    }
     for line in message.lines() {
         if let Some(data) = line.strip_prefix("data:") {
-            seen.push(position(
-                &serde_json::from_str(data).context("invalid event")?,
-            ));
+            seen.push(serde_json::from_str(data).context("invalid event")?);
         }
         if let Some(id) = line.strip_prefix("id:") {
             *last = id.trim().parse().context("invalid event id")?;
