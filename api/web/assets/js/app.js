@@ -4,14 +4,32 @@ import { duration } from "./format.js";
 import { isConnected, on } from "./stream.js";
 
 document.documentElement.classList.add("has-script");
-// This event follows the last script of the page.
-addEventListener("DOMContentLoaded", () => document.documentElement.classList.add("is-ready"));
 const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
 document.cookie = `zone=${zone}; Path=/; Secure; SameSite=Lax`;
 
 // On a phone, the tabs scroll sideways.
 const tab = document.querySelector(".tabs [aria-current]");
 if (tab) tab.parentElement.scrollLeft = tab.offsetLeft - innerWidth / 2;
+
+// The other scripts of the page
+
+let isScriptMissing = false;
+
+// The event does not bubble.
+document.addEventListener("error", ({ target }) => {
+  if (target.matches("script")) isScriptMissing = true;
+}, { capture: true });
+
+// This event follows the last script.
+addEventListener("DOMContentLoaded", () => {
+  if (isScriptMissing) {
+    const textContent = "A part of this page could not be loaded. Reload the page.";
+    const properties = { className: "alert bad", role: "alert", textContent };
+    document.querySelector("main").prepend(Object.assign(document.createElement("p"), properties));
+  } else {
+    document.documentElement.classList.add("is-ready");
+  }
+});
 
 // Live parts
 

@@ -59,10 +59,11 @@ pub(super) async fn verdict(session: &Session, draft: &Draft, job: &JobRequest) 
 
 /// Warnings about the lines of the script that look like options and have no effect.
 pub(super) fn ignored_lines(draft: &Draft, job: &JobRequest) -> Vec<String> {
-    let script = job.script.as_deref().filter(|_| draft.mode() != Mode::File);
-    let ignored = script
-        .map(directive::ignored_directives)
-        .unwrap_or_default();
+    if draft.mode() == Mode::File {
+        return Vec::new();
+    }
+    let script = job.script.as_deref().unwrap_or_default();
+    let ignored = directive::ignored_directives(script);
     let mut warnings = Vec::new();
     for (line, what) in ignored.iter().take(WARNINGS_MAX) {
         warnings.push(format!("line {line} of the script has a problem: {what}"));
