@@ -549,6 +549,25 @@ def test_consumers_that_stay_with_an_earlier_run_are_named(study, has_rows):
     assert table(study, merge) == "call/0_b/n:2 3\ncall/1_c/n:2 5\n"
 
 
+@pytest.mark.parametrize("is_corrected", [False, True])
+def test_rerun_reaches_the_report_of_a_merge_that_has_run_again(study, is_corrected):
+    script = 'mkdir call; echo "$V $n" > call/n'
+    count = step(study, "count", script, *study.sheet("a,1 b,2"), "-e", "V=0")
+    merge = step(study, "merge", MERGE, "--results-of", f"{count}:call")
+    step(study, "report", "cp table report", "--results-of", f"{merge}:table")
+    if is_corrected:
+        count = correct(study, count, "a,1 b,2 c,3", "-q", "--wait").stdout.split()[0]
+    study.goctl("rerun", "--wait", merge)
+    for value in 8, 9:
+        done = study.goctl("rerun", "-q", "--wait", "--with-consumers", "-e", f"V={value}", count)
+        jobs = done.stdout.split()
+        assert [name_of(study, job) for job in jobs] == ["count", "merge", "report"]
+        report = study.goctl("files", "get", jobs[-1], "work/report", "-").stdout
+        rows = ["0_a", "1_b", "2_c"] if is_corrected else ["0_a", "1_b"]
+        assert report.splitlines() == [f"call/{row}/n:{value} {n}" for n, row in enumerate(rows, 1)]
+        count = jobs[0]
+
+
 def name_of(study, job):
     return study.site.api("alice", "GET", f"/jobs/{job}")["name"]
 

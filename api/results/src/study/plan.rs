@@ -166,20 +166,24 @@ impl Study {
         let mut plan = study.plan_steps(order)?;
         for (step, rerun) in reruns {
             let title = self.known(step)?.title();
-            plan.warnings.push(format!(
-                "{title} stays out: its rerun, job {rerun}, takes its place"
-            ));
+            let text = format!("{title} stays out: its rerun, job {rerun}, takes its place");
+            if order.is_correction() {
+                plan.warnings.push(text);
+            } else {
+                plan.notes.push(text);
+            }
         }
         Ok(plan)
     }
 
     /// Returns a study in which each consumer that was rerun as a whole counts as corrected by its
-    /// rerun, and these reruns by step. Only a correction with consumers has any.
+    /// rerun, and these reruns by step. Only an order with consumers has any.
     fn with_reruns(&self, order: &Order) -> (Study, BTreeMap<JobId, JobId>) {
         let mut study = self.clone();
         let mut reruns = BTreeMap::new();
-        if order.is_correction() && order.with_consumers {
-            reruns = self.scope(self.root_of(order), &order.without, true).reruns;
+        if order.with_consumers {
+            let scope = self.scope(self.root_of(order), &order.without, order.is_correction());
+            reruns = scope.reruns;
         }
         for (step, rerun) in &reruns {
             study.relatives.entry(*step).or_default().corrected_by = Some(*rerun);
