@@ -221,10 +221,12 @@ test("the form passes the cases of goctl and Python @short", async ({ page, user
 test("no file can be chosen before its script has loaded @short", async ({ page, user, expectedErrors }) => {
   expectedErrors.push(/ERR_FAILED/);
   const input = page.locator("input[data-kind=sheet]");
-  await page.route("**/attachments.js", (route) => route.abort(), { times: 1 });
-  await page.goto("/submit");
-  await expect(page.getByRole("alert")).toContainText("Reload the page");
-  await expect(input).toBeHidden();
+  for (const name of ["htmx.js", "attachments.js"]) {
+    await page.route(`**/${name}`, (route) => route.abort(), { times: 1 });
+    await page.goto("/submit");
+    await expect(page.getByRole("alert")).toContainText("Reload the page");
+    await expect(input).toBeHidden();
+  }
 
   const requested = new Promise((resolve) => page.route("**/attachments.js", resolve, { times: 1 }));
   await page.goto("/submit", { waitUntil: "commit" });

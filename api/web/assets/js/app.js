@@ -13,7 +13,8 @@ if (tab) tab.parentElement.scrollLeft = tab.offsetLeft - innerWidth / 2;
 
 // The other scripts of the page
 
-let isScriptMissing = false;
+// These two load before this script.
+let isScriptMissing = !globalThis.htmx || !globalThis.Idiomorph;
 
 // The event does not bubble.
 document.addEventListener("error", ({ target }) => {
