@@ -568,6 +568,52 @@ def test_rerun_reaches_the_report_of_a_merge_that_has_run_again(study, is_correc
         count = jobs[0]
 
 
+def test_repair_does_not_mix_the_results_of_two_runs_of_a_consumer(study):
+    sheet = study.sheet("a,1 b,2")
+    first = step(study, "first", 'mkdir out; echo $n > out/n; [ "$OK$n" != 2 ]', *sheet)
+    script = 'mkdir call; echo "$V $(cat out/n)" > call/n; [ $V != 0 ] || [ $n = 1 ]'
+    call = step(study, "call", script, *sheet, "-e", "V=0", f"--results-of={first}_{{task}}:out")
+    taken = [f"--results-of={call}_{{task}}:call", f"--dependency=aftercorr:{call}"]
+    copy = step(study, "copy", "mv call old; cp -r old call", *sheet, *taken)
+    step(study, "merge", MERGE, "--results-of", f"{copy}:call")
+    finish(study, study.goctl("rerun", "-q", "-e", "V=1", call).stdout.strip())
+    done = study.goctl("rerun", "-q", "--wait", "--failed", "--with-consumers", "-e", "OK=y", first)
+    assert merged_values(study, done) == ["1 1", "1 2"]
+
+
+def test_exact_rerun_of_one_task_does_not_replace_its_array(study):
+    sheet = study.sheet("a,1 b,2")
+    first = step(study, "first", "mkdir out; echo $n > out/n", *sheet)
+    call = step(study, "call", "cp -r out call", *sheet, f"--results-of={first}_{{task}}:out")
+    step(study, "merge", MERGE, "--results-of", f"{call}:call")
+    study.goctl("rerun", "--wait", f"{call}_1")
+    study.goctl("rerun", "--wait", "--exact", f"{call}_0")
+    study.goctl("rerun", "--changed", call, "--dry-run")
+    done = correct(study, first, "a,1 b,3", "-q", "--wait")
+    assert merged_values(study, done) == ["1", "3"]
+    assert f"repeats only some tasks of job {call}" in done.stderr
+    jobs = study.goctl("rerun", "-q", "--wait", "--with-consumers", done.stdout.split()[0]).stdout
+    (merge,) = [job for job in jobs.split() if name_of(study, job) == "merge"]
+    assert table(study, merge) == "call/0_a/n:1\ncall/1_b/n:3\n"
+
+
+def test_two_runs_of_a_consumer_stay_if_a_later_step_takes_both(study):
+    first = step(study, "first", "mkdir out; echo $n > out/n", *study.sheet("a,1"))
+    script = 'echo "run:$V $(cat out/*/n)" > part'
+    old = step(study, "sum", script, "-e", "V=old", f"--results-of={first}:out")
+    copy = step(study, "copy", "cp part copied", f"--results-of={old}:part")
+    new = study.goctl("rerun", "-q", "--wait", "-e", "V=new", old).stdout.strip()
+    taken = [f"--results-of={copy}:copied", f"--results-of={new}:part"]
+    step(study, "compare", "cat copied part > table", *taken)
+    repeat = ["rerun", "-q", "--wait", "--with-consumers"]
+    for value in 2, 3:
+        done = study.goctl(*repeat, *study.sheet(f"a,{value}"), f"{first}_0")
+        assert len(done.stdout.split()) == 5
+        assert merged_values(study, done) == [f"old {value}", f"new {value}"]
+    done = correct(study, first, "a,4", "-q", "--wait")
+    assert merged_values(study, done) == ["old 4", "new 4"]
+
+
 def name_of(study, job):
     return study.site.api("alice", "GET", f"/jobs/{job}")["name"]
 

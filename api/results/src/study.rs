@@ -192,6 +192,19 @@ impl Study {
         let first = self.job(job).and_then(|job| job.lineage.rerun_of);
         first.unwrap_or(job)
     }
+
+    /// True if a rerun has only selected tasks, and not the selection of the first job of its
+    /// family. An exact rerun of tasks can be such a job without being a repair.
+    fn is_partial_rerun(&self, job: &StudyJob) -> bool {
+        let Some(first) = job.lineage.rerun_of else {
+            return false;
+        };
+        let first = self.jobs.get(&first).or(self.other_runs.get(&first));
+        let has_first_selection = first.is_some_and(|first| {
+            first.has_selected_tasks() && first.tasks.difference(&job.tasks).is_empty()
+        });
+        job.has_selected_tasks() && !has_first_selection
+    }
 }
 
 impl StudyJob {
@@ -199,6 +212,12 @@ impl StudyJob {
     /// inherited.
     fn run_of(&self, index: u32) -> TaskId {
         self.lineage.run_of(self.id.task_at(index))
+    }
+
+    /// True if it is an array that lacks a task for some of its indices.
+    fn has_selected_tasks(&self) -> bool {
+        let indices = self.sheet.indices.as_ref();
+        indices.is_some_and(|all| self.tasks.len() < all.len())
     }
 
     /// `job 12 "qc"`.

@@ -130,6 +130,8 @@ struct Planner {
     study: Study,
     /// The new jobs of each step that is repeated.
     successors: BTreeMap<JobId, Vec<JobId>>,
+    /// The jobs of the consumers whose place a rerun has taken, if the plan covers that rerun.
+    replaced: BTreeSet<JobId>,
     is_correction: bool,
     local: LocalFiles,
     /// The first edited script in or before each step.
@@ -163,7 +165,9 @@ impl Study {
     /// If a job that it covers has not finished, or cannot be read or changed.
     pub fn plan(&self, order: &Order) -> Result<Plan, Refusal> {
         let (study, reruns) = self.with_reruns(order);
-        let mut plan = study.plan_steps(order)?;
+        let mut replaced = BTreeSet::from_iter(study.relatives.keys().copied());
+        replaced.retain(|job| reruns.contains_key(&self.newest(*job)));
+        let mut plan = study.plan_steps(order, replaced)?;
         for (step, rerun) in reruns {
             let title = self.known(step)?.title();
             let text = format!("{title} stays out: its rerun, job {rerun}, takes its place");
@@ -191,7 +195,7 @@ impl Study {
         (study, reruns)
     }
 
-    fn plan_steps(&self, order: &Order) -> Result<Plan, Refusal> {
+    fn plan_steps(&self, order: &Order, mut replaced: BTreeSet<JobId>) -> Result<Plan, Refusal> {
         let root = self.root_of(order);
         let mut scope = self.scope(root, &order.without, order.is_correction());
         let mut planner = Planner::new(self, order.is_correction(), order.local.clone());
@@ -210,6 +214,8 @@ impl Study {
             unplanned = std::mem::take(&mut scope).steps;
         }
         let covered = [&[root], &scope.steps[..]].concat();
+        replaced.retain(|job| covered.contains(&self.newest(*job)));
+        planner.replaced = replaced;
         match &order.kind {
             Kind::Correction { changes, sheet } => {
                 planner.compare_scripts_before(self, &covered, producers_in(changes).as_deref());
@@ -286,6 +292,7 @@ impl Planner {
         Planner {
             study: study.clone(),
             successors: BTreeMap::new(),
+            replaced: BTreeSet::new(),
             is_correction,
             local,
             edited_scripts: BTreeMap::new(),

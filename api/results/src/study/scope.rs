@@ -51,7 +51,10 @@ impl Study {
         }
         let mut undecided = BTreeSet::from_iter(consumers.iter().map(|one| one.main.id));
         let mut covered = BTreeSet::from([root]);
-        let mut scope = Scope::default();
+        let mut scope = Scope {
+            reruns: self.reruns_among(&consumers),
+            ..Scope::default()
+        };
         while let Some(&first) = waiting.keys().next() {
             // Repairs can make two steps take results of each other.
             let ready = waiting
@@ -67,11 +70,9 @@ impl Study {
             let lacking =
                 producers.find(|id| scope.abandoned.contains_key(id) && !covered.contains(id));
             let is_reached = !consumer.producers.is_disjoint(&covered);
-            let rerun = self.rerun_of(consumer, &consumers);
-            scope.reruns.extend(rerun.map(|rerun| (step, rerun)));
             let reason = if without.contains(&step) {
                 "you have left it out".into()
-            } else if let Some(rerun) = rerun {
+            } else if let Some(rerun) = scope.reruns.get(&step) {
                 format!("job {rerun} has replaced it")
             } else if let Some(other) = lacking
                 && (is_correction || !is_reached)
@@ -120,12 +121,44 @@ impl Study {
         })
     }
 
+    /// The consumers that a rerun has replaced, each with that rerun. A run stays if a later step
+    /// uses it together with another run, for example to compare them.
+    fn reruns_among(&self, consumers: &[Consumer<'_>]) -> BTreeMap<JobId, JobId> {
+        let mut reruns = BTreeMap::new();
+        let mut takers = BTreeMap::<JobId, Vec<JobId>>::new();
+        for consumer in consumers {
+            if let Some(rerun) = self.rerun_of(consumer, consumers) {
+                reruns.insert(consumer.main.id, rerun);
+            }
+            for producer in &consumer.producers {
+                takers.entry(*producer).or_default().push(consumer.main.id);
+            }
+        }
+        let runs = BTreeSet::from_iter(reruns.keys().chain(reruns.values()).copied());
+        let mut used_runs = BTreeMap::new();
+        let mut needed = BTreeSet::new();
+        for run in runs {
+            let last_run = reruns.get(&run).copied().unwrap_or(run);
+            for step in later_steps(run, &takers) {
+                if !reruns.contains_key(&step)
+                    && let Some(other) = used_runs.insert((step, last_run), run)
+                {
+                    needed.extend([other, run]);
+                }
+            }
+        }
+        reruns.retain(|step, _| !needed.contains(step));
+        reruns
+    }
+
     /// The last rerun of a whole consumer, for the same producers.
     fn rerun_of(&self, consumer: &Consumer<'_>, all: &[Consumer<'_>]) -> Option<JobId> {
         let own = consumer.main.id;
         let family = self.family(own);
         let reruns = all.iter().filter(|other| {
-            other.main.lineage.rerun_of == Some(family) && other.families == consumer.families
+            other.main.lineage.rerun_of == Some(family)
+                && other.families == consumer.families
+                && !self.is_partial_rerun(other.main)
         });
         reruns
             .map(|other| other.main.id)
@@ -138,6 +171,10 @@ impl Study {
             return Some("it was cancelled".into());
         }
         let main = consumer.main;
+        if self.is_partial_rerun(main) {
+            let first = self.family(main.id);
+            return Some(format!("it repeats only some tasks of job {first}"));
+        }
         // A plan repeats only what is wanted, so its jobs are no first tries.
         if consumer.has_results || main.lineage.planned.is_some() {
             return None;
@@ -189,6 +226,20 @@ fn downstream(root: JobId, mut others: Vec<Consumer<'_>>) -> Vec<Consumer<'_>> {
         for consumer in others.extract_if(.., |one| one.producers.contains(&step)) {
             unvisited.push(consumer.main.id);
             found.push(consumer);
+        }
+    }
+    found
+}
+
+/// The steps that depend on the results of `step`. `takers` has the direct ones of each step.
+fn later_steps(step: JobId, takers: &BTreeMap<JobId, Vec<JobId>>) -> BTreeSet<JobId> {
+    let mut found = BTreeSet::new();
+    let mut unvisited = vec![step];
+    while let Some(step) = unvisited.pop() {
+        for taker in takers.get(&step).into_iter().flatten() {
+            if found.insert(*taker) {
+                unvisited.push(*taker);
+            }
         }
     }
     found

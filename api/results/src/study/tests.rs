@@ -2,6 +2,7 @@
 //! corrected study. `SEED=N` replays one case, and `CASES=N` runs more.
 
 mod cluster;
+mod reruns;
 mod runs;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,6 +65,8 @@ struct Case {
     /// The variable of the index, and those that repairs have given to single samples.
     genome: u32,
     qualities: BTreeMap<String, String>,
+    /// The variable that a rerun has given to a whole step.
+    variables: BTreeMap<String, String>,
     /// The job that the user knows for each step.
     jobs: BTreeMap<String, JobId>,
     reached: BTreeSet<&'static str>,
@@ -71,8 +74,7 @@ struct Case {
 
 #[test]
 fn corrected_study_equals_a_fresh_run() {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse().unwrap());
-    let seeds = number("SEED").map_or(0..number("CASES").unwrap_or(CASES), |seed| seed..seed + 1);
+    let seeds = seeds();
     let mut reached = BTreeSet::new();
     for seed in seeds.clone() {
         let case = std::panic::catch_unwind(|| Case::new(seed).run());
@@ -90,6 +92,11 @@ fn corrected_study_equals_a_fresh_run() {
     assert!(seeds.count() == 1 || reached == all.into(), "{reached:?}");
 }
 
+fn seeds() -> std::ops::Range<u64> {
+    let number = |name| std::env::var(name).ok().map(|text| text.parse().unwrap());
+    number("SEED").map_or(0..number("CASES").unwrap_or(CASES), |seed| seed..seed + 1)
+}
+
 impl Case {
     fn new(seed: u64) -> Case {
         let mut rng = Rng::with_seed(seed);
@@ -101,6 +108,7 @@ impl Case {
             rows: Vec::new(),
             genome: 0,
             qualities: BTreeMap::new(),
+            variables: BTreeMap::new(),
             jobs: BTreeMap::new(),
             reached: BTreeSet::new(),
         };
@@ -111,10 +119,7 @@ impl Case {
     }
 
     fn run(mut self) -> BTreeSet<&'static str> {
-        self.choose_faults();
-        let mut cluster = std::mem::take(&mut self.cluster);
-        self.jobs = self.submit_study(&mut cluster);
-        self.cluster = cluster;
+        self.start();
         for _ in 0..ACTIONS {
             self.choose_faults();
             match self.rng.u8(..10) {
@@ -132,6 +137,13 @@ impl Case {
         }
         self.finish();
         self.reached
+    }
+
+    fn start(&mut self) {
+        self.choose_faults();
+        let mut cluster = std::mem::take(&mut self.cluster);
+        self.jobs = self.submit_study(&mut cluster);
+        self.cluster = cluster;
     }
 
     /// Without further faults, the one command leads to the results of a fresh run.
@@ -197,6 +209,9 @@ impl Case {
             request.allow_missing_results = self.allows_missing && *name == "merge";
             if *name == "index" {
                 request.env.insert("G".into(), self.genome.to_string());
+            }
+            if let Some(value) = self.variables.get(*name) {
+                request.env.insert("V".into(), value.clone());
             }
             for input in *inputs {
                 let producer = input.split('_').next().unwrap();

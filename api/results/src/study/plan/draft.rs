@@ -314,7 +314,8 @@ impl Planner {
         let mut step = self.study.step_of(named);
         let is_own = self.study.newest(step) == self.study.newest(job.id);
         let mut input = old.clone();
-        let is_rerun = self.successors.contains_key(&self.study.newest(step));
+        let is_rerun =
+            self.successors.contains_key(&self.study.newest(step)) || self.replaced.contains(&step);
         if !is_own && (self.is_correction || is_rerun) {
             input = self.study.corrected_input(old).ok_or_else(|| {
                 Refusal::new(
@@ -356,6 +357,8 @@ impl Planner {
                 .get(&newest)
                 .and_then(|own| own.corrects)
                 .unwrap_or(step);
+        } else if self.replaced.contains(&step) {
+            step = newest;
         }
         if let Some(jobs) = self.successors.get(&step) {
             return jobs
@@ -365,7 +368,8 @@ impl Planner {
         }
         // A job that takes the results of a producer already waits for it, and requires a success,
         // which a repair may have had.
-        let is_implied = after == After::Any || (after == After::Ok && self.is_correction);
+        let takes_newest = self.is_correction || self.replaced.contains(&id);
+        let is_implied = after == After::Any || (after == After::Ok && takes_newest);
         if is_implied && producers.contains(&newest) {
             return Vec::new();
         }

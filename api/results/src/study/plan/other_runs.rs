@@ -133,7 +133,7 @@ impl Study {
         let mut runs = self.runs_of_family(step);
         runs.retain(|run| {
             let newest = self.other_runs.get(&self.newest(*run));
-            newest.is_some_and(|job| job.is_own)
+            newest.is_some_and(|job| job.is_own && !self.is_partial_rerun(job))
         });
         runs
     }

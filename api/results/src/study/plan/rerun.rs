@@ -90,7 +90,11 @@ impl Planner {
             let mut tasks = study.finished_tasks(step)?;
             let jobs = holders(&tasks);
             self.warn_of_uncorrected(study, named, new, &jobs);
-            let has_changed = |id| changed.contains(&id) || changed.contains(&study.newest(id));
+            let has_changed = |id| {
+                changed.contains(&id)
+                    || changed.contains(&study.newest(id))
+                    || self.replaced.contains(&id)
+            };
             let is_outdated = jobs.iter().any(|job| {
                 job.lineage.allows_missing
                     || job.lineage.allows_failed
