@@ -592,26 +592,94 @@ def test_exact_rerun_of_one_task_does_not_replace_its_array(study):
     done = correct(study, first, "a,1 b,3", "-q", "--wait")
     assert merged_values(study, done) == ["1", "3"]
     assert f"repeats only some tasks of job {call}" in done.stderr
-    jobs = study.goctl("rerun", "-q", "--wait", "--with-consumers", done.stdout.split()[0]).stdout
-    (merge,) = [job for job in jobs.split() if name_of(study, job) == "merge"]
-    assert table(study, merge) == "call/0_a/n:1\ncall/1_b/n:3\n"
+    done = study.goctl("rerun", "-q", "--wait", "--with-consumers", done.stdout.split()[0])
+    assert merged_values(study, done) == ["1", "3"]
+    assert f"repeats only some tasks of job {call}" in done.stderr
 
 
-def test_two_runs_of_a_consumer_stay_if_a_later_step_takes_both(study):
+@pytest.mark.parametrize("options", [[], ["--with-consumers"]])
+def test_two_runs_of_a_consumer_stay_if_a_later_step_takes_both(study, options):
     first = step(study, "first", "mkdir out; echo $n > out/n", *study.sheet("a,1"))
     script = 'echo "run:$V $(cat out/*/n)" > part'
     old = step(study, "sum", script, "-e", "V=old", f"--results-of={first}:out")
     copy = step(study, "copy", "cp part copied", f"--results-of={old}:part")
-    new = study.goctl("rerun", "-q", "--wait", "-e", "V=new", old).stdout.strip()
+    new = study.goctl("rerun", "-q", "--wait", "-e", "V=new", *options, old).stdout.split()[0]
     taken = [f"--results-of={copy}:copied", f"--results-of={new}:part"]
     step(study, "compare", "cat copied part > table", *taken)
     repeat = ["rerun", "-q", "--wait", "--with-consumers"]
     for value in 2, 3:
         done = study.goctl(*repeat, *study.sheet(f"a,{value}"), f"{first}_0")
-        assert len(done.stdout.split()) == 5
+        assert len(done.stdout.split()) == 5 + len(options)
         assert merged_values(study, done) == [f"old {value}", f"new {value}"]
     done = correct(study, first, "a,4", "-q", "--wait")
-    assert merged_values(study, done) == ["old 4", "new 4"]
+    (compare,) = [job for job in done.stdout.split() if name_of(study, job) == "compare"]
+    assert table(study, compare) == "run:old 4\nrun:new 4\n"
+
+
+def test_runs_that_continue_from_each_other_are_all_repeated(study):
+    first = step(study, "first", "echo $V > table", "-e", "V=old")
+    job = step(study, "train", "echo round >> table", f"--results-of={first}:table")
+    for _ in range(2):
+        job = study.goctl("rerun", "-q", "--wait", f"--results-of={job}:table", job).stdout.strip()
+    done = study.goctl("rerun", "-q", "--wait", "--with-consumers", "-e", "V=new", first)
+    assert merged_values(study, done) == ["new", "round", "round", "round"]
+
+
+def reported_merge(study):
+    """A first step, a merge with the variable M, and a step that copies its table."""
+    first = step(study, "first", "mkdir out; echo $n > out/n", *study.sheet("a,1"))
+    script = "echo $M $(cat out/*/n) > part"
+    merge = step(study, "merge", script, "-e", "M=0", f"--results-of={first}:out")
+    step(study, "report", "cp part table", f"--results-of={merge}:part")
+    return first, merge
+
+
+@pytest.mark.parametrize("version", [0, 1])
+def test_rerun_of_a_corrected_consumer_does_not_undo_the_correction(study, version):
+    first, merge = reported_merge(study)
+    repeat = ["rerun", "-q", "--wait", "--with-consumers"]
+    versions = [merge]
+    for value in 1, 2:
+        done = study.goctl(*repeat, "--changed", merge, "-e", f"M={value}")
+        versions.append(done.stdout.split()[0])
+    study.goctl("rerun", "--wait", "--exact", versions[version])
+    done = study.goctl(*repeat, *study.sheet("a,5"), f"{first}_0")
+    assert f"it lacks the corrections of job {versions[2]}" in done.stderr
+    assert merged_values(study, done) == ["2 5"]
+    assert merged_values(study, correct(study, first, "a,6", "-q", "--wait")) == ["2 6"]
+
+
+@pytest.mark.parametrize("options", [[], ["--with-consumers"]])
+def test_rerun_of_a_consumer_can_be_left_out(study, options):
+    first, merge = reported_merge(study)
+    rerun = study.goctl("rerun", "-q", "--wait", "-e", "M=1", *options, merge).stdout.split()[0]
+    repeat = ["rerun", "-q", "--wait", "--with-consumers", first]
+    assert merged_values(study, study.goctl(*repeat, "--without", rerun)) == ["0 1"]
+    done = study.goctl(*repeat)
+    assert merged_values(study, done) == ["1 1"]
+    assert f"job {rerun}, takes its place, and differs in its variable M" in done.stderr
+
+
+@pytest.mark.parametrize("options", [[], ["--with-consumers"]])
+def test_correction_passes_over_a_cancelled_rerun(study, options):
+    first, merge = reported_merge(study)
+    jobs = study.goctl("rerun", "-q", "--hold", "-e", "M=1", *options, merge).stdout.split()
+    study.goctl("cancel", jobs[0])
+    finish(study, jobs[-1])
+    assert merged_values(study, correct(study, first, "a,2", "-q", "--wait")) == ["0 2"]
+
+
+def test_dependency_follows_the_rerun_of_a_consumer(study):
+    first = step(study, "first", "touch out")
+    taken = f"--results-of={first}:out"
+    merge = step(study, "merge", "true", taken)
+    step(study, "report", "true", taken, f"--dependency=afterok:{merge}")
+    study.goctl("rerun", "--wait", merge)
+    _, merge, report = study.goctl(
+        "rerun", "-q", "--wait", "--with-consumers", first
+    ).stdout.split()
+    assert name_of(study, merge) == "merge"
+    assert f"afterok:{merge}" in study.site.job(report)["request"]["dependency"]
 
 
 def name_of(study, job):

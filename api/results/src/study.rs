@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use api_types::jobs::request::JobRequest;
 use model::files::lineage::{Lineage, Relatives};
+use model::jobs::dependency::{Condition, Dependency, Parent};
 use model::jobs::index_set::IndexSet;
 use model::{JobId, TaskId, Timestamp};
 
@@ -218,6 +219,32 @@ impl StudyJob {
     fn has_selected_tasks(&self) -> bool {
         let indices = self.sheet.indices.as_ref();
         indices.is_some_and(|all| self.tasks.len() < all.len())
+    }
+
+    fn is_correction(&self) -> bool {
+        let planned = self.lineage.planned.as_ref();
+        planned.is_some_and(|own| own.corrects.is_some())
+    }
+
+    /// True if one plan has submitted both jobs.
+    fn has_plan_of(&self, other: &StudyJob) -> bool {
+        match (&self.lineage.planned, &other.lineage.planned) {
+            (Some(own), Some(other)) => own.horizon == other.horizon,
+            _ => false,
+        }
+    }
+
+    /// The jobs that its dependency names.
+    fn dependencies(&self) -> Vec<JobId> {
+        let text = self.options.dependency.as_deref().unwrap_or_default();
+        let dependency: Dependency = text.parse().unwrap_or_default();
+        let mut jobs = Vec::new();
+        for condition in dependency.conditions {
+            if let Condition::After(Parent::Job(id), _) = condition {
+                jobs.push(id);
+            }
+        }
+        jobs
     }
 
     /// `job 12 "qc"`.

@@ -24,6 +24,8 @@ const JOBS_MAX: usize = 5_000;
 const BYTES_MAX: usize = 64 << 20;
 /// The consumers of its other runs that are read. Older ones are not named in warnings.
 const OTHER_CONSUMERS_MAX: usize = 200;
+/// The corrected versions of a consumer with which its rerun is compared, besides the first.
+const EARLIER_VERSIONS_MAX: usize = 10;
 /// The rows of its different sheets.
 const ROWS_MAX: u64 = 4_000_000;
 /// Its tasks, each counted once for each of its inputs, and for each job that may deliver that.
@@ -112,6 +114,9 @@ impl<'a> Records<'a> {
             self.add(first).await?;
             if let Some(rerun) = state.own_relatives(first).and_then(|own| own.reruns.last()) {
                 self.add(*rerun).await?;
+                if *rerun > step {
+                    self.add_earlier_versions(step).await?;
+                }
             }
             // Its repairs may be later than the correction.
             let earlier = state.own_relatives(step).and_then(|own| own.corrects);
@@ -122,6 +127,17 @@ impl<'a> Records<'a> {
                 jobs.extend(&own.consumers);
                 version = own.corrects.and_then(|earlier| state.relatives_of(earlier));
             }
+        }
+        Ok(())
+    }
+
+    /// Reads the last jobs that a step has corrected, since a later rerun may repeat one of them.
+    async fn add_earlier_versions(&mut self, step: JobId) -> Result<(), Error> {
+        let state = &self.snapshot.data;
+        let corrected = |job: &JobId| state.own_relatives(*job)?.corrects;
+        let versions = std::iter::successors(corrected(&step), corrected);
+        for version in Vec::from_iter(versions.take(EARLIER_VERSIONS_MAX)) {
+            self.add(version).await?;
         }
         Ok(())
     }

@@ -1,7 +1,11 @@
 //! Changes and compares the requests of jobs.
 
+use std::collections::BTreeSet;
+
 use api_types::jobs::request::JobRequest;
 use serde_json::{Map, Value, json};
+
+use super::StudyJob;
 
 /// A JSON merge patch (RFC 7386) for a job request.
 pub type Changes = Map<String, Value>;
@@ -20,7 +24,9 @@ pub fn patched(request: &JobRequest, changes: &Changes) -> Result<JobRequest, St
 }
 
 /// How [`differences`] names the environment variables.
-pub(super) const VARIABLES: &str = "variables";
+const VARIABLES: &str = "variables";
+/// How [`changes_between`] names the results that a job takes.
+pub(super) const INPUTS: &str = "inputs";
 
 /// What differs between two requests, of all that decides what a task computes from its inputs.
 pub(super) fn differences(old: &JobRequest, new: &JobRequest) -> Vec<&'static str> {
@@ -52,4 +58,26 @@ pub(super) fn differences(old: &JobRequest, new: &JobRequest) -> Vec<&'static st
     ];
     let differing = subjects.into_iter().filter(|(_, is_equal)| !is_equal);
     differing.map(|(subject, _)| subject).collect()
+}
+
+/// What differs between two jobs, of all that decides their results.
+pub(super) fn changes_between(old: &StudyJob, new: &StudyJob) -> BTreeSet<String> {
+    let mut subjects = differences(&old.options, &new.options);
+    // Each variable is a subject of its own here.
+    subjects.retain(|subject| *subject != VARIABLES);
+    if !old.sheet.is_copy_of(&new.sheet) {
+        subjects.push("rows");
+    }
+    if old.options.results_of != new.options.results_of {
+        subjects.push(INPUTS);
+    }
+    let mut subjects = BTreeSet::from_iter(subjects.into_iter().map(str::to_owned));
+    let before = &old.options.env;
+    let after = &new.options.env;
+    for name in before.keys().chain(after.keys()) {
+        if before.get(name) != after.get(name) {
+            subjects.insert(format!("variable {name}"));
+        }
+    }
+    subjects
 }

@@ -25,6 +25,7 @@ use serde_json::Value;
 
 pub use self::correction::run::StepCorrection;
 use self::scripts::{LocalFiles, OldScript};
+use super::options::{INPUTS, changes_between};
 use super::provenance::Outdated;
 use super::{Changes, Sheet, Study, StudyJob, Task};
 
@@ -170,14 +171,30 @@ impl Study {
         let mut plan = study.plan_steps(order, replaced)?;
         for (step, rerun) in reruns {
             let title = self.known(step)?.title();
-            let text = format!("{title} stays out: its rerun, job {rerun}, takes its place");
-            if order.is_correction() {
+            let mut text = format!("{title} stays out: its rerun, job {rerun}, takes its place");
+            let changes = self
+                .changes_of_rerun(step, self.known(rerun)?)
+                .join(" and ");
+            if !changes.is_empty() {
+                text += &format!(", and differs in its {changes:.200}");
+            }
+            if order.is_correction() || !changes.is_empty() {
                 plan.warnings.push(text);
             } else {
                 plan.notes.push(text);
             }
         }
         Ok(plan)
+    }
+
+    /// What a rerun does not have of a step and its repairs, apart from the inputs.
+    fn changes_of_rerun(&self, step: JobId, rerun: &StudyJob) -> Vec<String> {
+        let mut subjects = BTreeSet::new();
+        for job in self.members(step).filter_map(|id| self.job(id)) {
+            subjects.extend(changes_between(job, rerun));
+        }
+        subjects.remove(INPUTS);
+        Vec::from_iter(subjects)
     }
 
     /// Returns a study in which each consumer that was rerun as a whole counts as corrected by its
@@ -330,7 +347,7 @@ impl Planner {
                 job.id
             ));
         } else if !is_covered {
-            self.plan.notes.push(format!("{title} stays out: {reason}"));
+            self.warn(format!("{title} stays out: {reason}"));
         }
     }
 

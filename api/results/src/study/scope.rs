@@ -1,5 +1,7 @@
 //! Finds the consumers that a plan covers, in their order, and those that stay out.
 
+mod reruns;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::JobId;
@@ -22,6 +24,8 @@ struct Consumer<'a> {
     main: &'a StudyJob,
     /// The steps that the newest requests of its tasks name.
     producers: BTreeSet<JobId>,
+    /// These, and the steps that it waits for with a dependency.
+    awaited: BTreeSet<JobId>,
     /// The family of each producer.
     families: BTreeSet<JobId>,
     has_results: bool,
@@ -51,15 +55,16 @@ impl Study {
         }
         let mut undecided = BTreeSet::from_iter(consumers.iter().map(|one| one.main.id));
         let mut covered = BTreeSet::from([root]);
+        let dismissed = self.dismissed_reruns(&consumers, &without, is_correction);
         let mut scope = Scope {
-            reruns: self.reruns_among(&consumers),
+            reruns: self.reruns_among(&consumers, &dismissed),
             ..Scope::default()
         };
         while let Some(&first) = waiting.keys().next() {
             // Repairs can make two steps take results of each other.
             let ready = waiting
                 .iter()
-                .find(|(_, one)| one.producers.is_disjoint(&undecided));
+                .find(|(_, one)| one.awaited.is_disjoint(&undecided));
             let key = ready.map_or(first, |(key, _)| *key);
             let Some(consumer) = waiting.remove(&key) else {
                 break;
@@ -74,6 +79,8 @@ impl Study {
                 "you have left it out".into()
             } else if let Some(rerun) = scope.reruns.get(&step) {
                 format!("job {rerun} has replaced it")
+            } else if let Some(reason) = dismissed.get(&step) {
+                reason.clone()
             } else if let Some(other) = lacking
                 && (is_correction || !is_reached)
             {
@@ -109,8 +116,14 @@ impl Study {
             }
         }
         producers.remove(&step);
+        let mut awaited = producers.clone();
+        for job in holders.values() {
+            awaited.extend(job.dependencies().into_iter().map(|id| self.newest(id)));
+        }
+        awaited.remove(&step);
         Some(Consumer {
             main,
+            awaited,
             families: producers.iter().map(|id| self.family(*id)).collect(),
             producers,
             has_results: tasks.iter().any(|task| task.result.is_some()),
@@ -121,60 +134,11 @@ impl Study {
         })
     }
 
-    /// The consumers that a rerun has replaced, each with that rerun. A run stays if a later step
-    /// uses it together with another run, for example to compare them.
-    fn reruns_among(&self, consumers: &[Consumer<'_>]) -> BTreeMap<JobId, JobId> {
-        let mut reruns = BTreeMap::new();
-        let mut takers = BTreeMap::<JobId, Vec<JobId>>::new();
-        for consumer in consumers {
-            if let Some(rerun) = self.rerun_of(consumer, consumers) {
-                reruns.insert(consumer.main.id, rerun);
-            }
-            for producer in &consumer.producers {
-                takers.entry(*producer).or_default().push(consumer.main.id);
-            }
-        }
-        let runs = BTreeSet::from_iter(reruns.keys().chain(reruns.values()).copied());
-        let mut used_runs = BTreeMap::new();
-        let mut needed = BTreeSet::new();
-        for run in runs {
-            let last_run = reruns.get(&run).copied().unwrap_or(run);
-            for step in later_steps(run, &takers) {
-                if !reruns.contains_key(&step)
-                    && let Some(other) = used_runs.insert((step, last_run), run)
-                {
-                    needed.extend([other, run]);
-                }
-            }
-        }
-        reruns.retain(|step, _| !needed.contains(step));
-        reruns
-    }
-
-    /// The last rerun of a whole consumer, for the same producers.
-    fn rerun_of(&self, consumer: &Consumer<'_>, all: &[Consumer<'_>]) -> Option<JobId> {
-        let own = consumer.main.id;
-        let family = self.family(own);
-        let reruns = all.iter().filter(|other| {
-            other.main.lineage.rerun_of == Some(family)
-                && other.families == consumer.families
-                && !self.is_partial_rerun(other.main)
-        });
-        reruns
-            .map(|other| other.main.id)
-            .max()
-            .filter(|id| *id > own)
-    }
-
     fn why_abandoned(&self, consumer: &Consumer<'_>, all: &[Consumer<'_>]) -> Option<String> {
         if consumer.is_cancelled && !self.was_cancelled_with_its_plan(consumer.main) {
             return Some("it was cancelled".into());
         }
         let main = consumer.main;
-        if self.is_partial_rerun(main) {
-            let first = self.family(main.id);
-            return Some(format!("it repeats only some tasks of job {first}"));
-        }
         // A plan repeats only what is wanted, so its jobs are no first tries.
         if consumer.has_results || main.lineage.planned.is_some() {
             return None;
@@ -203,10 +167,8 @@ impl Study {
 
     /// True if its producer in the same plan was cancelled, so that the user has stopped the plan.
     fn was_cancelled_with_its_plan(&self, job: &StudyJob) -> bool {
-        let horizon = |job: &StudyJob| job.lineage.planned.as_ref().map(|own| own.horizon);
         let mut producers = job.lineage.producers().filter_map(|id| self.job(id));
-        horizon(job).is_some()
-            && producers.any(|other| other.is_cancelled && horizon(other) == horizon(job))
+        producers.any(|other| other.is_cancelled && other.has_plan_of(job))
     }
 
     fn was_complete_before(&self, step: JobId, consumer: JobId) -> bool {
@@ -226,20 +188,6 @@ fn downstream(root: JobId, mut others: Vec<Consumer<'_>>) -> Vec<Consumer<'_>> {
         for consumer in others.extract_if(.., |one| one.producers.contains(&step)) {
             unvisited.push(consumer.main.id);
             found.push(consumer);
-        }
-    }
-    found
-}
-
-/// The steps that depend on the results of `step`. `takers` has the direct ones of each step.
-fn later_steps(step: JobId, takers: &BTreeMap<JobId, Vec<JobId>>) -> BTreeSet<JobId> {
-    let mut found = BTreeSet::new();
-    let mut unvisited = vec![step];
-    while let Some(step) = unvisited.pop() {
-        for taker in takers.get(&step).into_iter().flatten() {
-            if found.insert(*taker) {
-                unvisited.push(*taker);
-            }
         }
     }
     found

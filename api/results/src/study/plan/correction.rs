@@ -132,7 +132,7 @@ impl Planner {
         if self.plan.jobs.is_empty() {
             self.plan
                 .notes
-                .push("all results are current, so nothing runs".into());
+                .push("this correction changes no task, so nothing runs".into());
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ use model::jobs::dependency::Parent;
 use notation::rerun::as_argument;
 
 use super::{Kind, Order, Planner, Refusal};
-use crate::study::options::{VARIABLES, differences};
+use crate::study::options::changes_between;
 use crate::study::scope::Scope;
 use crate::study::{Study, StudyJob};
 
@@ -162,28 +162,6 @@ fn last_changes<'a>(runs: &[&'a StudyJob]) -> BTreeMap<String, &'a StudyJob> {
         last.extend(new_values.into_iter().map(|subject| (subject, *run)));
     }
     last
-}
-
-/// What differs between two jobs, of all that decides their results.
-fn changes_between(old: &StudyJob, new: &StudyJob) -> BTreeSet<String> {
-    let mut subjects = differences(&old.options, &new.options);
-    // Each variable is a subject of its own here.
-    subjects.retain(|subject| *subject != VARIABLES);
-    if !old.sheet.is_copy_of(&new.sheet) {
-        subjects.push("rows");
-    }
-    if old.options.results_of != new.options.results_of {
-        subjects.push("inputs");
-    }
-    let mut subjects = BTreeSet::from_iter(subjects.into_iter().map(str::to_owned));
-    let before = &old.options.env;
-    let after = &new.options.env;
-    for name in before.keys().chain(after.keys()) {
-        if before.get(name) != after.get(name) {
-            subjects.insert(format!("variable {name}"));
-        }
-    }
-    subjects
 }
 
 impl Planner {

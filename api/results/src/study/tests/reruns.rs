@@ -61,8 +61,6 @@ impl Case {
     fn rerun_first_task(&mut self, name: &str) {
         let mut request = self.cluster.requests[&self.jobs[name]].clone();
         request.only_tasks = Some("0".into());
-        // The user does not take this job for the step.
-        request.name = Some("check".into());
         self.run_unplanned(name, &request);
     }
 
@@ -94,6 +92,5 @@ impl Case {
             }
         };
         self.submit("align", kind, true);
-        self.jobs.remove("check");
     }
 }

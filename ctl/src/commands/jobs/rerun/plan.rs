@@ -270,7 +270,7 @@ async fn print_and_wait(
         }
         session
             .output
-            .status(&format!("the results of job {last} are current"));
+            .status(&format!("job {last} does not run again"));
         Box::pin(download::results(session, JobRef::from(last), wanted)).await?;
     }
     if !covers_steps {
