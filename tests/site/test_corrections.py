@@ -646,7 +646,9 @@ def test_rerun_of_a_corrected_consumer_does_not_undo_the_correction(study, versi
     done = study.goctl(*repeat, *study.sheet("a,5"), f"{first}_0")
     assert f"it lacks the corrections of job {versions[2]}" in done.stderr
     assert merged_values(study, done) == ["2 5"]
-    assert merged_values(study, correct(study, first, "a,6", "-q", "--wait")) == ["2 6"]
+    done = correct(study, first, "a,6", "-q", "--wait")
+    assert merged_values(study, done) == ["2 6"]
+    assert "lacks the corrections" in done.stderr and "would correct it" not in done.stderr
 
 
 @pytest.mark.parametrize("options", [[], ["--with-consumers"]])
@@ -667,6 +669,13 @@ def test_correction_passes_over_a_cancelled_rerun(study, options):
     study.goctl("cancel", jobs[0])
     finish(study, jobs[-1])
     assert merged_values(study, correct(study, first, "a,2", "-q", "--wait")) == ["0 2"]
+
+
+def test_rerun_that_has_waited_for_the_report_runs_before_it(study):
+    first, merge = reported_merge(study)
+    study.goctl("rerun", "--wait", f"--dependency=afterok:{study.last()}", merge)
+    done = study.goctl("rerun", "-q", "--wait", "--with-consumers", *study.sheet("a,2"), first)
+    assert merged_values(study, done) == ["0 2"]
 
 
 def test_dependency_follows_the_rerun_of_a_consumer(study):

@@ -171,7 +171,7 @@ impl Study {
         let mut plan = study.plan_steps(order, replaced)?;
         for (step, rerun) in reruns {
             let title = self.known(step)?.title();
-            let mut text = format!("{title} stays out: its rerun, job {rerun}, takes its place");
+            let mut text = format!("{title} stays out: a later run, job {rerun}, takes its place");
             let changes = self
                 .changes_of_rerun(step, self.known(rerun)?)
                 .join(" and ");
@@ -248,7 +248,13 @@ impl Study {
             }
         }
         for (step, reason) in &scope.abandoned {
-            planner.name_abandoned(self.known(*step)?, reason, root, scope.steps.contains(step));
+            let job = self.known(*step)?;
+            if scope.dismissed.contains_key(step) {
+                // No command is offered: its correction would replace the run that counts.
+                planner.warn(format!("{} stays out: {reason}", job.title()));
+            } else {
+                planner.name_abandoned(job, reason, root, scope.steps.contains(step));
+            }
         }
         if let Some(last) = unplanned.last() {
             planner.warn(format!(

@@ -17,6 +17,8 @@ pub(super) struct Scope {
     pub(super) abandoned: BTreeMap<JobId, String>,
     /// The steps that were rerun as a whole, each with its last rerun.
     pub(super) reruns: BTreeMap<JobId, JobId>,
+    /// The reruns that stay out and replace nothing, each with the reason.
+    pub(super) dismissed: BTreeMap<JobId, String>,
 }
 
 /// A step that takes results.
@@ -58,13 +60,20 @@ impl Study {
         let dismissed = self.dismissed_reruns(&consumers, &without, is_correction);
         let mut scope = Scope {
             reruns: self.reruns_among(&consumers, &dismissed),
+            dismissed,
             ..Scope::default()
         };
         while let Some(&first) = waiting.keys().next() {
-            // Repairs can make two steps take results of each other.
-            let ready = waiting
+            let mut ready = waiting
                 .iter()
                 .find(|(_, one)| one.awaited.is_disjoint(&undecided));
+            // A rerun may have waited for a step that now takes its results.
+            if ready.is_none() {
+                ready = waiting
+                    .iter()
+                    .find(|(_, one)| one.producers.is_disjoint(&undecided));
+            }
+            // Repairs can make two steps take results of each other.
             let key = ready.map_or(first, |(key, _)| *key);
             let Some(consumer) = waiting.remove(&key) else {
                 break;
@@ -79,7 +88,7 @@ impl Study {
                 "you have left it out".into()
             } else if let Some(rerun) = scope.reruns.get(&step) {
                 format!("job {rerun} has replaced it")
-            } else if let Some(reason) = dismissed.get(&step) {
+            } else if let Some(reason) = scope.dismissed.get(&step) {
                 reason.clone()
             } else if let Some(other) = lacking
                 && (is_correction || !is_reached)
