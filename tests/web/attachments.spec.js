@@ -5,7 +5,7 @@ import { createHash, randomBytes } from "node:crypto";
 import { chmodSync, mkdirSync, readFileSync, truncateSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { IMAGE } from "./support/cluster.js";
-import { ATTACK, checkPage, chooseFiles, expect, test } from "./support/test.js";
+import { ATTACK, checkPage, chooseFiles, expect, routeNext, test } from "./support/test.js";
 
 const field = (page, label) => page.getByLabel(label, { exact: true });
 const button = (page, name) => page.getByRole("button", { name, exact: true });
@@ -222,13 +222,13 @@ test("no file can be chosen before its script has loaded @short", async ({ page,
   expectedErrors.push(/ERR_FAILED/);
   const input = page.locator("input[data-kind=sheet]");
   for (const name of ["htmx.js", "attachments.js"]) {
-    await page.route(`**/${name}`, (route) => route.abort(), { times: 1 });
+    await routeNext(page, `**/${name}`, (route) => route.abort());
     await page.goto("/submit");
     await expect(page.getByRole("alert")).toContainText("Reload the page");
     await expect(input).toBeHidden();
   }
 
-  const requested = new Promise((resolve) => page.route("**/attachments.js", resolve, { times: 1 }));
+  const requested = new Promise((resolve) => routeNext(page, "**/attachments.js", resolve));
   await page.goto("/submit", { waitUntil: "commit" });
   const script = await requested;
   await expect(page.locator("html")).toHaveClass(/has-script/);

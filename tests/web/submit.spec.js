@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { IMAGE } from "./support/cluster.js";
-import { ATTACK, checkPage, expect, test, uniqueName } from "./support/test.js";
+import { ATTACK, checkPage, expect, routeNext, test, uniqueName } from "./support/test.js";
 
 const field = (page, label) => page.getByLabel(label, { exact: true });
 const button = (page, name) => page.getByRole("button", { name, exact: true });
@@ -202,7 +202,7 @@ test("templates are saved, loaded and removed", async ({ page, user, cluster }) 
 });
 
 test("a script that is chosen while the page loads is opened @short", async ({ page, user }) => {
-  const requested = new Promise((resolve) => page.route("**/app.js", resolve, { times: 1 }));
+  const requested = new Promise((resolve) => routeNext(page, "**/app.js", resolve));
   await page.goto("/submit", { waitUntil: "commit" });
   const held = await requested;
   const buffer = Buffer.from(`#GO --image ${IMAGE} --cpu 0.1\necho early\n`);

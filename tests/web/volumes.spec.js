@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 import { createHash, randomBytes } from "node:crypto";
 import * as fs from "node:fs";
 import { dirname } from "node:path";
-import { ATTACK, checkPage, chooseFiles, expect, submitDialog, test as base, uniqueName } from "./support/test.js";
+import { ATTACK, checkPage, chooseFiles, expect, routeNext, submitDialog, test as base, uniqueName } from "./support/test.js";
 
 const MIB = 1 << 20;
 const CONTENT = "**/volume-files/*/content*";
@@ -130,8 +130,8 @@ test("lost requests and responses are retried", async ({ page, volume, laptop, e
       return response;
     };
   });
-  await page.route(CONTENT, (route) => route.abort("connectionreset"), { times: 2 });
-  await page.route("**/checksums*", (route) => route.fulfill({ status: 503, body: "no server" }), { times: 2 });
+  await routeNext(page, CONTENT, (route) => route.abort("connectionreset"), 2);
+  await routeNext(page, "**/checksums*", (route) => route.fulfill({ status: 503, body: "no server" }), 2);
   await choose(page, paths);
   await expect(outcome(page)).toHaveText("Uploaded 2 files.");
   expect(`${execFileSync("diff", ["-r", laptop, volume.dir])}`).toBe("");

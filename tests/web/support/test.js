@@ -113,3 +113,12 @@ function unreachableControls() {
     .filter((control) => !control.matches("form, [hx-trigger]"))
     .map((control) => control.outerHTML);
 }
+
+/**
+ * Gives the next `count` requests for `url` to `handle`. The option `times` of Playwright would then
+ * end the interception, and a request that starts at that moment never gets an answer.
+ */
+export function routeNext(page, url, handle, count = 1) {
+  let seen = 0;
+  return page.route(url, (route) => (++seen <= count ? handle(route) : route.fallback()));
+}
