@@ -296,34 +296,31 @@ impl<'a> Outdated<'a> {
     }
 
     /// Finds a producer that has more samples now than `job`, although `job` had its sheet or as
-    /// many tasks.
+    /// many tasks. A job that takes groups needs both, since a sheet of groups is often shorter.
     fn added_samples(&self, job: &StudyJob) -> Option<Cause> {
         let study = self.study;
-        let count = |job: &StudyJob| job.tasks.len();
-        let inputs = job
-            .lineage
-            .inputs
-            .iter()
-            .filter(|input| input.tasks == ResultTasks::Own);
-        inputs
-            .filter_map(|input| study.job(input.producer()?))
-            .find_map(|old| {
-                let new = study.job(study.newest(old.id))?;
-                let has_same_file =
-                    job.lineage.sheet.is_some() && job.lineage.sheet == new.lineage.sheet;
-                let is_whole = job
-                    .sheet
-                    .index
-                    .as_ref()
-                    .is_some_and(|rows| rows.row_count() as u64 == count(job));
-                if count(job) != count(old) && !(has_same_file && is_whole) {
-                    return None;
-                }
-                if count(new) > count(job) {
-                    return Some(Cause::Replaced(new.id));
-                }
-                self.incomplete.get(&new.id).copied()
-            })
+        let count = job.tasks.len();
+        let rows = job.sheet.index.as_ref();
+        let is_whole = rows.is_some_and(|rows| rows.row_count() as u64 == count);
+        job.lineage.inputs.iter().find_map(|input| {
+            let old = study.job(input.producer()?)?;
+            let new = study.job(study.newest(old.id))?;
+            let has_same_file =
+                job.lineage.sheet.is_some() && job.lineage.sheet == new.lineage.sheet;
+            let had_as_many = count == old.tasks.len();
+            let follows_samples = if input.column().is_some() {
+                had_as_many && has_same_file
+            } else {
+                input.tasks == ResultTasks::Own && (had_as_many || (has_same_file && is_whole))
+            };
+            if !follows_samples {
+                return None;
+            }
+            if new.tasks.len() > count {
+                return Some(Cause::Replaced(new.id));
+            }
+            self.incomplete.get(&new.id).copied()
+        })
     }
 
     /// The results that count only because a repair with another row or code has failed.

@@ -92,6 +92,25 @@ fn corrected_study_equals_a_fresh_run() {
     assert!(seeds.count() == 1 || reached == all.into(), "{reached:?}");
 }
 
+#[test]
+fn added_group_makes_the_steps_after_it_outdated() {
+    let row = |sample: &str| vec![sample.into(), "1".into(), donor(sample)];
+    assert_ne!(donor("a"), donor("b"));
+    let mut case = Case::new(0);
+    case.steps = PIPELINES[8];
+    case.allows_missing = false;
+    case.rows = vec![row("a")];
+    let mut cluster = Cluster::default();
+    case.jobs = case.submit_study(&mut cluster);
+    case.cluster = cluster;
+    case.rows.push(row("b"));
+    case.correct("align", false);
+    for name in ["pool", "merge"] {
+        let found = case.cluster.study.provenance(case.jobs[name], None);
+        assert!(!found.warnings.is_empty(), "{name} is outdated");
+    }
+}
+
 fn seeds() -> std::ops::Range<u64> {
     let number = |name| std::env::var(name).ok().map(|text| text.parse().unwrap());
     number("SEED").map_or(0..number("CASES").unwrap_or(CASES), |seed| seed..seed + 1)
