@@ -678,6 +678,18 @@ def test_rerun_that_has_waited_for_the_report_runs_before_it(study):
     assert merged_values(study, done) == ["0 2"]
 
 
+@pytest.mark.parametrize("awaited", ["report", "publish"])
+def test_step_after_the_report_stays_after_it_if_a_rerun_has_waited(study, awaited):
+    first, merge = reported_merge(study)
+    jobs = {"report": study.last()}
+    after = f"--dependency=afterok:{jobs['report']}"
+    jobs["publish"] = step(study, "publish", "true", f"--results-of={first}:out", after)
+    study.goctl("rerun", "--wait", f"--dependency=afterok:{jobs[awaited]}", merge)
+    new = study.goctl("rerun", "-q", "--wait", "--with-consumers", first).stdout.split()
+    assert [name_of(study, job) for job in new] == ["first", "merge", "report", "publish"]
+    assert f"afterok:{new[2]}" in study.site.job(new[3])["request"]["dependency"]
+
+
 def test_dependency_follows_the_rerun_of_a_consumer(study):
     first = step(study, "first", "touch out")
     taken = f"--results-of={first}:out"

@@ -1,5 +1,6 @@
 //! Finds the consumers that a plan covers, in their order, and those that stay out.
 
+mod cycles;
 mod reruns;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,18 +64,7 @@ impl Study {
             dismissed,
             ..Scope::default()
         };
-        while let Some(&first) = waiting.keys().next() {
-            let mut ready = waiting
-                .iter()
-                .find(|(_, one)| one.awaited.is_disjoint(&undecided));
-            // A rerun may have waited for a step that now takes its results.
-            if ready.is_none() {
-                ready = waiting
-                    .iter()
-                    .find(|(_, one)| one.producers.is_disjoint(&undecided));
-            }
-            // Repairs can make two steps take results of each other.
-            let key = ready.map_or(first, |(key, _)| *key);
+        while let Some(key) = self.next_step(&waiting, &undecided) {
             let Some(consumer) = waiting.remove(&key) else {
                 break;
             };
@@ -106,6 +96,34 @@ impl Study {
             scope.abandoned.insert(step, reason);
         }
         scope
+    }
+
+    /// The key of the first consumer that waits for no undecided step. If each one does, it is that
+    /// of a step in a cycle: a rerun may have waited for a step that now takes its results, and
+    /// repairs can make two steps take results of each other.
+    fn next_step(
+        &self,
+        waiting: &BTreeMap<(JobId, JobId), &Consumer<'_>>,
+        undecided: &BTreeSet<JobId>,
+    ) -> Option<(JobId, JobId)> {
+        let mut awaited = BTreeMap::new();
+        for (key, one) in waiting {
+            let others = Vec::from_iter(one.awaited.intersection(undecided).copied());
+            if others.is_empty() {
+                return Some(*key);
+            }
+            awaited.insert(one.main.id, others);
+        }
+        let cycle = cycles::first_cycle(&awaited);
+        let members = waiting
+            .iter()
+            .filter(|(_, one)| cycle.contains(&one.main.id));
+        // The first runs of these steps had no cycle, so their order decides.
+        let (key, _) = members.min_by_key(|(_, one)| {
+            let lacks_inputs = !one.producers.is_disjoint(undecided);
+            (lacks_inputs, self.family(one.main.id))
+        })?;
+        Some(*key)
     }
 
     fn consumer(&self, step: JobId, is_correction: bool) -> Option<Consumer<'_>> {

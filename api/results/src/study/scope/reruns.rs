@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::JobId;
 
 use super::Consumer;
+use super::cycles::add_reachable;
 use crate::study::options::changes_between;
 use crate::study::{Study, StudyJob};
 
@@ -137,14 +138,7 @@ fn needed_runs(
 
 /// A step and all that depend on its results. `takers` has the direct ones of each step.
 fn users_of(step: JobId, takers: &BTreeMap<JobId, Vec<JobId>>) -> BTreeSet<JobId> {
-    let mut found = BTreeSet::from([step]);
-    let mut unvisited = vec![step];
-    while let Some(step) = unvisited.pop() {
-        for taker in takers.get(&step).into_iter().flatten() {
-            if found.insert(*taker) {
-                unvisited.push(*taker);
-            }
-        }
-    }
+    let mut found = BTreeSet::new();
+    add_reachable(step, takers, &mut found);
     found
 }
