@@ -690,6 +690,51 @@ def test_step_after_the_report_stays_after_it_if_a_rerun_has_waited(study, await
     assert f"afterok:{new[2]}" in study.site.job(new[3])["request"]["dependency"]
 
 
+def is_outdated(study, job):
+    done = study.goctl("show", job)
+    return "are outdated" in done.stdout + done.stderr
+
+
+def study_by_rows(study, tasks):
+    """A first step, a step that takes these tasks of it for each row, and a merge."""
+    sheet = study.sheet("a,1 b,2")
+    first = step(study, "first", "mkdir out; echo $n > out/n", *sheet)
+    taken = f"--results-of={first}_{tasks}:out"
+    pool = step(study, "pool", "find out -type f | xargs cat > part", *sheet, taken)
+    merge = step(study, "merge", "cat part/* > table", f"--results-of={pool}:part")
+    return first, pool, merge
+
+
+@pytest.mark.parametrize("tasks", ["{task}", "{row.sample}"])
+@pytest.mark.parametrize("name", ["s.csv", "new.csv"])
+def test_step_is_outdated_for_as_long_as_it_lacks_an_added_row(study, tasks, name):
+    first, pool, merge = study_by_rows(study, tasks)
+    repeat = ["rerun", "-q", "--wait", "--changed"]
+    study.goctl(*repeat, first, *study.sheet("a,1 b,2 c,3", name))
+    assert is_outdated(study, pool) and is_outdated(study, merge)
+    # No result is inherited, so only the history of the first step leads to the old sheet.
+    sheet = study.sheet("a,4 b,5 c,6", name)
+    study.goctl(*repeat, first, *sheet)
+    pool, merge = study.goctl(*repeat, pool, "--with-consumers").stdout.split()
+    assert table(study, merge).split() == ["4", "5"]
+    assert is_outdated(study, pool) and is_outdated(study, merge)
+    pool, merge = study.goctl(*repeat, pool, *sheet, "--with-consumers").stdout.split()
+    assert table(study, merge).split() == ["4", "5", "6"]
+    assert not is_outdated(study, pool) and not is_outdated(study, merge)
+
+
+def test_steps_with_their_own_selection_are_not_outdated_by_an_added_row(study):
+    first = step(study, "first", "touch out", *study.sheet("a,1 b,2"))
+    (study.folder / "s.csv").write_text("sample\na\nb\n")
+    taken = f"--results-of={first}_{{row.sample}}:out"
+    pool = step(study, "pool", "true", "--each-row", "s.csv", taken)
+    sheet = study.sheet("a,1 b,2 c,3", "all.csv")
+    new = study.goctl("rerun", "-q", "--wait", "--changed", first, *sheet).stdout.strip()
+    taken = f"--results-of={new}_{{task}}:out"
+    pilot = step(study, "pilot", "true", *study.sheet("a,1 b,2"), taken)
+    assert not is_outdated(study, pool) and not is_outdated(study, pilot)
+
+
 def test_dependency_follows_the_rerun_of_a_consumer(study):
     first = step(study, "first", "touch out")
     taken = f"--results-of={first}:out"

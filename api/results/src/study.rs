@@ -226,6 +226,13 @@ impl StudyJob {
         planned.is_some_and(|own| own.corrects.is_some())
     }
 
+    /// True if the sheets of both jobs have the same file name and columns.
+    fn has_sheet_name_of(&self, other: &StudyJob) -> bool {
+        self.lineage.sheet.is_some()
+            && self.lineage.sheet == other.lineage.sheet
+            && self.sheet.has_columns_of(&other.sheet)
+    }
+
     /// True if one plan has submitted both jobs.
     fn has_plan_of(&self, other: &StudyJob) -> bool {
         match (&self.lineage.planned, &other.lineage.planned) {

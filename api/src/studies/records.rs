@@ -24,7 +24,7 @@ const JOBS_MAX: usize = 5_000;
 const BYTES_MAX: usize = 64 << 20;
 /// The consumers of its other runs that are read. Older ones are not named in warnings.
 const OTHER_CONSUMERS_MAX: usize = 200;
-/// The corrected versions of a consumer with which its rerun is compared, besides the first.
+/// The corrected versions of a step with which its reruns and consumers are compared.
 const EARLIER_VERSIONS_MAX: usize = 10;
 /// The rows of its different sheets.
 const ROWS_MAX: u64 = 4_000_000;
@@ -83,6 +83,16 @@ impl<'a> Records<'a> {
                 };
                 let lineage = spec.attachments().lineage();
                 jobs.extend(lineage.producers());
+                // A repeated step may still have the rows of an earlier version of its producer.
+                for input in &lineage.inputs {
+                    let follows_rows = input.tasks == ResultTasks::Own || input.column().is_some();
+                    if follows_rows
+                        && lineage.rerun_of.is_some()
+                        && let Some(producer) = input.producer()
+                    {
+                        self.add_earlier_versions(producer).await?;
+                    }
+                }
                 for (parent, _) in spec.parents() {
                     self.add_relatives(parent)?;
                 }
@@ -114,6 +124,7 @@ impl<'a> Records<'a> {
             self.add(first).await?;
             if let Some(rerun) = state.own_relatives(first).and_then(|own| own.reruns.last()) {
                 self.add(*rerun).await?;
+                // It may repeat an earlier version.
                 if *rerun > step {
                     self.add_earlier_versions(step).await?;
                 }
@@ -131,7 +142,7 @@ impl<'a> Records<'a> {
         Ok(())
     }
 
-    /// Reads the last jobs that a step has corrected, since a later rerun may repeat one of them.
+    /// Reads the last jobs that a step has corrected.
     async fn add_earlier_versions(&mut self, step: JobId) -> Result<(), Error> {
         let state = &self.snapshot.data;
         let corrected = |job: &JobId| state.own_relatives(*job)?.corrects;

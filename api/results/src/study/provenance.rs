@@ -305,9 +305,11 @@ impl<'a> Outdated<'a> {
         job.lineage.inputs.iter().find_map(|input| {
             let old = study.job(input.producer()?)?;
             let new = study.job(study.newest(old.id))?;
-            let has_same_file =
-                job.lineage.sheet.is_some() && job.lineage.sheet == new.lineage.sheet;
-            let had_as_many = count == old.tasks.len();
+            let versions = self.versions_during(job, old);
+            let has_same_file = versions.iter().any(|own| own.has_sheet_name_of(job));
+            let had_as_many = versions
+                .iter()
+                .any(|own| own.id <= old.id && own.tasks.len() == count);
             let follows_samples = if input.column().is_some() {
                 had_as_many && has_same_file
             } else {
@@ -321,6 +323,23 @@ impl<'a> Outdated<'a> {
             }
             self.incomplete.get(&new.id).copied()
         })
+    }
+
+    /// The known versions of a producer since the first run of `job`. A rerun or a correction of
+    /// `job` names the newest one, but may still have the rows of an earlier one.
+    fn versions_during(&self, job: &StudyJob, named: &'a StudyJob) -> Vec<&'a StudyJob> {
+        let study = self.study;
+        let start = study.family(job.id).min(named.id);
+        let mut versions = vec![named];
+        let mut step = study.newest(named.id);
+        versions.extend(study.job(step));
+        while step > start
+            && let Some(earlier) = study.relatives.get(&step).and_then(|own| own.corrects)
+        {
+            step = earlier;
+            versions.extend(study.job(step));
+        }
+        versions
     }
 
     /// The results that count only because a repair with another row or code has failed.

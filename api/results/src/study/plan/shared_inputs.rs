@@ -26,20 +26,20 @@ impl<'a> Versions<'a> {
     pub(super) fn had_rows_of(&self, job: &StudyJob) -> bool {
         let mut inputs = job.lineage.inputs.iter();
         let merges = inputs.any(|input| input.column().is_some());
-        self.jobs.iter().any(|own| {
-            own.sheet.has_rows_of(&job.sheet) && (!merges || has_same_sheet_name(own, job))
-        })
+        self.jobs
+            .iter()
+            .any(|own| own.sheet.has_rows_of(&job.sheet) && (!merges || own.has_sheet_name_of(job)))
     }
 
     /// True if a job has these rows, or those of the same file at another time. Another folder can
     /// have a sheet with that name, so most rows must be equal too, or all of them at some time.
     pub(super) fn share_sheet_with(&self, job: &StudyJob) -> bool {
         let is_same_file = |own: &&StudyJob| {
-            has_same_sheet_name(own, job) && own.sheet.shares_most_rows_with(&job.sheet)
+            own.has_sheet_name_of(job) && own.sheet.shares_most_rows_with(&job.sheet)
         };
         let was_equal = || {
             let earlier = Versions::of(self.study, job.id).jobs;
-            let mut earlier = earlier.iter().filter(|old| has_same_sheet_name(old, job));
+            let mut earlier = earlier.iter().filter(|old| old.has_sheet_name_of(job));
             earlier.any(|old| self.had_rows_of(old))
         };
         self.had_rows_of(job)
@@ -49,7 +49,7 @@ impl<'a> Versions<'a> {
 
     /// True if the sheet of a job has the name and the columns of one of theirs.
     pub(super) fn have_sheet_name_of(&self, job: &StudyJob) -> bool {
-        self.jobs.iter().any(|own| has_same_sheet_name(own, job))
+        self.jobs.iter().any(|own| own.has_sheet_name_of(job))
     }
 
     pub(super) fn have_several_uploads(&self) -> bool {
@@ -70,10 +70,4 @@ impl<'a> Versions<'a> {
         let has_one = job.lineage.folder.is_some() && job.options.uploads.len() == 1;
         self.had_files_of(job) || has_one && self.jobs.iter().any(is_same_folder)
     }
-}
-
-fn has_same_sheet_name(one: &StudyJob, other: &StudyJob) -> bool {
-    one.lineage.sheet.is_some()
-        && one.lineage.sheet == other.lineage.sheet
-        && one.sheet.has_columns_of(&other.sheet)
 }
