@@ -723,9 +723,83 @@ def test_step_is_outdated_for_as_long_as_it_lacks_an_added_row(study, tasks, nam
     assert not is_outdated(study, pool) and not is_outdated(study, merge)
 
 
+def follow_hint(study, job, file):
+    """Runs the command that the warning of a job names, and returns the last new job."""
+    done = study.goctl("show", job)
+    command = re.search("use goctl (rerun .* --with-consumers)", done.stdout + done.stderr)[1]
+    arguments = command.replace("FILE", file).split()
+    return study.goctl(*arguments, "-q", "--wait").stdout.split()[-1]
+
+
+@pytest.mark.parametrize("tasks", ["{task}", "{row.sample}"])
+@pytest.mark.parametrize("between", ["nothing", "step", "study"])
+def test_hint_adds_the_row_that_a_step_lacks(study, tasks, between):
+    first, pool, merge = study_by_rows(study, tasks)
+    repeat = ["rerun", "-q", "--wait"]
+    sheet = study.sheet("a,1 b,5 c,3", "new.csv")
+    first = study.goctl(*repeat, "--changed", first, *sheet).stdout.strip()
+    if between == "step":
+        merge = study.goctl(*repeat, "--changed", pool, "--with-consumers").stdout.split()[-1]
+    if between == "study":
+        done = study.goctl(*repeat, first, "--with-consumers")
+        assert f"--changed {first} " not in done.stderr
+        merge = done.stdout.split()[-1]
+    merge = follow_hint(study, merge, "new.csv")
+    assert table(study, merge).split() == ["1", "5", "3"]
+    assert not is_outdated(study, merge)
+
+
+def test_array_without_a_sheet_is_outdated_while_it_lacks_an_index(study):
+    first = step(study, "first", "echo $n > out", *study.sheet("a,1 b,2"))
+    pool = step(study, "pool", "cp out part", "--array=0-1", f"--results-of={first}_{{task}}:out")
+    repeat = ["rerun", "-q", "--wait", "--changed"]
+    study.goctl(*repeat, first, *study.sheet("a,1 b,5 c,3"))
+    pool = study.goctl(*repeat, pool).stdout.strip()
+    done = study.goctl("show", pool)
+    assert f"submit job {pool} with more indices" in done.stdout + done.stderr
+
+
+def test_step_by_samples_is_outdated_by_the_lane_of_a_new_sample(study):
+    def lanes(rows):
+        (study.folder / "lanes.csv").write_text("n,sample\n" + rows.replace(" ", "\n"))
+        return ["--each-row", "lanes.csv"]
+
+    first = step(study, "first", "mkdir out; echo $n > out/n", *lanes("1,a 2,b"))
+    taken = f"--results-of={first}_{{row.sample}}:out"
+    pool = step(study, "pool", "cat out/*/n > part", *study.sheet("a,0 b,0"), taken)
+    step(study, "merge", "cat part/* > table", f"--results-of={pool}:part")
+    repeat = ["rerun", "-q", "--wait", "--changed", first, "--with-consumers"]
+    merge = study.goctl(*repeat, *lanes("1,a 2,b 3,b")).stdout.split()[-1]
+    assert not is_outdated(study, merge)
+    merge = study.goctl(*repeat, *lanes("1,a 2,b 3,b 4,b 5,c")).stdout.split()[-1]
+    study.sheet("a,0 b,0 c,0")
+    merge = follow_hint(study, merge, "s.csv")
+    assert table(study, merge).split() == ["1", "2", "3", "4", "5"]
+    assert not is_outdated(study, merge)
+
+
+def test_step_stays_outdated_after_many_corrections_of_its_producer(study):
+    first, pool, _ = study_by_rows(study, "{task}")
+    repeat = ["rerun", "-q", "--wait", "--changed"]
+    for n in range(3, 15):
+        study.goctl(*repeat, first, *study.sheet(f"a,{n} b,{n} c,{n}", "new.csv"))
+    assert is_outdated(study, study.goctl(*repeat, pool).stdout.strip())
+
+
+@pytest.mark.parametrize("tasks", ["{task}", "{row.sample}"])
+@pytest.mark.parametrize("rows", ["b,2 c,3", "a,1 b,2"])
+def test_step_that_has_dropped_a_sample_is_not_outdated(study, tasks, rows):
+    first, pool, _ = study_by_rows(study, tasks)
+    repeat = ["rerun", "-q", "--wait", "--with-consumers"]
+    study.goctl(*repeat, "--changed", first, *study.sheet("a,1 b,2 c,3"))
+    pool, merge = study.goctl(*repeat, "--changed", pool, *study.sheet(rows)).stdout.split()
+    assert not is_outdated(study, merge)
+    assert not is_outdated(study, study.goctl(*repeat, pool).stdout.split()[-1])
+
+
 def test_steps_with_their_own_selection_are_not_outdated_by_an_added_row(study):
     first = step(study, "first", "touch out", *study.sheet("a,1 b,2"))
-    (study.folder / "s.csv").write_text("sample\na\nb\n")
+    (study.folder / "s.csv").write_text("sample\na\n")
     taken = f"--results-of={first}_{{row.sample}}:out"
     pool = step(study, "pool", "true", "--each-row", "s.csv", taken)
     sheet = study.sheet("a,1 b,2 c,3", "all.csv")

@@ -7,6 +7,7 @@ mod options;
 pub mod plan;
 mod provenance;
 mod reads;
+mod samples;
 mod scope;
 mod sheet;
 pub mod sheet_index;
@@ -32,6 +33,8 @@ pub struct Study {
     pub jobs: BTreeMap<JobId, Arc<StudyJob>>,
     /// The first and the newest version of each run of the named job, and their consumers.
     pub other_runs: BTreeMap<JobId, Arc<StudyJob>>,
+    /// Earlier versions of the steps that lack samples of a producer, and their producers.
+    pub history: BTreeMap<JobId, Arc<StudyJob>>,
     /// The relatives of `jobs`, of the jobs that they name, and of all corrections in between.
     pub relatives: BTreeMap<JobId, Relatives>,
     /// The tasks of steps whose results cannot be read.
@@ -135,11 +138,12 @@ impl Study {
         success.map_or(step, |job| job.id)
     }
 
-    /// True if nothing was repaired or corrected, so that no result is outdated.
+    /// True if nothing was repaired, corrected or given other rows, so that no result is outdated.
     pub fn is_first_run(&self) -> bool {
-        self.relatives.values().all(|own| {
+        let is_unchanged = self.relatives.values().all(|own| {
             own.repairs.is_empty() && own.corrected_by.is_none() && own.readings.is_empty()
-        })
+        });
+        is_unchanged && !self.has_reruns_with_other_rows()
     }
 
     /// The tasks of a step that have failed in all its jobs, or whose results cannot be read.
@@ -190,8 +194,7 @@ impl Study {
 
     /// The first job of the reruns and corrections to which a job belongs.
     fn family(&self, job: JobId) -> JobId {
-        let first = self.job(job).and_then(|job| job.lineage.rerun_of);
-        first.unwrap_or(job)
+        self.job(job).map_or(job, StudyJob::family)
     }
 
     /// True if a rerun has only selected tasks, and not the selection of the first job of its
@@ -209,6 +212,11 @@ impl Study {
 }
 
 impl StudyJob {
+    /// The first job of its reruns and corrections.
+    pub fn family(&self) -> JobId {
+        self.lineage.rerun_of.unwrap_or(self.id)
+    }
+
     /// The task that has computed the result at this index. It is in another job if the result is
     /// inherited.
     fn run_of(&self, index: u32) -> TaskId {

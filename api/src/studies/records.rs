@@ -1,5 +1,7 @@
 //! Reads the jobs of a study, as far as the caller may, and within the limits of one request.
 
+mod history;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -10,7 +12,7 @@ use model::files::repetition::PLANNED_TASKS_MAX;
 use model::jobs::index_set::IndexSet;
 use model::jobs::spec::JobSpec;
 use model::users::UserName;
-use results::study::sheet_index::SheetIndex;
+use results::study::sheet_index::{SheetIndex, SheetKey};
 use results::study::{Sheet, Study, StudyJob};
 
 use crate::files::job_rows::Rows;
@@ -24,7 +26,7 @@ const JOBS_MAX: usize = 5_000;
 const BYTES_MAX: usize = 64 << 20;
 /// The consumers of its other runs that are read. Older ones are not named in warnings.
 const OTHER_CONSUMERS_MAX: usize = 200;
-/// The corrected versions of a step with which its reruns and consumers are compared.
+/// The corrected versions of a step with which its reruns are compared.
 const EARLIER_VERSIONS_MAX: usize = 10;
 /// The rows of its different sheets.
 const ROWS_MAX: u64 = 4_000_000;
@@ -53,6 +55,15 @@ pub(super) struct Stored {
     pub(super) spec: Arc<JobSpec>,
     pub(super) has_started: bool,
 }
+
+/// The different sheets that were read.
+#[derive(Default)]
+struct Sheets {
+    indices: BTreeMap<Option<SheetKey>, (Option<Arc<SheetIndex>>, ColumnIndices)>,
+    rows: u64,
+}
+
+type ColumnIndices = BTreeMap<String, Arc<SheetIndex>>;
 
 impl<'a> Records<'a> {
     pub(super) fn new(caller: &Caller, snapshot: &'a Snapshot) -> Records<'a> {
@@ -83,16 +94,6 @@ impl<'a> Records<'a> {
                 };
                 let lineage = spec.attachments().lineage();
                 jobs.extend(lineage.producers());
-                // A repeated step may still have the rows of an earlier version of its producer.
-                for input in &lineage.inputs {
-                    let follows_rows = input.tasks == ResultTasks::Own || input.column().is_some();
-                    if follows_rows
-                        && lineage.rerun_of.is_some()
-                        && let Some(producer) = input.producer()
-                    {
-                        self.add_earlier_versions(producer).await?;
-                    }
-                }
                 for (parent, _) in spec.parents() {
                     self.add_relatives(parent)?;
                 }
@@ -196,40 +197,41 @@ impl<'a> Records<'a> {
     /// Adds the rows of the jobs. Call it before anything looks at their tasks.
     pub(super) async fn add_sheets(&mut self) -> Result<(), Error> {
         self.check_work()?;
-        let mut sheets = BTreeMap::new();
-        let mut rows = 0;
-        for (id, Stored { owner, spec, .. }) in &self.stored {
-            if !self.steps.contains(&self.study.step_of(*id)) {
-                continue;
+        let mut sheets = Sheets::default();
+        for id in Vec::from_iter(self.stored.keys().copied()) {
+            if self.steps.contains(&self.study.step_of(id)) {
+                self.add_sheet(id, &mut sheets).await?;
             }
-            let own = Rows {
-                service: &self.caller.service,
-                owner,
-                job: Some(*id),
-                spec,
-            };
-            let key = own.key();
-            if !sheets.contains_key(&key) {
-                rows += row_count(self.snapshot, owner, spec) * (1 + self.columns.len() as u64);
-                check("rows", rows, ROWS_MAX)?;
-                sheets.insert(
-                    key.clone(),
-                    (own.index().await?, self.by_column(own).await?),
-                );
-            }
-            if let Some(job) = self.study.jobs.get_mut(id) {
-                let sheet = Arc::make_mut(&mut Arc::make_mut(job).sheet);
-                (sheet.index, sheet.by_column) = sheets[&key].clone();
-            }
+        }
+        Box::pin(self.add_history()).await
+    }
+
+    async fn add_sheet(&mut self, id: JobId, sheets: &mut Sheets) -> Result<(), Error> {
+        let Some(Stored { owner, spec, .. }) = self.stored.get(&id) else {
+            return Ok(());
+        };
+        let own = Rows {
+            service: &self.caller.service,
+            owner,
+            job: Some(id),
+            spec,
+        };
+        let key = own.key();
+        if !sheets.indices.contains_key(&key) {
+            sheets.rows += row_count(self.snapshot, owner, spec) * (1 + self.columns.len() as u64);
+            check("rows", sheets.rows, ROWS_MAX)?;
+            let indices = (own.index().await?, self.by_column(own).await?);
+            sheets.indices.insert(key.clone(), indices);
+        }
+        if let Some(job) = self.study.jobs.get_mut(&id) {
+            let sheet = Arc::make_mut(&mut Arc::make_mut(job).sheet);
+            (sheet.index, sheet.by_column) = sheets.indices[&key].clone();
         }
         Ok(())
     }
 
     /// The indices of a sheet for the columns of the study.
-    pub(super) async fn by_column(
-        &self,
-        rows: Rows<'_>,
-    ) -> Result<BTreeMap<String, Arc<SheetIndex>>, Error> {
+    pub(super) async fn by_column(&self, rows: Rows<'_>) -> Result<ColumnIndices, Error> {
         let mut indices = BTreeMap::new();
         for column in &self.columns {
             if let Some(index) = rows.index_by(column).await? {

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use api_types::jobs::rerun::{Provenance, TaskReads};
 use model::JobId;
-use model::files::lineage::{ResultInput, ResultTasks};
+use model::files::lineage::ResultInput;
 use model::jobs::index_set::IndexSet;
 
 use super::options::differences;
 use super::reads::{Reads, Taken};
+use super::samples::FollowedInput;
 use super::sheet::Names;
 use super::{Study, StudyJob};
 
@@ -24,6 +25,8 @@ enum Cause {
     Unknown(JobId),
     /// Its own row or code has been corrected in this repair, which has not succeeded.
     Unrepaired(JobId),
+    /// A step lacks samples of a producer, and a correction of the producer does not add them.
+    Incomplete { step: JobId, producer: JobId },
     /// This step has other results now.
     Replaced(JobId),
 }
@@ -185,12 +188,15 @@ impl<'a> Outdated<'a> {
             incomplete: BTreeMap::new(),
         };
         let mut reads = Reads::new(study);
+        let followed = study.followed_inputs();
         for _ in 0..PASSES_MAX {
             let before = outdated.count();
-            for job in study.jobs.values() {
-                if let Some(cause) = outdated.added_samples(job) {
-                    outdated.incomplete.insert(job.id, cause);
+            for input in &followed {
+                if let Some(cause) = outdated.added_samples(input) {
+                    outdated.incomplete.entry(input.step).or_insert(cause);
                 }
+            }
+            for job in study.jobs.values() {
                 let causes = outdated.causes_of(job, &mut reads);
                 outdated.causes.insert(job.id, causes);
             }
@@ -226,7 +232,7 @@ impl<'a> Outdated<'a> {
             && selected.is_none()
             && let Some(cause) = self.incomplete.get(&step)
         {
-            return vec![cause.message(&format!("the results of job {step}"))];
+            return vec![cause.message(study, &format!("the results of job {step}"))];
         }
         let is_array = study
             .job(step)
@@ -236,7 +242,7 @@ impl<'a> Outdated<'a> {
             if is_array {
                 subject += &format!(" for {names}");
             }
-            cause.message(&subject)
+            cause.message(study, &subject)
         });
         warnings.take(CAUSES_MAX).collect()
     }
@@ -295,51 +301,16 @@ impl<'a> Outdated<'a> {
         causes
     }
 
-    /// Finds a producer that has more samples now than `job`, although `job` had its sheet or as
-    /// many tasks. A job that takes groups needs both, since a sheet of groups is often shorter.
-    fn added_samples(&self, job: &StudyJob) -> Option<Cause> {
-        let study = self.study;
-        let count = job.tasks.len();
-        let rows = job.sheet.index.as_ref();
-        let is_whole = rows.is_some_and(|rows| rows.row_count() as u64 == count);
-        job.lineage.inputs.iter().find_map(|input| {
-            let old = study.job(input.producer()?)?;
-            let new = study.job(study.newest(old.id))?;
-            let versions = self.versions_during(job, old);
-            let has_same_file = versions.iter().any(|own| own.has_sheet_name_of(job));
-            let had_as_many = versions
-                .iter()
-                .any(|own| own.id <= old.id && own.tasks.len() == count);
-            let follows_samples = if input.column().is_some() {
-                had_as_many && has_same_file
-            } else {
-                input.tasks == ResultTasks::Own && (had_as_many || (has_same_file && is_whole))
-            };
-            if !follows_samples {
-                return None;
-            }
-            if new.tasks.len() > count {
-                return Some(Cause::Replaced(new.id));
-            }
-            self.incomplete.get(&new.id).copied()
-        })
-    }
-
-    /// The known versions of a producer since the first run of `job`. A rerun or a correction of
-    /// `job` names the newest one, but may still have the rows of an earlier one.
-    fn versions_during(&self, job: &StudyJob, named: &'a StudyJob) -> Vec<&'a StudyJob> {
-        let study = self.study;
-        let start = study.family(job.id).min(named.id);
-        let mut versions = vec![named];
-        let mut step = study.newest(named.id);
-        versions.extend(study.job(step));
-        while step > start
-            && let Some(earlier) = study.relatives.get(&step).and_then(|own| own.corrects)
-        {
-            step = earlier;
-            versions.extend(study.job(step));
+    /// Why a step lacks samples that were added to its producer, or to a step before that.
+    fn added_samples(&self, input: &FollowedInput) -> Option<Cause> {
+        let FollowedInput { step, producer, .. } = *input;
+        if !input.lacks_samples {
+            self.incomplete.get(&producer).copied()
+        } else if input.shares_sheet {
+            Some(Cause::Replaced(producer))
+        } else {
+            Some(Cause::Incomplete { step, producer })
         }
-        versions
     }
 
     /// The results that count only because a repair with another row or code has failed.
@@ -375,13 +346,23 @@ impl<'a> Outdated<'a> {
 }
 
 impl Cause {
-    fn job(self) -> JobId {
+    /// What brings the results up to date.
+    fn remedy(self, study: &Study) -> String {
         match self {
-            Cause::Unknown(job) | Cause::Unrepaired(job) | Cause::Replaced(job) => job,
+            Cause::Unknown(job) | Cause::Unrepaired(job) | Cause::Replaced(job) => {
+                format!("use goctl rerun --changed {job} --with-consumers")
+            }
+            Cause::Incomplete { step, .. } => {
+                if study.job(step).is_some_and(|job| job.sheet.has_rows()) {
+                    format!("use goctl rerun --changed {step} --each-row FILE --with-consumers")
+                } else {
+                    format!("submit job {step} with more indices, and then its consumers")
+                }
+            }
         }
     }
 
-    fn message(self, subject: &str) -> String {
+    fn message(self, study: &Study, subject: &str) -> String {
         let state = match self {
             Cause::Unknown(job) => format!(
                 "may be outdated: the cluster cannot tell which results of job {job} they come from"
@@ -389,12 +370,14 @@ impl Cause {
             Cause::Unrepaired(job) => {
                 format!("are outdated: they come from tasks whose repair, job {job}, has failed")
             }
+            Cause::Incomplete { step, producer } => {
+                format!("are outdated: job {step} lacks samples that job {producer} has got")
+            }
             Cause::Replaced(job) => {
                 format!("are outdated: they do not come from the current results of job {job}")
             }
         };
-        let job = self.job();
-        format!("{subject} {state}; use goctl rerun --changed {job} --with-consumers")
+        format!("{subject} {state}; {}", self.remedy(study))
     }
 }
 

@@ -24,6 +24,8 @@ pub struct SheetIndex {
     exact: Vec<Digest>,
     /// The sum of these, which does not depend on their order.
     content: u128,
+    /// The same for the samples.
+    sum_of_samples: u128,
     rows: Column,
     samples: Column,
     /// The beginnings of the samples, one after the other, and where each ends.
@@ -98,17 +100,16 @@ impl SheetBuilder {
         };
         let sheet = &mut self.sheet;
         let exact = digest(row);
-        let number = exact
-            .iter()
-            .fold(0, |all, byte| all << 8 | u128::from(*byte));
-        sheet.content = sheet.content.wrapping_add(number);
+        sheet.content = sheet.content.wrapping_add(as_number(exact));
         sheet.exact.push(exact);
         if row.is_ascii() {
             sheet.rows.digests.push(exact);
         } else {
             sheet.rows.digests.push(composed_digest(row));
         }
-        sheet.samples.digests.push(composed_digest(sample));
+        let composed = composed_digest(sample);
+        sheet.sum_of_samples = sheet.sum_of_samples.wrapping_add(as_number(composed));
+        sheet.samples.digests.push(composed);
         sheet.names += &sample[..sample.floor_char_boundary(NAME_BYTES_MAX)];
         sheet.name_ends.push(sheet.names.len());
     }
@@ -196,6 +197,11 @@ impl SheetIndex {
         self.samples.digests.get(index as usize).copied()
     }
 
+    /// Equal for sheets with the same samples, in any order.
+    pub(super) fn sum_of_samples(&self) -> u128 {
+        self.sum_of_samples
+    }
+
     pub(super) fn has_rows_of(&self, other: &SheetIndex) -> bool {
         self.columns == other.columns && self.content == other.content
     }
@@ -257,6 +263,11 @@ impl SheetCache {
             sheets.pop_front();
         }
     }
+}
+
+fn as_number(digest: Digest) -> u128 {
+    let bytes = digest.iter();
+    bytes.fold(0, |all, byte| all << 8 | u128::from(*byte))
 }
 
 /// macOS writes `ü` as two characters, and other systems as one.

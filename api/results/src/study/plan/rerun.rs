@@ -133,11 +133,22 @@ impl Planner {
         let root = study.step_of(named.id);
         let versions = Versions::of(study, root);
         let first = study.job(root).unwrap_or(named);
+        // After a rerun as a whole, it is the new job that has to be corrected.
+        let is_repair = self
+            .plan
+            .jobs
+            .first()
+            .is_some_and(|job| job.repairs.is_some());
+        let corrected = if is_repair {
+            root.to_string()
+        } else {
+            "NEW_JOB".into()
+        };
         for job in consumers {
             let mut warn = |what: &str, option: &str| {
                 self.warn(format!(
-                    "{} keeps the uncorrected {what}; use goctl rerun --changed {root} {option} \
-                     --with-consumers",
+                    "{} keeps the uncorrected {what}; use goctl rerun --changed {corrected} \
+                     {option} --with-consumers",
                     job.title()
                 ));
             };

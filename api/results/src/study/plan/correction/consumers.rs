@@ -80,11 +80,18 @@ impl Planner {
                 }
                 None => continue,
             };
+            let id = job.id;
+            let remedy = if job.sheet.has_rows() {
+                format!(
+                    "goctl rerun --changed {id} --each-row FILE --with-consumers corrects that too"
+                )
+            } else {
+                "submit it with more indices, and then its consumers".into()
+            };
             return self.warn(format!(
                 "{} has its own sheet or indices, which stay as they were, so it gets {lack}; \
-                 goctl rerun --changed {} --each-row FILE --with-consumers corrects that too",
-                job.title(),
-                job.id
+                 {remedy}",
+                job.title()
             ));
         }
     }
