@@ -749,6 +749,58 @@ def test_hint_adds_the_row_that_a_step_lacks(study, tasks, between):
     assert not is_outdated(study, merge)
 
 
+def test_hint_for_lines_keeps_the_first_line(study):
+    (study.folder / "names").write_text("a\nb\n")
+    lines = ["--each-line", "names"]
+    first = step(study, "first", "echo $GO_ENTRY > out", *lines)
+    pool = step(study, "pool", "cp out part", *lines, f"--results-of={first}_{{task}}:out")
+    step(study, "merge", "cat part/* > table", f"--results-of={pool}:part")
+    (study.folder / "names").write_text("a\nb\nc\n")
+    repeat = ["rerun", "-q", "--wait", "--with-consumers"]
+    first = study.goctl("rerun", "-q", "--wait", "--changed", first, *lines).stdout.strip()
+    merge = study.goctl(*repeat, first).stdout.split()[-1]
+    assert table(study, follow_hint(study, merge, "names")).split() == ["a", "b", "c"]
+
+
+def test_step_that_gets_only_some_added_rows_stays_outdated(study):
+    first, pool, _ = study_by_rows(study, "{task}")
+    repeat = ["rerun", "-q", "--wait", "--changed"]
+    study.goctl(*repeat, first, *study.sheet("a,1 b,2 c,3 d,4", "all.csv"))
+    done = study.goctl(*repeat, pool, *study.sheet("a,1 b,2 c,3"), "--with-consumers")
+    merge = follow_hint(study, done.stdout.split()[-1], "all.csv")
+    assert table(study, merge).split() == ["1", "2", "3", "4"]
+
+
+def lanes(study, rows):
+    (study.folder / "lanes.csv").write_text("n,sample\n" + rows.replace(" ", "\n"))
+    return ["--each-row", "lanes.csv"]
+
+
+def study_by_lanes(study, first_options, pool_options):
+    first = step(study, "first", "mkdir out; echo $n > out/n", *first_options)
+    taken = f"--results-of={first}_{{row.sample}}:out"
+    pool = step(study, "pool", "cat out/*/n > part", *pool_options, taken)
+    return first, pool, step(study, "merge", "cat part/* > table", f"--results-of={pool}:part")
+
+
+def test_pilot_is_outdated_when_its_producer_gets_all_lanes(study):
+    sheet = lanes(study, "1,a 2,a 3,b")
+    samples = study.sheet("a,0 b,0")
+    first, _, merge = study_by_lanes(study, [*sheet, "--array=0-1"], [*samples, "--array=0"])
+    study.goctl("rerun", "--wait", "--changed", first, *sheet)
+    assert table(study, follow_hint(study, merge, "s.csv")).split() == ["1", "2", "3"]
+
+
+def test_step_follows_its_producer_again_if_both_have_dropped_a_sample(study):
+    first, pool, _ = study_by_lanes(study, lanes(study, "1,a 2,b"), study.sheet("a,0 b,0"))
+    repeat = ["rerun", "-q", "--wait", "--with-consumers", "--changed"]
+    merge = study.goctl(*repeat, pool, *study.sheet("a,0")).stdout.split()[-1]
+    study.goctl(*repeat, first, *lanes(study, "1,a"))
+    assert not is_outdated(study, merge)
+    study.goctl(*repeat, first, *lanes(study, "1,a 3,c"))
+    assert is_outdated(study, merge)
+
+
 def test_array_without_a_sheet_is_outdated_while_it_lacks_an_index(study):
     first = step(study, "first", "echo $n > out", *study.sheet("a,1 b,2"))
     pool = step(study, "pool", "cp out part", "--array=0-1", f"--results-of={first}_{{task}}:out")
@@ -760,18 +812,11 @@ def test_array_without_a_sheet_is_outdated_while_it_lacks_an_index(study):
 
 
 def test_step_by_samples_is_outdated_by_the_lane_of_a_new_sample(study):
-    def lanes(rows):
-        (study.folder / "lanes.csv").write_text("n,sample\n" + rows.replace(" ", "\n"))
-        return ["--each-row", "lanes.csv"]
-
-    first = step(study, "first", "mkdir out; echo $n > out/n", *lanes("1,a 2,b"))
-    taken = f"--results-of={first}_{{row.sample}}:out"
-    pool = step(study, "pool", "cat out/*/n > part", *study.sheet("a,0 b,0"), taken)
-    step(study, "merge", "cat part/* > table", f"--results-of={pool}:part")
+    first, _, _ = study_by_lanes(study, lanes(study, "1,a 2,b"), study.sheet("a,0 b,0"))
     repeat = ["rerun", "-q", "--wait", "--changed", first, "--with-consumers"]
-    merge = study.goctl(*repeat, *lanes("1,a 2,b 3,b")).stdout.split()[-1]
+    merge = study.goctl(*repeat, *lanes(study, "1,a 2,b 3,b")).stdout.split()[-1]
     assert not is_outdated(study, merge)
-    merge = study.goctl(*repeat, *lanes("1,a 2,b 3,b 4,b 5,c")).stdout.split()[-1]
+    merge = study.goctl(*repeat, *lanes(study, "1,a 2,b 3,b 4,b 5,c")).stdout.split()[-1]
     study.sheet("a,0 b,0 c,0")
     merge = follow_hint(study, merge, "s.csv")
     assert table(study, merge).split() == ["1", "2", "3", "4", "5"]

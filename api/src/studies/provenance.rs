@@ -222,11 +222,14 @@ async fn judge<T: Send + 'static>(
     let size: u64 = records.stored.values().map(|job| size_of(&job.spec)).sum();
     if size <= SMALL_STUDY_TASKS {
         records.add_sheets().await?;
-        return Ok(work(records.study));
+        if records.study.steps_in_need_of_history().is_empty() {
+            return Ok(work(records.study));
+        }
     }
     let turn = caller.simulation_turn().await?;
     let timer = turn.timer();
     records.add_sheets().await?;
+    Box::pin(records.add_history()).await?;
     drop(timer);
     let study = records.study;
     turn.run(move || work(study)).await

@@ -203,7 +203,7 @@ impl<'a> Records<'a> {
                 self.add_sheet(id, &mut sheets).await?;
             }
         }
-        Box::pin(self.add_history()).await
+        Ok(())
     }
 
     async fn add_sheet(&mut self, id: JobId, sheets: &mut Sheets) -> Result<(), Error> {

@@ -190,7 +190,8 @@ impl<'a> Planning<'a> {
             }
         }
         self.records.add_with_producers(producers).await?;
-        self.records.add_sheets().await
+        self.records.add_sheets().await?;
+        Box::pin(self.records.add_history()).await
     }
 
     async fn correction(&self, mut changes: Changes) -> Result<Kind, Error> {

@@ -211,7 +211,7 @@ fn check_uploads(
     let (what, option) = if own.files == old.files && own.files.iter().any(is_gone) {
         ("files", "--upload PATH")
     } else if own.entries.iter().any(is_gone) {
-        ("sheet", "--each-row FILE")
+        ("sheet", results::study::Sheet::option_for(&own.columns))
     } else if has_old_packages && (build.is_none() || earlier.has_started && build != old.build) {
         ("environment", "--environment FILE")
     } else {

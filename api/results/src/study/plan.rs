@@ -343,7 +343,7 @@ impl Planner {
         } else if self.is_correction {
             let mut options = String::new();
             if job.sheet.has_rows() {
-                options += " --each-row FILE";
+                options += &format!(" {}", job.sheet.option());
             }
             if !job.options.uploads.is_empty() {
                 options += " --upload PATH";
@@ -378,7 +378,17 @@ impl Planner {
         if producers.is_empty() || before.is_first_run() {
             return;
         }
-        let outdated = Outdated::new(before);
+        let mut completed = Vec::new();
+        for (step, new) in &self.successors {
+            let size = |study: &Study, id| study.job(id).map(|job| job.tasks.len());
+            if new
+                .iter()
+                .any(|id| size(&self.study, *id) > size(before, *step))
+            {
+                completed.push(*step);
+            }
+        }
+        let outdated = Outdated::with_samples_for(before, &completed);
         for step in producers {
             for warning in outdated.warnings(step, None) {
                 self.warn(warning);

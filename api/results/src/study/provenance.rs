@@ -182,13 +182,19 @@ impl Study {
 
 impl<'a> Outdated<'a> {
     pub(super) fn new(study: &'a Study) -> Outdated<'a> {
+        Outdated::with_samples_for(study, &[])
+    }
+
+    /// The same if the steps in `completed` had all samples.
+    pub(super) fn with_samples_for(study: &'a Study, completed: &[JobId]) -> Outdated<'a> {
         let mut outdated = Outdated {
             study,
             causes: BTreeMap::new(),
             incomplete: BTreeMap::new(),
         };
         let mut reads = Reads::new(study);
-        let followed = study.followed_inputs();
+        let mut followed = study.followed_inputs();
+        followed.retain(|input| !completed.contains(&input.step));
         for _ in 0..PASSES_MAX {
             let before = outdated.count();
             for input in &followed {
@@ -352,13 +358,15 @@ impl Cause {
             Cause::Unknown(job) | Cause::Unrepaired(job) | Cause::Replaced(job) => {
                 format!("use goctl rerun --changed {job} --with-consumers")
             }
-            Cause::Incomplete { step, .. } => {
-                if study.job(step).is_some_and(|job| job.sheet.has_rows()) {
-                    format!("use goctl rerun --changed {step} --each-row FILE --with-consumers")
-                } else {
+            Cause::Incomplete { step, .. } => match study.job(step) {
+                Some(job) if job.sheet.has_rows() => {
+                    let option = job.sheet.option();
+                    format!("use goctl rerun --changed {step} {option} --with-consumers")
+                }
+                Some(_) | None => {
                     format!("submit job {step} with more indices, and then its consumers")
                 }
-            }
+            },
         }
     }
 

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::JobId;
 use model::files::lineage::{ResultInput, ResultTasks};
 
+use super::sheet_index::SheetIndex;
 use super::{Study, StudyJob};
 
 /// What a step may need a task for.
@@ -22,6 +23,9 @@ enum Unit<'a> {
 /// The families of the producers whose units a step has had in full.
 type Followed<'a> = BTreeSet<(JobId, Unit<'a>)>;
 
+/// A family and a unit, with the sum of the samples of a sheet and the number of its tasks.
+type SamplesKey<'a> = (JobId, Unit<'a>, Option<u128>, Option<u64>);
+
 /// An input of a step that has had all samples of its producer.
 pub(super) struct FollowedInput {
     pub(super) step: JobId,
@@ -33,19 +37,22 @@ pub(super) struct FollowedInput {
 }
 
 impl Study {
-    /// The repeated steps whose earlier versions belong into [`Study::history`].
-    pub fn steps_in_need_of_history(&self) -> Vec<JobId> {
-        let mut steps = Vec::new();
+    /// The steps whose earlier versions belong into [`Study::history`]: those that lack samples of
+    /// the producer that they name, and these producers.
+    pub fn steps_in_need_of_history(&self) -> BTreeSet<JobId> {
+        let mut steps = BTreeSet::new();
         for job in self.newest_steps() {
-            let lacks_units = |input| {
-                let producer = self.producer_of(input);
+            for input in &job.lineage.inputs {
+                let Some(named) = self.producer_of(input) else {
+                    continue;
+                };
                 let mut units = units_of(input).into_iter();
-                producer.is_some_and(|named| units.any(|unit| !has_all(job, named, unit)))
-            };
-            if job.lineage.rerun_of.is_some() && job.lineage.inputs.iter().any(lacks_units) {
-                steps.push(job.id);
+                if units.any(|unit| !has_all(job, named, unit)) {
+                    steps.extend([job.id, self.newest(named.id)]);
+                }
             }
         }
+        steps.retain(|step| self.job(*step).is_some_and(|job| job.family() != *step));
         steps
     }
 
@@ -84,50 +91,67 @@ impl Study {
                     continue;
                 }
                 let has_its_rows = job.sheet.has_rows_of(&named.sheet) || !job.sheet.has_rows();
+                let gets_its_rows = has_its_rows && follows(job, input, named, Unit::Task);
                 found.push(FollowedInput {
                     step: job.id,
                     producer: newest.id,
                     lacks_samples: units.iter().any(|unit| !has_all(job, newest, *unit)),
-                    shares_sheet: has_its_rows && follows(job, input, named, Unit::Task),
+                    shares_sheet: gets_its_rows && newest.is_own,
                 });
             }
         }
         found
     }
 
-    /// What each version of a step follows. It inherits that from the version before, for as long
-    /// as it has the same samples.
+    /// What each version of a step follows. It inherits that from the version before, unless it has
+    /// dropped one of its samples.
     fn followed_units(&self) -> BTreeMap<JobId, Followed<'_>> {
-        let mut versions = BTreeMap::from_iter(&self.jobs);
-        // Among the jobs of the study, an earlier version has no rows.
-        versions.extend(&self.history);
-        versions.retain(|_, job| job.lineage.repairs.is_none());
+        let versions = self.versions();
         let mut followed = BTreeMap::<JobId, Followed<'_>>::new();
+        let mut last_of_family = BTreeMap::new();
         let mut last_with_samples = BTreeMap::new();
-        for job in versions.values() {
-            // A rerun does not record which version it repeats.
-            let mut earlier = last_with_samples.insert((job.family(), samples_of(job)), job.id);
+        let by_samples = index_by_samples(&versions);
+        for &job in versions.values() {
             let corrects = job.lineage.planned.as_ref().and_then(|own| own.corrects);
-            if let Some(corrected) = corrects.and_then(|id| versions.get(&id))
-                && corrected.sheet.index.is_some()
+            let corrected = corrects.and_then(|id| versions.get(&id).copied());
+            // A rerun does not record which version it repeats.
+            let similar = last_with_samples.insert(key(job.family(), job, Unit::Task), job);
+            let last = last_of_family.insert(job.family(), job);
+            let mut own = Followed::new();
+            if let Some(earlier) = corrected.or(similar).or(last)
+                && has_all(job, earlier, Unit::Task)
             {
-                earlier = (samples_of(corrected) == samples_of(job)).then_some(corrected.id);
+                own.extend(followed.get(&earlier.id).into_iter().flatten());
             }
-            let inherited = earlier.and_then(|id| followed.get(&id));
-            let mut own = inherited.cloned().unwrap_or_default();
             for input in &job.lineage.inputs {
-                let Some(producer) = self.producer_of(input) else {
+                let Some(named) = self.producer_of(input) else {
                     continue;
                 };
                 for unit in units_of(input) {
-                    if follows(job, input, producer, unit) {
-                        own.insert((producer.family(), unit));
+                    // The producer may have dropped the other samples later.
+                    let equal = by_samples.get(&key(named.family(), job, unit)).copied();
+                    let later = equal.filter(|version| version.id > named.id);
+                    let mut producers = [named].into_iter().chain(later);
+                    if producers.any(|producer| follows(job, input, producer, unit)) {
+                        own.insert((named.family(), unit));
                     }
                 }
             }
             followed.insert(job.id, own);
         }
         followed
+    }
+
+    /// The steps of the study and of its history. Those whose rows were not read are left out.
+    fn versions(&self) -> BTreeMap<JobId, &StudyJob> {
+        let mut versions = BTreeMap::new();
+        for job in self.jobs.values().chain(self.history.values()) {
+            let is_read = job.sheet.index.is_some() || self.newest(job.id) == job.id;
+            if job.lineage.repairs.is_none() && is_read {
+                versions.insert(job.id, job.as_ref());
+            }
+        }
+        versions
     }
 
     fn newest_steps(&self) -> impl Iterator<Item = &StudyJob> {
@@ -158,28 +182,46 @@ fn follows(job: &StudyJob, input: &ResultInput, producer: &StudyJob, unit: Unit<
 }
 
 fn has_all(job: &StudyJob, producer: &StudyJob, unit: Unit<'_>) -> bool {
-    let (own, other) = match unit {
-        Unit::Task if job.tasks.len() < producer.tasks.len() => return false,
-        Unit::Task => (job.sheet.index.as_ref(), producer.sheet.index.as_ref()),
-        Unit::Group(_) if job.has_selected_tasks() => return false,
-        Unit::Group(column) => (
-            job.sheet.by_column.get(column),
-            producer.sheet.by_column.get(column),
-        ),
-    };
-    match own.zip(other) {
-        Some((own, other)) if own.row_count() > 0 && other.row_count() > 0 => {
-            let mut tasks = producer.tasks.iter();
-            own.sum_of_samples() == other.sum_of_samples()
-                || tasks.all(|index| other.has_sample_in(index, own))
-        }
-        // Without rows, a task takes the result with its index.
-        Some(_) | None => unit == Unit::Task,
+    if unit == Unit::Task && job.tasks.len() < producer.tasks.len() {
+        return false;
     }
+    let Some((own, other)) = rows_of(job, unit).zip(rows_of(producer, unit)) else {
+        // Without rows, a task takes the result with its index.
+        return unit == Unit::Task;
+    };
+    let has_all_rows = job.tasks.len() == own.row_count() as u64;
+    if has_all_rows && own.sum_of_samples() == other.sum_of_samples() {
+        return true;
+    }
+    let samples = BTreeSet::from_iter(job.tasks.iter().map(|index| own.sample(index)));
+    let mut tasks = producer.tasks.iter();
+    tasks.all(|index| samples.contains(&other.sample(index)))
 }
 
-/// Equal for jobs with the same samples, in any order.
-fn samples_of(job: &StudyJob) -> (u64, Option<u128>) {
-    let rows = job.sheet.index.as_ref();
-    (job.tasks.len(), rows.map(|rows| rows.sum_of_samples()))
+fn rows_of<'a>(job: &'a StudyJob, unit: Unit<'_>) -> Option<&'a SheetIndex> {
+    let rows = match unit {
+        Unit::Task => job.sheet.index.as_deref()?,
+        Unit::Group(column) => job.sheet.by_column.get(column)?,
+    };
+    (rows.row_count() > 0).then_some(rows)
+}
+
+fn key<'a>(family: JobId, job: &StudyJob, unit: Unit<'a>) -> SamplesKey<'a> {
+    let samples = rows_of(job, unit).map(SheetIndex::sum_of_samples);
+    let count = (unit == Unit::Task).then(|| job.tasks.len());
+    (family, unit, samples, count)
+}
+
+/// The last version of each family with certain samples.
+fn index_by_samples<'a>(
+    versions: &BTreeMap<JobId, &'a StudyJob>,
+) -> BTreeMap<SamplesKey<'a>, &'a StudyJob> {
+    let mut index = BTreeMap::new();
+    for &job in versions.values() {
+        let groups = job.sheet.by_column.keys().map(|column| Unit::Group(column));
+        for unit in groups.chain([Unit::Task]) {
+            index.insert(key(job.family(), job, unit), job);
+        }
+    }
+    index
 }

@@ -55,6 +55,20 @@ impl Sheet {
         !self.rows.is_empty() || !self.entries.is_empty() || self.upload.is_some()
     }
 
+    /// The option of `goctl` that corrects it.
+    pub(super) fn option(&self) -> &'static str {
+        Sheet::option_for(&self.columns)
+    }
+
+    /// The same for these columns. Entries have none, and `--each-row` would read one as a header.
+    pub fn option_for(columns: &[String]) -> &'static str {
+        if columns.is_empty() {
+            "--each-line FILE"
+        } else {
+            "--each-row FILE"
+        }
+    }
+
     pub(super) fn has_columns_of(&self, other: &Sheet) -> bool {
         self.columns == other.columns
     }

@@ -24,7 +24,7 @@ pub struct SheetIndex {
     exact: Vec<Digest>,
     /// The sum of these, which does not depend on their order.
     content: u128,
-    /// The same for the samples.
+    /// The same for the different samples.
     sum_of_samples: u128,
     rows: Column,
     samples: Column,
@@ -107,9 +107,7 @@ impl SheetBuilder {
         } else {
             sheet.rows.digests.push(composed_digest(row));
         }
-        let composed = composed_digest(sample);
-        sheet.sum_of_samples = sheet.sum_of_samples.wrapping_add(as_number(composed));
-        sheet.samples.digests.push(composed);
+        sheet.samples.digests.push(composed_digest(sample));
         sheet.names += &sample[..sample.floor_char_boundary(NAME_BYTES_MAX)];
         sheet.name_ends.push(sheet.names.len());
     }
@@ -120,6 +118,11 @@ impl SheetBuilder {
             order.extend((0..).take(digests.len()));
             order.sort_unstable_by_key(|row| digests[*row as usize]);
         }
+        let Column { digests, order } = &self.sheet.samples;
+        let mut samples = Vec::from_iter(order.iter().map(|row| digests[*row as usize]));
+        samples.dedup();
+        let numbers = samples.into_iter().map(as_number);
+        self.sheet.sum_of_samples = numbers.fold(0, u128::wrapping_add);
         Arc::new(self.sheet)
     }
 }
@@ -197,7 +200,7 @@ impl SheetIndex {
         self.samples.digests.get(index as usize).copied()
     }
 
-    /// Equal for sheets with the same samples, in any order.
+    /// Equal for sheets with the same samples, in any order and with any number of rows.
     pub(super) fn sum_of_samples(&self) -> u128 {
         self.sum_of_samples
     }

@@ -1,4 +1,4 @@
-//! Reads the earlier versions of steps that lack samples of a producer.
+//! Reads the earlier versions of steps that lack samples, and of their producers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +15,8 @@ const VERSIONS_MAX: usize = 100;
 
 impl Records<'_> {
     /// Fills the history of the study, as far as the limits of a second study allow.
-    pub(super) async fn add_history(&mut self) -> Result<(), Error> {
+    /// Call it after [`Records::add_sheets`].
+    pub(in crate::studies) async fn add_history(&mut self) -> Result<(), Error> {
         let mut firsts = Vec::new();
         let mut later = Vec::new();
         for step in self.study.steps_in_need_of_history() {

@@ -214,7 +214,7 @@ impl Planner {
             command += &format!(" --results-of {}", as_argument(&text));
         }
         if consumer.sheet.has_rows() {
-            command += " --each-row FILE";
+            command += &format!(" {}", consumer.sheet.option());
         }
         command + " --with-consumers"
     }

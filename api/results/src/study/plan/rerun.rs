@@ -154,7 +154,7 @@ impl Planner {
             };
             let may_share = versions.share_sheet_with(job) || versions.have_sheet_name_of(job);
             if may_share && !job.sheet.has_rows_of(&new.sheet) {
-                warn("sheet", "--each-row FILE");
+                warn("sheet", job.sheet.option());
             }
             let uploads = &new.options.uploads;
             let is_corrected = *uploads != first.options.uploads;

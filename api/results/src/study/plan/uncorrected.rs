@@ -35,7 +35,7 @@ impl Planner {
             Versions::of(study, producer.id).had_rows_of(job)
                 && !producer.sheet.has_rows_of(&job.sheet)
         };
-        self.warn_of_corrected_producer(study, job, ("sheet", "--each-row FILE"), has_others);
+        self.warn_of_corrected_producer(study, job, ("sheet", job.sheet.option()), has_others);
     }
 
     /// The same for its uploaded files.
@@ -98,9 +98,10 @@ impl Planner {
         if let Some(job) = jobs.find(|job| job.sheet.has_rows()) {
             self.warn(format!(
                 "the rows of {} stay as they were; if you have edited them, use goctl rerun \
-                 --changed {} --each-row FILE --with-consumers",
+                 --changed {} {} --with-consumers",
                 job.title(),
-                job.id
+                job.id,
+                job.sheet.option()
             ));
         }
     }

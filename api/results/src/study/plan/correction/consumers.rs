@@ -25,9 +25,10 @@ impl Planner {
             if is_named && jobs.iter().any(|job| versions.have_sheet_name_of(job)) {
                 self.warn(format!(
                     "{} has other rows of a sheet with this name, and keeps them; if it is the \
-                     same file, also use goctl rerun --changed {} --each-row FILE --with-consumers",
+                     same file, also use goctl rerun --changed {} {} --with-consumers",
                     first.title(),
-                    first.id
+                    first.id,
+                    first.sheet.option()
                 ));
             } else if is_named {
                 self.warn_of_untaken_rows(first, sheet);
@@ -52,8 +53,9 @@ impl Planner {
             edit.sheet = (!jobs.iter().all(is_equal)).then(|| sheet.clone());
         } else {
             self.warn(format!(
-                "{} has other rows of the same sheet; name that with --each-row",
-                first.title()
+                "{} has other rows of the same sheet; name that with {}",
+                first.title(),
+                first.sheet.option()
             ));
         }
     }
@@ -81,10 +83,9 @@ impl Planner {
                 None => continue,
             };
             let id = job.id;
+            let option = job.sheet.option();
             let remedy = if job.sheet.has_rows() {
-                format!(
-                    "goctl rerun --changed {id} --each-row FILE --with-consumers corrects that too"
-                )
+                format!("goctl rerun --changed {id} {option} --with-consumers corrects that too")
             } else {
                 "submit it with more indices, and then its consumers".into()
             };
@@ -191,7 +192,7 @@ impl Planner {
             && (versions.share_sheet_with(job) || versions.have_sheet_name_of(job))
             && !job.sheet.has_rows_of(sheet)
         {
-            warn("sheet", "--each-row FILE");
+            warn("sheet", job.sheet.option());
         }
         if (corrected.edit.changes.contains_key("uploads")
             || !corrected.edit.added_uploads.is_empty())
