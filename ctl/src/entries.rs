@@ -83,7 +83,12 @@ fn lines(text: &str) -> Vec<String> {
 /// What suggests that the lines of a file are not the entries that the user means.
 fn mistakes(path: &Path, text: &str, entries: &[String]) -> Vec<String> {
     let mut mistakes = Vec::new();
-    if has_header(path, entries) {
+    if json_elements(text).is_ok() {
+        let hint = "use --from-json for a task for each element";
+        mistakes.push(format!(
+            "this is a JSON array, but each of its lines becomes a task: {hint}"
+        ));
+    } else if has_header(path, entries) {
         mistakes.push(format!(
             "this looks like a table with a header, but each of its {} lines becomes a task, also \
              `{:.40}`: use --each-row, which passes the columns as variables",
