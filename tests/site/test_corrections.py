@@ -771,6 +771,25 @@ def test_step_that_gets_only_some_added_rows_stays_outdated(study):
     assert table(study, merge).split() == ["1", "2", "3", "4"]
 
 
+@pytest.mark.parametrize("tasks", ["{task}", "{row.sample}"])
+@pytest.mark.parametrize("rows", ["a,1 renamed,2", "a,1"])
+def test_step_stays_outdated_if_it_drops_what_its_producer_has_dropped(study, tasks, rows):
+    first, pool, _ = study_by_rows(study, tasks)
+    repeat = ["rerun", "-q", "--wait", "--changed"]
+    study.goctl(*repeat, first, *study.sheet(f"{rows} c,3", "all.csv"))
+    done = study.goctl(*repeat, pool, *study.sheet(rows), "--with-consumers")
+    merge = follow_hint(study, done.stdout.split()[-1], "all.csv")
+    assert table(study, merge).split()[-1] == "3"
+    assert not is_outdated(study, merge)
+
+
+def test_correction_that_reads_json_as_lines_names_the_other_option(study):
+    (study.folder / "names").write_text('["a", "b"]')
+    first = step(study, "first", "true", "--from-json", "names")
+    done = study.goctl("rerun", "--changed", first, "--each-line", "names", "--dry-run")
+    assert "this is a JSON array" in done.stderr and "use --from-json" in done.stderr
+
+
 def lanes(study, rows):
     (study.folder / "lanes.csv").write_text("n,sample\n" + rows.replace(" ", "\n"))
     return ["--each-row", "lanes.csv"]

@@ -1,14 +1,15 @@
 //! Finds the steps that had all samples of a producer, and lack those that it has got since.
 //!
 //! A step that never had all of them has its own selection, and so has one whose correction has
-//! dropped a sample. A rerun names the newest producer, so only its earlier versions can tell.
+//! dropped a sample that the producer still has. A rerun names the newest producer, so only its
+//! earlier versions can tell.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::JobId;
 use model::files::lineage::{ResultInput, ResultTasks};
 
-use super::sheet_index::SheetIndex;
+use super::sheet_index::{Digest, SheetIndex};
 use super::{Study, StudyJob};
 
 /// What a step may need a task for.
@@ -104,12 +105,13 @@ impl Study {
     }
 
     /// What each version of a step follows. It inherits that from the version before, unless it has
-    /// dropped one of its samples.
+    /// dropped a sample that the producer still has.
     fn followed_units(&self) -> BTreeMap<JobId, Followed<'_>> {
         let versions = self.versions();
         let mut followed = BTreeMap::<JobId, Followed<'_>>::new();
         let mut last_of_family = BTreeMap::new();
         let mut last_with_samples = BTreeMap::new();
+        let newest = BTreeMap::from_iter(versions.values().map(|job| (job.family(), *job)));
         let by_samples = index_by_samples(&versions);
         for &job in versions.values() {
             let corrects = job.lineage.planned.as_ref().and_then(|own| own.corrects);
@@ -118,10 +120,13 @@ impl Study {
             let similar = last_with_samples.insert(key(job.family(), job, Unit::Task), job);
             let last = last_of_family.insert(job.family(), job);
             let mut own = Followed::new();
-            if let Some(earlier) = corrected.or(similar).or(last)
-                && has_all(job, earlier, Unit::Task)
-            {
-                own.extend(followed.get(&earlier.id).into_iter().flatten());
+            if let Some(earlier) = corrected.or(similar).or(last) {
+                for &(family, unit) in followed.get(&earlier.id).into_iter().flatten() {
+                    let producer = newest.get(&family);
+                    if producer.is_some_and(|other| !has_dropped(job, earlier, other, unit)) {
+                        own.insert((family, unit));
+                    }
+                }
             }
             for input in &job.lineage.inputs {
                 let Some(named) = self.producer_of(input) else {
@@ -196,6 +201,34 @@ fn has_all(job: &StudyJob, producer: &StudyJob, unit: Unit<'_>) -> bool {
     let samples = BTreeSet::from_iter(job.tasks.iter().map(|index| own.sample(index)));
     let mut tasks = producer.tasks.iter();
     tasks.all(|index| samples.contains(&other.sample(index)))
+}
+
+/// True if `job` lacks a unit that both its earlier version and the producer have.
+fn has_dropped(job: &StudyJob, earlier: &StudyJob, producer: &StudyJob, unit: Unit<'_>) -> bool {
+    let all_rows = [job, earlier, producer].map(|one| rows_of(one, unit));
+    let [Some(own), Some(old), Some(other)] = all_rows else {
+        return job.tasks.len() < earlier.tasks.len().min(producer.tasks.len());
+    };
+    if job.tasks == earlier.tasks && own.has_rows_of(old) {
+        return false;
+    }
+    let kept = count_tasks(job, own);
+    count_tasks(earlier, old).iter().any(|(sample, count)| {
+        let mut wanted = other.count_of(sample).min(*count);
+        if unit != Unit::Task {
+            wanted = wanted.min(1);
+        }
+        kept.get(sample).copied().unwrap_or(0) < wanted
+    })
+}
+
+/// The number of the tasks of a job for each sample.
+fn count_tasks(job: &StudyJob, rows: &SheetIndex) -> BTreeMap<Digest, usize> {
+    let mut counts = BTreeMap::new();
+    for sample in job.tasks.iter().filter_map(|index| rows.sample(index)) {
+        *counts.entry(sample).or_default() += 1;
+    }
+    counts
 }
 
 fn rows_of<'a>(job: &'a StudyJob, unit: Unit<'_>) -> Option<&'a SheetIndex> {

@@ -200,6 +200,11 @@ impl SheetIndex {
         self.samples.digests.get(index as usize).copied()
     }
 
+    /// The number of the rows with this sample.
+    pub(super) fn count_of(&self, sample: &Digest) -> usize {
+        self.samples.with(sample).len()
+    }
+
     /// Equal for sheets with the same samples, in any order and with any number of rows.
     pub(super) fn sum_of_samples(&self) -> u128 {
         self.sum_of_samples
