@@ -767,8 +767,13 @@ def test_step_that_gets_only_some_added_rows_stays_outdated(study):
     repeat = ["rerun", "-q", "--wait", "--changed"]
     study.goctl(*repeat, first, *study.sheet("a,1 b,2 c,3 d,4", "all.csv"))
     done = study.goctl(*repeat, pool, *study.sheet("a,1 b,2 c,3"), "--with-consumers")
-    merge = follow_hint(study, done.stdout.split()[-1], "all.csv")
-    assert table(study, merge).split() == ["1", "2", "3", "4"]
+    assert f'job {pool} "pool" still lacks samples' in done.stderr
+    pool, merge = done.stdout.split()
+    assert is_outdated(study, merge)
+    assert "--changed NEW_JOB --each-row" in study.goctl("rerun", "--dry-run", pool).stderr
+    whole = study.goctl(*repeat, pool, "--each-row", "all.csv", "--dry-run")
+    assert "lacks" not in whole.stderr
+    assert table(study, follow_hint(study, merge, "all.csv")).split() == ["1", "2", "3", "4"]
 
 
 @pytest.mark.parametrize("tasks", ["{task}", "{row.sample}"])
@@ -848,6 +853,21 @@ def test_step_stays_outdated_after_many_corrections_of_its_producer(study):
     for n in range(3, 15):
         study.goctl(*repeat, first, *study.sheet(f"a,{n} b,{n} c,{n}", "new.csv"))
     assert is_outdated(study, study.goctl(*repeat, pool).stdout.strip())
+
+
+def test_step_may_be_outdated_if_it_has_too_many_versions_to_compare(study):
+    first = step(study, "first", "echo $n > out", *study.sheet("a,1 b,2", "all.csv"))
+    pool = step(study, "pool", "true", *study.sheet("a,1"), f"--results-of={first}_{{task}}:out")
+    repeat = ["rerun", "-q", "--wait", "--changed"]
+    # Only this version has all samples, and no later one inherits from it.
+    pool = study.goctl(*repeat, pool, *study.sheet("a,1 b,2")).stdout.strip()
+    study.goctl(*repeat, first, *study.sheet("a,3 b,4 c,5", "all.csv"))
+    for number in range(102):
+        pool = study.goctl(*repeat, pool, "-e", f"V={number}").stdout.strip()
+    done = study.goctl("show", pool)
+    assert f"may be outdated: job {pool} may lack samples" in done.stdout + done.stderr
+    done = study.goctl("show", follow_hint(study, pool, "all.csv"))
+    assert "outdated" not in done.stdout + done.stderr
 
 
 @pytest.mark.parametrize("tasks", ["{task}", "{row.sample}"])

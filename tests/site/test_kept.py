@@ -402,6 +402,33 @@ def test_purge_strands_no_result(study):
     assert "its only record" in study.goctl("keep", "--remove", blocked).stderr
 
 
+def test_step_may_be_outdated_if_its_earlier_versions_are_purged(study):
+    site = study.site
+    site.admin("policy", "set", "--history-segment-size", "1K")
+    sheet = study.sheet("a,1 b,2")
+    first = study.submit("--wait", *sheet, "--wrap", "echo $n > out")
+    taken = f"--results-of={first}_{{task}}:out"
+    old_pool = study.submit("--wait", *sheet, taken, "--wrap", "cp out part")
+    repeat = ["rerun", "-q", "--wait", "--changed"]
+    longer = study.sheet("a,3 b,4 c,5", "all.csv")
+    first = study.goctl(*repeat, first, *longer, "--keep", "out").stdout.strip()
+    pool = study.goctl(*repeat, old_pool, "--keep", "part").stdout.strip()
+    for job in first, pool:
+        wait_kept(site, job)
+    site.admin("policy", "set", "--history-max-size", "8K")
+    study.submit("--wait", "--array", "1-80", "--", "true")
+
+    def is_purged():
+        return "purged" in str(site.request("head1", "alice", "GET", f"/jobs/{old_pool}"))
+
+    def warnings(job):
+        return site.api("alice", "GET", f"/jobs/{job}/provenance")["warnings"]
+
+    wait_until(is_purged, "a purge", 60)
+    assert f"may be outdated: job {pool} may lack samples of job {first}" in warnings(pool)[0]
+    assert warnings(study.goctl(*repeat, pool, *longer).stdout.strip()) == []
+
+
 @pytest.mark.long
 def test_kept_job_outlives_the_history_and_a_head(study):
     site = study.site

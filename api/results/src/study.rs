@@ -35,6 +35,8 @@ pub struct Study {
     pub other_runs: BTreeMap<JobId, Arc<StudyJob>>,
     /// Earlier versions of the steps that lack samples of a producer, and their producers.
     pub history: BTreeMap<JobId, Arc<StudyJob>>,
+    /// The families of which `history` lacks a version, because it is gone or beyond a limit.
+    pub unread_families: BTreeSet<JobId>,
     /// The relatives of `jobs`, of the jobs that they name, and of all corrections in between.
     pub relatives: BTreeMap<JobId, Relatives>,
     /// The tasks of steps whose results cannot be read.

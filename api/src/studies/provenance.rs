@@ -220,7 +220,8 @@ async fn judge<T: Send + 'static>(
         uploaded + indices * (1 + spec.attachments().lineage().inputs.len() as u64)
     };
     let size: u64 = records.stored.values().map(|job| size_of(&job.spec)).sum();
-    if size <= SMALL_STUDY_TASKS {
+    let is_small = size <= SMALL_STUDY_TASKS;
+    if is_small {
         records.add_sheets().await?;
         if records.study.steps_in_need_of_history().is_empty() {
             return Ok(work(records.study));
@@ -228,7 +229,9 @@ async fn judge<T: Send + 'static>(
     }
     let turn = caller.simulation_turn().await?;
     let timer = turn.timer();
-    records.add_sheets().await?;
+    if !is_small {
+        records.add_sheets().await?;
+    }
     Box::pin(records.add_history()).await?;
     drop(timer);
     let study = records.study;

@@ -6,6 +6,7 @@
 mod correction;
 mod draft;
 mod other_runs;
+mod outdated;
 mod rerun;
 mod rows;
 pub mod scripts;
@@ -26,7 +27,6 @@ use serde_json::Value;
 pub use self::correction::run::StepCorrection;
 use self::scripts::{LocalFiles, OldScript};
 use super::options::{INPUTS, changes_between};
-use super::provenance::Outdated;
 use super::{Changes, Sheet, Study, StudyJob, Task};
 
 /// The id of the first planned job while it is planned. No cluster reaches it.
@@ -354,45 +354,6 @@ impl Planner {
             ));
         } else if !is_covered {
             self.warn(format!("{title} stays out: {reason}"));
-        }
-    }
-
-    /// Names the steps before the plan whose results do not reach it in their current form.
-    fn warn_of_outdated_inputs(&mut self, before: &Study, steps: &[JobId], root: JobId) {
-        let mut producers = BTreeSet::new();
-        for (_, job) in self.study.jobs.range(JobId(FIRST_PLANNED)..) {
-            producers.extend(
-                job.lineage
-                    .producers()
-                    .filter(|id| position_of(*id).is_none()),
-            );
-        }
-        for step in steps.iter().chain([&root]) {
-            if !self.successors.contains_key(step) {
-                producers.insert(*step);
-            }
-        }
-        if !self.is_correction {
-            producers.extend(self.plan.jobs.iter().skip(1).filter_map(|job| job.repairs));
-        }
-        if producers.is_empty() || before.is_first_run() {
-            return;
-        }
-        let mut completed = Vec::new();
-        for (step, new) in &self.successors {
-            let size = |study: &Study, id| study.job(id).map(|job| job.tasks.len());
-            if new
-                .iter()
-                .any(|id| size(&self.study, *id) > size(before, *step))
-            {
-                completed.push(*step);
-            }
-        }
-        let outdated = Outdated::with_samples_for(before, &completed);
-        for step in producers {
-            for warning in outdated.warnings(step, None) {
-                self.warn(warning);
-            }
         }
     }
 

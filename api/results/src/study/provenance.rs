@@ -1,6 +1,7 @@
 //! Finds the results that were computed from inputs which have been replaced since.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use api_types::jobs::rerun::{Provenance, TaskReads};
 use model::JobId;
@@ -9,7 +10,7 @@ use model::jobs::index_set::IndexSet;
 
 use super::options::differences;
 use super::reads::{Reads, Taken};
-use super::samples::FollowedInput;
+use super::samples::{FollowedInput, Samples};
 use super::sheet::Names;
 use super::{Study, StudyJob};
 
@@ -23,6 +24,8 @@ const CAUSES_MAX: usize = 5;
 enum Cause {
     /// It is not known which results of this step it has read.
     Unknown(JobId),
+    /// A step lacks samples of a producer, and it is not known whether that is its own selection.
+    MayBeIncomplete { step: JobId, producer: JobId },
     /// Its own row or code has been corrected in this repair, which has not succeeded.
     Unrepaired(JobId),
     /// A step lacks samples of a producer, and a correction of the producer does not add them.
@@ -199,7 +202,10 @@ impl<'a> Outdated<'a> {
             let before = outdated.count();
             for input in &followed {
                 if let Some(cause) = outdated.added_samples(input) {
-                    outdated.incomplete.entry(input.step).or_insert(cause);
+                    let known = outdated.incomplete.entry(input.step).or_insert(cause);
+                    if matches!(known, Cause::MayBeIncomplete { .. }) {
+                        *known = cause.max(*known);
+                    }
                 }
             }
             for job in study.jobs.values() {
@@ -310,12 +316,11 @@ impl<'a> Outdated<'a> {
     /// Why a step lacks samples that were added to its producer, or to a step before that.
     fn added_samples(&self, input: &FollowedInput) -> Option<Cause> {
         let FollowedInput { step, producer, .. } = *input;
-        if !input.lacks_samples {
-            self.incomplete.get(&producer).copied()
-        } else if input.shares_sheet {
-            Some(Cause::Replaced(producer))
-        } else {
-            Some(Cause::Incomplete { step, producer })
+        match input.samples {
+            Samples::Complete => self.incomplete.get(&producer).copied(),
+            Samples::Doubtful => Some(Cause::MayBeIncomplete { step, producer }),
+            Samples::Lacking if input.shares_sheet => Some(Cause::Replaced(producer)),
+            Samples::Lacking => Some(Cause::Incomplete { step, producer }),
         }
     }
 
@@ -358,15 +363,13 @@ impl Cause {
             Cause::Unknown(job) | Cause::Unrepaired(job) | Cause::Replaced(job) => {
                 format!("use goctl rerun --changed {job} --with-consumers")
             }
-            Cause::Incomplete { step, .. } => match study.job(step) {
-                Some(job) if job.sheet.has_rows() => {
-                    let option = job.sheet.option();
-                    format!("use goctl rerun --changed {step} {option} --with-consumers")
-                }
-                Some(_) | None => {
-                    format!("submit job {step} with more indices, and then its consumers")
-                }
-            },
+            Cause::Incomplete { step, .. } => remedy_for_samples(study, step, step),
+            Cause::MayBeIncomplete { step, .. } => {
+                format!(
+                    "if they belong to it, {}",
+                    remedy_for_samples(study, step, step)
+                )
+            }
         }
     }
 
@@ -374,6 +377,10 @@ impl Cause {
         let state = match self {
             Cause::Unknown(job) => format!(
                 "may be outdated: the cluster cannot tell which results of job {job} they come from"
+            ),
+            Cause::MayBeIncomplete { step, producer } => format!(
+                "may be outdated: job {step} may lack samples of job {producer}, and the cluster \
+                 cannot compare all their earlier versions"
             ),
             Cause::Unrepaired(job) => {
                 format!("are outdated: they come from tasks whose repair, job {job}, has failed")
@@ -386,6 +393,17 @@ impl Cause {
             }
         };
         format!("{subject} {state}; {}", self.remedy(study))
+    }
+}
+
+/// What gives further samples to a step, which the command calls `name`.
+pub(super) fn remedy_for_samples(study: &Study, step: JobId, name: impl Display) -> String {
+    match study.job(step) {
+        Some(job) if job.sheet.has_rows() => {
+            let option = job.sheet.option();
+            format!("use goctl rerun --changed {name} {option} --with-consumers")
+        }
+        Some(_) | None => format!("submit job {step} with more indices, and then its consumers"),
     }
 }
 

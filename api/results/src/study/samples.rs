@@ -27,14 +27,32 @@ type Followed<'a> = BTreeSet<(JobId, Unit<'a>)>;
 /// A family and a unit, with the sum of the samples of a sheet and the number of its tasks.
 type SamplesKey<'a> = (JobId, Unit<'a>, Option<u128>, Option<u64>);
 
-/// An input of a step that has had all samples of its producer.
+/// Whether a step has the samples that its producer has now.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Samples {
+    Complete,
+    /// It lacks some, and only a version that was not read can have had all.
+    Doubtful,
+    Lacking,
+}
+
+/// An input of a step that has had all samples of its producer, or may have.
 pub(super) struct FollowedInput {
     pub(super) step: JobId,
     /// The newest version of the producer.
     pub(super) producer: JobId,
-    pub(super) lacks_samples: bool,
+    pub(super) samples: Samples,
     /// True if a correction of the producer with its consumers gives its rows to the step.
     pub(super) shares_sheet: bool,
+}
+
+impl StudyJob {
+    /// The jobs of which it takes a result for each sample, or for each group.
+    pub fn producers_of_samples(&self) -> impl Iterator<Item = JobId> {
+        let inputs = self.lineage.inputs.iter();
+        let by_sample = inputs.filter(|input| !units_of(input).is_empty());
+        by_sample.filter_map(ResultInput::producer)
+    }
 }
 
 impl Study {
@@ -88,20 +106,45 @@ impl Study {
                 };
                 let mut units = units_of(input);
                 units.retain(|unit| followed[&job.id].contains(&(named.family(), *unit)));
-                if units.is_empty() {
+                let doubtful = self.doubtful_units(job, input, named);
+                if units.is_empty() && doubtful.is_empty() {
                     continue;
                 }
+                let is_lacking = |unit: &Unit<'_>| !has_all(job, newest, *unit);
+                let samples = if units.iter().any(is_lacking) {
+                    Samples::Lacking
+                } else if doubtful.iter().any(is_lacking) {
+                    Samples::Doubtful
+                } else {
+                    Samples::Complete
+                };
                 let has_its_rows = job.sheet.has_rows_of(&named.sheet) || !job.sheet.has_rows();
                 let gets_its_rows = has_its_rows && follows(job, input, named, Unit::Task);
                 found.push(FollowedInput {
                     step: job.id,
                     producer: newest.id,
-                    lacks_samples: units.iter().any(|unit| !has_all(job, newest, *unit)),
+                    samples,
                     shares_sheet: gets_its_rows && newest.is_own,
                 });
             }
         }
         found
+    }
+
+    /// The units that a step lacks, if a version of it or of its producer was not read.
+    fn doubtful_units<'a>(
+        &self,
+        job: &StudyJob,
+        input: &'a ResultInput,
+        named: &StudyJob,
+    ) -> Vec<Unit<'a>> {
+        let is_unread = |step: &StudyJob| self.unread_families.contains(&step.family());
+        if !is_unread(job) && !is_unread(named) {
+            return Vec::new();
+        }
+        let mut units = units_of(input);
+        units.retain(|unit| can_follow(job, input, named, *unit) && !has_all(job, named, *unit));
+        units
     }
 
     /// What each version of a step follows. It inherits that from the version before, unless it has
@@ -179,11 +222,15 @@ fn units_of(input: &ResultInput) -> Vec<Unit<'_>> {
     }
 }
 
-/// True if `job` has all units of the producer, and not by chance: a sheet of groups has a row for
-/// each task of the producer if each group has one lane.
 fn follows(job: &StudyJob, input: &ResultInput, producer: &StudyJob, unit: Unit<'_>) -> bool {
+    can_follow(job, input, producer, unit) && has_all(job, producer, unit)
+}
+
+/// False if `job` would have all units of the producer only by chance: a sheet of groups has a row
+/// for each task of the producer if each group has one lane.
+fn can_follow(job: &StudyJob, input: &ResultInput, producer: &StudyJob, unit: Unit<'_>) -> bool {
     let needs_same_file = input.column().is_some() && unit == Unit::Task;
-    (!needs_same_file || job.has_sheet_name_of(producer)) && has_all(job, producer, unit)
+    !needs_same_file || job.has_sheet_name_of(producer)
 }
 
 fn has_all(job: &StudyJob, producer: &StudyJob, unit: Unit<'_>) -> bool {

@@ -1,11 +1,9 @@
 //! Reads the earlier versions of steps that lack samples, and of their producers.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use model::JobId;
-use model::files::lineage::ResultTasks;
-use results::study::StudyJob;
+use model::files::lineage::RERUNS_MAX;
 
 use super::{JOBS_MAX, Records, Sheets, TASKS_MAX};
 use crate::service::error::{Code, Error};
@@ -13,74 +11,103 @@ use crate::service::error::{Code, Error};
 /// The versions of a step that are read, besides the first.
 const VERSIONS_MAX: usize = 100;
 
+/// Reads versions within the limits of a second study.
+struct History<'a> {
+    records: Records<'a>,
+    sheets: Sheets,
+    tasks: u64,
+    has_reached_limit: bool,
+}
+
 impl Records<'_> {
-    /// Fills the history of the study, as far as the limits of a second study allow.
+    /// Fills the history of the study, and records of which steps it is incomplete.
     /// Call it after [`Records::add_sheets`].
     pub(in crate::studies) async fn add_history(&mut self) -> Result<(), Error> {
         let mut firsts = Vec::new();
         let mut later = Vec::new();
         for step in self.study.steps_in_need_of_history() {
-            let first = self.study.jobs[&step].family();
-            firsts.push(first);
-            later.extend(self.versions_between(first, step));
-        }
-        let mut reader = Records::new(&self.caller, self.snapshot);
-        reader.columns.clone_from(&self.columns);
-        let mut sheets = Sheets::default();
-        let mut tasks = 0;
-        for version in [firsts, later].concat() {
-            let jobs = match reader.read_version(version, &mut sheets).await {
-                Ok(jobs) => jobs,
-                Err(error) if error.code == Code::Conflict => break,
-                Err(error) => return Err(error),
-            };
-            tasks += jobs.iter().map(|job| job.tasks.len()).sum::<u64>();
-            if tasks > TASKS_MAX {
-                break;
+            let family = self.study.jobs[&step].family();
+            let (versions, has_all) = self.versions_between(family, step);
+            if !has_all {
+                self.study.unread_families.insert(family);
             }
-            let by_id = jobs.into_iter().map(|job| (job.id, job));
-            self.study.history.extend(by_id);
+            firsts.push((family, family));
+            later.extend(versions.into_iter().map(|version| (family, version)));
+        }
+        let mut history = History {
+            records: Records::new(&self.caller, self.snapshot),
+            sheets: Sheets::default(),
+            tasks: 0,
+            has_reached_limit: false,
+        };
+        history.records.columns.clone_from(&self.columns);
+        for (family, version) in [firsts, later].concat() {
+            let Some(ids) = history.read(version).await? else {
+                self.study.unread_families.insert(family);
+                continue;
+            };
+            for id in ids {
+                let job = history.records.study.jobs[&id].clone();
+                self.study.history.insert(id, job);
+            }
         }
         Ok(())
     }
 
-    /// A job and the producers of its samples, with their rows.
-    async fn read_version(
-        &mut self,
-        version: JobId,
-        sheets: &mut Sheets,
-    ) -> Result<Vec<Arc<StudyJob>>, Error> {
-        let Some(spec) = self.add(version).await? else {
-            return Ok(Vec::new());
-        };
-        let mut ids = vec![version];
-        for input in &spec.attachments().lineage().inputs {
-            if input.tasks == ResultTasks::Own || input.column().is_some() {
-                ids.extend(input.producer());
+    /// The last reruns and corrections of `first` before `step`, the newest first, and whether
+    /// these are all.
+    fn versions_between(&self, first: JobId, step: JobId) -> (Vec<JobId>, bool) {
+        let state = &self.snapshot.data;
+        let reruns = state
+            .own_relatives(first)
+            .map_or(&[][..], |own| &own.reruns);
+        let correction = |job: &JobId| state.own_relatives(*job)?.corrected_by;
+        let runs = [first].into_iter().chain(reruns.iter().copied());
+        let all = runs.flat_map(|run| std::iter::successors(Some(run), correction));
+        let mut versions = BTreeSet::from_iter(all.take(JOBS_MAX));
+        let may_have_more = versions.len() >= JOBS_MAX
+            || reruns.len() >= RERUNS_MAX
+            || state.has_forgotten_repairs(first);
+        versions.retain(|version| first < *version && *version < step);
+        let has_all = !may_have_more && versions.len() <= VERSIONS_MAX;
+        let last = versions.into_iter().rev().take(VERSIONS_MAX);
+        (last.collect(), has_all)
+    }
+}
+
+impl History<'_> {
+    /// Reads a job and the producers of its samples, and returns their ids. `None` if one of them
+    /// or its sheet is gone, hidden or beyond the limits.
+    async fn read(&mut self, version: JobId) -> Result<Option<Vec<JobId>>, Error> {
+        if !self.add(version).await? {
+            return Ok(None);
+        }
+        let mut ids = Vec::from_iter(self.records.study.jobs[&version].producers_of_samples());
+        for producer in &ids {
+            if !self.add(*producer).await? {
+                return Ok(None);
             }
         }
-        let mut jobs = Vec::new();
-        for id in ids {
-            self.add(id).await?;
-            self.add_sheet(id, sheets).await?;
-            jobs.extend(self.study.jobs.get(&id).cloned());
-        }
-        Ok(jobs)
+        ids.push(version);
+        Ok(Some(ids))
     }
 
-    /// The last reruns and corrections of `first` before `step`, the newest first.
-    fn versions_between(&self, first: JobId, step: JobId) -> Vec<JobId> {
-        let state = &self.snapshot.data;
-        let mut runs = vec![first];
-        if let Some(own) = state.own_relatives(first) {
-            runs.extend(&own.reruns);
+    /// True if it has read a job with its rows.
+    async fn add(&mut self, id: JobId) -> Result<bool, Error> {
+        if self.has_reached_limit {
+            return Ok(false);
         }
-        let correction = |job: &JobId| state.own_relatives(*job)?.corrected_by;
-        let all = runs
-            .into_iter()
-            .flat_map(|run| std::iter::successors(Some(run), correction));
-        let mut versions = BTreeSet::from_iter(all.take(JOBS_MAX));
-        versions.retain(|version| first < *version && *version < step);
-        versions.into_iter().rev().take(VERSIONS_MAX).collect()
+        let mut outcome = self.records.add(id).await.map(drop);
+        if outcome.is_ok() {
+            outcome = self.records.add_sheet(id, &mut self.sheets).await;
+        }
+        let job = self.records.study.jobs.get(&id);
+        self.tasks += job.map_or(0, |job| job.tasks.len());
+        self.has_reached_limit = match outcome {
+            Ok(()) => self.tasks > TASKS_MAX,
+            Err(error) if error.code == Code::Conflict => true,
+            Err(error) => return Err(error),
+        };
+        Ok(!self.has_reached_limit && job.is_some_and(|job| job.sheet.index.is_some()))
     }
 }

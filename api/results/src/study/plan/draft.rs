@@ -292,9 +292,7 @@ impl Planner {
                 "{JOBS_MAX} jobs or {BYTES_MAX} bytes"
             )));
         }
-        let id = self.assume_success(variant, sheet, &tasks, &planned, repairs);
-        self.successors.entry(step).or_default().push(id);
-        self.plan.jobs.push(NewJob {
+        let new = NewJob {
             request,
             repeats: variant.job.id,
             family: self.study.family(step),
@@ -302,7 +300,10 @@ impl Planner {
             files: self.local.files_of(variant, &draft.files),
             planned,
             summary,
-        });
+        };
+        let id = self.assume_success(&new, group, tasks);
+        self.successors.entry(step).or_default().push(id);
+        self.plan.jobs.push(new);
         Ok(())
     }
 
@@ -376,19 +377,13 @@ impl Planner {
         vec![condition]
     }
 
-    fn assume_success(
-        &mut self,
-        variant: &Variant<'_>,
-        sheet: &Arc<Sheet>,
-        tasks: &IndexSet,
-        planned: &Planned,
-        repairs: Option<JobId>,
-    ) -> JobId {
+    fn assume_success(&mut self, new: &NewJob, group: &Group<'_>, tasks: IndexSet) -> JobId {
+        let planned = &new.planned;
         let id = JobId(FIRST_PLANNED + self.plan.jobs.len() as u64);
         let main_job = planned
             .part_number
             .map(|number| JobId(id.0 - u64::from(number)));
-        let original = repairs.or(main_job);
+        let original = new.repairs.or(main_job);
         let relatives = &mut self.study.relatives;
         if let Some(original) = original {
             relatives.entry(original).or_default().repairs.push(id);
@@ -401,14 +396,17 @@ impl Planner {
         own.corrects = planned.corrects;
         let job = StudyJob {
             id,
-            sheet: sheet.clone(),
+            sheet: group.sheet.clone(),
             lineage: Lineage {
-                inputs: variant.inputs.clone(),
+                rerun_of: Some(new.family),
+                repairs: original,
+                sheet: new.files.sheet.clone(),
+                inputs: group.variant.inputs.clone(),
                 planned: Some(planned.clone().into()),
                 ..Lineage::default()
             },
-            tasks: tasks.clone(),
             succeeded: tasks.clone(),
+            tasks,
             finished_at: Some(Default::default()),
             ..StudyJob::default()
         };
