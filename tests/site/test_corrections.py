@@ -749,17 +749,80 @@ def test_hint_adds_the_row_that_a_step_lacks(study, tasks, between):
     assert not is_outdated(study, merge)
 
 
-def test_hint_for_lines_keeps_the_first_line(study):
-    (study.folder / "names").write_text("a\nb\n")
-    lines = ["--each-line", "names"]
-    first = step(study, "first", "echo $GO_ENTRY > out", *lines)
-    pool = step(study, "pool", "cp out part", *lines, f"--results-of={first}_{{task}}:out")
+# The options for a file, and its text with two samples and with three.
+FORMATS = {
+    "lines": (["--each-line", "names"], "a\nb\n", "a\nb\nc\n"),
+    "json": (["--from-json", "names"], '["a", "b"]', '["a", "b", "c"]'),
+    "no header": (["--each-row", "names", "--header-row", "0"], "a\nb\n", "a\nb\nc\n"),
+    "comments": (
+        ["--each-row", "names", "--sheet-keep", "comments"],
+        "sample\n#a\nb\n",
+        "sample\n#a\nb\nc\n",
+    ),
+}
+
+
+@pytest.mark.parametrize("name", FORMATS)
+def test_hint_reads_the_file_as_the_job_has(study, name):
+    options, before, after = FORMATS[name]
+    (study.folder / "names").write_text(before)
+    first = step(study, "first", "echo $GO_ENTRY > out", *options)
+    pool = step(study, "pool", "cp out part", *options, f"--results-of={first}_{{task}}:out")
     step(study, "merge", "cat part/* > table", f"--results-of={pool}:part")
-    (study.folder / "names").write_text("a\nb\nc\n")
+    (study.folder / "names").write_text(after)
     repeat = ["rerun", "-q", "--wait", "--with-consumers"]
-    first = study.goctl("rerun", "-q", "--wait", "--changed", first, *lines).stdout.strip()
+    first = study.goctl("rerun", "-q", "--wait", "--changed", first, *options).stdout.strip()
     merge = study.goctl(*repeat, first).stdout.split()[-1]
-    assert table(study, follow_hint(study, merge, "names")).split() == ["a", "b", "c"]
+    values = table(study, follow_hint(study, merge, "names"))
+    assert values.replace("#", "").split() == ["a", "b", "c"]
+
+
+@pytest.mark.parametrize("name", FORMATS)
+@pytest.mark.parametrize("is_directive", [False, True])
+def test_correction_that_would_lose_a_sample_by_its_options_is_refused(study, name, is_directive):
+    options, before, after = FORMATS[name]
+    (study.folder / "names").write_text(before)
+    (study.folder / "job.sh").write_text(f"#!/bin/sh\n#GO {' '.join(options)}\n")
+    program = ["job.sh"] if is_directive else [*options, "--wrap", "true"]
+    first = finish(study, study.submit(*program))
+    (study.folder / "names").write_text(after)
+    wrong = "--each-line" if name == "json" else "--each-row"
+    done = study.goctl("rerun", "-q", "--changed", first, wrong, "names", code=9)
+    assert f"use {' '.join(options).replace('names', 'FILE')};" in done.stderr
+    assert study.last() == int(first)
+    new = study.goctl("rerun", "-q", "--wait", "--changed", first, *options).stdout.strip()
+    assert ran(study, new) == {"c"}
+    study.goctl("rerun", "--changed", first, wrong, "names", code=9)
+
+
+def test_python_records_and_compares_how_a_sheet_is_read(study):
+    (study.folder / "names").write_text("a\nb\n")
+    sheet = "sheet='names', sheet_options={'header_row': 0}"
+    first = study.python(f"print(cluster.submit(argv=['true'], {sheet}))").stdout.strip()
+    finish(study, first)
+    (study.folder / "names").write_text("a\nb\nc\n")
+    refused = study.python(f"cluster.job({first}).rerun(changed=True, sheet='names')", code=1)
+    assert "--header-row 0" in refused.stderr
+    new = study.python(f"print(*cluster.job({first}).rerun(changed=True, {sheet}).jobs)")
+    assert ran(study, finish(study, new.stdout.strip())) == {"c"}
+
+
+def test_correction_can_state_another_way_to_read_its_file(study):
+    (study.folder / "names").write_text("sample,n\n#a,1\nb,2\n")
+    first = step(study, "first", "true", "--each-row", "names", "--sheet-keep", "comments")
+    repeat = ["rerun", "--wait", "--changed", first, "--each-row", "names"]
+    assert "omitted: #a" in study.goctl(*repeat, "--sheet-keep", "none").stderr
+    (study.folder / "names").write_text("sample\nb\n")
+    assert "its tasks run without $n" in study.goctl(*repeat, "-q").stderr
+
+
+@pytest.mark.parametrize("options", [[], ["--with-consumers"]])
+def test_rerun_warns_if_it_reads_its_file_in_another_way(study, options):
+    sheet = study.sheet("a,1 b,2")
+    first = step(study, "first", "true", *sheet, "--sheet-keep", "stored-values")
+    done = study.goctl("rerun", "-q", "--wait", first, *sheet, *options)
+    assert "the new file is read without --sheet-keep" in done.stderr
+    assert "--sheet-keep" not in study.goctl("rerun", "-q", "--wait", first, *options).stderr
 
 
 def test_step_that_gets_only_some_added_rows_stays_outdated(study):
@@ -788,10 +851,9 @@ def test_step_stays_outdated_if_it_drops_what_its_producer_has_dropped(study, ta
     assert not is_outdated(study, merge)
 
 
-def test_correction_that_reads_json_as_lines_names_the_other_option(study):
+def test_json_array_that_is_read_as_lines_names_the_other_option(study):
     (study.folder / "names").write_text('["a", "b"]')
-    first = step(study, "first", "true", "--from-json", "names")
-    done = study.goctl("rerun", "--changed", first, "--each-line", "names", "--dry-run")
+    done = study.goctl("submit", "--dry-run", "--each-line", "names", "--", "true")
     assert "this is a JSON array" in done.stderr and "use --from-json" in done.stderr
 
 

@@ -41,6 +41,22 @@ test("a study is corrected with a sheet and a file @short", async ({ page, user,
   await expect(page.locator(".outdated")).toContainText("has corrected it");
 });
 
+test("a correction begins with the options that have read the sheet @short", async ({ page, user, cluster }) => {
+  const file = `${cluster.dir}/${uniqueName("sheet")}.csv`;
+  writeFileSync(file, "#a\nb\n");
+  const array = await user.submit("true", "--each-row", file, "--header-row", "0", "--sheet-keep", "comments");
+  await user.goctl("wait", array);
+  await page.goto(`/jobs/${array}/correct`);
+  await attach(page, "sheet", "added.csv", "#a\nb\nc\n");
+  await expect(page.locator("#plan")).toContainText(/runs 1 of 3 tasks; added: c\s*$/);
+  await page.locator("#sheet-options [data-rule=comments]").uncheck();
+  await attach(page, "sheet", "commented.csv", "#a\nb\nc\n");
+  await expect(page.locator("#plan")).toContainText("omitted: #a");
+  await page.locator("#sheet-options [data-key=header_row]").fill("");
+  await attach(page, "sheet", "headed.csv", "b\nc\n");
+  await expect(page.locator("#plan")).toContainText("the new file is read without --header-row");
+});
+
 test("a job and its repair are one row, and a copy runs the sheet that it shows @short", async ({ page, user, cluster }) => {
   const { array, merge, sheet } = await study(cluster, user, "liver,1 lung,2 brain,3");
   const repair = (await user.goctl("rerun", "-q", "--wait", ...sheet("liver,1 lung,5 brain,3"), `${array}_1`)).trim();

@@ -11,6 +11,7 @@ pub mod write;
 
 use std::path::Path;
 
+use api_types::files::sheet::SheetFormat;
 use api_types::header::IDEMPOTENCY_KEY;
 use api_types::jobs::request::JobRequest;
 use api_types::limits::NAME_BYTES_MAX;
@@ -83,6 +84,20 @@ pub fn build_request(
     }
     typed.apply(&mut request, client)?;
     Ok(request)
+}
+
+/// How [`build_request`] reads the file with the rows or entries, if there is one.
+pub fn sheet_format(
+    program: &Program,
+    typed: &JobOptions,
+    directives: bool,
+) -> Option<SheetFormat> {
+    let mut lines = Vec::new();
+    if directives && let Program::Script { origin, text, .. } = program {
+        lines = parse_directives(origin, text).unwrap_or_default();
+    }
+    let mut all = lines.iter().chain([typed]).rev();
+    all.find_map(JobOptions::sheet_format)
 }
 
 /// Parses the `#GO` lines of a script.

@@ -4,6 +4,7 @@
 
 mod cell_format;
 mod delimited;
+pub mod formats;
 mod header;
 mod hidden_rows;
 mod rows;
@@ -29,13 +30,16 @@ const PROBE_ROWS_MAX: usize = 200;
 /// The number of ranges of rows that a note names.
 const NOTED_RANGES_MAX: usize = 20;
 /// The values of `--sheet-keep`.
-const RULES: [&str; 5] = [
+const RULES: [&str; 6] = [
     "comments",
     "row-numbers",
     "short-rows",
     "total",
     "stored-values",
+    NO_RULES,
 ];
+/// The value of `--sheet-keep` that switches no rule off.
+pub const NO_RULES: &str = "none";
 const SAVE_AS: &str = "save it as CSV UTF-8, or as xlsx without a password";
 
 /// The rows of a file that are not empty, with titles and header.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use api_types::files::sheet::SheetFormat;
 use api_types::jobs::lineage::SubmitQuery;
 use api_types::jobs::request::JobRequest;
 use model::files::image_pin::ImagePin;
@@ -14,6 +15,7 @@ use model::jobs::image::normalize;
 use model::jobs::spec::JobSpec;
 use model::limits::PATH_BYTES_MAX;
 use model::{Credential, JobId, JobRef};
+use notation::sheet::formats::{self, SheetFile};
 
 use super::image_ids;
 use super::record::{JobRecord, task_not_found};
@@ -24,26 +26,32 @@ use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
 
 const FIELD: &str = "results_of";
+const FORMAT_FIELD: &str = "sheet_format";
 /// Results that all jobs of one submission take.
 const SUBMITTED_INPUTS_MAX: usize = 30_000;
 
 impl Caller {
-    /// Adds the parameters of a submission to its job, once the cluster can store them.
+    /// Adds the parameters of a submission to its job, once the cluster can store them. Returns a
+    /// warning if a rerun has read its file in another way.
     pub(super) async fn add_lineage(
         &self,
         spec: &mut JobSpec,
         query: SubmitQuery,
-    ) -> Result<(), Error> {
+    ) -> Result<Option<String>, Error> {
         if query == SubmitQuery::default()
             || self.service.state().meta().version < 3 && query.exact != Some(true)
         {
-            return Ok(());
+            return Ok(None);
         }
+        let format = query.sheet_format.as_deref().map(parse_format);
+        let format = format.transpose()?;
+        let mut warning = None;
         let is_name = |name: &String| name.len() <= PATH_BYTES_MAX;
         let digest = query.script_sha256.as_deref();
         let digest = digest.map(|text| parse_digest("script_sha256", text));
         let mut own = Lineage {
             sheet: query.sheet.filter(is_name),
+            sheet_format: format.as_ref().map(formats::to_text),
             script: query.script.filter(is_name),
             script_digest: digest.transpose()?,
             folder: query.folder.filter(is_name),
@@ -60,7 +68,14 @@ impl Caller {
                 let is_alike = earlier.array().is_some() == spec.array.is_some();
                 own.rerun_of = old.rerun_of.or(Some(id));
                 own.repairs = (query.repair == Some(true) && is_alike).then_some(id);
+                let file = SheetFile {
+                    name: own.sheet.as_deref(),
+                    format: format.as_ref(),
+                    columns: &spec.attachments().columns,
+                };
+                warning = warning_of_format(id, earlier.spec(), file);
                 own.sheet = own.sheet.or(old.sheet.clone());
+                own.sheet_format = own.sheet_format.or(old.sheet_format.clone());
                 own.script_digest = digest_after(earlier.spec(), spec, &own);
                 own.script = own.script.or(old.script.clone());
                 if earlier.spec().attachments().files == spec.attachments().files {
@@ -75,12 +90,12 @@ impl Caller {
             ));
         }
         if self.service.state().meta().version < PLANS_VERSION {
-            (own.folder, own.script_digest) = (None, None);
+            (own.folder, own.script_digest, own.sheet_format) = (None, None, None);
         }
         if own != *Lineage::NONE {
             Arc::make_mut(spec.attachments.get_or_insert_default()).lineage = Some(own.into());
         }
-        Ok(())
+        Ok(warning)
     }
 
     /// The images with which the tasks of a rerun have run before.
@@ -330,4 +345,37 @@ pub(crate) fn resolve_names(jobs: &mut [JobRequest]) -> Result<(), Error> {
         }
     }
     Ok(())
+}
+
+fn parse_format(text: &str) -> Result<SheetFormat, Error> {
+    let format = formats::parse(Some(text)).ok_or_else(|| {
+        let hint = r#"use JSON such as {"kind": "lines"}"#;
+        Error::invalid(FORMAT_FIELD, "is no format of a sheet", hint)
+    })?;
+    check_format(&format)?;
+    Ok(format)
+}
+
+/// Fails if a job cannot record a format.
+pub(crate) fn check_format(format: &SheetFormat) -> Result<(), Error> {
+    if formats::to_text(format).len() > PATH_BYTES_MAX {
+        let message = format!("is longer than {PATH_BYTES_MAX} bytes");
+        return Err(Error::invalid(FORMAT_FIELD, message, "shorten its options"));
+    }
+    Ok(())
+}
+
+/// Earlier releases have accepted a rerun with any format, so it is not refused.
+fn warning_of_format(id: JobId, earlier: &JobSpec, new: SheetFile<'_>) -> Option<String> {
+    let attachments = earlier.attachments();
+    if earlier.array.as_ref()?.entries.is_empty() && attachments.entries.is_none() {
+        return None;
+    }
+    let format = formats::parse(attachments.lineage().sheet_format.as_deref());
+    let old = SheetFile {
+        name: attachments.lineage().sheet.as_deref(),
+        format: format.as_ref(),
+        columns: &attachments.columns,
+    };
+    formats::mismatch(id.0, old, new).map(|mismatch| mismatch.to_string())
 }

@@ -455,6 +455,7 @@ impl JobRecord<'_> {
                 .cloned()
                 .collect(),
             sheet: own.sheet.clone(),
+            sheet_format: notation::sheet::formats::parse(own.sheet_format.as_deref()),
             script: own.script.clone(),
             kept: state
                 .kept_job(id)

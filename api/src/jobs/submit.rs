@@ -204,7 +204,7 @@ impl Caller {
         if query.resume == Some(true) {
             warnings = Box::pin(self.resume(&mut spec, earlier)).await?;
         }
-        Box::pin(self.add_lineage(&mut spec, query)).await?;
+        warnings.extend(Box::pin(self.add_lineage(&mut spec, query)).await?);
         let name = spec.name.clone();
         let auto_memory = spec.reruns_for_memory();
         let specs = vec![spec];

@@ -12,6 +12,7 @@ use model::files::repetition::PLANNED_TASKS_MAX;
 use model::jobs::index_set::IndexSet;
 use model::jobs::spec::JobSpec;
 use model::users::UserName;
+use notation::sheet::formats;
 use results::study::sheet_index::{SheetIndex, SheetKey};
 use results::study::{Sheet, Study, StudyJob};
 
@@ -321,6 +322,7 @@ impl<'a> Records<'a> {
         };
         let mut options = notation::rerun::whole_request(&shown).unwrap_or_default();
         let mut sheet = Sheet::take(&mut options);
+        sheet.format = formats::parse(spec.attachments().lineage().sheet_format.as_deref());
         // A guest gets no request.
         if spec.placement().nodes.is_none() {
             sheet.indices = spec.array.as_ref().map(|array| array.indices.clone());

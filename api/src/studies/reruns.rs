@@ -26,6 +26,7 @@ use crate::files::availability::{Needs, unavailable_tasks};
 use crate::files::job_rows;
 use crate::front_end::extract::{JobIdPath, Json};
 use crate::jobs::image_ids;
+use crate::jobs::lineage::check_format;
 use crate::jobs::script_digests::parse_digests;
 use crate::jobs::submit::{idempotency_key, key_in_headers};
 use crate::service::caller::Caller;
@@ -69,6 +70,7 @@ pub(crate) async fn rerun_job(
     caller.require_reading()?;
     request.tasks = id.task.map(|index| index.to_string()).or(request.tasks);
     check_selection(&request)?;
+    request.sheet_format.iter().try_for_each(check_format)?;
     // They are no part of the key: a retry is the same request after an edit too.
     let local = LocalFiles {
         has_searched: request.scripts.is_some(),
@@ -453,6 +455,7 @@ fn order_of(job: JobId, request: &RerunRequest) -> Order {
         without: request.without.iter().copied().map(JobId).collect(),
         files: StudyFiles {
             sheet: name(&request.sheet),
+            sheet_format: request.sheet_format.clone(),
             script: name(&request.script),
             script_digest: None,
             folder: name(&request.folder),

@@ -9,6 +9,7 @@ use model::files::kept::KeepRequest;
 use model::jobs::dependency::Parent;
 use model::jobs::spec::JobSpec;
 use model::{JobId, State};
+use notation::sheet::formats;
 use results::study::plan::{NewJob, Plan};
 
 use super::records::Stored;
@@ -170,6 +171,7 @@ fn to_spec(caller: &Caller, state: &State, mut job: NewJob) -> Result<JobSpec, E
     lineage.rerun_of = Some(job.family);
     lineage.repairs = job.repairs;
     lineage.sheet = job.files.sheet;
+    lineage.sheet_format = job.files.sheet_format.as_ref().map(formats::to_text);
     lineage.script = job.files.script;
     lineage.script_digest = job.files.script_digest;
     lineage.folder = job.files.folder;
@@ -208,10 +210,12 @@ fn check_uploads(
         .environment
         .and_then(|upload| Some(find(upload)?.environment()?.build));
     let has_old_packages = own.environment.is_some() && own.environment == old.environment;
+    let format = formats::parse(old.lineage().sheet_format.as_deref());
+    let sheet_options = formats::options(&own.columns, format.as_ref());
     let (what, option) = if own.files == old.files && own.files.iter().any(is_gone) {
         ("files", "--upload PATH")
     } else if own.entries.iter().any(is_gone) {
-        ("sheet", results::study::Sheet::option_for(&own.columns))
+        ("sheet", sheet_options.as_str())
     } else if has_old_packages && (build.is_none() || earlier.has_started && build != old.build) {
         ("environment", "--environment FILE")
     } else {

@@ -61,6 +61,12 @@ impl<T: Table> Changes<T> {
         given.values.last()
     }
 
+    /// The last value of an option as it was typed, if it was given.
+    pub(crate) fn typed(&self, name: &str) -> Option<String> {
+        let given = self.given.iter().find(|given| given.option.name == name)?;
+        Some(given.typed.to_string_lossy().into())
+    }
+
     /// Whether an option was given. Panics like [`Changes::value`].
     pub fn has(&self, name: &str) -> bool {
         self.value(name).is_some()

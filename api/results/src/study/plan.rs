@@ -16,12 +16,14 @@ mod uncorrected;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api_types::files::sheet::SheetFormat;
 use api_types::jobs::request::JobRequest;
 use model::JobId;
 use model::files::lineage::ResultInput;
 use model::files::repetition::Planned;
 use model::files::upload::Digest;
 use model::jobs::dependency::Parent;
+use notation::sheet::formats::{self, Mismatch, SheetFile};
 use serde_json::Value;
 
 pub use self::correction::run::StepCorrection;
@@ -77,6 +79,7 @@ pub enum Kind {
 #[allow(missing_docs, reason = "they are described there")]
 pub struct StudyFiles {
     pub sheet: Option<String>,
+    pub sheet_format: Option<SheetFormat>,
     pub script: Option<String>,
     pub script_digest: Option<Digest>,
     pub folder: Option<String>,
@@ -370,6 +373,23 @@ impl Planner {
 impl Order {
     fn is_correction(&self) -> bool {
         matches!(self.kind, Kind::Correction { .. })
+    }
+}
+
+impl StudyFiles {
+    /// What differs in how `sheet` was read from these files, and how `job` has read its own.
+    fn mismatch(&self, job: &StudyJob, sheet: &Sheet) -> Option<Mismatch> {
+        let old = SheetFile {
+            name: job.lineage.sheet.as_deref(),
+            format: job.sheet.format.as_ref(),
+            columns: job.sheet.columns(),
+        };
+        let new = SheetFile {
+            name: self.sheet.as_deref(),
+            format: self.sheet_format.as_ref(),
+            columns: sheet.columns(),
+        };
+        formats::mismatch(job.id.0, old, new).filter(|_| job.sheet.has_rows())
     }
 }
 

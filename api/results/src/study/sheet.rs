@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::Arc;
 
+use api_types::files::sheet::SheetFormat;
 use api_types::jobs::request::JobRequest;
 use model::jobs::index_set::IndexSet;
+use notation::sheet::formats;
 
 use super::sheet_index::SheetIndex;
 
@@ -21,6 +23,8 @@ pub struct Sheet {
     pub index: Option<Arc<SheetIndex>>,
     /// The same for each of its columns by which a job of the study takes groups of results.
     pub by_column: BTreeMap<String, Arc<SheetIndex>>,
+    /// How its file was read, if its job has recorded that.
+    pub format: Option<SheetFormat>,
     columns: Vec<String>,
     rows: Vec<Vec<String>>,
     entries: Vec<String>,
@@ -43,6 +47,7 @@ impl Sheet {
             indices,
             index: None,
             by_column: BTreeMap::new(),
+            format: None,
             columns: take(&mut request.columns),
             rows: take(&mut request.rows),
             entries: take(&mut request.entries),
@@ -55,18 +60,20 @@ impl Sheet {
         !self.rows.is_empty() || !self.entries.is_empty() || self.upload.is_some()
     }
 
-    /// The option of `goctl` that corrects it.
-    pub(super) fn option(&self) -> &'static str {
-        Sheet::option_for(&self.columns)
+    /// The options of `goctl` that correct it.
+    pub(super) fn option(&self) -> String {
+        formats::options(&self.columns, self.format.as_ref())
     }
 
-    /// The same for these columns. Entries have none, and `--each-row` would read one as a header.
-    pub fn option_for(columns: &[String]) -> &'static str {
-        if columns.is_empty() {
-            "--each-line FILE"
-        } else {
-            "--each-row FILE"
-        }
+    /// Its columns that another sheet lacks.
+    pub(super) fn columns_not_in(&self, other: &Sheet) -> Vec<&str> {
+        let own = self.columns.iter();
+        let lacking = own.filter(|name| !other.columns.contains(name));
+        lacking.map(String::as_str).collect()
+    }
+
+    pub(super) fn columns(&self) -> &[String] {
+        &self.columns
     }
 
     pub(super) fn has_columns_of(&self, other: &Sheet) -> bool {

@@ -17,8 +17,38 @@ pub struct SheetOptions {
     pub header_row: Option<usize>,
     /// One character, `tab`, `space`, or `none` for a single column.
     pub separator: Option<String>,
-    /// Any of `comments`, `row-numbers`, `short-rows`, `total` and `stored-values`, with commas.
+    /// Any of `comments`, `row-numbers`, `short-rows`, `total` and `stored-values`, with commas;
+    /// or `none`.
     pub keep: Option<String>,
+}
+
+/// How a client has read the file with the rows or entries of a job.
+#[serde_with_macros::skip_serializing_none]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct SheetFormat {
+    /// What the file has.
+    pub kind: SheetKind,
+    /// As the parameter of `POST /sheets:read`, if it was given.
+    pub worksheet: Option<String>,
+    /// As that parameter.
+    pub header_row: Option<usize>,
+    /// As that parameter.
+    pub separator: Option<String>,
+    /// As that parameter.
+    pub keep: Option<String>,
+}
+
+/// What a file with rows or entries has.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum SheetKind {
+    /// A sample sheet.
+    #[default]
+    Table,
+    /// An entry on each line.
+    Lines,
+    /// A JSON array of entries.
+    Json,
 }
 
 /// A table with at least one row. Each row has a value for each column.
@@ -32,6 +62,19 @@ pub struct Sheet {
     pub notes: Vec<String>,
     /// What suggests that the rows are not those that the user means.
     pub warnings: Vec<String>,
+}
+
+impl SheetFormat {
+    /// That of a sample sheet which is read with these options.
+    pub fn table(options: SheetOptions) -> SheetFormat {
+        SheetFormat {
+            kind: SheetKind::Table,
+            worksheet: options.worksheet,
+            header_row: options.header_row,
+            separator: options.separator,
+            keep: options.keep,
+        }
+    }
 }
 
 impl SheetOptions {

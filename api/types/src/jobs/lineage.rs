@@ -18,6 +18,8 @@ pub struct SubmitQuery {
     pub resume: Option<bool>,
     /// The name of the file with the rows or entries. Default: that of `rerun_of`.
     pub sheet: Option<String>,
+    /// How that file was read: a `SheetFormat` in JSON. Default: that of `rerun_of`.
+    pub sheet_format: Option<String>,
     /// The name of the file with the script. Default: that of `rerun_of`.
     pub script: Option<String>,
     /// The SHA-256 of that file, in hexadecimal digits. A plan then tells whether it was edited.
@@ -54,6 +56,8 @@ pub struct Lineage {
     pub consumers: Vec<u64>,
     /// The name of the file with its rows or entries.
     pub sheet: Option<String>,
+    /// How that file was read.
+    pub sheet_format: Option<crate::files::sheet::SheetFormat>,
     /// The name of the file with its script.
     pub script: Option<String>,
     /// Set if its owner has changed files of finished tasks: the first job ID after that.

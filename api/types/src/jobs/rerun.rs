@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::request::JobRequest;
+use crate::files::sheet::SheetFormat;
 
 /// The field of an error if the cluster makes no plan, although the job can be submitted again.
 pub const NO_PLAN: &str = "plan";
@@ -41,6 +42,8 @@ pub struct RerunRequest {
     pub request: Option<Box<JobRequest>>,
     /// As the parameter of `POST /jobs`.
     pub sheet: Option<String>,
+    /// How that file was read. A correction is refused if this lacks what the job has needed.
+    pub sheet_format: Option<SheetFormat>,
     /// As the parameter of `POST /jobs`.
     pub script: Option<String>,
     /// As the parameter of `POST /jobs`.

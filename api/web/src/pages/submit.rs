@@ -14,6 +14,7 @@ mod view;
 
 use api_types::header::IDEMPOTENCY_KEY;
 use api_types::jobs::Job;
+use api_types::jobs::lineage::SubmitQuery;
 use api_types::jobs::request::{DEFAULT_GRACE_SECONDS, JobRequest, PullPolicy, SubmitResponse};
 use api_types::jobs::template::Template;
 use api_types::limits::TEMPLATE_BYTES_MAX;
@@ -24,6 +25,7 @@ use axum::routing::{get, post};
 use maud::{Markup, Render, html};
 use notation::job::directive;
 use notation::rerun;
+use notation::sheet::formats;
 use serde::Deserialize;
 
 use self::attachment::Attachment;
@@ -248,7 +250,12 @@ impl Parsed {
             self.verdict(session).await?;
             attachment::create_environment(session, file, &mut request).await?;
         }
-        let call = session.api.post(&["jobs"]).body(&request);
+        let format = attachment::sheet(&self.attachments).and_then(|sheet| sheet.format.as_ref());
+        let link = SubmitQuery {
+            sheet_format: format.map(formats::to_text),
+            ..SubmitQuery::default()
+        };
+        let call = session.api.post(&["jobs"]).query(&link).body(&request);
         let call = call.header(IDEMPOTENCY_KEY, self.draft.get("key"));
         let submitted: SubmitResponse = match call.json().await {
             Ok(submitted) => submitted,

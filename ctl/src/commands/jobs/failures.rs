@@ -7,6 +7,7 @@ use api_types::jobs::{Job, JobPage, JobRef, JobState};
 use api_types::query::LogQuery;
 use notation::efficiency::efficiency_of;
 use notation::failures::{self, Group};
+use notation::sheet::formats;
 
 use super::outcome::{self, has_failed};
 use crate::client::{Client, Request, response_interrupted};
@@ -234,12 +235,11 @@ async fn of_array(client: &Client, job: &Job, view: View) -> Vec<Field> {
     if rerun.is_some()
         && options.is_empty()
         && resume.is_empty()
-        && job.lineage.as_ref().is_some_and(|own| own.sheet.is_some())
-        && job
-            .full_request()
-            .is_some_and(|own| !own.columns.is_empty())
+        && let Some(lineage) = job.lineage.as_ref().filter(|own| own.sheet.is_some())
+        && let Some(request) = job.full_request().filter(|own| !own.columns.is_empty())
     {
-        let command = format!("goctl rerun --changed {id} --each-row FILE --with-consumers");
+        let sheet = formats::options(&request.columns, lineage.sheet_format.as_ref());
+        let command = format!("goctl rerun --changed {id} {sheet} --with-consumers");
         correction = Some(format!("{command} [EDITED_SCRIPT]"));
     }
     vec![

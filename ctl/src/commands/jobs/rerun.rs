@@ -16,6 +16,7 @@ use api_types::jobs::{Job, JobPage, JobRef, JobState};
 use notation::job::{Program, directive};
 use notation::rerun::rows::{self, Rows};
 use notation::rerun::{self, Refusal, Selection};
+use notation::sheet::formats;
 
 use super::{outcome, submit, wait};
 use crate::args::job::{JobArgs, Rerun};
@@ -204,6 +205,7 @@ async fn submit_all(
     let mut body = plan::request_for(args, &request);
     let mut files = SubmitQuery {
         folder: body.folder.clone(),
+        sheet_format: body.sheet_format.as_ref().map(formats::to_text),
         ..submit::study_files(&args.options, args.script.first())
     };
     if files.script.is_none() && files.folder.is_some() {

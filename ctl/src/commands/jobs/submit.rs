@@ -7,11 +7,13 @@ pub(super) mod batch;
 
 use std::path::Path;
 
+use api_types::files::sheet::SheetFormat;
 use api_types::jobs::Job;
 use api_types::jobs::JobRef;
 use api_types::jobs::lineage::SubmitQuery;
 use api_types::jobs::request::{JobRequest, SubmitResponse};
 use notation::job::options::JobOptions;
+use notation::sheet::formats;
 use reqwest::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -42,7 +44,7 @@ pub async fn submit(session: &Session, args: Submit) -> Result<u8, CliError> {
     if let Some(path) = &args.batch {
         return Box::pin(batch::submit(session, path, &args)).await;
     }
-    let mut request = build_request(session, &args.job)?;
+    let (mut request, format) = build_with_format(session, &args.job)?;
     let downloads = &args.results.download;
     if args.dry_run || args.check {
         upload::scan(session, &request, downloads)?;
@@ -64,7 +66,7 @@ pub async fn submit(session: &Session, args: Submit) -> Result<u8, CliError> {
         return why::print_check(session, &with_option_names(&args.job, checked)?).map(|()| 0);
     }
     let waits = args.wait || !downloads.is_empty();
-    let link = link_of(&args.job, &request);
+    let link = link_of(&args.job, &request, format);
     upload::attach(session, &mut request, downloads).await?;
     let submitted = send_linked(session.client()?, &args.job, &request, &link, waits).await?;
     Box::pin(after_submission(
@@ -170,9 +172,9 @@ pub(super) fn with_download(
 /// # Errors
 /// Returns an error if the arguments are invalid, the job is rejected, or following it fails.
 pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
-    let mut request = build_request(session, &args.job)?;
+    let (mut request, format) = build_with_format(session, &args.job)?;
     let downloads = &args.results.download;
-    let link = link_of(&args.job, &request);
+    let link = link_of(&args.job, &request, format);
     upload::attach(session, &mut request, downloads).await?;
     let client = session.client()?;
     let submitted = send_linked(client, &args.job, &request, &link, true).await?;
@@ -301,6 +303,14 @@ pub(in crate::commands) fn build_request(
     session: &Session,
     job: &JobArgs,
 ) -> Result<JobRequest, CliError> {
+    build_with_format(session, job).map(|(request, _)| request)
+}
+
+/// The same, and how the file with the rows or entries was read.
+fn build_with_format(
+    session: &Session,
+    job: &JobArgs,
+) -> Result<(JobRequest, Option<SheetFormat>), CliError> {
     let from_stdin = job.argv.first().is_some_and(|word| word == "-") && !job.is_command;
     if from_stdin && session.environment.stdin_tty {
         session.output.status("enter the script, then press Ctrl-D");
@@ -314,6 +324,7 @@ pub(in crate::commands) fn build_request(
     )?;
     let directives = !job.no_directives;
     let is_script = matches!(program, notation::job::Program::Script { .. });
+    let format = notation::job::sheet_format(&program, &job.options, directives);
     let mut request =
         notation::job::build_request(program, &job.options, directives, &session.environment);
     if let (Ok(request), Some(path)) = (&mut request, job.argv.first().filter(|_| is_script)) {
@@ -325,7 +336,7 @@ pub(in crate::commands) fn build_request(
     for warning in warnings {
         crate::output::print_stderr(&format!("warning: {warning}"));
     }
-    Ok(request.inspect(warn_of_shared_stream)?)
+    Ok((request.inspect(warn_of_shared_stream)?, format))
 }
 
 fn warn_of_shared_stream(request: &JobRequest) {
@@ -357,11 +368,11 @@ pub(in crate::commands) async fn send(
     request: &JobRequest,
     follows: bool,
 ) -> Result<SubmitResponse, CliError> {
-    send_linked(client, job, request, &link_of(job, request), follows).await
+    send_linked(client, job, request, &link_of(job, request, None), follows).await
 }
 
 /// The parameters for a new job. Call it while the request still names local paths.
-fn link_of(job: &JobArgs, request: &JobRequest) -> SubmitQuery {
+fn link_of(job: &JobArgs, request: &JobRequest, format: Option<SheetFormat>) -> SubmitQuery {
     let script = if job.is_command {
         None
     } else {
@@ -369,6 +380,7 @@ fn link_of(job: &JobArgs, request: &JobRequest) -> SubmitQuery {
     };
     SubmitQuery {
         folder: upload::folder_id(request),
+        sheet_format: format.as_ref().map(formats::to_text),
         ..study_files(&job.options, script)
     }
 }

@@ -46,7 +46,10 @@ pub struct Lineage {
     pub repairs: Option<JobId>,
     /// The file of its sheet, as its user has named it.
     pub sheet: Option<String>,
-    /// The same for its script.
+    /// How that file was read, as the JSON of the API.
+    #[serde(default, with = "versioned::Since::<4>")]
+    pub sheet_format: Option<String>,
+    /// The file of its script, as its user has named it.
     pub script: Option<String>,
     /// The digest of that file when the job got its copy.
     #[serde(default, with = "versioned::Since::<4>")]
@@ -205,6 +208,7 @@ impl Lineage {
         rerun_of: None,
         repairs: None,
         sheet: None,
+        sheet_format: None,
         script: None,
         script_digest: None,
         folder: None,
@@ -264,6 +268,7 @@ impl Lineage {
         paths
             .chain(self.inputs.iter().filter_map(ResultInput::column))
             .chain(&self.sheet)
+            .chain(&self.sheet_format)
             .chain(&self.script)
             .chain(&self.folder)
             .chain(&self.keep)

@@ -208,6 +208,7 @@ fn corrections(samples: &mut Samples) {
     };
     planned.inherit(2, JobId(6).task_at(3));
     let lineage = Lineage {
+        sheet_format: Some(r#"{"kind":"lines"}"#.into()),
         script_digest: Some(Digest([7; 32])),
         folder: Some("9f".into()),
         planned: Some(planned.into()),

@@ -1,5 +1,8 @@
 //! Merges the options that give an array its indices, rows or entries.
 
+use api_types::files::sheet::{SheetFormat, SheetKind, SheetOptions};
+
+use super::JobOptions;
 use crate::client::EntriesFormat;
 use crate::declaration::{Declaration, Merge, Merged, option};
 use crate::usage_error::UsageError;
@@ -34,18 +37,39 @@ pub(super) const fn sheet_option(
 
 pub(super) fn merge_rows(merge: &mut Merge<'_>) -> Merged {
     remove_entries(merge);
-    let options = crate::sheet::SheetOptions {
-        name: None,
-        worksheet: merge.typed_for("worksheet"),
-        header_row: merge
-            .typed_for("header-row")
-            .and_then(|row| row.parse().ok()),
-        separator: merge.typed_for("separator"),
-        keep: merge.typed_for("sheet-keep"),
-    };
+    let options = sheet_options(|name| merge.typed_for(name));
     let sheet = merge.client.sheet(&merge.file(), &options)?;
     merge.object["columns"] = sheet.columns.into();
     merge.set(sheet.rows)
+}
+
+fn sheet_options(typed: impl Fn(&str) -> Option<String>) -> SheetOptions {
+    SheetOptions {
+        name: None,
+        worksheet: typed("worksheet"),
+        header_row: typed("header-row").and_then(|row| row.parse().ok()),
+        separator: typed("separator"),
+        keep: typed("sheet-keep"),
+    }
+}
+
+impl JobOptions {
+    /// How they read a file with rows or entries, if they name one.
+    pub fn sheet_format(&self) -> Option<SheetFormat> {
+        let kind = if self.has("each-row") {
+            return Some(SheetFormat::table(sheet_options(|name| self.typed(name))));
+        } else if self.has("each-line") {
+            SheetKind::Lines
+        } else if self.has("from-json") {
+            SheetKind::Json
+        } else {
+            return None;
+        };
+        Some(SheetFormat {
+            kind,
+            ..SheetFormat::default()
+        })
+    }
 }
 
 pub(super) fn merge_entries(merge: &mut Merge<'_>, format: EntriesFormat) -> Merged {

@@ -59,12 +59,8 @@ impl Planner {
             );
             self.plan.notes.push(note);
         }
-        if sheet.is_some() && !study.known(root)?.sheet.has_rows() {
-            let message = format!("job {root} has no rows or entries to correct");
-            return Err(Refusal::new(
-                message,
-                "name the first job that has the sheet",
-            ));
+        if let Some(sheet) = sheet {
+            self.check_sheet(study.known(root)?, sheet, &order.files)?;
         }
         let mut changes = changes.clone();
         let edit = Edit {
@@ -133,6 +129,31 @@ impl Planner {
             self.plan
                 .notes
                 .push("this correction changes no task, so nothing runs".into());
+        }
+        Ok(())
+    }
+
+    /// Fails unless `sheet` can replace that of `job`, and names the columns that it lacks.
+    fn check_sheet(
+        &mut self,
+        job: &StudyJob,
+        sheet: &Sheet,
+        files: &StudyFiles,
+    ) -> Result<(), Refusal> {
+        if !job.sheet.has_rows() {
+            let message = format!("job {} has no rows or entries to correct", job.id);
+            let hint = "name the first job that has the sheet";
+            return Err(Refusal::new(message, hint));
+        }
+        if let Some(mismatch) = files.mismatch(job, sheet) {
+            return Err(Refusal::new(mismatch.cause, mismatch.remedy));
+        }
+        let lacking = job.sheet.columns_not_in(sheet).join(", $");
+        if !lacking.is_empty() {
+            self.warn(format!(
+                "the corrected sheet lacks columns of {}, so its tasks run without ${lacking:.200}",
+                job.title()
+            ));
         }
         Ok(())
     }

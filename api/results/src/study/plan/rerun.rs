@@ -41,6 +41,9 @@ impl Planner {
                 study.newest(step).0,
             ));
         }
+        if let Some(mismatch) = order.files.mismatch(named, &new.sheet) {
+            self.warn(mismatch.to_string());
+        }
         if !is_repair || new.sheet.indices.is_none() {
             let warnings = study.warnings_of_other_runs(named.id, new);
             self.plan.warnings.extend(warnings);
@@ -154,7 +157,7 @@ impl Planner {
             };
             let may_share = versions.share_sheet_with(job) || versions.have_sheet_name_of(job);
             if may_share && !job.sheet.has_rows_of(&new.sheet) {
-                warn("sheet", job.sheet.option());
+                warn("sheet", &job.sheet.option());
             }
             let uploads = &new.options.uploads;
             let is_corrected = *uploads != first.options.uploads;

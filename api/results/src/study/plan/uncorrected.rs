@@ -35,7 +35,7 @@ impl Planner {
             Versions::of(study, producer.id).had_rows_of(job)
                 && !producer.sheet.has_rows_of(&job.sheet)
         };
-        self.warn_of_corrected_producer(study, job, ("sheet", job.sheet.option()), has_others);
+        self.warn_of_corrected_producer(study, job, ("sheet", &job.sheet.option()), has_others);
     }
 
     /// The same for its uploaded files.

@@ -4,6 +4,7 @@
 
 use std::mem;
 
+use api_types::files::sheet::SheetFormat;
 use api_types::files::upload::{EnvironmentRequest, SoftwarePolicy, Upload};
 use api_types::jobs::request::JobRequest;
 use api_types::limits::JOB_UPLOADS_MAX;
@@ -87,6 +88,9 @@ pub(super) struct Sheet {
     pub(super) indices: Option<String>,
     #[serde(default)]
     pub(super) only: Option<String>,
+    /// How its file was read. A copied job has none.
+    #[serde(default)]
+    pub(super) format: Option<SheetFormat>,
 }
 
 /// Reads the attachments of a form.
@@ -99,6 +103,19 @@ pub(super) fn read(draft: &Draft) -> Result<Vec<Attachment>> {
     let parsed = values.iter().map(|value| serde_json::from_str(value));
     let damaged = |_| Error::invalid("Attachments", "one is damaged").hint("reload the page");
     parsed.collect::<Result<_, _>>().map_err(damaged)
+}
+
+/// The attached sheet.
+pub(super) fn sheet(attachments: &[Attachment]) -> Option<&Sheet> {
+    attachments
+        .iter()
+        .rev()
+        .find_map(|attachment| match attachment {
+            Attachment::Sheet(sheet) => Some(sheet),
+            Attachment::Files(_) | Attachment::Environment(_) | Attachment::PackageFile { .. } => {
+                None
+            }
+        })
 }
 
 /// Takes the attachments out of a request: the inverse of [`Attachment::apply`].
@@ -119,6 +136,7 @@ pub(super) fn take(request: &mut JobRequest) -> Vec<Attachment> {
             count,
             indices: request.array.take(),
             only: request.only_tasks.take(),
+            format: None,
         }));
     }
     attachments.extend(request.environment.take().map(Attachment::Environment));
@@ -172,8 +190,13 @@ pub(in crate::pages) async fn attach_environment(
     Ok(())
 }
 
-/// The attachments, and the controls with which `assets/js/attachments.js` adds more.
-pub(super) async fn fieldset(session: &Session, attachments: &[Attachment]) -> Markup {
+/// The attachments, and the controls with which `assets/js/attachments.js` adds more. The
+/// options for a sheet begin with `format`.
+pub(super) async fn fieldset(
+    session: &Session,
+    attachments: &[Attachment],
+    format: &SheetFormat,
+) -> Markup {
     let policy: SoftwarePolicy = or_empty(session.api.get(&["policy", "software"])).await;
     let choices = [
         ("files", "Files", policy.upload_quota_bytes),
@@ -202,7 +225,7 @@ pub(super) async fn fieldset(session: &Session, attachments: &[Attachment]) -> M
                 "one task for each row. An environment file, such as requirements.txt, installs "
                 "packages."
             }
-            (sheet_options())
+            (sheet_options(format))
             small .without-script { "Attaching needs JavaScript." }
             ul { @for attachment in attachments { (attachment.item(session, &[]).await) } }
             div #transfer .row hidden {
@@ -216,17 +239,28 @@ pub(super) async fn fieldset(session: &Session, attachments: &[Attachment]) -> M
 }
 
 /// These fields are not sent with the form. `assets/js/sheet.js` joins the rules in `keep`.
-fn sheet_options() -> Markup {
+fn sheet_options(format: &SheetFormat) -> Markup {
+    let header_row = format.header_row.map(|row| row.to_string());
+    let values = [&format.worksheet, &header_row, &format.separator];
+    let kept = Vec::from_iter(
+        format
+            .keep
+            .iter()
+            .flat_map(|list| list.split(','))
+            .map(str::trim),
+    );
+    let has_options = values.iter().any(|value| value.is_some())
+        || kept.iter().any(|rule| *rule != notation::sheet::NO_RULES);
     html! {
-        details #sheet-options .needs-script {
+        details #sheet-options .needs-script open[has_options] {
             summary { "Sheet options" }
             div .form {
                 small { "They apply to the next sheet that you attach. Most sheets need none." }
-                div .fields { @for (key, label, hint) in SHEET_OPTIONS {
+                div .fields { @for ((key, label, hint), value) in SHEET_OPTIONS.iter().zip(values) {
                     div .field {
                         label {
                             span { (label) }
-                            input type="text" data-key=(key) placeholder="automatic";
+                            input type="text" data-key=(key) value=[value] placeholder="automatic";
                         }
                         // Messages name the option of `goctl`.
                         small { (hint) br; "(--" (key.replace('_', "-")) ")" }
@@ -234,11 +268,11 @@ fn sheet_options() -> Markup {
                 } }
                 div { @for (rule, label) in SHEET_RULES {
                     div { label .checkbox {
-                        input type="checkbox" value="" data-rule=(rule);
+                        input type="checkbox" value="" data-rule=(rule) checked[kept.contains(&rule)];
                         span { (label) " " small { "(--sheet-keep " (rule) ")" } }
                     } }
                 } }
-                input type="hidden" data-key="keep";
+                input type="hidden" data-key="keep" value=[&format.keep];
             }
         }
     }

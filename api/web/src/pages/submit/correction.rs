@@ -1,5 +1,6 @@
 //! *Correct and run again*: takes a sheet and files, and shows the plan of the cluster for them.
 
+use api_types::files::sheet::SheetFormat;
 use api_types::header::IDEMPOTENCY_KEY;
 use api_types::jobs::Job;
 use api_types::jobs::request::JobRequest;
@@ -8,6 +9,7 @@ use axum::extract::Path;
 use maud::{Markup, Render, html};
 use notation::parse;
 use notation::rerun::{self, changes};
+use notation::sheet::NO_RULES;
 use serde_json::{Value, json};
 
 use super::attachment::{self, Attachment};
@@ -28,6 +30,7 @@ pub(super) async fn show(session: Session, Path(id): Path<u64>) -> Result<Page> 
     let job = newest(&session, id).await?;
     let request = rerun::whole_request(&job).unwrap_or_default();
     let uploads = Vec::from_iter(request.uploads.into_iter().map(Attachment::Files));
+    let format = recorded_format(&job);
     let action = format!("/jobs/{}/correct", job.id);
     let body = html! {
         form .submit method="post" action=(action) enctype=(ENCODING) hx-post=(action)
@@ -42,7 +45,7 @@ pub(super) async fn show(session: Session, Path(id): Path<u64>) -> Result<Page> 
                     "failed, and has the results of the others from job "
                     a href={ "/jobs/" (job.id) } { (job.id) } "."
                 }
-                (attachment::fieldset(&session, &uploads).await)
+                (attachment::fieldset(&session, &uploads, &format).await)
                 @if let Some(script) = request.script.filter(|text| !rerun::runs_in_place(text)) {
                     (field::text("Script", "script").value(&script).rows(8))
                 }
@@ -113,20 +116,31 @@ async fn load(session: &Session, id: u64) -> Result<Job> {
     session.api.get(&["jobs", &id.to_string()]).json().await
 }
 
+fn recorded_format(job: &Job) -> SheetFormat {
+    let lineage = job.lineage.as_ref();
+    let format = lineage.and_then(|own| own.sheet_format.clone());
+    format.unwrap_or_default()
+}
+
 async fn send(session: &Session, id: u64, draft: &Draft, dry_run: bool) -> Result<RerunPlan> {
-    let mut old = rerun::whole_request(&load(session, id).await?).unwrap_or_default();
+    let job = load(session, id).await?;
+    let mut old = rerun::whole_request(&job).unwrap_or_default();
     rerun::remove_sheet(&mut old);
     let mut new = JobRequest {
         uploads: Vec::new(),
         ..old.clone()
     };
     let attachments = attachment::read(draft)?;
-    let mut sheet = None;
     for attachment in &attachments {
         attachment.apply(&mut new);
-        if let Attachment::Sheet(attached) = attachment {
-            sheet = Some(attached.name.clone());
-        }
+    }
+    let sheet = attachment::sheet(&attachments);
+    let mut sheet_format = sheet.and_then(|sheet| sheet.format.clone());
+    // The form has shown these rules as chosen, so the user has cleared them.
+    if let Some(format) = &mut sheet_format
+        && recorded_format(&job).keep.is_some()
+    {
+        format.keep.get_or_insert_with(|| NO_RULES.into());
     }
     let typed = |name| Some(draft.get(name).trim()).filter(|text| !text.is_empty());
     // Browsers change the ends of lines, and drop an empty first line.
@@ -149,7 +163,8 @@ async fn send(session: &Session, id: u64, draft: &Draft, dry_run: bool) -> Resul
         changed: true,
         with_consumers: typed("consumers").is_some(),
         changes: Some(changes::between(&json!(old), &json!(new), &Value::Null)),
-        sheet,
+        sheet: sheet.map(|sheet| sheet.name.clone()),
+        sheet_format,
         dry_run,
         ..RerunRequest::default()
     };

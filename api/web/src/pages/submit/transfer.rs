@@ -6,7 +6,7 @@
 use std::mem;
 use std::time::Duration;
 
-use api_types::files::sheet::{self, SheetOptions};
+use api_types::files::sheet::{self, SheetFormat, SheetOptions};
 use api_types::files::upload::{
     DIGEST_PREFIX, UploadKind, UploadPart, UploadRequest, UploadResponse,
 };
@@ -96,7 +96,8 @@ async fn attach_sheet(
     let call = session.api.post(&["sheets:read"]).query(&options);
     let read: sheet::Sheet = call.raw_body(bytes.into()).json().await?;
     let mut sheet = Sheet {
-        name: options.name.unwrap_or_default(),
+        name: options.name.clone().unwrap_or_default(),
+        format: Some(SheetFormat::table(options)),
         count: read.rows.len(),
         columns: read.columns,
         rows: read.rows,

@@ -22,7 +22,7 @@ pub(super) async fn page(
     message: Markup,
     equivalent: Markup,
 ) -> Page {
-    let attachments = attachment::fieldset(session, attachments).await;
+    let attachments = attachment::fieldset(session, attachments, &Default::default()).await;
     let editor = editor::render(session, draft, &attachments).await;
     let templates: TemplateList = or_empty(session.api.get(&["templates"])).await;
     let body = html! {

@@ -72,6 +72,7 @@ pub(super) fn request_for(args: &Rerun, job: &JobRequest) -> RerunRequest {
         with_consumers: args.with_consumers,
         without: args.without.clone(),
         sheet: files.sheet,
+        sheet_format: args.options.sheet_format(),
         script: files.script,
         folder: upload::folder_id(job),
         dry_run: args.dry_run,

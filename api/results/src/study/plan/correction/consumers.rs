@@ -43,7 +43,9 @@ impl Planner {
                 ));
             }
             edit.sheet = Some(sheet.clone());
-            edit.files.sheet.clone_from(&corrected.edit.files.sheet);
+            let named = &corrected.edit.files;
+            edit.files.sheet.clone_from(&named.sheet);
+            edit.files.sheet_format.clone_from(&named.sheet_format);
         } else if is_whole && jobs.iter().all(|job| versions.had_rows_of(job)) {
             // A pilot stays one until its user names the sheet.
             let is_equal = |job: &&StudyJob| {
@@ -192,7 +194,7 @@ impl Planner {
             && (versions.share_sheet_with(job) || versions.have_sheet_name_of(job))
             && !job.sheet.has_rows_of(sheet)
         {
-            warn("sheet", job.sheet.option());
+            warn("sheet", &job.sheet.option());
         }
         if (corrected.edit.changes.contains_key("uploads")
             || !corrected.edit.added_uploads.is_empty())

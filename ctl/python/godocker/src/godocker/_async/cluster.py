@@ -1,5 +1,6 @@
 """The connection to a cluster."""
 
+import json
 import logging
 import uuid
 from collections.abc import AsyncIterator, Iterable, Mapping
@@ -105,6 +106,8 @@ class AsyncCluster:
         )
         digest = None if script_file is None else script_digest(script_file)
         study = await complete(self._http, body, inputs, {})
+        if "sheet_format" in study:
+            study["sheet_format"] = json.dumps(study["sheet_format"])
         if digest:
             study["script_sha256"] = digest
         headers = {"Idempotency-Key": idempotency_key or str(uuid.uuid4())}

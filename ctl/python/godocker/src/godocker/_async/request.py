@@ -34,8 +34,8 @@ class LocalInputs:
 
 async def complete(
     http: httpx.AsyncClient, request: dict[str, Any], inputs: LocalInputs, earlier: dict[str, Any]
-) -> dict[str, str]:
-    """Adds the inputs to `request`, and returns the parameters `sheet`, `script` and `folder`.
+) -> dict[str, Any]:
+    """Adds the inputs to `request`, and returns `sheet`, `sheet_format`, `script` and `folder`.
 
     `earlier` is the request that a rerun changes, and is empty for a submission.
     """
@@ -46,11 +46,24 @@ async def complete(
     if inputs.sheet is not None:
         await add_sheet(http, request, inputs.sheet, inputs.sheet_options or {})
     paths = await attach(http, request, inputs.uploads, inputs.environment, earlier)
-    study = {"folder": folder_key(paths)} if paths else {}
+    study: dict[str, Any] = {"folder": folder_key(paths)} if paths else {}
+    if inputs.sheet is not None:
+        study["sheet_format"] = _sheet_format(inputs.sheet_options or {})
     for parameter, file in ("sheet", inputs.sheet), ("script", inputs.script_file):
         if file is not None and os.path.isfile(file):
             study[parameter] = file_name(Path(file))
     return study
+
+
+def _sheet_format(options: dict[str, str | int]) -> dict[str, str | int]:
+    """Returns the `SheetFormat` for options that the cluster has accepted."""
+    given: dict[str, str | int] = {"kind": "table"}
+    for name in "worksheet", "separator", "keep":
+        if name in options:
+            given[name] = str(options[name])
+    if "header_row" in options:
+        given["header_row"] = int(options["header_row"])
+    return given
 
 
 def _add_script(request: dict[str, Any], path: Path) -> None:
