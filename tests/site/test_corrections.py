@@ -825,6 +825,85 @@ def test_rerun_warns_if_it_reads_its_file_in_another_way(study, options):
     assert "--sheet-keep" not in study.goctl("rerun", "-q", "--wait", first, *options).stderr
 
 
+def test_consumer_that_reads_the_file_with_other_options_keeps_its_rows(study):
+    sheet = study.sheet("a,1 b,2")
+    first = step(study, "first", "touch out", *sheet)
+    own = [*sheet, "--sheet-keep", "comments"]
+    pool = step(study, "pool", "echo $n > part", *own, f"--results-of={first}_{{task}}:out")
+    step(study, "merge", "cat part/* > table", f"--results-of={pool}:part")
+    done = correct(study, first, "a,1 b,5", "-q", "--wait")
+    assert f"--changed {pool} --each-row FILE --sheet-keep comments" in done.stderr
+    assert table(study, done.stdout.split()[-1]).split() == ["1", "2"]
+
+
+def test_format_stays_with_the_rows_that_it_has_read(study):
+    def recorded(job):
+        return study.site.api("alice", "GET", f"/jobs/{job}")["lineage"].get("sheet_format")
+
+    first, _, _ = study_by_rows(study, "{task}")
+    repeat = ["rerun", "-q", "--wait"]
+    sheet = [*study.sheet("a,1 b,2 #c,3"), "--sheet-keep", "comments"]
+    first = study.goctl(*repeat, "--changed", first, *sheet).stdout.strip()
+    pool, _ = study.goctl(*repeat, "--changed", first, "--with-consumers").stdout.split()
+    expected = {"kind": "table", "keep": "comments"}
+    assert recorded(pool) == expected
+    for options in [], ["--with-consumers"]:
+        assert recorded(study.goctl(*repeat, pool, *options).stdout.split()[0]) == expected
+    rows = "rows=[{'sample': 'a', 'n': '4'}]"
+    new = study.python(f"print(*cluster.job({first}).rerun(changed=True, {rows}).jobs)")
+    assert recorded(new.stdout.strip()) is None
+    study.goctl("keep", finish(study, first), "out")
+    study.goctl("share", first, "bob")
+    assert "sheet_format" not in study.site.api("bob", "GET", f"/jobs/{first}")["lineage"]
+
+
+def test_header_that_is_read_as_a_row_is_named(study):
+    options = [*study.sheet("a,1"), "--header-row", "0"]
+    done = study.goctl("submit", "-q", "--dry-run", *options, "--", "true")
+    assert "looks like a header" in done.stderr
+
+
+def test_consumer_with_equal_rows_from_another_file_is_named(study):
+    first = step(study, "first", "touch out", *study.sheet("a,1"))
+    step(study, "pool", "true", *study.sheet("a,1", "own.csv"), f"--results-of={first}:out")
+    assert "same rows from another file" in correct(study, first, "a,2", "--dry-run").stderr
+
+
+@pytest.mark.parametrize("is_named", [False, True])
+def test_consumer_keeps_its_selection_of_a_corrected_sheet(study, is_named):
+    sheet = study.sheet("a,1 b,2 c,3")
+    first = step(study, "first", "echo $n > out", *sheet)
+    taken = f"--results-of={first}_{{task}}:out"
+    pool = step(study, "pool", "cp out part", *sheet, "--array=0-1", taken)
+    step(study, "merge", "cat part/* > table", f"--results-of={pool}:part")
+    repeat = ["rerun", "-q", "--wait", "--changed", first]
+    study.sheet("c,3 a,1 d,4 b,5")
+    if not is_named:
+        study.goctl(*repeat, *sheet)
+        sheet = []
+    done = study.goctl(*repeat, *sheet, "--with-consumers")
+    assert "keeps its selection" in done.stderr
+    assert table(study, done.stdout.split()[-1]).split() == ["1", "5"]
+
+
+def test_step_stays_outdated_if_its_producer_gets_a_sample_back(study):
+    first, pool, _ = study_by_rows(study, "{task}")
+    repeat = ["rerun", "-q", "--wait", "--changed"]
+    study.goctl(*repeat, first, *study.sheet("a,1 c,3", "all.csv"))
+    pool = study.goctl(*repeat, pool, *study.sheet("a,1")).stdout.strip()
+    study.goctl(*repeat, first, *study.sheet("a,1 b,2 c,3", "all.csv"))
+    assert is_outdated(study, pool)
+
+
+def test_new_selection_is_not_doubted_for_old_runs_of_its_producer(study):
+    first = step(study, "first", "touch out", *study.sheet("a,1"))
+    for _ in range(51):
+        first = study.goctl("rerun", "-q", "--wait", first).stdout.strip()
+    first = correct(study, first, "a,1 b,2", "-q", "--wait").stdout.strip()
+    pilot = step(study, "pilot", "true", *study.sheet("a,1"), f"--results-of={first}_{{task}}:out")
+    assert study.site.api("alice", "GET", f"/jobs/{pilot}/provenance")["warnings"] == []
+
+
 def test_step_that_gets_only_some_added_rows_stays_outdated(study):
     first, pool, _ = study_by_rows(study, "{task}")
     repeat = ["rerun", "-q", "--wait", "--changed"]
@@ -887,6 +966,23 @@ def test_step_follows_its_producer_again_if_both_have_dropped_a_sample(study):
     assert is_outdated(study, merge)
 
 
+@pytest.mark.parametrize("sample", ["b", "c"])
+def test_repair_that_moves_a_lane_reaches_its_new_sample(study, sample):
+    first = step(study, "first", "echo $n > out; [ $n != 0 ]", *lanes(study, "1,a 0,a 3,b"))
+    taken = f"--results-of={first}_{{row.sample}}:out"
+    pool = step(study, "pool", "echo $sample $(cat out/*) > part", *study.sheet("a,0 b,0"), taken)
+    step(study, "merge", "cat part/* > table", f"--results-of={pool}:part")
+    moved = lanes(study, f"1,a 2,{sample} 3,b")
+    done = study.goctl("rerun", "-q", "--wait", "--failed", first, *moved, "--with-consumers")
+    merge = done.stdout.split()[-1]
+    if sample == "c":
+        study.sheet("a,0 b,0 c,0")
+        merge = follow_hint(study, merge, "s.csv")
+    expected = {"b": ["a 1", "b 2 3"], "c": ["a 1", "b 3", "c 2"]}
+    assert table(study, merge).splitlines() == expected[sample]
+    assert not is_outdated(study, merge)
+
+
 def test_array_without_a_sheet_is_outdated_while_it_lacks_an_index(study):
     first = step(study, "first", "echo $n > out", *study.sheet("a,1 b,2"))
     pool = step(study, "pool", "cp out part", "--array=0-1", f"--results-of={first}_{{task}}:out")
@@ -928,6 +1024,7 @@ def test_step_may_be_outdated_if_it_has_too_many_versions_to_compare(study):
         pool = study.goctl(*repeat, pool, "-e", f"V={number}").stdout.strip()
     done = study.goctl("show", pool)
     assert f"may be outdated: job {pool} may lack samples" in done.stdout + done.stderr
+    assert '"pool" may lack samples' in study.goctl("rerun", "--dry-run", pool).stderr
     done = study.goctl("show", follow_hint(study, pool, "all.csv"))
     assert "outdated" not in done.stdout + done.stderr
 

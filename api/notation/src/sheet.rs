@@ -38,8 +38,10 @@ const RULES: [&str; 6] = [
     "stored-values",
     NO_RULES,
 ];
-/// The value of `--sheet-keep` that switches no rule off.
+/// The value of `--sheet-keep` by which a correction gives up the rules of its job.
 pub const NO_RULES: &str = "none";
+/// The value of `--worksheet` that also reads a text.
+const FIRST_WORKSHEET: &str = "1";
 const SAVE_AS: &str = "save it as CSV UTF-8, or as xlsx without a password";
 
 /// The rows of a file that are not empty, with titles and header.
@@ -87,14 +89,7 @@ pub fn read(
     bytes_max: usize,
     options: &SheetOptions,
 ) -> Result<Sheet, UsageError> {
-    if let Some(rule) = options.kept().find(|rule| !RULES.contains(rule)) {
-        let error = UsageError::new(format::sanitize(&format!(
-            "`{rule:.40}` is not a rule for sheets"
-        )));
-        return Err(error
-            .field("--sheet-keep")
-            .hint(format!("use {}", RULES.join(", "))));
-    }
+    check_rules(options.kept())?;
     let mut budget = Budget {
         bytes_max,
         text_bytes: 0,
@@ -114,6 +109,15 @@ pub fn read(
             error.message = format::sanitize(&format!("{name}: {}", error.message));
             error.field("--each-row")
         })
+}
+
+fn check_rules<'a>(mut kept: impl Iterator<Item = &'a str>) -> Result<(), UsageError> {
+    let Some(rule) = kept.find(|rule| !RULES.contains(rule)) else {
+        return Ok(());
+    };
+    let message = format::sanitize(&format!("`{rule:.40}` is not a rule for sheets"));
+    let error = UsageError::new(message).field("--sheet-keep");
+    Err(error.hint(format!("use {}", RULES.join(", "))))
 }
 
 /// True if a column with this heading becomes a variable of the same name.

@@ -35,8 +35,8 @@ pub struct Study {
     pub other_runs: BTreeMap<JobId, Arc<StudyJob>>,
     /// Earlier versions of the steps that lack samples of a producer, and their producers.
     pub history: BTreeMap<JobId, Arc<StudyJob>>,
-    /// The families of which `history` lacks a version, because it is gone or beyond a limit.
-    pub unread_families: BTreeSet<JobId>,
+    /// By family, the last version that `history` may lack, because it is gone or beyond a limit.
+    pub last_unread: BTreeMap<JobId, JobId>,
     /// The relatives of `jobs`, of the jobs that they name, and of all corrections in between.
     pub relatives: BTreeMap<JobId, Relatives>,
     /// The tasks of steps whose results cannot be read.
@@ -229,6 +229,12 @@ impl StudyJob {
     fn has_selected_tasks(&self) -> bool {
         let indices = self.sheet.indices.as_ref();
         indices.is_some_and(|all| self.tasks.len() < all.len())
+    }
+
+    /// True if it has no task for some rows of its sheet.
+    fn has_selected_rows(&self) -> bool {
+        let rows = self.sheet.index.as_ref().map_or(0, |own| own.row_count());
+        self.tasks.len() < rows as u64
     }
 
     fn is_correction(&self) -> bool {

@@ -69,13 +69,14 @@ impl Caller {
                 own.rerun_of = old.rerun_of.or(Some(id));
                 own.repairs = (query.repair == Some(true) && is_alike).then_some(id);
                 let file = SheetFile {
-                    name: own.sheet.as_deref(),
                     format: format.as_ref(),
                     columns: &spec.attachments().columns,
                 };
                 warning = warning_of_format(id, earlier.spec(), file);
                 own.sheet = own.sheet.or(old.sheet.clone());
-                own.sheet_format = own.sheet_format.or(old.sheet_format.clone());
+                if have_equal_rows(earlier.spec(), spec) {
+                    own.sheet_format = own.sheet_format.or(old.sheet_format.clone());
+                }
                 own.script_digest = digest_after(earlier.spec(), spec, &own);
                 own.script = own.script.or(old.script.clone());
                 if earlier.spec().attachments().files == spec.attachments().files {
@@ -348,9 +349,9 @@ pub(crate) fn resolve_names(jobs: &mut [JobRequest]) -> Result<(), Error> {
 }
 
 fn parse_format(text: &str) -> Result<SheetFormat, Error> {
-    let format = formats::parse(Some(text)).ok_or_else(|| {
+    let format = serde_json::from_str(text).map_err(|error| {
         let hint = r#"use JSON such as {"kind": "lines"}"#;
-        Error::invalid(FORMAT_FIELD, "is no format of a sheet", hint)
+        Error::invalid(FORMAT_FIELD, format!("{:.200}", error.to_string()), hint)
     })?;
     check_format(&format)?;
     Ok(format)
@@ -362,7 +363,15 @@ pub(crate) fn check_format(format: &SheetFormat) -> Result<(), Error> {
         let message = format!("is longer than {PATH_BYTES_MAX} bytes");
         return Err(Error::invalid(FORMAT_FIELD, message, "shorten its options"));
     }
-    Ok(())
+    formats::check(format).map_err(|error| {
+        Error::invalid(FORMAT_FIELD, error.message, error.hint.unwrap_or_default())
+    })
+}
+
+fn have_equal_rows(one: &JobSpec, other: &JobSpec) -> bool {
+    let [inline, other_inline] = [one, other].map(|spec| Some(&spec.array.as_ref()?.entries));
+    let (own, other) = (one.attachments(), other.attachments());
+    inline == other_inline && own.entries == other.entries && own.columns == other.columns
 }
 
 /// Earlier releases have accepted a rerun with any format, so it is not refused.
@@ -373,7 +382,6 @@ fn warning_of_format(id: JobId, earlier: &JobSpec, new: SheetFile<'_>) -> Option
     }
     let format = formats::parse(attachments.lineage().sheet_format.as_deref());
     let old = SheetFile {
-        name: attachments.lineage().sheet.as_deref(),
         format: format.as_ref(),
         columns: &attachments.columns,
     };

@@ -417,7 +417,9 @@ impl JobRecord<'_> {
         }
         let pin = self.spec().image_pin().unwrap_or_default();
         let mut checkpoints = None;
+        let mut sheet_format = None;
         if !self.is_for_guest && !self.shows_only_status {
+            sheet_format = notation::sheet::formats::parse(own.sheet_format.as_deref());
             checkpoints =
                 super::checkpoint_status::to_api(state, self.owner(), self.id, self.spec());
         }
@@ -455,7 +457,7 @@ impl JobRecord<'_> {
                 .cloned()
                 .collect(),
             sheet: own.sheet.clone(),
-            sheet_format: notation::sheet::formats::parse(own.sheet_format.as_deref()),
+            sheet_format,
             script: own.script.clone(),
             kept: state
                 .kept_job(id)

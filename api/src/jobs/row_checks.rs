@@ -240,7 +240,8 @@ impl<'a> Checks<'a> {
                     spec.name
                 );
                 let hint = "correct one of the sheets; to omit a sample from both, first correct \
-                            the job that takes the results";
+                            the job that takes the results; to rename one, first correct the other \
+                            job without --with-consumers";
                 return Err(invalid(message, hint));
             }
             tokio::task::consume_budget().await;

@@ -112,7 +112,7 @@ pub(crate) async fn rerun_job(
     let resumes = request.resume.then_some(id.job);
     if request.changed {
         let scope = order_of(id.job, &request);
-        order.kind = Box::pin(planning.correction(request.changes.unwrap_or_default())).await?;
+        order.kind = Box::pin(planning.correction(request)).await?;
         Box::pin(planning.find_missing(move |study| study.steps_of(&scope))).await?;
     } else {
         order.kind = Box::pin(planning.rerun(request)).await?;
@@ -196,7 +196,8 @@ impl<'a> Planning<'a> {
         Box::pin(self.records.add_history()).await
     }
 
-    async fn correction(&self, mut changes: Changes) -> Result<Kind, Error> {
+    async fn correction(&self, request: RerunRequest) -> Result<Kind, Error> {
+        let mut changes = request.changes.unwrap_or_default();
         let rows = take_sheet(&mut changes)?;
         if changes.contains_key("only_tasks") {
             return Err(Error::invalid(
@@ -208,10 +209,12 @@ impl<'a> Planning<'a> {
         let own = rerun::whole_request(&self.job).unwrap_or_default();
         patched(&own, &changes).map_err(invalid_changes)?;
         let mut sheet = None;
-        if let Some(mut request) = rows {
+        if let Some(mut rows) = rows {
             // Only its rows are converted.
-            request.argv = vec!["true".into()];
-            sheet = Some(self.describe(request).await?.sheet);
+            rows.argv = vec!["true".into()];
+            let mut new = self.describe(rows).await?.sheet;
+            Arc::make_mut(&mut new).format = request.sheet_format;
+            sheet = Some(new);
         }
         Ok(Kind::Correction { changes, sheet })
     }
@@ -257,7 +260,8 @@ impl<'a> Planning<'a> {
             let message = "a plan cannot turn a single job into several tasks, or the reverse";
             return Err(Error::conflict(message, "submit a new job").with_field(NO_PLAN));
         }
-        let job = self.describe(new).await?;
+        let mut job = self.describe(new).await?;
+        Arc::make_mut(&mut job.sheet).format = request.sheet_format;
         Ok(Kind::Rerun {
             job: job.into(),
             is_repair,
@@ -455,7 +459,6 @@ fn order_of(job: JobId, request: &RerunRequest) -> Order {
         without: request.without.iter().copied().map(JobId).collect(),
         files: StudyFiles {
             sheet: name(&request.sheet),
-            sheet_format: request.sheet_format.clone(),
             script: name(&request.script),
             script_digest: None,
             folder: name(&request.folder),

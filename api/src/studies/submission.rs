@@ -9,7 +9,7 @@ use model::files::kept::KeepRequest;
 use model::jobs::dependency::Parent;
 use model::jobs::spec::JobSpec;
 use model::{JobId, State};
-use notation::sheet::formats;
+use notation::sheet::formats::{self, SheetFile};
 use results::study::plan::{NewJob, Plan};
 
 use super::records::Stored;
@@ -171,7 +171,7 @@ fn to_spec(caller: &Caller, state: &State, mut job: NewJob) -> Result<JobSpec, E
     lineage.rerun_of = Some(job.family);
     lineage.repairs = job.repairs;
     lineage.sheet = job.files.sheet;
-    lineage.sheet_format = job.files.sheet_format.as_ref().map(formats::to_text);
+    lineage.sheet_format = job.sheet_format.as_ref().map(formats::to_text);
     lineage.script = job.files.script;
     lineage.script_digest = job.files.script_digest;
     lineage.folder = job.files.folder;
@@ -211,7 +211,11 @@ fn check_uploads(
         .and_then(|upload| Some(find(upload)?.environment()?.build));
     let has_old_packages = own.environment.is_some() && own.environment == old.environment;
     let format = formats::parse(old.lineage().sheet_format.as_deref());
-    let sheet_options = formats::options(&own.columns, format.as_ref());
+    let sheet_options = SheetFile {
+        format: format.as_ref(),
+        columns: &own.columns,
+    }
+    .options();
     let (what, option) = if own.files == old.files && own.files.iter().any(is_gone) {
         ("files", "--upload PATH")
     } else if own.entries.iter().any(is_gone) {

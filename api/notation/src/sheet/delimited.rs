@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use encoding_rs::{Encoding, UTF_16BE, UTF_16LE, WINDOWS_1252};
 
-use super::{Budget, Grid, PROBE_ROWS_MAX, Row, SAVE_AS, SheetOptions, trim};
+use super::{Budget, FIRST_WORKSHEET, Grid, PROBE_ROWS_MAX, Row, SAVE_AS, SheetOptions, trim};
 use crate::usage_error::UsageError;
 
 const SEPARATORS: [u8; 4] = *b"\t,;|";
@@ -32,10 +32,13 @@ pub(super) fn read(
     options: &SheetOptions,
     budget: &mut Budget,
 ) -> Result<Grid, UsageError> {
-    if options.worksheet.is_some() {
-        return Err(
-            UsageError::new("it is a text, which has no worksheets").hint("remove --worksheet")
-        );
+    if options
+        .worksheet
+        .as_ref()
+        .is_some_and(|name| name != FIRST_WORKSHEET)
+    {
+        return Err(UsageError::new("it is a text, which has no worksheets")
+            .hint("remove --worksheet, or give it 1"));
     }
     let chosen = options
         .separator

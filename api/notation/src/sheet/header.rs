@@ -26,6 +26,10 @@ pub(super) fn take(grid: &mut Grid, options: &SheetOptions) -> Result<Row, Usage
     }
     let position = match options.header_row {
         Some(0) => {
+            if names_sample(&grid.rows[0]) {
+                let what = "looks like a header, but runs as a task with --header-row 0";
+                grid.warn(grid.rows[0].number, what);
+            }
             let width = grid
                 .rows
                 .iter()

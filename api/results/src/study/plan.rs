@@ -23,7 +23,6 @@ use model::files::lineage::ResultInput;
 use model::files::repetition::Planned;
 use model::files::upload::Digest;
 use model::jobs::dependency::Parent;
-use notation::sheet::formats::{self, Mismatch, SheetFile};
 use serde_json::Value;
 
 pub use self::correction::run::StepCorrection;
@@ -79,7 +78,6 @@ pub enum Kind {
 #[allow(missing_docs, reason = "they are described there")]
 pub struct StudyFiles {
     pub sheet: Option<String>,
-    pub sheet_format: Option<SheetFormat>,
     pub script: Option<String>,
     pub script_digest: Option<Digest>,
     pub folder: Option<String>,
@@ -112,6 +110,8 @@ pub struct NewJob {
     pub repairs: Option<JobId>,
     /// The names of its files.
     pub files: StudyFiles,
+    /// How its rows or entries were read.
+    pub sheet_format: Option<SheetFormat>,
     /// What the job records of the plan. The horizon is not set yet.
     pub planned: Planned,
     /// What runs and why.
@@ -373,23 +373,6 @@ impl Planner {
 impl Order {
     fn is_correction(&self) -> bool {
         matches!(self.kind, Kind::Correction { .. })
-    }
-}
-
-impl StudyFiles {
-    /// What differs in how `sheet` was read from these files, and how `job` has read its own.
-    fn mismatch(&self, job: &StudyJob, sheet: &Sheet) -> Option<Mismatch> {
-        let old = SheetFile {
-            name: job.lineage.sheet.as_deref(),
-            format: job.sheet.format.as_ref(),
-            columns: job.sheet.columns(),
-        };
-        let new = SheetFile {
-            name: self.sheet.as_deref(),
-            format: self.sheet_format.as_ref(),
-            columns: sheet.columns(),
-        };
-        formats::mismatch(job.id.0, old, new).filter(|_| job.sheet.has_rows())
     }
 }
 

@@ -244,7 +244,7 @@ impl<'a> Outdated<'a> {
             && selected.is_none()
             && let Some(cause) = self.incomplete.get(&step)
         {
-            return vec![cause.message(study, &format!("the results of job {step}"))];
+            return vec![cause.message(study, step, &format!("the results of job {step}"))];
         }
         let is_array = study
             .job(step)
@@ -254,7 +254,7 @@ impl<'a> Outdated<'a> {
             if is_array {
                 subject += &format!(" for {names}");
             }
-            cause.message(study, &subject)
+            cause.message(study, step, &subject)
         });
         warnings.take(CAUSES_MAX).collect()
     }
@@ -357,9 +357,19 @@ impl<'a> Outdated<'a> {
 }
 
 impl Cause {
-    /// What brings the results up to date.
-    fn remedy(self, study: &Study) -> String {
+    /// What brings the results of the step `outdated` up to date.
+    fn remedy(self, study: &Study, outdated: JobId) -> String {
+        let is_own = |id| study.job(id).is_some_and(|job| job.is_own);
+        let is_of_other_user = |id| is_own(outdated) && !is_own(id);
         match self {
+            Cause::Replaced(job) if is_of_other_user(job) => "use goctl rerun --changed JOB \
+                --with-consumers for your job that takes them, once you may read them"
+                .into(),
+            Cause::Incomplete { step, .. } | Cause::MayBeIncomplete { step, .. }
+                if is_of_other_user(step) =>
+            {
+                format!("only the owner of job {step} can add them")
+            }
             Cause::Unknown(job) | Cause::Unrepaired(job) | Cause::Replaced(job) => {
                 format!("use goctl rerun --changed {job} --with-consumers")
             }
@@ -373,7 +383,7 @@ impl Cause {
         }
     }
 
-    fn message(self, study: &Study, subject: &str) -> String {
+    fn message(self, study: &Study, outdated: JobId, subject: &str) -> String {
         let state = match self {
             Cause::Unknown(job) => format!(
                 "may be outdated: the cluster cannot tell which results of job {job} they come from"
@@ -392,7 +402,7 @@ impl Cause {
                 format!("are outdated: they do not come from the current results of job {job}")
             }
         };
-        format!("{subject} {state}; {}", self.remedy(study))
+        format!("{subject} {state}; {}", self.remedy(study, outdated))
     }
 }
 

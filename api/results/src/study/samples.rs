@@ -5,6 +5,7 @@
 //! earlier versions can tell.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use model::JobId;
 use model::files::lineage::{ResultInput, ResultTasks};
@@ -94,7 +95,8 @@ impl Study {
 
     /// The inputs by which the newest steps follow the samples of their producers.
     pub(super) fn followed_inputs(&self) -> Vec<FollowedInput> {
-        let followed = self.followed_units();
+        let repaired = self.repaired_steps();
+        let followed = self.followed_units(&repaired);
         let mut found = Vec::new();
         for job in self.newest_steps() {
             for input in &job.lineage.inputs {
@@ -110,7 +112,8 @@ impl Study {
                 if units.is_empty() && doubtful.is_empty() {
                     continue;
                 }
-                let is_lacking = |unit: &Unit<'_>| !has_all(job, newest, *unit);
+                let [own, other] = [job, newest].map(|one| repaired.get(&one.id).unwrap_or(one));
+                let is_lacking = |unit: &Unit<'_>| !has_all(own, other, *unit);
                 let samples = if units.iter().any(is_lacking) {
                     Samples::Lacking
                 } else if doubtful.iter().any(is_lacking) {
@@ -118,7 +121,9 @@ impl Study {
                 } else {
                     Samples::Complete
                 };
-                let has_its_rows = job.sheet.has_rows_of(&named.sheet) || !job.sheet.has_rows();
+                let has_its_sheet =
+                    job.sheet.has_rows_of(&named.sheet) && job.sheet.is_read_like(&named.sheet);
+                let has_its_rows = has_its_sheet || !job.sheet.has_rows();
                 let gets_its_rows = has_its_rows && follows(job, input, named, Unit::Task);
                 found.push(FollowedInput {
                     step: job.id,
@@ -138,8 +143,12 @@ impl Study {
         input: &'a ResultInput,
         named: &StudyJob,
     ) -> Vec<Unit<'a>> {
-        let is_unread = |step: &StudyJob| self.unread_families.contains(&step.family());
-        if !is_unread(job) && !is_unread(named) {
+        // The versions of the producer from before the step do not matter.
+        let start = named.id.min(job.family());
+        let of_producer = self.last_unread.get(&named.family());
+        let lacks_version = self.last_unread.contains_key(&job.family())
+            || of_producer.is_some_and(|version| *version > start);
+        if !lacks_version {
             return Vec::new();
         }
         let mut units = units_of(input);
@@ -147,15 +156,51 @@ impl Study {
         units
     }
 
+    /// The steps in which a repair has moved a row to another group, with their present groups.
+    fn repaired_steps(&self) -> BTreeMap<JobId, StudyJob> {
+        let mut repaired = BTreeMap::new();
+        for job in self.jobs.values() {
+            if job.sheet.by_column.is_empty() || self.members(job.id).count() == 1 {
+                continue;
+            }
+            let tasks = self.tasks(job.id).unwrap_or_default();
+            for (column, rows) in &job.sheet.by_column {
+                let moved = Vec::from_iter(tasks.iter().filter_map(|task| {
+                    let value = task
+                        .result?
+                        .sheet
+                        .by_column
+                        .get(column)?
+                        .sample(task.index)?;
+                    (Some(value) != rows.sample(task.index)).then_some((task.index, value))
+                }));
+                if !moved.is_empty() {
+                    let step = repaired.entry(job.id).or_insert(StudyJob::clone(job));
+                    let by_column = &mut Arc::make_mut(&mut step.sheet).by_column;
+                    by_column.insert(column.clone(), rows.with_samples(&moved).into());
+                }
+            }
+        }
+        repaired
+    }
+
     /// What each version of a step follows. It inherits that from the version before, unless it has
-    /// dropped a sample that the producer still has.
-    fn followed_units(&self) -> BTreeMap<JobId, Followed<'_>> {
+    /// dropped a sample that the producer has had ever since.
+    fn followed_units<'a>(
+        &'a self,
+        repaired: &'a BTreeMap<JobId, StudyJob>,
+    ) -> BTreeMap<JobId, Followed<'a>> {
         let versions = self.versions();
         let mut followed = BTreeMap::<JobId, Followed<'_>>::new();
         let mut last_of_family = BTreeMap::new();
         let mut last_with_samples = BTreeMap::new();
-        let newest = BTreeMap::from_iter(versions.values().map(|job| (job.family(), *job)));
-        let by_samples = index_by_samples(&versions);
+        let mut by_family = BTreeMap::<_, Vec<&StudyJob>>::new();
+        for &job in versions.values() {
+            let own = by_family.entry(job.family()).or_default();
+            own.push(job);
+            own.extend(repaired.get(&job.id));
+        }
+        let by_samples = index_by_samples(&by_family);
         for &job in versions.values() {
             let corrects = job.lineage.planned.as_ref().and_then(|own| own.corrects);
             let corrected = corrects.and_then(|id| versions.get(&id).copied());
@@ -165,8 +210,9 @@ impl Study {
             let mut own = Followed::new();
             if let Some(earlier) = corrected.or(similar).or(last) {
                 for &(family, unit) in followed.get(&earlier.id).into_iter().flatten() {
-                    let producer = newest.get(&family);
-                    if producer.is_some_and(|other| !has_dropped(job, earlier, other, unit)) {
+                    let all = by_family.get(&family).map_or(&[][..], Vec::as_slice);
+                    let producers = versions_since_input(job, all);
+                    if !producers.is_empty() && !has_dropped(job, earlier, producers, unit) {
                         own.insert((family, unit));
                     }
                 }
@@ -179,7 +225,10 @@ impl Study {
                     // The producer may have dropped the other samples later.
                     let equal = by_samples.get(&key(named.family(), job, unit)).copied();
                     let later = equal.filter(|version| version.id > named.id);
-                    let mut producers = [named].into_iter().chain(later);
+                    let mut producers = [named]
+                        .into_iter()
+                        .chain(repaired.get(&named.id))
+                        .chain(later);
                     if producers.any(|producer| follows(job, input, producer, unit)) {
                         own.insert((named.family(), unit));
                     }
@@ -250,22 +299,35 @@ fn has_all(job: &StudyJob, producer: &StudyJob, unit: Unit<'_>) -> bool {
     tasks.all(|index| samples.contains(&other.sample(index)))
 }
 
-/// True if `job` lacks a unit that both its earlier version and the producer have.
-fn has_dropped(job: &StudyJob, earlier: &StudyJob, producer: &StudyJob, unit: Unit<'_>) -> bool {
-    let all_rows = [job, earlier, producer].map(|one| rows_of(one, unit));
-    let [Some(own), Some(old), Some(other)] = all_rows else {
-        return job.tasks.len() < earlier.tasks.len().min(producer.tasks.len());
+/// Of the versions of a producer, the one that a job takes and the later ones; or else the last.
+fn versions_since_input<'a, 'b>(job: &StudyJob, all: &'a [&'b StudyJob]) -> &'a [&'b StudyJob] {
+    let is_taken = |version: &&StudyJob| job.lineage.producers().any(|id| id == version.id);
+    let first = all.iter().position(is_taken);
+    &all[first.unwrap_or(all.len().saturating_sub(1))..]
+}
+
+/// True if `job` lacks a unit that its earlier version and all these producers have.
+fn has_dropped(
+    job: &StudyJob,
+    earlier: &StudyJob,
+    producers: &[&StudyJob],
+    unit: Unit<'_>,
+) -> bool {
+    let others: Option<Vec<_>> = producers.iter().map(|one| rows_of(one, unit)).collect();
+    let (Some(own), Some(old), Some(others)) = (rows_of(job, unit), rows_of(earlier, unit), others)
+    else {
+        let mut all = producers.iter().chain([&earlier]);
+        return all.all(|other| job.tasks.len() < other.tasks.len());
     };
     if job.tasks == earlier.tasks && own.has_rows_of(old) {
         return false;
     }
     let kept = count_tasks(job, own);
-    count_tasks(earlier, old).iter().any(|(sample, count)| {
-        let mut wanted = other.count_of(sample).min(*count);
-        if unit != Unit::Task {
-            wanted = wanted.min(1);
-        }
-        kept.get(sample).copied().unwrap_or(0) < wanted
+    count_tasks(earlier, old).iter().any(|(sample, before)| {
+        let now = kept.get(sample).copied().unwrap_or(0);
+        // One task takes a whole group.
+        let has_fewer = now < *before && (unit == Unit::Task || now == 0);
+        has_fewer && others.iter().rev().all(|rows| now < rows.count_of(sample))
     })
 }
 
@@ -294,10 +356,10 @@ fn key<'a>(family: JobId, job: &StudyJob, unit: Unit<'a>) -> SamplesKey<'a> {
 
 /// The last version of each family with certain samples.
 fn index_by_samples<'a>(
-    versions: &BTreeMap<JobId, &'a StudyJob>,
+    by_family: &BTreeMap<JobId, Vec<&'a StudyJob>>,
 ) -> BTreeMap<SamplesKey<'a>, &'a StudyJob> {
     let mut index = BTreeMap::new();
-    for &job in versions.values() {
+    for &job in by_family.values().flatten() {
         let groups = job.sheet.by_column.keys().map(|column| Unit::Group(column));
         for unit in groups.chain([Unit::Task]) {
             index.insert(key(job.family(), job, unit), job);

@@ -1,13 +1,13 @@
 //! The indices and rows of a job, apart from its other options.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::sync::Arc;
 
 use api_types::files::sheet::SheetFormat;
 use api_types::jobs::request::JobRequest;
 use model::jobs::index_set::IndexSet;
-use notation::sheet::formats;
+use notation::sheet::formats::{self, SheetFile};
 
 use super::sheet_index::SheetIndex;
 
@@ -62,7 +62,20 @@ impl Sheet {
 
     /// The options of `goctl` that correct it.
     pub(super) fn option(&self) -> String {
-        formats::options(&self.columns, self.format.as_ref())
+        self.file().options()
+    }
+
+    pub(super) fn file(&self) -> SheetFile<'_> {
+        SheetFile {
+            format: self.format.as_ref(),
+            columns: &self.columns,
+        }
+    }
+
+    /// False if their files were read with options that give other rows.
+    pub(super) fn is_read_like(&self, other: &Sheet) -> bool {
+        let both = self.format.as_ref().zip(other.format.as_ref());
+        both.is_none_or(|(own, other)| formats::are_alike(own, other))
     }
 
     /// Its columns that another sheet lacks.
@@ -70,10 +83,6 @@ impl Sheet {
         let own = self.columns.iter();
         let lacking = own.filter(|name| !other.columns.contains(name));
         lacking.map(String::as_str).collect()
-    }
-
-    pub(super) fn columns(&self) -> &[String] {
-        &self.columns
     }
 
     pub(super) fn has_columns_of(&self, other: &Sheet) -> bool {
@@ -86,6 +95,22 @@ impl Sheet {
             indices: other.indices.clone(),
             ..self.clone()
         }
+    }
+
+    /// The same with only the rows of these tasks of an earlier sheet; `None` if it has none.
+    pub(super) fn with_selection(&self, earlier: &Sheet, tasks: &IndexSet) -> Option<Sheet> {
+        let (own, old) = self.index.as_deref().zip(earlier.index.as_deref())?;
+        let find = |index: u32| {
+            let has_stayed = own.sample(index) == old.sample(index);
+            let found = old.find_among([own], index).ok();
+            found.or(has_stayed.then_some(index))
+        };
+        let mut found = BTreeSet::from_iter(tasks.iter().filter_map(find));
+        found.retain(|index| self.indices.iter().all(|all| all.contains(*index)));
+        (!found.is_empty()).then(|| Sheet {
+            indices: Some(found.into_iter().collect()),
+            ..self.clone()
+        })
     }
 
     /// These tasks, with the step of its indices.

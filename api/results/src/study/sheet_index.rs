@@ -17,7 +17,7 @@ const NAME_BYTES_MAX: usize = 40;
 pub(super) type Digest = [u8; 12];
 
 /// The rows of a job. One without a sheet has none.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct SheetIndex {
     columns: Digest,
     /// Of the bytes of each row.
@@ -51,7 +51,7 @@ pub struct SheetBuilder {
 }
 
 /// A digest for each row, and the indices of the rows in the order of these.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Column {
     digests: Vec<Digest>,
     order: Vec<u32>,
@@ -114,15 +114,8 @@ impl SheetBuilder {
 
     /// The index of all rows.
     pub fn finish(mut self) -> Arc<SheetIndex> {
-        for Column { digests, order } in [&mut self.sheet.rows, &mut self.sheet.samples] {
-            order.extend((0..).take(digests.len()));
-            order.sort_unstable_by_key(|row| digests[*row as usize]);
-        }
-        let Column { digests, order } = &self.sheet.samples;
-        let mut samples = Vec::from_iter(order.iter().map(|row| digests[*row as usize]));
-        samples.dedup();
-        let numbers = samples.into_iter().map(as_number);
-        self.sheet.sum_of_samples = numbers.fold(0, u128::wrapping_add);
+        self.sheet.rows.sort();
+        self.sheet.sort_samples();
         Arc::new(self.sheet)
     }
 }
@@ -210,6 +203,27 @@ impl SheetIndex {
         self.sum_of_samples
     }
 
+    /// A copy in which some rows have other samples.
+    pub(super) fn with_samples(&self, samples: &[(u32, Digest)]) -> SheetIndex {
+        let mut copy = self.clone();
+        for (index, sample) in samples {
+            if let Some(own) = copy.samples.digests.get_mut(*index as usize) {
+                *own = *sample;
+            }
+        }
+        copy.sort_samples();
+        copy
+    }
+
+    fn sort_samples(&mut self) {
+        self.samples.sort();
+        let Column { digests, order } = &self.samples;
+        let mut samples = Vec::from_iter(order.iter().map(|row| digests[*row as usize]));
+        samples.dedup();
+        let numbers = samples.into_iter().map(as_number);
+        self.sum_of_samples = numbers.fold(0, u128::wrapping_add);
+    }
+
     pub(super) fn has_rows_of(&self, other: &SheetIndex) -> bool {
         self.columns == other.columns && self.content == other.content
     }
@@ -241,6 +255,12 @@ impl SheetIndex {
 }
 
 impl Column {
+    fn sort(&mut self) {
+        let Column { digests, order } = self;
+        *order = Vec::from_iter((0..).take(digests.len()));
+        order.sort_unstable_by_key(|row| digests[*row as usize]);
+    }
+
     fn with(&self, wanted: &Digest) -> &[u32] {
         let start = self
             .order

@@ -27,9 +27,9 @@ impl Records<'_> {
         let mut later = Vec::new();
         for step in self.study.steps_in_need_of_history() {
             let family = self.study.jobs[&step].family();
-            let (versions, has_all) = self.versions_between(family, step);
-            if !has_all {
-                self.study.unread_families.insert(family);
+            let (versions, last_omitted) = self.versions_between(family, step);
+            if let Some(version) = last_omitted {
+                self.mark_unread(family, version);
             }
             firsts.push((family, family));
             later.extend(versions.into_iter().map(|version| (family, version)));
@@ -43,7 +43,7 @@ impl Records<'_> {
         history.records.columns.clone_from(&self.columns);
         for (family, version) in [firsts, later].concat() {
             let Some(ids) = history.read(version).await? else {
-                self.study.unread_families.insert(family);
+                self.mark_unread(family, version);
                 continue;
             };
             for id in ids {
@@ -54,9 +54,14 @@ impl Records<'_> {
         Ok(())
     }
 
-    /// The last reruns and corrections of `first` before `step`, the newest first, and whether
-    /// these are all.
-    fn versions_between(&self, first: JobId, step: JobId) -> (Vec<JobId>, bool) {
+    fn mark_unread(&mut self, family: JobId, version: JobId) {
+        let last = self.study.last_unread.entry(family).or_default();
+        *last = version.max(*last);
+    }
+
+    /// The last reruns and corrections of `first` before `step`, the newest first, and an id that
+    /// no omitted one exceeds.
+    fn versions_between(&self, first: JobId, step: JobId) -> (Vec<JobId>, Option<JobId>) {
         let state = &self.snapshot.data;
         let reruns = state
             .own_relatives(first)
@@ -65,13 +70,17 @@ impl Records<'_> {
         let runs = [first].into_iter().chain(reruns.iter().copied());
         let all = runs.flat_map(|run| std::iter::successors(Some(run), correction));
         let mut versions = BTreeSet::from_iter(all.take(JOBS_MAX));
-        let may_have_more = versions.len() >= JOBS_MAX
-            || reruns.len() >= RERUNS_MAX
-            || state.has_forgotten_repairs(first);
+        let mut omitted = None;
+        if versions.len() >= JOBS_MAX || !versions.contains(&step) {
+            // The state has forgotten the run that this step corrects.
+            omitted = Some(step);
+        } else if reruns.len() >= RERUNS_MAX {
+            omitted = reruns.first().copied();
+        }
         versions.retain(|version| first < *version && *version < step);
-        let has_all = !may_have_more && versions.len() <= VERSIONS_MAX;
-        let last = versions.into_iter().rev().take(VERSIONS_MAX);
-        (last.collect(), has_all)
+        let mut newest_first = versions.into_iter().rev();
+        let last = Vec::from_iter(newest_first.by_ref().take(VERSIONS_MAX));
+        (last, omitted.max(newest_first.next()))
     }
 }
 

@@ -75,19 +75,26 @@ impl SheetFormat {
             keep: options.keep,
         }
     }
+
+    /// The items of `keep`.
+    pub fn kept(&self) -> impl Iterator<Item = &str> {
+        items(self.keep.as_deref())
+    }
 }
 
 impl SheetOptions {
     /// The items of `keep`.
     pub fn kept(&self) -> impl Iterator<Item = &str> {
-        self.keep
-            .iter()
-            .flat_map(|list| list.split(','))
-            .map(str::trim)
+        items(self.keep.as_deref())
     }
 
     /// True if `keep` has this item.
     pub fn keeps(&self, item: &str) -> bool {
         self.kept().any(|kept| kept == item)
     }
+}
+
+fn items(list: Option<&str>) -> impl Iterator<Item = &str> {
+    let items = list.into_iter().flat_map(|list| list.split(','));
+    items.map(str::trim)
 }

@@ -18,7 +18,8 @@ pub struct SubmitQuery {
     pub resume: Option<bool>,
     /// The name of the file with the rows or entries. Default: that of `rerun_of`.
     pub sheet: Option<String>,
-    /// How that file was read: a `SheetFormat` in JSON. Default: that of `rerun_of`.
+    /// How that file was read: a `SheetFormat` in JSON. Default: that of `rerun_of`, if the rows
+    /// are equal.
     pub sheet_format: Option<String>,
     /// The name of the file with the script. Default: that of `rerun_of`.
     pub script: Option<String>,

@@ -7,7 +7,7 @@ use api_types::jobs::{Job, JobPage, JobRef, JobState};
 use api_types::query::LogQuery;
 use notation::efficiency::efficiency_of;
 use notation::failures::{self, Group};
-use notation::sheet::formats;
+use notation::sheet::formats::SheetFile;
 
 use super::outcome::{self, has_failed};
 use crate::client::{Client, Request, response_interrupted};
@@ -238,7 +238,11 @@ async fn of_array(client: &Client, job: &Job, view: View) -> Vec<Field> {
         && let Some(lineage) = job.lineage.as_ref().filter(|own| own.sheet.is_some())
         && let Some(request) = job.full_request().filter(|own| !own.columns.is_empty())
     {
-        let sheet = formats::options(&request.columns, lineage.sheet_format.as_ref());
+        let file = SheetFile {
+            format: lineage.sheet_format.as_ref(),
+            columns: &request.columns,
+        };
+        let sheet = file.options();
         let command = format!("goctl rerun --changed {id} {sheet} --with-consumers");
         correction = Some(format!("{command} [EDITED_SCRIPT]"));
     }

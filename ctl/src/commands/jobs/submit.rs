@@ -66,7 +66,7 @@ pub async fn submit(session: &Session, args: Submit) -> Result<u8, CliError> {
         return why::print_check(session, &with_option_names(&args.job, checked)?).map(|()| 0);
     }
     let waits = args.wait || !downloads.is_empty();
-    let link = link_of(&args.job, &request, format);
+    let link = link_of(&args.job, &request, format.as_ref());
     upload::attach(session, &mut request, downloads).await?;
     let submitted = send_linked(session.client()?, &args.job, &request, &link, waits).await?;
     Box::pin(after_submission(
@@ -174,7 +174,7 @@ pub(super) fn with_download(
 pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
     let (mut request, format) = build_with_format(session, &args.job)?;
     let downloads = &args.results.download;
-    let link = link_of(&args.job, &request, format);
+    let link = link_of(&args.job, &request, format.as_ref());
     upload::attach(session, &mut request, downloads).await?;
     let client = session.client()?;
     let submitted = send_linked(client, &args.job, &request, &link, true).await?;
@@ -372,7 +372,7 @@ pub(in crate::commands) async fn send(
 }
 
 /// The parameters for a new job. Call it while the request still names local paths.
-fn link_of(job: &JobArgs, request: &JobRequest, format: Option<SheetFormat>) -> SubmitQuery {
+fn link_of(job: &JobArgs, request: &JobRequest, format: Option<&SheetFormat>) -> SubmitQuery {
     let script = if job.is_command {
         None
     } else {
@@ -380,7 +380,7 @@ fn link_of(job: &JobArgs, request: &JobRequest, format: Option<SheetFormat>) -> 
     };
     SubmitQuery {
         folder: upload::folder_id(request),
-        sheet_format: format.as_ref().map(formats::to_text),
+        sheet_format: format.map(formats::to_text),
         ..study_files(&job.options, script)
     }
 }

@@ -11,6 +11,7 @@ use api_types::files::staging::Output;
 use model::JobId;
 use model::files::lineage::ResultTasks;
 use model::files::staging::rows::{ROW_PREFIX, braced_names};
+use notation::sheet::formats;
 
 use super::draft::{Draft, Fate, NewTask, Relation, Variant, holders, usual_first};
 use super::shared_inputs::Versions;
@@ -60,7 +61,7 @@ impl Planner {
             self.plan.notes.push(note);
         }
         if let Some(sheet) = sheet {
-            self.check_sheet(study.known(root)?, sheet, &order.files)?;
+            self.check_sheet(study.known(root)?, sheet)?;
         }
         let mut changes = changes.clone();
         let edit = Edit {
@@ -134,18 +135,13 @@ impl Planner {
     }
 
     /// Fails unless `sheet` can replace that of `job`, and names the columns that it lacks.
-    fn check_sheet(
-        &mut self,
-        job: &StudyJob,
-        sheet: &Sheet,
-        files: &StudyFiles,
-    ) -> Result<(), Refusal> {
+    fn check_sheet(&mut self, job: &StudyJob, sheet: &Sheet) -> Result<(), Refusal> {
         if !job.sheet.has_rows() {
             let message = format!("job {} has no rows or entries to correct", job.id);
             let hint = "name the first job that has the sheet";
             return Err(Refusal::new(message, hint));
         }
-        if let Some(mismatch) = files.mismatch(job, sheet) {
+        if let Some(mismatch) = formats::mismatch(job.id.0, job.sheet.file(), sheet.file()) {
             return Err(Refusal::new(mismatch.cause, mismatch.remedy));
         }
         let lacking = job.sheet.columns_not_in(sheet).join(", $");

@@ -298,6 +298,7 @@ impl Planner {
             family: self.study.family(step),
             repairs,
             files: self.local.files_of(variant, &draft.files),
+            sheet_format: sheet.format.clone(),
             planned,
             summary,
         };

@@ -1,8 +1,11 @@
 //! Plans a rerun whose tasks the user has selected. Its consumers keep their sheets and files.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use model::JobId;
+use model::files::lineage::ResultInput;
+use notation::sheet::formats;
 
 use super::draft::{Draft, Fate, NewTask, Relation, holders, usual_first};
 use super::shared_inputs::Versions;
@@ -25,9 +28,15 @@ impl Planner {
             sheet: 0,
             fate: Fate::Run("selected"),
         });
+        let mut sheet = new.sheet.clone();
+        if sheet.format.is_none() && sheet.is_copy_of(&named.sheet) {
+            Arc::make_mut(&mut sheet)
+                .format
+                .clone_from(&named.sheet.format);
+        }
         let draft = Draft {
             variants: vec![self.connect(named, new.options.clone())?],
-            sheets: vec![new.sheet.clone()],
+            sheets: vec![sheet],
             tasks: tasks.collect(),
             files: order.files.clone(),
             ..Draft::default()
@@ -41,7 +50,8 @@ impl Planner {
                 study.newest(step).0,
             ));
         }
-        if let Some(mismatch) = order.files.mismatch(named, &new.sheet) {
+        let mismatch = formats::mismatch(named.id.0, named.sheet.file(), new.sheet.file());
+        if let Some(mismatch) = mismatch.filter(|_| named.sheet.has_rows()) {
             self.warn(mismatch.to_string());
         }
         if !is_repair || new.sheet.indices.is_none() {
@@ -89,6 +99,12 @@ impl Planner {
         if replaces || !only_adds {
             changed.insert(root);
         }
+        // A task with another row can join a group whose consumer has succeeded without it.
+        let mut indices = new.tasks.iter();
+        let has_other_rows = indices.any(|index| !named.sheet.agrees(&new.sheet, index));
+        let takes_other_groups = |input: &ResultInput| {
+            has_other_rows && input.column().is_some() && input.producer() == Some(root)
+        };
         for &step in steps {
             let mut tasks = study.finished_tasks(step)?;
             let jobs = holders(&tasks);
@@ -102,6 +118,7 @@ impl Planner {
                 job.lineage.allows_missing
                     || job.lineage.allows_failed
                     || job.lineage.producers().any(has_changed)
+                    || job.lineage.inputs.iter().any(takes_other_groups)
             });
             let mut fate = Fate::Run("failed");
             let mut relation = Relation::Repair;
@@ -157,7 +174,12 @@ impl Planner {
             };
             let may_share = versions.share_sheet_with(job) || versions.have_sheet_name_of(job);
             if may_share && !job.sheet.has_rows_of(&new.sheet) {
-                warn("sheet", &job.sheet.option());
+                let sheet = if new.sheet.format.is_some() {
+                    &new.sheet
+                } else {
+                    &named.sheet
+                };
+                warn("sheet", &sheet.option());
             }
             let uploads = &new.options.uploads;
             let is_corrected = *uploads != first.options.uploads;

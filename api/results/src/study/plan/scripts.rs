@@ -140,10 +140,6 @@ impl LocalFiles {
         );
         StudyFiles {
             sheet: new.sheet.clone().or(old.sheet.clone()),
-            sheet_format: new
-                .sheet_format
-                .clone()
-                .or(variant.job.sheet.format.clone()),
             script: new.script.clone().or(old.script.clone()),
             script_digest: self.digest_after(old, new.script.as_deref(), change),
             folder,

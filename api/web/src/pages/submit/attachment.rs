@@ -10,6 +10,7 @@ use api_types::jobs::request::JobRequest;
 use api_types::limits::JOB_UPLOADS_MAX;
 use maud::{Markup, html};
 use notation::format;
+use notation::sheet::NO_RULES;
 use serde::{Deserialize, Serialize};
 
 use super::choices::or_empty;
@@ -242,15 +243,8 @@ pub(super) async fn fieldset(
 fn sheet_options(format: &SheetFormat) -> Markup {
     let header_row = format.header_row.map(|row| row.to_string());
     let values = [&format.worksheet, &header_row, &format.separator];
-    let kept = Vec::from_iter(
-        format
-            .keep
-            .iter()
-            .flat_map(|list| list.split(','))
-            .map(str::trim),
-    );
-    let has_options = values.iter().any(|value| value.is_some())
-        || kept.iter().any(|rule| *rule != notation::sheet::NO_RULES);
+    let kept = Vec::from_iter(format.kept().filter(|rule| *rule != NO_RULES));
+    let has_options = values.iter().any(|value| value.is_some()) || !kept.is_empty();
     html! {
         details #sheet-options .needs-script open[has_options] {
             summary { "Sheet options" }
@@ -268,11 +262,12 @@ fn sheet_options(format: &SheetFormat) -> Markup {
                 } }
                 div { @for (rule, label) in SHEET_RULES {
                     div { label .checkbox {
-                        input type="checkbox" value="" data-rule=(rule) checked[kept.contains(&rule)];
+                        input type="checkbox" value="" data-rule=(rule)
+                            checked[kept.contains(&rule)];
                         span { (label) " " small { "(--sheet-keep " (rule) ")" } }
                     } }
                 } }
-                input type="hidden" data-key="keep" value=[&format.keep];
+                input type="hidden" data-key="keep" value=(kept.join(","));
             }
         }
     }

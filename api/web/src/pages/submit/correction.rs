@@ -136,11 +136,12 @@ async fn send(session: &Session, id: u64, draft: &Draft, dry_run: bool) -> Resul
     }
     let sheet = attachment::sheet(&attachments);
     let mut sheet_format = sheet.and_then(|sheet| sheet.format.clone());
-    // The form has shown these rules as chosen, so the user has cleared them.
+    // The form has shown these rules as chosen, so the user has cleared any that it lacks.
     if let Some(format) = &mut sheet_format
         && recorded_format(&job).keep.is_some()
     {
-        format.keep.get_or_insert_with(|| NO_RULES.into());
+        let rules = Vec::from_iter([NO_RULES].into_iter().chain(format.kept()));
+        format.keep = Some(rules.join(","));
     }
     let typed = |name| Some(draft.get(name).trim()).filter(|text| !text.is_empty());
     // Browsers change the ends of lines, and drop an empty first line.

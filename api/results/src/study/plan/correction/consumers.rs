@@ -1,9 +1,12 @@
 //! Gives the other steps of a study the corrected sheet and files, or names those that keep theirs.
 
+use std::sync::Arc;
+
 use model::files::lineage::ResultTasks;
 
 use super::{Corrected, Edit};
 use crate::study::plan::Planner;
+use crate::study::plan::shared_inputs::Versions;
 use crate::study::{Sheet, StudyJob};
 
 impl Planner {
@@ -22,10 +25,20 @@ impl Planner {
         if let Some(producer) = self.producer_with_indices_of(first) {
             edit.sheet = Some(first.sheet.with_indices_of(&producer.sheet).into());
         } else if !jobs.iter().any(|job| versions.share_sheet_with(job)) {
+            let is_read_otherwise = versions.have_file_of(first) == Some(true)
+                && versions.read_like(first).next().is_none();
             if is_named && jobs.iter().any(|job| versions.have_sheet_name_of(job)) {
                 self.warn(format!(
                     "{} has other rows of a sheet with this name, and keeps them; if it is the \
                      same file, also use goctl rerun --changed {} {} --with-consumers",
+                    first.title(),
+                    first.id,
+                    first.sheet.option()
+                ));
+            } else if is_named && is_read_otherwise {
+                self.warn(format!(
+                    "{} reads its sheet with other options, and keeps its rows; to correct these \
+                     too, use goctl rerun --changed {} {} --with-consumers",
                     first.title(),
                     first.id,
                     first.sheet.option()
@@ -42,24 +55,51 @@ impl Planner {
                     first.id
                 ));
             }
-            edit.sheet = Some(sheet.clone());
-            let named = &corrected.edit.files;
-            edit.files.sheet.clone_from(&named.sheet);
-            edit.files.sheet_format.clone_from(&named.sheet_format);
+            edit.sheet = self.sheet_for(versions, first, sheet);
+            edit.files.sheet.clone_from(&corrected.edit.files.sheet);
         } else if is_whole && jobs.iter().all(|job| versions.had_rows_of(job)) {
             // A pilot stays one until its user names the sheet.
             let is_equal = |job: &&StudyJob| {
                 job.sheet.indices == sheet.indices
                     && job.tasks.iter().all(|index| job.sheet.agrees(sheet, index))
             };
-            edit.sheet = (!jobs.iter().all(is_equal)).then(|| sheet.clone());
+            if !jobs.iter().all(is_equal) {
+                edit.sheet = self.sheet_for(versions, first, sheet);
+            }
         } else {
             self.warn(format!(
                 "{} has other rows of the same sheet; name that with {}",
                 first.title(),
-                first.sheet.option()
+                sheet.option()
             ));
         }
+    }
+
+    /// The corrected sheet for a consumer that shares it. One that has selected rows keeps them,
+    /// unless the first step was a pilot too.
+    fn sheet_for(
+        &mut self,
+        versions: &Versions<'_>,
+        job: &StudyJob,
+        sheet: &Arc<Sheet>,
+    ) -> Option<Arc<Sheet>> {
+        let main = self.study.jobs.get(&self.study.step_of(job.id))?.clone();
+        let (id, title) = (main.id, main.title());
+        if versions.have_file_of(job) == Some(false) && !job.sheet.has_rows_of(sheet) {
+            self.warn(format!(
+                "{title} has had the same rows from another file, and gets the corrected sheet; \
+                 --without {id} leaves it as it is"
+            ));
+        }
+        if !main.has_selected_rows() || versions.have_pilot() {
+            return Some(sheet.clone());
+        }
+        self.warn(format!(
+            "{title} keeps its selection of rows; to run all, use goctl rerun --changed {id} {} \
+             --with-consumers",
+            sheet.option()
+        ));
+        sheet.with_selection(&main.sheet, &main.tasks).map(Arc::new)
     }
 
     /// Names a consumer with a sheet of its own, unless that takes each corrected row in a group.
