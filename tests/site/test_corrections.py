@@ -825,13 +825,27 @@ def test_rerun_warns_if_it_reads_its_file_in_another_way(study, options):
     assert "--sheet-keep" not in study.goctl("rerun", "-q", "--wait", first, *options).stderr
 
 
-def test_consumer_that_reads_the_file_with_other_options_keeps_its_rows(study):
+def correct_in_one_or_two_steps(study, job, sheet, is_named):
+    """Unless `is_named`, the command that reaches the consumers does not name the sheet."""
+    repeat = ["rerun", "-q", "--wait", "--changed", job]
+    if is_named:
+        return study.goctl(*repeat, *sheet, "--with-consumers")
+    study.goctl(*repeat, *sheet)
+    return study.goctl(*repeat, "--with-consumers")
+
+
+@pytest.mark.parametrize("is_named", [False, True])
+def test_consumer_that_reads_the_file_with_other_options_keeps_its_rows(study, is_named):
     sheet = study.sheet("a,1 b,2")
     first = step(study, "first", "touch out", *sheet)
     own = [*sheet, "--sheet-keep", "comments"]
     pool = step(study, "pool", "echo $n > part", *own, f"--results-of={first}_{{task}}:out")
     step(study, "merge", "cat part/* > table", f"--results-of={pool}:part")
-    done = correct(study, first, "a,1 b,5", "-q", "--wait")
+    study.sheet("a,1 b,5")
+    assert "uncorrected sheet" in study.goctl(
+        "rerun", f"{first}_1", *sheet, "--with-consumers", "--dry-run"
+    ).stderr
+    done = correct_in_one_or_two_steps(study, first, sheet, is_named)
     assert f"--changed {pool} --each-row FILE --sheet-keep comments" in done.stderr
     assert table(study, done.stdout.split()[-1]).split() == ["1", "2"]
 
@@ -869,21 +883,44 @@ def test_consumer_with_equal_rows_from_another_file_is_named(study):
     assert "same rows from another file" in correct(study, first, "a,2", "--dry-run").stderr
 
 
-@pytest.mark.parametrize("is_named", [False, True])
-def test_consumer_keeps_its_selection_of_a_corrected_sheet(study, is_named):
-    sheet = study.sheet("a,1 b,2 c,3")
-    first = step(study, "first", "echo $n > out", *sheet)
+def selecting_study(study, first, indices):
+    """Adds a step with these rows of `s.csv`, and a merge."""
     taken = f"--results-of={first}_{{task}}:out"
-    pool = step(study, "pool", "cp out part", *sheet, "--array=0-1", taken)
+    pool = step(study, "pool", "cp out part", "--each-row", "s.csv", f"--array={indices}", taken)
     step(study, "merge", "cat part/* > table", f"--results-of={pool}:part")
-    repeat = ["rerun", "-q", "--wait", "--changed", first]
-    study.sheet("c,3 a,1 d,4 b,5")
-    if not is_named:
-        study.goctl(*repeat, *sheet)
-        sheet = []
-    done = study.goctl(*repeat, *sheet, "--with-consumers")
+
+
+@pytest.mark.parametrize("is_named", [False, True])
+@pytest.mark.parametrize(
+    ("rows", "values"),
+    [("c,3 a,1 d,4 b,5", "1 5"), ("a,1 renamed,5 c,3", "1 5"), ("a,1 c,3", "1")],
+)
+def test_consumer_keeps_its_selection_of_a_corrected_sheet(study, is_named, rows, values):
+    first = step(study, "first", "echo $n > out", *study.sheet("a,1 b,2 c,3"))
+    selecting_study(study, first, "0-1")
+    done = correct_in_one_or_two_steps(study, first, study.sheet(rows), is_named)
     assert "keeps its selection" in done.stderr
-    assert table(study, done.stdout.split()[-1]).split() == ["1", "5"]
+    assert ("loses b from its selection" in done.stderr) == (values == "1")
+    assert table(study, done.stdout.split()[-1]).split() == values.split()
+
+
+def test_selection_follows_its_lane_and_cannot_become_empty(study):
+    first = step(study, "first", "echo $n > out", *study.sheet("a,1 a,2 b,3"))
+    selecting_study(study, first, "0")
+    assert "lacks all rows" in correct(study, first, "b,3", code=9).stderr
+    done = correct(study, first, "a,2 a,7 b,3", "-q", "--wait")
+    assert table(study, done.stdout.split()[-1]).split() == ["7"]
+
+
+@pytest.mark.parametrize(("takes_pilot", "values"), [(True, "1 5 3"), (False, "1 5")])
+def test_selection_grows_only_with_the_pilot_that_it_has_taken(study, takes_pilot, values):
+    sheet = study.sheet("a,1 b,2 c,3")
+    first = pilot = step(study, "first", "echo $n > out", *sheet, "--array=0-1")
+    if not takes_pilot:
+        first = study.goctl("rerun", "-q", "--wait", "--changed", pilot, *sheet).stdout.strip()
+    selecting_study(study, first, "0-1")
+    done = correct(study, pilot, "a,1 b,5 c,3", "-q", "--wait")
+    assert table(study, done.stdout.split()[-1]).split() == values.split()
 
 
 def test_step_stays_outdated_if_its_producer_gets_a_sample_back(study):
@@ -967,12 +1004,17 @@ def test_step_follows_its_producer_again_if_both_have_dropped_a_sample(study):
 
 
 @pytest.mark.parametrize("sample", ["b", "c"])
-def test_repair_that_moves_a_lane_reaches_its_new_sample(study, sample):
-    first = step(study, "first", "echo $n > out; [ $n != 0 ]", *lanes(study, "1,a 0,a 3,b"))
+@pytest.mark.parametrize("fails_again", [False, True])
+def test_repair_that_moves_a_lane_reaches_its_new_sample(study, sample, fails_again):
+    first = step(study, "first", "echo $n > out; [ $n != 0 -a -z \"$BAD\" ]", *lanes(study, "1,a 0,a 3,b"))
     taken = f"--results-of={first}_{{row.sample}}:out"
     pool = step(study, "pool", "echo $sample $(cat out/*) > part", *study.sheet("a,0 b,0"), taken)
     step(study, "merge", "cat part/* > table", f"--results-of={pool}:part")
     moved = lanes(study, f"1,a 2,{sample} 3,b")
+    if fails_again:
+        first = study.goctl("rerun", "-q", "--failed", first, *moved, "-e", "BAD=1").stdout.strip()
+        finish(study, first)
+        moved = ["-e", "BAD="]
     done = study.goctl("rerun", "-q", "--wait", "--failed", first, *moved, "--with-consumers")
     merge = done.stdout.split()[-1]
     if sample == "c":

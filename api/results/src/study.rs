@@ -233,8 +233,7 @@ impl StudyJob {
 
     /// True if it has no task for some rows of its sheet.
     fn has_selected_rows(&self) -> bool {
-        let rows = self.sheet.index.as_ref().map_or(0, |own| own.row_count());
-        self.tasks.len() < rows as u64
+        self.tasks.len() < self.sheet.row_count()
     }
 
     fn is_correction(&self) -> bool {

@@ -67,7 +67,7 @@ impl SheetFile<'_> {
     /// `--each-row FILE --header-row 0`.
     pub fn options(self) -> String {
         let format = self.known_format();
-        let worksheet = worksheet_of(&format).map(String::from);
+        let worksheet = format.worksheet.clone();
         let header_row = format.header_row.map(|row| row.to_string());
         let separator = format
             .separator

@@ -362,9 +362,11 @@ impl Cause {
         let is_own = |id| study.job(id).is_some_and(|job| job.is_own);
         let is_of_other_user = |id| is_own(outdated) && !is_own(id);
         match self {
-            Cause::Replaced(job) if is_of_other_user(job) => "use goctl rerun --changed JOB \
+            Cause::Unknown(job) | Cause::Replaced(job) if is_of_other_user(job) => {
+                "use goctl rerun --changed JOB \
                 --with-consumers for your job that takes them, once you may read them"
-                .into(),
+                    .into()
+            }
             Cause::Incomplete { step, .. } | Cause::MayBeIncomplete { step, .. }
                 if is_of_other_user(step) =>
             {

@@ -1,6 +1,6 @@
 //! The indices and rows of a job, apart from its other options.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::Arc;
 
@@ -60,6 +60,13 @@ impl Sheet {
         !self.rows.is_empty() || !self.entries.is_empty() || self.upload.is_some()
     }
 
+    /// 0 if its rows cannot be read.
+    pub(super) fn row_count(&self) -> u64 {
+        self.index
+            .as_ref()
+            .map_or(0, |rows| rows.row_count() as u64)
+    }
+
     /// The options of `goctl` that correct it.
     pub(super) fn option(&self) -> String {
         self.file().options()
@@ -97,20 +104,11 @@ impl Sheet {
         }
     }
 
-    /// The same with only the rows of these tasks of an earlier sheet; `None` if it has none.
-    pub(super) fn with_selection(&self, earlier: &Sheet, tasks: &IndexSet) -> Option<Sheet> {
-        let (own, old) = self.index.as_deref().zip(earlier.index.as_deref())?;
-        let find = |index: u32| {
-            let has_stayed = own.sample(index) == old.sample(index);
-            let found = old.find_among([own], index).ok();
-            found.or(has_stayed.then_some(index))
-        };
-        let mut found = BTreeSet::from_iter(tasks.iter().filter_map(find));
-        found.retain(|index| self.indices.iter().all(|all| all.contains(*index)));
-        (!found.is_empty()).then(|| Sheet {
-            indices: Some(found.into_iter().collect()),
-            ..self.clone()
-        })
+    /// The same with only these indices.
+    pub(super) fn with_indices(&self, indices: IndexSet) -> Sheet {
+        let mut sheet = self.clone();
+        sheet.indices = Some(indices);
+        sheet
     }
 
     /// These tasks, with the step of its indices.

@@ -104,7 +104,7 @@ impl Planner {
         for &step in consumers {
             let jobs = holders(&study.finished_tasks(step)?);
             let mut edit = Edit::default();
-            self.pass_sheet(&corrected, &jobs, &mut edit);
+            self.pass_sheet(&corrected, &jobs, &mut edit)?;
             self.pass_files(&corrected, &jobs, &mut edit);
             self.warn_of_uploaded_sheet(study.known(root)?, &corrected.edit, &jobs);
             if let (Some(changed), Some(job)) = (draft.variants.first(), jobs.first()) {
@@ -263,7 +263,11 @@ impl Planner {
             }
             most = most.max(count);
         }
-        self.comparisons += most;
+        self.add_comparisons(most)
+    }
+
+    fn add_comparisons(&mut self, count: u64) -> Result<(), Refusal> {
+        self.comparisons += count;
         if self.comparisons > COMPARISONS_MAX {
             return Err(Refusal::limit(&format!(
                 "{COMPARISONS_MAX} inputs of tasks"

@@ -100,8 +100,13 @@ impl Planner {
             changed.insert(root);
         }
         // A task with another row can join a group whose consumer has succeeded without it.
-        let mut indices = new.tasks.iter();
-        let has_other_rows = indices.any(|index| !named.sheet.agrees(&new.sheet, index));
+        let mut members = study.members(root).filter_map(|id| study.job(id));
+        let has_other_rows = members.any(|job| {
+            let repeated = job.tasks.intersection(&new.tasks);
+            repeated
+                .iter()
+                .any(|index| !job.sheet.agrees(&new.sheet, index))
+        });
         let takes_other_groups = |input: &ResultInput| {
             has_other_rows && input.column().is_some() && input.producer() == Some(root)
         };

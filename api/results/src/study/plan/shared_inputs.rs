@@ -26,14 +26,15 @@ impl<'a> Versions<'a> {
     pub(super) fn had_rows_of(&self, job: &StudyJob) -> bool {
         let mut inputs = job.lineage.inputs.iter();
         let merges = inputs.any(|input| input.column().is_some());
-        self.read_like(job)
+        self.jobs
+            .iter()
             .any(|own| own.sheet.has_rows_of(&job.sheet) && (!merges || own.has_sheet_name_of(job)))
     }
 
     /// True if a job has these rows, or those of the same file at another time. Another folder can
     /// have a sheet with that name, so most rows must be equal too, or all of them at some time.
     pub(super) fn share_sheet_with(&self, job: &StudyJob) -> bool {
-        let is_same_file = |own: &StudyJob| {
+        let is_same_file = |own: &&StudyJob| {
             own.has_sheet_name_of(job) && own.sheet.shares_most_rows_with(&job.sheet)
         };
         let was_equal = || {
@@ -42,13 +43,13 @@ impl<'a> Versions<'a> {
             earlier.any(|old| self.had_rows_of(old))
         };
         self.had_rows_of(job)
-            || self.read_like(job).any(is_same_file)
+            || self.jobs.iter().any(is_same_file)
             || self.have_sheet_name_of(job) && was_equal()
     }
 
     /// True if the sheet of a job has the name and the columns of one of theirs.
     pub(super) fn have_sheet_name_of(&self, job: &StudyJob) -> bool {
-        self.read_like(job).any(|own| own.has_sheet_name_of(job))
+        self.jobs.iter().any(|own| own.has_sheet_name_of(job))
     }
 
     /// True if one of them has named the file of a job; `None` if a name is not known.
@@ -59,16 +60,15 @@ impl<'a> Versions<'a> {
         Some(names.contains(&name))
     }
 
-    /// True if one of them has run only some rows of its sheet.
-    pub(super) fn have_pilot(&self) -> bool {
-        let mut steps = self.jobs.iter().filter(|own| own.lineage.repairs.is_none());
-        steps.any(|own| own.has_selected_rows())
+    /// Those that have read their files as a job has.
+    pub(super) fn read_like(&self, job: &StudyJob) -> Versions<'a> {
+        let mut jobs = self.jobs.clone();
+        jobs.retain(|own| own.sheet.is_read_like(&job.sheet));
+        Versions { jobs, ..*self }
     }
 
-    /// Those that have read their files as a job has.
-    pub(super) fn read_like(&self, job: &StudyJob) -> impl Iterator<Item = &StudyJob> {
-        let all = self.jobs.iter().copied();
-        all.filter(|own| own.sheet.is_read_like(&job.sheet))
+    pub(super) fn is_empty(&self) -> bool {
+        self.jobs.is_empty()
     }
 
     pub(super) fn have_several_uploads(&self) -> bool {

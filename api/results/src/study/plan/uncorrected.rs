@@ -35,7 +35,14 @@ impl Planner {
             Versions::of(study, producer.id).had_rows_of(job)
                 && !producer.sheet.has_rows_of(&job.sheet)
         };
-        self.warn_of_corrected_producer(study, job, ("sheet", &job.sheet.option()), has_others);
+        let Some(producer) = corrected_producer(study, job, has_others) else {
+            return;
+        };
+        // A correction of the job itself would run all rows.
+        let keeps_selection = job.has_selected_rows() && job.sheet.is_read_like(&producer.sheet);
+        let named = if keeps_selection { producer } else { job };
+        let arguments = format!("{} {}", named.id, named.sheet.option());
+        self.warn_of_replaced(job, "sheet", producer, &arguments);
     }
 
     /// The same for its uploaded files.
@@ -44,36 +51,19 @@ impl Planner {
             Versions::of(study, producer.id).had_files_of(job)
                 && producer.options.uploads != job.options.uploads
         };
-        self.warn_of_corrected_producer(study, job, ("files", "--upload PATH"), has_others);
+        if let Some(producer) = corrected_producer(study, job, has_others) {
+            let arguments = format!("{} --upload PATH", job.id);
+            self.warn_of_replaced(job, "files", producer, &arguments);
+        }
     }
 
-    fn warn_of_corrected_producer(
-        &mut self,
-        study: &Study,
-        job: &StudyJob,
-        (what, option): (&str, &str),
-        has_others: impl Fn(&StudyJob) -> bool,
-    ) {
-        let mut visited = BTreeSet::from([job.id]);
-        let mut unvisited = Vec::from_iter(job.lineage.producers());
-        while let Some(id) = unvisited.pop() {
-            let newest = study.newest(id);
-            let Some(producer) = study.job(newest) else {
-                continue;
-            };
-            if !visited.insert(newest) {
-                continue;
-            }
-            if producer.lineage.planned.is_some() && has_others(producer) {
-                return self.warn(format!(
-                    "{} keeps the uncorrected {what} that job {newest} has replaced; use goctl \
-                     rerun --changed {} {option} --with-consumers",
-                    job.title(),
-                    job.id
-                ));
-            }
-            unvisited.extend(producer.lineage.producers());
-        }
+    fn warn_of_replaced(&mut self, job: &StudyJob, what: &str, by: &StudyJob, arguments: &str) {
+        self.warn(format!(
+            "{} keeps the uncorrected {what} that job {} has replaced; use goctl rerun --changed \
+             {arguments} --with-consumers",
+            job.title(),
+            by.id
+        ));
     }
 
     /// The state forgets the oldest consumers of a job.
@@ -133,4 +123,25 @@ impl Planner {
             ));
         }
     }
+}
+
+/// The newest version of a step before a job, if a plan has made it, and it fulfils a condition.
+fn corrected_producer<'a>(
+    study: &'a Study,
+    job: &StudyJob,
+    has_others: impl Fn(&StudyJob) -> bool,
+) -> Option<&'a StudyJob> {
+    let mut visited = BTreeSet::from([job.id]);
+    let mut unvisited = Vec::from_iter(job.lineage.producers());
+    while let Some(id) = unvisited.pop() {
+        let newest = study.newest(id);
+        let Some(producer) = study.job(newest).filter(|_| visited.insert(newest)) else {
+            continue;
+        };
+        if producer.lineage.planned.is_some() && has_others(producer) {
+            return Some(producer);
+        }
+        unvisited.extend(producer.lineage.producers());
+    }
+    None
 }

@@ -1,12 +1,13 @@
 //! Gives the other steps of a study the corrected sheet and files, or names those that keep theirs.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::files::lineage::ResultTasks;
 
 use super::{Corrected, Edit};
-use crate::study::plan::Planner;
 use crate::study::plan::shared_inputs::Versions;
+use crate::study::plan::{Planner, Refusal, rows};
 use crate::study::{Sheet, StudyJob};
 
 impl Planner {
@@ -15,37 +16,17 @@ impl Planner {
         corrected: &Corrected<'_>,
         jobs: &[&StudyJob],
         edit: &mut Edit,
-    ) {
-        let versions = &corrected.versions;
+    ) -> Result<(), Refusal> {
         let is_named = corrected.edit.sheet.is_some();
         let (Some(first), Some(sheet)) = (jobs.first(), corrected.sheets.first()) else {
-            return;
+            return Ok(());
         };
+        let versions = &corrected.versions.read_like(first);
         let is_whole = corrected.sheets.len() == 1;
         if let Some(producer) = self.producer_with_indices_of(first) {
             edit.sheet = Some(first.sheet.with_indices_of(&producer.sheet).into());
         } else if !jobs.iter().any(|job| versions.share_sheet_with(job)) {
-            let is_read_otherwise = versions.have_file_of(first) == Some(true)
-                && versions.read_like(first).next().is_none();
-            if is_named && jobs.iter().any(|job| versions.have_sheet_name_of(job)) {
-                self.warn(format!(
-                    "{} has other rows of a sheet with this name, and keeps them; if it is the \
-                     same file, also use goctl rerun --changed {} {} --with-consumers",
-                    first.title(),
-                    first.id,
-                    first.sheet.option()
-                ));
-            } else if is_named && is_read_otherwise {
-                self.warn(format!(
-                    "{} reads its sheet with other options, and keeps its rows; to correct these \
-                     too, use goctl rerun --changed {} {} --with-consumers",
-                    first.title(),
-                    first.id,
-                    first.sheet.option()
-                ));
-            } else if is_named {
-                self.warn_of_untaken_rows(first, sheet);
-            }
+            self.warn_of_own_sheet(corrected, jobs, sheet);
         } else if is_named {
             if !jobs.iter().any(|job| versions.had_rows_of(job)) {
                 self.warn(format!(
@@ -55,7 +36,7 @@ impl Planner {
                     first.id
                 ));
             }
-            edit.sheet = self.sheet_for(versions, first, sheet);
+            edit.sheet = Some(self.sheet_for(versions, first, sheet)?);
             edit.files.sheet.clone_from(&corrected.edit.files.sheet);
         } else if is_whole && jobs.iter().all(|job| versions.had_rows_of(job)) {
             // A pilot stays one until its user names the sheet.
@@ -64,7 +45,7 @@ impl Planner {
                     && job.tasks.iter().all(|index| job.sheet.agrees(sheet, index))
             };
             if !jobs.iter().all(is_equal) {
-                edit.sheet = self.sheet_for(versions, first, sheet);
+                edit.sheet = Some(self.sheet_for(versions, first, sheet)?);
             }
         } else {
             self.warn(format!(
@@ -73,17 +54,42 @@ impl Planner {
                 sheet.option()
             ));
         }
+        Ok(())
     }
 
-    /// The corrected sheet for a consumer that shares it. One that has selected rows keeps them,
-    /// unless the first step was a pilot too.
+    /// Names a consumer that does not get the corrected sheet, if its user may expect that.
+    fn warn_of_own_sheet(&mut self, corrected: &Corrected<'_>, jobs: &[&StudyJob], sheet: &Sheet) {
+        let versions = &corrected.versions;
+        let is_named = corrected.edit.sheet.is_some();
+        let first = jobs[0];
+        let (title, id, option) = (first.title(), first.id, first.sheet.option());
+        let command = format!("goctl rerun --changed {id} {option} --with-consumers");
+        let would_share = jobs.iter().any(|job| versions.share_sheet_with(job));
+        let has_other_worksheet =
+            versions.have_file_of(first) == Some(true) && versions.read_like(first).is_empty();
+        if (would_share && !first.sheet.has_rows_of(sheet)) || (is_named && has_other_worksheet) {
+            self.warn(format!(
+                "{title} reads its sheet with other options, and keeps its rows; to correct these \
+                 too, use {command}"
+            ));
+        } else if is_named && jobs.iter().any(|job| versions.have_sheet_name_of(job)) {
+            self.warn(format!(
+                "{title} has other rows of a sheet with this name, and keeps them; if it is the \
+                 same file, also use {command}"
+            ));
+        } else if is_named {
+            self.warn_of_untaken_rows(first, sheet);
+        }
+    }
+
+    /// The corrected sheet for a consumer that shares it, with the rows that it has selected.
     fn sheet_for(
         &mut self,
         versions: &Versions<'_>,
         job: &StudyJob,
         sheet: &Arc<Sheet>,
-    ) -> Option<Arc<Sheet>> {
-        let main = self.study.jobs.get(&self.study.step_of(job.id))?.clone();
+    ) -> Result<Arc<Sheet>, Refusal> {
+        let main = self.study.known(self.study.step_of(job.id))?.clone();
         let (id, title) = (main.id, main.title());
         if versions.have_file_of(job) == Some(false) && !job.sheet.has_rows_of(sheet) {
             self.warn(format!(
@@ -91,20 +97,60 @@ impl Planner {
                  --without {id} leaves it as it is"
             ));
         }
-        if !main.has_selected_rows() || versions.have_pilot() {
-            return Some(sheet.clone());
+        if !main.has_selected_rows() || self.follows_expanded_pilot(&main) {
+            return Ok(sheet.clone());
         }
-        self.warn(format!(
-            "{title} keeps its selection of rows; to run all, use goctl rerun --changed {id} {} \
-             --with-consumers",
-            sheet.option()
-        ));
-        sheet.with_selection(&main.sheet, &main.tasks).map(Arc::new)
+        self.add_comparisons(main.sheet.row_count() + sheet.row_count())?;
+        let (selected, lost) = rows::selection(&main, sheet);
+        if selected.is_empty() {
+            let message = format!("the corrected sheet lacks all rows that {title} has selected");
+            let hint = format!("leave it out with --without {id}");
+            return Err(Refusal::new(message, hint));
+        }
+        if !lost.is_empty() {
+            self.warn(format!(
+                "{title} loses {lost} from its selection, since the corrected sheet has no such row"
+            ));
+        }
+        if sheet.indices.iter().any(|all| all.len() > selected.len()) {
+            self.warn(format!(
+                "{title} keeps its selection of rows; to run all, use goctl rerun --changed {id} \
+                 {} --with-consumers",
+                sheet.option()
+            ));
+        }
+        Ok(sheet.with_indices(selected).into())
+    }
+
+    /// True if a job comes from the results of a pilot with the same tasks, which now has all rows.
+    fn follows_expanded_pilot(&self, job: &StudyJob) -> bool {
+        let study = &self.study;
+        let mut visited = BTreeSet::new();
+        let mut unvisited = Vec::from_iter(job.lineage.producers());
+        while let Some(id) = unvisited.pop() {
+            let Some(producer) = study.job(id).filter(|_| visited.insert(id)) else {
+                continue;
+            };
+            if producer.has_selected_rows() && producer.tasks == job.tasks {
+                let newest = study.job(study.newest(id));
+                return newest.is_some_and(|newest| !newest.has_selected_rows());
+            }
+            unvisited.extend(producer.lineage.producers());
+        }
+        false
     }
 
     /// Names a consumer with a sheet of its own, unless that takes each corrected row in a group.
     fn warn_of_untaken_rows(&mut self, job: &StudyJob, corrected: &Sheet) {
         for input in &job.lineage.inputs {
+            // A step in between that keeps its own sheet is named itself.
+            let producer = input
+                .producer()
+                .and_then(|id| self.study.job(self.study.newest(id)));
+            if producer.is_some_and(|own| own.sheet.has_rows() && !own.sheet.has_rows_of(corrected))
+            {
+                continue;
+            }
             let by_column = input.column().and_then(|column| {
                 corrected
                     .by_column
