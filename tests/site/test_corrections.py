@@ -842,12 +842,21 @@ def test_consumer_that_reads_the_file_with_other_options_keeps_its_rows(study, i
     pool = step(study, "pool", "echo $n > part", *own, f"--results-of={first}_{{task}}:out")
     step(study, "merge", "cat part/* > table", f"--results-of={pool}:part")
     study.sheet("a,1 b,5")
-    assert "uncorrected sheet" in study.goctl(
-        "rerun", f"{first}_1", *sheet, "--with-consumers", "--dry-run"
-    ).stderr
+    assert (
+        "uncorrected sheet"
+        in study.goctl("rerun", f"{first}_1", *sheet, "--with-consumers", "--dry-run").stderr
+    )
     done = correct_in_one_or_two_steps(study, first, sheet, is_named)
     assert f"--changed {pool} --each-row FILE --sheet-keep comments" in done.stderr
     assert table(study, done.stdout.split()[-1]).split() == ["1", "2"]
+
+
+def test_consumer_with_other_rows_and_options_is_named_after_an_earlier_correction(study):
+    sheet = study.sheet("a,1 #b,2")
+    first = step(study, "first", "touch out", *sheet)
+    step(study, "pool", "true", *sheet, "--sheet-keep=comments", f"--results-of={first}:out")
+    done = correct_in_one_or_two_steps(study, first, study.sheet("a,3 #b,4"), is_named=False)
+    assert "reads its sheet with other options" in done.stderr
 
 
 def test_format_stays_with_the_rows_that_it_has_read(study):
@@ -989,6 +998,8 @@ def test_pilot_is_outdated_when_its_producer_gets_all_lanes(study):
     sheet = lanes(study, "1,a 2,a 3,b")
     samples = study.sheet("a,0 b,0")
     first, _, merge = study_by_lanes(study, [*sheet, "--array=0-1"], [*samples, "--array=0"])
+    planned = study.goctl("rerun", "--dry-run", "--changed", first, *sheet, "--with-consumers")
+    assert "no task for `b`" in planned.stderr
     study.goctl("rerun", "--wait", "--changed", first, *sheet)
     assert table(study, follow_hint(study, merge, "s.csv")).split() == ["1", "2", "3"]
 
@@ -1006,7 +1017,9 @@ def test_step_follows_its_producer_again_if_both_have_dropped_a_sample(study):
 @pytest.mark.parametrize("sample", ["b", "c"])
 @pytest.mark.parametrize("fails_again", [False, True])
 def test_repair_that_moves_a_lane_reaches_its_new_sample(study, sample, fails_again):
-    first = step(study, "first", "echo $n > out; [ $n != 0 -a -z \"$BAD\" ]", *lanes(study, "1,a 0,a 3,b"))
+    first = step(
+        study, "first", 'echo $n > out; [ $n != 0 -a -z "$BAD" ]', *lanes(study, "1,a 0,a 3,b")
+    )
     taken = f"--results-of={first}_{{row.sample}}:out"
     pool = step(study, "pool", "echo $sample $(cat out/*) > part", *study.sheet("a,0 b,0"), taken)
     step(study, "merge", "cat part/* > table", f"--results-of={pool}:part")

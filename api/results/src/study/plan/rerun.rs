@@ -170,10 +170,10 @@ impl Planner {
             "NEW_JOB".into()
         };
         for job in consumers {
-            let mut warn = |what: &str, option: &str| {
+            let mut warn = |what: &str, option: &str, effect: &str| {
                 self.warn(format!(
                     "{} keeps the uncorrected {what}; use goctl rerun --changed {corrected} \
-                     {option} --with-consumers",
+                     {option} --with-consumers{effect}",
                     job.title()
                 ));
             };
@@ -184,12 +184,17 @@ impl Planner {
                 } else {
                     &named.sheet
                 };
-                warn("sheet", &sheet.option());
+                let effect = if first.has_selected_rows() {
+                    ", which runs all rows"
+                } else {
+                    ""
+                };
+                warn("sheet", &sheet.option(), effect);
             }
             let uploads = &new.options.uploads;
             let is_corrected = *uploads != first.options.uploads;
             if is_corrected && !job.options.uploads.is_empty() && job.options.uploads != *uploads {
-                warn("files", "--upload PATH");
+                warn("files", "--upload PATH", "");
             }
         }
     }

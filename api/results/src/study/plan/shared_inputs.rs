@@ -2,7 +2,7 @@
 
 use model::JobId;
 
-use crate::study::{Study, StudyJob};
+use crate::study::{Sheet, Study, StudyJob};
 
 /// The known jobs of a step and of its earlier versions.
 pub(super) struct Versions<'a> {
@@ -65,6 +65,12 @@ impl<'a> Versions<'a> {
         let mut jobs = self.jobs.clone();
         jobs.retain(|own| own.sheet.is_read_like(&job.sheet));
         Versions { jobs, ..*self }
+    }
+
+    /// True if one of them is known to have had other rows.
+    pub(super) fn have_other_rows_than(&self, sheet: &Sheet) -> bool {
+        let mut known = self.jobs.iter().filter(|own| own.sheet.index.is_some());
+        known.any(|own| !own.sheet.has_rows_of(sheet))
     }
 
     pub(super) fn is_empty(&self) -> bool {

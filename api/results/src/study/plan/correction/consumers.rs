@@ -67,7 +67,9 @@ impl Planner {
         let would_share = jobs.iter().any(|job| versions.share_sheet_with(job));
         let has_other_worksheet =
             versions.have_file_of(first) == Some(true) && versions.read_like(first).is_empty();
-        if (would_share && !first.sheet.has_rows_of(sheet)) || (is_named && has_other_worksheet) {
+        let is_corrected = is_named || versions.have_other_rows_than(sheet);
+        let keeps_old_rows = would_share && !first.sheet.has_rows_of(sheet);
+        if keeps_old_rows || (is_corrected && has_other_worksheet) {
             self.warn(format!(
                 "{title} reads its sheet with other options, and keeps its rows; to correct these \
                  too, use {command}"
@@ -104,7 +106,11 @@ impl Planner {
         let (selected, lost) = rows::selection(&main, sheet);
         if selected.is_empty() {
             let message = format!("the corrected sheet lacks all rows that {title} has selected");
-            let hint = format!("leave it out with --without {id}");
+            let hint = format!(
+                "leave it out with --without {id}, and then run all rows with goctl rerun \
+                 --changed {id} {} --with-consumers",
+                sheet.option()
+            );
             return Err(Refusal::new(message, hint));
         }
         if !lost.is_empty() {
@@ -159,8 +165,12 @@ impl Planner {
             });
             let lack = match by_column {
                 Some((rows, own)) => {
+                    let main = self.study.job(self.study.step_of(job.id)).unwrap_or(job);
+                    let tasks = main.tasks.iter();
+                    let taken = BTreeSet::from_iter(tasks.map(|index| own.sample(index)));
                     let mut indices = (0..).take(rows.row_count());
-                    let Some(left) = indices.find(|index| !rows.has_sample_in(*index, own)) else {
+                    let Some(left) = indices.find(|index| !taken.contains(&rows.sample(*index)))
+                    else {
                         continue;
                     };
                     format!("no task for `{}`", rows.name(left).unwrap_or_default())
