@@ -25,6 +25,7 @@ pub struct SheetOptions {
 /// How a client has read the file with the rows or entries of a job.
 #[serde_with_macros::skip_serializing_none]
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 pub struct SheetFormat {
     /// What the file has.
     pub kind: SheetKind,
