@@ -369,9 +369,11 @@ pub(crate) fn check_format(format: &SheetFormat) -> Result<(), Error> {
 }
 
 fn have_equal_rows(one: &JobSpec, other: &JobSpec) -> bool {
-    let [inline, other_inline] = [one, other].map(|spec| Some(&spec.array.as_ref()?.entries));
-    let (own, other) = (one.attachments(), other.attachments());
-    inline == other_inline && own.entries == other.entries && own.columns == other.columns
+    let inline = one.array.as_ref().map(|array| &array.entries);
+    let other_inline = other.array.as_ref().map(|array| &array.entries);
+    inline == other_inline
+        && one.attachments().entries == other.attachments().entries
+        && one.attachments().columns == other.attachments().columns
 }
 
 /// Earlier releases have accepted a rerun with any format, so it is not refused.

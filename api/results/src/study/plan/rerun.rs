@@ -51,7 +51,9 @@ impl Planner {
             ));
         }
         let mismatch = formats::mismatch(named.id.0, named.sheet.file(), new.sheet.file());
-        if let Some(mismatch) = mismatch.filter(|_| named.sheet.has_rows()) {
+        if named.sheet.has_rows()
+            && let Some(mismatch) = mismatch
+        {
             self.warn(mismatch.to_string());
         }
         if !is_repair || new.sheet.indices.is_none() {

@@ -67,8 +67,11 @@ pub(super) fn selection(job: &StudyJob, sheet: &Sheet) -> (IndexSet, Names) {
     let mut later = HashMap::new();
     for (index, earlier) in indices.into_iter().zip(pairs.earlier) {
         let at = index as usize;
-        let is_renamed = pairs.is_paired.get(at) == Some(&false);
-        later.extend(earlier.or(is_renamed.then_some(at)).map(|old| (old, index)));
+        if let Some(earlier) = earlier {
+            later.insert(earlier, index);
+        } else if pairs.is_paired.get(at) == Some(&false) {
+            later.insert(at, index);
+        }
     }
     let mut selected = BTreeSet::new();
     for index in job.tasks.iter() {

@@ -135,7 +135,10 @@ fn corrected_producer<'a>(
     let mut unvisited = Vec::from_iter(job.lineage.producers());
     while let Some(id) = unvisited.pop() {
         let newest = study.newest(id);
-        let Some(producer) = study.job(newest).filter(|_| visited.insert(newest)) else {
+        if !visited.insert(newest) {
+            continue;
+        }
+        let Some(producer) = study.job(newest) else {
             continue;
         };
         if producer.lineage.planned.is_some() && has_others(producer) {

@@ -62,7 +62,9 @@ impl Planner {
         let versions = &corrected.versions;
         let is_named = corrected.edit.sheet.is_some();
         let first = jobs[0];
-        let (title, id, option) = (first.title(), first.id, first.sheet.option());
+        let title = first.title();
+        let id = first.id;
+        let option = first.sheet.option();
         let command = format!("goctl rerun --changed {id} {option} --with-consumers");
         let would_share = jobs.iter().any(|job| versions.share_sheet_with(job));
         let has_other_worksheet =
@@ -92,7 +94,8 @@ impl Planner {
         sheet: &Arc<Sheet>,
     ) -> Result<Arc<Sheet>, Refusal> {
         let main = self.study.known(self.study.step_of(job.id))?.clone();
-        let (id, title) = (main.id, main.title());
+        let id = main.id;
+        let title = main.title();
         if versions.have_file_of(job) == Some(false) && !job.sheet.has_rows_of(sheet) {
             self.warn(format!(
                 "{title} has had the same rows from another file, and gets the corrected sheet; \
@@ -134,7 +137,10 @@ impl Planner {
         let mut visited = BTreeSet::new();
         let mut unvisited = Vec::from_iter(job.lineage.producers());
         while let Some(id) = unvisited.pop() {
-            let Some(producer) = study.job(id).filter(|_| visited.insert(id)) else {
+            if !visited.insert(id) {
+                continue;
+            }
+            let Some(producer) = study.job(id) else {
                 continue;
             };
             if producer.has_selected_rows() && producer.tasks == job.tasks {
