@@ -15,6 +15,7 @@ import python_api
 import scenario
 import scenario_2
 import scenario_3
+import scenario_4
 import workstation
 from nodes import Site
 from release import HERE, PROGRAMS, TAR, save
@@ -68,6 +69,7 @@ def record_data(site, provider, folder):
     site.join("process2", GODOCKER_STORAGE__MIN_FREE_MIB=str(10**9))
     scenario.fill(site)
     scenario_2.fill(site, provider)
+    jobs_4 = scenario_4.fill(site)
     jobs_3 = scenario_3.fill(site)
     job = scenario.start_long_job(site)
     # A node measures the files of finished jobs when it starts.
@@ -76,6 +78,7 @@ def record_data(site, provider, folder):
     wait_until(lambda: site.api("alice", "GET", "/users/alice/quota")["used"]["disk_bytes"])
     expected_2 = scenario_2.observe(site, provider)
     expected_3 = scenario_3.observe(site, jobs_3)
+    expected_4 = scenario_4.observe(site, jobs_4)
     expected = scenario.observe(site)
     record_backups(site, folder)
     [log] = [file for file in site.root.rglob("stdout.log") if file.read_bytes() == b"before\n"]
@@ -89,13 +92,31 @@ def record_data(site, provider, folder):
     (log.parent / "work/end").touch()
     for status in list((site.root / "process1").rglob("*status")):
         subprocess.run(["flock", status, "true"], check=True)
+    assert any((site.root / "process1").rglob("slot-*"))
     for name in ("head1", "process1", scenario_3.FOLDER):
         pack(site, folder, name)
+    pack(site, folder, scenario_4.NODE)
+    pack(site, folder, *scenario_4.FOLDERS)
     pack(site, folder, workstation.NAME, "cards")
     bucket.save(folder / "bucket.zip")
     data = {"time": int(time.time()), "tokens": site.tokens, "long_job": job, "view": expected}
     data |= {"chains": chains, "view_2": expected_2, "jobs_3": jobs_3, "view_3": expected_3}
+    data |= {"jobs_4": jobs_4, "view_4": expected_4}
     save(folder / "data.json.gz", data)
+
+
+def record_purged(site, folder):
+    """A second cluster, because a purge would take the jobs of the first."""
+    site.init()
+    site.join("process1")
+    consumer = scenario_4.fill_purged(site)
+    for name in list(site.nodes):
+        site.stop(name)
+    (folder / "purged").mkdir()
+    for name in ("head1", "process1"):
+        pack(site, folder / "purged", name)
+    data = {"time": int(time.time()), "tokens": site.tokens, "consumer": consumer}
+    save(folder / "purged/data.json.gz", data)
 
 
 def record_extensions(source, folder):
@@ -127,6 +148,8 @@ def main(source):
         bucket.serve(site),
     ):
         record_data(site, provider, folder)
+    with Site.create(PROGRAMS) as site:
+        record_purged(site, folder)
     commit = output("git", "-C", source, "rev-parse", "HEAD")
     save(folder / "release.json", {"commit": commit, "cluster_version": version})
 

@@ -10,6 +10,7 @@ import bucket
 import scenario
 import scenario_2
 import scenario_3
+import scenario_4
 import workstation
 from nodes import Site
 from release import PROGRAMS, RELEASES, TAR, load
@@ -20,6 +21,7 @@ BACKUPS = [
     for release in RELEASES
     for file in sorted(release.glob("backup*"))
 ]
+PURGED = [folder for release in RELEASES for folder in release.glob("purged")]
 
 
 @pytest.fixture
@@ -38,6 +40,9 @@ def site(release, data):
             bucket.configure(site)
             workstation.configure(site)
             unpack(site, release / f"{scenario_3.FOLDER}.tar.xz")
+        if "view_4" in data:
+            scenario_4.configure(site)
+            unpack(site, release / f"{scenario_4.FOLDERS[0]}.tar.xz")
         yield site
 
 
@@ -52,6 +57,8 @@ def check(data, site):
                 scenario_2.check(site, provider, data["view_2"])
             if "view_3" in data:
                 scenario_3.check(site, data["jobs_3"], data["view_3"])
+            if "view_4" in data:
+                scenario_4.check(site, data["jobs_4"], data["view_4"])
 
         yield compare
 
@@ -87,13 +94,28 @@ def test_data_directories_and_status_file_open(release, data, site, check):
     check()
     if "view_3" in data:
         scenario_3.continue_work(site, data["jobs_3"])
+    if "view_4" in data:
+        scenario_4.continue_work(site, data["jobs_4"])
+
+
+@pytest.mark.parametrize("folder", PURGED, ids=lambda path: path.parent.name)
+def test_records_that_are_set_aside_open(folder):
+    data = load(folder / "data.json.gz")
+    with Site.create(PROGRAMS) as site:
+        site.tokens = data["tokens"]
+        site.set_clock(data["time"] + 10)
+        start_stored(site, folder, "head")
+        start_stored(site, folder, "process")
+        scenario_4.check_purged(site, data["consumer"])
 
 
 @pytest.mark.parametrize(("release", "name"), BACKUPS)
 def test_backup_is_restored(release, name, data, site, check):
     held = ("held by ", "held by (recovery) ")
-    for view in {"view", "view_2", "view_3"} & data.keys():
+    for view in {"view", "view_2", "view_3", "view_4"} & data.keys():
         data[view] = json.loads(json.dumps(data[view]).replace(*held))
+    if "view_4" in data:
+        scenario_4.drop_checkpoints(data["jobs_4"], data["view_4"])
     backup = release / name
     if backup.suffix != ".snap":
         unpack(site, backup)
@@ -106,3 +128,5 @@ def test_backup_is_restored(release, name, data, site, check):
     check()
     if "view_3" in data:
         scenario_3.continue_work(site, data["jobs_3"])
+    if "view_4" in data:
+        scenario_4.continue_work(site, data["jobs_4"], is_restored=True)

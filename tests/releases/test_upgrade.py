@@ -8,6 +8,7 @@ import bucket
 import scenario
 import scenario_2
 import scenario_3
+import scenario_4
 import workstation
 from nodes import Site
 from release import PROGRAMS
@@ -33,14 +34,16 @@ def install(site, name, programs):
 def fill(site, provider):
     """Stores every kind of data that the old release has.
 
-    Returns a function that compares it, and the jobs of `scenario_3`, if the release can run them.
+    Returns a function that compares it, and the jobs of each later scenario that it can run.
     """
     scenario.fill(site)
     has_version_2 = site.cluster_version() >= 2
     if has_version_2:
         scenario_2.fill(site, provider)
+    jobs_4 = site.cluster_version() >= 4 and scenario_4.fill(site)
     jobs_3 = site.cluster_version() >= 3 and scenario_3.fill(site)
     expected_3 = jobs_3 and scenario_3.observe(site, jobs_3)
+    expected_4 = jobs_4 and scenario_4.observe(site, jobs_4)
     expected_2 = has_version_2 and scenario_2.observe(site, provider)
     expected = scenario.observe(site)
 
@@ -50,8 +53,10 @@ def fill(site, provider):
             scenario_2.check(site, provider, expected_2)
         if jobs_3:
             scenario_3.check(site, jobs_3, expected_3)
+        if jobs_4:
+            scenario_4.check(site, jobs_4, expected_4)
 
-    return check, jobs_3
+    return check, jobs_3, jobs_4
 
 
 def test_everything_is_as_before():
@@ -67,7 +72,7 @@ def test_everything_is_as_before():
         site.heads = ["head1", "head2", "head3"]
         if site.cluster_version() >= 3:
             servers.enter_context(bucket.serve(site))
-        check, jobs_3 = fill(site, provider)
+        check, jobs_3, jobs_4 = fill(site, provider)
         jobs = [scenario.start_long_job(site, *args) for args in ([], IMAGE, [*IMAGE, "--warm"])]
         version = site.cluster_version()
 
@@ -85,6 +90,8 @@ def test_everything_is_as_before():
         ]
         if jobs_3:
             steps.append((workstation.NAME, PROGRAMS))
+        if jobs_4:
+            steps.append((scenario_4.NODE, PROGRAMS))
         for name, programs in steps:
             chains = version >= 2 and scenario_2.start_chains(site)
             install(site, name, programs)
@@ -119,6 +126,8 @@ def test_everything_is_as_before():
         if jobs_3:
             site.programs = PROGRAMS
             scenario_3.continue_work(site, jobs_3)
+        if jobs_4:
+            scenario_4.continue_work(site, jobs_4)
 
 
 def test_slurm_commands_work_before_the_nodes_are_upgraded():

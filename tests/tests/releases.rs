@@ -25,6 +25,11 @@ fn stored_data_opens_in_place() -> anyhow::Result<()> {
 }
 
 #[test]
+fn stored_data_opens_after_a_purge() -> anyhow::Result<()> {
+    pytest("test_data.py::test_records_that_are_set_aside_open")
+}
+
+#[test]
 fn stored_data_opens_from_backups() -> anyhow::Result<()> {
     pytest("test_data.py::test_backup_is_restored")
 }

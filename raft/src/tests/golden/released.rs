@@ -9,7 +9,8 @@ use crate::tests::stores::open_state_machine;
 #[test]
 fn released_records_of_every_table_keep_their_bytes_and_checksums() {
     // The recording of 0.2.0 has no record of `unneeded_jobs`.
-    for (release, table_count) in [("0.1.0", 27), ("0.2.0", 30), ("0.3.0", 34)] {
+    let recordings = [("0.1.0", 27), ("0.2.0", 30), ("0.3.0", 34), ("0.4.0", 35)];
+    for (release, table_count) in recordings {
         check(release, table_count);
     }
 }
