@@ -49,7 +49,7 @@ pub const FIRST: u8 = 1;
 /// | | analyses and their runs; titles of jobs; free disk space of nodes; slots with one name |
 /// | | corrections and inherited tasks; what consumers have read |
 /// | | who has cancelled tasks of an array |
-pub const NEWEST: u8 = 4;
+pub const NEWEST: u8 = 5;
 
 /// A value needs this version, which its reader does not support.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
