@@ -32,7 +32,7 @@ macro_rules! subjects {
 subjects! {
     accidents: accidents;
     analyses: analyses;
-    checkpoints: checkpoints;
+    checkpoints: checkpoints, saved_states;
     corrections: corrections;
     environments: environments;
     images: images, registry;
@@ -41,6 +41,7 @@ subjects! {
     kept_on_volumes: destinations, keep_on;
     kept_stores: kept_stores;
     launchers_and_requests: job_control, launchers, several_nodes;
+    memory_kills: memory_kills;
     node_resources: devices, node_resources, workstations;
     results: folders, results;
     resumption: resumption;

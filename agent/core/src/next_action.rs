@@ -10,8 +10,8 @@ use model::jobs::attempt::{Outcome, StartInfo};
 use crate::container::ContainerState;
 use crate::init_steps::InitStepPhase;
 use crate::outcome::{
-    AttemptOutcome, container_missing, exited, has_ended_by_itself, limit_exceeded, never_started,
-    not_started,
+    AttemptOutcome, check_success, container_missing, exited, has_ended_by_itself, limit_exceeded,
+    never_started, not_started,
 };
 use crate::progress::{AttemptProgress, PersistedAttempt, StopCondition};
 use crate::run_state::{RunState, StartRetries, TurnState};
@@ -93,7 +93,10 @@ pub fn next_action(
         (TurnState::Awaited | TurnState::Recalled, Some(None)) => return Action::GiveBack,
         (_, Some(state)) => state,
     };
-    let action = container_action(progress, state.as_ref(), stop);
+    let action = match container_action(progress, state.as_ref(), stop) {
+        Action::Finalize(result) => Action::Finalize(check_success(result, &run.spec, progress)),
+        action => action,
+    };
     let action = fail_if_container_missing(action, run.start_requested, stop);
     let action = wait_if_previous_remain(action, previous_remain);
     let is_first_container = *progress == AttemptProgress::Accepted;

@@ -1,9 +1,10 @@
 //! Outcomes of attempts: from exits, stop requests and errors to the report for the leader.
 
 use model::jobs::assignment::{ExitReport, NotStarted, StopCause};
-use model::jobs::attempt::{ExitStatus, Outcome, StartInfo, Usage};
-use model::jobs::execution::InitStep;
-use model::{Bytes, Timestamp};
+use model::jobs::attempt::{ExitStatus, Outcome, SURVIVED_OOM_KILL, StartInfo, Usage};
+use model::jobs::execution::{ExitAfterSignal, InitStep};
+use model::jobs::spec::JobSpec;
+use model::{Bytes, Millis, Timestamp};
 
 use crate::container::{ShimExit, ShimStop, Signal};
 use crate::progress::AttemptProgress;
@@ -216,6 +217,55 @@ pub(crate) fn exited(
     }
 }
 
+/// Exit code 0 is no success if a process was killed for lack of memory, or if the program has only
+/// saved its state after the warning signal.
+pub(crate) fn check_success(
+    result: AttemptOutcome,
+    spec: &JobSpec,
+    progress: &AttemptProgress,
+) -> AttemptOutcome {
+    if result.outcome != Outcome::Succeeded {
+        return result;
+    }
+    if result.exit.oom_killed && spec.fails_on_oom_kill() {
+        return AttemptOutcome {
+            outcome: Outcome::OutOfMemory,
+            exit: ExitStatus::OUT_OF_MEMORY,
+            message: SURVIVED_OOM_KILL.into(),
+            ..result
+        };
+    }
+    let saves = spec.execution().exit_after_signal == Some(ExitAfterSignal::Saved);
+    if saves && may_have_been_warned(&result, spec, progress) {
+        return AttemptOutcome {
+            outcome: Outcome::TimedOut,
+            message: "it has saved its state after the signal before its time limit".into(),
+            ..result
+        };
+    }
+    result
+}
+
+/// The worker records the signal after it has sent it, and may stop in between. So it is enough
+/// that the signal was due at the exit.
+fn may_have_been_warned(
+    result: &AttemptOutcome,
+    spec: &JobSpec,
+    progress: &AttemptProgress,
+) -> bool {
+    let Some((warning, running)) = spec.warning_signal.zip(progress.running()) else {
+        return false;
+    };
+    let since_start = result
+        .exited_at
+        .map_or(Millis(0), |at| at.since(running.started.at));
+    let ran = since_start.minus(running.control.suspended_for);
+    let was_due = running
+        .time_limit(spec)
+        .is_some_and(|limit| ran.plus(warning.before) >= limit);
+    was_due || running.control.warned_of.is_some()
+}
+
 /// The outcome of an attempt that the node gave up: the task is requeued.
 pub fn not_started(reason: &str) -> AttemptOutcome {
     let message = format!("the node could not start the attempt: {reason}");
@@ -278,6 +328,8 @@ pub fn continues_after(step: &InitStep, result: &AttemptOutcome) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use model::jobs::execution::Execution;
+
     use super::*;
 
     #[test]
@@ -305,6 +357,73 @@ mod tests {
             let result = exited(&StartInfo::default(), exit, false, shim, by_worker);
             assert_eq!(result.outcome, expected, "{by_shim:?} {by_worker:?}");
             assert_eq!(result.exited_at, Some(at));
+        }
+    }
+
+    fn checked(spec: &JobSpec, oom_killed: bool, seconds: u64, was_warned: bool) -> AttemptOutcome {
+        let exit = ExitStatus {
+            code: Some(0),
+            signal: None,
+            oom_killed,
+        };
+        let shim = Some(ShimExit {
+            at: Timestamp(seconds * 1_000),
+            stop: None,
+        });
+        let mut running = crate::progress::Running {
+            started: StartInfo::default(),
+            boot_ms: 0,
+            control: Default::default(),
+            steps: Default::default(),
+        };
+        if was_warned {
+            running.on_warned(spec);
+        }
+        let result = exited(&running.started, exit, false, shim, None);
+        check_success(result, spec, &AttemptProgress::Running(running))
+    }
+
+    fn spec_with(version: u8, execution: Execution) -> JobSpec {
+        JobSpec {
+            version,
+            time_limit: Some(Millis::seconds(100)),
+            warning_signal: "TERM@10".parse().ok(),
+            execution: Some(execution.into()),
+            ..JobSpec::default()
+        }
+    }
+
+    #[test]
+    fn kill_for_memory_is_no_success_unless_the_job_allows_it() {
+        for (version, allow_oom_kills, expected) in [
+            (5, false, (Outcome::OutOfMemory, Some(137))),
+            (5, true, (Outcome::Succeeded, Some(0))),
+            (0, false, (Outcome::Succeeded, Some(0))),
+        ] {
+            let execution = Execution {
+                allow_oom_kills,
+                ..Execution::default()
+            };
+            let result = checked(&spec_with(version, execution), true, 1, false);
+            assert_eq!((result.outcome, result.exit.code), expected);
+        }
+    }
+
+    #[test]
+    fn exit_after_the_warning_signal_means_what_the_job_says() {
+        use ExitAfterSignal::{Done, Saved};
+        for (meaning, seconds, was_warned, expected) in [
+            (Saved, 89, false, Outcome::Succeeded),
+            (Saved, 89, true, Outcome::TimedOut),
+            (Saved, 91, false, Outcome::TimedOut),
+            (Done, 91, true, Outcome::Succeeded),
+        ] {
+            let execution = Execution {
+                exit_after_signal: Some(meaning),
+                ..Execution::default()
+            };
+            let result = checked(&spec_with(5, execution), false, seconds, was_warned);
+            assert_eq!(result.outcome, expected, "{meaning:?} {seconds}");
         }
     }
 

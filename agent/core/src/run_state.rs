@@ -3,10 +3,13 @@
 //! No stage is persisted. After a restart, those before the start run again while there is no
 //! container, and those after the exit while that is not persisted.
 
+use std::sync::Arc;
+
 use model::files::checkpoint::Saved;
 use model::jobs::assignment::NotStarted;
 use model::jobs::attempt::Outcome;
 use model::jobs::plan::Stages;
+use model::jobs::spec::JobSpec;
 
 use crate::attempt_table::AttemptHandle;
 use crate::container::ContainerState;
@@ -16,6 +19,8 @@ use crate::progress::{AttemptProgress, StopCondition};
 /// Whoever executes an action records its result here.
 #[derive(Clone, Debug, Default)]
 pub struct RunState {
+    /// Its job, which says what counts as a success.
+    pub(crate) spec: Arc<JobSpec>,
     /// Whether it may use the resources of its chain.
     pub turn: TurnState,
     /// It has not tried to mount its uploads while it waits.
@@ -72,6 +77,7 @@ impl RunState {
     /// The state before the first action, on a node that may have a prolog and an epilog.
     pub fn new(handle: &AttemptHandle, stages: Stages, has_hooks: bool) -> RunState {
         RunState {
+            spec: handle.assignment.spec.clone(),
             turn: handle
                 .turn
                 .as_ref()

@@ -104,6 +104,9 @@ pub(crate) fn variables(
     set("GO_ATTEMPT", &number.to_string());
     set("GO_CPUS", &cpus);
     set("GO_CPU_LIMIT", &resources.cpu.to_string());
+    if assignment.spec.execution().allow_oom_kills {
+        set("GO_ALLOW_OOM_KILLS", "1");
+    }
     set(
         "GO_MEMORY",
         &assignment.spec.announced_memory().0.to_string(),

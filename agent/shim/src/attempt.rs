@@ -23,7 +23,8 @@ use crate::attempt_timer::{Action, AttemptTimer, Limits, Next};
 use crate::clock::{boot_millis, cpu_micros, unix_millis};
 use crate::container_stop::ContainerStop;
 use crate::host_files::HostFiles;
-use crate::memory_peak::{MemorySampler, has_oom_kills};
+use crate::memory_peak::MemorySampler;
+use crate::oom_kills::OomKills;
 use crate::output::{self, Output};
 use crate::processes::process_exit;
 use crate::redirect::Redirection;
@@ -61,7 +62,9 @@ struct Attempt {
     /// A pidfd of PID 1 of the warm container.
     container: Option<OwnedFd>,
     container_stop: Option<ContainerStop>,
-    oom_counter: Option<Rc<File>>,
+    /// See [`Launch::stops_all_processes`].
+    stops_all_processes: bool,
+    oom_kills: OomKills,
     memory: Option<MemorySampler>,
     /// The result of `memory`, once the program has exited.
     memory_peak_bytes: Option<u64>,
@@ -74,8 +77,6 @@ struct Attempt {
     /// [`Record::Terminated`] was written.
     is_terminated: bool,
     exit: Option<ProcessExit>,
-    /// The value of `oom_counter` when the program failed, if the job was kept.
-    was_oom_killed: bool,
     /// Of all children that have exited.
     usage: ProcessUsage,
 }
@@ -247,7 +248,8 @@ impl Attempt {
             lease: launch.stop_on_lease_expiry.then(|| files.lease.into()),
             container: files.namespaces,
             container_stop,
-            oom_counter,
+            stops_all_processes: launch.stops_all_processes,
+            oom_kills: OomKills::new(oom_counter, launch.fixed_memory_bytes),
             memory,
             memory_peak_bytes: None,
             _terminal: slave,
@@ -257,7 +259,6 @@ impl Attempt {
             stopped: None,
             is_terminated: false,
             exit: None,
-            was_oom_killed: false,
             usage: ProcessUsage::default(),
         })
     }
@@ -265,14 +266,14 @@ impl Attempt {
     /// Returns when the program has exited, and its output files are written.
     fn supervise(&mut self) -> io::Result<()> {
         let mut check_at = 0;
-        while self.exit.is_none() || self.redirection.iter().any(|it| !it.copiers.is_empty()) {
+        while !self.has_ended() {
             let now = boot_millis();
             if self.sessions.has_attached_client() {
                 self.last_attached_at = now;
             }
             if now >= check_at {
                 if self.notice_container_stop() && !self.is_terminated {
-                    self.sessions.signal_job(libc::SIGTERM);
+                    self.terminate();
                 }
                 check_at = self.enforce_limits(now)?.min(now + RECHECK_INTERVAL_MS);
             }
@@ -295,6 +296,29 @@ impl Attempt {
         Ok(())
     }
 
+    /// Lets the copiers finish once no process is awaited. Returns true when they have.
+    fn has_ended(&self) -> bool {
+        if self.exit.is_none() || !self.sessions.stopping_processes().is_empty() {
+            return false;
+        }
+        self.redirection.iter().for_each(Redirection::finish);
+        self.redirection.iter().all(|it| it.copiers.is_empty())
+    }
+
+    fn terminate(&mut self) {
+        self.begin_stop();
+        self.sessions.signal_job(libc::SIGTERM);
+    }
+
+    /// Must precede the stop signal.
+    fn begin_stop(&mut self) {
+        if self.stops_all_processes {
+            let copiers = self.redirection.iter().flat_map(|it| &it.copiers);
+            let copiers = copiers.map(|copier| copier.pid).collect();
+            self.sessions.stop_all_processes(copiers);
+        }
+    }
+
     /// Returns true once, when its warm container is being stopped.
     fn notice_container_stop(&mut self) -> bool {
         let is_new =
@@ -311,11 +335,7 @@ impl Attempt {
         if code == 0 || self.is_stopping()? {
             return Ok(());
         }
-        self.was_oom_killed = self
-            .oom_counter
-            .take()
-            .as_deref()
-            .is_some_and(has_oom_kills);
+        self.oom_kills.close(self.sessions.has_started_any);
         status::append(&self.status, &Record::Kept(code))?;
         let until = boot_millis().saturating_add(millis);
         while boot_millis() < until && !self.is_stopping()? {
@@ -327,9 +347,15 @@ impl Attempt {
     }
 
     fn is_stopping(&self) -> io::Result<bool> {
-        let deadlines = Deadlines::read(&self.status)?;
-        let is_in_grace_period = deadlines.terminate_at == NEVER && deadlines.kill_at != NEVER;
+        let is_in_grace_period = self.is_in_grace_period()?;
         Ok(self.stopped.is_some() || self.sessions.is_stop_requested || is_in_grace_period)
+    }
+
+    /// `goagent` writes the end of the grace period before it sends the stop signal. That tells it
+    /// from the signal that announces the time limit.
+    fn is_in_grace_period(&self) -> io::Result<bool> {
+        let deadlines = Deadlines::read(&self.status)?;
+        Ok(deadlines.terminate_at == NEVER && deadlines.kill_at != NEVER)
     }
 
     /// Stops the job if a deadline has passed. Returns the time of the next one.
@@ -347,7 +373,7 @@ impl Attempt {
             };
             self.stopped.get_or_insert(reason);
             match action {
-                Action::Terminate => self.sessions.signal_job(libc::SIGTERM),
+                Action::Terminate => self.terminate(),
                 Action::HangUp => kernel::kill(-self.program.as_raw_pid(), libc::SIGHUP),
                 Action::Kill => kernel::kill_job(),
             }
@@ -363,7 +389,11 @@ impl Attempt {
             // Without the record, the exit code of the program counts.
             let _ = status::append(&self.status, &Record::Terminated);
         }
-        kernel::kill(self.program.as_raw_pid(), signal.number);
+        if is_external_stop && self.stops_all_processes {
+            self.terminate();
+        } else {
+            kernel::kill(self.program.as_raw_pid(), signal.number);
+        }
     }
 
     fn handle_events(&mut self, timeout: Duration) -> io::Result<()> {
@@ -383,6 +413,13 @@ impl Attempt {
         let ready: Vec<bool> = sources.iter().map(|it| !it.revents().is_empty()).collect();
         if self.output.copy() {
             self.sessions.on_output();
+        }
+        let has_request = ready[first_session..].contains(&true);
+        if has_request || self.sessions.has_started_any {
+            self.oom_kills.update(self.sessions.has_started_any);
+        }
+        if has_request && self.stops_all_processes && self.is_in_grace_period()? {
+            self.begin_stop();
         }
         self.sessions.serve(&ready[first_session..])?;
         if self.container.is_some() && ready[1] {
@@ -422,10 +459,11 @@ impl Attempt {
                 .max(self.usage.resident_peak_bytes),
             written_bytes: usage.written_bytes.saturating_add(self.usage.written_bytes),
         };
+        self.oom_kills
+            .on_exit(pid.as_raw_pid(), usage.resident_peak_bytes);
         if pid == self.program && self.exit.is_none() {
             // After its exit, the program's id may belong to another process.
             self.exit = Some(process_exit(status));
-            self.redirection.iter().for_each(Redirection::finish);
         } else if self.redirection.as_mut().is_some_and(|it| it.on_exit(pid)) {
             self.has_copier_failed |= process_exit(status).code != 0;
         } else {
@@ -438,6 +476,7 @@ impl Attempt {
     /// the shim at the start of the program.
     fn finish(mut self, setup_micros: u64, syncs_output: bool) -> (Exit, Sessions) {
         let at = unix_millis();
+        self.oom_kills.close(self.sessions.has_started_any);
         kernel::kill_job();
         while self.reap(WaitOptions::empty()) {}
         let output_lost = self.output.finish(syncs_output);
@@ -450,8 +489,8 @@ impl Attempt {
         let exit = Exit {
             at,
             program: program.unwrap_or(failed),
-            oom_killed: self.was_oom_killed
-                || self.oom_counter.as_deref().is_some_and(has_oom_kills),
+            oom_killed: self.oom_kills.has_any(),
+            only_sessions_killed: self.oom_kills.only_of_sessions(),
             stopped: self.stopped,
             output_lost,
             shim_cpu_micros: cpu_micros().saturating_sub(setup_micros),

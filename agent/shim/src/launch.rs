@@ -59,6 +59,12 @@ pub struct Launch {
     /// The files and directories of the host that are the same as for the shim's previous task.
     #[serde(default, with = "versioned::Since::<4>")]
     pub kept_paths: Vec<PathBuf>,
+    /// The stop signal goes to all processes of the job, and the shim waits for all of them.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub stops_all_processes: bool,
+    /// The memory limit, if the shim must find [`crate::status::Exit::only_sessions_killed`].
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub fixed_memory_bytes: Option<u64>,
 }
 
 /// The parts of an image's configuration that apply to a job.

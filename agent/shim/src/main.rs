@@ -20,6 +20,7 @@ mod launchers;
 mod memory_peak;
 mod mounts;
 mod network;
+mod oom_kills;
 mod output;
 mod processes;
 mod redirect;

@@ -171,10 +171,9 @@ impl Peak {
     }
 }
 
-/// True if the file with this counter of a cgroup shows a kill.
-pub(crate) fn has_oom_kills(counter: &File) -> bool {
-    let kills = read(counter, |text| key(text, "oom_kill"));
-    kills.flatten().is_some_and(|count| count > 0)
+/// The number of kills in the file with this counter of a cgroup.
+pub(crate) fn count_oom_kills(counter: &File) -> Option<u64> {
+    read(counter, |text| key(text, "oom_kill"))?
 }
 
 fn read_number(file: &File) -> Option<u64> {

@@ -13,6 +13,7 @@ use shim::launch::SlurmJob;
 use shim::message;
 use shim::request::{CONNECTIONS_MAX, CONNECTIONS_RESERVED, Exec, ProcessExit, Request, Response};
 
+use crate::processes::process_ids;
 use crate::spawn::Spawner;
 use crate::{kernel, slurm};
 
@@ -32,6 +33,10 @@ pub(crate) struct Sessions {
     attempt: Option<String>,
     /// `goagent` has requested SIGTERM or SIGKILL.
     pub(crate) is_stop_requested: bool,
+    /// A session has started a process.
+    pub(crate) has_started_any: bool,
+    /// Set once signals go to all processes of the job, with the leaders of those that are spared.
+    spared: Option<Vec<Pid>>,
 }
 
 struct Connection {
@@ -65,6 +70,8 @@ impl Sessions {
             listener: listener.into(),
             connections: Vec::new(),
             is_stop_requested: false,
+            has_started_any: false,
+            spared: None,
             spawner,
             program,
             terminal,
@@ -152,7 +159,28 @@ impl Sessions {
         Ok(())
     }
 
-    /// Sends a signal of the cluster to the job's program.
+    /// From now on, signals go to all processes of the job, except the `copiers` of its output.
+    pub(crate) fn stop_all_processes(&mut self, copiers: Vec<Pid>) {
+        self.spared.get_or_insert(copiers);
+    }
+
+    /// The processes that get the stop signal after [`Sessions::stop_all_processes`]. Those of job
+    /// sessions do not: an interactive shell ignores it, and would use up the grace period.
+    pub(crate) fn stopping_processes(&self) -> Vec<i32> {
+        let Some(spared) = &self.spared else {
+            return Vec::new();
+        };
+        let is_spared = |leader: Pid| {
+            let mut states = self.connections.iter().map(|it| it.state);
+            spared.contains(&leader) || states.any(|state| state == State::Running(leader))
+        };
+        let is_of_job = |pid: &i32| {
+            *pid != 1 && !rustix::process::getsid(Pid::from_raw(*pid)).is_ok_and(is_spared)
+        };
+        process_ids().filter(is_of_job).collect()
+    }
+
+    /// Sends a signal of the cluster to the job's program, or to all its processes.
     pub(crate) fn signal_job(&self, signal: i32) {
         let stop_signal = self.spawner.image.stop_signal;
         let signal = stop_signal
@@ -160,6 +188,12 @@ impl Sessions {
             .unwrap_or(signal);
         match &self.slurm {
             Some(job) => slurm::signal_job(job, self.program, signal),
+            None if self.spared.is_some() => {
+                for pid in self.stopping_processes() {
+                    kernel::kill(pid, signal);
+                    kernel::kill(pid, libc::SIGCONT);
+                }
+            }
             None => kernel::kill(self.program.as_raw_pid(), signal),
         }
         // A stopped program would not handle it.
@@ -183,6 +217,7 @@ impl Sessions {
             (request, State::Idle) => {
                 self.is_stop_requested |=
                     matches!(request, Request::Kill | Request::Signal(libc::SIGTERM));
+                self.has_started_any |= matches!(request, Request::Exec(_));
                 self.execute(request)
             }
             (_, _) => return Err(ErrorKind::InvalidData.into()),

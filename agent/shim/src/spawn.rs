@@ -24,7 +24,7 @@ use shim::status::Record;
 
 use crate::isolation::Isolation;
 use crate::redirect::{self, Copier, Redirection};
-use crate::{FAILED, exec_error, kernel, sftp};
+use crate::{FAILED, exec_error, kernel, oom_kills, sftp};
 
 /// Soft limit of open files. High enough for programs that sort with many temporary files, low
 /// enough for programs that close every possible descriptor at start.
@@ -276,6 +276,8 @@ impl Spawner {
                         .envs(&self.env)
                         .exec());
                 }
+                // Otherwise a kill in this session counts for the job.
+                let _ = oom_kills::become_first_victim();
                 let mut env = self.env.clone();
                 let added = exec.env.into_iter();
                 env.extend(added.map(|(name, value)| (name.into(), value.into())));

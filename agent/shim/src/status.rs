@@ -90,6 +90,9 @@ pub struct Exit {
     /// The shim has left the sync of the job's files to `goagent`, so a reboot may have cut them.
     #[serde(default, with = "versioned::Since::<3>")]
     pub is_unsynced: bool,
+    /// All that the OOM killer has killed were processes of job sessions.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub only_sessions_killed: bool,
 }
 
 /// What the kernel has counted for processes that have exited.

@@ -84,6 +84,7 @@ fn status_files_match_the_golden_file() {
             usage: ProcessUsage::default(),
             memory_peak_bytes: None,
             is_unsynced: false,
+            only_sessions_killed: false,
         }),
         Record::Terminated,
         Record::Kept(3),
@@ -108,8 +109,18 @@ fn status_files_match_the_golden_file() {
         },
         memory_peak_bytes: Some(300 << 20),
         is_unsynced: true,
+        only_sessions_killed: false,
     });
     samples.put("exit.usage", &with_usage, &whole_file);
+    let Record::Exited(exit) = with_usage else {
+        unreachable!()
+    };
+    let in_sessions = Record::Exited(Exit {
+        oom_killed: true,
+        only_sessions_killed: true,
+        ..exit
+    });
+    samples.put("exit.only_sessions_killed", &in_sessions, &whole_file);
     check(&samples, "status");
 }
 
@@ -178,6 +189,12 @@ fn messages_match_the_golden_file() {
         ..launch()
     };
     samples.put("launch.attempt", &named, &framed());
+    let strict = Launch {
+        stops_all_processes: true,
+        fixed_memory_bytes: Some(64 << 20),
+        ..launch()
+    };
+    samples.put("launch.stops_all_processes", &strict, &framed());
     check(&samples, "messages");
 }
 
@@ -190,6 +207,8 @@ fn launch() -> Launch {
         waits_for_turn: false,
         attempt: None,
         kept_paths: Vec::new(),
+        stops_all_processes: false,
+        fixed_memory_bytes: None,
         argv: vec!["bwa".into()],
         env: vec![("A".into(), "b".into())],
         workdir: "/job/cwd".into(),

@@ -124,7 +124,7 @@ const OPTIONS: &str = "
     constraints preferences only_nodes excluded_nodes exclusive placement nodes first_node_only
     requeue retry retry_delay_seconds retry_memory_factor retry_memory_max_bytes
     array entries columns rows only_tasks max_running max_failures
-    checkpoint checkpoint_time_seconds
+    checkpoint checkpoint_time_seconds exit_after_signal allow_oom_kills output_on_failure
     volumes secrets network ports run_as_root inputs outputs notify mail_user webhook
     uploads entries_upload environment results_of allow_missing_results keep \
     allow_failed_results allow_empty_results pass_on_results keep_on";

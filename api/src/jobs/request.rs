@@ -384,6 +384,9 @@ pub(crate) fn spec_to_api(spec: &JobSpec) -> JobRequest {
         full_api: execution.full_api,
         web_port: execution.web_port,
         debug: execution.debug,
+        allow_oom_kills: execution.allow_oom_kills,
+        output_on_failure: execution.output_on_failure,
+        exit_after_signal: execution.exit_after_signal,
         mounts: execution.mounts.into_iter().map(mount).collect(),
         init_steps: execution.init_steps.into_iter().map(step_to_api).collect(),
         notify: notify.map(|notify| notify.events.iter().copied().collect()),
@@ -661,6 +664,9 @@ fn take_execution(request: &mut JobRequest) -> Option<Arc<Execution>> {
         full_api: request.full_api && !request.no_api,
         web_port: request.web_port,
         debug: request.debug,
+        allow_oom_kills: request.allow_oom_kills,
+        output_on_failure: request.output_on_failure,
+        exit_after_signal: request.exit_after_signal,
         mounts: mounts
             .map(|init_step::WorkMount { path, target }| WorkMount { path, target })
             .collect(),

@@ -125,6 +125,8 @@ struct Container {
     root: Option<bool>,
     /// An extension.
     no_api: Option<bool>,
+    /// An extension.
+    allow_oom_kills: Option<bool>,
 }
 
 #[derive(Deserialize)]
@@ -189,6 +191,7 @@ pub(super) fn job_request(Document(fields): Document) -> Result<(JobRequest, Tas
         network: (container.network == Some(false)).then_some(Network::None),
         run_as_root: container.root == Some(true),
         no_api: container.no_api == Some(true),
+        allow_oom_kills: container.allow_oom_kills == Some(true),
         project: user.project.as_deref().and_then(trimmed),
         notify: wants_mail.then(|| vec![NotifyEvent::Begin, NotifyEvent::End]),
         compat: Some(Compat::Legacy),

@@ -19,7 +19,8 @@ use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
 
 /// The supported keys of `backend_parameters`.
-pub(super) const BACKEND_PARAMETERS: [&str; 14] = [
+pub(super) const BACKEND_PARAMETERS: [&str; 15] = [
+    "allow_oom_kills",
     "auto_memory",
     "auto_time",
     "full_api",
@@ -80,6 +81,9 @@ fn to_job(caller: &Caller, mut task: Task) -> Result<(JobRequest, Vec<usize>), E
     };
     let storage = Storage::new(caller.list_volumes()?.items, s3_secret);
     let input_indices = storage.apply(&task, &mut job)?;
+    // Engines read the logs and the exit code of a failed task from its outputs.
+    let are_protected = model::jobs::spec::is_strict_version(caller.service.state().meta().version);
+    job.output_on_failure = are_protected && !job.outputs.is_empty();
     job.name = task.name.as_deref().and_then(job_name);
     job.tags.retain(|tag| tag != annotations::JOB_TAG);
     job.tags.push(annotations::JOB_TAG.into());
@@ -158,6 +162,7 @@ impl Parameters {
         for (key, flag) in [
             ("run_as_root", &mut job.run_as_root),
             ("auto_memory", &mut job.auto_memory),
+            ("allow_oom_kills", &mut job.allow_oom_kills),
             ("auto_time", &mut job.auto_time),
             ("full_api", &mut job.full_api),
         ] {

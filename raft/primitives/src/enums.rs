@@ -68,6 +68,17 @@ pub enum PullPolicy {
     Never,
 }
 
+/// What exit code 0 means after the signal that announces the time limit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum ExitAfterSignal {
+    /// The program has saved its state, and its work is unfinished. The attempt has timed out.
+    Saved,
+    /// The program has finished its work. The attempt has succeeded.
+    Done,
+}
+
 /// Result of a cancellation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(ToSchema))]

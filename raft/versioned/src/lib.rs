@@ -49,6 +49,7 @@ pub const FIRST: u8 = 1;
 /// | | analyses and their runs; titles of jobs; free disk space of nodes; slots with one name |
 /// | | corrections and inherited tasks; what consumers have read |
 /// | | who has cancelled tasks of an array |
+/// | 5 | what counts as a success: kills for memory, exits after a signal, outputs of failures |
 pub const NEWEST: u8 = 5;
 
 /// A value needs this version, which its reader does not support.

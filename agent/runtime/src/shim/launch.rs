@@ -113,6 +113,8 @@ impl LaunchSpec {
                     && !spec.only_waits(assignment.attempt.task.index))
                 .then_some(model::limits::DEBUG_TIME.0),
                 usage_interval_ms: Some(usage_interval_ms(spec.resources.cpu)),
+                stops_all_processes: spec.stops_all_processes(),
+                fixed_memory_bytes: fixed_memory_bytes(spec),
                 ..Launch::default()
             },
             metadata: Vec::new(),
@@ -220,6 +222,11 @@ fn with_slurm_profile(spec: &JobSpec, mut argv: Vec<String>) -> Vec<String> {
 /// the job would never be idle.
 fn usage_interval_ms(cpu: model::MilliCpus) -> u64 {
     USAGE_INTERVAL_MS * 1_000 / cpu.0.clamp(1, 1_000)
+}
+
+/// With automatic memory, the processes of the job are the first victims of the kernel too.
+fn fixed_memory_bytes(spec: &JobSpec) -> Option<u64> {
+    (spec.fails_on_oom_kill() && spec.auto_memory().is_none()).then_some(spec.resources.memory.0)
 }
 
 fn slurm_job(spec: &JobSpec) -> Option<SlurmJob> {

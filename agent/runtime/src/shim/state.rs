@@ -112,6 +112,7 @@ impl Shim {
                 &file,
                 &Record::Exited(Exit {
                     is_unsynced: false,
+                    only_sessions_killed: false,
                     ..exit
                 }),
             )?;
@@ -297,7 +298,7 @@ impl ShimStatus {
                 exit: ExitStatus {
                     code: Some(exit.program.code.into()),
                     signal: exit.program.signal,
-                    oom_killed: exit.oom_killed,
+                    oom_killed: exit.oom_killed && !exit.only_sessions_killed,
                 },
                 killed_by_engine: exit.stopped == Some(StopReason::ContainerExited)
                     || (self.was_terminated && !self.is_of_current_boot),
@@ -361,6 +362,7 @@ mod tests {
             usage: status::ProcessUsage::default(),
             memory_peak_bytes: None,
             is_unsynced,
+            only_sessions_killed: false,
         })
     }
 

@@ -52,6 +52,10 @@ const PULL: &[(&str, &str)] = &[
 const PLACEMENTS: &[(&str, &str)] = &[("pack", "The fullest"), ("spread", "The emptiest")];
 const NETWORKS: &[(&str, &str)] = &[("none", "None"), ("bridge", "Bridge"), ("host", "Host")];
 const REQUEUE: &[(&str, &str)] = &[("requeue", "Requeue it"), ("no-requeue", "Do not")];
+const EXIT_AFTER_SIGNAL: &[(&str, &str)] = &[
+    ("saved", "The state is saved"),
+    ("done", "The work is done"),
+];
 const REUSE: &[(&str, &str)] = &[("fresh", "Always new"), ("warm", "Reuse for equal jobs")];
 
 const OPTIONS: &[Declaration] = &[
@@ -235,6 +239,20 @@ const OPTIONS: &[Declaration] = &[
         .clearable()
         .field(FAILURES, 6, "Warning signal")
         .hint("Before the time limit: USR1@60"),
+    option(
+        "exit-after-signal",
+        "exit_after_signal",
+        Choice(EXIT_AFTER_SIGNAL),
+    )
+    .help(
+        "What exit code 0 means after --signal: the state is saved and the attempt has timed \
+             out, or the work is done. Required with --checkpoint",
+    )
+    .value_name("MEANING")
+    .field(FAILURES, 11, "Exit code 0 after the warning signal"),
+    option("allow-oom-kills", "allow_oom_kills", Flag)
+        .help("Let a task succeed although one of its processes was killed for lack of memory")
+        .field(FAILURES, 12, "Accept processes that are killed for memory"),
     option("requeue", "requeue", Flag)
         .help(
             "Requeue the job if it is preempted or its node goes down; only for jobs that may run \
@@ -524,6 +542,9 @@ const OPTIONS: &[Declaration] = &[
         .written(|job| job.outputs.iter().map(write_output).collect())
         .field(FILES, 2, "Outputs")
         .hint("Copied at the end; one per line: PATH:VOLUME/PATH"),
+    option("output-on-failure", "output_on_failure", Flag)
+        .help("Let the outputs of an unsuccessful task replace existing files too")
+        .field(FILES, 14, "Let failed tasks replace earlier outputs"),
     option("nice", "nice", Integer(i64::MIN, i64::MAX))
         .heading("Queue and order")
         .help(

@@ -28,6 +28,7 @@ const OPTIONS: &str = "
     constraints preferences only_nodes excluded_nodes exclusive placement nodes first_node_only
     requeue retry retry_delay_seconds retry_memory_factor retry_memory_max_bytes
     array entries columns rows max_running max_failures checkpoint checkpoint_time_seconds
+    exit_after_signal allow_oom_kills output_on_failure
     volumes network inputs outputs uploads entries_upload environment results_of keep keep_on
     allow_missing_results allow_failed_results allow_empty_results pass_on_results";
 /// The fields of a form, and the columns of its samples.

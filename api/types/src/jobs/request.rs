@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
 
-pub use primitives::{CancelResult, Compat, Network, PullPolicy, Strategy as Placement};
+pub use primitives::{
+    CancelResult, Compat, ExitAfterSignal, Network, PullPolicy, Strategy as Placement,
+};
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
@@ -78,6 +80,10 @@ pub struct JobRequest {
     #[schema(write_only)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub auto_memory: bool,
+    /// Let a task succeed although one of its processes was killed for lack of memory.
+    #[schema(write_only)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_oom_kills: bool,
     /// Estimate the runtime by similar tasks, to start sooner. The estimate stops no task.
     #[schema(write_only)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -154,6 +160,10 @@ pub struct JobRequest {
     pub grace_period_seconds: Option<u64>,
     /// Signal that announces the time limit, for example `USR1@60`: SIGUSR1, 60 seconds before it.
     pub signal: Option<String>,
+    /// What exit code 0 means after `signal`. Required if the job has both `signal` and
+    /// `checkpoint`. Default otherwise: `done`.
+    #[schema(write_only)]
+    pub exit_after_signal: Option<ExitAfterSignal>,
     /// Requeue the job if it is preempted, or if its node goes down and has certainly stopped it.
     /// Default: `false`, unless the queue is preemptible or `retry` has the cause `node`. An
     /// explicit `false` also keeps `auto_memory` from running a task again.
@@ -205,6 +215,10 @@ pub struct JobRequest {
     /// Files to copy to volumes or servers when the job ends, with the same placeholders.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outputs: Vec<Output>,
+    /// Let the outputs of an unsuccessful task replace existing files too.
+    #[schema(write_only)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub output_on_failure: bool,
     /// Points to subtract from the priority of the job, from 0 to 10000, so that other jobs start
     /// first. Default: 0.
     pub nice: Option<i64>,

@@ -31,7 +31,7 @@ pub enum JobState {
     Cancelled,
     /// Stopped at its time limit.
     TimedOut,
-    /// Failed after the kernel's OOM killer killed one of its processes.
+    /// The kernel's OOM killer has killed one of its processes.
     OutOfMemory,
     /// The container image could not be pulled.
     ImagePullFailed,

@@ -279,6 +279,7 @@ fn scheduling(context: &Context<'_>, options: &Options) -> Result<JobRequest, Cl
         begin_at: options.parsed("begin", |text| begin(context, text))?,
         hold: options.has("hold"),
         no_api: options.has("no-api"),
+        allow_oom_kills: options.has("allow-oom-kills"),
         full_api: options.has("full-api"),
         append_output: options.parsed("open-mode", appends)?.unwrap_or(false),
         ..JobRequest::default()

@@ -43,6 +43,7 @@ const SHARED: &Table = &[
             "mincpus=",
             "nice=?",
             "no-api",
+            "allow-oom-kills",
             "no-container-entrypoint",
             "F nodefile=",
             "w nodelist=",
@@ -214,8 +215,9 @@ pub(super) const SALLOC: Syntax = Syntax {
 };
 
 /// Options that a variable sets, by the name after `SBATCH_`. Those without `=` are flags.
-const VARIABLES: [(&str, &str); 29] = [
+const VARIABLES: [(&str, &str); 30] = [
     ("ACCOUNT", "--account="),
+    ("ALLOW_OOM_KILLS", "--allow-oom-kills"),
     ("ARRAY_INX", "--array="),
     ("CONSTRAINT", "--constraint="),
     ("CONTAINER_IMAGE", "--container-image="),

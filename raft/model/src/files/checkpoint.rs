@@ -128,12 +128,15 @@ pub enum Standing {
 
 impl WriterEnd {
     /// `was_killed`: the node knows of a signal, or of a process that ran out of memory.
-    pub fn of(code: Option<i32>, was_killed: bool) -> WriterEnd {
+    /// `continues`: with this code, the program asks for another attempt.
+    pub fn of(code: Option<i32>, was_killed: bool, continues: bool) -> WriterEnd {
         match code {
             _ if was_killed => WriterEnd::Killed,
             Some(0) => WriterEnd::Clean,
-            Some(code) if !SIGNAL_CODES.contains(&code) => WriterEnd::Failed,
-            Some(_) | None => WriterEnd::Killed,
+            Some(code) if SIGNAL_CODES.contains(&code) => WriterEnd::Killed,
+            Some(_) if continues => WriterEnd::Clean,
+            Some(_) => WriterEnd::Failed,
+            None => WriterEnd::Killed,
         }
     }
 

@@ -10,7 +10,9 @@ use super::execution::InitStepResult;
 use super::idle::{IdlePolicy, IdleStatus};
 use super::life::Life;
 use super::prefetch::Chain;
-pub use super::result::{AttemptResult, ContainerUse, ExitStatus, Outcome, StartInfo, Usage};
+pub use super::result::{
+    AttemptResult, ContainerUse, ExitStatus, Outcome, SURVIVED_OOM_KILL, StartInfo, Usage,
+};
 use super::spec::JobSpec;
 use crate::id::{FencingToken, NodeId};
 use crate::resource::Resources;

@@ -3,6 +3,7 @@
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+pub use primitives::ExitAfterSignal;
 use serde::{Deserialize, Serialize};
 
 use crate::files::staging::{TASK_PLACEHOLDER, expand};
@@ -57,6 +58,15 @@ pub struct Execution {
     /// The job is not confined, whatever the policy.
     #[serde(default, with = "versioned::Since::<3>")]
     pub full_api: bool,
+    /// The program may succeed although one of its processes was killed for lack of memory.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub allow_oom_kills: bool,
+    /// The outputs of an unsuccessful attempt replace existing files too.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub output_on_failure: bool,
+    /// What exit code 0 means after the warning signal; `None`: a success.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub exit_after_signal: Option<ExitAfterSignal>,
 }
 
 /// The directory and the streams of a program: paths as it sees them, with placeholders.
@@ -130,6 +140,9 @@ impl Execution {
         web_port: None,
         debug: false,
         full_api: false,
+        allow_oom_kills: false,
+        output_on_failure: false,
+        exit_after_signal: None,
     };
 
     /// All texts that the user supplied.

@@ -104,7 +104,7 @@ impl AttemptPlan {
             image: _, project: _, network: _, volumes: _, secrets: _,
             // The shim and the worker apply these to each task.
             pull: _, program: _, entrypoint: _, encrypted_env: _, terminal: _, time_limit: _,
-            grace_period: _, warning_signal: _, output_limit: _, disk_limit: _,
+            grace_period: _, warning_signal: _, output_limit: _, disk_limit: _, version: _,
             // These decide when and where a task is placed, or describe it.
             name: _, tags: _, annotations: _, submitter: _, notify: _, queue: _, nice: _, hold: _,
             dependency: _, begin_at: _, gpu_model: _, requeue: _, retry: _,
@@ -118,6 +118,7 @@ impl AttemptPlan {
         let Execution {
             mounts, init_steps, debug,
             paths: _, append_output: _, shared_streams: _, no_api: _, web_port: _, full_api: _,
+            allow_oom_kills: _, output_on_failure: _, exit_after_signal: _,
         } = spec.execution();
         let Attachments {
             files, build, is_build, lineage, images, entries: _, columns: _, environment: _,

@@ -79,7 +79,8 @@ pub enum Outcome {
     Cancelled,
     /// Stopped at its time limit.
     TimedOut,
-    /// Exited with a code other than 0 after the OOM killer killed one of its processes.
+    /// The OOM killer has killed one of its processes. If the job allows that, the program has
+    /// also exited with a code other than 0.
     OutOfMemory,
     /// The image could not be pulled.
     ImagePullFailed,
@@ -123,6 +124,20 @@ pub struct ExitStatus {
     /// code.
     pub oom_killed: bool,
 }
+
+impl ExitStatus {
+    /// Replaces the exit code 0 of an attempt that is out of memory, so that no client takes it for
+    /// a success. A shell has this code for a killed program.
+    pub const OUT_OF_MEMORY: ExitStatus = ExitStatus {
+        code: Some(137),
+        signal: None,
+        oom_killed: true,
+    };
+}
+
+/// The message of an attempt with [`ExitStatus::OUT_OF_MEMORY`].
+pub const SURVIVED_OOM_KILL: &str = "one of its processes was killed, and the program went on \
+    without it; raise --mem, or add --allow-oom-kills if that is intended";
 
 /// Resource usage of an attempt, read from its cgroup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

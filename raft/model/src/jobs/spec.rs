@@ -1,5 +1,6 @@
 //! The job spec, as submitted by the user.
 
+mod success;
 mod validate;
 
 use alloc::boxed::Box;
@@ -11,6 +12,7 @@ use primitives::Network;
 pub use primitives::{Compat, PullPolicy};
 use serde::{Deserialize, Serialize};
 
+pub use self::success::is_strict_version;
 use super::array::ArraySpec;
 use super::dependency::{After, Dependency};
 use super::execution::{Entrypoint, Execution, IMAGE_PLACEHOLDER, InitStep, InitStepResult};
@@ -129,6 +131,10 @@ pub struct JobSpec {
     /// What `apply` has recorded of its submitter; `None`: a user with the scope `read`.
     #[serde(default, with = "versioned::Since::<3>")]
     pub submitter: Option<Arc<Submitter>>,
+    /// The cluster version at its submission, which `apply` sets; 0 before version 5. A job keeps
+    /// the rules of that version across an upgrade.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub version: u8,
 }
 
 /// The program of a job: a script or an argument vector.

@@ -124,6 +124,7 @@ pub(crate) fn spec() -> JobSpec {
     JobSpec {
         sizing: None,
         submitter: None,
+        version: 0,
         name: "align".into(),
         tags: vec!["genome".into(), "2026".into()],
         image: "registry/bwa:1".into(),
@@ -275,6 +276,9 @@ fn execution() -> Execution {
         }],
         no_api: false,
         full_api: false,
+        allow_oom_kills: false,
+        output_on_failure: false,
+        exit_after_signal: None,
     }
 }
 

@@ -10,6 +10,8 @@ use model::{AttemptId, FencingToken, Millis};
 
 /// A program that exits with this code has run out of memory.
 const OOM_CODE: i32 = 200;
+/// A program with this code has lost a process for lack of memory, and exits with 0.
+pub(super) const SURVIVED_OOM_CODE: i32 = 137;
 
 /// The engine of one node. It keeps running when the agent crashes.
 #[derive(Default)]
@@ -57,10 +59,11 @@ impl Execution {
     fn exit(&self, at: u64, signal: Option<Signal>) -> ContainerStage {
         let signal = signal.filter(|_| !self.is_kept(at)).map(Signal::number);
         let code = signal.map_or(self.code, |number| 128 + i32::from(number));
+        let has_survived = signal.is_none() && code == SURVIVED_OOM_CODE;
         let status = ExitStatus {
-            code: Some(code),
+            code: Some(if has_survived { 0 } else { code }),
             signal,
-            oom_killed: code == OOM_CODE,
+            oom_killed: code == OOM_CODE || has_survived,
         };
         let shim = ShimExit {
             at: self.started.at.plus(Millis(at - self.since)),

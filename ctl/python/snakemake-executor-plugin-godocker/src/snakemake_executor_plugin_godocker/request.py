@@ -31,6 +31,8 @@ def resources(job: Any, settings: ExecutorSettings) -> JobRequest:
         request["auto_memory"] = True
     if settings.auto_time:
         request["auto_time"] = True
+    if settings.allow_oom_kills:
+        request["allow_oom_kills"] = True
     if settings.no_api:
         request["no_api"] = True
     return request

@@ -31,3 +31,6 @@ class ExecutorSettings(ExecutorSettingsBase):
     no_api: bool = field(
         default=False, metadata={"help": "Keep the jobs from calling the cluster as you."}
     )
+    allow_oom_kills: bool = field(
+        default=False, metadata={"help": "Accept processes that are killed for lack of memory."}
+    )

@@ -129,6 +129,8 @@ impl ApplyContext<'_> {
             return;
         };
         let owner = job.owner.clone();
+        let exit = result.exit;
+        let continues = exit.code.is_some_and(|code| job.spec.continues_after(code));
         if !runs_again && result.outcome == Outcome::Succeeded {
             return self.set_checkpoints(&owner, task, None);
         }
@@ -137,11 +139,11 @@ impl ApplyContext<'_> {
         // A node that is given up may have run the attempt without reporting its start.
         let may_have_run = result.started.is_some() || result.outcome == Outcome::NodeFailed;
         if !is_lost && (saved.is_some() || may_have_run) {
-            let exit = result.exit;
             let was_killed =
                 exit.signal.is_some() || exit.oom_killed || result.outcome == Outcome::SystemError;
             let saved = saved.unwrap_or_else(|| Err("its node has made no copy".into()));
-            self.record_saved(task, WriterEnd::of(exit.code, was_killed), saved);
+            let end = WriterEnd::of(exit.code, was_killed, continues);
+            self.record_saved(task, end, saved);
         }
         if !runs_again && self.trim_finished(&owner, task) {
             result.message += &format!(

@@ -61,6 +61,7 @@ impl ApplyContext<'_> {
         }
         self.check_project(by, spec)?;
         self.check_queue(by, spec)?;
+        spec.set_version(self.state.meta.version);
         check_warning_signal(spec, self.has_version_3())?;
         self.resolve_container(by, spec)?;
         self.resolve_images(by, spec)?;
@@ -221,6 +222,12 @@ pub(in crate::apply) fn check_warning_signal(
     spec: &JobSpec,
     has_version_3: bool,
 ) -> Result<(), Rejection> {
+    if spec.has_ambiguous_exit() {
+        let message = "with a checkpoint, say what exit code 0 means after this signal: add \
+            `--exit-after-signal saved` if the program saves its state and exits, or \
+            `--exit-after-signal done` if it exits with 0 only when its work is finished";
+        return Err(invalid("signal", message));
+    }
     match spec.warning_signal {
         _ if has_version_3 && spec.compat == Some(crate::jobs::spec::Compat::Slurm) => Ok(()),
         Some(warning) if spec.time_limit.is_none_or(|limit| limit <= warning.before) => {

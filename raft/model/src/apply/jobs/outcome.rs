@@ -5,7 +5,7 @@ use alloc::string::ToString;
 
 use crate::jobs::Job;
 use crate::jobs::assignment::ExitReport;
-use crate::jobs::attempt::{Attempt, Outcome};
+use crate::jobs::attempt::{Attempt, ExitStatus, Outcome, SURVIVED_OOM_KILL};
 use crate::jobs::control::{Stop, StopReason};
 use crate::jobs::idle::IdleLevel;
 use crate::jobs::spec::JobSpec;
@@ -29,6 +29,11 @@ impl State {
         {
             set_stopped(report, stop);
         }
+        // A rank that only waits would otherwise have the success of the program.
+        let lacks_memory = report.status.oom_killed && job.spec.fails_on_oom_kill();
+        if lacks_memory && job.outcome_of_first_task() == Some(Outcome::Succeeded) {
+            return set_out_of_memory(report);
+        }
         if let Some(first) = job.outcome_of_first_task()
             && (first == Outcome::Succeeded || report.outcome != Outcome::NodeFailed)
         {
@@ -41,7 +46,7 @@ impl State {
             } else {
                 Outcome::Cancelled
             };
-            report.status = crate::jobs::attempt::ExitStatus {
+            report.status = ExitStatus {
                 code: has_succeeded.then_some(0),
                 signal: None,
                 oom_killed,
@@ -55,6 +60,9 @@ impl State {
             && job.spec.retry.is_none()
             && job.spec.staging.as_ref().is_some_and(|it| it.has_outputs())
         {
+            if lacks_memory {
+                return set_out_of_memory(report);
+            }
             (report.outcome, report.status) = (Outcome::Succeeded, Default::default());
             report.message.clear();
         }
@@ -136,6 +144,12 @@ pub(super) fn explain(spec: &JobSpec, attempt: &Attempt, report: &mut ExitReport
     {
         report.message = format!("its memory has grown in place from {}", growth.first);
     }
+}
+
+fn set_out_of_memory(report: &mut ExitReport) {
+    report.outcome = Outcome::OutOfMemory;
+    report.status = ExitStatus::OUT_OF_MEMORY;
+    report.message = SURVIVED_OOM_KILL.into();
 }
 
 fn set_stopped(report: &mut ExitReport, stop: &Stop) {

@@ -14,7 +14,7 @@ use model::jobs::attempt::{StartInfo, Usage};
 use model::{AttemptId, Bytes};
 
 use super::super::World;
-use super::super::engine::{CallFault, Execution};
+use super::super::engine::{CallFault, Execution, SURVIVED_OOM_CODE};
 use super::AttemptRunner;
 use super::control::memory_use;
 
@@ -255,6 +255,8 @@ impl World {
             until,
             code: if is_short {
                 0
+            } else if spec.version >= 5 && !spec.execution().debug {
+                self.rng.choose([0, 0, 0, 0, 1, 7, 200, SURVIVED_OOM_CODE])
             } else {
                 self.rng.choose([0, 0, 0, 1, 7, 200])
             },

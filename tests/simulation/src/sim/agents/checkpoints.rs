@@ -14,6 +14,8 @@ use model::files::upload::{Blob, Digest, Part};
 use model::history::accounting::UsageRecord;
 use model::jobs::assignment::{Assignment, AttemptRef};
 use model::jobs::attempt::Outcome;
+use model::jobs::retry::Cause;
+use model::jobs::spec::JobSpec;
 use model::{AttemptId, Command};
 
 use super::super::World;
@@ -24,8 +26,8 @@ use super::super::heads::Waiter;
 pub(in crate::sim) struct SavedCheckpoints {
     /// The attempts whose last try to save has succeeded.
     saved: BTreeSet<AttemptId>,
-    /// Those whose own report has ended them, and whether they have exited with 0.
-    accepted: BTreeMap<AttemptId, bool>,
+    /// Those whose own report has ended them, with their exit codes.
+    accepted: BTreeMap<AttemptId, Option<i32>>,
     /// The archives on the volume.
     volume: BTreeSet<AttemptRef>,
 }
@@ -79,7 +81,7 @@ impl World {
         if matches!(command, Command::UpdateAttempts(_)) && truth.saved.contains(&record.attempt) {
             truth
                 .accepted
-                .insert(record.attempt, record.result.exit.code == Some(0));
+                .insert(record.attempt, record.result.exit.code);
         }
     }
 
@@ -116,8 +118,9 @@ impl World {
         let is_current = matches!(self.standing(assignment), Standing::Current { .. });
         for given in handover.current.iter().chain(&handover.clean) {
             let is_clean = given.end == WriterEnd::Clean;
+            let code = truth.accepted.get(&given.writer.attempt);
             ensure!(
-                truth.accepted.get(&given.writer.attempt) == Some(&is_clean),
+                code.map(|code| is_clean_exit(&assignment.spec, *code)) == Some(is_clean),
                 "checkpoint: {own} is misled about {given:?}"
             );
             ensure!(
@@ -173,4 +176,14 @@ impl World {
             .state()
             .checkpoint_standing(&assignment.owner, assignment.attempt_ref())
     }
+}
+
+/// From version 5, a code that the retries name is as good as 0.
+fn is_clean_exit(spec: &JobSpec, code: Option<i32>) -> bool {
+    let is_named = |code: u8| {
+        let mut retries = spec.retry.iter();
+        spec.version >= 5 && retries.any(|retry| retry.causes.contains(&Cause::ExitCode(code)))
+    };
+    let code = code.and_then(|code| u8::try_from(code).ok());
+    code.is_some_and(|code| code == 0 || is_named(code))
 }
