@@ -138,7 +138,8 @@ impl ProbeClock {
 fn describe_fault(error: &RuntimeError) -> String {
     format!(
         "Docker cannot give it to a container ({}). Install the container toolkit of its maker, \
-         and restart Docker. After an upgrade of the driver, write the CDI file again, as with \
+         and restart Docker. After an upgrade of the driver, write the CDI file again: with \
+         systemctl restart nvidia-cdi-refresh.service, or where that service is missing, with \
          nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml",
         first_line(&error.to_string())
     )
