@@ -160,7 +160,9 @@ impl LeaderLoop {
         let uploads = self.uploads.clone();
         let copy = move |ctx| kept::copy(ctx, uploads.clone());
         loops.spawn(supervise("kept jobs", ctx.clone(), copy));
-        loops.spawn(supervise("checks of kept jobs", ctx.clone(), kept::check));
+        let bucket = self.uploads.bucket_config.clone();
+        let check = move |ctx| kept::check(ctx, bucket.clone());
+        loops.spawn(supervise("checks of kept jobs", ctx.clone(), check));
         let notifier = Notifier {
             cipher: self.cipher.clone(),
             metrics: self.delivery_metrics(),

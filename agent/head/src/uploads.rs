@@ -3,6 +3,7 @@
 //! A new blob is written to a majority of the voters. The others fetch it in the background.
 
 mod bucket;
+mod bucket_watch;
 mod census;
 mod kept_store;
 mod scrub;
@@ -31,6 +32,7 @@ use tokio::task::spawn_blocking;
 use transport::message::{HeadAddr, UploadError, UploadOperation, UploadRequest, UploadResponse};
 
 pub use self::bucket::BucketConfig;
+use self::bucket_watch::WatchedBucket;
 pub(crate) use self::scrub::{ScrubSchedule, next_pass};
 use crate::sessions::Sessions;
 
@@ -43,7 +45,8 @@ pub struct Uploads {
     sessions: Arc<Sessions>,
     client: Arc<Client>,
     store: Arc<Store>,
-    bucket: Option<results::store::Bucket>,
+    bucket: Option<Arc<WatchedBucket>>,
+    pub(crate) bucket_config: BucketConfig,
     bucket_problem: watch::Sender<Option<String>>,
     worker_requests: Semaphore,
     /// The head that has last failed to store a blob. It is asked after the others.
@@ -66,7 +69,8 @@ impl Uploads {
         bucket: &BucketConfig,
     ) -> Arc<Uploads> {
         Arc::new(Uploads {
-            bucket: bucket.connect(),
+            bucket: bucket.connect().map(WatchedBucket::new),
+            bucket_config: bucket.clone(),
             bucket_problem: watch::Sender::default(),
             raft,
             sessions,

@@ -6,19 +6,20 @@ use std::time::Duration;
 use model::store::ReplicatedStore;
 use results::ReadError;
 use results::keep::{BucketCheck, Keeper};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::context::LeaderContext;
-use crate::uploads::{ScrubSchedule, Uploads};
+use crate::uploads::{BucketConfig, ScrubSchedule, Uploads};
 
 /// Interval of the steps while jobs are being copied, or the state changes; and otherwise.
 const BUSY_INTERVAL: Duration = Duration::from_millis(50);
 const IDLE_INTERVAL: Duration = Duration::from_secs(2);
-/// So many copies are compared with the list of the bucket in each interval.
+/// At most so many copies are compared with the list of the bucket in each interval, and each at
+/// most once a day.
 const LISTED_COPIES: usize = 8;
 const LIST_INTERVAL: Duration = Duration::from_secs(30);
-/// Bytes that one pass reads of the bucket. Providers charge for them.
-const PASS_BYTES: u64 = 1 << 30;
+const DAY: Duration = Duration::from_secs(24 * 3_600);
+const MONTH_SECONDS: u64 = 30 * DAY.as_secs();
 
 pub(super) async fn copy(ctx: LeaderContext, uploads: Arc<Uploads>) {
     let mut keeper = Keeper::new(ctx.results.clone());
@@ -40,10 +41,11 @@ pub(super) async fn copy(ctx: LeaderContext, uploads: Arc<Uploads>) {
     }
 }
 
-pub(super) async fn check(ctx: LeaderContext) {
+pub(super) async fn check(ctx: LeaderContext, bucket: BucketConfig) {
+    let interval = DAY * u32::from(bucket.check_interval_days);
     let start = || BucketCheck::new(&ctx.raft.read(), getrandom::u32().unwrap_or(0) as usize);
     let list = async {
-        let mut check = start();
+        let mut check = start().with_interval(interval.min(DAY));
         warn(ctx.results.adopt_newer_copies().await);
         loop {
             warn(ctx.results.review_losses().await);
@@ -52,18 +54,43 @@ pub(super) async fn check(ctx: LeaderContext) {
         }
     };
     let read = async {
-        let mut check = start();
+        let mut check = start().with_interval(interval);
         let mut schedule = ScrubSchedule::new(&ctx.raft);
+        let mut last_pass = Instant::now();
         loop {
             schedule.next().await;
-            warn(check.read_next(&ctx.results, PASS_BYTES).await);
+            let bytes = pass_bytes(bucket.check_gib_per_month, last_pass.elapsed());
+            last_pass = Instant::now();
+            if bytes > 0 {
+                warn(check.read_next(&ctx.results, bytes).await);
+            }
         }
     };
     tokio::join!(Box::pin(list), Box::pin(read));
 }
 
+/// The share of the monthly amount for the time since the previous pass.
+fn pass_bytes(gib_per_month: u32, elapsed: Duration) -> u64 {
+    let per_second = (u64::from(gib_per_month) << 30) / MONTH_SECONDS;
+    per_second.saturating_mul(elapsed.as_secs())
+}
+
 fn warn(checked: Result<(), ReadError>) {
     if let Err(error) = checked {
         tracing::warn!(%error, "cannot check the kept results");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn frequent_passes_read_no_more_in_a_month() {
+        for passes_per_day in [1, 24, 1_440] {
+            let bytes = pass_bytes(50, DAY / passes_per_day) * u64::from(passes_per_day) * 30;
+            assert!((49 << 30..=50 << 30).contains(&bytes), "{bytes}");
+        }
+        assert_eq!(pass_bytes(0, DAY), 0);
     }
 }

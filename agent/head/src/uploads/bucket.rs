@@ -41,6 +41,10 @@ pub struct BucketConfig {
     pub credentials_file: PathBuf,
     /// File with the CA certificates of the server; empty: those of the system.
     pub ca_file: PathBuf,
+    /// The leader looks for damage by reading each kept job back at most once in so many days.
+    pub check_interval_days: u16,
+    /// The GiB that it reads for that in 30 days at most; 0: none.
+    pub check_gib_per_month: u32,
 }
 
 struct Server {
@@ -99,6 +103,8 @@ impl Default for BucketConfig {
             region: "us-east-1".into(),
             credentials_file: "/etc/godocker/bucket.credentials".into(),
             ca_file: PathBuf::new(),
+            check_interval_days: 30,
+            check_gib_per_month: 50,
         }
     }
 }

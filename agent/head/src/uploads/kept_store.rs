@@ -21,7 +21,7 @@ impl Uploads {
     pub(crate) fn kept_stores(self: &Arc<Self>) -> Stores {
         Stores {
             heads: self.clone(),
-            bucket: self.bucket.clone(),
+            bucket: self.bucket.as_ref().map(|watched| watched.bucket()),
         }
     }
 

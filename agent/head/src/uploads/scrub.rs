@@ -1,5 +1,5 @@
-//! Reads the blobs of this head back, and tries its bucket. A damaged blob is dropped, and then
-//! fetched from another head or from the backups like any missing one.
+//! Reads the blobs of this head back. A damaged blob is dropped, and then fetched from another head
+//! or from the backups like any missing one.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use model::store::ReplicatedStore;
 use model::users::UserName;
 use tokio::time::{Instant, sleep};
 
-use super::{Uploads, bucket, needed_blobs};
+use super::{Uploads, needed_blobs};
 
 /// The time until the first pass, and between later ones. Each backup also begins one.
 const FIRST_DELAY: Duration = Duration::from_secs(30);
@@ -19,7 +19,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Bytes that one pass reads, and bytes per second.
 const PASS_BYTES: u64 = 8 << 30;
 const RATE: u32 = 32 << 20;
-const PROBE_INTERVAL: Duration = Duration::from_secs(20);
 
 /// When the passes over a store begin.
 pub(crate) struct ScrubSchedule {
@@ -49,11 +48,6 @@ impl ScrubSchedule {
 }
 
 impl Uploads {
-    /// Why this head could not use the bucket at its last try.
-    pub(crate) fn bucket_problem(&self) -> Option<String> {
-        self.bucket_problem.borrow().clone()
-    }
-
     pub(super) async fn scrub(&self) {
         let mut schedule = ScrubSchedule::new(&self.raft);
         // A random place, so that frequent restarts leave no blob unread. Any other would do.
@@ -72,26 +66,6 @@ impl Uploads {
                 last = blob.digest;
                 sleep(Duration::from_secs(blob.size.into()) / RATE).await;
             }
-        }
-    }
-
-    pub(super) async fn watch_bucket(&self) {
-        let Some(bucket) = &self.bucket else {
-            return;
-        };
-        loop {
-            let key = format!(
-                "{}/probe-{}",
-                self.raft.read().meta().cluster,
-                self.raft.status().node
-            );
-            let problem = bucket::probe(bucket, &key).await.err();
-            if self.bucket_problem.send_replace(problem.clone()).is_none()
-                && let Some(problem) = problem
-            {
-                tracing::warn!(problem, "cannot use the bucket");
-            }
-            sleep(PROBE_INTERVAL).await;
         }
     }
 }

@@ -1,13 +1,13 @@
 //! Reads copies back, so that damage is recorded before a user needs them. It deletes nothing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use model::command::RepairStep;
 use model::files::kept::index::CopyRoot;
 use model::files::upload::Blob;
-use model::{JobId, State};
-use tokio::time::sleep;
+use model::{JobId, LogIndex, State};
+use tokio::time::{Instant, sleep};
 
 use crate::cluster::Results;
 use crate::copy::StoredCopy;
@@ -22,51 +22,70 @@ pub struct BucketCheck {
     job: JobId,
     /// The number of the blobs of its copy that have been read.
     blobs: usize,
+    /// The least time between two checks of one copy.
+    interval: Duration,
+    /// When the copies were checked that are not due again.
+    checked_at: BTreeMap<JobCopy, Instant>,
 }
+
+/// A job, and the ID of its copy.
+type JobCopy = (JobId, LogIndex);
 
 impl BucketCheck {
     /// Begins at one of the copies, so that frequent restarts leave none unchecked.
     pub fn new(state: &State, random: usize) -> BucketCheck {
-        let first = BucketCheck {
-            job: JobId(0),
+        let copies = copies_in_bucket(state);
+        let first = copies.get(random % copies.len().max(1));
+        BucketCheck::starting_at(first.map_or(JobId(0), |(job, _)| *job))
+    }
+
+    fn starting_at(job: JobId) -> BucketCheck {
+        BucketCheck {
+            job,
             blobs: 0,
-        };
-        let jobs = first.turn(state);
-        let job = jobs.get(random % jobs.len().max(1));
-        job.map_or(first, |job| BucketCheck {
-            job: *job,
-            blobs: 0,
-        })
+            interval: Duration::ZERO,
+            checked_at: BTreeMap::new(),
+        }
+    }
+
+    /// Skips the copies that it has checked within this time. Providers charge for each request.
+    #[must_use]
+    pub fn with_interval(self, interval: Duration) -> BucketCheck {
+        BucketCheck { interval, ..self }
     }
 
     /// Compares the next copies with the list of their objects.
     pub async fn list_next(&mut self, results: &Results, count: usize) -> Result<(), ReadError> {
-        let jobs = self.turn(&results.log.state());
-        for job in jobs.into_iter().take(count) {
-            self.job = JobId(job.0 + 1);
+        let due = self.turn(copies_in_bucket(&results.log.state()), Instant::now());
+        for (job, copy) in due.into_iter().take(count) {
+            self.move_to(JobId(job.0 + 1));
             unless_damage(results.verify_list(job).await)?;
+            self.checked_at.insert((job, copy), Instant::now());
         }
         Ok(())
     }
 
     /// Reads about this many bytes of the next copies, and none twice.
     pub async fn read_next(&mut self, results: &Results, mut bytes: u64) -> Result<(), ReadError> {
-        let jobs = self.turn(&results.log.state());
-        for job in jobs {
+        let due = self.turn(copies_in_bucket(&results.log.state()), Instant::now());
+        for (job, copy) in due {
             if self.job != job {
-                *self = BucketCheck { job, blobs: 0 };
+                self.move_to(job);
             }
             let read = self.read_copy(results, &mut bytes).await;
             if read.is_ok() && bytes == 0 {
                 break;
             }
-            *self = BucketCheck {
-                job: JobId(job.0 + 1),
-                blobs: 0,
-            };
+            self.move_to(JobId(job.0 + 1));
             unless_damage(read)?;
+            self.checked_at.insert((job, copy), Instant::now());
         }
         Ok(())
+    }
+
+    fn move_to(&mut self, job: JobId) {
+        self.job = job;
+        self.blobs = 0;
     }
 
     async fn read_copy(&mut self, results: &Results, bytes: &mut u64) -> Result<(), ReadError> {
@@ -99,19 +118,24 @@ impl BucketCheck {
         Ok(())
     }
 
-    /// The jobs with a copy in the bucket, from this place once around.
-    fn turn(&self, state: &State) -> Vec<JobId> {
-        let all = state.kept_jobs_from(JobId(0));
-        let in_bucket = all.filter(|(_, kept)| {
-            kept.copy
-                .as_ref()
-                .is_some_and(|copy| copy.location.is_in_bucket)
-        });
-        let mut jobs = Vec::from_iter(in_bucket.map(|(job, _)| job));
-        let earlier = jobs.partition_point(|job| *job < self.job);
-        jobs.rotate_left(earlier);
-        jobs
+    /// Those of these copies that are due, from this place once around.
+    fn turn(&mut self, mut copies: Vec<JobCopy>, now: Instant) -> Vec<JobCopy> {
+        let interval = self.interval;
+        self.checked_at
+            .retain(|_, at| now.duration_since(*at) < interval);
+        copies.retain(|copy| !self.checked_at.contains_key(copy));
+        let earlier = copies.partition_point(|(job, _)| *job < self.job);
+        copies.rotate_left(earlier);
+        copies
     }
+}
+
+fn copies_in_bucket(state: &State) -> Vec<JobCopy> {
+    let copies = state.kept_jobs_from(JobId(0)).filter_map(|(job, kept)| {
+        let location = kept.copy.as_ref()?.location;
+        location.is_in_bucket.then_some((job, location.id))
+    });
+    copies.collect()
 }
 
 impl Results {
@@ -203,4 +227,24 @@ fn unless_damage(result: Result<(), ReadError>) -> Result<(), ReadError> {
             Err(error)
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn copy_is_due_once_in_the_interval_unless_it_is_replaced() {
+        let interval = Duration::from_secs(100);
+        let mut check = BucketCheck::starting_at(JobId(2)).with_interval(interval);
+        let [first, replaced, replacement, last] =
+            [(1, 10), (2, 20), (2, 40), (3, 30)].map(|(job, id)| (JobId(job), LogIndex(id)));
+        let start = Instant::now();
+        check.checked_at.extend([(replaced, start), (last, start)]);
+        let copies = vec![first, replacement, last];
+        let soon = check.turn(copies.clone(), start + interval / 2);
+        assert_eq!(soon, [replacement, first]);
+        let later = check.turn(copies, start + interval);
+        assert_eq!(later, [replacement, last, first]);
+    }
 }
