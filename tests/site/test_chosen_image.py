@@ -1,26 +1,13 @@
 """`sbatch --container-image`, and the profile for Nextflow, which uses it."""
 
-import json
-import subprocess
-
 import pytest
 
-from hosts import IMAGE, Cluster, conda_prefix
+from hosts import IMAGE, Cluster
 from lab import docker
+from nextflow import Nextflow
 
 CHOSEN = "quay.io/biocontainers/tool:1"
-# Like Nextflow, evaluates the directives for each task.
-EVALUATE = """
-def config = new ConfigSlurper().parse(System.in.text)
-def process = config.profiles.godocker.process
-def tasks = new groovy.json.JsonSlurper().parseText(args[0]).collect {
-    def scope = [task: it, params: config.params]
-    ['clusterOptions', 'module', 'beforeScript'].collect { name ->
-        process[name].rehydrate(scope, scope, scope)()
-    }
-}
-println groovy.json.JsonOutput.toJson([process.resourceLimits, tasks])
-"""
+TOOL = {"container": "biocontainers/tool:1"}
 
 
 @pytest.fixture(scope="module")
@@ -58,27 +45,42 @@ def test_entry_point_runs_only_on_request(site):
 @pytest.mark.long
 def test_profile_of_nextflow_runs_a_process_as_docker_would(site):
     assert "your volumes: conda, shared" in site.shell("goctl slurm nextflow nowhere", code=2)
-    profile = site.shell("goctl slurm nextflow conda:ro")
-    tool = {"container": "biocontainers/tool:1"}
     on_gpus = {"container": "docker.io/lab/tool:2", "accelerator": {"request": 2, "type": "a100"}}
-    tasks = json.dumps([tool, tool | {"containerOptions": "-e MODE=fast"}, on_gpus, {}])
-    prefix = conda_prefix("groovy")
-    env = {"PATH": f"{prefix}/bin:/usr/bin:/bin", "JAVA_HOME": f"{prefix}/lib/jvm"}
-    env["CONDA_PREFIX"] = str(prefix)
-    argv = ["groovy", "-e", EVALUATE, tasks]
-    output = subprocess.check_output(argv, input=profile, env=env, text=True)
-    limits, ((options, module, before), with_options, other, plain) = json.loads(output)
-    assert {"--container-image=docker.io/lab/tool:2", "--gpus=a100:2"} < set(other[0].split())
-    assert module != other[1] and plain == ["--container-mounts=shared,conda:ro", [], ""]
+    other_image = {"params": {"godocker_options": f"--container-image={IMAGE}"}}
+    processes = [TOOL | other_image, TOOL | {"array": 2}, on_gpus, {}]
+    nextflow = Nextflow(site.shell("goctl slurm nextflow conda:ro"), *processes)
+    *tools, other, plain = nextflow.tasks
+    assert {"--container-image=docker.io/lab/tool:2", "--gpus=a100:2"} < set(other.options.split())
+    assert plain.options == "--container-mounts=shared,conda:ro"
+    assert nextflow.limits["cpus"] == 4
+    largest = f"-c 4 --mem {nextflow.limits['memory'].removesuffix(' MB')}M"
+    command = "echo $GO_IMAGE $TOOL ${R_LIBS-no}"
+    for tool in tools:
+        ran = tool.run(site, command, largest, before="export R_LIBS=/r")
+        assert ran == (0, f"{CHOSEN} found no")
+    assert tools[0].run(site, "head -c 200m /dev/zero | sort | wc -c", "--mem 64M")[0] == 137
 
-    def script(before):
-        return f"set -eu\n{before}\nnxf_module_load {module}\necho $GO_IMAGE $TOOL ${{R_LIBS-none}}"
 
-    largest = f"-c {limits['cpus']} --mem {limits['memory'].removesuffix(' MB')}M"
-    assert limits["cpus"] == 4
-    body = f"#SBATCH {options}\n{script(before)}"
-    assert site.output_of(largest, body, before="export R_LIBS=/r") == f"{CHOSEN} found none"
-    lost = site.output_of("", script(before), code=1)
-    assert lost == "another clusterOptions has removed the image"
-    body = f"#SBATCH {options}\n{script(with_options[2])}"
-    assert "cannot apply the containerOptions" in site.output_of("", body, code=1)
+@pytest.mark.long
+def test_no_task_of_nextflow_runs_in_another_image(site):
+    wrong_image = "not submitted with the container of its process"
+    cases = [
+        ({"clusterOptions": ""}, wrong_image),
+        ({"array": 2, "ext": {"container": "biocontainers/tool:2"}}, wrong_image),
+        ({"array": 2, "ext": {"container": None}}, wrong_image),
+        ({"array": 2, "containerOptions": "-e MODE=fast"}, "cannot apply the containerOptions"),
+        ({"module": "samtools"}, "has a container and its own module"),
+    ]
+    nextflow = Nextflow(site.shell("goctl slurm nextflow"), *(TOOL | own for own, _ in cases))
+    for task, (_, message) in zip(nextflow.tasks, cases, strict=True):
+        status, log = task.run(site, "echo has run")
+        assert status == 1 and message in log and "has run" not in log
+
+
+@pytest.mark.long
+def test_nextflow_resumes_from_no_other_image(site):
+    images = ["biocontainers/tool:1-2", "biocontainers/tool:1_2", "biocontainers/tool_1:2"]
+    processes = [TOOL, TOOL | {"params": {"godocker_registry": "docker.io"}}]
+    processes += [{"container": image} for image in images]
+    tasks = Nextflow(site.shell("goctl slurm nextflow"), *processes).tasks
+    assert len({tuple(task.modules) for task in tasks}) == len(processes)

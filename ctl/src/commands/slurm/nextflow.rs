@@ -12,6 +12,10 @@ use crate::output::write_stdout;
 use crate::session::Session;
 
 const PROFILE: &str = include_str!("nextflow.config");
+/// A function of bash. It has no backslash, because it becomes a string of Groovy.
+const CHECK_MEMORY: &str = include_str!("nextflow_memory.sh");
+/// That of its place in the profile.
+const CHECK_MEMORY_INDENT: usize = 16;
 
 /// The most that one task can get.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -54,7 +58,11 @@ pub(super) async fn print_profile(session: &Session, volumes: &[String]) -> Resu
     if !mounts.is_empty() {
         mounts.insert_str(0, "--container-mounts=");
     }
+    let is_code = |line: &&str| !line.trim_start().starts_with('#');
+    let check_memory = Vec::from_iter(CHECK_MEMORY.lines().filter(is_code));
+    let check_memory = check_memory.join(&format!("\n{}", " ".repeat(CHECK_MEMORY_INDENT)));
     let profile = PROFILE
+        .replace("@CHECK_MEMORY@", &check_memory)
         .replace("@LIMITS@", &limits)
         .replace("@MOUNTS@", &mounts);
     write_stdout(profile.as_bytes())
