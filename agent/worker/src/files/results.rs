@@ -1,5 +1,7 @@
 //! Reads the result files of a finished attempt. The job controls them, so they may be anything.
 
+mod repair;
+
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::Path;
@@ -15,6 +17,10 @@ use safepath::Root;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
+/// Added to a result of which something is left out, so that no ranking takes a missing value for
+/// one that was never written. Clients know it as `api_types::files::results::unread::UNREAD_NAME`.
+const UNREAD_NAME: &str = "go_unread";
+
 /// The content of the result files.
 #[derive(Default)]
 pub(crate) struct ResultFiles {
@@ -24,6 +30,13 @@ pub(crate) struct ResultFiles {
     pub(crate) error: Option<String>,
     /// Why `$GO_RESULT` is not or not completely in the results.
     pub(crate) warning: Option<String>,
+}
+
+impl ResultFiles {
+    fn ignore_result(&mut self, cause: &str) {
+        self.results.json = format!("{{{}}}", unread_field("all fields"));
+        self.warning = Some(format!("$GO_RESULT is ignored: {cause}"));
+    }
 }
 
 /// Reads the result files with the user's permissions. Blocks.
@@ -39,6 +52,9 @@ pub(crate) fn read(attempt_dir: &AttemptDir, meta: &AttemptMeta) -> ResultFiles 
         return files;
     }
     let Ok(root) = meta.ids().and_then(|ids| Root::open(&work, ids)) else {
+        if exists(RESULT_FILE) {
+            files.ignore_result("cannot open the working directory");
+        }
         return files;
     };
     let read = |name: &str| exists(name).then(|| read_start(&root, name));
@@ -47,7 +63,7 @@ pub(crate) fn read(attempt_dir: &AttemptDir, meta: &AttemptMeta) -> ResultFiles 
     files.error = content(ERROR_FILE).map(|bytes| first_line(&String::from_utf8_lossy(&bytes)));
     match read(RESULT_FILE).map(|bytes| parse(&bytes?)) {
         Some(Ok(fields)) => (files.results.json, files.warning) = shortest_fields(fields),
-        Some(Err(cause)) => files.warning = Some(format!("$GO_RESULT is ignored: {cause}")),
+        Some(Err(cause)) => files.ignore_result(&cause),
         None => {}
     }
     files
@@ -66,14 +82,20 @@ fn parse(bytes: &[u8]) -> Result<Map<String, Value>, String> {
     if bytes.len() as u64 > RESULT_FILE_BYTES_MAX {
         return Err(format!("more than {}", Bytes(RESULT_FILE_BYTES_MAX)));
     }
-    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+    let text = String::from_utf8_lossy(bytes);
+    let json = repair::to_json(text.trim_start_matches('\u{feff}'));
     // The first pass limits the depth.
-    let parsed = serde_json::from_slice::<Value>(bytes);
-    match parsed.and_then(|_| exact_value(serde_json::from_slice(bytes)?)) {
-        Ok(Value::Object(fields)) => Ok(fields),
-        Ok(_) => Err("not a JSON object".into()),
-        Err(error) => Err(format!("invalid JSON: {error}")),
+    let parsed = serde_json::from_str::<Value>(&json);
+    let parsed = parsed.and_then(|_| exact_value(serde_json::from_str(&json)?));
+    let mut value = parsed.map_err(|error| format!("invalid JSON: {error}"))?;
+    // R and pandas write a table with one row as a list with one object.
+    if let Some([only]) = value.as_array_mut().map(Vec::as_mut_slice) {
+        value = only.take();
     }
+    let Value::Object(fields) = value else {
+        return Err("not a JSON object".into());
+    };
+    Ok(fields)
 }
 
 /// Parses JSON. An integer of more than 64 bits becomes a string, because it would be rounded.
@@ -101,23 +123,34 @@ fn shortest_fields(fields: Map<String, Value>) -> (String, Option<String>) {
     let encode = |(name, value)| format!("{}:{value}", Value::String(name));
     let mut fields: Vec<String> = fields.into_iter().map(encode).collect();
     fields.sort_by_key(String::len);
-    let mut bytes = "{".len();
+    let whole = format!("{{{}}}", fields.join(","));
+    if is_within_limits(&whole) {
+        return (whole, None);
+    }
+    let marker = |omitted: usize| unread_field(&format!("{omitted} of {count} fields"));
+    let mut bytes = "{}".len() + marker(count).len();
+    fields.retain(|field| is_within_limits(&format!("{{{field}}}")));
     fields.retain(|field| {
         bytes += field.len() + ",".len();
-        bytes <= RESULT_BYTES_MAX && is_within_limits(&format!("{{{field}}}"))
+        bytes <= RESULT_BYTES_MAX
     });
-    let warning = (fields.len() < count).then(|| {
-        format!(
-            "{} of {count} fields of $GO_RESULT are only in work/{RESULT_FILE}: more than \
-             {RESULT_BYTES_MAX} bytes or {RESULT_DEPTH_MAX} levels",
-            count - fields.len()
-        )
-    });
-    (format!("{{{}}}", fields.join(",")), warning)
+    let omitted = count - fields.len();
+    let warning = format!(
+        "{omitted} of {count} fields of $GO_RESULT are only in work/{RESULT_FILE}: more than \
+         {RESULT_BYTES_MAX} bytes or {RESULT_DEPTH_MAX} levels"
+    );
+    fields.push(marker(omitted));
+    (format!("{{{}}}", fields.join(",")), Some(warning))
+}
+
+fn unread_field(what: &str) -> String {
+    format!(r#""{UNREAD_NAME}":"{what}""#)
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -125,11 +158,59 @@ mod tests {
         let (long, deep) = ("x".repeat(3_000), "[".repeat(20) + &"]".repeat(20));
         let text = format!(r#"{{"a": "{long}", "deep": {deep}, "auc": 0.9, "\"": "{deep}"}}"#);
         let (json, warning) = shortest_fields(parse(text.as_bytes()).unwrap());
-        assert_eq!(json, format!(r#"{{"auc":0.9,"\"":"{deep}"}}"#));
+        let expected = format!(r#"{{"auc":0.9,"\"":"{deep}","go_unread":"2 of 4 fields"}}"#);
+        assert_eq!(json, expected);
         assert!(warning.unwrap().starts_with("2 of 4 fields"));
 
         let many = (0..1_000).map(|number| (number.to_string(), Value::Null));
         let (json, _) = shortest_fields(many.collect());
         assert!(is_within_limits(&json) && json.len() > RESULT_BYTES_MAX - 20);
+    }
+
+    #[test]
+    fn value_that_is_no_json_costs_at_most_its_field() {
+        for (written, expected) in [
+            ("NaN", json!(null)),
+            ("-nan", json!(null)),
+            ("", json!(null)),
+            ("-Infinity", json!("-Infinity")),
+            ("1e999", json!("1e999")),
+            ("NA", json!("NA")),
+            (".90", json!(0.9)),
+            ("-.5", json!(-0.5)),
+            ("5.", json!(5.0)),
+            ("007", json!("007")),
+            ("[NaN, 1,]", json!([null, 1])),
+            (r#"{"a": 1,}"#, json!({"a": 1})),
+            (r#""NaN \" .5, }\\""#, json!("NaN \" .5, }\\")),
+        ] {
+            let text = format!(r#"{{"x": {written}, "auc": 0.9}}"#);
+            let fields = Value::Object(parse(text.as_bytes()).unwrap());
+            assert_eq!(fields, json!({"x": expected, "auc": 0.9}), "{text}");
+        }
+        for text in [
+            r#"[{"auc": 0.9}]"#,
+            "{auc: 0.9}",
+            "\u{feff}{\"auc\": 0.9,\n}",
+        ] {
+            let fields = Value::Object(parse(text.as_bytes()).unwrap());
+            assert_eq!(fields, json!({"auc": 0.9}), "{text}");
+        }
+    }
+
+    #[test]
+    fn doubtful_file_is_not_read() {
+        for text in [
+            "",
+            "0.9",
+            r#"{"auc": 0,9}"#,
+            r#"{"auc": 1 000}"#,
+            r#"{"auc": 0.9"#,
+            "{'auc': 0.9}",
+            r#"{"auc": 0.8}{"auc": 0.9}"#,
+            r#"[{"auc": 0.8}, {"auc": 0.9}]"#,
+        ] {
+            assert!(parse(text.as_bytes()).is_err(), "{text}");
+        }
     }
 }

@@ -164,7 +164,7 @@ fn result_files_are_shown(fixture: &Fixture) -> anyhow::Result<()> {
     );
     let job = fixture.expect(hostile, "failed", "is a symbolic link")?;
     ensure!(
-        job.get("result").is_none() && job.get("summary").is_none(),
+        job["result"] == json!({"go_unread": "all fields"}) && job.get("summary").is_none(),
         "{job:#}"
     );
     for selected in ["", &format!("{id} {hostile}")] {
