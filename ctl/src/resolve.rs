@@ -13,6 +13,7 @@ use api_types::query::JobQuery;
 use crate::client::{Client, Request};
 use crate::error::{CliError, ErrorKind};
 use crate::limits::{PAGE_SIZE, SELECTED_JOBS_MAX};
+use crate::output::warn_once;
 use crate::parse::selector::{Selector, literal, matches, parse_reference};
 pub use arrays::{each_finished_task, jobs_and_tasks, states, tasks, with_finished_tasks};
 pub use batch::{BATCH_MIN, Detail, Reading, read_each};
@@ -377,6 +378,7 @@ pub async fn list(client: &Client, mut query: JobQuery, max: usize) -> Result<Jo
         let (page, index): (JobPage, _) = client.request_json_with_index(&request).await?;
         listed.index = listed.index.into_iter().chain(index).min();
         listed.active_total = listed.active_total.or(page.active_total);
+        page.warnings.iter().for_each(|text| warn_once(text));
         listed.jobs.extend(page.items);
         listed.more = page.next_cursor.is_some();
         match page.next_cursor {

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use jiff::tz::TimeZone;
+use jiff::tz::{TimeZone, offset};
 
 use crate::args::Global;
 use crate::client::Client;
@@ -132,6 +132,15 @@ impl Session {
             true => TimeZone::UTC,
             false => TimeZone::system(),
         };
+        if let (Some(text), Some(name)) = (text, self.environment.get("TZ"))
+            && !view.utc
+            && TimeZone::try_system().is_err()
+            && parse(text, view.now, &zone) != parse(text, view.now, &TimeZone::fixed(offset(1)))
+        {
+            let message = format!("`{text}` is a local time, but TZ={name} is not a time zone");
+            let hint = "set TZ to a name such as Europe/Paris, or add --utc";
+            return Err(CliError::usage(message).field(option).hint(hint));
+        }
         let at = text.map(|text| parse(text, view.now, &zone));
         let at = at.transpose();
         at.map(|at| at.map(|at| at.to_string()))

@@ -116,6 +116,18 @@ def test_numbers_of_a_result_are_exact(lab):
     assert lab.job(job)["result"] == {"floats": floats, "seed": str(2**100)}
 
 
+def test_nan_costs_one_field_and_an_unreadable_result_stops_a_ranking(lab):
+    results = ['{"auc": 0.7}', '{"auc": .90, "loss": NaN}', '{"auc": 0,95}']
+    variables = [f"--env=R{index}={result}" for index, result in enumerate(results)]
+    script = "printenv R$GO_TASK_ID >$GO_RESULT"
+    job = lab.submit("--wait", "--array", "0-2", *variables, "--wrap", script)
+    assert lab.job(f"{job}_1")["result"] == {"auc": 0.9, "loss": None}
+    best = ["ps", job, "--sort", "-result.auc", "-n", 1, "-o", "name"]
+    refusal = lab.run_goctl("alice", *best, code=1).stderr
+    assert f"cannot compare {job}_2" in refusal and "invalid JSON" in refusal
+    assert lab.goctl("alice", *best, "--allow-missing-results") == f"{job}_1"
+
+
 def test_long_commands(lab):
     assert lab.run("--", "sh", "-c", "echo $#", *range(20_001)) == "20000"
     job = {"image": IMAGE, "argv": ["true"], "env": {"A": "x" * 131_070}}

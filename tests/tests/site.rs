@@ -49,7 +49,7 @@ subjects! {
     rows: rows;
     setup: certificates, downloads, proxies, setup;
     short_tasks: power_loss, series, short_tasks;
-    slurm: beside_slurm, chosen_image, site_software, slurm_reports;
+    slurm: beside_slurm, chosen_image, nextflow, site_software, slurm_reports;
     uploads: files, input_layers, transfers, uploads;
     volumes: local_volumes, root_squash;
 }

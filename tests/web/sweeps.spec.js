@@ -45,6 +45,19 @@ test("a sweep is ranked by its results, with those of its repair @short", async 
   await expect(tasks(page).locator("tbody tr")).toHaveCount(3);
 });
 
+test("a result that cannot be read is named before the others are ranked", async ({ page, user }) => {
+  const id = await submit(user, [["a", "0,9"], ["b", "NaN"], ["c", ".5"]]);
+  await user.goctl("wait", `${id}`);
+  await page.goto(`/jobs/${id}/tasks?sort=-result.auc`);
+  await expect(page.getByRole("alert")).toContainText(`${id}_0, whose result could not be read`);
+  await page.getByRole("link", { name: "Sort the other tasks" }).click();
+  await expect(firstRow(page)).toContainText([`${id}_2`, "0.5"]);
+  const lines = await exported(page);
+  expect(lines[0]).toMatch(/,result.auc,result.go_unread,result.note$/);
+  expect(lines[2]).toMatch(/,,all fields,$/);
+  expect(lines[3]).toMatch(/,b,NaN,,,'=1\+1$/);
+});
+
 test("a heading sorts the tasks of all pages @short", async ({ page, user }) => {
   const rows = Array.from({ length: 5_010 }, (_, index) => [`s${index}`, `${5_010 - index}`]);
   const id = await submit(user, rows, { hold: true });

@@ -143,6 +143,12 @@ impl<'a> Listing<'a> {
     async fn sorted_page(&self, order: &Order) -> Result<JobPage, Error> {
         let mut all = self.select().await?;
         let ranking = all.sort(order).await?;
+        if let Some(message) = all.unread.message()
+            && self.query.allow_missing_results != Some(true)
+        {
+            let hint = "correct and repeat these tasks, or set `allow_missing_results`";
+            return Err(Error::conflict(message, hint).with_field("allow_missing_results"));
+        }
         let mut page = JobPage {
             fields: all.names.to_vec(),
             warnings: all.warnings(),

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use api_types::files::results::ResultFilter;
+use api_types::files::results::unread::UnreadResults;
+use api_types::files::results::{ResultFilter, fields};
 use api_types::jobs::{Job, JobPage, JobState};
 use api_types::query::{IDS_MAX, JobQuery};
 use model::jobs::image;
@@ -96,13 +97,20 @@ pub(crate) async fn list_jobs(
             caller.visible_part(from_finished(job, None, View::Minimal), &job.spec)
         }
     });
-    let items = items.filter(|job| filter.as_ref().is_none_or(|filter| filter.matches(job)));
     let mut items = Vec::from_iter(items);
+    let mut unread = UnreadResults::default();
+    if let Some(filter) = &filter {
+        for job in items.iter().filter(|job| filter.is_undecided(job)) {
+            unread.add(job);
+        }
+        items.retain(|job| filter.matches(job));
+    }
     if query.merge_repairs == Some(true) {
         items = Box::pin(caller.merge_repairs(&snapshot, items)).await;
     }
     let page = JobPage {
         items,
+        warnings: Vec::from_iter(unread.message()),
         next_cursor: page
             .next
             .map(|next| pagination::cursor(next, &query, &caller.name().0)),
@@ -278,7 +286,15 @@ fn parse_ids(mut query: JobQuery) -> Result<Vec<JobRef>, Error> {
 pub(crate) fn result_filter(query: &JobQuery) -> Result<Option<ResultFilter>, Error> {
     let filter = query.conditions.as_deref().map(str::parse::<ResultFilter>);
     let hint = "compare a field with =, !=, <, <=, > or >=";
-    (filter.transpose()).map_err(|message| Error::invalid("where", message, hint))
+    let filter = filter.transpose();
+    let filter = filter.map_err(|message| Error::invalid("where", message, hint))?;
+    let has_row = |filter: &ResultFilter| filter.names().any(fields::is_of_row);
+    if filter.as_ref().is_some_and(has_row) {
+        let message = "only the tasks of an array have a row";
+        let hint = "name the array, as in goctl ps 42 --where 'row.lr<0.1'";
+        return Err(Error::invalid("where", message, hint));
+    }
+    Ok(filter)
 }
 
 /// Converts query parameters to a search for jobs that the caller may see.

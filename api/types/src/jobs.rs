@@ -110,7 +110,7 @@ pub struct Job {
     /// Resources that the last attempt used. Absent until it has finished.
     pub usage: Option<Usage>,
     /// The JSON object that the last attempt has written to the file `$GO_RESULT`. Absent until the
-    /// job has finished.
+    /// job has finished. It has the name `go_unread` if the file could not be read completely.
     #[schema(value_type = Option<Object>)]
     pub result: Option<serde_json::Value>,
     /// True if the job has finished and has written to the file `$GO_SUMMARY`.
@@ -419,7 +419,7 @@ pub struct JobPage {
     /// selected tasks. The columns of the sheet come first, in its order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fields: Vec<String>,
-    /// In such a list: why fields are missing.
+    /// In such a list: why fields are missing. With `where`: the jobs that cannot be compared.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

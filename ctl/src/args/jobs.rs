@@ -83,7 +83,7 @@ pub struct Ps {
     #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
     pub until: Option<String>,
     /// Show finished jobs, or those of the selected jobs and tasks, whose $GO_RESULT satisfies a
-    /// condition: 'result.auc>0.9'. Repeatable
+    /// condition: 'result.auc>0.9'. For selected jobs also 'row.lr<0.1'. Repeatable
     #[arg(long = "where", value_name = "CONDITION")]
     pub conditions: Vec<String>,
     /// Sort the tasks of the selected jobs by result.NAME, row.NAME, sample or task; descending
@@ -91,6 +91,9 @@ pub struct Ps {
     #[arg(long, value_name = "FIELD", allow_hyphen_values = true)]
     #[arg(conflicts_with_all = ["tree", "count_by"])]
     pub sort: Option<Order>,
+    /// Let --where and --sort go on if the result of a successful task could not be read
+    #[arg(long)]
+    pub allow_missing_results: bool,
     /// Maximum number of jobs to show, 0 for all [default: 50]
     #[arg(short = 'n', long, value_name = "COUNT")]
     pub limit: Option<usize>,

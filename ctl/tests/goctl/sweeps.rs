@@ -11,14 +11,23 @@ use crate::support::TestResponse;
 
 /// Job 1 has four rows. Task 2 has failed without a result.
 fn sweep() -> Cluster {
+    sweep_with(&[
+        (0, r#"{"auc":9,"fit":{"note":" =1+1"}}"#),
+        (0, r#"{"auc":10,"p.value":0.01}"#),
+        (1, ""),
+        (0, r#"{"auc":-1}"#),
+    ])
+}
+
+/// Job 1 has a task for each exit code and result.
+fn sweep_with(tasks: &[(i32, &str)]) -> Cluster {
     let cluster = Cluster::new();
     cluster.apply(Command::SetClusterVersion(4));
     cluster.write("grid.csv", "name,lr\na,0.1\nb,1e-3\nc,10\nd,9\n");
     cluster.submit("--each-row grid.csv");
-    finish(&cluster, (1, 0), 0, r#"{"auc":9,"fit":{"note":" =1+1"}}"#);
-    finish(&cluster, (1, 1), 0, r#"{"auc":10,"p.value":0.01}"#);
-    finish(&cluster, (1, 2), 1, "");
-    finish(&cluster, (1, 3), 0, r#"{"auc":-1}"#);
+    for (index, (code, json)) in (0..).zip(tasks) {
+        finish(&cluster, (1, index), *code, json);
+    }
     cluster
 }
 
@@ -69,6 +78,105 @@ fn tasks_are_sorted_by_value_and_those_without_one_come_last() {
     assert_eq!(cluster.ok(filtered), "1_1\n");
     let plain = get(&cluster, "alice", "").expect(200).to_string();
     assert!(!plain.contains("fields"), "{plain}");
+}
+
+#[test]
+fn failed_tasks_come_last_in_a_ranking() {
+    let cluster = sweep_with(&[
+        (1, r#"{"auc":0.9}"#),
+        (0, r#"{"auc":"NA"}"#),
+        (1, r#"{"auc":0.1}"#),
+        (0, r#"{"auc":0.8}"#),
+    ]);
+    assert_order(&cluster, "-result.auc", "1_3 1_1 1_0 1_2");
+    assert_order(&cluster, "result.auc", "1_3 1_1 1_2 1_0");
+    assert_order(&cluster, "task", "1_0 1_1 1_2 1_3");
+    let best = "ps 1 --where 'result.auc>0.85' --sort -result.auc --no-headers --columns job";
+    cluster.run(best).assert_exit(1, &["none of the tasks"]);
+    assert_eq!(cluster.ok(&format!("{best} -s failed")), "1_0\n");
+    assert!(cluster.ok(&format!("{best},state")).contains("FAILED"));
+}
+
+#[test]
+fn conditions_and_rankings_agree_on_numbers_and_names() {
+    let cluster = sweep_with(&[
+        (0, r#"{"mAP@0.5":"NA"}"#),
+        (0, r#"{"mAP@0.5":[10.5]}"#),
+        (0, r#"{"mAP@0.5":"1e-05"}"#),
+        (0, r#"{"mAP@0.5":9.5}"#),
+    ]);
+    assert_order(&cluster, "-result.mAP@0.5", "1_1 1_3 1_2 1_0");
+    for (condition, expected) in [
+        ("result.mAP@0.5>0.05", "1_1\n1_3\n"),
+        ("result.mAP@0.5<0.05", "1_2\n"),
+        ("row.lr<0.01", "1_1\n"),
+        ("row.lr>=9,result.mAP@0.5>1", "1_3\n"),
+    ] {
+        for sort in ["", "--sort task"] {
+            let line = format!("ps 1 -o name --where '{condition}' {sort}");
+            assert_eq!(cluster.ok(&line), expected, "{line}");
+        }
+    }
+    let misspelled = cluster.run("ps 1 --where row.rl=1");
+    misspelled.assert_exit(2, &["`row.rl`", "row.lr"]);
+    let without_job = cluster.run("ps --where row.lr=1");
+    without_job.assert_exit(2, &["need selected jobs"]);
+}
+
+#[test]
+fn result_that_could_not_be_read_is_not_passed_over() {
+    let cluster = sweep_with(&[
+        (0, r#"{"go_unread":"all fields"}"#),
+        (0, r#"{"auc":0.7}"#),
+        (0, r#"{"auc":0.8,"go_unread":"1 of 2 fields"}"#),
+        (1, r#"{"go_unread":"all fields"}"#),
+    ]);
+    for (options, expected) in [
+        ("--sort -result.auc -n 1", "1_2\n"),
+        ("--where 'result.auc>0.75'", "1_2\n"),
+        ("--where 'result.auc<0.75' --sort task", "1_1\n"),
+    ] {
+        let line = format!("ps 1 -o name {options}");
+        let refusal = ["cannot compare 1_0, whose", "--allow-missing-results"];
+        cluster.run(&line).assert_exit(1, &refusal);
+        let allowed = cluster.run(&format!("{line} --allow-missing-results"));
+        allowed.assert_output(expected, "");
+    }
+    let others = "ps 1 -o name --where 'row.name!=a' --sort -result.auc";
+    assert_eq!(cluster.ok(others), "1_2\n1_1\n1_3\n");
+    let csv = cluster.ok("ps 1_0 -o csv --columns 'job,result.*'");
+    assert_eq!(csv, "job,result.go_unread\n1_0,all fields\n");
+
+    let problem = get(&cluster, "alice", "sort=-result.auc").expect(409);
+    assert_eq!(problem["field"], "allow_missing_results");
+    let query = "sort=-result.auc&allow_missing_results=true";
+    let page = get(&cluster, "alice", query).expect(200);
+    assert_eq!(ids(&page), "1_2 1_1 1_0 1_3");
+
+    cluster.submit("");
+    finish(&cluster, (2, 0), 0, r#"{"go_unread":"all fields"}"#);
+    let search = cluster.run("ps --where 'result.auc>0.75'");
+    search.assert_exit(0, &["cannot compare 2, whose"]);
+}
+
+#[test]
+fn partial_count_is_refused() {
+    let cluster = Cluster::new();
+    cluster.submit_many(1_001);
+    assert!(cluster.ok("ps -a --count-by state").contains("1001"));
+    cluster.ok("cancel 1-1001 --yes");
+    let output = cluster.run("ps -a --count-by state");
+    output.assert_exit(1, &["more matching jobs", "--since"]);
+}
+
+#[test]
+fn local_time_of_a_filter_needs_a_time_zone() {
+    let cluster = Cluster::new();
+    let local = cluster.run("TZ=Europe/Pariss ps --since 2026-11-01");
+    local.assert_exit(2, &["is a local time"]);
+    for since in ["-6h", "2026-11-01T00:00:00Z", "2026-11-01 --utc"] {
+        cluster.ok(&format!("TZ=Europe/Pariss ps --since {since}"));
+    }
 }
 
 #[test]

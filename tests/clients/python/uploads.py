@@ -144,6 +144,18 @@ assert [(it["row.n"], it["result.auc"]) for it in table] == [("10", 10), ("9", 9
 assert list(table[0]) == ["job", "sample", "state", "row.n", "result.auc"], table
 assert table[0]["job"] == f"{sweep}_2"
 
+# A result that is no JSON may be the best.
+sweep = cluster.submit(image=image, script=TRAIN, rows=[{"n": n} for n in ("0,9", "NaN", ".5")])
+sweep.wait(check=True)
+try:
+    sweep.table(sort="-result.auc")
+    raise AssertionError("it is ranked")
+except godocker.ApiError as error:
+    assert f"cannot compare {sweep}_0" in error.detail, error
+table = sweep.table(sort="-result.auc", allow_missing_results=True)
+values = [(it["result.auc"], it["result.go_unread"]) for it in table]
+assert values == [(0.5, None), (None, "all fields"), (None, None)], table
+
 # The cluster reads included files too, and names their lines.
 write("software/requirements.txt", "numpy\n-r more.txt # tools\n")
 write("software/more.txt", "scipy\n\n--no-such-option\n")

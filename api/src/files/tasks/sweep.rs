@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use api_types::files::results::fields::{
     self, FieldNames, Order, ROW_PREFIX, SORTED_TASKS_MAX, SortKey,
 };
+use api_types::files::results::unread::UnreadResults;
 use api_types::jobs::{Job, JobState};
 use model::jobs::index_set::IndexSet;
 use model::{JobRef, row};
@@ -33,6 +34,8 @@ const UNREADABLE_SHEET: &str = "the sheet has expired or cannot be read";
 pub(super) struct Sweep<'a> {
     /// The names of the fields of the tasks that were converted.
     pub(super) names: FieldNames,
+    /// The tasks whose place [`Sweep::sort`] could not tell.
+    pub(super) unread: UnreadResults,
     caller: &'a Caller,
     snapshot: &'a Snapshot,
     has_fields: bool,
@@ -67,6 +70,7 @@ impl<'a> Sweep<'a> {
         let own = Tasks::select(caller, snapshot, id, selection).await?;
         let mut sweep = Sweep {
             names: FieldNames::default(),
+            unread: UnreadResults::default(),
             caller,
             snapshot,
             has_fields: has_fields && !own.record.shows_only_status,
@@ -203,9 +207,10 @@ impl<'a> Sweep<'a> {
         while let Some(index) = self.advance().await? {
             let task = self.convert(index, View::Minimal).await;
             let key = order.key(&task);
-            if let SortKey::Text(text) = &key {
-                key_bytes += text.len();
+            if order.is_undecided(&task) {
+                self.unread.add(&task);
             }
+            key_bytes += key.heap_bytes();
             if key_bytes > SORT_KEY_BYTES_MAX {
                 let mebibytes = SORT_KEY_BYTES_MAX >> 20;
                 return Err(too_large(format!("takes at most {mebibytes} MiB of text")));
@@ -217,7 +222,7 @@ impl<'a> Sweep<'a> {
             let bytes = estimated_bytes(&task);
             ranking.push(Ranked { index, bytes, key });
         }
-        if self.lacks_rows && (order.name == "sample" || order.name.starts_with(ROW_PREFIX)) {
+        if self.lacks_rows && fields::is_of_row(&order.name) {
             return Err(Error::new(Code::NotFound, UNREADABLE_SHEET, UPLOAD_AGAIN));
         }
         let order = order.clone();

@@ -1,7 +1,10 @@
 //! What jobs say about their own work: progress, summary, and filters on their results.
 
+mod comparable;
 pub mod fields;
+pub mod unread;
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::str::FromStr;
 
@@ -9,7 +12,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use self::fields::{Fields, RESULT_PREFIX};
+use self::comparable::{Comparable, without_list};
+use self::fields::Fields;
 use crate::jobs::Job;
 
 /// Conditions of a [`ResultFilter`].
@@ -47,39 +51,74 @@ pub struct Summary {
     pub truncated: bool,
 }
 
-/// Conditions on [`Job::result`] that must all hold: `result.auc>0.9,result.model.name=forest`.
+/// Conditions on fields that must all hold: `result.auc>0.9,row.model=forest`.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ResultFilter(Vec<Condition>);
 
 #[derive(Clone, PartialEq, Debug)]
 struct Condition {
-    /// Names of nested fields, separated by dots.
-    path: String,
+    /// The name of a field.
+    name: String,
     accepted: &'static [Option<Ordering>],
     operand: String,
+    is_quoted: bool,
 }
 
 impl ResultFilter {
-    /// True if the result of the job has all the fields, and they satisfy the conditions.
-    pub fn matches(&self, job: &Job) -> bool {
-        job.result
-            .as_ref()
-            .is_some_and(|result| self.matches_value(result, job.fields.as_ref()))
+    /// The fields that it compares. Those of a row need [`Job::fields`].
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|condition| condition.name.as_str())
     }
 
-    /// `fields` also has the names that contain a dot, such as R's `p.value`.
-    fn matches_value(&self, result: &Value, fields: Option<&Fields>) -> bool {
-        self.0.iter().all(|condition| {
-            let mut names = condition.path.split('.');
-            let field = names.try_fold(result, |value, name| value.get(name));
-            let field =
-                field.or_else(|| fields?.get(&format!("{RESULT_PREFIX}{}", condition.path)));
-            field.is_some_and(|field| {
-                condition
-                    .accepted
-                    .contains(&compare(field, &condition.operand))
-            })
-        })
+    /// True if the job has all the fields, and they satisfy the conditions.
+    pub fn matches(&self, job: &Job) -> bool {
+        self.holds(&fields_of(job)) == Some(true)
+    }
+
+    /// True if only a part of the result that could not be read would tell whether it matches.
+    pub fn is_undecided(&self, job: &Job) -> bool {
+        unread::is_incomplete(job) && self.holds(&fields_of(job)).is_none()
+    }
+
+    /// `None` if a field is missing, and the others satisfy their conditions.
+    fn holds(&self, fields: &Fields) -> Option<bool> {
+        let mut holds = Some(true);
+        for condition in &self.0 {
+            match fields.get(&condition.name) {
+                Some(field) if condition.accepted.contains(&condition.compare(field)) => {}
+                Some(_) => return Some(false),
+                None => holds = None,
+            }
+        }
+        holds
+    }
+}
+
+impl Condition {
+    /// Compares two numbers by value, and two texts by their characters. `None` for other pairs,
+    /// which are only unequal.
+    fn compare(&self, field: &Value) -> Option<Ordering> {
+        let field = without_list(field);
+        if field.is_null() {
+            return (self.operand == "null").then_some(Ordering::Equal);
+        }
+        let is_equality = self.accepted == [Some(Ordering::Equal)] || self.accepted.contains(&None);
+        if let Some(text) = field.as_str().filter(|_| self.is_quoted && is_equality) {
+            // The versions "3.1" and "3.10" are the same number.
+            return (text == self.operand).then_some(Ordering::Equal);
+        }
+        let field = Comparable::of(field);
+        let operand = Comparable::of_text(&self.operand);
+        field
+            .partial_cmp(&operand)
+            .filter(|_| field.kind() == operand.kind())
+    }
+}
+
+fn fields_of(job: &Job) -> Cow<'_, Fields> {
+    match &job.fields {
+        Some(fields) => Cow::Borrowed(fields),
+        None => Cow::Owned(fields::collect(std::iter::empty(), job.result.as_ref())),
     }
 }
 
@@ -99,61 +138,95 @@ impl FromStr for ResultFilter {
 }
 
 fn parse_condition(text: &str) -> Option<Condition> {
-    let text = text.trim().strip_prefix(RESULT_PREFIX)?;
-    let (path, rest) = text.split_at(text.find(['<', '>', '=', '!'])?);
+    let (name, rest) = text.split_at(text.find(['<', '>', '=', '!'])?);
+    let name = name.trim();
     let (operand, accepted) = OPERATORS
         .into_iter()
         .find_map(|(operator, accepted)| Some((rest.strip_prefix(operator)?.trim(), accepted)))?;
-    let is_valid = !path.is_empty() && !operand.is_empty() && !operand.starts_with(['<', '>', '=']);
+    let is_valid =
+        fields::is_field(name) && !operand.is_empty() && !operand.starts_with(['<', '>', '=']);
     is_valid.then(|| Condition {
-        path: path.trim().into(),
+        name: name.into(),
         accepted,
         operand: operand.trim_matches('"').into(),
+        is_quoted: operand.starts_with('"'),
     })
-}
-
-/// Compares numbers by value and strings by text. Other values can only be equal.
-fn compare(field: &Value, operand: &str) -> Option<Ordering> {
-    match field {
-        Value::Number(number) => number.as_f64()?.partial_cmp(&operand.parse().ok()?),
-        Value::String(text) => Some(text.as_str().cmp(operand)),
-        Value::Bool(value) => (operand.parse() == Ok(*value)).then_some(Ordering::Equal),
-        Value::Null => (operand == "null").then_some(Ordering::Equal),
-        Value::Array(_) | Value::Object(_) => None,
-    }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+
+    fn holds(condition: &str, result: &Value) -> Option<bool> {
+        let filter: ResultFilter = condition.parse().unwrap();
+        filter.holds(&fields::collect(std::iter::empty(), Some(result)))
+    }
 
     #[test]
     fn filter_compares_numbers_by_value_and_requires_the_field() {
-        let result = serde_json::json!({"auc": 0.93, "n": 10, "ok": true, "model": {"name": "rf"}});
+        let result = json!({
+            "auc": 0.93, "n": 10, "ok": true, "model": {"name": "rf"}, "mAP@0.5": 0.4,
+        });
         for (text, expected) in [
-            ("result.auc>0.9", true),
-            ("result.auc >= 0.93,result.n<=1e1", true),
-            ("result.auc>0.9,result.n<9", false),
-            ("result.n==10.0", true),
-            ("result.n>many", false),
-            ("result.model.name=rf", true),
-            ("result.model.name!=\"rf\"", false),
-            ("result.ok=true", true),
-            ("result.ok!=false", true),
-            ("result.loss!=1", false),
+            ("result.auc>0.9", Some(true)),
+            ("result.auc >= 0.93, result.n<=1e1", Some(true)),
+            ("result.auc>0.9,result.n<9", Some(false)),
+            ("result.n==10.0", Some(true)),
+            ("result.n>many", Some(false)),
+            ("result.model.name=rf", Some(true)),
+            ("result.model.name!=\"rf\"", Some(false)),
+            ("result.mAP@0.5>0.2", Some(true)),
+            ("result.ok=true", Some(true)),
+            ("result.ok!=false", Some(true)),
+            ("result.loss!=1", None),
+            ("result.loss!=1,result.n<9", Some(false)),
         ] {
-            let filter: ResultFilter = text.parse().unwrap();
-            assert_eq!(filter.matches_value(&result, None), expected, "{text}");
+            assert_eq!(holds(text, &result), expected, "{text}");
         }
         for text in [
             "",
             "auc>1",
             "result.auc",
             "result.>1",
+            "row.=1",
             "result.auc>",
             "result.auc=>1",
         ] {
             assert!(text.parse::<ResultFilter>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn text_is_never_above_or_below_a_number() {
+        for (value, operand, expected) in [
+            (json!("NA"), "0.9", "!="),
+            (json!("NaN"), "0.9", "!="),
+            (json!("Infinity"), "0.9", "!="),
+            (json!(""), "0.9", "!="),
+            (json!(null), "0.9", "!="),
+            (json!(true), "0.9", "!="),
+            (json!([1, 2]), "0.9", "!="),
+            (json!("5"), "NA", "!="),
+            (json!("NA"), "NA", "="),
+            (json!(null), "null", "="),
+            (json!("1e-05"), "0.05", "< !="),
+            (json!(" 10"), "9", "> !="),
+            (json!([10.5]), "9.5", "> !="),
+            (json!(["rf"]), "rf", "="),
+            (json!(-0.0), "0", "="),
+            (json!("2027-01-05"), "2026-12-31", "> !="),
+            (json!(u64::MAX), "18446744073709551614", "> !="),
+            (json!("3.10"), "3.1", "="),
+            (json!("3.10"), "\"3.1\"", "!="),
+        ] {
+            let result = json!({"x": value});
+            let operators = ["<", "=", ">", "!="].into_iter().filter(|operator| {
+                holds(&format!("result.x{operator}{operand}"), &result) == Some(true)
+            });
+            let operators = Vec::from_iter(operators).join(" ");
+            assert_eq!(operators, expected, "{result} and {operand}");
         }
     }
 }

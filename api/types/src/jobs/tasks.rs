@@ -32,8 +32,12 @@ pub struct TaskQuery {
     /// replaced by the task of that repair, also for `state`.
     pub fields: Option<bool>,
     /// Sort the selected tasks, at most 100,000, by `result.NAME`, `row.NAME`, `sample` or `task`;
-    /// after a `-` in descending order. Numbers precede texts, and tasks without a value come last.
-    /// Implies `fields`, and excludes `full`. A further page fails with 409 if the tasks before it
-    /// have changed their order.
+    /// after a `-` in descending order. Numbers precede texts, and tasks without a value follow.
+    /// By a result, the tasks that have ended without success come last. Implies `fields`, and
+    /// excludes `full`. A further page fails with 409 if the tasks before it have changed their
+    /// order.
     pub sort: Option<String>,
+    /// Sort a successful task whose result could not be read like one without a value. Otherwise
+    /// `sort` fails with 409 for such a task.
+    pub allow_missing_results: Option<bool>,
 }

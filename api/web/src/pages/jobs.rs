@@ -109,6 +109,7 @@ async fn search(
     mut query: JobQuery,
     max: usize,
     time: Duration,
+    warnings: &mut Vec<String>,
     mut visit: impl FnMut(Job),
 ) -> Result<Option<String>> {
     let (deadline, mut left) = (Instant::now() + time, max);
@@ -116,6 +117,7 @@ async fn search(
         query.limit = Some(u32::try_from(left).unwrap_or(u32::MAX).min(API_PAGE_ROWS));
         let page: JobPage = session.api.get(&["jobs"]).query(&query).json().await?;
         left = left.saturating_sub(page.items.len());
+        warnings.extend(page.warnings);
         page.items.into_iter().for_each(&mut visit);
         query.cursor = page.next_cursor;
         if query.cursor.is_none() || left == 0 || Instant::now() >= deadline {
@@ -142,7 +144,9 @@ async fn list(session: &Session, filter: &Filter) -> Result<Table> {
         until: query.until.clone(),
         ..filter.clone()
     };
-    next.cursor = search(session, query, PAGE_ROWS, SEARCH_TIME, |job| jobs.push(job)).await?;
+    let mut warnings = Vec::new();
+    let add = |job| jobs.push(job);
+    next.cursor = search(session, query, PAGE_ROWS, SEARCH_TIME, &mut warnings, add).await?;
     let columns = filter.shown_columns();
     let rows = html! {
         @for job in &jobs {
@@ -173,6 +177,7 @@ async fn list(session: &Session, filter: &Filter) -> Result<Table> {
     };
     let is_own = filter.user.is_none() && !filter.has_several_owners();
     let rows = html! {
+        @for warning in &warnings { p .alert.warn { span .sentence { (ui::line(warning)) "." } } }
         (ui::table("Jobs", &headings, &rows, empty))
         @if jobs.is_empty() && is_own && session.has_role(Role::Operator) {
             p { a href=(all_users.url()) { "Show the jobs of all users" } }

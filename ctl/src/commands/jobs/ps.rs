@@ -6,6 +6,7 @@ mod sweep;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::files::results::ResultFilter;
+use api_types::files::results::unread::UnreadResults;
 use api_types::jobs::overview::{CountBy, JobCount, JobCounts};
 use api_types::jobs::{Job, JobState, ReasonCode, TaskGroup};
 use api_types::query::JobQuery;
@@ -38,14 +39,15 @@ pub async fn ps(session: &Session, args: Ps) -> Result<(), CliError> {
         .map(|text| text.parse::<ResultFilter>())
         .transpose();
     let filter = filter.map_err(|message| {
-        let hint = "put it in quotes, or the shell reads > and < as redirections";
+        let hint = "begin with result. or row., and put it in quotes, or the shell reads > and < \
+                    as redirections";
         CliError::usage(message).field("--where").hint(hint)
     })?;
     if let Some(by) = args.count_by {
         return count(session, &query(session, &args)?, by).await;
     }
     columns.push(result_column(filter.is_some()));
-    if sweep::is_requested(&args, &session.output) {
+    if sweep::is_requested(&args, filter.as_ref(), &session.output) {
         return Box::pin(sweep::list(session, &args, filter.as_ref(), columns)).await;
     }
     if !args.jobs.is_empty() {
@@ -95,9 +97,9 @@ async fn selected(
     let mut printer = Printer::new(output);
     let mut tree = Vec::new();
     let mut is_empty = true;
+    let mut unread = UnreadResults::default();
     let mut add = |job: Job| {
-        let has_state = args.state.is_empty() || args.state.contains(&job.state);
-        if !has_state || filter.is_some_and(|filter| !filter.matches(&job)) {
+        if !passes_filters(&job, args, filter, &mut unread) {
             return Ok(());
         }
         is_empty = false;
@@ -114,6 +116,7 @@ async fn selected(
     let mut purged = resolve::read_each(client, selection, detail, &mut add)
         .await?
         .purged;
+    refuse_unread(&unread, args)?;
     if args.tree {
         print(session, &tree, &columns, true)?;
     } else {
@@ -129,10 +132,41 @@ async fn selected(
     last.map_or(Ok(()), Err)
 }
 
+/// True if a selected job passes `--state` and `--where`. One of which that is unknown is added to
+/// `unread`.
+fn passes_filters(
+    job: &Job,
+    args: &Ps,
+    filter: Option<&ResultFilter>,
+    unread: &mut UnreadResults,
+) -> bool {
+    if !args.state.is_empty() && !args.state.contains(&job.state) {
+        return false;
+    }
+    if filter.is_some_and(|filter| filter.is_undecided(job)) {
+        unread.add(job);
+    }
+    filter.is_none_or(|filter| filter.matches(job))
+}
+
+fn refuse_unread(unread: &UnreadResults, args: &Ps) -> Result<(), CliError> {
+    let Some(message) = unread.message().filter(|_| !args.allow_missing_results) else {
+        return Ok(());
+    };
+    let hint = "correct and repeat these tasks, or compare the others with --allow-missing-results";
+    Err(CliError::failed(format::sanitize(&message)).hint(hint))
+}
+
 /// `goctl ps --count-by`.
 async fn count(session: &Session, query: &JobQuery, by: CountBy) -> Result<(), CliError> {
     let request = Request::get(format!("/job-counts/{}", by.as_str())).query(query)?;
     let counts: JobCounts = session.client()?.request_json(&request).await?;
+    if counts.partial_active || counts.partial_finished {
+        let hint = "select fewer jobs, as with --since, or list them all with -n 0 -o csv; \
+                    goctl usage report sums up the finished ones";
+        let error = CliError::failed("there are more matching jobs than a head counts");
+        return Err(error.field("--count-by").hint(hint));
+    }
     let columns = [
         Column::left(by.as_str(), ColumnPriority::Always, |it: &JobCount, _| {
             format::sanitize(&it.group)

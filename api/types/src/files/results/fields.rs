@@ -9,7 +9,9 @@ use std::str::FromStr;
 
 use serde_json::Value;
 
-use crate::jobs::Job;
+use super::comparable::Comparable;
+use super::unread;
+use crate::jobs::{Job, JobState};
 
 /// Begins the name of a column of the row.
 pub const ROW_PREFIX: &str = "row.";
@@ -34,15 +36,12 @@ pub struct Order {
     pub is_descending: bool,
 }
 
-/// The value by which a task is sorted.
+/// What decides about the place of a task in a ranking.
 #[derive(Clone, PartialEq, Debug)]
-pub enum SortKey {
-    /// A number, or a text that is a finite number.
-    Number(f64),
-    /// Any other value, as [`text`] writes it.
-    Text(String),
-    /// The task lacks the field, or its value is null or empty.
-    Missing,
+pub struct SortKey {
+    /// True if it is ranked by a result, and has ended without success.
+    has_failed: bool,
+    value: Comparable,
 }
 
 /// The names of the fields that several tasks have.
@@ -116,29 +115,55 @@ pub fn text(value: Option<&Value>) -> String {
 
 /// True if a field has a number in some task, and a text in none.
 pub fn is_numeric(tasks: &[Job], name: &str) -> bool {
-    let keys = tasks.iter().map(|task| SortKey::of(value(task, name)));
-    let mut present = keys.filter(|key| *key != SortKey::Missing).peekable();
-    present.peek().is_some() && present.all(|key| matches!(key, SortKey::Number(_)))
+    let values = tasks.iter().filter_map(|task| value(task, name));
+    let values = values.map(Comparable::of);
+    let mut present = values.filter(|one| *one != Comparable::Missing).peekable();
+    present.peek().is_some() && present.all(|one| matches!(one, Comparable::Number(_)))
+}
+
+/// True for the names whose values come from the sheet: `sample` and `row.NAME`.
+pub fn is_of_row(name: &str) -> bool {
+    name == "sample" || name.starts_with(ROW_PREFIX)
 }
 
 impl Order {
-    /// The value by which this task is sorted.
+    /// What this task is sorted by.
     pub fn key(&self, task: &Job) -> SortKey {
-        match self.name.as_str() {
-            "task" => SortKey::Number(task.task.unwrap_or(0).into()),
-            "sample" => SortKey::of_text(task.entry.clone().unwrap_or_default()),
-            name => SortKey::of(value(task, name)),
+        let value = match self.name.as_str() {
+            "task" => Comparable::of(&Value::from(task.task.unwrap_or(0))),
+            "sample" => Comparable::of_text(task.entry.as_deref().unwrap_or_default()),
+            name => value(task, name).map_or(Comparable::Missing, Comparable::of),
+        };
+        SortKey {
+            has_failed: self.puts_last(task),
+            value,
         }
     }
 
-    /// Numbers precede texts, and missing values come last, in both directions. So `NA` never
-    /// leads a ranking.
+    /// True if the order is by a result, and the task has ended without success.
+    pub fn puts_last(&self, task: &Job) -> bool {
+        self.is_by_result() && task.state.is_finished() && task.state != JobState::Succeeded
+    }
+
+    /// True if the task may have written the value that it lacks, so that its place is unknown.
+    pub fn is_undecided(&self, task: &Job) -> bool {
+        self.is_by_result() && unread::is_incomplete(task) && value(task, &self.name).is_none()
+    }
+
+    fn is_by_result(&self) -> bool {
+        self.name.starts_with(RESULT_PREFIX)
+    }
+
+    /// In both directions, numbers come first, then texts, lists and missing values, and then the
+    /// failed tasks in the same order. So neither `NA` nor a crashed task leads a ranking.
     pub fn compare(&self, one: &SortKey, other: &SortKey) -> Ordering {
-        let ascending = match (one, other) {
-            (SortKey::Number(one), SortKey::Number(other)) => one.total_cmp(other),
-            (SortKey::Text(one), SortKey::Text(other)) => one.cmp(other),
-            _ => return one.group().cmp(&other.group()),
-        };
+        let group = |key: &SortKey| (key.has_failed, key.value.kind());
+        if group(one) != group(other) {
+            return group(one).cmp(&group(other));
+        }
+        // No value is NaN.
+        let ascending = one.value.partial_cmp(&other.value);
+        let ascending = ascending.unwrap_or(Ordering::Equal);
         if self.is_descending {
             ascending.reverse()
         } else {
@@ -165,25 +190,9 @@ impl FromStr for Order {
 }
 
 impl SortKey {
-    fn of(value: Option<&Value>) -> SortKey {
-        SortKey::of_text(text(value))
-    }
-
-    fn of_text(text: String) -> SortKey {
-        match text.trim().parse::<f64>() {
-            // The sum turns -0 into 0.
-            Ok(number) if number.is_finite() => SortKey::Number(number + 0.0),
-            _ if text.is_empty() => SortKey::Missing,
-            _ => SortKey::Text(text),
-        }
-    }
-
-    fn group(&self) -> u8 {
-        match self {
-            SortKey::Number(_) => 0,
-            SortKey::Text(_) => 1,
-            SortKey::Missing => 2,
-        }
+    /// The memory of its texts and lists.
+    pub fn heap_bytes(&self) -> usize {
+        self.value.heap_bytes()
     }
 }
 
@@ -223,6 +232,11 @@ impl FieldNames {
     /// The columns of the rows, and then the names of the results in alphabetical order.
     pub fn to_vec(&self) -> Vec<String> {
         self.rows.iter().chain(&self.results).cloned().collect()
+    }
+
+    /// True if names are left out.
+    pub fn is_truncated(&self) -> bool {
+        self.is_truncated
     }
 
     /// Says so if names are left out.
@@ -273,14 +287,30 @@ mod tests {
 
     #[test]
     fn numbers_precede_texts_and_missing_values_in_both_directions() {
-        let values = json!([null, "NaN", "10", 9, "", "1e-3", "b", -2.5]);
+        let values = json!([
+            null,
+            "NaN",
+            "10",
+            9,
+            "",
+            "1e-3",
+            "b",
+            -2.5,
+            [9.5],
+            [10, 1],
+            [9, 2]
+        ]);
+        let key = |value: Option<&Value>| SortKey {
+            has_failed: false,
+            value: Comparable::of(value.unwrap()),
+        };
         for (order, expected) in [
-            ("row.x", "-2.5|1e-3|9|10|NaN|b||"),
-            ("-row.x", "10|9|1e-3|-2.5|b|NaN||"),
+            ("row.x", "-2.5|1e-3|9|[9.5]|10|NaN|b|[9,2]|[10,1]||"),
+            ("-row.x", "10|[9.5]|9|1e-3|-2.5|b|NaN|[10,1]|[9,2]||"),
         ] {
             let order: Order = order.parse().unwrap();
             let mut sorted = Vec::from_iter(values.as_array().unwrap().iter().map(Some));
-            sorted.sort_by(|one, other| order.compare(&SortKey::of(*one), &SortKey::of(*other)));
+            sorted.sort_by(|one, other| order.compare(&key(*one), &key(*other)));
             let texts = Vec::from_iter(sorted.into_iter().map(text));
             assert_eq!(texts.join("|"), expected);
         }

@@ -1,7 +1,9 @@
 //! The tasks of an array with their fields, as CSV. They are read page by page while the browser
 //! downloads.
 
-use api_types::files::results::fields;
+use std::collections::BTreeSet;
+
+use api_types::files::results::fields::{self, Fields, RESULT_NAMES_MAX};
 use api_types::jobs::tasks::{TASK_PAGE_MAX, TaskQuery};
 use api_types::jobs::{Job, JobPage};
 use axum::body::Body;
@@ -67,13 +69,14 @@ pub(super) async fn download(
     let page = export.read().await?;
     export.names.clone_from(&page.fields);
     let names = COLUMNS.iter().map(|(name, _)| (*name).to_owned());
-    let first = line(names.chain(page.fields)) + &export.lines(&page.items);
+    let first = line(names.chain(page.fields)) + &export.lines(&page.items)?;
     let rest = stream::try_unfold(export, |mut export| async move {
         if export.query.cursor.is_none() {
             return Ok(None);
         }
-        match export.read().await {
-            Ok(page) => Ok(Some((export.lines(&page.items), export))),
+        let page = export.read().await;
+        match page.and_then(|page| export.lines(&page.items)) {
+            Ok(lines) => Ok(Some((lines, export))),
             Err(error) => Err(error.0.detail.clone()),
         }
     });
@@ -94,13 +97,23 @@ impl Export {
         Ok(page)
     }
 
-    fn lines(&self, tasks: &[Job]) -> String {
+    /// Fails if a field has no column.
+    fn lines(&self, tasks: &[Job]) -> Result<String> {
+        let columns = BTreeSet::from_iter(&self.names);
+        let all_fields = tasks.iter().filter_map(|task| task.fields.as_ref());
+        let mut names = all_fields.flat_map(Fields::keys);
+        if names.any(|name| !columns.contains(name)) {
+            let detail = format!(
+                "the results have more than {RESULT_NAMES_MAX} names, or have just got a new one"
+            );
+            return Err(Error::bad_request(detail).hint("export fewer tasks, or try again"));
+        }
         let of_task = |task: &Job| {
             let values = self.names.iter().map(|name| fields::value(task, name));
             let columns = COLUMNS.iter().map(|(_, value)| value(task));
             line(columns.chain(values.map(fields::text)))
         };
-        tasks.iter().map(of_task).collect()
+        Ok(tasks.iter().map(of_task).collect())
     }
 }
 

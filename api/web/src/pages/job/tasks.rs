@@ -45,6 +45,8 @@ pub(super) struct Window {
     to: Option<u64>,
     /// The index with which the table begins, or in a sorted one the number of tasks before it.
     cursor: Option<u32>,
+    /// Sort also if the result of a task could not be read.
+    allow_missing_results: Option<bool>,
 }
 
 /// The order of the table, as in the API: `-result.auc`.
@@ -92,6 +94,11 @@ async fn table(session: &Session, job: u64, window: Window, sort: Sort) -> Resul
     let Some(selected) = window.query() else {
         return Ok(html! { p .empty { (task_table::NO_TASKS) } });
     };
+    let sort_anyway = Window {
+        allow_missing_results: Some(true),
+        ..window
+    };
+    let sort_anyway = sorted_address(job, "tasks", sort_anyway, sort.sort.clone());
     let mut sort = sort.sort;
     let mut query = TaskQuery {
         cursor: window.cursor.map(|cursor| cursor.to_string()),
@@ -123,7 +130,12 @@ async fn table(session: &Session, job: u64, window: Window, sort: Sort) -> Resul
     let has_repairs = page.items.iter().any(|task| task.id != job);
     let lacks_tasks = page.items.is_empty() && (window.state.is_some() || window.failed.is_some());
     Ok(html! {
-        @for problem in &problems { (problem) }
+        @for problem in &problems {
+            @if problem.0.field.as_deref() == Some("allow_missing_results") {
+                (problem.clone().hint("correct and repeat these tasks, or sort the others"))
+                p { a .button href=(sort_anyway) { "Sort the other tasks" } }
+            } @else { (problem) }
+        }
         @for warning in &page.warnings { p .alert.warn { span .sentence { (warning) "." } } }
         (task_table::table(&page, order.as_ref(), &sort_url))
         @if has_repairs || lacks_tasks {
@@ -247,6 +259,7 @@ impl Window {
         (first <= last).then(|| TaskQuery {
             tasks: self.from.or(self.to).map(|_| format!("{first}-{last}")),
             state: state.map(String::from),
+            allow_missing_results: self.allow_missing_results,
             ..TaskQuery::default()
         })
     }

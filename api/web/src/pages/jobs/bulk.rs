@@ -106,7 +106,8 @@ async fn matching(session: &Session, filter: &Filter, action: Action) -> Result<
             targets.preview.push(job);
         }
     };
-    let next = search(session, query, action.jobs_max(), SEARCH_TIME, add).await?;
+    let max = action.jobs_max();
+    let next = search(session, query, max, SEARCH_TIME, &mut Vec::new(), add).await?;
     targets.is_partial = next.is_some();
     Ok(targets)
 }

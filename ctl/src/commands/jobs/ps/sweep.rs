@@ -1,11 +1,14 @@
-//! `ps` with `--sort`, or with columns such as `row.lr` and `result.auc`.
+//! `ps` with `--sort`, columns such as `row.lr` and `result.auc`, or with `--where` on a row.
 //!
 //! Heads give each task its fields. The selection can have several jobs, so it is sorted here.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use api_types::files::results::ResultFilter;
-use api_types::files::results::fields::{self, FieldNames, Order, ROW_PREFIX, SORTED_TASKS_MAX};
+use api_types::files::results::fields::{
+    self, FieldNames, Order, RESULT_NAMES_MAX, ROW_PREFIX, SORTED_TASKS_MAX,
+};
+use api_types::files::results::unread::UnreadResults;
 use api_types::jobs::tasks::{TASK_PAGE_MAX, TaskQuery};
 use api_types::jobs::{Job, JobPage, JobRef};
 
@@ -13,7 +16,7 @@ use crate::args::jobs::Ps;
 use crate::client::{Client, Request};
 use crate::error::{CliError, ErrorKind};
 use crate::output::table::{Column, ColumnPriority};
-use crate::output::{Output, format, warn_once};
+use crate::output::{Format, Output, format, warn_once};
 use crate::provenance;
 use crate::resolve::{self, Scope};
 use crate::session::Session;
@@ -44,11 +47,15 @@ struct Sweep<'a> {
     names: FieldNames,
     /// A job and its repair, if both are selected, yield the same tasks.
     known: HashSet<JobRef>,
+    /// Those of which it is unknown whether they pass the filters, or where they belong.
+    unread: UnreadResults,
 }
 
 /// True if the options need the fields of tasks.
-pub(super) fn is_requested(args: &Ps, output: &Output) -> bool {
-    args.sort.is_some() || named_fields(output).next().is_some()
+pub(super) fn is_requested(args: &Ps, filter: Option<&ResultFilter>, output: &Output) -> bool {
+    args.sort.is_some()
+        || compared_fields(args, filter).any(fields::is_of_row)
+        || named_fields(output).next().is_some()
 }
 
 /// Lists the tasks of the selected jobs. `columns` are those of any list of jobs.
@@ -59,7 +66,7 @@ pub(super) async fn list(
     columns: Vec<Column<Job>>,
 ) -> Result<(), CliError> {
     if args.jobs.is_empty() || args.tree {
-        let message = "--sort and the columns row.NAME and result.NAME need selected jobs";
+        let message = "--sort, row.NAME and the columns result.NAME need selected jobs";
         let hint = "name an array or several jobs, without --tree: goctl ps 42 --sort -result.auc, \
                     goctl ps tag:sweep --sort -result.auc";
         return Err(CliError::usage(message).field("JOB").hint(hint));
@@ -70,15 +77,26 @@ pub(super) async fn list(
         tasks: Vec::new(),
         names: FieldNames::default(),
         known: HashSet::new(),
+        unread: UnreadResults::default(),
     };
     Box::pin(sweep.read(session.client()?)).await?;
     let order = args.sort.as_ref();
-    check_names(&sweep.names, order, &session.output)?;
+    super::refuse_unread(&sweep.unread, args)?;
+    check_names(&sweep.names, compared_fields(args, filter), &session.output)?;
     let mut tasks = sweep.tasks;
     if let Some(order) = order {
         let mut keyed = Vec::from_iter(tasks.into_iter().map(|task| (order.key(&task), task)));
         keyed.sort_by(|(one, _), (other, _)| order.compare(one, other));
         tasks = keyed.into_iter().map(|(_, task)| task).collect();
+        if tasks.first().is_some_and(|best| order.puts_last(best))
+            && args.state.is_empty()
+            && !shows_state(&session.output)
+        {
+            let message =
+                "none of the tasks to rank has succeeded, and the output would not say so";
+            let hint = "show the column `state`, or name the states to rank with --state";
+            return Err(CliError::failed(message).hint(hint));
+        }
     }
     if let Some(limit) = args.limit.filter(|limit| *limit > 0) {
         tasks.truncate(limit);
@@ -134,6 +152,7 @@ impl Sweep<'_> {
             let request = Request::get(format!("/jobs/{job}/tasks")).query(&query)?;
             let page: JobPage = client.request_json(&request).await.map_err(old_head)?;
             page.warnings.iter().for_each(|text| warn_once(text));
+            self.require_rows(job, &page)?;
             self.names.add_names(&page.fields);
             for task in page.items {
                 if wanted.is_whole || wanted.indices.contains(&task.task.unwrap_or(0)) {
@@ -147,12 +166,28 @@ impl Sweep<'_> {
         }
     }
 
+    /// Fails if rows are compared, and the head could not read them.
+    fn require_rows(&self, job: u64, page: &JobPage) -> Result<(), CliError> {
+        let has_sheet = page.fields.iter().any(|name| fields::is_of_row(name));
+        if has_sheet
+            && page.items.iter().any(|task| task.entry.is_none())
+            && compared_fields(self.args, self.filter).any(fields::is_of_row)
+        {
+            let message = format!("cannot compare the rows of job {job} without its sheet");
+            return Err(CliError::failed(message).hint("compare result.NAME, or sort by task"));
+        }
+        Ok(())
+    }
+
     fn add(&mut self, task: Job) -> Result<(), CliError> {
         self.names.add_task(&task);
-        let states = &self.args.state;
-        let has_state = states.is_empty() || states.contains(&task.state);
-        let matches = has_state && self.filter.is_none_or(|filter| filter.matches(&task));
-        if matches && self.known.insert(task.reference()) {
+        if super::passes_filters(&task, self.args, self.filter, &mut self.unread)
+            && self.known.insert(task.reference())
+        {
+            let order = self.args.sort.as_ref();
+            if order.is_some_and(|order| order.is_undecided(&task)) {
+                self.unread.add(&task);
+            }
             self.tasks.push(task);
         }
         if self.tasks.len() > SORTED_TASKS_MAX {
@@ -193,11 +228,44 @@ fn named_fields(output: &Output) -> impl Iterator<Item = &str> {
     names.filter(|name| fields::is_field(name))
 }
 
-/// Fails for a field that no task has, or warns if an unfinished task may still write it.
-fn check_names(names: &FieldNames, order: Option<&Order>, output: &Output) -> Result<(), CliError> {
-    names.warning().iter().for_each(|text| warn_once(text));
+/// The names in `--sort` and `--where`.
+fn compared_fields<'a>(
+    args: &'a Ps,
+    filter: Option<&'a ResultFilter>,
+) -> impl Iterator<Item = &'a str> {
+    let sorted = args.sort.iter().map(|order| order.name.as_str());
+    sorted.chain(filter.into_iter().flat_map(ResultFilter::names))
+}
+
+/// False if `--columns` replaces them.
+fn has_default_columns(output: &Output) -> bool {
+    output.columns.is_empty() || output.columns.iter().any(|name| name.starts_with('+'))
+}
+
+fn shows_state(output: &Output) -> bool {
+    let is_named = output.columns.iter().any(|name| name == "state");
+    output.format != Format::Name
+        && (output.is_document() || has_default_columns(output) || is_named)
+}
+
+/// Fails for a field that no task has, or warns if an unfinished task may still write it. Also
+/// fails if the output should have all results, and they have too many names.
+fn check_names<'a>(
+    names: &FieldNames,
+    compared: impl Iterator<Item = &'a str>,
+    output: &'a Output,
+) -> Result<(), CliError> {
+    let is_wide = matches!(output.format, Format::Wide | Format::Csv);
+    let has_pattern = |name: &str| name.ends_with('*') && !fields::is_of_row(name);
+    if names.is_truncated()
+        && (is_wide && has_default_columns(output) || named_fields(output).any(has_pattern))
+    {
+        let message = format!("the results have more than {RESULT_NAMES_MAX} names");
+        let hint = "name each field in --columns, select fewer tasks, or use -o json";
+        return Err(CliError::usage(message).hint(hint));
+    }
     let columns = named_fields(output).filter(|name| !name.ends_with('*'));
-    for name in columns.chain(order.map(|order| order.name.as_str())) {
+    for name in columns.chain(compared) {
         match names.unknown(name) {
             Some(unknown) if unknown.may_appear => {
                 warn_once(&format!("{}; {}", unknown.message, unknown.hint));

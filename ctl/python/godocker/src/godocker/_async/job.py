@@ -169,6 +169,7 @@ class AsyncJob:
         full: bool = False,
         fields: bool = False,
         sort: str | None = None,
+        allow_missing_results: bool = False,
     ) -> AsyncIterator[models.Job]:
         """Yields the status of each task, by index. A job that is no array is its only task.
 
@@ -180,7 +181,8 @@ class AsyncJob:
             fields: set `fields`, with names such as `row.lr` and `result.auc`; a repaired task
                 is replaced by that of its repair, and outdated results cause a warning
             sort: `result.NAME`, `row.NAME`, `sample` or `task`, after a `-` in descending order;
-                implies `fields`, and excludes `full`
+                implies `fields`, and excludes `full`; by a result, failed tasks come last
+            allow_missing_results: sort also if the result of a successful task could not be read
         """
         if has_fields := fields or sort is not None:
             await self._warn_if_outdated(indices)
@@ -200,6 +202,7 @@ class AsyncJob:
                     cursor=cursor,
                     fields=has_fields or UNSET,
                     sort=UNSET if sort is None else sort,
+                    allow_missing_results=allow_missing_results or UNSET,
                 )
                 page = parsed(response)
             except ApiError as error:
@@ -216,7 +219,12 @@ class AsyncJob:
             cursor = page.next_cursor
 
     async def table(
-        self, *, sort: str | None = None, indices: str | None = None, states: States = ()
+        self,
+        *,
+        sort: str | None = None,
+        indices: str | None = None,
+        states: States = (),
+        allow_missing_results: bool = False,
     ) -> list[dict[str, Any]]:
         """Returns a dictionary for each task, for `pandas.DataFrame` or `csv.DictWriter`.
 
@@ -224,7 +232,14 @@ class AsyncJob:
         `result.auc`. A value that a task lacks is None. For the arguments, see `tasks`.
         """
         rows: list[dict[str, Any]] = []
-        async for task in self.tasks(indices=indices, states=states, fields=True, sort=sort):
+        tasks = self.tasks(
+            indices=indices,
+            states=states,
+            fields=True,
+            sort=sort,
+            allow_missing_results=allow_missing_results,
+        )
+        async for task in tasks:
             job = f"{task.id}_{task.task}" if isinstance(task.task, int) else f"{task.id}"
             values = task.to_dict().get("fields") or {}
             rows.append({"job": job, "sample": task.entry or None, "state": task.state, **values})
