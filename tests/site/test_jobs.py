@@ -119,7 +119,7 @@ def test_numbers_of_a_result_are_exact(lab):
 def test_nan_costs_one_field_and_an_unreadable_result_stops_a_ranking(lab):
     results = ['{"auc": 0.7}', '{"auc": .90, "loss": NaN}', '{"auc": 0,95}']
     variables = [f"--env=R{index}={result}" for index, result in enumerate(results)]
-    script = "printenv R$GO_TASK_ID >$GO_RESULT"
+    script = 'env | sed -n "s/^R$GO_TASK_ID=//p" >$GO_RESULT'
     job = lab.submit("--wait", "--array", "0-2", *variables, "--wrap", script)
     assert lab.job(f"{job}_1")["result"] == {"auc": 0.9, "loss": None}
     best = ["ps", job, "--sort", "-result.auc", "-n", 1, "-o", "name"]
