@@ -148,11 +148,13 @@ pub struct StorageConfig {
     pub shared_dir: PathBuf,
     /// Days for which the directories of finished attempts are kept.
     pub retention_days: u64,
-    /// Mebibytes to keep free in the file system of the job directories. Below it, directories of
-    /// finished attempts are removed, oldest first, and the node gets no new jobs. 0: no limit.
+    /// Mebibytes to keep free in the file system of the job directories. Below it, the node gets no
+    /// new jobs, and removes the directories that have a verified kept copy. 0: no limit.
     pub min_free_mib: u64,
     /// Hours for which the directory of a finished attempt is kept even then.
     pub retention_min_hours: u64,
+    /// Whether a node below `min_free_mib` also removes results that have no copy, oldest first.
+    pub evict_unkept: bool,
     /// Mebibytes of scratch space offered to jobs; 0: none. The disk needs 9 % more than that.
     pub scratch_mib: u64,
     /// Directory on a local disk for the scratch space; empty: the data directory.
@@ -166,6 +168,7 @@ impl Default for StorageConfig {
             retention_days: 30,
             min_free_mib: 1_024,
             retention_min_hours: 24,
+            evict_unkept: false,
             scratch_mib: 0,
             scratch_dir: PathBuf::new(),
         }

@@ -11,6 +11,7 @@ pub(crate) mod image_draft;
 pub(crate) mod image_export;
 pub(crate) mod job_rows;
 pub(crate) mod kept;
+mod kept_paths;
 pub(crate) mod logs;
 pub(crate) mod losses;
 pub(crate) mod own_sample;
@@ -50,7 +51,7 @@ use crate::front_end::extract::{JobIdPath, Json, Query};
 use crate::jobs::record::{AttemptInfo, JobRecord};
 use crate::limits::PAGE_MAX;
 use crate::service::caller::Caller;
-use crate::service::error::Error;
+use crate::service::error::{Code, Error};
 
 /// Access that a request needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,6 +69,8 @@ pub(crate) struct FileTarget {
     pub(crate) disk_quotas: Vec<RemainingQuota>,
     pub(crate) is_for_guest: bool,
     is_finished: bool,
+    /// True if its task has no later attempt.
+    is_last: bool,
 }
 
 /// The node with the files, for errors.
@@ -231,6 +234,7 @@ impl Caller {
             permits,
             is_for_guest: record.is_for_guest,
             is_finished: requested.finished,
+            is_last: (record.attempt(None)?).is_none_or(|last| last.id == requested.id),
             disk_quotas: disk_quotas(&snapshot.data, &record, &requested),
         };
         // Emptying the working directory frees only the node.
@@ -250,7 +254,7 @@ impl Caller {
                 "{:.200} belongs to a path that is kept in {}/{}",
                 file.path, folder.volume, folder.path
             ),
-            "the cluster changes nothing there; removing `work` frees the node",
+            "the cluster changes nothing there; removing `work` with --node-only frees the node",
         ))
     }
 }
@@ -283,13 +287,10 @@ fn disk_quotas(
 /// Converts a node's error, and adds the name of the node.
 fn node_error(error: BackendError, node: &FileNode) -> Error {
     match error {
-        // The field tells clients that waiting does not help.
         BackendError::Unreachable(_) | BackendError::File(FileError::NodeUnavailable, _)
             if node.is_removed =>
         {
-            Error::from(error)
-                .with_field("node")
-                .with_hint("the node was removed, so only what `goctl keep` lists is left")
+            error_of_removed_node(error)
         }
         BackendError::Unreachable(reason) => {
             let reason = format!("{}: {reason}", node.name);
@@ -300,6 +301,18 @@ fn node_error(error: BackendError, node: &FileNode) -> Error {
         BackendError::File(FileError::Damaged, _) if node.is_published => {
             let hint = "restore it on the volume, or delete it and use `goctl rerun --missing`";
             Error::from(error).with_hint(hint)
+        }
+        other => Error::from(other),
+    }
+}
+
+/// Converts the error of a request for files whose node has left the cluster.
+fn error_of_removed_node(error: BackendError) -> Error {
+    match error {
+        // The field tells clients that waiting does not help.
+        BackendError::Unreachable(_) | BackendError::File(FileError::NodeUnavailable, _) => {
+            let hint = "only what `goctl keep` lists is left; `goctl rerun` runs the job again";
+            Error::new(Code::NodeUnreachable, ::results::NODE_REMOVED, hint).with_field("node")
         }
         other => Error::from(other),
     }

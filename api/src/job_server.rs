@@ -30,6 +30,8 @@ pub enum JobConnection {
     Results(ResultRequest),
     /// From the scheduler, for the node with the sample of each task.
     SampleNodes(JobId, oneshot::Sender<BTreeMap<u32, NodeId>>),
+    /// From a full node, for the first of these jobs whose directories it may remove.
+    Evictable(Vec<JobId>, oneshot::Sender<Option<JobId>>),
 }
 
 /// Serves until it is dropped. With HTTP/1 only, a connection has one request at a time.
@@ -47,6 +49,14 @@ pub(crate) async fn serve(
                 open.spawn(
                     crate::files::own_sample::send_nodes(service.clone(), job, response).map(Ok),
                 );
+                continue;
+            }
+            JobConnection::Evictable(jobs, response) => {
+                let results = service.results.clone();
+                open.spawn(async move {
+                    let _ = response.send(results.first_evictable(&jobs).await);
+                    Ok(())
+                });
                 continue;
             }
             JobConnection::Results(request) => {

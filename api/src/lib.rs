@@ -56,6 +56,7 @@ pub use files::image_draft::NewImage;
 pub use files::result_archive::ResultRequest;
 pub use job_server::JobConnection;
 pub use jobs::schedules::runner::run_due_schedules;
+pub use nodes::full::FULL_NODE_REMEDY;
 pub use peer::JobPeer;
 pub use router::router;
 pub use server::serve;

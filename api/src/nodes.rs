@@ -1,19 +1,22 @@
 //! Nodes: list, show, label, drain, resume and remove them.
 
+pub(crate) mod full;
 pub(crate) mod join_tokens;
+pub(crate) mod losses;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::cluster::raft::RemovalQuery;
+use api_types::files::storage::LossQuery;
 use api_types::jobs::JobRef;
 use api_types::nodes::{self as api, DrainRequest, GpuDrainRequest, LabelRequest, NodeList};
 use axum::http::StatusCode;
 use model::command::{Command, DrainNode, LabelNode, RemoveNode};
 use model::files::upload::describe;
-use model::limits::{LABELS_MAX, NAME_BYTES_MAX};
+use model::limits::{LABELS_MAX, NAME_BYTES_MAX, NAMED_RESOURCES_MAX};
 use model::nodes::availability::GpuCondition;
 use model::nodes::label::is_valid_label;
-use model::nodes::{DesiredRaftRole, Node, NodeRole};
+use model::nodes::{DesiredRaftRole, Node, NodeRole, named};
 use model::users::{Role, Scope};
 use model::{NodeId, State};
 
@@ -76,7 +79,12 @@ pub(crate) async fn label_node(
     Json(request): Json<LabelRequest>,
 ) -> Result<Json<api::Node>, Error> {
     let labels = label_changes(request)?;
-    let node = find_node(&caller.service.state(), &name)?.id;
+    let node = {
+        let state = caller.service.state();
+        let node = find_node(&state, &name)?;
+        check_resource_labels(node, &labels)?;
+        node.id
+    };
     let command = Command::LabelNode(LabelNode { node, labels });
     let state = caller.apply_and_read(command).await?;
     Ok(Json(caller.node(&state, node)?))
@@ -155,16 +163,18 @@ pub(crate) async fn resume_gpu(
 
 /// Remove a node that has no jobs. Its certificate is rejected from then on. For administrators.
 ///
-/// The status is 409 if it is a head that may have the only copy of some uploads.
+/// The status is 409 if it has results that are needed or have not expired, and that exist nowhere
+/// else; or if it is a head that may have the only copy of some uploads.
 #[utoipa::path(
     delete, path = "/nodes/{node}", tag = "nodes",
-    params(("node" = String, Path, description = "Node name or ID"), RemovalQuery),
+    params(("node" = String, Path, description = "Node name or ID"), RemovalQuery, LossQuery),
     responses((status = 204)),
 )]
 pub(crate) async fn remove_node(
     caller: Caller,
     PathName(name): PathName,
     Query(query): Query<RemovalQuery>,
+    Query(loss): Query<LossQuery>,
 ) -> Result<StatusCode, Error> {
     let state = caller.service.state();
     let found = find_node(&state, &name)?;
@@ -176,6 +186,10 @@ pub(crate) async fn remove_node(
         let detail = format!("{name} has history or uploads that most voters have yet to fetch");
         let hint = "retry when `goctl admin raft status` no longer lists it";
         return Err(Error::conflict(detail, hint));
+    }
+    // The command of anybody else is denied, and audited.
+    if is_leaving && loss.lose_results != Some(true) && caller.has_role(Role::Admin) {
+        Box::pin(losses::check_results_stay(&caller, node)).await?;
     }
     caller
         .apply(Command::RemoveNode(RemoveNode { node }))
@@ -331,6 +345,34 @@ fn label_changes(request: LabelRequest) -> Result<BTreeMap<String, Option<String
         }
     }
     Ok(changes)
+}
+
+/// Refuses a label for a named resource that the node would not count.
+fn check_resource_labels(
+    node: &Node,
+    changes: &BTreeMap<String, Option<String>>,
+) -> Result<(), Error> {
+    let mut labels = node.labels.clone();
+    labels.retain(|key, _| !changes.contains_key(key));
+    for (key, value) in changes {
+        let Some(value) = value
+            .as_ref()
+            .filter(|_| key.starts_with(named::LABEL_PREFIX))
+        else {
+            continue;
+        };
+        let counted = named::offered(&labels).count();
+        labels.insert(key.clone(), value.clone());
+        if named::offered(&labels).count() == counted {
+            let message = format!("`{key}={value}` would not count as a resource");
+            let hint = format!(
+                "give a node at most {NAMED_RESOURCES_MAX} resources, each with a number up to {}",
+                u16::MAX
+            );
+            return Err(Error::invalid("set", message, hint));
+        }
+    }
+    Ok(())
 }
 
 /// Finds a node by name or ID.

@@ -209,7 +209,7 @@ fn job_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(files::image_export::export_image))
         .routes(routes!(files::losses::image_losses))
         .routes(routes!(files::losses::job_losses))
-        .routes(routes!(files::losses::node_losses))
+        .routes(routes!(nodes::losses::node_losses))
         .routes(routes!(files::storage::list_storage))
         .routes(routes!(kept::release_inputs))
         .routes(routes!(crate::files::checkpoints::remove_checkpoints))

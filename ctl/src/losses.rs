@@ -1,48 +1,38 @@
 //! Tells the user what a removal takes with it.
 
-use api_types::files::storage::LossList;
+use api_types::files::storage::{LossList, NodeLossQuery};
 
-use crate::client::Request;
-use crate::error::{CliError, ErrorKind};
+use crate::client::{Request, percent_encode};
+use crate::error::CliError;
 use crate::output::{format, print_stderr};
 use crate::session::Session;
 
-/// Asks the cluster. A failure must not prevent a removal that earlier releases have allowed.
+/// Asks the cluster. The removal itself refuses a loss, and reports a wrong name or permission.
 pub async fn read(session: &Session, request: Request) -> Result<LossList, CliError> {
-    let error = match session.client()?.request_json(&request.long_poll()).await {
-        Ok(list) => return Ok(list),
-        Err(error) => error,
-    };
-    // Earlier releases lack these routes, and the removal itself reports a wrong name or right.
-    let is_refusal = error
-        .problem
-        .as_ref()
-        .is_some_and(|problem| matches!(problem.status, 400..=428));
-    if !is_refusal && error.kind != ErrorKind::NotFound {
-        print_stderr(&format!(
-            "warning: cannot tell which jobs this affects: {}",
-            error.message
-        ));
-    }
-    Ok(LossList::default())
+    let list = session.client()?.request_json(&request.long_poll()).await;
+    Ok(list.unwrap_or_default())
 }
 
-/// Prints a warning for each loss. Returns false if there is none.
-pub fn warn(losses: &LossList) -> bool {
+/// Prints a line for each loss. Returns false if there is none.
+pub fn print(losses: &LossList) -> bool {
     let lines = losses.lines();
     for line in &lines {
-        print_stderr(&format!("warning: {}", format::sanitize(line)));
+        print_stderr(&format::sanitize(line));
     }
     !lines.is_empty()
 }
 
-/// Warns of the needed results that a node has.
-pub async fn warn_of_node(session: &Session, node: &str) -> Result<(), CliError> {
-    let request = Request::get(format!(
-        "/nodes/{}/losses",
-        crate::client::percent_encode(node)
-    ));
-    warn(&read(session, request).await?);
+/// Prints the results that only a node has: the needed ones, or also all that have not expired.
+pub async fn print_of_node(
+    session: &Session,
+    node: &str,
+    include_unexpired: bool,
+) -> Result<(), CliError> {
+    let query = NodeLossQuery {
+        include_unexpired: include_unexpired.then_some(true),
+    };
+    let request = Request::get(format!("/nodes/{}/losses", percent_encode(node)));
+    print(&read(session, request.query(&query)?).await?);
     Ok(())
 }
 

@@ -27,7 +27,8 @@ def worker(site):
         site.join(WORKER, GODOCKER_RUNTIME__DOCKER_SOCKET=socket)
         yield socket
         site.stop(WORKER)
-        site.goctl("admin", "admin", "node", "remove", WORKER, "--yes")
+        # Older heads ignore the parameter, while older programs would refuse the option.
+        site.api("admin", "DELETE", f"/nodes/{WORKER}?lose_results=true")
     finally:
         os.kill(int(pid), signal.SIGTERM)
         engine.wait(check=False)

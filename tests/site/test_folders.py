@@ -95,7 +95,8 @@ def test_target_that_waits_for_its_copy_cannot_be_replaced(study):
         study.goctl("keep", job, "out", code=1)
         said = study.goctl("files", "put", job, "one.sh", "work/.cache/log", code=9).stderr
         assert "through the link" in said
-        assert "may be lost" in study.goctl("files", "rm", job, "stdout.log").stderr
+        study.goctl("files", "rm", job, "stdout.log", code=9)
+        study.goctl("files", "rm", "--node-only", "--lose-results", job, "stdout.log")
     finally:
         study.goctl("keep", "--remove", job)
         study.site.admin("policy", "set", "--keep-quota", "50G")

@@ -321,9 +321,10 @@ def test_image_is_saved_to_a_file_and_its_removal_names_the_jobs_of_others(site,
     submit = ["submit", "-q", *SMALL, "--image", image]
     kept = site.goctl("bob", *submit, "--wait", "--keep", ".", *READ)
     waiting = site.goctl("bob", *submit, "--hold", *READ)
-    said = site.run_goctl("alice", "images", "rm", "handed").stderr
+    said = site.run_goctl("alice", "images", "rm", "handed", code=9).stderr
     assert f"job {kept} of bob is kept" in said
     assert f"job {waiting} of bob has not finished" in said
+    site.goctl("alice", "images", "rm", "--force", "handed")
     site.goctl("bob", "cancel", waiting)
 
 

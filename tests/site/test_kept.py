@@ -69,6 +69,7 @@ def test_copy_answers_as_its_node_has(study):
     site, job = study.site, study.submit("--wait", "--wrap", MANY)
     before = read_everything(study, job, "before")
     assert "no file there" in study.goctl("keep", job, "out/", "typo", code=3).stderr
+    study.goctl("keep", job, "out/")
     site.stop("process1")
     for way, result in read_everything(study, job, "after").items():
         assert result == before[way], way
@@ -206,12 +207,16 @@ def test_restart_with_a_full_disk_removes_no_needed_result(study, small_disk):
     wait_until(lambda: len(json.loads(answer.read_text())["jobs"]) == 2, "an answer", 60)
     after_answer = study.submit("--wait", *write)
 
+    evicting = {
+        "GODOCKER_STORAGE__RETENTION_MIN_HOURS": "0",
+        "GODOCKER_STORAGE__EVICT_UNKEPT": "true",
+    }
     site.stop("head1")
-    restart_worker(site, GODOCKER_STORAGE__RETENTION_MIN_HOURS="0")
+    restart_worker(site, **evicting)
     wait_until(lambda: "removed the oldest" in site.nodes["process1"].stderr, "a removal", 60)
     assert jobs_on_disk() == {blocked, producer, after_answer}, f"only {unneeded} may go"
     site.start("head1")
-    restart_worker(site, GODOCKER_STORAGE__RETENTION_MIN_HOURS="0")
+    restart_worker(site, **evicting)
     wait_until(lambda: after_answer not in jobs_on_disk(), "a removal by a new answer", 60)
     site.admin("policy", "set", "--keep-quota", "1G")
     wait_until(lambda: kept(site, blocked)["state"] == "kept", "the copy", 60)
@@ -223,8 +228,7 @@ def test_copy_names_what_it_lacks_and_never_shrinks(study):
     script = "mkdir -p out/a big; echo 1 > out/a/x; seq 999999 > big/y; ln -s ../../big/y out/a"
     study.run("--keep", "out/a", "--wrap", script)
     site, job = study.site, study.last()
-    study.goctl("keep", job, "big", "typo", code=3)
-    assert "big, out/a\n" in study.goctl("keep", "--remove", job, "typo").stdout
+    assert "big, out/a\n" in study.goctl("keep", job, "big").stdout
     assert "would then lack" in study.goctl("files", "rm", job, "work/out/a/x", code=9).stderr
 
     consumer = study.submit("--wait", "--results-of", f"{job}:big", "--", "true")
@@ -357,11 +361,12 @@ def test_removal_loses_nothing_that_a_kept_path_covers(study):
     site = study.site
     closed = study.submit("--wait", "--wrap", "mkdir out; echo 1 > out/r; chmod 0 out/r")
     study.goctl("keep", closed, code=1)
-    assert "incomplete" in study.goctl("files", "rm", closed, "work/out", code=9).stderr
+    said = study.goctl("files", "rm", "--node-only", closed, "work/out", code=9).stderr
+    assert "incomplete" in said
 
     job = study.submit("--wait", "--keep", "out", "--wrap", "echo 1 > out; echo 2 > extra")
     site.stop("process1")
-    site.admin("node", "remove", "process1", "--yes")
+    site.admin("node", "remove", "process1", "--yes", "--lose-results")
     study.goctl("keep", job, ".", code=1)
     assert f"job {job} loses" in study.goctl("keep", "--remove", job, "out", code=1).stderr
     assert study.goctl("files", "get", job, "work/out", "-").stdout == "1\n"
@@ -387,7 +392,7 @@ def test_purge_strands_no_result(study):
 
     wait_until(lambda: is_purged(marker), "a purge", 60)
     restart_head(site)
-    said = site.run_goctl("admin", "admin", "node", "remove", "process1", code=2).stderr
+    said = site.run_goctl("admin", "admin", "node", "remove", "process1", "--yes", code=9).stderr
     assert f"job {blocked} of alice, and they are yet to be kept" in said
     assert f"job {producer}, and job {consumer} waits" in said
     site.admin("policy", "set", "--keep-quota", "1G")

@@ -74,7 +74,8 @@ def test_damaged_copy_is_repaired_only_with_the_bytes_that_were_kept(study):
         wait_kept(site, job)
 
     damage(blob, 1_000)
-    assert "only intact" in study.goctl("files", "rm", job, "work/out", code=9).stderr
+    free = ["files", "rm", "--node-only", job]
+    assert "only intact" in study.goctl(*free, "work/out", code=9).stderr
     assert has_numbers(study, job)
     assert study.goctl("logs", job).stdout == "log\n"
     wait_repaired()
@@ -90,7 +91,7 @@ def test_damaged_copy_is_repaired_only_with_the_bytes_that_were_kept(study):
     assert "bytes that were kept" in study.goctl("files", "get", job, "work/out/r", code=9).stderr
     assert study.goctl("files", "get", job, "work/extra", "-").stdout == "2\n"
 
-    assert "only intact" in study.goctl("files", "rm", job, "stdout.log/.", code=9).stderr
+    assert "only intact" in study.goctl(*free, "stdout.log/.", code=9).stderr
     assert "uploads_lost" not in str(site.api("admin", "GET", "/health"))
     file, key = site.root / "x.snap", ["--passphrase-file", site.root / "passphrase"]
     saved = site.run_goctl("admin", "admin", "snapshot", "save", file, *key, code=1)
@@ -102,7 +103,7 @@ def test_damaged_copy_is_repaired_only_with_the_bytes_that_were_kept(study):
     damage(on_node, 1_000)
     study.goctl("keep", job)
     wait_repaired()
-    study.goctl("files", "rm", job, "work/out")
+    study.goctl(*free, "work/out")
     assert has_numbers(study, job)
 
 

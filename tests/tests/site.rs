@@ -34,6 +34,7 @@ subjects! {
     analyses: analyses;
     checkpoints: checkpoints, saved_states;
     corrections: corrections;
+    deletion: deletion;
     environments: environments;
     images: images, registry;
     jobs: jobs, schedules, sizing;

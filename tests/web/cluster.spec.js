@@ -358,7 +358,10 @@ test("heads change their roles, and a node is removed", async ({ page, admin }) 
 
   const { name } = (await admin.api("GET", "/nodes")).items.find(({ role }) => role === "worker");
   await page.goto(`/nodes/${name}`);
+  const losses = await admin.api("GET", `/nodes/${name}/losses?include_unexpired=true`);
   await send(page, button(page, "Remove"), {}, "Remove node");
+  // Other tests may have left results on the node.
+  if (losses.items.length > 0) await button(page, "Remove anyway").click();
   await expectNotice(page, "Removed");
   await expect(admin.api("GET", `/nodes/${name}`)).rejects.toThrow("NOT_FOUND");
 });

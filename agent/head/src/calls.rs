@@ -26,7 +26,7 @@ use model::text::truncated;
 use model::users::UserName;
 use model::{Command, JobId, Millis, NodeId, State, TaskId};
 use tokio::io::DuplexStream;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use transport::limits::{CALL_STREAMS_MAX, CHUNK_BYTES_MAX};
@@ -46,6 +46,8 @@ const STEPS_MAX: usize = 2_048;
 const STEPS_PER_USER_MAX: usize = 1_024;
 const OBSERVATIONS_MAX: usize = 64;
 const OBSERVATIONS_PER_NODE_MAX: usize = 4;
+/// Kept copies that are read back at once for full nodes.
+const VERIFICATIONS_MAX: usize = 4;
 /// Volumes that all nodes together are told in a second.
 const VOLUME_ORDERS_PER_SECOND: usize = 500;
 /// Job ids in one frame.
@@ -69,6 +71,8 @@ pub struct Calls {
     draining: tokio::sync::Mutex<()>,
     /// The nodes of which an observation is being committed.
     observing: ConcurrencyLimit,
+    /// The nodes for which a kept copy is being read back.
+    verifying: ConcurrencyLimit,
 }
 
 /// What the stream of a successful call is connected to.
@@ -78,6 +82,7 @@ enum Target {
     Step(Box<Stream>, Permit),
     Results(mpsc::Receiver<ResultPart<Bytes>>),
     Jobs(Vec<JobId>),
+    Evictable(oneshot::Receiver<Option<JobId>>, Permit),
     Acceptance(bool),
     Standing(Standing),
     Volumes,
@@ -107,6 +112,7 @@ impl Calls {
                 OBSERVATIONS_MAX,
                 OBSERVATIONS_PER_NODE_MAX,
             ),
+            verifying: ConcurrencyLimit::new("verifications", VERIFICATIONS_MAX, 1),
         };
         (Arc::new(calls), connections)
     }
@@ -161,6 +167,7 @@ impl Calls {
             CallRequest::Observe(observation) => self.observe(node, observation).await,
             CallRequest::Volumes => self.require_leader().map(|()| Target::Volumes),
             CallRequest::NeededResults => self.needed_results().await,
+            CallRequest::Evictable(jobs) => self.find_evictable(node, jobs).await,
             CallRequest::Drain(reason) => self.drain(node, reason).await,
         };
         let response = target.as_ref().map(|_| ()).map_err(Clone::clone);
@@ -173,6 +180,10 @@ impl Calls {
                 for list in jobs.chunks(LISTED_JOBS_MAX).chain([&[][..]]) {
                     stream.sender.send(&list).await.ok()?;
                 }
+                stream.sender.finish().ok()?;
+            }
+            Ok(Target::Evictable(found, _permit)) => {
+                stream.sender.send(&found.await.ok()?).await.ok()?;
                 stream.sender.finish().ok()?;
             }
             Ok(Target::Acceptance(is_accepted)) => {
@@ -239,6 +250,19 @@ impl Calls {
         Ok(Target::Jobs(
             self.raft.read().needed_results().into_iter().collect(),
         ))
+    }
+
+    async fn find_evictable(&self, node: NodeId, jobs: Vec<JobId>) -> Result<Target, CallError> {
+        self.raft.barrier().await.map_err(CallError::unavailable)?;
+        let permit = self
+            .verifying
+            .acquire(&UserName(node.to_string()))
+            .map_err(CallError::Unavailable)?;
+        let (response, found) = oneshot::channel();
+        self.api
+            .try_send(JobConnection::Evictable(jobs, response))
+            .map_err(CallError::unavailable)?;
+        Ok(Target::Evictable(found, permit))
     }
 
     async fn acceptance(&self, attempt: AttemptRef) -> Result<Target, CallError> {
@@ -335,6 +359,11 @@ impl Calls {
             }
             require_registered(&known.info.gpus, withheld)?;
         }
+        if let Observation::Full(is_full) = *observation
+            && !changes_fullness(&self.raft.read(), node, is_full)
+        {
+            return Ok(Target::Nothing);
+        }
         let _permit = self
             .observing
             .acquire_share(&UserName(node.to_string()))
@@ -388,6 +417,14 @@ impl Calls {
         }
         Ok(Target::Nothing)
     }
+}
+
+/// A full node repeats its report, because it may measure the results of further users later.
+fn changes_fullness(state: &State, node: NodeId, is_full: bool) -> bool {
+    state.node(node).is_some_and(|node| {
+        node.availability.full.is_some() != is_full
+            || is_full && !state.unnotified_disk_users(node).is_empty()
+    })
 }
 
 /// A node can call only for the attempts that are placed on it.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::path::PathBuf;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, UNIX_EPOCH};
 
 use agent_core::trusted_time::TrustedTime;
@@ -30,11 +30,22 @@ pub(super) struct Retention {
     max_age: Millis,
     /// While the disk is short of space.
     min_age: Millis,
+    /// True if `min_age` also holds for directories without a copy.
+    evicts_unkept: bool,
     trusted: TrustedTime,
     /// Has the trusted time for the next start.
     file: PathBuf,
     /// Has the last [`NeededResults`].
     needed_file: PathBuf,
+}
+
+/// The ages by the wall clock from which directories are removed.
+struct Ages {
+    expired: Duration,
+    /// While the disk is short of space, for those with a verified copy.
+    copied: Duration,
+    /// While the disk is short of space, for all others.
+    unkept: Duration,
 }
 
 impl Retention {
@@ -53,18 +64,24 @@ impl Retention {
         Retention {
             max_age: Millis(config.storage.retention_days.saturating_mul(86_400_000)),
             min_age: Millis(config.storage.retention_min_hours.saturating_mul(3_600_000)),
+            evicts_unkept: config.storage.evict_unkept,
             trusted: TrustedTime::new(time, clock::read_with(None)),
             file,
             needed_file: dir.needed_results(),
         }
     }
 
-    /// Advances the trusted time. Returns the maximum and the minimum age by the wall clock.
-    fn ages(&mut self, of_head: Option<Timestamp>) -> [Duration; 2] {
+    /// Advances the trusted time.
+    fn ages(&mut self, of_head: Option<Timestamp>) -> Ages {
         self.trusted
             .advance(clock::read_with(of_head), self.max_age);
-        [self.max_age, self.min_age]
-            .map(|age| Duration::from_millis(self.trusted.apparent_age(age).0))
+        let [expired, copied] = [self.max_age, self.min_age]
+            .map(|age| Duration::from_millis(self.trusted.apparent_age(age).0));
+        Ages {
+            expired,
+            copied,
+            unkept: if self.evicts_unkept { copied } else { expired },
+        }
     }
 
     /// Removes old directories when space is short, while the node waits for the engine of its
@@ -85,7 +102,7 @@ impl Retention {
             let storage = storage.clone();
             let names = names.clone();
             let needed_file = self.needed_file.clone();
-            let [_, age] = self.ages(None);
+            let age = self.ages(None).unkept;
             let removed = spawn_blocking(move || {
                 let needed = NeededResults::load(&needed_file);
                 NeededResults::free_space(needed.as_ref(), &storage, age, |name| {
@@ -102,13 +119,14 @@ impl Retention {
     pub(super) async fn run(mut self, runner: Weak<Runner>) {
         let mut asked_at = Instant::now();
         let mut last_gc = Timestamp(0);
+        let mut verified = BTreeSet::new();
+        // A head may still have the report of an earlier start.
+        let mut may_count_as_full = true;
         while let Some(runner) = runner.upgrade() {
             runner.gc_images().await;
-            let [max_age, min_age] = self.ages(runner.time_of_head());
+            let ages = self.ages(runner.time_of_head());
             let is_due = self.trusted.time().0.abs_diff(last_gc.0) >= GC_INTERVAL.0;
-            let reader = runner.clone();
-            let is_low = spawn_blocking(move || reader.is_low_on_space()).await;
-            let is_low = is_low.unwrap_or(false);
+            let is_low = is_low_on_space(&runner).await;
             let mut needed = None;
             if is_due || is_low || asked_at.elapsed() >= ANSWER_INTERVAL {
                 asked_at = Instant::now();
@@ -116,21 +134,24 @@ impl Retention {
             }
             if is_due && needed.is_some() {
                 last_gc = self.trusted.time();
+                verified.clear();
             }
+            let has_head = needed.is_some();
             let environment_age = self.trusted.apparent_age(ENVIRONMENT_RETENTION);
             let file = self.file.clone();
             let needed_file = self.needed_file.clone();
+            let remover = runner.clone();
             let removed = spawn_blocking(move || {
                 if is_due && let Some(needed) = &needed {
-                    runner.gc(max_age, needed);
+                    remover.gc(ages.expired, needed);
                     // An older time only keeps directories longer.
                     let _ = identity::write(&file, last_gc.0.to_string().as_bytes(), 0o644);
                 }
-                runner.gc_uploads(Duration::from_millis(environment_age.0));
+                remover.gc_uploads(Duration::from_millis(environment_age.0));
                 if is_low {
                     // A full disk cannot wait for a head.
                     let stored = NeededResults::load(&needed_file);
-                    runner.free_space(min_age, needed.as_ref().or(stored.as_ref()));
+                    remover.free_space(ages.unkept, needed.as_ref().or(stored.as_ref()));
                 }
                 // Last, so that there is room for it.
                 if let Some(needed) = needed
@@ -142,7 +163,23 @@ impl Retention {
             if let Err(error) = removed.await {
                 tracing::error!(%error, "garbage collection of attempt directories failed");
             }
+            if is_low && has_head {
+                runner.evict_copied(ages.copied, &mut verified).await;
+            }
+            if is_low && is_low_on_space(&runner).await {
+                may_count_as_full = true;
+                runner.report_full(true).await;
+            } else if may_count_as_full {
+                may_count_as_full = !runner.report_full(false).await;
+            }
+            drop(runner);
             sleep(FREE_SPACE_INTERVAL).await;
         }
     }
+}
+
+async fn is_low_on_space(runner: &Arc<Runner>) -> bool {
+    let runner = runner.clone();
+    let is_low = spawn_blocking(move || runner.is_low_on_space()).await;
+    is_low.unwrap_or(false)
 }

@@ -20,6 +20,8 @@ use crate::secrets::SecretsClient;
 
 /// Timeout for the response of one head, which may wait for another node.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
+/// Timeout for a head that reads a kept copy back.
+const VERIFICATION_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// How long a call is repeated.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before all heads are asked again.
@@ -134,6 +136,14 @@ impl CallClient {
             }
             jobs.extend(list);
         }
+    }
+
+    /// See [`CallRequest::Evictable`]. Also `None` if no head responds.
+    pub(crate) async fn evictable(&self, jobs: &[JobId]) -> Option<JobId> {
+        let request = CallRequest::Evictable(jobs.into());
+        let mut stream = self.call(&request, 0).await.ok()?;
+        let response = stream.receiver.receive::<Option<JobId>>();
+        timeout(VERIFICATION_TIMEOUT, response).await.ok()?.ok()??
     }
 
     /// The time until the volumes are to be requested again, the volumes, and the mount points that

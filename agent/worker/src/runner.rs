@@ -5,6 +5,7 @@
 
 mod attempt;
 mod exit_groups;
+mod full_disk;
 mod image;
 mod job_sockets;
 mod local_copies;

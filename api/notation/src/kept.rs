@@ -31,7 +31,12 @@ fn condition(kept: &KeptJob) -> String {
     let state = match (&kept.message, kept.state) {
         (Some(message), state) => format!("{}: {message}", <&str>::from(state)),
         (None, KeptState::Pending) => "not copied yet".into(),
-        (None, _) => stored(kept),
+        (None, _) if kept.empty_paths.is_empty() => stored(kept),
+        (None, _) => format!(
+            "{}; no file at {}",
+            stored(kept),
+            kept.empty_paths.join(", ")
+        ),
     };
     let inputs = if kept.inputs_removed {
         "; without its inputs"
@@ -67,6 +72,9 @@ pub fn with_repairs(items: &[KeptJob]) -> Vec<KeptJob> {
         };
         original.files += item.files;
         original.size_bytes += item.size_bytes;
+        original
+            .empty_paths
+            .retain(|path| item.empty_paths.contains(path));
         original.inputs_removed &= item.inputs_removed;
         if original.state == KeptState::Kept {
             original.state = item.state;
@@ -95,8 +103,8 @@ pub fn removed_with(job: u64, items: &[KeptJob]) -> String {
     }
 }
 
-/// The time from which these nodes delete the directories of a finished job, unless a disk is full
-/// earlier. The first task of an array can end long before the job, so its start counts.
+/// The time from which these nodes delete the directories of a finished job. The first task of an
+/// array can end long before the job, so its start counts.
 pub fn deletion_time(job: &Job, nodes: &[Node]) -> Option<Timestamp> {
     let days = nodes.iter().filter_map(|node| node.retention_days).min()?;
     let end = job.finished_at.as_ref()?;
@@ -114,7 +122,7 @@ pub fn deletion_time(job: &Job, nodes: &[Node]) -> Option<Timestamp> {
 pub fn deletion(nodes: &[Node]) -> String {
     let days = nodes.iter().filter_map(|node| node.retention_days).min();
     let time = days.map_or("some weeks".into(), |days| format!("{days} days"));
-    format!("deleted {time} after its end, or earlier if the disk is full")
+    format!("deleted {time} after its end")
 }
 
 #[cfg(test)]

@@ -2,6 +2,9 @@
 
 use model::store::StoreError;
 
+/// Why files on a node that has left the cluster cannot be read.
+pub const NODE_REMOVED: &str = "its node was removed, and the files there are gone";
+
 /// A failed read, with a message for users.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{message}")]

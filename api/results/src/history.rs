@@ -4,14 +4,17 @@ use std::collections::BTreeMap;
 
 use model::history::{JobHistory, SetAside};
 use model::jobs::FinishedJob;
+use model::jobs::attempt::AttemptResult;
 use model::jobs::task::FinishedTask;
-use model::{Command, JobId, NodeId, TaskId};
+use model::{Command, JobId, NodeId, TaskId, Timestamp};
 
 use crate::cluster::Results;
 use crate::error::ReadError;
 
 /// Tasks that are read from the history at once.
 pub(crate) const BATCH_TASKS_MAX: usize = 512;
+/// The tasks of an array that a list of results looks at for a removed node.
+const SAMPLED_TASKS_MAX: usize = 64;
 
 impl Results {
     /// The record of a finished job; `None` if it is purged.
@@ -117,36 +120,61 @@ impl Results {
         Ok(())
     }
 
-    /// The number of the finished tasks of a job whose last attempt has run on a node.
-    pub async fn tasks_on(&self, id: JobId, node: NodeId) -> Result<usize, ReadError> {
-        let is_there = |attempts: &[model::jobs::attempt::AttemptResult]| {
-            attempts
-                .last()
-                .is_some_and(|last| last.node == node && last.started.is_some())
+    /// The ends of the finished tasks of a job whose last attempt has run on a node.
+    pub async fn ends_on(&self, id: JobId, node: NodeId) -> Result<Vec<Timestamp>, ReadError> {
+        let mut places = self.places_of(id, usize::MAX).await?;
+        places.retain(|(other, _)| *other == node);
+        Ok(places.into_iter().map(|(_, end)| end).collect())
+    }
+
+    /// True if one of the first tasks of a job has left its files on a node that was removed.
+    pub async fn has_removed_node(&self, id: JobId) -> Result<bool, ReadError> {
+        let state = self.log.state();
+        if state.nodes().any(|node| !node.info.shared_dir.is_empty()) {
+            return Ok(false);
+        }
+        let places = self.places_of(id, SAMPLED_TASKS_MAX).await?;
+        Ok(places.iter().any(|(node, _)| state.node(*node).is_none()))
+    }
+
+    /// The node and the end of the last attempt of those first tasks of a job that have run.
+    async fn places_of(
+        &self,
+        id: JobId,
+        tasks_max: usize,
+    ) -> Result<Vec<(NodeId, Timestamp)>, ReadError> {
+        let place = |attempts: &[AttemptResult]| {
+            let last = attempts.last().filter(|last| last.started.is_some())?;
+            Some((last.node, last.finished_at))
         };
         let active = self.log.state().job(id).map(|job| job.spec.clone());
         let spec = match active {
             Some(spec) => spec,
             None => match self.finished_job(id).await? {
-                Some(job) if job.array.is_none() => return Ok(is_there(&job.attempts).into()),
+                Some(job) if job.array.is_none() => {
+                    return Ok(Vec::from_iter(place(&job.attempts)));
+                }
                 Some(job) => job.spec,
-                None => return Ok(0),
+                None => return Ok(Vec::new()),
             },
         };
         let Some(array) = &spec.array else {
-            return Ok(0);
+            return Ok(Vec::new());
         };
-        let ids = Vec::from_iter(array.tasks().iter().map(|index| id.task_at(index)));
-        let mut count = 0;
+        let indices = array.tasks();
+        let ids = Vec::from_iter(
+            indices
+                .iter()
+                .take(tasks_max)
+                .map(|index| id.task_at(index)),
+        );
+        let mut places = Vec::new();
         for batch in ids.chunks(16 * BATCH_TASKS_MAX) {
             let tasks = self.finished_tasks(batch).await?;
-            count += tasks
-                .iter()
-                .flatten()
-                .filter(|task| is_there(&task.attempts))
-                .count();
+            let tasks = tasks.iter().flatten();
+            places.extend(tasks.filter_map(|task| place(&task.attempts)));
         }
-        Ok(count)
+        Ok(places)
     }
 
     /// False if no purge can have reached the tasks of a kept job.

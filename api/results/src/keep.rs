@@ -5,6 +5,7 @@
 mod check;
 mod comparison;
 mod copier;
+mod eviction;
 mod fitting;
 mod keeper;
 mod removal;
@@ -14,7 +15,7 @@ mod writer;
 
 pub use self::check::BucketCheck;
 pub use self::keeper::Keeper;
-pub use self::removal::Refusal;
+pub use self::removal::{Consent, Refusal};
 use crate::error::ReadError;
 
 /// Why a draft is given up.

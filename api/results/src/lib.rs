@@ -22,5 +22,5 @@ pub mod study;
 pub mod summary;
 
 pub use cluster::{Log, Results};
-pub use error::{ErrorKind, ReadError};
+pub use error::{ErrorKind, NODE_REMOVED, ReadError};
 pub use item::{Item, Kind};

@@ -6,6 +6,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use api_types::files::storage::FileRemovalQuery;
 use api_types::files::{FileQuery, FileWriteResponse};
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
@@ -17,6 +18,7 @@ use model::files::disk_usage::RemainingQuota;
 use model::files::repetition::PLANS_VERSION;
 use model::projects::quota::QuotaSubject;
 use model::{Command, JobRef};
+use results::keep::Consent;
 use tokio::time::{Instant, timeout};
 
 use super::{Access, FileTarget, node_error};
@@ -77,16 +79,17 @@ pub(crate) async fn put_file(
 /// Remove a file or directory of a job.
 ///
 /// Directories are removed with their content, and `work` of a finished attempt is emptied.
-/// Requires the permissions of the job's user.
+/// Requires the permissions of the job's user. The status is 409 if the path is kept, and would
+/// stay readable; or if a copy, an unfinished job or a correction needs it.
 #[utoipa::path(
     delete, path = "/jobs/{id}/files/content", tag = "files",
-    params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)"), FileQuery),
+    params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)"), FileRemovalQuery),
     responses((status = 204, description = "The file was removed")),
 )]
 pub(crate) async fn remove_file(
     caller: Caller,
     JobIdPath(id): JobIdPath,
-    Query(query): Query<FileQuery>,
+    Query(query): Query<FileRemovalQuery>,
 ) -> Response {
     let event = caller.start_event(&query.path);
     let result = caller.remove_file(id, query).await;
@@ -118,12 +121,23 @@ impl Caller {
     }
 
     /// Removes a file, or a directory with its content. Requires the permissions of the job's user.
-    pub(crate) async fn remove_file(&self, id: JobRef, query: FileQuery) -> Result<(), Error> {
+    pub(crate) async fn remove_file(
+        &self,
+        id: JobRef,
+        query: FileRemovalQuery,
+    ) -> Result<(), Error> {
+        let consent = Consent {
+            node_only: query.node_only == Some(true),
+            lose_results: query.lose_results == Some(true),
+        };
         let target = self
             .find_file(id, query.attempt, query.path, Access::Write)
             .await?;
         if target.is_finished {
-            Box::pin(super::kept::prepare_removal(self, &target.file)).await?;
+            let results = &self.service.results;
+            Box::pin(results.allow_removal(&target.file, target.is_last, consent))
+                .await
+                .map_err(|refusal| super::kept::refused(refusal, &target.file))?;
         }
         let state = self.service.state();
         if state

@@ -3,18 +3,25 @@
 use std::sync::Arc;
 
 use api_types::files::kept::{self as api, KeptList, KeptQuery};
+use api_types::files::storage::LossQuery;
 use axum::http::StatusCode;
 use model::command::{ChangeResults, ResultsChange};
 use model::files::kept::{KeepRequest, KeptJob, WHOLE_DIRECTORY, paths_error, plain_path};
+use model::files::lineage::title_error;
 use model::users::{Role, Scope, UserName};
 use model::{Command, JobId, JobRef, State};
 use results::keep::Refusal;
 
+use super::kept_paths;
+use crate::analyses::status::listed_job;
 use crate::backend::files::FileRef;
 use crate::front_end::extract::{JobIdPath, Json, OptionalJson, Query};
 use crate::jobs::kept_status;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
+
+const WAIT_FOR_CONSUMER: &str = "wait for that job, or cancel it; to go on all the same, add \
+                                 --lose-results (`lose_results=true` in the API)";
 
 /// List kept jobs.
 #[utoipa::path(
@@ -49,7 +56,7 @@ pub(super) fn listed_user(caller: &Caller, query: KeptQuery) -> Result<UserName,
 ///
 /// They are copied in the background, once the job has finished. `lineage.kept` of each job in the
 /// response tells when that is done. Reads of these paths are then answered from the copy.
-/// Its owner and administrators may.
+/// Its owner and administrators may. The status is 404 if a finished job has no file at a path.
 #[utoipa::path(
     post, path = "/jobs/{id}/kept", tag = "files",
     params(("id" = String, Path, description = "Job (`42`)")),
@@ -85,8 +92,15 @@ pub(crate) async fn keep_job(
         records.retain(|job, _| state.original_of(*job) == state.original_of(id.job));
         for job in records.keys() {
             check_heirs(state, *job, |path| paths.contains(path))?;
+            if !request.lose_results {
+                check_consumers(state, *job, &paths)?;
+            }
         }
+    } else {
+        let jobs = Vec::from_iter(records.keys().copied());
+        kept_paths::check(&caller, &snapshot, id.job, &jobs, &paths).await?;
     }
+    let title = request.title.as_deref().map(checked_title).transpose()?;
     let owner = records
         .values()
         .next()
@@ -107,20 +121,26 @@ pub(crate) async fn keep_job(
         };
         newest = change(&caller, &owner, *job, wanted).await?;
     }
+    if let Some(title) = title {
+        let job = listed_job(&caller, &snapshot, id.job).await;
+        newest = change(&caller, &owner, job, ResultsChange::SetTitle(title)).await?;
+    }
     Ok(Json(list(&newest, &owner, records.into_keys())))
 }
 
 /// Delete the kept copies of a job and of its repairs. Its owner and administrators may.
 ///
-/// The files on its nodes stay for their usual time.
+/// The files on its nodes stay for their usual time. The status is 409 if an unfinished job takes
+/// what is kept.
 #[utoipa::path(
     delete, path = "/jobs/{id}/kept", tag = "files",
-    params(("id" = String, Path, description = "Job (`42`)")),
+    params(("id" = String, Path, description = "Job (`42`)"), LossQuery),
     responses((status = 204)),
 )]
 pub(crate) async fn release_job(
     caller: Caller,
     JobIdPath(id): JobIdPath,
+    Query(query): Query<LossQuery>,
 ) -> Result<StatusCode, Error> {
     let job = whole_job(id)?;
     let state = caller.service.linearizable_snapshot().await?.data;
@@ -132,8 +152,11 @@ pub(crate) async fn release_job(
         ));
     }
     let released = released_with(&caller, &state, job);
-    for (job, _) in &released {
+    for (job, kept) in &released {
         check_heirs(&state, *job, |_| true)?;
+        if query.lose_results != Some(true) {
+            check_consumers(&state, *job, &kept.request.paths)?;
+        }
     }
     for (job, kept) in released {
         change(&caller, &kept.owner, job, ResultsChange::Release).await?;
@@ -185,6 +208,26 @@ pub(super) fn check_heirs(
         }
     }
     Ok(())
+}
+
+/// Fails if an unfinished job takes something in these paths from the copy of a job.
+fn check_consumers(state: &State, job: JobId, paths: &[String]) -> Result<(), Error> {
+    match state.consumer_of_copy(job, paths) {
+        Some(consumer) => Err(Error::conflict(
+            format!("job {consumer} has not finished, and takes kept results of job {job}"),
+            WAIT_FOR_CONSUMER,
+        )),
+        None => Ok(()),
+    }
+}
+
+/// A title without the spaces around it.
+pub(super) fn checked_title(title: &str) -> Result<String, Error> {
+    let title = title.trim();
+    match title_error(title) {
+        Some(message) => Err(Error::invalid("title", message, "shorten it")),
+        None => Ok(title.into()),
+    }
 }
 
 /// The kept job of which a repair is a part, if the caller may remove that.
@@ -245,17 +288,6 @@ pub(crate) async fn change(
         .await
 }
 
-/// Fails if the removal of a path from its node could lose what is kept, or is to be kept.
-pub(super) async fn prepare_removal(caller: &Caller, file: &FileRef) -> Result<(), Error> {
-    let path = &file.path;
-    let results = &caller.service.results;
-    let prepared = match results.check_links_to(file).await {
-        Ok(()) => results.prepare_removal(file.attempt, path).await,
-        refused => refused,
-    };
-    prepared.map_err(|refusal| refused(refusal, path))
-}
-
 /// Fails if a new file would change what is kept, or is to be kept, of a finished job.
 pub(super) async fn check_replacement(caller: &Caller, file: &FileRef) -> Result<(), Error> {
     let path = &file.path;
@@ -270,28 +302,48 @@ pub(super) async fn check_replacement(caller: &Caller, file: &FileRef) -> Result
         ));
     }
     let checked = results.check_links_to(file).await;
-    checked.map_err(|refusal| refused(refusal, path))
+    checked.map_err(|refusal| refused(refusal, file))
 }
 
-fn refused(refusal: Refusal, path: &str) -> Error {
-    let hint = "see goctl keep, or give it up with goctl keep --remove JOB";
-    match refusal {
-        Refusal::Uncopied => {
-            Error::conflict(format!("{path} is yet to be copied from its node"), hint)
-        }
-        Refusal::Unverified(reason) => Error::conflict(
+pub(super) fn refused(refusal: Refusal, file: &FileRef) -> Error {
+    let path = &file.path;
+    let job = file.attempt.task.job;
+    let of_copy = "see `goctl keep`; to go on all the same, add --lose-results \
+                   (`lose_results=true` in the API)";
+    let (detail, hint) = match refusal {
+        Refusal::Kept => (
+            format!("{path} of job {job} is kept, so it would stay readable, also for guests"),
+            "to delete it, first use `goctl keep --remove JOB`, and afterwards keep what its node \
+             still has; to free only the node, add --node-only (`node_only=true` in the API)",
+        ),
+        Refusal::Uncopied => (format!("{path} is yet to be copied from its node"), of_copy),
+        Refusal::BeingCopied => (
+            format!("{path} is yet to be copied from its node, which has begun"),
+            "wait until `goctl keep` shows that the copy has ended",
+        ),
+        Refusal::Taken(consumer) => (
+            format!("job {consumer} has not finished, and takes {path} of job {job}"),
+            WAIT_FOR_CONSUMER,
+        ),
+        Refusal::Inherited(heir) => (
+            format!("job {heir} has inherited {path} of job {job}, and would lose it"),
+            "to go on all the same, add --lose-results (`lose_results=true` in the API)",
+        ),
+        Refusal::Unverified(reason) => (
             format!("its node may have the only intact {path}: {reason}"),
-            hint,
+            of_copy,
         ),
-        Refusal::Linked(link) => {
-            Error::conflict(format!("{path} is kept through the link {link:.200}"), hint)
-        }
-        Refusal::PartlyKept => Error::conflict(
-            format!("the folders above {path} would then lack files that are kept"),
-            "remove what you do not need, keep all the rest with goctl keep JOB . and then \
-             remove it",
+        Refusal::Linked(link) => (
+            format!("{path} is kept through the link {link:.200}"),
+            "give that up first with `goctl keep --remove JOB PATH`",
         ),
-    }
+        Refusal::PartlyKept => (
+            format!("{path} is kept, and the folders above it would then lack files that are kept"),
+            "to delete it, first use `goctl keep --remove JOB PATH`; to free only the node, keep \
+             all the rest with `goctl keep JOB .`, and then add --node-only",
+        ),
+    };
+    Error::conflict(detail, hint)
 }
 
 pub(super) fn whole_job(id: JobRef) -> Result<JobId, Error> {

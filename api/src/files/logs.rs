@@ -114,7 +114,12 @@ impl Caller {
                 ..JobLog::default()
             });
         }
-        let LogResponse { offset, chunks } = result?;
+        let LogResponse { offset, chunks } = match result {
+            Err(error) if self.service.state().node(node).is_none() => {
+                return Err(super::error_of_removed_node(error));
+            }
+            result => result?,
+        };
         Ok(JobLog {
             attempt: Some(attempt),
             offset,

@@ -1,11 +1,10 @@
-//! Names what is lost with a node, an image or a kept job, so that clients can ask or warn first.
+//! Names what is lost with an image or a kept job, for a refusal or a question.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api_types::files::storage::{Loss, LossList};
 use api_types::files::stored_image::StoredImageQuery;
-use model::files::need::Need;
 use model::files::stored_image::{full_name, owner_of};
 use model::jobs::image::Reference;
 use model::users::{Role, Scope};
@@ -14,66 +13,16 @@ use notation::format::files_and_size;
 use tokio::time::{Instant, timeout_at};
 
 use super::kept::{check_heirs, kept_original, released_with};
-use crate::front_end::extract::{JobIdPath, Json, PathName, Query};
-use crate::nodes::find_node;
+use crate::front_end::extract::{JobIdPath, Json, Query};
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 
 /// How long one request reads the history. The remaining jobs are counted as unchecked.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(8);
 /// Jobs that one response names.
-const LOSSES_MAX: usize = 5_000;
-
-/// List the needed results that are on a node.
-///
-/// These are yet to be kept, have a damaged copy, or are taken by an unfinished job. Operators see
-/// those of all jobs, and users those of their kept jobs.
-#[utoipa::path(
-    get, path = "/nodes/{node}/losses", tag = "nodes",
-    params(("node" = String, Path, description = "Node name or ID")),
-    responses((status = 200, body = LossList)),
-)]
-pub(crate) async fn node_losses(
-    caller: Caller,
-    PathName(name): PathName,
-) -> Result<Json<LossList>, Error> {
-    caller.require_reading()?;
-    let _permit = caller.permit(&caller.service.admission.overviews)?;
-    let state = caller.service.linearizable_snapshot().await?.data;
-    let node = find_node(&state, &name)?;
-    let mut search = Search::new();
-    for job in state.needed_results() {
-        if !caller.can_view_all()
-            && state
-                .kept_job(job)
-                .is_none_or(|kept| kept.owner != *caller.name())
-        {
-            continue;
-        }
-        let reason = match state.need_for(job) {
-            Some(Need::Copy) => "they are yet to be kept".to_owned(),
-            Some(Need::DamagedCopy) => "their kept copy is damaged".to_owned(),
-            Some(Need::Consumer(consumer)) => format!("job {consumer} waits for them"),
-            None => continue,
-        };
-        if let Some(count @ 1..) = search
-            .read(caller.service.results.tasks_on(job, node.id))
-            .await
-        {
-            let tasks = if count == 1 { "task" } else { "tasks" };
-            let job_name = name_of(&state, job);
-            search.add(
-                job,
-                false,
-                format!(
-                    "{} has the results of {count} {tasks} of {job_name}, and {reason}",
-                    node.name
-                ),
-            );
-        }
-    }
-    Ok(Json(search.list))
-}
+pub(crate) const LOSSES_MAX: usize = 5_000;
+/// Jobs that one refusal names.
+pub(crate) const NAMED_LOSSES_MAX: usize = 5;
 
 /// List the unfinished and the kept jobs of other users that would lose a stored image.
 #[utoipa::path(
@@ -85,9 +34,14 @@ pub(crate) async fn image_losses(
     Query(query): Query<StoredImageQuery>,
 ) -> Result<Json<LossList>, Error> {
     caller.require_reading()?;
-    let name = full_name(caller.name(), &format!("{:.1000}", query.name));
+    Ok(Json(of_image(&caller, &query.name).await?))
+}
+
+/// See [`image_losses`].
+pub(super) async fn of_image(caller: &Caller, name: &str) -> Result<LossList, Error> {
+    let name = full_name(caller.name(), &format!("{name:.1000}"));
     let (Some(owner), Ok(reference)) = (owner_of(&name), Reference::parse(&name)) else {
-        return Ok(Json(LossList::default()));
+        return Ok(LossList::default());
     };
     if owner != *caller.name() {
         caller.require(Scope::Admin, Role::Admin)?;
@@ -97,7 +51,7 @@ pub(crate) async fn image_losses(
     let versions = state.versions_removed_with(&owner, &reference);
     let mut search = Search::new();
     if versions.is_empty() {
-        return Ok(Json(search.list));
+        return Ok(search.list);
     }
     for job in BTreeSet::from_iter(
         versions
@@ -140,7 +94,7 @@ pub(crate) async fn image_losses(
             );
         }
     }
-    Ok(Json(search.list))
+    Ok(search.list)
 }
 
 /// List the copies that `DELETE /jobs/{id}/kept` would delete, and the jobs that wait for these
@@ -202,14 +156,24 @@ pub(crate) async fn job_losses(
     Ok(Json(search.list))
 }
 
+/// The first losses as one text; `None` if there are none.
+pub(crate) fn summary(losses: &LossList) -> Option<String> {
+    let mut lines = losses.lines();
+    if lines.len() > NAMED_LOSSES_MAX {
+        lines.truncate(NAMED_LOSSES_MAX);
+        lines.push("further jobs are affected too".into());
+    }
+    (!lines.is_empty()).then(|| lines.join("; "))
+}
+
 /// A list of losses within the limits of one request.
-struct Search {
-    list: LossList,
+pub(crate) struct Search {
+    pub(crate) list: LossList,
     deadline: Instant,
 }
 
 impl Search {
-    fn new() -> Search {
+    pub(crate) fn new() -> Search {
         Search {
             list: LossList::default(),
             deadline: Instant::now() + SEARCH_TIMEOUT,
@@ -217,7 +181,10 @@ impl Search {
     }
 
     /// Reads something about one job, or counts that job as unchecked.
-    async fn read<T, E>(&mut self, read: impl Future<Output = Result<T, E>>) -> Option<T> {
+    pub(crate) async fn read<T, E>(
+        &mut self,
+        read: impl Future<Output = Result<T, E>>,
+    ) -> Option<T> {
         if Instant::now() < self.deadline
             && let Ok(Ok(value)) = timeout_at(self.deadline, read).await
         {
@@ -227,7 +194,7 @@ impl Search {
         None
     }
 
-    fn add(&mut self, job: JobId, waiting: bool, message: String) {
+    pub(crate) fn add(&mut self, job: JobId, waiting: bool, message: String) {
         if self.list.items.len() < LOSSES_MAX {
             self.list.items.push(Loss {
                 job: job.0,
@@ -241,7 +208,7 @@ impl Search {
 }
 
 /// A job with its owner, if the state knows that.
-fn name_of(state: &State, job: JobId) -> String {
+pub(crate) fn name_of(state: &State, job: JobId) -> String {
     let active = state.job(job).map(|job| &job.owner);
     match active.or(state.kept_job(job).map(|kept| &kept.owner)) {
         Some(owner) => format!("job {job} of {owner}"),

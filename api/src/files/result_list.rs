@@ -6,7 +6,6 @@ use api_types::analyses::run::ResultState;
 use api_types::results::{ListedResult, ResultKind, ResultPage, ResultQuery, TitleRequest};
 use axum::http::StatusCode;
 use model::command::ResultsChange;
-use model::files::lineage::title_error;
 use model::store::FinishedJobQuery;
 use model::users::{Role, UserName};
 use model::{JobId, Millis, State, Timestamp};
@@ -99,10 +98,7 @@ pub(crate) async fn put_title(
     JobIdPath(id): JobIdPath,
     Json(request): Json<TitleRequest>,
 ) -> Result<StatusCode, Error> {
-    let title = request.title.trim();
-    if let Some(message) = title_error(title) {
-        return Err(Error::invalid("title", message, "shorten it"));
-    }
+    let title = kept::checked_title(&request.title)?;
     let snapshot = caller.service.linearizable_snapshot().await?;
     let record = caller.find_results(&snapshot, id.job.into()).await?;
     let owner = record.owner();
@@ -111,7 +107,7 @@ pub(crate) async fn put_title(
         return Err(Error::forbidden(detail, "ask its owner"));
     }
     let job = listed_job(&caller, &snapshot, id.job).await;
-    kept::change(&caller, owner, job, ResultsChange::SetTitle(title.into())).await?;
+    kept::change(&caller, owner, job, ResultsChange::SetTitle(title)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -250,6 +246,8 @@ impl Listing<'_> {
         let stays_until = found.finished_at.zip(days).map(|(end, days)| {
             convert::time(end.plus(Millis::seconds(days.saturating_mul(86_400))))
         });
+        let results = &self.caller.service.results;
+        let node_removed = kept.is_none() && results.has_removed_node(job).await == Ok(true);
         let is_running = joint_state == Some(ResultState::Running);
         let finished_at = if is_running { None } else { found.finished_at };
         Some(ListedResult {
@@ -261,7 +259,8 @@ impl Listing<'_> {
             state: joint_state,
             sample_count: self.search.sample_count(job, owner).await,
             finished_at: finished_at.map(convert::time),
-            stays_until,
+            stays_until: stays_until.filter(|_| !node_removed),
+            node_removed,
             kept,
         })
     }

@@ -4,17 +4,19 @@ use std::collections::BTreeSet;
 
 use api_types::files::kept::KeptQuery;
 use api_types::files::stored_image::{
-    PushRequest, PushResponse, ShareImageRequest, StoredImage, StoredImageList, StoredImageQuery,
+    ImageRemovalQuery, PushRequest, PushResponse, ShareImageRequest, StoredImage, StoredImageList,
+    StoredImageQuery,
 };
 use axum::http::StatusCode;
 use model::command::{ChangeImage, ImageChange};
 use model::files::stored_image::{ImageDraft, full_name, owner_of};
 use model::files::upload::{Digest, Upload};
 use model::jobs::image::familiar;
-use model::users::UserName;
+use model::users::{Role, UserName};
 use model::{Command, State};
 
 use super::image_draft::{NewImage, architectures};
+use super::losses;
 use super::uploads::{REQUEST_BYTES_MAX, part_from_api};
 use crate::front_end::extract::{Json, Query};
 use crate::service::caller::Caller;
@@ -100,17 +102,32 @@ pub(crate) async fn push_image(
     }))
 }
 
-/// Remove a stored image, unless an unfinished or a kept job of its owner needs it.
+/// Remove a stored image, unless an unfinished or a kept job needs it.
 ///
 /// Its owner and administrators may. With the last tag, the earlier versions go too.
 #[utoipa::path(
-    delete, path = "/stored-images", tag = "files", params(StoredImageQuery),
+    delete, path = "/stored-images", tag = "files", params(StoredImageQuery, ImageRemovalQuery),
     responses((status = 204)),
 )]
 pub(crate) async fn remove_stored_image(
     caller: Caller,
     Query(query): Query<StoredImageQuery>,
+    Query(removal): Query<ImageRemovalQuery>,
 ) -> Result<StatusCode, Error> {
+    let name = full_name(caller.name(), &format!("{:.1000}", query.name));
+    // The command of anybody else is denied, and audited.
+    let may_remove =
+        caller.has_role(Role::Admin) || owner_of(&name).as_ref() == Some(caller.name());
+    if may_remove
+        && removal.force != Some(true)
+        && let Some(lost) = losses::summary(&losses::of_image(&caller, &query.name).await?)
+    {
+        let hint = "to remove it all the same, add --force (`force=true` in the API)";
+        return Err(Error::conflict(
+            format!("{name} is not removed: {lost}"),
+            hint,
+        ));
+    }
     change(&caller, &query.name, ImageChange::Remove).await
 }
 

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use api_types::files::FileQuery;
 use api_types::files::record::{TaskRemoval, TaskRemovalQuery};
+use api_types::files::storage::FileRemovalQuery;
 use axum::response::Response;
 use model::JobRef;
 use model::users::{Role, Scope};
@@ -65,7 +65,7 @@ async fn remove_page(
             job: id.job,
             task: tasks.record.array().map(|_| index),
         };
-        match remove_in_task(caller, &tasks.record, task, &query.path).await {
+        match remove_in_task(caller, &tasks.record, task, query).await {
             Ok(true) => page.removed += 1,
             Ok(false) => page.absent += 1,
             Err(error) => {
@@ -82,7 +82,7 @@ async fn remove_in_task(
     caller: &Caller,
     record: &JobRecord<'_>,
     task: JobRef,
-    path: &str,
+    query: &TaskRemovalQuery,
 ) -> Result<bool, Error> {
     if !record.is_finished() {
         let hint = "repeat the command when it has, or name only this task";
@@ -95,9 +95,11 @@ async fn remove_in_task(
         if !matches!(record.attempt(Some(number)), Ok(Some(attempt)) if attempt.started) {
             continue;
         }
-        let query = FileQuery {
-            path: path.into(),
+        let query = FileRemovalQuery {
+            path: query.path.clone(),
             attempt: Some(number),
+            node_only: query.node_only,
+            lose_results: query.lose_results,
         };
         match Box::pin(caller.remove_file(task, query)).await {
             Ok(()) => has_removed = true,

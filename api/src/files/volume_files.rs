@@ -201,6 +201,7 @@ pub(super) async fn find(
         ) {
             return Ok(FileTarget {
                 is_finished: false,
+                is_last: true,
                 file: FileRef {
                     path: query.path.clone().unwrap_or_default(),
                     ..top

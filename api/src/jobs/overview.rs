@@ -43,6 +43,7 @@ pub(crate) async fn show_overview(caller: Caller) -> Result<Json<Overview>, Erro
             queues: caller.queues(&state, &usages, TopSort::Cpu, OVERVIEW_ROWS_MAX),
             waiting: waiting_jobs(&caller, &state),
             hours: hours.unwrap_or_default(),
+            notices: Vec::from_iter(crate::nodes::full::notice(&state, caller.name())),
         }
     };
     Ok(Json(blocking::run_if(true, overview).await?))

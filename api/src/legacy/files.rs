@@ -1,6 +1,7 @@
 //! The files of jobs. The original has one directory for the logs and the files of a job; here the
 //! logs are beside `work`.
 
+use api_types::files::storage::FileRemovalQuery;
 use api_types::files::{File, FileKind, FileListQuery, FileQuery};
 use axum::body::Body;
 use axum::http::header;
@@ -89,7 +90,13 @@ pub(super) async fn archive(caller: Caller, PathName(id): PathName) -> Reply {
     paths.extend(files.iter().map(|file| format!("{WORK}/{}", file.name)));
     let event = caller.start_event(WORK);
     for path in paths {
-        if let Err(error) = caller.remove_file(id, file_query(&path)).await {
+        // The original archives a job to free its node.
+        let query = FileRemovalQuery {
+            path,
+            node_only: Some(true),
+            ..FileRemovalQuery::default()
+        };
+        if let Err(error) = caller.remove_file(id, query).await {
             event.finish(Outcome::Failed(error.detail.clone()));
             return Err(error);
         }

@@ -15,6 +15,7 @@ use scheduler::why::{Change, Explanation, Suggestion};
 use crate::convert::{cpu, time};
 use crate::front_end::extract::{JobIdPath, Json};
 use crate::jobs::view::{View, from_active, reason_code};
+use crate::nodes::full::{self, FULL_NODE_REMEDY};
 use crate::service::Snapshot;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
@@ -148,10 +149,19 @@ fn with_explanation(
     let is_unsatisfiable = blockers
         .iter()
         .any(|it| it.reason_code == ReasonCode::Unsatisfiable);
-    let nodes = explanation.nodes.into_iter().map(|nodes| api::NodeCount {
-        code: nodes.code.into(),
-        message: nodes.message,
-        count: nodes.count as u64,
+    let nodes = explanation.nodes.into_iter().map(|nodes| {
+        let mut message = nodes.message;
+        let in_service = state.nodes().filter(|node| node.drain_reason.is_none());
+        if nodes.code == "unavailable"
+            && let Some(full) = full::describe(state, in_service)
+        {
+            message += &format!("; {full}. To free it, {FULL_NODE_REMEDY}");
+        }
+        api::NodeCount {
+            code: nodes.code.into(),
+            message,
+            count: nodes.count as u64,
+        }
     });
     let is_array = job.array.is_some() && !job.is_gang();
     api::Explanation {

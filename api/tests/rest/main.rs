@@ -39,6 +39,7 @@ mod overview;
 mod permissions;
 mod priority;
 mod projects;
+mod removals;
 mod results;
 mod routes;
 mod scheduler_admin;

@@ -64,7 +64,7 @@ async fn node_can_be_shown_drained_and_removed() {
         (&Value::Null, &json!(true))
     );
     head.report_exit(job, 0).await;
-    head.request("admin", "DELETE", "/nodes/n1", "")
+    head.request("admin", "DELETE", "/nodes/n1?lose_results=true", "")
         .await
         .expect(204);
     head.request("admin", "GET", "/nodes/n1", "")

@@ -80,9 +80,11 @@ pub struct ListedResult {
     pub sample_count: u64,
     /// When it has finished.
     pub finished_at: Option<String>,
-    /// When nodes delete its files, unless a disk is full earlier.
-    /// Absent if it is kept, or no node deletes any.
+    /// When nodes delete its files. Absent if it is kept, or no node deletes any.
     pub stays_until: Option<String>,
+    /// True if it is not kept, and files of it were lost with a node that was removed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub node_removed: bool,
     /// What is kept of it.
     pub kept: Option<KeptJob>,
 }

@@ -104,6 +104,9 @@ pub struct Import {
     /// Create local accounts also for users who logged in with LDAP
     #[arg(long)]
     pub local_users: bool,
+    /// Give the jobs to an existing account of their owner's name, even if it has another uid
+    #[arg(long)]
+    pub force: bool,
 }
 
 /// `goctl admin announce`.
@@ -225,6 +228,9 @@ pub enum Node {
         /// Proceed even if the head may have the only copy of some uploads
         #[arg(long)]
         lose_uploads: bool,
+        /// Proceed even if the node has the only copy of needed or unexpired results
+        #[arg(long)]
+        lose_results: bool,
     },
 }
 

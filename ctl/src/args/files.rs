@@ -114,6 +114,12 @@ pub struct Rm {
     /// File or directory to remove, for example work/tmp; work itself is emptied
     #[arg(value_parser = remote_paths::parse)]
     pub path: String,
+    /// Of a kept job, free only the node. What is kept stays readable, also for guests
+    #[arg(long)]
+    pub node_only: bool,
+    /// Remove it even if a copy, an unfinished job or a correction needs it
+    #[arg(long)]
+    pub lose_results: bool,
 }
 
 /// What `goctl files ls` lists.
@@ -162,6 +168,9 @@ pub struct Keep {
     /// Delete what is kept of the job and its repairs, or only these paths
     #[arg(long, requires = "job")]
     pub remove: bool,
+    /// With --remove: even if an unfinished job takes these results
+    #[arg(long, requires = "remove")]
+    pub lose_results: bool,
     /// Keep the results, but no longer the uploaded files, the environment and the images
     #[arg(long, requires = "job", conflicts_with_all = ["remove", "paths"])]
     pub remove_inputs: bool,

@@ -58,7 +58,10 @@ pub enum ImageAction {
         /// The images
         #[arg(required = true)]
         names: Vec<String>,
-        /// Do not ask if jobs of others need one. Without a terminal, nothing is asked anyway
+        /// Remove them even if unfinished or kept jobs of other users need them
+        #[arg(long)]
+        force: bool,
+        /// With --force, do not ask. Without a terminal, nothing is asked anyway
         #[arg(long, short)]
         yes: bool,
     },

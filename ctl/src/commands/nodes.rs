@@ -39,7 +39,7 @@ pub async fn nodes(session: &Session, args: &Nodes) -> Result<(), CliError> {
     match &selected[..] {
         [only] => {
             session.output.print_one(only, |view| page(only, view))?;
-            crate::losses::warn_of_node(session, &only.name).await
+            crate::losses::print_of_node(session, &only.name, false).await
         }
         several => print(session, several),
     }

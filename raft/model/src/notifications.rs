@@ -42,6 +42,9 @@ pub enum NotificationKind {
     Finished(Outcome),
     /// An attempt is idle.
     Idle,
+    /// A node with results of the user is full. This is about no single job, so the id is 0.
+    #[serde(with = "versioned::UnitVariantSince::<5>")]
+    NodeFull,
 }
 
 /// One event of one job. Contains all that is reported, so that delivery needs no history.

@@ -110,7 +110,7 @@ impl NeededResults {
 }
 
 /// True if the directory of an attempt or of an array belongs to one of these jobs.
-fn is_of(jobs: &BTreeSet<JobId>, name: &str) -> bool {
+pub(crate) fn is_of(jobs: &BTreeSet<JobId>, name: &str) -> bool {
     let job = name.split_once('-').map_or(name, |(job, _)| job);
     job.parse::<JobId>().is_ok_and(|job| jobs.contains(&job))
 }

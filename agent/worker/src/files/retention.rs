@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use agent_core::attempt_dir::name;
-use model::{AttemptId, FencingToken};
+use model::{AttemptId, FencingToken, JobId};
 use runtime::attempt_meta::{self, AttemptMeta};
 
 use super::attempt_dirs::{AttemptDirs, free_bytes, parse_name};
@@ -114,37 +114,8 @@ impl AttemptDirs {
         }
         self.layers.gc();
         let mut users = self.layers.users().unwrap_or_default();
-        let finished = self.list_meta().filter(|attempt| !in_use(&name(*attempt)));
-        let dirs = finished.filter_map(|attempt| {
-            let meta = self.read_meta(attempt).ok()??;
-            let dir = self.attempt_dir(attempt, FencingToken(0)).dir;
-            // Others are on another file system.
-            let dir = dir.starts_with(self.new_dirs()).then_some(dir)?;
-            let layers = self.layers.of(&dir).map_or(Vec::new(), |stack| stack.0);
-            let share = |layer: &Layer| Some(layer.bytes() / users.get(layer)?.len() as u64);
-            let inputs: u64 = layers.iter().filter_map(share).sum();
-            Some(FinishedDir {
-                finished_at: finished_at(&dir)?,
-                attempt,
-                owner: meta.owner,
-                bytes: meta.bytes.unwrap_or(0).saturating_add(inputs),
-            })
-        });
-        let arrays = self
-            .arrays
-            .log_usage()
-            .into_iter()
-            .filter(|_| !self.is_shared());
-        let arrays = arrays.filter_map(|(job, meta)| {
-            Some(FinishedDir {
-                finished_at: finished_at(&self.arrays.records_of(job))?,
-                attempt: job.task().attempt(WHOLE_ARRAY),
-                owner: meta.owner,
-                bytes: meta.bytes?,
-            })
-        });
         let mut removed = 0;
-        let mut order = VecDeque::from(removal_order(dirs.chain(arrays).collect(), age));
+        let mut order = VecDeque::from(removal_order(self.finished_dirs(&in_use), age));
         let mut linked = self.layers.linked_directories();
         while self.is_low_on_space() {
             let Some(attempt) = take_next(&mut order, &linked) else {
@@ -175,6 +146,59 @@ impl AttemptDirs {
             }));
         }
         removed
+    }
+
+    /// The jobs of the directories that [`AttemptDirs::gc_to_min_free`] may remove, in its order.
+    /// Empty while there is enough space.
+    pub(crate) fn jobs_in_removal_order(
+        &self,
+        age: Duration,
+        in_use: impl Fn(&str) -> bool,
+    ) -> Vec<JobId> {
+        if !self.is_low_on_space() {
+            return Vec::new();
+        }
+        let attempts = removal_order(self.finished_dirs(&in_use), age).into_iter();
+        let mut listed = BTreeSet::new();
+        attempts
+            .map(|attempt| attempt.task.job)
+            .filter(|job| listed.insert(*job))
+            .collect()
+    }
+
+    /// The directories of the attempts that are not in use, and the records of arrays.
+    fn finished_dirs(&self, in_use: &impl Fn(&str) -> bool) -> Vec<FinishedDir> {
+        let users = self.layers.users().unwrap_or_default();
+        let finished = self.list_meta().filter(|attempt| !in_use(&name(*attempt)));
+        let dirs = finished.filter_map(|attempt| {
+            let meta = self.read_meta(attempt).ok()??;
+            let dir = self.attempt_dir(attempt, FencingToken(0)).dir;
+            // Others are on another file system.
+            let dir = dir.starts_with(self.new_dirs()).then_some(dir)?;
+            let layers = self.layers.of(&dir).map_or(Vec::new(), |stack| stack.0);
+            let share = |layer: &Layer| Some(layer.bytes() / users.get(layer)?.len() as u64);
+            let inputs: u64 = layers.iter().filter_map(share).sum();
+            Some(FinishedDir {
+                finished_at: finished_at(&dir)?,
+                attempt,
+                owner: meta.owner,
+                bytes: meta.bytes.unwrap_or(0).saturating_add(inputs),
+            })
+        });
+        let arrays = self
+            .arrays
+            .log_usage()
+            .into_iter()
+            .filter(|_| !self.is_shared());
+        let arrays = arrays.filter_map(|(job, meta)| {
+            Some(FinishedDir {
+                finished_at: finished_at(&self.arrays.records_of(job))?,
+                attempt: job.task().attempt(WHOLE_ARRAY),
+                owner: meta.owner,
+                bytes: meta.bytes?,
+            })
+        });
+        dirs.chain(arrays).collect()
     }
 
     /// True if the file system of new attempts has less than the minimum free.
@@ -275,8 +299,6 @@ fn finished_at(dir: &Path) -> Option<SystemTime> {
 
 #[cfg(test)]
 mod tests {
-    use model::JobId;
-
     use super::*;
 
     #[test]

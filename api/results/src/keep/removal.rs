@@ -1,14 +1,13 @@
-//! Decides whether an owner may remove or replace files of a kept job on their node.
+//! Decides whether an owner may remove or replace files of a finished attempt on their node.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 
 use model::command::{ChangeResults, ResultsChange};
 use model::files::kept::Trimmed;
 use model::files::kept::index::EntryKind;
 use model::files::need::Need;
 use model::files::record::{Extent, RecordQuery};
-use model::{AttemptId, Command};
+use model::{AttemptId, Command, JobId};
 use notation::result_paths::unescape;
 use primitives::FileKind;
 
@@ -17,16 +16,35 @@ use crate::copy::{StoredCopy, Walk};
 use crate::error::ReadError;
 use crate::item::Kind;
 use crate::node::{FileRef, Received};
-use crate::paths::{WORK, covers, link_target, log_at, overlap, overlaps_kept, record_path};
+use crate::paths::{
+    WORK, covers, kept_path, link_target, log_at, overlap, overlaps_kept, record_path,
+};
 
 /// The targets in which further links are sought. A copy has fewer for each task.
 const TARGETS_MAX: usize = 1_000;
 
+/// What the owner has accepted for a removal.
+#[derive(Clone, Copy, Default)]
+pub struct Consent {
+    /// What is kept stays readable, also for guests.
+    pub node_only: bool,
+    /// A copy or another job loses what it needs.
+    pub lose_results: bool,
+}
+
 /// Why files must stay on their node.
 #[derive(Debug)]
 pub enum Refusal {
+    /// They would still be read from their copy or their volume.
+    Kept,
     /// They are yet to be copied.
     Uncopied,
+    /// They are being copied, so the copy may get them after their removal.
+    BeingCopied,
+    /// This unfinished job takes them.
+    Taken(JobId),
+    /// This correction has inherited them.
+    Inherited(JobId),
     /// Only some paths are kept, so the folders above them are still read from the node.
     PartlyKept,
     /// This kept link leads to them.
@@ -36,6 +54,113 @@ pub enum Refusal {
 }
 
 impl Results {
+    /// Fails if a path of a finished attempt would stay readable after its removal from the node,
+    /// or if something needs it there. `is_last` says that the attempt is the last of its task.
+    pub async fn allow_removal(
+        &self,
+        file: &FileRef,
+        is_last: bool,
+        consent: Consent,
+    ) -> Result<(), Refusal> {
+        // A node takes `stdout.log/.` for that log.
+        let file = &FileRef {
+            path: plain(&file.path),
+            ..file.clone()
+        };
+        self.check_links_to(file).await?;
+        let job = file.attempt.task.job;
+        let kept = self.log.state().kept_job(job).cloned();
+        let trimmed = Trimmed {
+            files: kept.iter().any(|kept| overlaps_kept(kept, &file.path)),
+            logs: kept.is_some() && log_at(&file.path).is_some(),
+        };
+        let is_wanted = is_last && trimmed != Trimmed::default();
+        let is_whole = kept.iter().any(|kept| covers(kept, WORK));
+        let is_copied = is_wanted
+            && match self.copy_has(file).await {
+                Err(_) if consent.lose_results => true,
+                found => found?,
+            };
+        if is_copied && trimmed.files && !is_whole {
+            return Err(Refusal::PartlyKept);
+        }
+        let is_published = file.is_published && file.path == WORK;
+        if (is_copied || is_published) && !consent.node_only {
+            return Err(Refusal::Kept);
+        }
+        if is_wanted && kept.iter().any(|kept| kept.draft.is_some()) {
+            return Err(Refusal::BeingCopied);
+        }
+        if consent.lose_results {
+            if is_copied {
+                self.record_trim(job, trimmed).await?;
+            }
+            return Ok(());
+        }
+        if is_wanted && !is_copied && kept.iter().any(|kept| kept.awaits_copy()) {
+            return Err(Refusal::Uncopied);
+        }
+        if is_last && !is_copied {
+            self.check_readers(file).await?;
+        }
+        self.prepare_removal(file.attempt, &file.path).await
+    }
+
+    /// Fails if another job takes a path of the last attempt of a task, or has inherited it.
+    async fn check_readers(&self, file: &FileRef) -> Result<(), Refusal> {
+        let Some(path) = kept_path(&file.path) else {
+            return Ok(());
+        };
+        let state = self.log.state();
+        let task = file.attempt.task;
+        let mut heirs = Vec::new();
+        for heir in Vec::from_iter(state.heirs_of(task.job)) {
+            let spec = match state.job(heir) {
+                Some(active) => Some(active.spec.clone()),
+                None => self.finished_job(heir).await?.map(|record| record.spec),
+            };
+            heirs.extend(spec.map(|spec| (heir, spec)));
+        }
+        match state.need_for_path(task, &path, &heirs) {
+            Some(Need::Heir(heir)) => return Err(Refusal::Inherited(heir)),
+            Some(Need::Consumer(consumer)) => return Err(Refusal::Taken(consumer)),
+            Some(Need::Copy | Need::DamagedCopy | Need::Unexpired(_)) | None => {}
+        }
+        let mut searched = BTreeSet::new();
+        for (consumer, taken) in state.taken_paths(task) {
+            let top = record_path(taken);
+            if searched.insert(top.clone()) && self.link_to(file, vec![top]).await?.is_some() {
+                return Err(Refusal::Taken(consumer));
+            }
+        }
+        Ok(())
+    }
+
+    /// True if readers get something at a path from the copy.
+    async fn copy_has(&self, file: &FileRef) -> Result<bool, ReadError> {
+        let Some(copy) = self.open_copy(file.attempt.task.job).await? else {
+            return Ok(false);
+        };
+        let found = async {
+            let task = copy.task(file.attempt.task.index).await?;
+            let task = task.filter(|task| task.attempt == file.attempt.number);
+            for (_, tree) in task.unwrap_or_default().trees {
+                let mut walk = Walk::new(tree, &unescape(&file.path));
+                while let Some((_, entry)) = walk.next(&copy).await? {
+                    match entry.kind {
+                        EntryKind::Directory if entry.is_uploaded => {}
+                        EntryKind::Unreadable(_) | EntryKind::NotKept(_) => {}
+                        EntryKind::File(_) | EntryKind::Directory | EntryKind::Link(_) => {
+                            return Ok(true);
+                        }
+                    }
+                }
+            }
+            Ok::<_, ReadError>(false)
+        };
+        self.checked(&copy.place, found.await).await
+    }
+
     /// True if a path is in a kept path, or in the kept target of a link. Only the copy knows these
     /// targets, so no target counts while the copy cannot be read.
     pub async fn is_kept(&self, attempt: AttemptId, path: &str) -> bool {
@@ -67,13 +192,23 @@ impl Results {
             .kept_job(file.attempt.task.job)
             .cloned()
             .unwrap_or_default();
-        if !self.has_attributes()
-            || overlaps_kept(&kept, &file.path)
-            || !file.path.starts_with(WORK)
-        {
+        if overlaps_kept(&kept, &file.path) || !file.path.starts_with(WORK) {
             return Ok(());
         }
-        let mut unread = Vec::from_iter(kept.request.paths.iter().map(|path| record_path(path)));
+        let tops = Vec::from_iter(kept.request.paths.iter().map(|path| record_path(path)));
+        let link = self.link_to(file, tops).await?;
+        link.map_or(Ok(()), |link| Err(Refusal::Linked(link)))
+    }
+
+    /// A link through which one of the `unread` paths leads to a file.
+    async fn link_to(
+        &self,
+        file: &FileRef,
+        mut unread: Vec<String>,
+    ) -> Result<Option<String>, ReadError> {
+        if !self.has_attributes() {
+            return Ok(None);
+        }
         let mut known = BTreeSet::from_iter(unread.clone());
         while let Some(path) = unread.pop() {
             let query = RecordQuery {
@@ -94,7 +229,7 @@ impl Results {
                     continue;
                 };
                 if overlap(&unescape(&target), &unescape(&file.path)) {
-                    return Err(Refusal::Linked(item.path));
+                    return Ok(Some(item.path));
                 }
                 let is_read = unescape(&target).starts_with(unescape(&path));
                 if !is_read && known.len() < TARGETS_MAX && known.insert(target.clone()) {
@@ -102,7 +237,7 @@ impl Results {
                 }
             }
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Fails unless the copy of what is kept at a path of a finished attempt has just been read
@@ -112,12 +247,9 @@ impl Results {
         let Some(kept) = self.log.state().kept_job(job).cloned() else {
             return Ok(());
         };
-        // A node takes `stdout.log/.` for that log.
-        let plain = PathBuf::from_iter(unescape(path).components());
         let trimmed = Trimmed {
             files: overlaps_kept(&kept, path),
-            // A log that is too large to be kept must be removable.
-            logs: kept.copy.is_some() && log_at(&plain.to_string_lossy()).is_some(),
+            logs: kept.copy.is_some() && log_at(path).is_some(),
         };
         if trimmed == Trimmed::default() {
             return Ok(());
@@ -130,7 +262,7 @@ impl Results {
                     "the kept copy of job {job} is damaged"
                 )));
             }
-            Some(Need::Copy | Need::Consumer(_)) | None => {}
+            Some(Need::Copy | Need::Consumer(_) | Need::Heir(_) | Need::Unexpired(_)) | None => {}
         }
         if trimmed.files && !covers(&kept, WORK) {
             return Err(Refusal::PartlyKept);
@@ -151,9 +283,15 @@ impl Results {
                 self.verify_blob(&copy, blob).await?;
             }
         }
-        if self.has_attributes() {
+        Ok(self.record_trim(job, trimmed).await?)
+    }
+
+    /// Records that the nodes of a kept job can no longer answer for its copy.
+    pub(super) async fn record_trim(&self, job: JobId, trimmed: Trimmed) -> Result<(), ReadError> {
+        let state = self.log.state();
+        if let Some(kept) = state.kept_job(job).filter(|_| self.has_attributes()) {
             let change = ChangeResults {
-                user: kept.owner,
+                user: kept.owner.clone(),
                 job,
                 change: ResultsChange::Trim(trimmed),
             };
@@ -163,6 +301,12 @@ impl Results {
         }
         Ok(())
     }
+}
+
+/// A path without empty names and `.`.
+fn plain(path: &str) -> String {
+    let names = path.split('/').filter(|name| !matches!(*name, "" | "."));
+    Vec::from_iter(names).join("/")
 }
 
 /// False if the copy lacks something in a path. What could not be read may be removed by its name.

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::Attempt;
 use crate::cluster::Results;
-use crate::error::ReadError;
+use crate::error::{ErrorKind, NODE_REMOVED, ReadError};
 use crate::item::Item;
 use crate::node::{FileRef, NODE_TIMEOUT, NodeItems, Received, within};
 
@@ -103,7 +103,11 @@ impl Streams {
 
     fn fail(&mut self, node: NodeId, error: ReadError) -> ReadError {
         let state = self.results.log.state();
-        let error = error.at(state.node(node).map_or("a removed node", |node| &node.name));
+        let error = match state.node(node) {
+            Some(node) => error.at(&node.name),
+            None if error.kind == ErrorKind::NodeUnavailable => error.kind.because(NODE_REMOVED),
+            None => error.at("a removed node"),
+        };
         self.failed.insert(node, (Instant::now(), error.clone()));
         error
     }

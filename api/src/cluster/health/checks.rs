@@ -16,6 +16,7 @@ use model::{Millis, NodeId, State, Timestamp};
 use crate::backend::{Backend, Counters, RaftStatus};
 use crate::cluster::upgrade::{outdated_nodes, voters};
 use crate::convert::time;
+use crate::nodes::full::{self, FULL_NODE_REMEDY};
 
 /// The scheduler runs at least twice a second. A longer pause than this is a failure.
 const PLAN_AGE_MAX: Millis = Millis::seconds(60);
@@ -243,7 +244,10 @@ fn node_not_ready(seen: &Observed) -> Option<Problem> {
         Some(reason) => format!(" ({}: {reason})", first.name),
     };
     let message = format!("nodes that cannot start jobs: {}{reason}", names(&nodes)?);
-    Some(problem(Warning, message, "run `goagent check` there"))
+    Some(match full::describe(&seen.state, nodes.into_iter()) {
+        Some(full) => problem(Warning, format!("{message}; {full}"), FULL_NODE_REMEDY),
+        None => problem(Warning, message, "run `goagent check` there"),
+    })
 }
 
 fn node_failing(seen: &Observed) -> Option<Problem> {

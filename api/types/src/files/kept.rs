@@ -14,6 +14,12 @@ pub struct KeepRequest {
     /// Delete these paths from the copy instead.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub remove: bool,
+    /// Delete them even if an unfinished job takes them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lose_results: bool,
+    /// Also set this title, as `PUT /jobs/{id}/title` does. If one is refused, both are.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub title: Option<String>,
 }
 
 /// Query parameters of `GET /kept`.

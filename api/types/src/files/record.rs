@@ -19,6 +19,10 @@ pub struct TaskRemovalQuery {
     pub tasks: Option<String>,
     /// The `next_cursor` of the previous response.
     pub cursor: Option<u32>,
+    /// Free only the node, and leave what is kept readable, also for guests. Default: false.
+    pub node_only: Option<bool>,
+    /// Proceed even if a copy, an unfinished job or a correction needs it. Default: false.
+    pub lose_results: Option<bool>,
 }
 
 /// What one request has removed.

@@ -54,6 +54,40 @@ pub struct UserStorage {
     pub gpus: Option<u32>,
 }
 
+/// Query parameters of `DELETE /jobs/{id}/files/content`.
+#[serde_with_macros::skip_serializing_none]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub struct FileRemovalQuery {
+    /// Path below the directory of the attempt.
+    pub path: String,
+    /// Attempt number. Default: the current or last attempt.
+    pub attempt: Option<u32>,
+    /// Free only the node, and leave what is kept readable, also for guests. Default: false.
+    pub node_only: Option<bool>,
+    /// Proceed even if a copy, an unfinished job or a correction needs it. Default: false.
+    pub lose_results: Option<bool>,
+}
+
+/// Query parameters of the requests that remove a node or a kept copy.
+#[serde_with_macros::skip_serializing_none]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct LossQuery {
+    /// Proceed even if results are lost that are still needed. Default: false.
+    pub lose_results: Option<bool>,
+}
+
+/// Query parameters of `GET /nodes/{node}/losses`.
+#[serde_with_macros::skip_serializing_none]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct NodeLossQuery {
+    /// For operators: also list the results that have not expired, and exist only on this node.
+    pub include_unexpired: Option<bool>,
+}
+
 /// The jobs that a removal would harm.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct LossList {

@@ -75,7 +75,16 @@ pub struct StoredImageList {
     pub layers: Vec<String>,
 }
 
-/// Query parameters of `DELETE /stored-images`.
+/// Further query parameters of `DELETE /stored-images`.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct ImageRemovalQuery {
+    /// Proceed even if unfinished or kept jobs of other users need it. Default: false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub force: Option<bool>,
+}
+
+/// Query parameters of the requests about one stored image.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct StoredImageQuery {

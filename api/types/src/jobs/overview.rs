@@ -90,6 +90,9 @@ pub struct Overview {
     /// The attempts of all users that finished in each of the last 24 hours, including the current
     /// one. `group` is the start of the hour. Empty if this head cannot read the history.
     pub hours: Vec<UsageRow>,
+    /// What the caller should act on: the full nodes on which the caller has results.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<String>,
 }
 
 /// Waiting jobs of one user in one queue: those with equal requests, those that are held, or those

@@ -56,6 +56,7 @@ async fn show(session: Session) -> Result<Page> {
     };
     let content = html! {
         (health)
+        @for notice in &overview.notices { p .alert.warn { (with_code(notice)) "." } }
         div .columns {
             div .stack { (results) (jobs) (waiting(&session, &overview.waiting)) }
             div .stack {

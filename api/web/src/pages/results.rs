@@ -139,7 +139,8 @@ fn stays_until(session: &Session, result: &ListedResult) -> Markup {
             (Some(_), _) => "its owner deletes it",
             (None, Some(time)) if is_past(time) => (ui::badge(Tone::Neutral, "expired")),
             (None, Some(time)) => (date(session, time)),
-            (None, None) => "a disk is full",
+            (None, None) if result.node_removed => (ui::badge(Tone::Warn, "lost with its node")),
+            (None, None) => "its node deletes it",
         }
     }
 }

@@ -132,7 +132,7 @@ async fn losses_of(session: &Session, image: &str) -> Result<LossList> {
 async fn ask_about_image(session: Session, Query(Named { name }): Query<Named>) -> Result<Page> {
     let action = with_query("/images/remove", &[("name", &*name), ("confirmed", "true")]);
     let page = losses::page(&name, &losses_of(&session, &name).await?, &action);
-    Ok(page.command(["images", "rm", &name]))
+    Ok(page.command(["images", "rm", "--force", &name]))
 }
 
 async fn remove_image(
@@ -147,7 +147,7 @@ async fn remove_image(
     session
         .api
         .delete(&["stored-images"])
-        .query(&query)
+        .query(&[("name", query.name), ("force", confirmed.to_string())])
         .send()
         .await?;
     Ok(Redirect::to("/storage").notice("The image is removed."))

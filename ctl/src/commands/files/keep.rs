@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use api_types::files::kept::{KeepRequest, KeptJob, KeptList, KeptQuery, KeptState};
+use api_types::files::storage::LossQuery;
 use api_types::jobs::request::JobRequest;
 use api_types::jobs::{Job, JobRef, JobState};
 use notation::kept::describe;
@@ -43,16 +44,24 @@ pub async fn run(session: &Session, args: Keep) -> Result<(), CliError> {
         confirm_removal(session, id, &args).await?;
     }
     if args.remove && args.paths.is_empty() {
-        client
-            .execute(&Request::new(Method::DELETE, format!("/jobs/{id}/kept")))
-            .await?;
+        let query = LossQuery {
+            lose_results: args.lose_results.then_some(true),
+        };
+        let request = Request::new(Method::DELETE, format!("/jobs/{id}/kept"));
+        client.execute(&request.query(&query)?).await?;
         session
             .output
             .status(&format!("job {id} and its repairs are no longer kept"));
         return Ok(());
     }
     let mut settled = Vec::new();
-    for kept in request(client, id, &args.paths, args.remove).await?.items {
+    let wanted = KeepRequest {
+        paths: args.paths.clone(),
+        remove: args.remove,
+        lose_results: args.lose_results,
+        title: None,
+    };
+    for kept in send(client, id, &wanted).await?.items {
         settled.push(until_settled(client, kept.job).await?);
     }
     session.output.list(&settled, &columns())?;
@@ -66,12 +75,14 @@ pub async fn run(session: &Session, args: Keep) -> Result<(), CliError> {
             &args.paths
         };
         warn_of_taken_results(request, paths);
-        if request.keep_on.is_some() && job.state.is_finished() && job.state != JobState::Succeeded
-        {
-            crate::output::warn_once(&format!(
-                "{} is kept only for the tasks that have succeeded; a job with --results-of, \
-                 --allow-failed-results and --pass-on-results can keep the files of the others",
-                format::sanitize(&request.keep.join(", "))
+        let is_unsuccessful = job.state.is_finished() && job.state != JobState::Succeeded;
+        let is_repaired = settled.iter().any(|kept| kept.repairs.is_some());
+        if request.keep_on.is_some() && is_unsuccessful && !is_repaired && args.paths.is_empty() {
+            let paths = format::sanitize(&request.keep.join(", "));
+            let message = format!("{paths} is kept only for the tasks that have succeeded");
+            return Err(CliError::failed(message).hint(
+                "a job with --results-of, --allow-failed-results and --pass-on-results can keep \
+                 the files of the others",
             ));
         }
     }
@@ -116,12 +127,13 @@ async fn confirm_removal(session: &Session, mut id: JobRef, args: &Keep) -> Resu
         lost.items.retain(|loss| loss.waiting);
         for job in copies {
             print_stderr(&format!(
-                "warning: job {job} loses its kept {what}, unless another kept path has it; \
+                "job {job} loses its kept {what}, unless another kept path has it; \
                  that may be the last copy"
             ));
         }
     }
-    losses::warn(&lost);
+    lost.items.retain(|loss| !loss.waiting || args.lose_results);
+    losses::print(&lost);
     losses::confirm(
         session,
         &format!("Delete the kept {what} of job {id}?"),
@@ -150,17 +162,17 @@ pub(in crate::commands) async fn request(
     paths: &[String],
     remove: bool,
 ) -> Result<KeptList, CliError> {
-    let request = Request::new(Method::POST, format!("/jobs/{id}/kept"));
-    client
-        .request_json(
-            &request
-                .body(&KeepRequest {
-                    paths: paths.into(),
-                    remove,
-                })?
-                .idempotent(),
-        )
-        .await
+    let wanted = KeepRequest {
+        paths: paths.into(),
+        remove,
+        ..KeepRequest::default()
+    };
+    send(client, id, &wanted).await
+}
+
+async fn send(client: &Client, id: JobRef, wanted: &KeepRequest) -> Result<KeptList, CliError> {
+    let request = Request::new(Method::POST, format!("/jobs/{id}/kept")).body(wanted)?;
+    client.request_json(&request.idempotent().slow()).await
 }
 
 /// Waits until the paths of `--keep` of a finished job are stored. Fails if they are not.
@@ -283,7 +295,12 @@ fn columns() -> [Column<KeptJob>; 6] {
         Column::left("paths", ColumnPriority::Always, |kept, _| {
             let mut paths = kept.paths.join(", ");
             if let Some(on) = &kept.on_volume {
-                paths += &format!(" ({} in {})", on.paths.join(", "), on.folder);
+                let named = on.paths.join(", ");
+                paths += &if on.files == 0 && kept.state != KeptState::Pending {
+                    format!(" (nothing of {named} is on the volume)")
+                } else {
+                    format!(" ({named} in {})", on.folder)
+                };
             }
             format::sanitize(&paths)
         }),

@@ -1,8 +1,7 @@
 //! `goctl files rm`.
 
-use api_types::files::FileQuery;
-use api_types::files::kept::KeptState;
 use api_types::files::record::{TaskRemoval, TaskRemovalQuery};
+use api_types::files::storage::FileRemovalQuery;
 use reqwest::Method;
 
 use super::trimmed;
@@ -11,8 +10,8 @@ use crate::client::Request;
 use crate::error::CliError;
 use crate::output::{format, print_stderr};
 use crate::parse::selector::Selector;
+use crate::resolve;
 use crate::session::Session;
-use crate::{losses, resolve};
 
 /// The tasks for which a cause is printed.
 const NAMED_MAX: usize = 10;
@@ -21,34 +20,39 @@ pub(super) async fn run(session: &Session, args: Rm) -> Result<(), CliError> {
     let client = session.client()?;
     let path = trimmed(&args.path);
     let attempt = args.attempt_args.attempt;
+    let node_only = args.node_only.then_some(true);
+    let lose_results = args.lose_results.then_some(true);
     let selector = &args.attempt_args.job;
     if let Selector::Tasks(job, indices) = selector
         && attempt.is_none()
         && indices.parse::<u32>().is_err()
     {
-        return remove_in_tasks(session, *job, indices, &path).await;
+        let query = TaskRemovalQuery {
+            path,
+            tasks: Some(indices.clone()),
+            cursor: None,
+            node_only,
+            lose_results,
+        };
+        return remove_in_tasks(session, *job, query).await;
     }
     let job = resolve::one(client, selector).await?;
-    let query = FileQuery {
-        path: path.clone(),
+    let query = FileRemovalQuery {
+        path,
         attempt,
+        node_only,
+        lose_results,
     };
     let request = Request::new(Method::DELETE, format!("/jobs/{job}/files/content"));
     client.execute(&request.query(&query)?.slow()).await?;
-    warn_of_consequences(session, job.job, &path).await
+    Ok(())
 }
 
 async fn remove_in_tasks(
     session: &Session,
     job: u64,
-    indices: &str,
-    path: &str,
+    mut query: TaskRemovalQuery,
 ) -> Result<(), CliError> {
-    let mut query = TaskRemovalQuery {
-        path: path.into(),
-        tasks: Some(indices.into()),
-        cursor: None,
-    };
     let mut removed = 0;
     let mut failed = 0;
     loop {
@@ -67,11 +71,10 @@ async fn remove_in_tasks(
             break;
         }
     }
-    let shown = format::sanitize(path);
+    let shown = format::sanitize(&query.path);
     if removed > 0 {
         let status = format!("removed {shown} from {removed} of the tasks of job {job}");
         session.output.status(&status);
-        warn_of_consequences(session, job, path).await?;
     }
     if failed > 0 {
         return Err(CliError::failed(format!(
@@ -81,26 +84,6 @@ async fn remove_in_tasks(
     if removed == 0 {
         return Err(CliError::failed(format!("none of these tasks has {shown}"))
             .hint("files written by a job are in work, as in work/out"));
-    }
-    Ok(())
-}
-
-async fn warn_of_consequences(session: &Session, job: u64, path: &str) -> Result<(), CliError> {
-    let whole = resolve::job(session.client()?, job.into()).await;
-    let lineage = whole.ok().and_then(|job| job.lineage).unwrap_or_default();
-    if !lineage.consumers.is_empty() {
-        let mut lost = losses::read(session, Request::get(format!("/jobs/{job}/losses"))).await?;
-        lost.items.retain(|loss| loss.waiting);
-        losses::warn(&lost);
-    }
-    match lineage.kept {
-        Some(kept) if kept.state != KeptState::Kept && !path.starts_with("work") => {
-            print_stderr("warning: the job is not kept completely, so this log may be lost");
-        }
-        Some(_) => print_stderr(&format!(
-            "warning: what is kept of the job stays, until goctl keep --remove {job}"
-        )),
-        None => {}
     }
     Ok(())
 }

@@ -95,6 +95,9 @@ fn columns() -> [Column<Row>; 9] {
         }),
         Column::left("until", Normal, |row, view| match &row.result {
             ListedResult { kept: Some(_), .. } => "kept".into(),
+            ListedResult {
+                node_removed: true, ..
+            } => "node removed".into(),
             ListedResult { stays_until, .. } => {
                 let time = stays_until.as_ref();
                 format::or_empty(time.map(|time| format::format_time(time, view)))

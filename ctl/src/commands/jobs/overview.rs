@@ -25,6 +25,9 @@ pub async fn overview(session: &Session) -> Result<(), CliError> {
     for line in totals.chain(last_day(&overview.hours)) {
         output.status(&line);
     }
+    for notice in &overview.notices {
+        output.status(&format::sanitize(notice));
+    }
     if overview.waiting.is_empty() {
         output.status("no jobs wait");
         return Ok(());

@@ -135,7 +135,7 @@ pub async fn node(session: &Session, args: NodeArgs) -> Result<(), CliError> {
                 .await;
             }
 
-            crate::losses::warn_of_node(session, &node).await?;
+            crate::losses::print_of_node(session, &node, false).await?;
             // Repeating the request has no effect.
             let request = Request::new(Method::POST, drain(&node))
                 .body(&DrainRequest { reason, deadline })?;
@@ -155,14 +155,20 @@ pub async fn node(session: &Session, args: NodeArgs) -> Result<(), CliError> {
             node,
             yes,
             lose_uploads,
+            lose_results,
         } => {
             let name = format::sanitize(&node);
-            crate::losses::warn_of_node(session, &node).await?;
+            if lose_results {
+                crate::losses::print_of_node(session, &node, true).await?;
+            }
             session.confirm(&format!("Remove node {name} permanently?"), yes)?;
             let request = Request::new(Method::DELETE, path(&node));
-            client
-                .execute(&request.query(&removal_query(lose_uploads))?)
-                .await?;
+            let options = [
+                ("lose_uploads", lose_uploads),
+                ("lose_results", lose_results),
+            ];
+            let query = BTreeMap::from_iter(options.into_iter().filter(|(_, is_set)| *is_set));
+            client.execute(&request.query(&query)?.slow()).await?;
             return session.output.stdout(&format!("node {name} removed\n"));
         }
     };
@@ -217,19 +223,6 @@ async fn label(
         .client()?
         .request_json(&request.idempotent())
         .await?;
-    let mut counted = 0;
-    for (key, value) in node
-        .labels
-        .iter()
-        .filter(|(key, _)| key.starts_with("resource."))
-    {
-        if counted < api_types::limits::NAMED_RESOURCES_MAX && value.parse::<u16>().is_ok() {
-            counted += 1;
-        } else {
-            let rule = "a node counts eight resources, each with a number up to 65535";
-            crate::output::print_stderr(&format!("warning: {key} is only a label: {rule}"));
-        }
-    }
     let name = format::sanitize(&node.name);
     session
         .output

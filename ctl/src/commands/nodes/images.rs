@@ -1,5 +1,7 @@
 //! `images`: list the container images that jobs can use, and manage the stored ones.
 
+use std::collections::BTreeMap;
+
 use api_types::files::kept::KeptQuery;
 use api_types::files::stored_image::{
     ShareImageRequest, StoredImage, StoredImageList, StoredImageQuery,
@@ -74,20 +76,21 @@ pub async fn run(session: &Session, action: Option<ImageAction>) -> Result<(), C
             ))
             .await?;
         }
-        Some(ImageAction::Rm { names, yes }) => {
+        Some(ImageAction::Rm { names, force, yes }) => {
             for name in names {
                 let query = StoredImageQuery { name };
                 let request = Request::get("/stored-images:losses").query(&query)?;
-                if losses::warn(&losses::read(session, request).await?) {
+                if force && losses::print(&losses::read(session, request).await?) {
                     losses::confirm(
                         session,
                         &format!("Remove {}?", format::sanitize(&query.name)),
                         yes,
                     )?;
                 }
-                client
-                    .execute(&Request::new(Method::DELETE, "/stored-images").query(&query)?)
-                    .await?;
+                let mut options = BTreeMap::from([("name", query.name.as_str())]);
+                options.extend(force.then_some(("force", "true")));
+                let request = Request::new(Method::DELETE, "/stored-images").query(&options)?;
+                client.execute(&request.slow()).await?;
                 session.output.status(&format!("{} removed", query.name));
             }
         }

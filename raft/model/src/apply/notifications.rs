@@ -14,6 +14,7 @@ use crate::jobs::spec::JobSpec;
 use crate::jobs::task::Cancel;
 use crate::jobs::{FinishedJob, Job};
 use crate::limits::{NOTIFICATION_TEXT_BYTES_MAX, NOTIFICATION_UPDATES_MAX, OUTBOXES_PER_USER_MAX};
+use crate::nodes::Node;
 use crate::notifications::{
     DeliveryFailure, Notification, NotificationKind, NotificationPolicy, NotifyEvent, Outbox,
     OutboxKey, Recipient, UpdateNotifications,
@@ -171,22 +172,56 @@ impl ApplyContext<'_> {
         }
     }
 
+    /// Mails a user whose results take space on a full node, if the cluster can.
+    pub(super) fn notify_of_full_node(&mut self, user: &UserName, node: &Node) {
+        let has_address = self
+            .state
+            .user(&user.0)
+            .is_some_and(|account| !account.mail.is_empty());
+        if !has_address || self.state.policy.notifications.smtp.is_none() {
+            return;
+        }
+        let users = self.state.describe_disk_users(node.id);
+        let notification = Notification {
+            job: JobId(0),
+            name: String::new(),
+            kind: NotificationKind::NodeFull,
+            at: self.now(),
+            is_array: false,
+            node: node.name.clone(),
+            elapsed: None,
+            exit: ExitStatus::default(),
+            tasks: Vec::new(),
+            message: truncated_to(users, NOTIFICATION_TEXT_BYTES_MAX),
+        };
+        self.add_to_outbox(user, Recipient::Account, notification);
+    }
+
     /// Adds a notification for the recipients that the job may still notify.
     fn add_notification(&mut self, owner: &UserName, spec: &JobSpec, notification: &Notification) {
-        for mut recipient in self.state.recipients(owner, spec).into_iter().flatten() {
-            let is_new = !(self.state.outboxes).contains_key(&(owner.clone(), recipient.key()));
-            if is_new && self.state.outboxes_of(owner).count() >= OUTBOXES_PER_USER_MAX {
-                recipient = Recipient::Account;
-            }
-            let key = (owner.clone(), recipient.key());
-            if !self.state.outboxes.contains_key(&key) {
-                (self.state.outboxes).insert_mut(key.clone(), Outbox::new(recipient));
-            }
-            if let Some(outbox) = self.state.outboxes.get_mut(&key) {
-                outbox.next.add(notification.clone());
-            }
-            self.mark_dirty(RecordKey::Outbox(key.0, key.1));
+        for recipient in self.state.recipients(owner, spec).into_iter().flatten() {
+            self.add_to_outbox(owner, recipient, notification.clone());
         }
+    }
+
+    fn add_to_outbox(
+        &mut self,
+        owner: &UserName,
+        mut recipient: Recipient,
+        notification: Notification,
+    ) {
+        let is_new = !(self.state.outboxes).contains_key(&(owner.clone(), recipient.key()));
+        if is_new && self.state.outboxes_of(owner).count() >= OUTBOXES_PER_USER_MAX {
+            recipient = Recipient::Account;
+        }
+        let key = (owner.clone(), recipient.key());
+        if !self.state.outboxes.contains_key(&key) {
+            (self.state.outboxes).insert_mut(key.clone(), Outbox::new(recipient));
+        }
+        if let Some(outbox) = self.state.outboxes.get_mut(&key) {
+            outbox.next.add(notification);
+        }
+        self.mark_dirty(RecordKey::Outbox(key.0, key.1));
     }
 }
 

@@ -4,8 +4,9 @@ use alloc::collections::BTreeSet;
 use core::time::Duration;
 
 use crate::id::JobId;
+use crate::unit::Timestamp;
 
-/// See [`crate::State::need_for`].
+/// See [`crate::State::need_for`], and the rules for a path and for a node beside it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Need {
     /// The job is kept, and its copy is not complete.
@@ -14,6 +15,10 @@ pub enum Need {
     DamagedCopy,
     /// This unfinished job takes its results.
     Consumer(JobId),
+    /// This correction has inherited them.
+    Heir(JobId),
+    /// Their owner can count on them until this time; `None` if their node names no time.
+    Unexpired(Option<Timestamp>),
 }
 
 /// The last answer of a head about [`crate::State::needed_results`].
@@ -41,4 +46,31 @@ pub fn removable(answer: Option<Answer<'_>>, age: Duration) -> Option<Removable<
         age_min: age.max(answer.age),
         except: answer.jobs,
     })
+}
+
+/// True if one of two paths may be, or be in, the other. A name with a placeholder or an escape may
+/// stand for any name.
+pub(crate) fn may_overlap(one: &str, other: &str) -> bool {
+    let is_name = |name: &&str| !matches!(*name, "" | ".");
+    let is_open = |name: &str| name.contains(['{', '*', '\\']);
+    let mut pairs = one
+        .split('/')
+        .filter(is_name)
+        .zip(other.split('/').filter(is_name));
+    pairs.all(|(one, other)| one == other || is_open(one) || is_open(other))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_overlap_by_whole_names() {
+        for other in ["out", "./out/", "out//a/b", ".", "", "out/{row.sample}"] {
+            assert!(may_overlap("out/a", other), "{other}");
+        }
+        for other in ["o", "out/ab", "tmp/a", "{task}/b"] {
+            assert!(!may_overlap("out/a", other), "{other}");
+        }
+    }
 }

@@ -65,6 +65,14 @@ impl Planned {
         (offset < run.count).then(|| run.source.job.task_at(source))
     }
 
+    /// True if one of its tasks has the result of this earlier one.
+    pub fn inherits(&self, source: TaskId) -> bool {
+        self.inherited.iter().any(|run| {
+            let offset = source.index.checked_sub(run.source.index);
+            run.source.job == source.job && offset.is_some_and(|offset| offset < run.count)
+        })
+    }
+
     /// Adds a task that follows all others.
     pub fn inherit(&mut self, index: u32, source: TaskId) {
         if let Some(last) = self.inherited.last_mut()

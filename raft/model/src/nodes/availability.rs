@@ -1,15 +1,16 @@
 //! What a node offers but jobs cannot have now, because people work on it directly, a GPU has
 //! failed, or it lacks the files of a volume (ADR 62).
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 
 use serde::{Deserialize, Serialize};
 
-use super::Node;
 use super::gpu::Gpu;
+use super::{Node, NodeStatus};
 use crate::files::volume_view::{MountPoints, VolumeLack, VolumeView};
 use crate::jobs::spec::JobSpec;
+use crate::users::UserName;
 use crate::{Bytes, MilliCpus, Resources};
 
 /// See [`Node::availability`].
@@ -25,6 +26,9 @@ pub struct Availability {
     pub lacks: BTreeMap<String, VolumeLack>,
     /// Those of all volumes.
     pub mount_points: MountPoints,
+    /// Set while it lacks space and may remove nothing more: the users who were notified of that.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub full: Option<BTreeSet<UserName>>,
 }
 
 /// The part of its capacity that a node keeps from jobs.
@@ -74,6 +78,8 @@ pub enum Observation {
     },
     /// It has seen these file systems of a volume.
     Mounted(MountPoints),
+    /// Whether it lacks space for job directories, after it has removed all that it may.
+    Full(#[serde(with = "versioned::VariantSince::<5>")] bool),
 }
 
 impl GpuCondition {
@@ -96,6 +102,11 @@ impl Withheld {
 }
 
 impl Node {
+    /// True if it is connected, and takes no jobs because it lacks space.
+    pub fn is_full(&self) -> bool {
+        self.status == NodeStatus::NotReady && self.availability.full.is_some()
+    }
+
     /// Why a GPU is not given out, with the details; `None` if it is.
     pub fn gpu_condition(&self, id: &str) -> Option<(GpuCondition, &str)> {
         let drained = self.availability.drained_gpus.get(id);

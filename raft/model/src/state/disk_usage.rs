@@ -1,19 +1,65 @@
 //! Disk usage by node, and its totals by user and project.
 
+use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 
 use super::State;
 use crate::files::disk_usage::{DiskUsage, RemainingQuota};
 use crate::id::NodeId;
 use crate::limits;
+use crate::nodes::Node;
 use crate::projects::quota::QuotaSubject;
 use crate::unit::Bytes;
 use crate::users::UserName;
+
+/// The users that [`State::describe_disk_users`] names.
+const NAMED_USERS_MAX: usize = 3;
 
 impl State {
     /// The disk usage on a node.
     pub fn disk_usage_on(&self, node: NodeId) -> Option<&DiskUsage> {
         self.disk_usages.get(&node)
+    }
+
+    /// The users whose finished jobs take space on a node, the largest first.
+    pub fn disk_users_on(&self, node: NodeId) -> Vec<(&UserName, Bytes)> {
+        let usage = self.disk_usage_on(node).into_iter();
+        let mut users = Vec::new();
+        for (subject, bytes) in usage.flat_map(|usage| &usage.by_subject) {
+            if let QuotaSubject::User(user) = subject
+                && bytes.0 > 0
+            {
+                users.push((user, *bytes));
+            }
+        }
+        users.sort_by_key(|(_, bytes)| Reverse(*bytes));
+        users
+    }
+
+    /// Says who has the space of a node: `results of alice take 1536M, of bob 20M`.
+    pub fn describe_disk_users(&self, node: NodeId) -> String {
+        let rounded = |bytes: Bytes| Bytes(bytes.0.next_multiple_of(1 << 20));
+        let users = self.disk_users_on(node);
+        let Some(((user, bytes), others)) = users.split_first() else {
+            return "no results of finished jobs take its space".into();
+        };
+        let mut text = format!("results of {user} take {}", rounded(*bytes));
+        for (user, bytes) in others.iter().take(NAMED_USERS_MAX - 1) {
+            text += &format!(", of {user} {}", rounded(*bytes));
+        }
+        text
+    }
+
+    /// The users with results on a node who have not been notified that it is full.
+    pub fn unnotified_disk_users(&self, node: &Node) -> Vec<UserName> {
+        let notified = node.availability.full.as_ref();
+        let users = self.disk_users_on(node.id).into_iter();
+        users
+            .map(|(user, _)| user.clone())
+            .filter(|user| notified.is_none_or(|notified| !notified.contains(user)))
+            .collect()
     }
 
     /// The part of a node's report that counts: users and projects with a finished attempt on the

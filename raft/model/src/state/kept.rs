@@ -139,8 +139,9 @@ impl State {
     /// True if a job has finished, and a new copy may get further than the last one.
     pub fn is_copy_due(&self, id: JobId, kept: &KeptJob) -> bool {
         let is_settled = |node: &NodeId| {
+            // A full node is not ready, and may stay so until the copy is made.
             self.node(*node)
-                .is_none_or(|node| node.status == NodeStatus::Ready)
+                .is_none_or(|node| node.status == NodeStatus::Ready || node.is_full())
         };
         self.job(id).is_none()
             && match &kept.status {

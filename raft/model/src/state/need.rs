@@ -1,12 +1,19 @@
-//! The rule for deleting results. Whatever removes the directories of a job or its records in the
-//! history asks here whether they are still needed (ADR 64).
+//! The rule for deleting results. Whatever removes a node, a file, the directories of a job or its
+//! records in the history asks here whether they are still needed (ADR 64).
 
 use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use super::State;
 use crate::files::kept::CopyLocation;
-use crate::files::need::Need;
-use crate::id::JobId;
+use crate::files::lineage::ResultTasks;
+use crate::files::need::{Need, may_overlap};
+use crate::id::{JobId, TaskId};
+use crate::jobs::spec::JobSpec;
+use crate::nodes::Node;
+use crate::unit::{Millis, Timestamp};
 
 impl State {
     /// Why the directories and the records of a job must stay, if they must.
@@ -22,7 +29,87 @@ impl State {
         self.waiting_consumers(job).next().map(Need::Consumer)
     }
 
-    /// All jobs with a [`Need`].
+    /// Why a path in the working directory of a finished task must stay, if other jobs read it.
+    /// `heirs` has the specs of [`State::heirs_of`], which the history has once they have finished.
+    pub fn need_for_path(
+        &self,
+        task: TaskId,
+        path: &str,
+        heirs: &[(JobId, Arc<JobSpec>)],
+    ) -> Option<Need> {
+        let inherits = |spec: &JobSpec| {
+            let planned = spec.attachments().lineage().planned.as_ref();
+            planned.is_some_and(|planned| planned.inherits(task))
+        };
+        if let Some((heir, _)) = heirs.iter().rfind(|(_, spec)| inherits(spec)) {
+            return Some(Need::Heir(*heir));
+        }
+        let mut taken = self.taken_paths(task).into_iter();
+        let (consumer, _) = taken.find(|(_, taken)| may_overlap(taken, path))?;
+        Some(Need::Consumer(consumer))
+    }
+
+    /// The paths of a task that unfinished jobs take, each with that job.
+    pub fn taken_paths(&self, task: TaskId) -> Vec<(JobId, &str)> {
+        let original = self.original_of(task.job);
+        let mut paths = Vec::new();
+        for consumer in self.waiting_consumers(task.job) {
+            let Some(job) = self.job(consumer) else {
+                continue;
+            };
+            for input in &job.spec.attachments().lineage().inputs {
+                let is_other_task =
+                    matches!(input.tasks, ResultTasks::One(index) if index != task.index);
+                if input.producer() == Some(original) && !is_other_task {
+                    paths.push((consumer, input.path.as_str()));
+                }
+            }
+        }
+        paths
+    }
+
+    /// An unfinished job that takes something in these paths from the copy of a job.
+    pub fn consumer_of_copy(&self, job: JobId, paths: &[String]) -> Option<JobId> {
+        self.kept_job(job)?.copy.as_ref()?;
+        self.waiting_consumers(job).find(|consumer| {
+            let specs = self.job(*consumer).map(|job| &job.spec).into_iter();
+            let mut inputs = specs.flat_map(|spec| &spec.attachments().lineage().inputs);
+            inputs.any(|input| paths.iter().any(|path| may_overlap(&input.path, path)))
+        })
+    }
+
+    /// Why a node must stay for files of a job that no copy has. `ended_at` is the last end of a
+    /// task of that job on the node.
+    pub fn need_for_node(
+        &self,
+        node: &Node,
+        job: JobId,
+        ended_at: Timestamp,
+        now: Timestamp,
+    ) -> Option<Need> {
+        let expires_at = node.retention().map(|time| ended_at.plus(time));
+        let is_unexpired = expires_at.is_none_or(|at| at > now);
+        self.need_for(job)
+            .or(is_unexpired.then_some(Need::Unexpired(expires_at)))
+    }
+
+    /// False if no task has ended on a node, or if another node can read its job directories.
+    pub fn has_own_results(&self, node: &Node) -> bool {
+        let is_shared = !node.info.shared_dir.is_empty()
+            && self
+                .nodes()
+                .any(|other| other.id != node.id && !other.info.shared_dir.is_empty());
+        !is_shared && self.disk_usage_on(node.id).is_some()
+    }
+
+    /// True if the copy of a job has all that it is to have, and no damage is known.
+    pub fn has_sound_copy(&self, job: JobId) -> bool {
+        let copy = self.kept_job(job).and_then(|kept| kept.copy.as_ref());
+        copy.is_some_and(|copy| copy.summary.gap.is_none())
+            && !matches!(self.need_for(job), Some(Need::Copy | Need::DamagedCopy))
+    }
+
+    /// All jobs for which [`State::need_for`] has a reason.
     pub fn needed_results(&self) -> BTreeSet<JobId> {
         let producers = self.consumer_jobs.keys();
         let producers = producers.flat_map(|job| self.result_sources(*job, None));
@@ -53,5 +140,13 @@ impl State {
             .into_iter()
             .filter_map(|job| self.consumer_jobs.get(&job));
         consumers.flat_map(|jobs| jobs.iter())
+    }
+}
+
+impl Node {
+    /// How long it keeps the directories of finished attempts, if it has said so.
+    pub fn retention(&self) -> Option<Millis> {
+        let days = self.info.retention_days?;
+        Some(Millis(days.saturating_mul(86_400_000)))
     }
 }

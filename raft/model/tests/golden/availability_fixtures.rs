@@ -51,6 +51,7 @@ pub(crate) fn commands() -> Vec<Command> {
             is_seen: true,
         }),
         observe(Observation::Mounted(mount_points())),
+        observe(Observation::Full(true)),
         Command::DrainGpu(NodeId(2), "0".into(), Some("fan".into())),
         Command::RescanVolume(
             "v".into(),
@@ -72,7 +73,13 @@ pub(crate) fn records(samples: &mut Samples) {
         volumes: [("v".into(), view())].into(),
         lacks: [("v".into(), VolumeLack::Missing)].into(),
         mount_points: mount_points(),
+        full: None,
     };
+    let full = Availability {
+        full: Some(["alice".into()].into()),
+        ..Availability::default()
+    };
+    samples.put("Availability/full", &full, &form());
     let mut order = VolumeOrder {
         view: Some(view()),
         writes_probe: true,

@@ -22,11 +22,12 @@ const EVENTS: [NotifyEvent; 7] = [
     NotifyEvent::Idle,
 ];
 
-const KINDS: [NotificationKind; 4] = [
+const KINDS: [NotificationKind; 5] = [
     NotificationKind::Started,
     NotificationKind::TimeUsed(80),
     NotificationKind::Finished(Outcome::Failed),
     NotificationKind::Idle,
+    NotificationKind::NodeFull,
 ];
 
 pub(crate) fn policy() -> NotificationPolicy {
@@ -116,7 +117,7 @@ pub(crate) fn outbox(samples: &mut Samples, name: &str) {
     );
     let all = variants!(NotifyEvent: Begin, End, Fail, Time50, Time80, Time90, Idle);
     samples.put_all(all, &EVENTS, &form());
-    let all = variants!(NotificationKind: Started, TimeUsed, Finished, Idle);
+    let all = variants!(NotificationKind: Started, TimeUsed, Finished, Idle, NodeFull);
     samples.put_all(all, &KINDS, &form());
     let modes = [
         SmtpSecurity::Starttls,

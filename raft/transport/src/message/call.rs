@@ -50,6 +50,9 @@ pub enum CallRequest {
         #[serde(with = "versioned::VariantSince::<4>")] AttemptRef,
         model::users::UserName,
     ),
+    /// Asks for the first of these jobs whose directories the node may remove early, because an
+    /// intact copy has all their files. An `Option<JobId>` follows once that copy is read back.
+    Evictable(#[serde(with = "versioned::VariantSince::<5>")] Vec<model::JobId>),
 }
 
 /// Why a call has failed, for people.

@@ -70,7 +70,10 @@ fn replace_destroyed_head(site: &mut Site) -> anyhow::Result<()> {
     let old = site.cluster.node("head-3")?.id;
     site.cluster.kill("head-3")?;
     fs::remove_dir_all(&site.cluster.node("head-3")?.data_dir)?;
-    for line in ["admin head remove head-3 -y", "admin node remove head-3 -y"] {
+    for line in [
+        "admin head remove head-3 -y",
+        "admin node remove head-3 -y --lose-results",
+    ] {
         eventually(line, || site.goctl(line).map(Some))?;
     }
     let token = site.goctl("admin join-token create --role head -q")?;

@@ -105,7 +105,7 @@ fn upload_of_a_dead_head_is_lost_only_with_a_confirmation() -> anyhow::Result<()
     site.goctl("admin head remove head-1 --yes --lose-uploads")?;
     site.goctl_fails("admin node remove head-1 --yes", "--lose-uploads")?;
     assert!(!site.goctl("uploads")?.contains("(lost)"));
-    site.goctl("admin node remove head-1 --yes --lose-uploads")?;
+    site.goctl("admin node remove head-1 --yes --lose-uploads --lose-results")?;
     site.wait_text("uploads", "files (lost)")
 }
 

@@ -298,6 +298,7 @@ async fn remove_node(admin: Client, node: NodeId) -> anyhow::Result<()> {
         let path = format!("/jobs/{}/mark-lost", job.id);
         send(&admin, Method::POST, &path, &Value::Null).await?;
     }
+    let path = format!("{path}?lose_results=true");
     send(&admin, Method::DELETE, &path, &Value::Null).await?;
     Ok(())
 }

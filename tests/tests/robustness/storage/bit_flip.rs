@@ -264,7 +264,7 @@ fn replace(cluster: &mut DiskFaultCluster, head: &str) -> anyhow::Result<()> {
     })?;
     cluster
         .nodes
-        .goctl(&["admin", "node", "remove", head, "--yes"])?;
+        .goctl(&["admin", "node", "remove", head, "--yes", "--lose-results"])?;
     for entry in std::fs::read_dir(&data)? {
         let path = entry?.path();
         if path.is_dir() {

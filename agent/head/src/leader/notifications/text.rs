@@ -8,7 +8,7 @@ use model::users::UserName;
 /// One line about a message.
 pub(super) fn subject(cluster: &str, digest: &Digest) -> String {
     let summary = match &digest.items[..] {
-        [only] => format!("job {} \"{}\" {}", only.job, only.name, verb(only.kind)),
+        [only] => headline(only),
         _ => format!("jobs: {}", counts(digest)),
     };
     one_line(&format!("[{cluster}] {summary}"))
@@ -21,6 +21,10 @@ pub(super) fn body(cluster: &str, user: &UserName, digest: &Digest) -> String {
     if unlisted > 0 {
         lines.push(format!("and {unlisted} more; in total: {}", counts(digest)));
     }
+    let has_full_node = digest.counts.contains_key(&NotificationKind::NodeFull);
+    if has_full_node {
+        lines.push(format!("To free its space, {}.", api::FULL_NODE_REMEDY));
+    }
     lines.extend([String::new(), "Next:".into()]);
     let failure = digest.items.iter().find(|item| item.kind.is_failure());
     let example = failure.or(digest.items.last());
@@ -30,19 +34,22 @@ pub(super) fn body(cluster: &str, user: &UserName, digest: &Digest) -> String {
         lines.push("  goctl ps -a".into());
     }
     let cluster = one_line(cluster);
-    lines.push(format!(
-        "\n{user} requested this mail on the cluster {cluster}.\n"
-    ));
+    let cause = if has_full_node {
+        "has results"
+    } else {
+        "requested this mail"
+    };
+    lines.push(format!("\n{user} {cause} on the cluster {cluster}.\n"));
     lines.join("\n")
 }
 
 /// Describes a notification: `job 12 "align" failed after 0:03:10 on node3: exit code 3`.
 pub(super) fn sentence(item: &Notification) -> String {
-    let mut text = format!("job {} \"{}\" {}", item.job, item.name, verb(item.kind));
+    let mut text = headline(item);
     if let Some(elapsed) = item.elapsed {
         text.push_str(&format!(" after {}", duration(elapsed)));
     }
-    if !item.node.is_empty() {
+    if !item.node.is_empty() && item.kind != NotificationKind::NodeFull {
         text.push_str(&format!(" on {}", item.node));
     }
     let tasks = item.tasks.iter();
@@ -58,10 +65,18 @@ pub(super) fn sentence(item: &Notification) -> String {
     one_line(&text)
 }
 
+fn headline(item: &Notification) -> String {
+    if item.kind == NotificationKind::NodeFull {
+        return format!("node {} {}", item.node, verb(item.kind));
+    }
+    format!("job {} \"{}\" {}", item.job, item.name, verb(item.kind))
+}
+
 fn counts(digest: &Digest) -> String {
     let counts = digest.counts.iter().map(|(kind, count)| match kind {
         NotificationKind::Started => format!("{count} started"),
         NotificationKind::Idle => format!("{count} idle"),
+        NotificationKind::NodeFull => format!("{count} about a full node"),
         NotificationKind::TimeUsed(percent) => format!("{count} at {percent}% of the time limit"),
         NotificationKind::Finished(outcome) => format!("{count} {}", outcome.as_str()),
     });
@@ -72,6 +87,7 @@ fn verb(kind: NotificationKind) -> String {
     let outcome = match kind {
         NotificationKind::Started => return "started".into(),
         NotificationKind::Idle => return "is idle".into(),
+        NotificationKind::NodeFull => return "is full, and takes no new jobs".into(),
         NotificationKind::TimeUsed(percent) => return format!("used {percent}% of its time limit"),
         NotificationKind::Finished(outcome) => outcome,
     };
@@ -98,6 +114,9 @@ fn verb(kind: NotificationKind) -> String {
 }
 
 fn next_commands(item: &Notification) -> Vec<String> {
+    if item.kind == NotificationKind::NodeFull {
+        return vec!["goctl results".into()];
+    }
     let id = item.job;
     let mut commands = vec![format!("goctl show {id}")];
     let NotificationKind::Finished(outcome) = item.kind else {

@@ -163,6 +163,7 @@ fn kind_name(kind: NotificationKind) -> String {
     match kind {
         NotificationKind::Started => "started".into(),
         NotificationKind::Idle => "idle".into(),
+        NotificationKind::NodeFull => "node_full".into(),
         NotificationKind::TimeUsed(percent) => format!("time{percent}"),
         NotificationKind::Finished(outcome) => outcome.as_str().into(),
     }

@@ -2,6 +2,7 @@
 
 mod transfer;
 
+use api_types::files::storage::FileRemovalQuery;
 use api_types::files::{ArchiveQuery, File, FileKind, FileListQuery, FilePage};
 use api_types::jobs::Job;
 use axum::Router;
@@ -15,11 +16,11 @@ use serde::{Deserialize, Serialize};
 use super::{Tab, attempt_choice};
 use crate::api::{path, with_query};
 use crate::error::Result;
-use crate::form::{Query, Redirect};
+use crate::form::{Form, Query, Redirect};
 use crate::page::Page;
 use crate::pages::preview::{self, View};
 use crate::session::Session;
-use crate::ui;
+use crate::ui::{self, field};
 
 /// Entries of a directory on one page.
 const PAGE_SIZE: u32 = 100;
@@ -27,6 +28,9 @@ const PAGE_SIZE: u32 = 100;
 const PARENTS_MAX: usize = 8;
 /// The directory that the job sees, and in which its owner can change files.
 const WORK: &str = "work";
+/// The labels of the options of a removal.
+const NODE_ONLY: &str = "Free only the node, and leave what is kept readable (--node-only)";
+const LOSE_RESULTS: &str = "Remove it even if a copy or another job needs it (--lose-results)";
 
 pub(super) fn routes() -> Router {
     // The API limits the size of each file.
@@ -87,6 +91,13 @@ impl Location {
         command.extend((!self.path.is_empty()).then(|| self.path.clone()));
         command
     }
+}
+
+/// The options of a removal.
+#[derive(Deserialize)]
+struct Consent {
+    node_only: Option<bool>,
+    lose_results: Option<bool>,
 }
 
 #[derive(Deserialize)]
@@ -176,7 +187,7 @@ async fn listing(
         let location = directory.join(&file.name);
         let is_log = matches!(location.path.as_str(), "stdout.log" | "stderr.log");
         let is_removable = location.is_below_work() || (is_log && job.state.is_finished());
-        let dialog = (is_owner && is_removable).then(|| delete_dialog(&id, &location, file, index));
+        let dialog = (is_owner && is_removable).then(|| delete_dialog(job, &location, file, index));
         row(&id, &location, file, dialog)
     });
     let rows = html! { @for row in rows { (row) } };
@@ -279,12 +290,20 @@ fn upload_dialog(id: &str, directory: &Location) -> Markup {
     ui::dialog("upload", "Upload …", "Upload files", content)
 }
 
-fn delete_dialog(id: &str, location: &Location, file: &File, index: usize) -> Markup {
+fn delete_dialog(job: &Job, location: &Location, file: &File, index: usize) -> Markup {
+    let id = &job.reference().to_string();
     let warning = html! {
         p {
             code { (location.path) }
             @if file.kind == FileKind::Directory { " and all files in it" }
             " will be removed. This cannot be undone."
+        }
+        @if job.state.is_finished() {
+            details {
+                summary { "If it is kept, or needed" }
+                (field::checkbox(NODE_ONLY, "node_only", "true", false))
+                (field::checkbox(LOSE_RESULTS, "lose_results", "true", false))
+            }
         }
     };
     let content = html! {
@@ -323,9 +342,20 @@ async fn delete(
     session: Session,
     Path(id): Path<String>,
     Query(file): Query<Location>,
+    Form(consent): Form<Consent>,
 ) -> Result<Redirect> {
+    let query = FileRemovalQuery {
+        path: file.path.clone(),
+        attempt: file.attempt,
+        node_only: consent.node_only,
+        lose_results: consent.lose_results,
+    };
     let call = session.api.delete(&["jobs", &id, "files", "content"]);
-    call.query(&file).send().await?;
-    let notice = format!("Removed {}.", file.path);
+    call.query(&query).send().await?;
+    let notice = if consent.node_only == Some(true) {
+        format!("Freed {} on its node. What is kept stays.", file.path)
+    } else {
+        format!("Removed {}.", file.path)
+    };
     Ok(Redirect::to(file.parent().url(&id, None)).notice(notice))
 }

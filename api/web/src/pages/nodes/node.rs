@@ -1,6 +1,6 @@
 //! The page of a node, and what operators do with it.
 
-use api_types::files::storage::LossList;
+use api_types::files::storage::{LossList, LossQuery, NodeLossQuery};
 use api_types::jobs::JobPage;
 use api_types::nodes::{DrainRequest, LabelRequest, Node};
 use api_types::query::JobQuery;
@@ -274,7 +274,11 @@ async fn label(
 }
 
 async fn losses_of(session: &Session, name: &str) -> Result<LossList> {
-    session.api.get(&["nodes", name, "losses"]).json().await
+    let query = NodeLossQuery {
+        include_unexpired: Some(true),
+    };
+    let call = session.api.get(&["nodes", name, "losses"]);
+    call.query(&query).json().await
 }
 
 async fn ask(session: Session, Path(name): Path<String>) -> Result<Page> {
@@ -284,7 +288,7 @@ async fn ask(session: Session, Path(name): Path<String>) -> Result<Page> {
         &losses_of(&session, &name).await?,
         &action,
     );
-    Ok(page.command(["admin", "node", "remove", &name]))
+    Ok(page.command(["admin", "node", "remove", &name, "--lose-results"]))
 }
 
 async fn remove(
@@ -295,6 +299,10 @@ async fn remove(
     if !query.confirmed && losses_of(&session, &name).await? != LossList::default() {
         return Ok(Redirect::to(path(&["nodes", &name, "remove"])));
     }
-    session.api.delete(&["nodes", &name]).send().await?;
+    let loss = LossQuery {
+        lose_results: query.confirmed.then_some(true),
+    };
+    let call = session.api.delete(&["nodes", &name]);
+    call.query(&loss).send().await?;
     Ok(Redirect::to("/nodes").notice(format!("Removed node {name}.")))
 }

@@ -53,6 +53,18 @@ impl ApplyContext<'_> {
                 });
                 return Ok(Reply::Done);
             }
+            Observation::Full(false) => {
+                self.change_availability(id, |own| own.full = None);
+                return Ok(Reply::Done);
+            }
+            Observation::Full(true) => {
+                let users = self.state.unnotified_disk_users(&node);
+                for user in &users {
+                    self.notify_of_full_node(user, &node);
+                }
+                self.change_availability(id, |own| own.full.get_or_insert_default().extend(users));
+                return Ok(Reply::Done);
+            }
             Observation::Probe {
                 name,
                 probe,

@@ -22,10 +22,11 @@ pub(super) fn put(samples: &mut Samples) {
         CallRequest::SelectedResults(attempt_ref(), 2, ResultSelection::List),
         CallRequest::Acceptance(attempt_ref()),
         CallRequest::Standing(attempt_ref(), "alice".into()),
+        CallRequest::Evictable(vec![model::JobId(7)]),
     ];
     samples.put_all(
         variants!(CallRequest: Api, Step, Barrier, Drain, Results, NeededResults, Observe,
-            Volumes, SelectedResults, Acceptance, Standing),
+            Volumes, SelectedResults, Acceptance, Standing, Evictable),
         &requests,
         &framed(),
     );

@@ -2,9 +2,8 @@
 
 use api_types::files::kept::KeepRequest;
 use api_types::files::share::GuestsRequest;
-use api_types::files::storage::LossList;
+use api_types::files::storage::{LossList, LossQuery};
 use api_types::jobs::Job;
-use api_types::results::TitleRequest;
 use axum::Router;
 use axum::extract::Path;
 use axum::routing::{get, post};
@@ -45,7 +44,7 @@ pub(in crate::pages::job) async fn dialogs(session: &Session, job: &Job) -> Mark
         (field::text("Title", "title").placeholder("optional")
             .hint("The page Results lists and finds the job under this title."))
         (field::text("Files or folders", "paths").rows(2).value(".")
-            .hint("One per line. A dot is all that the job has written."))
+            .hint("One per line, without work/. A dot is all that the job has written."))
     };
     let share = html! {
         p { "Guests see its logs and what it has written, but no script, variables or uploads." }
@@ -70,15 +69,10 @@ async fn keep(
     Path(id): Path<String>,
     Form(form): Form<Fields>,
 ) -> Result<Redirect> {
-    // First, so that nothing is kept while the dialog shows an error.
-    if !form.title.trim().is_empty() {
-        let title = form.title.trim().into();
-        let call = session.api.put(&["jobs", &id, "title"]);
-        call.body(&TitleRequest { title }).send().await?;
-    }
     let request = KeepRequest {
         paths: split(&form.paths, &['\n']),
-        remove: false,
+        title: Some(form.title).filter(|title| !title.trim().is_empty()),
+        ..KeepRequest::default()
     };
     session
         .api
@@ -127,7 +121,11 @@ async fn release(
     {
         return Ok(Redirect::to(path(&["jobs", &id, "unkeep"])));
     }
-    session.api.delete(&["jobs", &id, "kept"]).send().await?;
+    let loss = LossQuery {
+        lose_results: query.confirmed.then_some(true),
+    };
+    let call = session.api.delete(&["jobs", &id, "kept"]);
+    call.query(&loss).send().await?;
     Ok(Redirect::to("/storage").notice(format!("Job {id} is no longer kept.")))
 }
 

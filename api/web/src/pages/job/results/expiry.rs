@@ -3,11 +3,13 @@
 use api_types::files::kept::KeptJob;
 use api_types::jobs::Job;
 use api_types::nodes::{Node, NodeList};
+use api_types::problem::code;
 use api_types::users::Role;
 use jiff::Timestamp;
 use maud::{Markup, html};
 use notation::kept::{deletion_time, describe_in_words, has_all_results};
 
+use crate::error::Result;
 use crate::session::Session;
 
 /// The line of the card *Results*. For those who may keep the job, it opens the dialog *Keep*.
@@ -50,7 +52,13 @@ fn kept(job: &Job) -> Option<&KeptJob> {
 
 /// The end of a sentence about files that are not kept.
 async fn deletion(session: &Session, job: &Job) -> Markup {
-    let Some(at) = deletion_time(job, &nodes(session, job).await) else {
+    let nodes = match nodes(session, job).await {
+        Err(error) if error.is(code::NOT_FOUND) => {
+            return html! { "were on a node that has been removed." };
+        }
+        nodes => nodes.unwrap_or_default(),
+    };
+    let Some(at) = deletion_time(job, &nodes) else {
         return html! { "are deleted after some time, unless they are kept." };
     };
     if at < Timestamp::now() {
@@ -60,15 +68,14 @@ async fn deletion(session: &Session, job: &Job) -> Markup {
     html! {
         "are deleted " @if job.array.is_some() { "from " } @else { "on " }
         strong { time datetime=(at) { (day.strftime("%-d %B %Y")) } }
-        ", or earlier if a disk is full."
+        "."
     }
 }
 
 /// The nodes that may have files of the job.
-async fn nodes(session: &Session, job: &Job) -> Vec<Node> {
+async fn nodes(session: &Session, job: &Job) -> Result<Vec<Node>> {
     if let Some(name) = &job.node {
-        return Vec::from_iter(session.api.get(&["nodes", name]).json::<Node>().await);
+        return Ok(vec![session.api.get(&["nodes", name]).json().await?]);
     }
-    let all = session.api.get(&["nodes"]).json::<NodeList>().await;
-    all.unwrap_or_default().items
+    Ok(session.api.get(&["nodes"]).json::<NodeList>().await?.items)
 }
