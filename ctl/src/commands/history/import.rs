@@ -75,6 +75,9 @@ pub(in crate::commands) async fn run(session: &Session, args: Import) -> Result<
             ..Report::default()
         },
     };
+    if let Some(users) = open("users")?.filter(|_| !args.force) {
+        importer.check_uids(users).await?;
+    }
     if let Some(users) = users {
         importer.import_users(users, args.local_users).await?;
     }

@@ -23,6 +23,27 @@ const PRIORITY_DEFAULT: u8 = 50;
 const RECORD_ERRORS: [ErrorKind; 3] = [ErrorKind::Usage, ErrorKind::Conflict, ErrorKind::Forbidden];
 
 impl Importer<'_> {
+    /// Fails if a local account with the name of a user has another uid. It may be another
+    /// person's, who would get the jobs.
+    pub(super) async fn check_uids(&self, users: Collection) -> Result<(), CliError> {
+        for record in users {
+            if let Ok(user) = &record.document
+                && let (Ok(name), Some(uid)) = (name(user), numeric_id(user, "/uid"))
+                && let Ok(Some(existing)) = self.find::<User>(&format!("/users/{name}")).await
+                && existing.identity_provider.is_none()
+                && let Some(other) = existing.uid.filter(|other| *other != uid)
+            {
+                let message = format!(
+                    "{}: {name} has the uid {uid} there, but {other} here; nothing was imported",
+                    record.position
+                );
+                return Err(CliError::new(ErrorKind::Conflict, message)
+                    .hint("if both are the same person, add --force"));
+            }
+        }
+        Ok(())
+    }
+
     /// With `all_local`, users who had no password get local accounts too.
     pub(super) async fn import_users(
         &mut self,
@@ -55,16 +76,8 @@ impl Importer<'_> {
     ) -> Result<bool, CliError> {
         let name = name(user)?;
         let path = format!("/users/{name}");
-        let id = |pointer: &str| {
-            let id = integer::<u32>(user, pointer);
-            id.or_else(|| integer(user, &format!("{pointer}Number")))
-        };
-        let (uid, gid) = (id("/uid"), id("/gid"));
-        if let Some(existing) = self.find::<User>(&path).await? {
-            if uid.is_some() && existing.uid != uid {
-                let text = format!("{name} exists with another uid, and becomes owner of the jobs");
-                warn(position, &text);
-            }
+        let (uid, gid) = (numeric_id(user, "/uid"), numeric_id(user, "/gid"));
+        if self.find::<User>(&path).await?.is_some() {
             return Ok(false);
         }
         let mut mail = text(user, "/email").unwrap_or_default();
@@ -260,4 +273,9 @@ fn quota(limits: &Value) -> OriginalQuota {
         quota_ram: limit("/quota_ram"),
         quota_time: limit("/quota_time"),
     }
+}
+
+/// A uid or gid, under the name that a local or an LDAP account has for it.
+fn numeric_id(user: &Value, pointer: &str) -> Option<u32> {
+    integer(user, pointer).or_else(|| integer(user, &format!("{pointer}Number")))
 }
