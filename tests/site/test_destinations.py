@@ -76,12 +76,33 @@ def test_missing_bucket_is_found_before_the_start(study):
     assert "NoSuchBucket" in done.stderr and not done.stdout
 
 
-def test_output_warns_where_it_can_mix_or_replace(study):
+def test_output_warns_where_it_can_replace(study):
     sheet = study.sheet("liver,1 lung,2")
-    assert "mixes the samples" in check(study, *sheet, "--output=o:data/new/{task}")
-    assert "also if the job fails; --keep PATH --keep-on" in check(study, "--output=o:data/file")
-    for safe in "{job}/{task}", "new/{row.sample}":
+    assert "of an earlier run; --keep PATH --keep-on" in check(study, "--output=o:data/file")
+    for safe in "{job}/{task}", "new/{row.sample}", "new/{task}", "{task}.txt":
         assert "warning" not in check(study, *sheet, f"--output=o:data/{safe}")
+
+
+def test_output_by_index_mixes_no_samples(study):
+    options = ["--output=o:data/rows/{task}.txt", "--wrap", "echo $sample $n >o; [ $n != 0 ]"]
+
+    def refusal(rows):
+        return study.goctl("submit", *SMALL, *study.sheet(rows), *options, code=2).stderr
+
+    first = ["--hold", "--idempotency-key=rows", *options]
+    job = study.submit(*study.sheet("a,1 b,0 c,3"), *first)
+    assert f"job {job} still writes there" in refusal("c,3 a,1")
+    study.goctl("release", job)
+    study.goctl("wait", job, code=1)
+    assert "has such files already" in refusal("c,3 a,1")
+    assert study.submit(*study.sheet("a,1 b,0 c,3"), *first) == job
+
+    study.goctl("rerun", "--failed", "--wait", *study.sheet("a,1 b,2 c,3"), job)
+    for rows in "c,3 a,1 b,2 d,4", "a,1 c,5":
+        said = study.goctl("rerun", "--changed", *study.sheet(rows), job, code=2).stderr
+        assert "could be mixed" in said
+    study.goctl("rerun", "--changed", "--wait", *study.sheet("a,1 b,2 c,5 d,4"), job)
+    assert sorted(study.files(study.site.data / "rows").values()) == ["a 1", "b 2", "c 5", "d 4"]
 
 
 def test_paths_that_fit_the_quota_are_kept(study):

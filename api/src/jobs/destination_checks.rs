@@ -1,12 +1,14 @@
 //! Names at the submission what would go wrong with the results of a job after its computing.
 //!
-//! Only `keep_on` is refused. Jobs with the options of earlier releases get warnings.
+//! A `keep_on` that cannot be written is refused, and so is an output that would mix the samples of
+//! two sheets. The warnings are about what only the job's run can show.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use model::files::staging::rows::{braced_names, names_column};
 use model::files::staging::{Location, Output, VolumePath};
+use model::jobs::Job;
 use model::jobs::spec::JobSpec;
 use model::projects::DEFAULT;
 use model::users::{FileRoot, UserName};
@@ -23,10 +25,15 @@ use crate::service::error::Error;
 /// tries them again before a start.
 const DESTINATIONS_MAX: usize = 8;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The entries of a folder that one request lists.
+const PAGE_ENTRIES_MAX: u32 = 1_000;
 /// From this share on, the quota for kept results counts as full.
 const FULL_PERCENT: u64 = 95;
 /// Stands for a file whose name is not known yet.
 const ANY_NAME: &str = "file";
+const TASK: &str = "{task}";
+/// The characters that begin a placeholder or a wildcard.
+const VARIABLE: [char; 4] = ['{', '*', '?', '['];
 const ALTERNATIVE: &str =
     "--keep PATH --keep-on VOLUME/PATH gives each job and sample its own folder";
 
@@ -41,7 +48,8 @@ struct Checks<'a> {
 }
 
 impl Caller {
-    /// Refuses a `keep_on` that cannot be written. Returns warnings about outputs and the quota.
+    /// Refuses a `keep_on` that cannot be written, and outputs that would mix samples. Returns
+    /// warnings about other outputs and the quota.
     pub(crate) async fn check_destinations(
         &self,
         owner: &UserName,
@@ -67,7 +75,14 @@ impl Caller {
                     "name a folder in which you may write; goctl files ls VOLUME: lists them";
                 return Err(Error::invalid(field, message, hint));
             }
-            for output in staging.outputs.iter().take(DESTINATIONS_MAX) {
+            for output in &staging.outputs {
+                let earlier = &specs[..position];
+                if let Some(message) = Box::pin(checks.samples(spec, output, earlier)).await {
+                    let field = format!("{}outputs", prefix(position));
+                    let hint = "write {row.COLUMN} in place of {task}, add {job} to the \
+                                destination, or name a new folder";
+                    return Err(Error::invalid(field, message, hint));
+                }
                 Box::pin(checks.output(spec, output)).await;
             }
         }
@@ -89,33 +104,104 @@ impl Checks<'_> {
         Some(format!("{destination:.200}: {cause}"))
     }
 
+    /// Why an output would mix the samples of two sheets. `earlier` are of the same submission.
+    async fn samples(
+        &mut self,
+        spec: &JobSpec,
+        output: &Output,
+        earlier: &[JobSpec],
+    ) -> Option<String> {
+        let target = target(output);
+        let lineage = spec.attachments().lineage();
+        let is_part = lineage
+            .planned
+            .as_ref()
+            .is_some_and(|planned| planned.part_number.is_some());
+        // The tasks of a repair have the indices that they had before.
+        if !is_only_by_index(spec, &target) || lineage.repairs.is_some() || is_part {
+            return None;
+        }
+        let shown = shown(output);
+        let cause = format!("{{task}} in {shown} is the number of a row");
+        let is_rival = |other: &JobSpec| {
+            let mut outputs = other.staging.iter().flat_map(|staging| &staging.outputs);
+            outputs.any(|other| {
+                other.destination == output.destination && self::target(other) == target
+            })
+        };
+        let is_own_rival = |job: &&Job| job.owner == *self.owner && is_rival(&job.spec);
+        if let Some(job) = self.state.jobs().find(is_own_rival) {
+            return Some(format!(
+                "{cause}, and job {} still writes there, so the samples could be mixed",
+                job.id.0
+            ));
+        }
+        if earlier.iter().any(is_rival) {
+            return Some(format!(
+                "{cause}, and another of these jobs writes there, so the samples could be mixed"
+            ));
+        }
+        match Box::pin(self.highest_index(spec, output, &target)).await {
+            Some(Some(index)) if !replaces_in_place(spec, index) => Some(format!(
+                "{cause}, and the folder has such files already, so the samples could be mixed"
+            )),
+            Some(_) => None,
+            None => {
+                let warning = format!(
+                    "{cause}, and the cluster cannot tell whether another sheet has filled that \
+                     folder; if so, this job mixes the samples there; {ALTERNATIVE}"
+                );
+                self.warnings.push(warning);
+                None
+            }
+        }
+    }
+
+    /// The highest index in the names that are at the destination already, if there is any. The
+    /// outer `None` stands for a destination that cannot be listed.
+    async fn highest_index(
+        &self,
+        spec: &JobSpec,
+        output: &Output,
+        target: &str,
+    ) -> Option<Option<u32>> {
+        let Ok(Location::Volume(place)) = output.location() else {
+            return None;
+        };
+        let (fixed, template) = split_at_variable(target);
+        let path = &fixed.join("/");
+        let folder = self.locate(spec, VolumePath { path, ..place })?;
+        let files = self.caller.service.backend().files();
+        let (mut highest, mut after) = (None, None);
+        while Instant::now() < self.deadline {
+            let listing = files.list(folder.clone(), after, PAGE_ENTRIES_MAX);
+            let page = match timeout_at(self.deadline, listing).await {
+                Ok(Ok(page)) => page,
+                Ok(Err(BackendError::File(FileError::Missing, _))) => return Some(None),
+                Ok(Err(_)) | Err(_) => break,
+            };
+            let names = page.entries.iter().map(|entry| &entry.name);
+            highest = highest.max(names.filter_map(|name| index_in(name, template)).max());
+            if !page.more {
+                return Some(highest);
+            }
+            after = page.entries.last().map(|entry| entry.name.clone());
+        }
+        highest.map(Some)
+    }
+
     async fn output(&mut self, spec: &JobSpec, output: &Output) -> Option<()> {
-        let location = output.location().ok()?;
-        let shown = format!("{:.200}", output.destination.split('?').next()?);
+        let Ok(Location::Volume(place)) = output.location() else {
+            return None;
+        };
+        let shown = shown(output);
         if !self.is_new(&shown) {
             return None;
         }
-        let target = format!("{}{}", location.path(), output.appended_name());
-        let is_per_job = braced_names(&target).any(|name| name == "job");
-        let can_mix = !is_per_job && is_only_by_index(spec, &target);
-        if can_mix {
-            self.warnings.push(format!(
-                "{{task}} in {shown} is the number of a row, so a later job with a sorted or \
-                 longer sheet mixes the samples there; {ALTERNATIVE}"
-            ));
-        }
-        let Location::Volume(place) = location else {
-            return None;
-        };
-        let names = target.split('/').filter(|name| !name.is_empty());
-        let fixed = Vec::from_iter(names.take_while(|name| !name.contains(['{', '*', '?'])));
-        let mut file = self.locate(
-            spec,
-            VolumePath {
-                path: &fixed.join("/"),
-                ..place
-            },
-        )?;
+        let target = target(output);
+        let (fixed, _) = split_at_variable(&target);
+        let path = &fixed.join("/");
+        let mut file = self.locate(spec, VolumePath { path, ..place })?;
         let files = self.caller.service.backend().files();
         let listed = timeout_at(self.deadline, files.list(file.clone(), None, 1))
             .await
@@ -128,10 +214,10 @@ impl Checks<'_> {
         if let Some(cause) = self.obstacle(file).await {
             self.warnings
                 .push(format!("the output to {shown} is likely to fail: {cause}"));
-        } else if has_files && !is_per_job && !can_mix {
+        } else if has_files && !is_per_job(&target) && !is_only_by_index(spec, &target) {
             self.warnings.push(format!(
-                "the output to {shown} replaces files of the same names there, also if the job \
-                 fails; {ALTERNATIVE}"
+                "the output to {shown} replaces files of the same names there, and leaves all \
+                 others, also those of an earlier run; {ALTERNATIVE}"
             ));
         }
         Some(())
@@ -180,11 +266,65 @@ impl Checks<'_> {
     }
 }
 
+/// The path of an output within its volume or on its server, with placeholders and wildcards.
+fn target(output: &Output) -> String {
+    let [path, name, pattern] = output.destination_parts();
+    format!("{path}{name}/{pattern}")
+}
+
+/// The destination without its query, which may be secret.
+fn shown(output: &Output) -> String {
+    let before_query = output.destination.split('?').next().unwrap_or_default();
+    format!("{before_query:.200}")
+}
+
+/// The names of a path before the first one with a placeholder or a wildcard, and that one.
+fn split_at_variable(target: &str) -> (Vec<&str>, &str) {
+    let names = target.split('/').filter(|name| !name.is_empty());
+    let variable = names.clone().find(|name| name.contains(VARIABLE));
+    let fixed = names.take_while(|name| !name.contains(VARIABLE));
+    (fixed.collect(), variable.unwrap_or_default())
+}
+
+/// The index of the task that may have written a name, such as 7 for `7.txt` and `{task}.txt`.
+/// Where the template does not tell, any name may be that of any task.
+fn index_in(name: &str, template: &str) -> Option<u32> {
+    let parts = template.split_once(TASK);
+    let Some((prefix, suffix)) = parts.filter(|(prefix, _)| !prefix.contains(VARIABLE)) else {
+        return Some(u32::MAX);
+    };
+    let rest = name.strip_prefix(prefix)?;
+    let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
+    (1..=digits).rev().find_map(|length| {
+        let (index, end) = rest.split_at(length);
+        let fits = match suffix.split_once(VARIABLE) {
+            Some((literal, _)) => end.starts_with(literal),
+            None => end == suffix,
+        };
+        index.parse().ok().filter(|_| fits)
+    })
+}
+
+/// True for a rerun or a correction that has a task for each index up to `highest`, and whose
+/// inherited tasks keep their indices. It leaves no file of another sample.
+fn replaces_in_place(spec: &JobSpec, highest: u32) -> bool {
+    let lineage = spec.attachments().lineage();
+    let mut inherited = lineage.planned.iter().flat_map(|plan| &plan.inherited);
+    lineage.rerun_of.is_some()
+        && spec.has_task(highest)
+        && inherited.all(|tasks| tasks.first == tasks.source.index)
+}
+
+fn is_per_job(target: &str) -> bool {
+    braced_names(target).any(|name| name == "job")
+}
+
 /// True if tasks have samples, and only their indices tell their destinations apart.
 fn is_only_by_index(spec: &JobSpec, target: &str) -> bool {
     let has_samples = spec.attachments().entries.is_some()
         || spec.array.iter().any(|array| !array.entries.is_empty());
     has_samples
+        && !is_per_job(target)
         && braced_names(target).any(|name| name == "task")
         && !names_column(target, spec.placeholder_columns())
 }
@@ -203,4 +343,24 @@ fn quota_warning(state: &State, owner: &UserName, specs: &[JobSpec]) -> Option<S
         size(quota.saturating_sub(used)),
         size(quota)
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_names_that_a_task_could_have_written_have_an_index() {
+        for (name, template, index) in [
+            ("7.txt", "{task}.txt", Some(7)),
+            ("s12", "s{task}", Some(12)),
+            ("3-a.out", "{task}-*.out", Some(3)),
+            ("7.csv", "{task}.txt", None),
+            ("README", "{task}", None),
+            ("2024_notes", "{task}", None),
+            ("any", "*", Some(u32::MAX)),
+        ] {
+            assert_eq!(index_in(name, template), index, "{name} {template}");
+        }
+    }
 }

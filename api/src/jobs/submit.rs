@@ -238,7 +238,14 @@ impl Caller {
         self.check_uploads(&specs).await?;
         Box::pin(self.check_producers(&specs)).await?;
         let mut warnings = self.check_rows(owner, &specs, prefix).await?;
-        warnings.extend(self.check_destinations(owner, &specs, prefix).await?);
+        // A repeated request would find the outputs of its own jobs.
+        let is_repeated = key.as_ref().is_some_and(|key| {
+            let state = self.service.state();
+            state.idempotency_record(owner, &key.key).is_some()
+        });
+        if !is_repeated {
+            warnings.extend(self.check_destinations(owner, &specs, prefix).await?);
+        }
         let state = self.service.state();
         warnings.extend(image_checks::warnings(&state, owner, &specs));
         let fields = ErrorFields::new(&state, &specs, prefix);
