@@ -16,7 +16,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::environment::Environment;
 use crate::error::CliError;
-use crate::limits::{CONFIG_BYTES_MAX, LOCK_RETRY_INTERVAL, LOCK_TIMEOUT};
+use crate::limits::{CONFIG_BYTES_MAX, LOCK_RETRY_INTERVAL, LOCK_TIMEOUT, REMEMBERED_COPIES_MAX};
+use crate::local_files::write_errors;
 
 /// The variable with the user's home directory.
 pub const HOME_VARIABLE: &str = if cfg!(windows) { "USERPROFILE" } else { "HOME" };
@@ -86,6 +87,12 @@ pub struct ConfigFiles {
     pub config: PathBuf,
 }
 
+/// Contents of `copies.toml`: the copies that have created their destinations, the newest first.
+#[derive(Default, Serialize, Deserialize)]
+struct Copies {
+    keys: Vec<String>,
+}
+
 impl ConfigFiles {
     /// Uses `GOCTL_CONFIG`, or `goctl/config.toml` in the user's configuration directory.
     ///
@@ -125,6 +132,10 @@ impl ConfigFiles {
 
     fn last_heads(&self) -> PathBuf {
         self.sibling("last-heads")
+    }
+
+    fn copies(&self) -> PathBuf {
+        self.sibling("copies")
     }
 
     /// Returns the path of another file of this configuration: `credentials.toml` for
@@ -210,6 +221,23 @@ impl ConfigFiles {
             drop(write(&self.last_heads(), &heads));
         }
     }
+
+    /// True if the copy with this key has created its destination.
+    pub fn has_copy(&self, key: &str) -> bool {
+        let copies: Copies = read(&self.copies()).unwrap_or_default();
+        copies.keys.iter().any(|known| known == key)
+    }
+
+    /// Saves that a copy creates its destination. Errors are ignored, because an unknown copy is
+    /// refused where it could be nested.
+    pub fn remember_copy(&self, key: &str) {
+        let Ok(_lock) = self.lock() else { return };
+        let mut copies: Copies = read(&self.copies()).unwrap_or_default();
+        copies.keys.retain(|known| known != key);
+        copies.keys.insert(0, key.into());
+        copies.keys.truncate(REMEMBERED_COPIES_MAX);
+        drop(write(&self.copies(), &copies));
+    }
 }
 
 impl Context {
@@ -279,7 +307,7 @@ pub fn write_text(path: &Path, text: &str) -> Result<(), CliError> {
     let result = (|| {
         let mut file = private_file().truncate(true).open(&temp)?;
         file.write_all(text.as_bytes())?;
-        file.sync_all()?;
+        write_errors::check_durable(&file)?;
         std::fs::rename(&temp, path)
     })();
     result.map_err(|error: std::io::Error| {

@@ -23,6 +23,7 @@ pub mod output;
 pub mod terminal;
 
 mod checksums;
+mod destination;
 pub mod entries;
 pub mod environment;
 pub mod error;
@@ -80,6 +81,10 @@ pub fn main() -> ExitCode {
             result
         });
     session.close();
+    let result = result.and_then(|code| match local_files::write_errors::check_stdout() {
+        Ok(()) => Ok(code),
+        Err(error) => Err(CliError::failed(format!("standard output: {error}"))),
+    });
     match result {
         Ok(code) => ExitCode::from(code),
         Err(error) => {

@@ -125,5 +125,7 @@ pub const SSH_GATEWAY_TIMEOUT: Duration = Duration::from_secs(5);
 pub const EXIT_SESSION_LOST: u8 = 255;
 /// Connections that `port-forward` serves at once. Further ones wait.
 pub const FORWARDED_CONNECTIONS_MAX: usize = 128;
+/// The newest copies of folders whose destinations are remembered.
+pub const REMEMBERED_COPIES_MAX: usize = 1_000;
 /// Time for writes that are still in progress when a command has ended. One to a pipe can block.
 pub const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);

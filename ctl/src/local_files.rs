@@ -4,6 +4,7 @@
 //! created that leads out of it. A file gets its name once it is complete.
 
 pub(crate) mod partial;
+pub(crate) mod write_errors;
 
 use std::fs::{self, File};
 use std::io::{self, Seek, SeekFrom, Write};
@@ -24,6 +25,8 @@ pub(crate) struct NewFile {
     pub(crate) is_resumable: bool,
     /// True if its content is finally copied to `path`, instead of a rename.
     is_copied: bool,
+    /// True once the file system has accepted all its content.
+    is_checked: bool,
 }
 
 impl NewFile {
@@ -35,6 +38,7 @@ impl NewFile {
             temporary: Some(temporary),
             is_resumable: false,
             is_copied: false,
+            is_checked: false,
             path: path.into(),
         })
     }
@@ -66,11 +70,25 @@ impl NewFile {
             temporary: None,
             is_resumable: false,
             is_copied: false,
+            is_checked: false,
             path: path.into(),
         })
     }
 
+    /// Fails if a write has failed late. Call it after the last write.
+    pub(crate) fn check(&mut self) -> io::Result<()> {
+        if !self.is_checked {
+            let path = self.temporary.as_ref().unwrap_or(&self.path);
+            // The cache of this computer may show bytes that the server lacks.
+            write_errors::check(&self.file, path).inspect_err(|_| self.is_resumable = false)?;
+            self.is_checked = true;
+        }
+        Ok(())
+    }
+
+    /// Checks the file, and gives it its name.
     pub(crate) fn complete(mut self, modified: Option<SystemTime>) -> io::Result<()> {
+        self.check()?;
         if self.is_copied
             && let Some(temporary) = &self.temporary
         {
@@ -98,6 +116,32 @@ impl Drop for NewFile {
         // Nothing more can be done about a file that stays.
         let _ = self.temporary.take().map(fs::remove_file);
     }
+}
+
+/// Writes a whole file at a path that the user has named.
+pub(crate) fn write(path: &Path, content: &[u8]) -> io::Result<()> {
+    let mut new = NewFile::for_named(path, 0o666)?;
+    new.file.write_all(content)?;
+    new.complete(None)
+}
+
+/// Moves a file or link. A copy to another file system is on its disk before the file is removed.
+pub(crate) fn move_file(from: &Path, to: &Path) -> io::Result<()> {
+    match fs::rename(from, to) {
+        Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {}
+        renamed => return renamed,
+    }
+    if let Ok(link) = fs::read_link(from) {
+        create_link(&link, to, false)?;
+    } else {
+        let mut source = File::open(from)?;
+        let metadata = source.metadata()?;
+        let mut copy = NewFile::create(to, mode_of(&metadata) & 0o777)?;
+        io::copy(&mut source, &mut copy.file)?;
+        write_errors::check_durable(&copy.file)?;
+        copy.complete(metadata.modified().ok())?;
+    }
+    fs::remove_file(from)
 }
 
 /// Appends to a regular file, with holes in place of long runs of zeros.

@@ -228,6 +228,13 @@ pub(crate) fn is_only_result(path: &Path) -> bool {
         .is_some_and(|file| !file.replaces_own && file.is_unchanged(path))
 }
 
+/// True if a download of this path of a job has become the folder `to`.
+pub(crate) fn has_download(to: &Path, from: &str) -> bool {
+    let (base, receipt) = locate(to);
+    let files = read(&base, &receipt).unwrap_or_default();
+    to.file_name().is_some() && files.values().any(|file| file.task.job.path == from)
+}
+
 /// The files of all receipts in a directory.
 pub(crate) fn all_in(base: &Path) -> impl Iterator<Item = (PathBuf, FileEntry)> {
     let paths = fs::read_dir(base.join(DIRECTORY))

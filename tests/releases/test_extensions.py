@@ -8,6 +8,9 @@ import plugins
 import python_api
 from release import PROGRAMS, RELEASES, SOURCE, assert_none, differences, load
 
+# Since 0.5.0, a download moves the results of other jobs aside.
+CHANGED_DEFAULTS = [f"download/parameters/{name}/default" for name in ("supersede", "move_aside")]
+
 
 @pytest.fixture(params=RELEASES, ids=lambda path: path.name)
 def released(request):
@@ -20,7 +23,8 @@ def current_python():
 
 
 def test_python_names_and_signatures_remain(released, current_python):
-    assert_none(differences(released["python"], current_python))
+    found = differences(released["python"], current_python)
+    assert_none(one for one in found if not any(name in one for name in CHANGED_DEFAULTS))
 
 
 def test_plugin_messages_only_grow(released):

@@ -50,7 +50,9 @@ def read_everything(study, job, name):
 
     study.goctl("files", "get", job, "work/out", name)
     for extension in "tar.gz", "zip":
-        study.goctl("files", "archive", job, "work/out", "--to", f"{name}.{extension}")
+        # A zip file lacks the link.
+        code = int(extension == "zip")
+        study.goctl("files", "archive", job, "work/out", "--to", f"{name}.{extension}", code=code)
     listed = study.goctl("files", "ls", job, "work/out/many", "-o", "csv").stdout
     return {
         "tar": (study.folder / f"{name}.tar.gz").read_bytes(),
@@ -339,7 +341,7 @@ def test_what_is_not_kept_is_delivered_by_its_node_or_named(study):
         listed = [
             study.goctl("files", "ls", job, path, "-o", "json").stdout for path in ("", "work")
         ]
-        return listed, archive(job), archive(job, "a.zip")
+        return listed, archive(job), archive(job, "a.zip", code=1)
 
     for job, path in (whole, "."), (part, "out"):
         before = answers(job)

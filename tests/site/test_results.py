@@ -40,16 +40,57 @@ def study(site, tmp_path):
     return Study(site, tmp_path)
 
 
-def python_download(study, rows, options="supersede=True", code=0):
+def python_download(study, rows, options="", code=0):
     study.sheet(rows)
     program = f"job = cluster.submit({PYTHON_STUDY}); job.wait(); "
     return study.python(f"{program}job.download('work/out', 'out', {options})", code).stderr
 
 
-def test_python_names_a_sample_that_it_leaves_twice_by_default(study):
-    python_download(study, "liver,1 lung,2", "")
-    assert "twice: out/0_liver, out/1_lung" in python_download(study, "lung,2 liver,3", "")
+def test_python_leaves_a_sample_twice_only_on_request(study):
+    python_download(study, "liver,1 lung,2")
+    said = python_download(study, "lung,2 liver,3", "supersede=False")
+    assert ": out/0_liver, out/1_lung" in said
     assert len(study.files()) == 4
+    python_download(study, "lung,2 liver,3")
+    assert study.files() == {"0_lung/n.txt": "lung 2", "1_liver/n.txt": "liver 3"}
+
+
+@pytest.mark.parametrize("client", ["goctl", "python"])
+def test_download_leaves_no_dropped_sample_and_none_twice(study, client):
+    def download(rows, tasks=None):
+        """Each job has another script, and so is another study."""
+        script = f"mkdir out; echo $sample $n > out/n.txt # {rows}"
+        job = study.submit("--wait", *study.sheet(rows), "--wrap", script)
+        if client == "python":
+            study.python(f"cluster.job({job}).download('work/out', 'out', indices={tasks!r})")
+        else:
+            study.goctl("files", "get", f"{job}_[{tasks}]" if tasks else f"{job}_*", "work/out")
+        return sorted(study.files().values())
+
+    download("a,1 b,2 c,3")
+    (study.folder / "out/notes").write_text("mine")
+    assert download("b,4 a,5") == ["a 5", "b 4", "mine"]
+    assert download("a,6 d,7 b,8", tasks="0-1") == ["a 6", "b 4", "d 7", "mine"]
+    (study.folder / ".goctl-results/out.jsonl").unlink()
+    assert download("d,9 b,9 a,9") == ["a 9", "b 9", "d 9", "mine"]
+    assert sorted(path.name for path in study.folder.glob("out/*_*")) == ["0_d", "1_b", "2_a"]
+
+
+def test_download_keeps_the_inputs_and_the_other_jobs_of_its_command(study):
+    first, second = (study.submit("--wrap", f"mkdir out; echo > out/{name}") for name in "ab")
+    for _ in range(2):
+        assert "moved" not in study.goctl("wait", first, second, "--download=out").stderr
+    study.run(f"--results-of={first}:out", "--download=out", "--wrap", "echo > out/c")
+    assert sorted(study.files()) == ["a", "c"]
+    for name in "de":
+        study.run("--download=.", "--wrap", f"echo > {name}")
+    assert {"d", "e"} < set(os.listdir(study.folder))
+
+
+def test_invalid_rule_of_goignore_is_refused(study):
+    (study.folder / ".goignore").write_text("[z-a]\n")
+    assert "is invalid" in study.python("cluster.submit(argv=['true'], uploads='.')", code=1).stderr
+    assert "remove that rule" in study.run("--upload=.", "--", "true", code=2).stderr
 
 
 def test_python_names_a_shell_script_with_the_line_endings_of_windows(study):
@@ -68,11 +109,11 @@ def test_python_names_the_results_that_it_uploads_among_own_files(study):
 def test_sorted_sheet_leaves_each_sample_once_and_loses_nothing(study):
     study.download("liver,1 lung,2 brain,3")
     first, before = study.last(), study.files()
-    said = study.download("brain,3 liver,4")
+    said = study.download("brain,3 liver,4", "--no-move-aside")
     assert sorted(os.listdir(study.folder / "out"))[1:] == ["0_brain", "1_liver", "1_lung"]
     assert f"moved aside to .goctl-results/job-{first}: out/0_liver, out/2_brain" in said
-    assert f'from job {first} "one", not from this one: out/1_lung' in said
-    study.download("brain,3 liver,4", "--move-aside")
+    assert f'also here, from job {first} "one": out/1_lung' in said
+    study.download("brain,3 liver,4")
     assert study.files() == {"0_brain/n.txt": "brain 3", "1_liver/n.txt": "liver 4"}
     assert study.files(f".goctl-results/job-{first}/out") == before
     assert study.run("--upload", ".", "--", "ls", "-A").stdout.split() == ["one.sh", "s.csv"]
@@ -87,9 +128,9 @@ def test_download_of_the_whole_directory_leaves_each_sample_once(study):
 
 def test_repeated_names_supersede_nothing(study):
     study.download("control,1 a,2 a,3")
-    study.download("b,4 control,5", name="second.csv")
+    study.download("b,4 control,5", "--no-move-aside", name="second.csv")
     assert {"control 1", "control 5"} < set(study.files().values())
-    study.download("c,6 control,5 d,7 a,8 a,2")
+    study.download("c,6 control,5 d,7 a,8 a,2", "--no-move-aside")
     values = ["a 2", "a 3", "a 8", "b 4", "c 6", "control 5", "d 7"]
     assert sorted(study.files().values()) == values
 
@@ -136,6 +177,9 @@ def test_reads_name_failed_tasks_and_follow_repairs(study):
     said = study.goctl("files", "get", f"{job}_*", "work/out", code=3).stderr
     assert f"warning: {job}_[1]: failed" in said
     assert f"missing: {job}_[2]: failed" in said
+    get = ["files", "get", f"{job}_[0-1]", "work/out"]
+    assert "--allow-failed-results" in study.goctl(*get, code=1).stderr
+    study.goctl(*get, "--allow-failed-results")
     assert f"{job}_[1-2]: failed" in study.goctl("logs", job).stderr
     study.goctl("rerun", "--failed", "--wait", *study.sheet("brain,3 lung,2 liver,1"), job)
     study.goctl("files", "get", f"{job}_*", "work/out")
@@ -376,17 +420,19 @@ def test_origin_needs_only_the_receipt(study):
 def test_python_names_what_it_moves_leaves_and_does_not_upload(study):
     assert python_download(study, "liver,1 lung,2 brain,3") == ""
     first, before = study.last(), study.files()
-    said = python_download(study, "brain,3 liver,4")
+    said = python_download(study, "brain,3 liver,4", "move_aside=False")
     assert "left out as earlier downloads, unless uploads names them: out" in said
     assert f"moved aside to .goctl-results/job-{first}: out/0_liver, out/2_brain" in said
-    assert "a sample may be there twice: out/1_lung" in said
-    python_download(study, "brain,3 liver,4", "move_aside=True")
+    assert f"also here, from job {first}" in said
+    python_download(study, "brain,3 liver,4")
     assert study.files(f".goctl-results/job-{first}/out") == before
     assert study.run("--upload", ".", "--", "ls", "-A").stdout.split() == ["one.sh", "s.csv"]
     (study.folder / "out/1_liver/n.txt").write_text("mine")
     assert "1_liver/n.txt: it was changed here" in python_download(study, "liver,5", code=1)
     (study.folder / ".goctl-results/out.jsonl").unlink()
-    assert "twice: out/0_brain/n.txt, out/1_liver/n.txt" in python_download(study, "liver,5")
+    (study.folder / "out/7_skin").mkdir()
+    (study.folder / "out/7_skin/n.txt").touch()
+    assert "twice: out/7_skin/n.txt" in python_download(study, "liver,5")
 
 
 def test_python_names_unchanged_inputs(study):
@@ -455,13 +501,13 @@ class Goctl:
 class Python:
     """The same steps with the package, which raises an error if a result is missing."""
 
-    GET = "cluster.job({}).download('work/out', 'out', supersede=True)"
+    GET = "cluster.job({}).download('work/out', 'out')"
 
     def __init__(self, study):
         self.study = study
 
     def run(self, rows, has_failure):
-        said = python_download(self.study, rows, code=int(",x" in rows))
+        said = python_download(self.study, rows, code=int(has_failure))
         assert ("did not succeed" in said) == has_failure
 
     def get_argv(self, job):
@@ -497,6 +543,12 @@ class Model:
     def deliver(self):
         self.folder |= {name: run for name, run in self.results.items() if run[1] != "x"}
 
+    def deliver_all(self):
+        """A job without any result moves nothing aside."""
+        if any(value != "x" for _, value in self.results.values()):
+            self.folder = {}
+        self.deliver()
+
     def begin(self):
         self.results = {name: (index, n) for index, (name, n) in enumerate(self.rows.items())}
 
@@ -504,7 +556,7 @@ class Model:
         self.begin()
         next(self.clients).run(self.text(self.rows), bool(self.failed()))
         self.job = self.study.last()
-        self.deliver()
+        self.deliver_all()
 
     def interrupt(self):
         self.begin()
@@ -515,8 +567,10 @@ class Model:
         kill = f"--inject=rename:signal={signal.SIGKILL:d}:when={self.random.randint(1, 4)}"
         argv = ["strace", "-fo/dev/null", "--trace=rename", kill, *get]
         subprocess.run(argv, cwd=self.study.folder, env=self.study.site.goctl_env("alice"))
-        next(self.clients).get(self.job, 3 * ("x" in self.rows.values()))
-        self.deliver()
+        next(self.clients).get(
+            self.job, 3 if "x" in self.rows.values() else int(bool(self.failed()))
+        )
+        self.deliver_all()
 
     def edit(self):
         self.rows[self.random.choice("abcde")] = self.random.choice("0x0x12345")
@@ -577,16 +631,16 @@ def test_folder_equals_a_model_after_each_step(study, seed, clients):
         model.check()
 
 
-def test_owner_is_warned_of_an_archive_that_lacks_a_file(study):
+def test_archive_that_lacks_a_file_fails(study):
     job = study.submit("--wait", "--wrap", "echo mine > god.left-out; ln -s god.left-out link")
-    said = study.goctl("files", "archive", job, "work", "--to", "a.zip").stderr
-    assert "warning: a.zip is incomplete" in said
+    said = study.goctl("files", "archive", job, "work", "--to", "a.zip", code=1).stderr
+    assert "a.zip is incomplete" in said
     with zipfile.ZipFile(study.folder / "a.zip") as archive:
         assert archive.read("god.left-out") == b"mine\n"
         assert b"link: a symbolic link" in archive.read("god.left-out~")
     assert "warning" not in study.goctl("files", "archive", job, "--to", "a.tar").stderr
     job = study.submit("--wait", "--wrap", "mkfifo pipe")
     for name in "b.tar", "b.tar.gz", "/dev/null":
-        assert "is incomplete" in study.goctl("files", "archive", job, "--to", name).stderr
+        assert "is incomplete" in study.goctl("files", "archive", job, "--to", name, code=1).stderr
     job = study.submit("--wait", "--wrap", "echo 1 > result")
     assert "warning" not in study.goctl("files", "archive", job, "--to", "c.zip").stderr

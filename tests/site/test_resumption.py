@@ -1,4 +1,7 @@
-"""`cp` and `files get` skip what is complete and continue what is not, where checksums match."""
+"""`cp` and `files get` skip what is complete and continue what is not, where checksums match.
+
+A repeated command means the same place, and none reports a file that its file system has refused.
+"""
 
 import contextlib
 import hashlib
@@ -8,6 +11,7 @@ import ssl
 import subprocess
 import threading
 import urllib.request
+from pathlib import Path
 
 import pytest
 
@@ -227,6 +231,114 @@ def test_results_resume_from_node_and_kept_copy_also_if_inherited(study):
         assert "out/b: it exists here; --force" in study.goctl(*get, code=1).stderr
         (out / "0_lung/b").unlink()
         study.goctl("keep", job, "out")
+
+
+@pytest.mark.parametrize("direction", ["up", "down"])
+def test_repeated_copy_to_a_new_folder_nests_nothing(study, direction):
+    name, data = f"new-{direction}", study.site.data
+    if direction == "up":
+        args, source, target = ["reads", f"data:{name}"], study.folder / "reads", data / name
+    else:
+        args, source, target = [f"data:{name}", "mine"], data / name, study.folder / "mine"
+    fill(source)
+    interrupt(study, ["cp", *args], target, [])
+    assert traffic(study, "cp", *args) < 4 * MIB + OVERHEAD
+    assert traffic(study, "cp", *args) < OVERHEAD
+    assert digests(target) == digests(source)
+
+    # This computer does not remember the command in another spelling.
+    other = [arg if ":" in arg else f"./{arg}" for arg in args]
+    assert f"{other[0]}/. instead" in study.goctl("cp", *other, code=2).stderr
+    study.goctl("cp", f"{other[0]}/.", other[1])
+    assert digests(target) == digests(source)
+    study.goctl("cp", other[0], f"{other[1]}/")
+    assert digests(target / source.name) == digests(source)
+
+
+def test_repeated_copy_with_a_running_job_nests_nothing(study):
+    source = fill(study.folder / "reads")
+    job = study.submit("--wrap", "mkdir parent; sleep 600")
+    try:
+        wait_until(lambda: study.site.job(job)["state"] == "running", "the job runs")
+        for _ in range(2):
+            study.goctl("cp", "reads", f"{job}:copy")
+            study.goctl("cp", f"{job}:copy", "back")
+            assert digests(study.folder / "back") == digests(source)
+        study.goctl("cp", "./reads", f"{job}:copy", code=2)
+        study.goctl("cp", f"{job}:copy", "./back", code=2)
+        for _ in range(2):
+            study.goctl("cp", "reads", f"{job}:parent")
+        study.goctl("cp", f"{job}:parent/reads", "inner")
+        assert digests(study.folder / "inner") == digests(source)
+    finally:
+        study.goctl("cancel", job)
+
+
+def test_repeated_download_to_a_new_folder_nests_nothing(study):
+    script = "mkdir out qc; head -c 3M /dev/urandom >out/r; echo $n | tee n.txt >qc/n"
+    job = study.submit("--wait", *study.sheet("a,1 b,2"), "--wrap", script)
+    get = ["files", "get", job, "work/out", "res"]
+    interrupt(study, get, study.folder / "res/0_a", [])
+    assert traffic(study, *get) < 4 * MIB + OVERHEAD
+    assert sorted(digests(study.folder / "res")) == ["0_a/r", "1_b/r"]
+    study.goctl("files", "get", job, "work/out", study.folder / "res")
+    study.goctl("files", "get", job, "work/qc", "res")
+    assert sorted(os.listdir(study.folder / "res")) == [".goctl-results", "0_a", "1_b", "qc"]
+    for _ in range(2):
+        study.goctl("files", "get", job, "work/n.txt", "numbers")
+        assert study.files("numbers") == {"0_a.txt": "1", "1_b.txt": "2"}
+
+
+@contextlib.contextmanager
+def over_quota(study, limit):
+    """Yields a study on a file system that truncates files, and the folder that stores them."""
+    stored, mount = study.folder / "stored", study.folder / "mount"
+    stored.mkdir()
+    mount.mkdir()
+    program = Path(__file__).with_name("quota_server.py")
+    with subprocess.Popen(["/usr/bin/python3", program, stored, mount, str(limit)]) as server:
+        try:
+            wait_until(mount.is_mount, "the export is mounted")
+            yield Study(study.site, mount), stored
+        finally:
+            server.terminate()
+
+
+def test_failed_close_fails_each_download(study):
+    script = "mkdir out; seq 5000 | tee out/table; head -c 2M /dev/urandom >large"
+    job = study.submit("--wait", "--wrap", script)
+    (study.site.data / "table").write_text("1\n" * 9000)
+    with over_quota(study, 8192) as (full, stored):
+        full.run(
+            "--download=out", "--wrap", "mkdir out; echo old >out/table; touch -t 0101010000 out/*"
+        )
+        for code, *args in [
+            (1, "files", "get", "--force", job, "work/out"),
+            (1, "files", "get", "--force", job, "work/out/table", "out/table"),
+            (1, "files", "get", job, "work/large"),
+            (1, "files", "archive", job, "--to", "all.tar"),
+            (1, "cp", "data:table", "out/table"),
+            (125, "wait", job, "--download=out", "--download=large"),
+        ]:
+            assert "quota exceeded" in full.goctl(*args, code=code).stderr, args
+        for path in "out", "out/table":
+            program = f"cluster.job({job}).download('work/{path}', '{path}', force=True)"
+            assert "quota exceeded" in full.python(program, code=1).stderr
+        assert study.files(stored / "out") == {"table": "old"}
+        assert sorted(os.listdir(stored)) == [".goctl-results", "one.sh", "out"]
+
+        with (full.folder / "log").open("w") as log:
+            options = {"stdout": log, "stderr": subprocess.PIPE, "text": True}
+            env = study.site.goctl_env("alice")
+            done = subprocess.run([PROGRAMS / "goctl", "logs", job], env=env, **options)
+        assert done.returncode == 1
+        assert "standard output: Disk quota exceeded" in done.stderr
+
+
+def test_failed_close_of_the_receipt_fails_the_download(study):
+    job = study.submit("--wait", "--wrap", "mkdir out; echo 1 >out/n")
+    with over_quota(study, 200) as (full, _):
+        assert "the receipt" in full.goctl("files", "get", job, "work/out", code=1).stderr
 
 
 def test_single_file_is_verified(study):

@@ -53,6 +53,7 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 31] = [
             "plugin",
             "process-group",
             "raft",
+            "ctl",
             "tests",
         ],
     ),

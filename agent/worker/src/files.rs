@@ -120,6 +120,8 @@ pub(crate) fn replace_json(path: &Path, value: &impl serde::Serialize) -> io::Re
     let _ = std::fs::remove_file(&temporary);
     let mut options = log_options();
     let mut file = (options.write(true).create_new(true).mode(MODE)).open(&temporary)?;
+    // The service has a stricter umask.
+    file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(MODE))?;
     file.write_all(&serde_json::to_vec(value)?)?;
     std::fs::rename(&temporary, path)
 }

@@ -70,9 +70,16 @@ pub struct Get {
     /// Overwrite existing files
     #[arg(short, long)]
     pub force: bool,
-    /// Move the results of all other jobs out of the folder
+    /// Move the results of all other jobs out of the folder, also if only some tasks are downloaded
     #[arg(long)]
     pub move_aside: bool,
+    /// Collect several jobs in the folder: move only the older results of the same study and
+    /// sample aside
+    #[arg(long, conflicts_with = "move_aside")]
+    pub no_move_aside: bool,
+    /// Exit with 0 although tasks whose results are downloaded have failed or not finished
+    #[arg(long)]
+    pub allow_failed_results: bool,
 }
 
 /// `goctl files archive`.

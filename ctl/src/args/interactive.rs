@@ -130,13 +130,13 @@ pub struct Ports {
     VOLUME:PATH, such as data:reads/a.fastq, starts at the top of a volume (see goctl volumes). It \
     is read and written with your permissions, and needs no job.\n\n\
     Directories are copied with their contents, and DIR/. copies only the contents. Existing files \
-    are overwritten."
+    are overwritten. A repeated command copies to the same place as the first one."
 )]
 pub struct Cp {
     /// Files or directories to copy; write a local name with a colon as ./NAME
     #[arg(value_parser = location, required = true)]
     pub source: Vec<Location>,
-    /// Its new path, or an existing directory to copy it into
+    /// Its new path, or an existing directory to copy it into, best written with / at its end
     #[arg(value_parser = location)]
     pub destination: Location,
     /// Where a volume is read or written

@@ -233,9 +233,15 @@ pub struct Results {
     #[arg(long, value_name = "PATH", value_parser = download_path)]
     #[arg(help_heading = "Files and packages")]
     pub download: Vec<String>,
-    /// Move the results of all other jobs out of the folders of --download
+    /// Move the results of all other jobs out of the folders of --download, also if only some
+    /// tasks are downloaded
     #[arg(long, requires = "download", help_heading = "Files and packages")]
     pub move_aside: bool,
+    /// Collect several jobs in the folders of --download: move only the older results of the same
+    /// study and sample aside
+    #[arg(long, requires = "download", conflicts_with = "move_aside")]
+    #[arg(help_heading = "Files and packages")]
+    pub no_move_aside: bool,
 }
 
 fn download_path(text: &str) -> Result<String, String> {

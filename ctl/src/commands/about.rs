@@ -30,12 +30,26 @@ pub fn man(session: &Session, dir: &Path) -> Result<(), CliError> {
         CliError::failed(format!("{}: {error}", dir.display())).field("DIR")
     };
     std::fs::create_dir_all(dir).map_err(invalid)?;
-    clap_mangen::generate_to(args::command().disable_help_subcommand(true), dir)
-        .map_err(invalid)?;
+    let mut command = args::command().disable_help_subcommand(true);
+    command.build();
+    write_man_pages(&command, dir).map_err(invalid)?;
     session
         .output
         .status(&format!("man pages written to {}", dir.display()));
     Ok(())
+}
+
+/// Writes the page of a command, and those of its subcommands.
+fn write_man_pages(command: &clap::Command, dir: &Path) -> std::io::Result<()> {
+    for subcommand in command.get_subcommands() {
+        if !subcommand.is_hide_set() {
+            write_man_pages(subcommand, dir)?;
+        }
+    }
+    let page = clap_mangen::Man::new(command.clone());
+    let mut text = Vec::new();
+    page.render(&mut text)?;
+    crate::local_files::write(&dir.join(page.get_filename()), &text)
 }
 
 /// Versions of goctl and the cluster.

@@ -29,18 +29,19 @@ use reqwest::Method;
 use reqwest::header::HeaderValue;
 use serde_json::json;
 
-use self::download::{Download, Overwrite};
+use self::download::{Download, MoveAside, Others, Overwrite};
 use self::left_out::StreamCheck;
 use super::jobs::wait::or_interrupt;
 use crate::args::files::{Archive, Files, Get, Listed, Ls, Put, without_dots};
 use crate::client::{Client, Request};
+use crate::destination::Destination;
 use crate::error::{CliError, ErrorKind};
 use crate::limits::{FILES_LISTED_MAX, RESUMABLE_BYTES_MIN};
 use crate::output::table::{Column, ColumnPriority};
 use crate::output::{format, print_stderr};
 use crate::parse::selector::Selector;
-use crate::resolve;
 use crate::session::Session;
+use crate::{receipt, resolve};
 use target::Target;
 
 /// Error codes for a path of the wrong type.
@@ -205,6 +206,10 @@ async fn get_path(
                 .hint("name a directory"),
         );
     }
+    let to = match &args.to {
+        Some(typed) if is_own_place(session, &args.path, typed) => typed.clone(),
+        Some(_) | None => to,
+    };
     let is_outside_work = !args.path.starts_with("work");
     let overwrite = if args.force {
         Overwrite::Always
@@ -220,7 +225,11 @@ async fn get_path(
         from: args.path,
         to,
         overwrite,
-        moves_others: args.move_aside,
+        others: Others {
+            move_aside: MoveAside::of(args.move_aside, args.no_move_aside),
+            peers: Vec::new(),
+        },
+        allows_unsuccessful: args.allow_failed_results || is_outside_work,
     }
     .of_tasks(session, job, query)
     .await
@@ -236,6 +245,18 @@ async fn get_path(
             error
         }
     })
+}
+
+/// True if a download becomes `to`: because that does not exist, or because a download of the same
+/// path has created it. The job does not count, so that a correction replaces its original.
+fn is_own_place(session: &Session, path: &str, to: &std::path::Path) -> bool {
+    let typed = std::path::PathBuf::from_iter(to.components());
+    let destination = Destination::new(session, path.into(), typed.display().to_string());
+    if !to.exists() {
+        destination.remember();
+        return true;
+    }
+    destination.is_remembered() || receipt::has_download(to, path)
 }
 
 /// Warns if a single task or job is outdated or repaired. An array has its own warnings.
@@ -346,24 +367,33 @@ async fn archive(session: &Session, args: Archive) -> Result<(), CliError> {
         (None, Target::File(to)) => left_out::is_in_file(to, target.format()?),
         (None, _) => Ok(false),
     };
-    if matches!(lacks_files, Ok(false)) {
-        return Ok(());
-    }
-    // What the job's own node cannot pack, such as a socket, is no failure of the download.
-    let may_lack_results = only_kept.is_some_and(|value| value == "paths")
-        || resolve::job(client, job).await?.is_for_guest();
-    let message = match &target {
-        Target::File(to) => format!("{} is incomplete", to.display()),
-        Target::Out | Target::Device(_) => "the archive is incomplete".to_owned(),
+    let name = match &target {
+        Target::File(to) => to.display().to_string(),
+        Target::Out | Target::Device(_) => "the archive".to_owned(),
     };
-    let hint = "its file god.left-out says what it lacks";
+    // A kept copy of all results lacks the inputs of its job. A zip file may lack links too.
+    let has_all_results =
+        target.format()? != "zip" && only_kept.as_ref().is_some_and(|value| value == "results");
     match lacks_files {
-        Err(error) if may_lack_results => return Err(unchecked(error)),
-        Err(error) => print_stderr(&format!("warning: {}", unchecked(error).message)),
-        Ok(_) if may_lack_results => return Err(CliError::failed(message).hint(hint)),
-        Ok(_) => print_stderr(&format!("warning: {message}: {hint}")),
+        Ok(false) => Ok(()),
+        Ok(true) if has_all_results && !resolve::job(client, job).await?.is_for_guest() => {
+            print_stderr(&format!(
+                "{name} has the kept results; god.left-out names the rest"
+            ));
+            Ok(())
+        }
+        Ok(true) => Err(CliError::failed(format!("{name} is incomplete"))
+            .hint("its file god.left-out says what it lacks; all other files are in it")),
+        Err(error) => {
+            let may_lack_results = only_kept.is_some_and(|value| value == "paths")
+                || resolve::job(client, job).await?.is_for_guest();
+            if may_lack_results {
+                return Err(unchecked(error));
+            }
+            print_stderr(&format!("warning: {}", unchecked(error).message));
+            Ok(())
+        }
     }
-    Ok(())
 }
 
 fn unchecked(error: impl std::fmt::Display) -> CliError {

@@ -25,6 +25,7 @@ impl NewFile {
                 path: self.path.clone(),
                 is_resumable: true,
                 is_copied: false,
+                is_checked: false,
             },
             Err(_) => self,
         }

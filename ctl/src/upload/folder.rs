@@ -144,6 +144,7 @@ impl Folder {
             let mut copy = tempfile::NamedTempFile::new()?;
             let mut source = fs::File::open(&file.path).map_err(unreadable(&file.path))?;
             file.size = std::io::copy(&mut source, &mut copy)?;
+            crate::local_files::write_errors::check(copy.as_file(), copy.path())?;
             file.modified = copy.as_file().metadata()?.modified()?;
             file.path = copy.path().into();
             self.copies.push(copy.into_temp_path());

@@ -3,9 +3,12 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use walkdir::WalkDir;
+
+use crate::local_files::NewFile;
 
 /// The file in a folder that `--download` has filled.
 pub(super) const MARKER: &str = ".goctl-download";
@@ -66,9 +69,10 @@ impl<'a> Target<'a> {
             MIXED_MARKER
         });
         let modified = self.path.metadata().and_then(|folder| folder.modified());
-        let _ = fs::remove_file(&marker);
-        let _ = fs::File::create_new(marker)
-            .and_then(|mut file| std::io::Write::write_all(&mut file, text.as_bytes()));
+        let _ = NewFile::create(&marker, 0o666).and_then(|mut new| {
+            new.file.write_all(text.as_bytes())?;
+            new.complete(None)
+        });
         if let Ok(modified) = modified {
             crate::local_files::set_directory_time(self.path, modified);
         }

@@ -144,7 +144,12 @@ fn rules_of(dir: &Path) -> Result<Gitignore, CliError> {
         let text = crate::text::read_any(&file, RULES_BYTES_MAX).map_err(unreadable(&file))?;
         for line in text.lines() {
             if let Err(error) = builder.add_line(Some(file.clone()), line) {
-                warn_once(&format::sanitize(&format!("{}: {error}", file.display())));
+                let message = format::sanitize(&format!("{}: {error}", file.display()));
+                // Git may understand its own rules.
+                if !file.ends_with(".gitignore") {
+                    return Err(CliError::usage(message).hint("correct or remove that rule"));
+                }
+                warn_once(&message);
             }
         }
     }

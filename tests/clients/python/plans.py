@@ -118,7 +118,7 @@ assert said() == "outdated\n"
 responses["/jobs/3/tasks/files"] = task(0, "a", "4") + task(1, "c", "3", inherited_from="1_2") + END
 os.utime("out/0_a/n")
 plan.last.download("work/out", "out", indices="0-1")
-assert "twice: out/1_b, out/2_c" in said()
+assert ": out/1_b, out/2_c" in said()
 Path("out/1_b/n").write_text("mine")
 try:
     plan.last.download("work/out", "out")

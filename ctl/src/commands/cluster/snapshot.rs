@@ -88,7 +88,7 @@ async fn save(
     while let Some(chunk) = response.chunk().await.map_err(interrupted)? {
         file.write_all(&chunk).map_err(failed(to))?;
     }
-    file.sync_all().map_err(failed(to))?;
+    crate::local_files::write_errors::check_durable(&file).map_err(failed(to))?;
     let manifest = open(&part.0).and_then(Reader::verify);
     let manifest = manifest.map_err(failed(to))?;
     let to = if manifest.lacks().is_some() && to.exists() {

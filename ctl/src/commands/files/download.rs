@@ -4,6 +4,8 @@ pub mod awaited;
 mod earlier;
 mod jobs;
 mod names;
+#[cfg(test)]
+mod tests;
 mod unfinished;
 
 use std::collections::HashSet;
@@ -20,6 +22,7 @@ use bytes::Bytes;
 use notation::result_paths::{place, task_label, unescape};
 
 use self::earlier::Earlier;
+pub use self::earlier::{MoveAside, Others};
 use self::jobs::Jobs;
 use self::names::Names;
 use self::unfinished::Unfinished;
@@ -58,8 +61,10 @@ pub struct Download {
     pub to: PathBuf,
     /// What happens to existing files.
     pub overwrite: Overwrite,
-    /// True if the results of all other jobs are moved aside.
-    pub moves_others: bool,
+    /// What happens to the results of other jobs.
+    pub others: Others,
+    /// False if it fails after it has delivered files of tasks that have not succeeded.
+    pub allows_unsuccessful: bool,
 }
 
 struct Writer<'a> {
@@ -85,6 +90,10 @@ struct Writer<'a> {
     missing: Missing,
     /// `None` for a volume, and if the receipt cannot be written.
     earlier: Option<Earlier>,
+    /// The tasks of the job that have not arrived.
+    absent_tasks: u64,
+    /// True once a task has delivered what can take the place of older results.
+    has_delivered: bool,
     /// What the current task has delivered.
     has_files: bool,
     has_directory: bool,
@@ -109,15 +118,17 @@ struct Writer<'a> {
 /// # Errors
 /// Returns the last error, after all that is available was downloaded.
 pub async fn results(session: &Session, job: JobRef, wanted: &Results) -> Result<(), CliError> {
-    results_since(session, job, None, wanted, session.output.view.now).await
+    results_since(session, job, None, wanted, &[], session.output.view.now).await
 }
 
-/// Like [`results`], for these tasks of a job that was submitted at that time.
+/// Like [`results`], for these tasks of a job that was submitted at that time. The command
+/// downloads the same paths from `peers`.
 async fn results_since(
     session: &Session,
     job: JobRef,
     tasks: Option<&str>,
     wanted: &Results,
+    peers: &[u64],
     submitted_at: jiff::Timestamp,
 ) -> Result<(), CliError> {
     let mut result = Ok(());
@@ -130,7 +141,12 @@ async fn results_since(
         let download = Download {
             from: record_path(path),
             to: path.into(),
-            moves_others: wanted.move_aside,
+            others: Others {
+                move_aside: MoveAside::of(wanted.move_aside, wanted.no_move_aside),
+                peers: peers.into(),
+            },
+            // The command has the exit code of the job.
+            allows_unsuccessful: true,
             overwrite: Overwrite::UnlessEdited(
                 UNIX_EPOCH + submitted_at.as_duration().unsigned_abs(),
             ),
@@ -255,21 +271,32 @@ impl Download {
         ))
         .await?;
         let mut writer = Writer::new(self, Some(job));
-        writer.earlier = Earlier::open(&self.to)
-            .inspect_err(|error| {
-                print_stderr(&format!(
-                    "warning: no receipt in {}, so older results may be among these: {error}",
-                    receipt::DIRECTORY
-                ));
-            })
-            .ok();
-        if let Some(earlier) = &mut writer.earlier
-            && jobs.own.corrects.is_some()
-        {
-            earlier.correction = Some(jobs.own.clone());
+        writer.absent_tasks = whole.array.as_ref().map_or(0, |array| array.count);
+        writer.earlier = self.open_receipt(is_array)?;
+        if let Some(earlier) = &mut writer.earlier {
+            earlier.correction = jobs.own.corrects.map(|_| jobs.own.clone());
             earlier.is_whole = job.task.is_none() && query.tasks.is_none();
         }
         Box::pin(writer.receive(session, stream, Some((job, jobs)))).await
+    }
+
+    /// `None` if no receipt can be written, and the download can do without.
+    fn open_receipt(&self, is_array: bool) -> Result<Option<Earlier>, CliError> {
+        let error = match Earlier::open(&self.to, self.others.clone()) {
+            Ok(earlier) => return Ok(Some(earlier)),
+            Err(error) => error,
+        };
+        let message = format!(
+            "no receipt in {}, so older results may be in {}: {error}",
+            receipt::DIRECTORY,
+            self.to.display()
+        );
+        if is_array && self.others.move_aside != MoveAside::Superseded && has_files(&self.to) {
+            return Err(CliError::failed(message)
+                .hint("download to a new folder, or accept them with --no-move-aside"));
+        }
+        print_stderr(&format!("warning: {message}"));
+        Ok(None)
     }
 
     /// True if an earlier download may have left something that this one need not transfer.
@@ -327,6 +354,8 @@ impl<'a> Writer<'a> {
             reused_bytes: 0,
             missing: Missing::new(job),
             earlier: None,
+            absent_tasks: 0,
+            has_delivered: false,
             has_files: false,
             has_directory: false,
             inputs: 0,
@@ -373,20 +402,20 @@ impl<'a> Writer<'a> {
                 progress.show(self.bytes + self.open.as_ref().map_or(0, |open| open.record.offset));
             }
             self.end_task();
-            if let Some((earlier, (_, jobs))) = self.earlier.as_mut().zip(job.as_ref())
-                && self.files > 0
+            if let Some((earlier, (id, jobs))) = self.earlier.as_mut().zip(job.as_ref())
+                && self.has_delivered
                 && self.refused == 0
             {
+                earlier.is_whole |= id.task.is_none() && self.absent_tasks == 0;
                 earlier.clear_corrected()?;
-                if self.download.moves_others {
-                    earlier.clear_others(&jobs.own)?;
-                }
+                earlier.clear_others(&jobs.own)?;
+                earlier.clear_unknown_copies(&self.top)?;
             }
             Ok(())
         };
         let interrupted = || {
             CliError::new(ErrorKind::Interrupted, "download interrupted")
-                .hint("another download to the same place continues it")
+                .hint("run the same command again to resume")
         };
         let copied = Box::pin(or_interrupt(copy, interrupted)).await;
         drop(progress);
@@ -405,7 +434,7 @@ impl<'a> Writer<'a> {
             .status(&format!("{}: {amount}", self.top.display()));
         super::print_reused(session, self.reused_bytes);
         if self.lacks_script {
-            print_stderr("warning: work/cmd.sh is left out; the record of the job has its script");
+            print_stderr("  left out: work/cmd.sh; the record of the job has its script");
         }
         if !self.special.is_empty() {
             let names = format::paths(&self.special);
@@ -416,7 +445,7 @@ impl<'a> Writer<'a> {
         if !dangling.is_empty() {
             let names = format::paths(&dangling);
             print_stderr(&format!(
-                "warning: the targets of these links are missing: {names}"
+                "  copied as they are, these links have no target: {names}"
             ));
         }
         if self.inputs > 0 {
@@ -444,12 +473,18 @@ impl<'a> Writer<'a> {
             && let Some(edited) = earlier.close(&jobs.own, &self.top)?
         {
             let message = format!(
-                "{edited}: changed here, and kept beside the new result of its sample; \
+                "{edited}: changed here, and kept although it is the result of another run; \
                  move it out of the folder"
             );
             self.missing.add(None, ErrorKind::Conflict, message);
         }
-        self.missing.report()
+        let has_unsuccessful = self.missing.has_unsuccessful();
+        self.missing.report()?;
+        if has_unsuccessful && !self.download.allows_unsuccessful {
+            let message = "some of these files are of tasks that have not succeeded";
+            return Err(CliError::failed(message).hint("--allow-failed-results accepts them"));
+        }
+        Ok(())
     }
 
     /// True for `--download`, which wants only what the job has written.
@@ -459,6 +494,9 @@ impl<'a> Writer<'a> {
 
     fn begin_task(&mut self, record: FileRecord, entry: TaskEntry) {
         self.end_task();
+        if record.task != self.task.task {
+            self.absent_tasks = self.absent_tasks.saturating_sub(1);
+        }
         if record.attempt.is_none() && record.job.is_none() {
             self.missing.add(
                 record.task,
@@ -480,6 +518,9 @@ impl<'a> Writer<'a> {
             && self.open.iter().any(|open| open.record.path != record.path)
         {
             self.abandon();
+        }
+        if record.input {
+            self.spare_input(&record);
         }
         let written = match record.kind {
             // The job has made downloads of its own.
@@ -545,6 +586,17 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
+    /// An earlier result that the job has got as an input is a part of its folder.
+    fn spare_input(&mut self, record: &FileRecord) {
+        if let Ok(relative) = self.relative(record)
+            && let Some(earlier) = &mut self.earlier
+        {
+            let label = task_label(&self.task);
+            let (top, below) = place(&self.download.to, label.as_deref(), record, relative);
+            earlier.spare(PathBuf::from_iter(top.iter().chain(&below)));
+        }
+    }
+
     fn directory(&mut self, record: &FileRecord) -> io::Result<()> {
         let (path, depth) = self.place(record)?;
         if self.relative(record)? == Path::new("") {
@@ -588,6 +640,8 @@ impl<'a> Writer<'a> {
             self.open = Some(open);
             return Ok(());
         }
+        // Recording it moves the older file aside.
+        open.check()?;
         self.replaced += usize::from(open.replaces());
         self.reused_bytes += open.reused_bytes;
         if let Some(hasher) = open.hasher.take() {
@@ -684,6 +738,7 @@ impl<'a> Writer<'a> {
             self.missing
                 .add(self.task.task, ErrorKind::NotFound, message);
         } else {
+            self.has_delivered |= is_filled || has_directory;
             self.missing.note_state(&self.task);
         }
         // An older result stays unless the new one has taken its place.
@@ -818,64 +873,4 @@ fn modified(record: &FileRecord) -> SystemTime {
     UNIX_EPOCH
         .checked_add(Duration::from_millis(record.modified_ms))
         .unwrap_or(UNIX_EPOCH)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-
-    use super::*;
-
-    #[test]
-    fn nothing_is_written_or_linked_outside_the_folder() {
-        let home = tempfile::tempdir().unwrap();
-        let to = home.path().join("results");
-        fs::create_dir(&to).unwrap();
-        std::os::unix::fs::symlink(home.path(), to.join("home")).unwrap();
-        let download = Download {
-            from: "work/r".into(),
-            to: to.clone(),
-            overwrite: Overwrite::Always,
-            moves_others: false,
-        };
-        let mut writer = Writer::new(&download, None);
-        for (path, target) in [
-            ("work/r/../stolen", None),
-            ("work/r/\\x2e\\x2e\\x2fstolen", None),
-            ("work/r/home/stolen", None),
-            ("work/stolen", None),
-            ("work/r/absolute", Some("/etc")),
-            ("work/r/parent", Some("..")),
-            ("work/r/a/top", Some("..")),
-            ("work/r/indirect", Some("a/top/..")),
-            ("work/r/a/top/deep", Some("../..")),
-            ("work/r/kept", None),
-        ] {
-            let kind = target.map_or(FileRecordKind::File, |_| FileRecordKind::Link);
-            writer
-                .write(
-                    FileRecord {
-                        kind,
-                        path: path.into(),
-                        target: target.map(String::from),
-                        ..FileRecord::default()
-                    },
-                    Bytes::new(),
-                )
-                .unwrap();
-        }
-        let names = |dir: &Path| {
-            let mut names = Vec::from_iter(
-                fs::read_dir(dir)
-                    .unwrap()
-                    .map(|entry| entry.unwrap().file_name()),
-            );
-            names.sort();
-            names
-        };
-        assert_eq!(names(home.path()), ["results"]);
-        assert_eq!(names(&to), ["a", "home", "kept"]);
-        assert_eq!(names(&to.join("a")), ["top"]);
-        assert!(writer.missing.report().is_err());
-    }
 }

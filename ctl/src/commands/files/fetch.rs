@@ -28,7 +28,7 @@ use crate::limits::{
     DOWNLOAD_RESTARTS_MAX, OUTAGE_TIMEOUT, POLL_INTERVAL_MAX, POLL_INTERVAL_MIN,
     RESUMABLE_BYTES_MIN,
 };
-use crate::local_files::partial;
+use crate::local_files::{partial, write_errors};
 use crate::output::progress::Progress;
 use crate::output::write_stdout;
 use crate::output::{format, print_stderr};
@@ -342,18 +342,35 @@ impl Part {
     /// Appends a response to the partial file.
     async fn append(
         &mut self,
+        response: Response,
+        check: Option<&mut StreamCheck>,
+    ) -> Result<(), CliError> {
+        let mut file = self.open().map_err(|error| failed(&self.path, &error))?;
+        let received = self.receive(&mut file, response, check).await;
+        // Also after an interrupted response, because the next one continues these bytes.
+        if let Err(error) = write_errors::check(&file, &self.path) {
+            drop(file);
+            let _ = fs::remove_file(&self.path);
+            self.bytes = 0;
+            return Err(failed(&self.path, &error));
+        }
+        received
+    }
+
+    async fn receive(
+        &mut self,
+        file: &mut File,
         mut response: Response,
         mut check: Option<&mut StreamCheck>,
     ) -> Result<(), CliError> {
         let total = response.content_length().map(|more| self.bytes + more);
-        let mut file = self.open().map_err(|error| failed(&self.path, &error))?;
         let mut progress = Progress::new(total);
         while let Some(chunk) = response
             .chunk()
             .await
             .map_err(|error| response_interrupted(&error))?
         {
-            crate::local_files::append_sparse(&mut file, &chunk)
+            crate::local_files::append_sparse(file, &chunk)
                 .map_err(|error| failed(&self.path, &error))?;
             self.bytes += chunk.len() as u64;
             progress.show(self.bytes);

@@ -52,6 +52,10 @@ impl Missing {
         }
     }
 
+    pub(super) fn has_unsuccessful(&self) -> bool {
+        !self.unsuccessful.is_empty()
+    }
+
     pub(super) fn add_record(&mut self, task: Option<u32>, record: &FileRecord) {
         let message = record
             .message

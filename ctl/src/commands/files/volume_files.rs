@@ -1,15 +1,17 @@
 //! `cp` to and from volumes, which needs no job.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use api_types::files::FilePage;
 use api_types::files::record::VolumeFilesQuery;
 use api_types::problem::code;
+use notation::result_paths::unescape;
 
-use super::download::{Download, Overwrite};
+use super::download::{Download, Others, Overwrite};
 use crate::args::files::{VolumeArgs, VolumePath};
 use crate::client::records::RecordStream;
 use crate::client::{Request, percent_encode};
+use crate::destination::Destination;
 use crate::error::{CliError, ErrorKind};
 use crate::session::Session;
 use crate::upload::folder::{Folder, own_name};
@@ -48,27 +50,61 @@ async fn on_one_node(
     Ok((route, query))
 }
 
+/// The first names in a directory of a volume. `None` if the path is missing, or no directory.
+async fn first_names(
+    session: &Session,
+    route: &str,
+    query: &VolumeFilesQuery,
+) -> Result<Option<Vec<PathBuf>>, CliError> {
+    let request = Request::get(route).query(query)?;
+    match session.client()?.request_json::<FilePage>(&request).await {
+        Ok(page) => {
+            let names = page.items.iter().map(|file| unescape(&file.name));
+            Ok(Some(names.collect()))
+        }
+        Err(error)
+            if error.has_code(code::FILE_NOT_FOUND) || error.has_code(code::NOT_A_DIRECTORY) =>
+        {
+            Ok(None)
+        }
+        Err(error) => Err(error),
+    }
+}
+
 /// Copies a file or folder of a volume to this computer.
 ///
 /// # Errors
 /// Returns the error of the server, or an error if not all of it was copied.
-pub async fn download(
+pub(crate) async fn download(
     session: &Session,
     from: &VolumePath,
     to: &Path,
+    destination: &Destination,
     args: &VolumeArgs,
 ) -> Result<(), CliError> {
     let (route, mut query) = on_one_node(session, from, args).await?;
-    let is_directory = to.is_dir() || to.to_string_lossy().ends_with(std::path::is_separator);
     let to = match Path::new(&from.path).file_name() {
-        Some(name) if is_directory && !from.is_contents => to.join(name),
-        Some(_) | None => to.into(),
+        Some(_) if from.is_contents => to.into(),
+        Some(name) if destination.is_parent => to.join(name),
+        // The download itself reports a source that cannot be read.
+        Some(name) => match first_names(session, &route, &query).await {
+            Err(error) if error.kind == ErrorKind::Unreachable => return Err(error),
+            Ok(Some(_)) if !to.exists() => {
+                destination.remember();
+                to.into()
+            }
+            Ok(Some(names)) if to.is_dir() && !destination.takes_folder(to, &names)? => to.into(),
+            Ok(_) | Err(_) if to.is_dir() => to.join(name),
+            Ok(_) | Err(_) => to.into(),
+        },
+        None => to.into(),
     };
     let download = Download {
         from: from.path.clone(),
         to,
         overwrite: Overwrite::Always,
-        moves_others: false,
+        others: Others::default(),
+        allows_unsuccessful: true,
     };
     query.checksums_after = download.may_have_files().then_some(0);
     let stream = RecordStream::open(session.client()?, format!("{route}/content"), &query).await?;
@@ -79,27 +115,30 @@ pub async fn download(
 ///
 /// # Errors
 /// Returns an error if a file cannot be read or written.
-pub async fn upload(
+pub(crate) async fn upload(
     session: &Session,
     from: &Path,
     to: &VolumePath,
+    destination: &Destination,
     args: &VolumeArgs,
 ) -> Result<(), CliError> {
     let client = session.client()?;
     let (route, mut query) = on_one_node(session, to, args).await?;
-    let is_directory = match client.execute(&Request::get(&route).query(&query)?).await {
-        Err(error)
-            if error.has_code(code::FILE_NOT_FOUND) || error.has_code(code::NOT_A_DIRECTORY) =>
-        {
-            to.is_directory
-        }
-        listed => listed.map(|()| true)?,
+    let is_contents = from == "." || from.to_string_lossy().ends_with("/.");
+    let is_folder = from.is_dir() && !is_contents;
+    let is_directory = match first_names(session, &route, &query).await? {
+        Some(names) if is_folder => destination.takes_folder(from, &names)?,
+        Some(_) => true,
+        None => to.is_directory,
     };
+    if is_folder && !is_directory {
+        destination.remember();
+    }
     let name = if !is_directory {
         let (parent, name) = to.path.rsplit_once('/').unwrap_or(("", &to.path));
         query.path = Some(parent.into());
         name.into()
-    } else if from == "." || from.to_string_lossy().ends_with("/.") {
+    } else if is_contents {
         Default::default()
     } else {
         own_name(from)
@@ -122,16 +161,10 @@ pub async fn upload(
         shows_progress: !session.output.quiet,
     };
     let reused_bytes = Box::pin(copy.run()).await.map_err(|error| {
-        if error.kind != ErrorKind::Unreachable {
-            error
-        } else if is_directory || !from.is_dir() {
+        if error.kind == ErrorKind::Unreachable {
             error.hint("run the same command again to resume")
         } else {
-            // The same command would copy into the folder that this one has created.
-            error.hint(format!(
-                "to resume, repeat it with the source {}",
-                from.join(".").display()
-            ))
+            error
         }
     })?;
     session

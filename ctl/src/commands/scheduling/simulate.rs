@@ -175,7 +175,7 @@ fn write_plots(dir: &Path, schedules: &[Schedule], cluster: &Cluster) -> Result<
     let unwritable = |error| failed(format!("cannot write to {}: {error}", dir.display()));
     std::fs::create_dir_all(dir).map_err(unwritable)?;
     for (name, svg) in lab::plots(schedules, cluster).map_err(failed)? {
-        std::fs::write(dir.join(name), svg).map_err(unwritable)?;
+        crate::local_files::write(&dir.join(name), svg.as_bytes()).map_err(unwritable)?;
     }
     Ok(())
 }

@@ -19,6 +19,7 @@ use crate::args::interactive::{Cp, Location};
 use crate::client::socket::ended;
 use crate::commands::files::volume_files;
 use crate::commands::jobs::wait::or_interrupt;
+use crate::destination::Destination;
 use crate::error::{CliError, ErrorKind};
 use crate::local_files::is_file_name;
 use crate::output::{format, print_stderr};
@@ -70,6 +71,11 @@ pub async fn cp(session: &Session, args: &Cp) -> Result<(), CliError> {
 }
 
 async fn copy(session: &Session, source: &Location, args: &Cp) -> Result<(), CliError> {
+    let destination = |from: String, to: String| {
+        let mut destination = Destination::new(session, from, to);
+        destination.is_parent |= args.source.len() > 1;
+        destination
+    };
     match (source, &args.destination) {
         (Location::Job(job, from), Location::Local(to)) => {
             let open = async |stream, config| {
@@ -77,7 +83,10 @@ async fn copy(session: &Session, source: &Location, args: &Cp) -> Result<(), Cli
                 sftp.init().await.map(|_| sftp)
             };
             let id = running(session, job, |id| get_command(id, from)).await?;
-            let copy = run(session, id, open, async |it| it.download(from, to).await);
+            let destination = destination(format!("{id}:{from}"), to.display().to_string());
+            let copy = run(session, id, open, async |it| {
+                it.download(from, to, &destination).await
+            });
             // Removes the unfinished file.
             or_interrupt(Box::pin(copy), || {
                 CliError::new(ErrorKind::Interrupted, "copy interrupted")
@@ -89,22 +98,35 @@ async fn copy(session: &Session, source: &Location, args: &Cp) -> Result<(), Cli
             // A mistyped name is reported before the wait for the job.
             from.metadata().map_err(local_error(from))?;
             let id = running(session, job, enter::list_command).await?;
-            run(session, id, open, async |it| it.send(from, to).await).await
+            let destination = destination(from.display().to_string(), format!("{id}:{to}"));
+            run(session, id, open, async |it| {
+                it.send(from, to, &destination).await
+            })
+            .await
         }
         (Location::Local(from), Location::Local(to)) => {
             let in_volume = |path: &std::path::Path| VolumePath::parse(path.to_str()?);
+            let destination = destination(from.display().to_string(), to.display().to_string());
             match (in_volume(from), in_volume(to)) {
                 (Some(from), None) => {
                     Box::pin(volume_files::download(
                         session,
                         &from,
                         to,
+                        &destination,
                         &args.volume_args,
                     ))
                     .await
                 }
                 (None, Some(to)) => {
-                    Box::pin(volume_files::upload(session, from, &to, &args.volume_args)).await
+                    Box::pin(volume_files::upload(
+                        session,
+                        from,
+                        &to,
+                        &destination,
+                        &args.volume_args,
+                    ))
+                    .await
                 }
                 _ => Err(not_one_remote()),
             }
@@ -177,7 +199,7 @@ impl<S> Transfer<S> {
     /// Reports a failure to copy an entry of a directory. The copy continues.
     fn report(&self, result: Result<(), CliError>) {
         if let Err(error) = result {
-            print_stderr(&format!("warning: {}", error.message));
+            print_stderr(&format!("not copied: {}", error.message));
             self.skipped.set(self.skipped.get() + 1);
         }
     }

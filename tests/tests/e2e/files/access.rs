@@ -124,7 +124,8 @@ fn names_and_links_cannot_escape_the_job_directory(cluster: &Cluster) -> anyhow:
     let dir = tempfile::tempdir()?;
     let to = dir.path().join("a.tar");
     let to = to.to_str().context("the path is not UTF-8")?;
-    cluster.goctl(&["files", "archive", &id, "work", "--to", to])?;
+    let output = cluster.goctl_output(&["files", "archive", &id, "work", "--to", to])?;
+    ensure!(output.status.code() == Some(1), "the pipe is left out");
     let packed = fs::read(to)?;
     ensure!(packed.len() < 64 << 10, "{} bytes", packed.len());
     Ok(())

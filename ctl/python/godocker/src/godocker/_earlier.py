@@ -5,18 +5,50 @@ Nothing is deleted. A file that is replaced or superseded is moved beside the re
 
 import logging
 import os
+import re
 import shutil
 from collections import defaultdict
 from collections.abc import Iterable
 from contextlib import suppress
+from enum import IntEnum
 from pathlib import Path
 
-from ._lineage import Key, belongs_to, corrects, follows_failure, is_same_attempt, keys, supersedes
+from ._lineage import (
+    Key,
+    belongs_to,
+    corrects,
+    follows_failure,
+    has_same_row,
+    is_same_attempt,
+    keys,
+    supersedes,
+)
 from ._names import Spellings, create_directory, first_link, is_temporary, listed
 from ._receipt import DIRECTORY, FileEntry, JobEntry, Receipt, TaskEntry, sha256_of
 from ._records import Record
 
 log = logging.getLogger("godocker")
+
+
+class MoveAside(IntEnum):
+    """The results of other jobs that a download moves aside. Each has those before it."""
+
+    # Only those before a correction, and the files that it replaces.
+    NONE = 0
+    # Those of its samples in the same study.
+    SUPERSEDED = 1
+    # Those of its samples, and all if it has all tasks of its job.
+    ALL_IF_WHOLE = 2
+    ALL = 3
+
+    @classmethod
+    def of(cls, *, supersede: bool, move_aside: bool | None) -> "MoveAside":
+        """Returns what the arguments of a download mean."""
+        if move_aside:
+            return cls.ALL
+        if not supersede:
+            return cls.NONE
+        return cls.ALL_IF_WHOLE if move_aside is None else cls.SUPERSEDED
 
 
 class Earlier:
@@ -25,14 +57,13 @@ class Earlier:
     Attributes:
         paths: the local paths of this download, also those that it has refused to replace
         edited: the superseded files that stay because the user has changed them
-        moves_superseded: False if the earlier results of the same samples stay, with a warning
     """
 
-    def __init__(self, receipt: Receipt, job: JobEntry) -> None:
+    def __init__(self, receipt: Receipt, job: JobEntry, moves: MoveAside) -> None:
         self._task = TaskEntry(job)
         self.paths = Spellings()
         self.edited: set[Path] = set()
-        self.moves_superseded = False
+        self._moves = moves
         self._receipt = receipt
         self._files = receipt.files
         self._job = job
@@ -63,7 +94,7 @@ class Earlier:
             return False
         if corrects(self._job, old.task.job):
             return True
-        return old.task.job.id < self._task.job.id and supersedes(self._task, old.task)
+        return old.task.job.id < self._task.job.id and self._supersedes(old.task)
 
     def add(self, path: Path, record: Record, sha256: str | None) -> None:
         """Records what the current task is about to put at `path`. Moves other content aside."""
@@ -89,8 +120,8 @@ class Earlier:
         """Moves aside what the current task supersedes. Call it once that has delivered."""
         paths = {path for key in keys(self._task) for path in self._by_key.get(key, ())}
         known = filter(self.knows, paths)
-        old = [path for path in known if supersedes(self._task, self._files[path].task)]
-        if self.moves_superseded or self._job.corrects:
+        old = [path for path in known if self._supersedes(self._files[path].task)]
+        if self._moves >= MoveAside.SUPERSEDED or self._job.corrects:
             self.edited.update(self._clear(old))
         else:
             self._stale.update(old)
@@ -104,9 +135,37 @@ class Earlier:
         old = [path for path, file in self._files.items() if corrects(self._job, file.task.job)]
         self.edited.update(self._clear(old))
 
-    def clear_others(self) -> None:
-        """Moves aside the results of all other jobs."""
-        self._clear(self._others())
+    def clear_others(self, *, is_whole: bool, is_shared: bool) -> None:
+        """Moves aside the results of all other jobs, such as samples that the study has dropped.
+
+        `is_shared` is for a download to `.`, where the user collects what single jobs have written.
+        """
+        paths = self._others()
+        if self._moves != MoveAside.ALL:
+            # A repair has only some tasks of its study.
+            if self._moves != MoveAside.ALL_IF_WHOLE or not is_whole or self._job.repairs:
+                return
+            if is_shared:
+                paths = [one for one in paths if self._task.label and self._files[one].task.label]
+        self.edited.update(self._clear(paths))
+
+    def clear_unknown_copies(self, top: Path, unknown: list[Path]) -> None:
+        """Moves aside files whose paths differ from delivered ones only in the index of the task.
+
+        They are in no receipt, because the user has deleted that, or has copied the folder.
+        """
+        if self._moves < MoveAside.ALL_IF_WHOLE or not unknown:
+            return
+        delivered = {
+            _without_index(top, path)
+            for path, file in self._files.items()
+            if file.task.sample_is_unique and path in self.paths
+        }
+        for path in unknown:
+            rest = _without_index(top, path)
+            if rest and rest in delivered and not first_link(top, path.relative_to(top).parts[:-1]):
+                self._move_aside(path, None)
+                _remove_empty_directories(top / path.relative_to(top).parts[0])
 
     def report(self) -> None:
         """Names what was moved, and what stays of other jobs. Call it also after an error."""
@@ -120,8 +179,11 @@ class Earlier:
                 self._shown(path)
             )
         for origin, paths in by_origin.items():
-            message = "from %s, not from job %d, so a sample may be there twice: %s"
-            log.warning(message, origin, self._job.id, listed(paths))
+            log.warning("also here, from %s: %s", origin, listed(paths))
+
+    def _supersedes(self, old: TaskEntry) -> bool:
+        is_of_any_study = self._moves >= MoveAside.ALL_IF_WHOLE
+        return supersedes(self._task, old) or (is_of_any_study and has_same_row(self._task, old))
 
     def _others(self) -> list[Path]:
         return [
@@ -171,6 +233,13 @@ class Earlier:
             if self._files[parent].task.job.id == self._files[path].task.job.id:
                 return parent
         return path
+
+
+def _without_index(top: Path, path: Path) -> str | None:
+    """Returns `liver/n.txt` for `0_liver/n.txt` in `top`."""
+    relative = path.relative_to(top).as_posix() if path.is_relative_to(top) else ""
+    match = re.fullmatch(r"[0-9]+_(.+)", relative, re.DOTALL)
+    return match[1] if match else None
 
 
 def _remove_empty_directories(top: Path) -> None:

@@ -75,7 +75,11 @@ def rules_of(directory: Path) -> list[Rule]:
                 try:
                     rules.append(_parse(file, line if line.endswith("\\ ") else line.rstrip()))
                 except re.error as error:
-                    log.warning("%s: the rule %r is invalid: %s", file, line, error.msg)
+                    message = f"{file}: the rule {line!r} is invalid: {error.msg}"
+                    # Git may understand its own rules.
+                    if file.name != ".gitignore":
+                        raise InputError(f"{message}: correct or remove it") from error
+                    log.warning("%s", message)
     return rules
 
 

@@ -18,7 +18,13 @@ def supersedes(new: TaskEntry, old: TaskEntry) -> bool:
         return new.index == old.index
     if _is_repair_of_same(new.job, old.job) and new.index == old.index:
         return True
-    return _is_same_study(new.job, old.job) and bool(_row_keys(new) & _row_keys(old))
+    return _is_same_study(new.job, old.job) and has_same_row(new, old)
+
+
+def has_same_row(new: TaskEntry, old: TaskEntry) -> bool:
+    """Returns whether two jobs have the same row. A name counts only if it is unique in both."""
+    is_same_row = bool(_row_keys(new) & _row_keys(old))
+    return is_same_row and not is_same_job(new.job, old.job) and _has_same_layout(new, old)
 
 
 def corrects(new: JobEntry, old: JobEntry) -> bool:

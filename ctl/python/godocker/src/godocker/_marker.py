@@ -48,6 +48,8 @@ class Target:
             with suppress(OSError):
                 os.utime(self._path, ns=(before.st_atime_ns, before.st_mtime_ns))
         except OSError as error:
+            with suppress(OSError):
+                marker.unlink()
             message = "later uploads will include the results in %s: %s"
             logging.getLogger("godocker").warning(message, self._path, error)
 

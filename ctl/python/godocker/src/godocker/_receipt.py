@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any, BinaryIO, TypeVar
 
 from ._names import components, create_directory, escape, is_name, temporary_beside
+from ._write_errors import check_writes
 
 if sys.platform == "win32":
     import msvcrt
@@ -169,6 +170,7 @@ class Receipt:
                 journal = _Journal(file)
                 for entry in sorted(self.files.values(), key=_task_order):
                     journal.write(entry)
+                check_writes(file)
             temporary.replace(self._path)
 
 

@@ -20,6 +20,7 @@ from ._marker import MARKER, MIXED_MARKER, Target
 from ._names import Spellings, components, create_directory, is_name, is_temporary, temporary_beside
 from ._receipt import DIRECTORY, TaskEntry
 from ._records import Record
+from ._write_errors import check_writes
 from .errors import Missing
 
 SAMPLE_CHARS_MAX = 50
@@ -77,7 +78,7 @@ class Writer:
         self._has_refused = False
         self._earlier = earlier
         self._delivery = Delivery()
-        self._has_results = False
+        self._has_delivered = False
         self._paths = earlier.paths if earlier else Spellings()
         # The folders that the download fills, as they were before. None stands for no marker.
         self._folders: dict[Path, Target | None] = {}
@@ -138,17 +139,18 @@ class Writer:
                 self._has_refused = self._delivery.has_refused = True
             self._fail(record._replace(message=error.strerror or str(error)))
 
-    def finish(self, *, is_whole: bool, move_aside: bool) -> None:
+    def finish(self, *, is_whole: bool) -> None:
         """Ends a complete stream. `is_whole` says that it had all tasks of the job."""
         self._end_task()
         if not self._earlier:
             return
-        has_delivered = self._has_results and not self._has_refused
         try:
-            if is_whole and has_delivered:
-                self._earlier.clear_corrected()
-            if move_aside and has_delivered:
-                self._earlier.clear_others()
+            if self._has_delivered and not self._has_refused:
+                if is_whole:
+                    self._earlier.clear_corrected()
+                is_shared = self._target.name in ("", "..")
+                self._earlier.clear_others(is_whole=is_whole, is_shared=is_shared)
+                self._earlier.clear_unknown_copies(self._top, self.leftovers())
         except OSError as error:
             self.missing.append(Missing(None, "", f"older results cannot be moved aside: {error}"))
         self.missing += [Missing(None, str(path), EDITED) for path in sorted(self._earlier.edited)]
@@ -175,12 +177,12 @@ class Writer:
         self._abandon()
         task = self._task
         delivery, self._delivery = self._delivery, Delivery()
-        self._has_results |= delivery.has_results
         if task.job and self._label and not (delivery.has_results or delivery.has_inputs):
             self.missing.append(Missing(task.task, "", "it did not succeed, and has no result"))
         elif task.state() != "succeeded":
             self.unsuccessful.append(task)
         has_delivered = delivery.has_results or delivery.has_directory
+        self._has_delivered |= has_delivered
         if self._earlier and has_delivered and not delivery.has_refused:
             try:
                 self._earlier.supersede()
@@ -246,6 +248,7 @@ class Writer:
         append_sparse(file, record.content)
         hash.update(record.content)
         if file.tell() >= record.size_bytes:
+            check_writes(file)
             file.close()
             _set_time(Path(file.name), record.modified_ms)
             self._record(path, first, hash.hexdigest())
@@ -342,6 +345,8 @@ def append_sparse(file: BinaryIO, content: bytes) -> None:
     for start in range(0, len(content), len(HOLE)):
         block = content[start : start + len(HOLE)]
         if HOLE.startswith(block):
+            # `truncate` would flush too, and its error is ignored.
+            file.flush()
             # Not all file systems can extend a file in this way.
             with suppress(OSError):
                 file.seek(file.truncate(file.tell() + len(block)))

@@ -81,7 +81,8 @@ impl Archive {
     pub(super) fn finish(mut self) -> io::Result<Manifest> {
         let manifest = serde_json::to_string_pretty(&self.manifest)? + "\n";
         self.append("manifest.json", &manifest)?;
-        self.tar.into_inner()?.finish()?.sync_all()?;
+        let file = self.tar.into_inner()?.finish()?;
+        crate::local_files::write_errors::check_durable(&file)?;
         Ok(self.manifest)
     }
 

@@ -68,23 +68,24 @@ async fn download(session: &Session, sources: &[Source], wanted: &Results) -> Re
     let mut names = Names::default();
     for path in &wanted.download {
         names.claim(path.as_ref())?;
-        let mut one = Results {
+        let one = Results {
             download: vec![path.clone()],
-            move_aside: wanted.move_aside,
+            ..wanted.clone()
         };
-        for source in Box::pin(writers(session.client()?, sources, path)).await? {
+        let writers = Box::pin(writers(session.client()?, sources, path)).await?;
+        let peers = Vec::from_iter(writers.iter().map(|source| source.job.id));
+        for source in writers {
             if sources.len() > 1 {
                 session.output.status(&format!("from job {}:", source.id));
             }
             let submitted_at = source.job.submitted_at.parse().unwrap_or(now).min(now);
             let tasks = source.tasks.as_deref();
-            match Box::pin(results_since(session, source.id, tasks, &one, submitted_at)).await {
+            let download = results_since(session, source.id, tasks, &one, &peers, submitted_at);
+            match Box::pin(download).await {
                 Ok(()) => {}
                 Err(error) if error.kind == ErrorKind::Interrupted => return Err(error),
                 Err(error) => result = Err(error),
             }
-            // The next job must not move aside what this one has delivered.
-            one.move_aside = false;
         }
     }
     result?;

@@ -2,7 +2,7 @@
 //!
 //! Nothing is deleted. A file that is replaced or superseded is moved beside the receipt.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
@@ -10,13 +10,40 @@ use std::{fs, io};
 use walkdir::WalkDir;
 
 use super::names::{are_one, folded};
-use crate::local_files::{create_directory, is_temporary};
+use crate::local_files::{create_directory, is_temporary, move_file};
 use crate::output::{format, print_stderr};
 use crate::receipt::{DIRECTORY, FileEntry, JobEntry, Receipt, TaskEntry, sha256_of};
+
+/// What a download does with the results of other jobs in its folder.
+#[derive(Clone, Default)]
+pub struct Others {
+    /// Which of them it moves aside.
+    pub move_aside: MoveAside,
+    /// The jobs that the same command downloads to this folder. Only their own study supersedes
+    /// their results.
+    pub peers: Vec<u64>,
+}
+
+/// The results of other jobs that a download moves aside.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub enum MoveAside {
+    /// Those of its samples in the same study.
+    Superseded,
+    /// Those of its samples, and all if it has all tasks of its job.
+    #[default]
+    AllIfWhole,
+    /// All.
+    All,
+}
 
 /// The receipt of a download, and what the download has done about its earlier entries.
 pub(super) struct Earlier {
     receipt: Receipt,
+    others: Others,
+    /// True for a download to `.`, where the user collects what single jobs have written.
+    is_shared: bool,
+    /// The paths that the job has: what it has delivered, and its inputs.
+    own: HashSet<PathBuf>,
     /// The task that is being downloaded.
     pub(super) task: Arc<TaskEntry>,
     /// The job of the download if it is a correction, and whether all its tasks are downloaded.
@@ -41,8 +68,21 @@ enum Key {
     Row(String),
 }
 
+impl MoveAside {
+    /// For the options `--move-aside` and `--no-move-aside`.
+    pub fn of(move_aside: bool, no_move_aside: bool) -> MoveAside {
+        if move_aside {
+            MoveAside::All
+        } else if no_move_aside {
+            MoveAside::Superseded
+        } else {
+            MoveAside::AllIfWhole
+        }
+    }
+}
+
 impl Earlier {
-    pub(super) fn open(to: &Path) -> io::Result<Earlier> {
+    pub(super) fn open(to: &Path, others: Others) -> io::Result<Earlier> {
         let mut receipt = Receipt::open(to)?;
         forget_old_spellings(&mut receipt.files);
         let mut by_key = HashMap::<_, Vec<_>>::new();
@@ -53,6 +93,9 @@ impl Earlier {
         }
         Ok(Earlier {
             receipt,
+            others,
+            is_shared: to.file_name().is_none(),
+            own: HashSet::new(),
             task: Arc::default(),
             correction: None,
             is_whole: false,
@@ -67,6 +110,11 @@ impl Earlier {
     pub(super) fn begin_task(&mut self, task: TaskEntry) {
         self.task = task.into();
         self.failed_runs.clear();
+    }
+
+    /// Keeps a file in place that the job has, and has not written.
+    pub(super) fn spare(&mut self, path: PathBuf) {
+        self.own.insert(path);
     }
 
     /// Renames an earlier file or folder that this disk takes for `path`, as after a correction
@@ -149,6 +197,7 @@ impl Earlier {
             }
         }
         self.edited.remove(path);
+        self.own.insert(path.into());
         self.receipt.add(
             path,
             FileEntry {
@@ -164,10 +213,12 @@ impl Earlier {
             .filter_map(|key| self.by_key.get(&key))
             .flatten();
         let is_superseded = |path: &&PathBuf| {
-            self.receipt
-                .files
-                .get(*path)
-                .is_some_and(|old| supersedes(&self.task, &old.task))
+            self.receipt.files.get(*path).is_some_and(|old| {
+                supersedes(&self.task, &old.task)
+                    || self.may_move(&old.task)
+                        && !self.own.contains(*path)
+                        && has_same_row(&self.task, &old.task)
+            })
         };
         let paths = paths.filter(is_superseded).cloned().collect();
         let edited = self.clear(&paths)?;
@@ -204,10 +255,60 @@ impl Earlier {
         Ok(())
     }
 
-    /// Moves aside the results of all other jobs.
+    /// Moves aside the results of all other jobs, such as the samples that the study has dropped.
     pub(super) fn clear_others(&mut self, job: &JobEntry) -> io::Result<()> {
-        self.clear(&self.others(job).map(|(path, _)| path.clone()).collect())
-            .map(drop)
+        let is_forced = self.others.move_aside == MoveAside::All;
+        // A repair has only some tasks of its study.
+        let has_all_samples = self.is_whole && job.repairs.is_none();
+        if !is_forced && !has_all_samples {
+            return Ok(());
+        }
+        let is_moved = |old: &TaskEntry| {
+            let are_arrays = old.label.is_some() && self.task.label.is_some();
+            self.may_move(old) && (is_forced || are_arrays || !self.is_shared)
+        };
+        let files = self.others(job).filter(|(_, file)| is_moved(&file.task));
+        let edited = self.clear(&files.map(|(path, _)| path.clone()).collect())?;
+        self.edited.extend(edited);
+        Ok(())
+    }
+
+    /// Moves aside the files in no receipt whose paths differ from delivered ones only in the
+    /// index before their sample. The user has deleted the receipt, or has copied the folder.
+    pub(super) fn clear_unknown_copies(&mut self, top: &Path) -> io::Result<()> {
+        if self.others.move_aside == MoveAside::Superseded || self.task.label.is_none() {
+            return Ok(());
+        }
+        let files = &self.receipt.files;
+        let has_sample = |path: &&PathBuf| {
+            files
+                .get(*path)
+                .is_some_and(|file| file.task.sample_is_unique)
+        };
+        let delivered = self.own.iter().filter(has_sample);
+        let delivered: HashSet<_> = delivered
+            .filter_map(|path| without_index(top, path))
+            .collect();
+        let is_unknown = |path: &Path| {
+            !files.contains_key(path)
+                && !self.own.contains(path)
+                && without_index(top, path).is_some_and(|rest| delivered.contains(&rest))
+        };
+        let entries = WalkDir::new(top).min_depth(1).into_iter();
+        let copies = entries
+            .filter_entry(|entry| {
+                entry.depth() > 1 && entry.file_type().is_dir() || is_unknown(entry.path())
+            })
+            .flatten()
+            .filter(|entry| !entry.file_type().is_dir());
+        for copy in Vec::from_iter(copies) {
+            self.move_aside(copy.path(), None)?;
+            for dir in copy.path().ancestors().take(copy.depth()).skip(1) {
+                // A directory with files stays.
+                let _ = fs::remove_dir(dir);
+            }
+        }
+        Ok(())
     }
 
     /// Names what was moved. Call it also after an error.
@@ -238,7 +339,7 @@ impl Earlier {
                 "unsuccessful tasks of "
             };
             print_stderr(&format!(
-                "warning: from {failed}job {id} \"{}\", not from this one: {}",
+                "also here, from {failed}job {id} \"{}\": {}",
                 format::sanitize(name),
                 format::paths(&paths)
             ));
@@ -250,8 +351,20 @@ impl Earlier {
                 format::paths(&unknown)
             ));
         }
-        self.receipt.close()?;
+        self.receipt.close().map_err(|error| {
+            io::Error::other(format!(
+                "the receipt in {DIRECTORY} cannot be written: {error}"
+            ))
+        })?;
         Ok((!self.edited.is_empty()).then(|| format::paths(&self.edited)))
+    }
+
+    /// True if the results of a task may be moved aside although they are of another study.
+    fn may_move(&self, old: &TaskEntry) -> bool {
+        let peers = &self.others.peers;
+        let is_peer =
+            peers.contains(&old.job.id) || old.job.repairs.is_some_and(|id| peers.contains(&id));
+        self.others.move_aside != MoveAside::Superseded && !is_peer
     }
 
     fn is_corrected(&self, old: &TaskEntry) -> bool {
@@ -266,9 +379,11 @@ impl Earlier {
 
     /// A repair and its original have the same results, except for tasks without success.
     fn others(&self, job: &JobEntry) -> impl Iterator<Item = (&PathBuf, &FileEntry)> {
-        self.receipt.files.iter().filter(|(_, file)| {
+        self.receipt.files.iter().filter(|(path, file)| {
             let other = &*file.task.job;
-            !(is_same_job(other, job) || is_repair_of_same(other, job) && file.task.has_succeeded())
+            let is_of_job = is_same_job(other, job)
+                || is_repair_of_same(other, job) && file.task.has_succeeded();
+            !is_of_job && !self.own.contains(*path)
         })
     }
 
@@ -344,16 +459,7 @@ impl Earlier {
             relative.iter().count(),
             0o777,
         )?;
-        match fs::rename(path, &target) {
-            Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
-                match fs::read_link(path) {
-                    Ok(link) => crate::local_files::create_link(&link, &target, false)?,
-                    Err(_) => drop(fs::copy(path, &target)?),
-                }
-                fs::remove_file(path)?;
-            }
-            renamed => renamed?,
-        }
+        move_file(path, &target)?;
         let shown = if job.is_some() {
             self.shown(path)
         } else {
@@ -425,7 +531,7 @@ fn keys(task: &TaskEntry) -> impl Iterator<Item = Key> + use<> {
     .flatten()
 }
 
-/// True if both are the same row of the same study. A name counts only if it is unique in both.
+/// True if both are the same row of the same study.
 fn supersedes(new: &TaskEntry, old: &TaskEntry) -> bool {
     let (job, other) = (&*new.job, &*old.job);
     let is_same_study = job.rerun_of.unwrap_or(job.id) == other.rerun_of.unwrap_or(other.id)
@@ -434,10 +540,21 @@ fn supersedes(new: &TaskEntry, old: &TaskEntry) -> bool {
             && job.owner == other.owner
             && job.sheet.is_some()
             && job.sheet == other.sheet;
+    repairs(new, old) || is_same_study && has_same_row(new, old)
+}
+
+/// True if two jobs have the same row. A name counts only if it is unique in both.
+fn has_same_row(new: &TaskEntry, old: &TaskEntry) -> bool {
     let is_same_row = new.row_digest.is_some() && new.row_digest == old.row_digest
         || new.sample_is_unique && old.sample_is_unique && new.sample == old.sample;
-    repairs(new, old)
-        || is_same_study && is_same_row && !is_same_job(job, other) && has_same_layout(new, old)
+    is_same_row && !is_same_job(&new.job, &old.job) && has_same_layout(new, old)
+}
+
+/// `liver/n.txt` for `0_liver/n.txt` in `top`.
+fn without_index(top: &Path, path: &Path) -> Option<String> {
+    let relative = path.strip_prefix(top).ok()?.to_string_lossy();
+    let (index, rest) = relative.split_once('_')?;
+    index.parse::<u32>().ok().map(|_| rest.into())
 }
 
 /// True if `old` is an unsuccessful run of the same script. A corrected script keeps only its name.

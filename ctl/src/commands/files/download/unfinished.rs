@@ -113,9 +113,14 @@ impl Unfinished {
         self.new.is_some() && self.path.symlink_metadata().is_ok()
     }
 
-    /// Gives the file its name.
-    pub(super) fn complete(mut self) -> io::Result<()> {
+    /// Ends the content of a complete file. Fails if the file system has not accepted all of it.
+    pub(super) fn check(&mut self) -> io::Result<()> {
         self.remove_unverified_end()?;
+        self.new.as_mut().map_or(Ok(()), NewFile::check)
+    }
+
+    /// Gives the checked file its name.
+    pub(super) fn complete(mut self) -> io::Result<()> {
         // Not all file systems of Windows replace a file that is open.
         self.existing = None;
         match self.new {

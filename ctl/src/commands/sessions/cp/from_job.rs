@@ -15,6 +15,7 @@ use super::{
     BUFFER_BYTES, OWNER_BITS, PERMISSION_BITS, Transfer, base_name, file_error, join, local_error,
     remote_error,
 };
+use crate::destination::Destination;
 use crate::error::CliError;
 use crate::local_files::{self, NewFile, is_file_name, stays_inside};
 
@@ -25,10 +26,20 @@ const READS_MAX: u64 = 32;
 
 impl Transfer<RawSftpSession> {
     /// Copies a file or directory. If `from` itself is a link, it copies the target.
-    pub(super) async fn download(&self, from: &str, to: &Path) -> Result<(), CliError> {
+    pub(super) async fn download(
+        &self,
+        from: &str,
+        to: &Path,
+        destination: &Destination,
+    ) -> Result<(), CliError> {
         let attrs = self.sftp.stat(from).await;
         let attrs = attrs.map_err(|error| remote_error(from, error))?.attrs;
         match (base_name(from), to.is_dir(), attrs.file_type()) {
+            (Some(_), true, FileType::Dir)
+                if !destination.takes_folder(to, &self.first_names(from).await?)? =>
+            {
+                self.download_entries(from, to, 0).await
+            }
             (Some(name), true, _) => self.download_entry(from, &attrs, &to.join(name), 0).await,
             (None, true, _) => self.download_entries(from, to, 0).await,
             (_, false, FileType::File) => {
@@ -38,8 +49,25 @@ impl Transfer<RawSftpSession> {
             (_, false, _) if !to.with_file_name(".").is_dir() => {
                 Err(file_error(to.display(), "its directory does not exist"))
             }
-            (_, false, _) => self.download_entry(from, &attrs, to, 0).await,
+            (_, false, _) => {
+                destination.remember();
+                self.download_entry(from, &attrs, to, 0).await
+            }
         }
+    }
+
+    /// The first names in a directory.
+    async fn first_names(&self, directory: &str) -> Result<Vec<String>, CliError> {
+        let failed = |error| remote_error(directory, error);
+        let handle = self.sftp.opendir(directory).await.map_err(failed)?.handle;
+        let page = until_end(self.sftp.readdir(&handle).await);
+        self.close(handle);
+        let files = page
+            .map_err(failed)?
+            .into_iter()
+            .flat_map(|page| page.files);
+        let names = files.map(|file| file.filename);
+        Ok(names.filter(|name| is_file_name(name)).collect())
     }
 
     /// `depth` is the number of copied directories above the entry.

@@ -14,16 +14,37 @@ use super::{
     BUFFER_BYTES, OWNER_BITS, PERMISSION_BITS, Transfer, base_name, file_error, join, local_error,
     remote_error,
 };
+use crate::destination::Destination;
 use crate::error::CliError;
 use crate::local_files::{mode_of, walk_error};
 
+/// The entries of a folder that are looked up in its destination, with a request for each.
+const COMPARED_NAMES_MAX: usize = 16;
+
 impl Transfer<SftpSession> {
     /// Copies a file or directory. If `from` itself is a link, it copies the target.
-    pub(super) async fn send(&self, from: &Path, to: &str) -> Result<(), CliError> {
+    pub(super) async fn send(
+        &self,
+        from: &Path,
+        to: &str,
+        destination: &Destination,
+    ) -> Result<(), CliError> {
         let metadata = fs::metadata(from).map_err(local_error(from))?;
         let to = match base_name(&from.to_string_lossy().replace(MAIN_SEPARATOR, "/")) {
-            Some(name) if self.is_directory(to).await => join(to, name),
-            Some(_) if to.ends_with('/') && !metadata.is_dir() => {
+            Some(name) if self.is_directory(to).await => {
+                let is_inside = !metadata.is_dir()
+                    || destination.takes_folder(from, &self.shared_name(from, to).await)?;
+                if is_inside {
+                    join(to, name)
+                } else {
+                    to.to_owned()
+                }
+            }
+            Some(_) if metadata.is_dir() => {
+                destination.remember();
+                to.to_owned()
+            }
+            Some(_) if to.ends_with('/') => {
                 return Err(file_error(
                     format_args!("{to} in the job"),
                     "no such directory",
@@ -110,6 +131,23 @@ impl Transfer<SftpSession> {
         // Only the owner of a file may set its time.
         let _ = file.set_metadata(times).await;
         file.close().await.map_err(failed)
+    }
+
+    /// One of the first entries of a local folder that a directory of the job has too.
+    async fn shared_name(&self, folder: &Path, directory: &str) -> Option<String> {
+        let entries = fs::read_dir(folder).ok()?.flatten();
+        for entry in entries.take(COMPARED_NAMES_MAX) {
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if self
+                .sftp
+                .symlink_metadata(join(directory, &name))
+                .await
+                .is_ok()
+            {
+                return Some(name);
+            }
+        }
+        None
     }
 
     async fn is_directory(&self, path: &str) -> bool {

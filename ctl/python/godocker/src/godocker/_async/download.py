@@ -9,18 +9,20 @@ from pathlib import Path
 import httpx
 
 from .._concurrency import call_in_thread
-from .._earlier import Earlier
+from .._earlier import Earlier, MoveAside
 from .._names import listed, temporary_beside
 from .._receipt import DIRECTORY, BusyError, FileEntry, Receipt, sha256_of
 from .._records import Record
+from .._write_errors import check_writes
 from .._writer import Writer, append_sparse
-from ..errors import ApiError, Error, IncompleteError
+from ..errors import ApiError, Error, IncompleteError, InputError, Missing
 from .origin import UNCHECKED, Origin, get_job
 from .streams import FileStream, read_records
 
 LOCK_POLL_SECONDS = 0.05
 # How heads before release 0.3 refuse to list only the names of files.
 UNSUPPORTED_STATUSES = (400, 404, 409, 422)
+UNSUCCESSFUL = "it did not succeed, so its files may be wrong: choose the tasks with states="
 
 log = logging.getLogger("godocker")
 
@@ -44,12 +46,10 @@ class Source:
         self.has_selection = self.indices is not None or self.state is not None
 
 
-async def save(
-    source: Source, target: Path, *, force: bool, supersede: bool, move_aside: bool
-) -> None:
+async def save(source: Source, target: Path, moves: MoveAside, *, force: bool) -> None:
     """Downloads a file, a folder, or either of them from each task of an array."""
     if source.has_selection or not source.path or not await _save_file(source, target):
-        await _save_records(source, target, force=force, supersede=supersede, move_aside=move_aside)
+        await _save_records(source, target, moves, force=force)
     elif origin := await check_file(source):
         try:
             await _record_file(source, origin, target)
@@ -92,6 +92,7 @@ async def _save_file(source: Source, target: Path) -> bool:
             append_sparse(output, first)
             async for part in parts:
                 append_sparse(output, part)
+            check_writes(output)
         partial.replace(target)
     finally:
         partial.unlink(missing_ok=True)
@@ -118,9 +119,7 @@ async def _record_file(source: Source, origin: Origin, target: Path) -> None:
             receipt.add(target, entry)
 
 
-async def _save_records(
-    source: Source, target: Path, *, force: bool, supersede: bool, move_aside: bool
-) -> None:
+async def _save_records(source: Source, target: Path, moves: MoveAside, *, force: bool) -> None:
     origin = await _checked_origin(source)
     records = read_records(
         source.http,
@@ -132,9 +131,7 @@ async def _save_records(
     )
     is_job = source.task is None
     with ExitStack() as stack:
-        earlier = await _open_earlier(origin, target, stack)
-        if earlier:
-            earlier.moves_superseded = supersede or move_aside
+        earlier = await _open_earlier(origin, target, moves, stack)
         writer = Writer(source.path, target, earlier, labels_tasks=is_job, force=force)
         stack.callback(writer.close)
         async for record in records:
@@ -142,11 +139,13 @@ async def _save_records(
                 writer.begin_task(record, await origin.task_entry(record))
             else:
                 writer.write(record)
-        writer.finish(is_whole=is_job and not source.has_selection, move_aside=move_aside)
+        writer.finish(is_whole=is_job and source.indices is None)
         if unknown := writer.leftovers():
             message = "not from job %s, and in no receipt, so a sample may be there twice: %s"
             log.warning(message, source.job, listed(unknown))
-    if not source.state:
+    if not source.state and is_job and origin.is_array and source.is_in_work:
+        writer.missing += [Missing(task.task, "", UNSUCCESSFUL) for task in writer.unsuccessful]
+    elif not source.state:
         _warn_of_states(source, writer.unsuccessful)
     if writer.inputs:
         _warn_of_inputs(source, writer.inputs)
@@ -168,13 +167,19 @@ def _takes_repairs(source: Source, origin: Origin) -> bool:
     return False
 
 
-async def _open_earlier(origin: Origin, target: Path, stack: ExitStack) -> Earlier | None:
+async def _open_earlier(
+    origin: Origin, target: Path, moves: MoveAside, stack: ExitStack
+) -> Earlier | None:
     try:
         receipt = stack.enter_context(closing(await _wait_for_receipt(target)))
     except OSError as error:
-        log.warning("no receipt in %s, so older results may be among these: %s", DIRECTORY, error)
+        message = f"no receipt in {DIRECTORY}, so older results may be in {target}: {error}"
+        if origin.is_array and moves >= MoveAside.ALL_IF_WHOLE and any(target.glob("[!.]*")):
+            hint = "download to a new folder, or accept them with move_aside=False"
+            raise InputError(f"{message}; {hint}") from error
+        log.warning("%s", message)
         return None
-    earlier = Earlier(receipt, await origin.job_entry())
+    earlier = Earlier(receipt, await origin.job_entry(), moves)
     stack.callback(earlier.report)
     return earlier
 

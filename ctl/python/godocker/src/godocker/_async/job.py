@@ -12,6 +12,7 @@ from typing import Any, Literal, Self, Unpack
 import httpx
 
 from .. import fields
+from .._earlier import MoveAside
 from .._records import LogPart, Record
 from .._responses import is_finished, parsed
 from .._rows import Row
@@ -361,23 +362,28 @@ class AsyncJob:
         indices: str | None = None,
         states: States = (),
         force: bool = False,
-        supersede: bool = False,
-        move_aside: bool = False,
+        supersede: bool = True,
+        move_aside: bool | None = None,
     ) -> None:
         """Saves a file or folder as `target`, and resumes if interrupted.
 
         For an array, `target` is a folder with an entry for each task, such as `0_liver`; for the
         selection, see `tasks`. Each file appears when it is complete. Within a folder, a local
         file that is newer is replaced only with `force`. A task that a rerun has repaired comes
-        from that rerun. Results of other jobs stay, and cause a warning. `supersede` moves those of
-        the same samples into `.goctl-results` beside the folder, and `move_aside` moves all.
+        from that rerun.
+
+        Results of other jobs are moved into `.goctl-results` beside the folder. With `indices`,
+        only those of the same samples are, unless `move_aside` is True. With `move_aside=False`,
+        only those of the same study and sample are moved, and with `supersede=False`, none.
 
         Raises:
-            IncompleteError: after all else was saved, if something of a folder or array is missing
+            IncompleteError: after all else was saved, if something of a folder or array is
+                missing, or if tasks have not succeeded and `states` has not selected them
         """
         state = ",".join(states) or None
         source = Source(self._http, self.id, self.task, path, indices, state)
-        await save(source, Path(target), force=force, supersede=supersede, move_aside=move_aside)
+        moves = MoveAside.of(supersede=supersede, move_aside=move_aside)
+        await save(source, Path(target), moves, force=force)
 
     async def _poll(self, seconds: int) -> models.Job:
         return parsed(
