@@ -44,7 +44,9 @@ impl JobSpec {
         let outputs = outputs.filter_map(|(index, output)| {
             Some(error("outputs", index, self.check_output(output).err()?))
         });
-        if let Some(Err((message, hint))) = staging.keep_on.as_ref().map(check_keep_on) {
+        if let Some(keep_on) = &staging.keep_on
+            && let Err((message, hint)) = check_keep_on(keep_on, staging.checkpoint.is_some())
+        {
             return Some(field_error("keep_on", message, hint));
         }
         size_error(staging)
@@ -154,7 +156,7 @@ impl JobSpec {
     }
 }
 
-fn check_keep_on(keep_on: &KeepOn) -> Result<(), Invalid> {
+fn check_keep_on(keep_on: &KeepOn, has_checkpoint: bool) -> Result<(), Invalid> {
     if keep_on.volume.is_empty() {
         return Err(("must begin with the name of a volume".into(), KEEP_ON_HINT));
     }
@@ -168,6 +170,9 @@ fn check_keep_on(keep_on: &KeepOn) -> Result<(), Invalid> {
     if keep_on.folder.contains(['{', '}']) {
         let hint = "name one folder; each job and each sample gets its own below that";
         return Err(("the path cannot have placeholders".into(), hint));
+    }
+    if keep_on.paths.is_empty() && has_checkpoint {
+        return Ok(());
     }
     if keep_on.paths.is_empty() {
         return Err(("the job keeps no path".into(), "add --keep PATH"));
