@@ -26,8 +26,8 @@ use super::super::heads::Waiter;
 pub(in crate::sim) struct SavedCheckpoints {
     /// The attempts whose last try to save has succeeded.
     saved: BTreeSet<AttemptId>,
-    /// Those whose own report has ended them, with their exit codes.
-    accepted: BTreeMap<AttemptId, Option<i32>>,
+    /// Those whose own report has ended them, and whether they have exited cleanly.
+    accepted: BTreeMap<AttemptId, bool>,
     /// The archives on the volume.
     volume: BTreeSet<AttemptRef>,
 }
@@ -79,9 +79,11 @@ impl World {
     pub(in crate::sim) fn accept_checkpoint(&mut self, command: &Command, record: &UsageRecord) {
         let truth = &mut self.ground_truth.checkpoints;
         if matches!(command, Command::UpdateAttempts(_)) && truth.saved.contains(&record.attempt) {
-            truth
-                .accepted
-                .insert(record.attempt, record.result.exit.code);
+            // The spec of an assignment may lack the retries.
+            let job = self.log.state().job(record.attempt.task.job);
+            let code = record.result.exit.code;
+            let is_clean = job.is_some_and(|job| is_clean_exit(&job.spec, code));
+            truth.accepted.insert(record.attempt, is_clean);
         }
     }
 
@@ -118,9 +120,8 @@ impl World {
         let is_current = matches!(self.standing(assignment), Standing::Current { .. });
         for given in handover.current.iter().chain(&handover.clean) {
             let is_clean = given.end == WriterEnd::Clean;
-            let code = truth.accepted.get(&given.writer.attempt);
             ensure!(
-                code.map(|code| is_clean_exit(&assignment.spec, *code)) == Some(is_clean),
+                truth.accepted.get(&given.writer.attempt) == Some(&is_clean),
                 "checkpoint: {own} is misled about {given:?}"
             );
             ensure!(
