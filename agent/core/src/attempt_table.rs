@@ -73,6 +73,8 @@ pub struct AttemptHandle {
     pub turn: Option<watch::Receiver<Turn>>,
     /// True if an earlier process has accepted it, and it waits behind no other task.
     pub may_have_begun: bool,
+    /// True if an earlier process has accepted it.
+    pub is_resumed: bool,
 }
 
 impl AttemptTable {
@@ -89,6 +91,7 @@ impl AttemptTable {
             let handle = table.insert(assignment, persisted, lease_valid)?;
             Some(AttemptHandle {
                 may_have_begun: handle.turn.iter().all(|turn| *turn.borrow() == Turn::Now),
+                is_resumed: true,
                 ..handle
             })
         });
@@ -181,6 +184,7 @@ impl AttemptTable {
         Some(AttemptHandle {
             turn,
             may_have_begun: false,
+            is_resumed: false,
             assignment,
             state: persisted,
             stop_request: stops,

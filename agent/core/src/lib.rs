@@ -17,6 +17,7 @@ pub mod control;
 pub mod cpu_set;
 pub mod error_chain;
 pub mod init_steps;
+pub mod inputs;
 pub mod join_token;
 pub mod lease_deadline;
 pub mod limit;

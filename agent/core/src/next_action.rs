@@ -14,7 +14,7 @@ use crate::outcome::{
     never_started, not_started,
 };
 use crate::progress::{AttemptProgress, PersistedAttempt, StopCondition};
-use crate::run_state::{RunState, StartRetries, TurnState};
+use crate::run_state::{Leftovers, RunState, StartRetries, TurnState};
 
 /// Failed tries to create or start an attempt after which the node gives up.
 const START_TRIES: u32 = 5;
@@ -24,6 +24,8 @@ const START_TRIES: u32 = 5;
 pub enum Action {
     /// Ask the runtime for the state of the container.
     Inspect,
+    /// Remove what an earlier try has left in its directory, or set aside the files of a lost run.
+    ClearDirectory,
     /// Mount its uploads before its turn, if the node has them. A failure has no effect.
     MountAhead,
     /// Wait until the tasks before it in its chain have ended, or it is recalled.
@@ -83,6 +85,10 @@ pub fn next_action(
     if let Some(action) = action_after_exit(persisted, run) {
         return action;
     }
+    // First, so that those files do not count as its own even if it never starts.
+    if run.leftovers == Leftovers::OfLostRun {
+        return Action::ClearDirectory;
+    }
     let state = match (run.turn, inspected) {
         (TurnState::Awaited, None) if run.mounts_ahead && !run.prolog => return Action::MountAhead,
         (TurnState::Awaited, _) if stop.is_none() => {
@@ -100,7 +106,9 @@ pub fn next_action(
     let action = fail_if_container_missing(action, run.start_requested, stop);
     let action = wait_if_previous_remain(action, previous_remain);
     let is_first_container = *progress == AttemptProgress::Accepted;
+    let is_clear = run.leftovers == Leftovers::None;
     match fail_if_retries_exhausted(action, &run.tries) {
+        Action::Create if is_first_container && !is_clear => Action::ClearDirectory,
         Action::Create if is_first_container && run.prolog => Action::Prolog,
         Action::Create if is_first_container && run.stages.inputs => Action::FetchInputs,
         Action::Start if is_first_container && run.stages.barrier => Action::WaitForGang,

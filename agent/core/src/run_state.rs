@@ -21,6 +21,8 @@ use crate::progress::{AttemptProgress, StopCondition};
 pub struct RunState {
     /// Its job, which says what counts as a success.
     pub(crate) spec: Arc<JobSpec>,
+    /// What may be in the place of its directory.
+    pub leftovers: Leftovers,
     /// Whether it may use the resources of its chain.
     pub turn: TurnState,
     /// It has not tried to mount its uploads while it waits.
@@ -52,6 +54,18 @@ pub struct RunState {
     may_have_begun: bool,
 }
 
+/// See [`RunState::leftovers`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Leftovers {
+    /// Nothing: this process has cleared it.
+    #[default]
+    None,
+    /// The files of a run that the cluster has lost in a restore.
+    OfLostRun,
+    /// Also its own files, which must stay if it has a container.
+    OfAnyRun,
+}
+
 /// See [`RunState::turn`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum TurnState {
@@ -78,6 +92,11 @@ impl RunState {
     pub fn new(handle: &AttemptHandle, stages: Stages, has_hooks: bool) -> RunState {
         RunState {
             spec: handle.assignment.spec.clone(),
+            leftovers: if handle.is_resumed {
+                Leftovers::OfAnyRun
+            } else {
+                Leftovers::OfLostRun
+            },
             turn: handle
                 .turn
                 .as_ref()
@@ -110,7 +129,8 @@ impl RunState {
 
     /// True if nothing but its turn must come before its container.
     pub fn may_prepare(&self) -> bool {
-        !self.is_prepared && !self.prolog && !self.stages.inputs
+        let is_clear = self.leftovers == Leftovers::None;
+        is_clear && !self.is_prepared && !self.prolog && !self.stages.inputs
     }
 
     /// Ends a prefetched task without an attempt. Before a restart, its prolog may have run.

@@ -15,6 +15,7 @@ mod durability;
 mod extra_files;
 pub(crate) mod given;
 pub(crate) mod layers;
+mod leftovers;
 mod measured_usage;
 pub(crate) mod mounted;
 pub(crate) mod needed;

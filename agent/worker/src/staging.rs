@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::error_chain::error_chain;
+use agent_core::inputs::{InputStep, input_steps};
 use model::Bytes;
 use model::files::staging::StagingAccess;
 use model::files::staging::rows::TaskRow;
@@ -131,8 +132,8 @@ pub(crate) async fn run<T: Send + 'static>(
 }
 
 impl Transfer {
-    /// Fetches the uploads and the inputs; stops at the first error. Returns notes for the user.
-    /// Blocks.
+    /// Fetches the uploads and the inputs into an empty directory; stops at the first error.
+    /// Returns notes for the user. Blocks.
     pub(crate) fn fetch_inputs(
         &self,
         secrets: &[SecretFile],
@@ -140,10 +141,6 @@ impl Transfer {
         quota: &mut QuotaReservation,
     ) -> Result<Vec<String>, TransferError> {
         let storage = node.storage;
-        // An earlier try may have got that far.
-        storage
-            .unmount_results(&self.attempt_dir, &self.ids)
-            .map_err(about("inputs"))?;
         storage.evict_inputs();
         if storage.is_low_on_space() {
             return Err(node_fault("the node is short of disk space".into()));
@@ -167,29 +164,39 @@ impl Transfer {
             is_durable: false,
             reserve: &mut reserve,
         };
-        let attachments = self.assignment.spec.attachments();
-        if !attachments.files.is_empty() {
-            let uploads = self.uploads(node.cache)?;
-            self.unpack_uploads(node, &uploads, &mut options)
-                .map_err(about("upload"))?;
-        }
-        let takes_results = !attachments.lineage().inputs.is_empty();
+        let spec = &self.assignment.spec;
+        let takes_results = !spec.attachments().lineage().inputs.is_empty();
         let mut taken = results::Taken::default();
-        if takes_results {
-            taken = self.fetch_results(node, &mut options)?;
-        } else {
-            self.mount(storage).map_err(about("upload"))?;
+        for step in input_steps(spec) {
+            match step {
+                InputStep::Uploads => {
+                    let uploads = self.uploads(node.cache)?;
+                    self.unpack_uploads(node, &uploads, &mut options)
+                        .map_err(about("upload"))?;
+                    // Results can add layers.
+                    if !takes_results {
+                        self.mount(storage).map_err(about("upload"))?;
+                    }
+                }
+                InputStep::Results => taken = self.fetch_results(node, &mut options)?,
+                InputStep::RecordGiven => {
+                    if takes_results || node.layer_owner.is_none() {
+                        storage
+                            .record_given(&self.attempt_dir, &self.ids, &taken.origins)
+                            .map_err(about("inputs"))?;
+                    }
+                    self.mount_results(node, std::mem::take(&mut taken.mounts))?;
+                }
+                InputStep::NamedInputs => {
+                    let paths = self.fetch_named_inputs(secrets, node.cache, &mut options)?;
+                    self.record_fetched(storage, &paths)?;
+                }
+                InputStep::Checkpoint => {
+                    let note = self.restore_checkpoint(node.cache, &mut options)?;
+                    taken.notes.extend(note);
+                }
+            }
         }
-        if takes_results || node.layer_owner.is_none() && !attachments.files.is_empty() {
-            storage
-                .record_given(&self.attempt_dir, &self.ids, &taken.origins)
-                .map_err(about("inputs"))?;
-        }
-        self.mount_results(node, taken.mounts)?;
-        let paths = self.fetch_named_inputs(secrets, node.cache, &mut options)?;
-        self.record_fetched(storage, &paths)?;
-        let note = self.restore_checkpoint(node.cache, &mut options)?;
-        taken.notes.extend(note);
         Ok(taken.notes)
     }
 

@@ -126,6 +126,12 @@ impl Arrays {
         matches!(self.dir_of(attempt).read(attempt), Ok(Some(_)))
     }
 
+    /// Removes the record of an attempt, if it has one.
+    pub(super) fn forget(&self, attempt: AttemptId) -> io::Result<()> {
+        let _restoring = lock(&self.restoring);
+        self.dir_of(attempt).erase_record(attempt)
+    }
+
     /// A log of a silent task, as a file in memory.
     pub(crate) fn open_log(&self, attempt: AttemptId, stream: LogStream) -> io::Result<File> {
         let array = self.dir_of(attempt);

@@ -350,7 +350,7 @@ impl AttemptDirs {
     }
 
     /// Returns the shared storage of an attempt; for a new one, that of the configuration.
-    fn shared_storage_of(&self, attempt: AttemptId) -> Option<SharedStorage> {
+    pub(super) fn shared_storage_of(&self, attempt: AttemptId) -> Option<SharedStorage> {
         match self.read_meta(attempt) {
             Ok(Some(meta)) => meta.shared.map(|root| self.shared_storage_at(root)),
             // Created by an older release without metadata.

@@ -13,6 +13,7 @@ mod end;
 mod extend;
 mod hooks;
 mod init_steps;
+mod leftovers;
 mod limits;
 mod memory;
 mod published;
@@ -135,6 +136,7 @@ impl AttemptRunner {
             turn,
             previous_attempts,
             may_have_begun: _,
+            is_resumed: _,
         } = handle;
         let attempt_ref = assignment.attempt_ref();
         let storage = &shared.options.storage;
@@ -255,6 +257,7 @@ impl AttemptRunner {
                     .on_inspected(&self.persisted.progress, state.as_ref());
                 inspected = Some(state);
             }
+            Action::ClearDirectory => Box::pin(self.clear_directory()).await?,
             Action::MountAhead => Box::pin(self.mount_ahead()).await,
             Action::WaitForTurn => self.wait_for_turn().await,
             Action::PrepareStart(front) => Box::pin(self.prepare_start(front)).await,

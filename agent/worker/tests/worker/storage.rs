@@ -3,6 +3,7 @@
 
 mod chown;
 mod inputs;
+mod leftovers;
 mod retention;
 
 use std::collections::BTreeSet;

@@ -155,6 +155,15 @@ impl ArrayDir {
         erase(&open(self.logs())?, offsets[index], logs[index].len())
     }
 
+    /// Needs no sync: a task that leaves no record of its own has a directory, which readers prefer.
+    pub(super) fn erase_record(&self, attempt: AttemptId) -> io::Result<()> {
+        if matches!(self.read(attempt), Ok(Some(_))) {
+            let records = File::options().write(true).open(self.records())?;
+            records.write_all_at(&[0; RECORD_BYTES], offset(attempt))?;
+        }
+        Ok(())
+    }
+
     pub(super) fn meta(&self) -> io::Result<Option<AttemptMeta>> {
         AttemptMeta::read(&self.0.join("meta"))
     }

@@ -37,6 +37,11 @@ impl World {
         }
         let stop = self.record_stop_request(agent, attempt);
         let mut action = self.decide(agent, attempt, None);
+        // It takes no time for a new attempt.
+        if action == Some(Action::ClearDirectory) {
+            self.clear_directory(agent, attempt)?;
+            action = self.decide(agent, attempt, None);
+        }
         if action == Some(Action::Inspect) {
             let fault = self.next_fault(agent);
             let Ok(seen) = self.agents[agent].engine.inspect(now, fault, attempt) else {
@@ -52,6 +57,7 @@ impl World {
         }
         match action {
             Action::Inspect => anyhow::bail!("{attempt} is inspected twice"),
+            Action::ClearDirectory => self.clear_directory(agent, attempt),
             Action::WaitForTurn
             | Action::MountAhead
             | Action::PrepareStart(_)

@@ -3,13 +3,16 @@
 //! Checked, from the spec and not from its plan: a program starts only in its turn, after the
 //! prolog, with its inputs, and when its gang is ready; a task that has succeeded has copied its
 //! outputs, and never over those of a later attempt; an epilog follows each prolog and the exit.
+//! A program finds each input once, no file of a lost run, and its checkpoint as its own work.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use agent_core::chain::Turn;
+use agent_core::inputs::{InputStep, input_steps};
 use agent_core::next_action::Action;
 use agent_core::outcome::{AttemptOutcome, input_failed};
-use agent_core::run_state::TurnState;
+use agent_core::run_state::{Leftovers, TurnState};
 use anyhow::{Context, Result, bail, ensure};
 use model::AttemptId;
 use model::history::accounting::UsageRecord;
@@ -23,8 +26,12 @@ use super::AttemptRunner;
 const STALL_TIMEOUT: u64 = 1_000;
 
 /// What has really happened to an attempt.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 pub(in crate::sim) struct StagesDone {
+    /// False while its directory could have the files of a lost run.
+    is_cleared: bool,
+    /// The steps that have written to its directory.
+    fetched: Vec<InputStep>,
     /// Its prolog has run, and no epilog since.
     is_prepared: bool,
     has_inputs: bool,
@@ -97,11 +104,7 @@ impl World {
                     .on_finalized(input_failed("no such file".into()), stop);
                 "an input was missing"
             }
-            Action::FetchInputs => {
-                run.state.stages.inputs = false;
-                done.has_inputs = true;
-                "inputs were fetched"
-            }
+            Action::FetchInputs => return self.fetch_inputs(agent, &assignment),
             Action::WaitForGang if !is_open => return Ok(()),
             Action::WaitForGang => {
                 run.state.stages.barrier = false;
@@ -140,6 +143,49 @@ impl World {
         if self.crashes(agent) {
             self.cover("an agent crashed between two stages");
         }
+        Ok(())
+    }
+
+    pub(super) fn clear_directory(&mut self, agent: usize, attempt: AttemptId) -> Result<()> {
+        let own = self.assignment(agent, attempt)?.attempt_ref();
+        let runs = self.agents[agent].engine.runs(self.now, attempt);
+        ensure!(
+            !runs,
+            "directory: that of {attempt} is cleared while it runs"
+        );
+        let done = self.ground_truth.stages.entry(own).or_default();
+        done.is_cleared = true;
+        done.has_inputs = false;
+        if !std::mem::take(&mut done.fetched).is_empty() {
+            self.cover("the inputs of an earlier try were removed");
+        }
+        let run = self.run(agent, attempt).context("no runner")?;
+        run.state.leftovers = Leftovers::None;
+        Ok(())
+    }
+
+    /// The agent may crash after each step.
+    fn fetch_inputs(&mut self, agent: usize, assignment: &Assignment) -> Result<()> {
+        let own = assignment.attempt_ref();
+        for step in input_steps(&assignment.spec) {
+            let done = self.ground_truth.stages.entry(own).or_default();
+            done.fetched.push(step);
+            if self.has_fault(if step == InputStep::Uploads { 200 } else { 30 }) {
+                self.cover(match step {
+                    InputStep::Uploads => "an agent crashed after it had unpacked uploads",
+                    InputStep::Results => "an agent crashed after it had fetched results",
+                    InputStep::RecordGiven => "an agent crashed after it had recorded inputs",
+                    InputStep::NamedInputs => "an agent crashed after it had fetched named inputs",
+                    InputStep::Checkpoint => "an agent crashed after it had restored a checkpoint",
+                });
+                self.crash_agent(agent);
+                return Ok(());
+            }
+        }
+        self.ground_truth.stages.entry(own).or_default().has_inputs = true;
+        let run = self.run(agent, own.attempt).context("no runner")?;
+        run.state.stages.inputs = false;
+        self.cover("inputs were fetched");
         Ok(())
     }
 
@@ -189,6 +235,22 @@ impl World {
         ensure!(
             done.is_prepared || !self.users.has_hooks,
             "prolog: {attempt} starts without it"
+        );
+        ensure!(
+            done.is_cleared,
+            "directory: {attempt} may start among the files of a lost run"
+        );
+        let fetched = &done.fetched;
+        let mut since_checkpoint = fetched
+            .iter()
+            .skip_while(|step| **step != InputStep::Checkpoint);
+        ensure!(
+            since_checkpoint.nth(1).is_none(),
+            "directory: the checkpoint of {attempt} counts as an input: {fetched:?}"
+        );
+        ensure!(
+            BTreeSet::from_iter(fetched).len() == fetched.len(),
+            "directory: {attempt} has inputs of an earlier try: {fetched:?}"
         );
         done.is_unsynced = true;
         if let Some(staging) = &assignment.spec.staging {
