@@ -48,6 +48,7 @@ subjects! {
     resumption: resumption;
     shared_copies: shared_copies;
     rows: rows;
+    stored: stored;
     setup: certificates, downloads, proxies, setup;
     short_tasks: power_loss, series, short_tasks;
     slurm: beside_slurm, chosen_image, nextflow, site_software, slurm_reports;

@@ -103,15 +103,25 @@ pub fn as_user<T: Send>(
             }
             set_fs_credentials(ids)?;
             check(ids)?;
-            CURRENT.with(|current| {
-                current.get_or_init(|| ids.clone());
-            });
+            set_current_user(ids);
             Ok(work())
         });
         let started =
             started.map_err(|error| switch_error(ids, "cannot start a thread", Some(error)))?;
         started.join().unwrap_or_else(|panic| resume_unwind(panic))
     })
+}
+
+/// The user whose credentials this thread has. A thread that it starts inherits them.
+pub(crate) fn current_user() -> Option<Credentials> {
+    CURRENT.with(|current| current.get().cloned())
+}
+
+/// Records the credentials that this thread has.
+pub(crate) fn set_current_user(ids: &Credentials) {
+    CURRENT.with(|current| {
+        current.get_or_init(|| ids.clone());
+    });
 }
 
 fn is_own_user(ids: &Credentials) -> bool {

@@ -20,6 +20,8 @@ pub use name::{escape, unescape};
 mod ids;
 pub use ids::{Credentials, as_user};
 mod openat;
+mod overlap;
+pub use overlap::{BATCH_FILES_MAX, overlap};
 mod resolve;
 pub use resolve::{ResolvedDir, resolve};
 
@@ -47,6 +49,6 @@ mod tree;
 mod walk;
 pub use error::{InvalidPath, PathError};
 pub use tree::{
-    ArchiveSummary, CopyOptions, Format, MemberHeader, OpenedFile, Page, Root, SKIPPED_FILES_NAME,
-    Unwritable, Usage, file_usage, remove_all,
+    ArchiveSummary, CopyOptions, Format, MemberHeader, OpenedFile, Page, PendingSyncs, Root,
+    SKIPPED_FILES_NAME, Unwritable, Usage, file_usage, remove_all,
 };

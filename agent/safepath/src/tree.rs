@@ -40,6 +40,7 @@ pub(crate) use layer::is_evicted;
 pub use list::Page;
 pub use read::OpenedFile;
 pub use remove::remove_all;
+pub use sync::PendingSyncs;
 pub use usage::{Usage, file_usage};
 
 /// Paths below a root directory must not cross file systems.

@@ -9,6 +9,7 @@ mod destinations;
 mod failure;
 mod http;
 mod inputs;
+mod links;
 mod matches;
 mod outputs;
 mod publish;

@@ -11,6 +11,7 @@ mod link;
 mod member;
 mod resume;
 mod single;
+mod small_files;
 mod unpack;
 mod writeback;
 
@@ -22,9 +23,10 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::SystemTime;
 
-use rustix::fs::{AtFlags, CWD, Mode, OFlags, Stat, fstat, fsync, futimens, statat, utimensat};
+use rustix::fs::{AtFlags, CWD, Mode, OFlags, Stat, fstat, futimens, statat, utimensat};
 use rustix::fs::{
-    ioctl_ficlone, linkat, mkdirat, openat, readlinkat, renameat, symlinkat, unlinkat,
+    RenameFlags, ioctl_ficlone, linkat, mkdirat, openat, readlinkat, renameat, renameat_with,
+    symlinkat, unlinkat,
 };
 use rustix::io::Errno;
 
@@ -34,6 +36,7 @@ pub use self::single::Unwritable;
 use self::writeback::Writeback;
 use super::Root;
 use super::read::READ_FLAGS;
+use super::sync::{check_close, sync_directory, sync_file};
 use super::usage::allocated_bytes;
 use crate::entry::size;
 use crate::error::PathError;
@@ -222,7 +225,13 @@ fn copy_contents(
             }
             let top = parents[0].dir.as_fd();
             let dir = open_with_error(top, parent, O_PATH_DIRECTORY_FLAGS, MOUNT_CROSSING)?;
-            parents.extend(Target { dir, name, path }.write_entry(entry, options, method)?);
+            let target = Target {
+                dir,
+                name,
+                path,
+                replaces: true,
+            };
+            parents.extend(target.write_entry(entry, options, method)?);
             Ok(())
         }
         WalkEvent::Skipped(path, reason) => Err(PathError::System {
@@ -295,6 +304,8 @@ struct Target<'a> {
     name: &'a [u8],
     /// The whole path, for errors.
     path: RelativePath<'a>,
+    /// False if what has this name must stay.
+    replaces: bool,
 }
 
 impl<'a> Target<'a> {
@@ -305,7 +316,12 @@ impl<'a> Target<'a> {
     ) -> Result<Target<'a>, PathError> {
         let (parent, name) = path.split()?;
         let dir = create_directories(root, parent, options)?;
-        Ok(Target { dir, name, path })
+        Ok(Target {
+            dir,
+            name,
+            path,
+            replaces: true,
+        })
     }
 
     /// Copies a file, a link, or a directory without its contents.
@@ -363,7 +379,7 @@ impl<'a> Target<'a> {
                 symlinkat(&link, &self.dir, temporary.name).map_err(failed)?;
                 let times = attributes::times(&entry.stat);
                 let _ = utimensat(&self.dir, temporary.name, &times, AtFlags::SYMLINK_NOFOLLOW);
-                renameat(&self.dir, temporary.name, &self.dir, self.name).map_err(failed)?;
+                self.take_name(temporary.name).map_err(failed)?;
                 Ok(None)
             }
             kind @ Kind::Other => {
@@ -427,7 +443,7 @@ impl<'a> Target<'a> {
         source_mode: Option<u32>,
         modified: Option<SystemTime>,
         options: &mut CopyOptions<'_>,
-    ) -> Result<(), PathError> {
+    ) -> Result<File, PathError> {
         self.create_file(source_mode, modified, options, |file, options| {
             self.write_content(reader, file, 0, options)
         })
@@ -439,7 +455,7 @@ impl<'a> Target<'a> {
         modified: Option<SystemTime>,
         options: &mut CopyOptions<'_>,
         fill: impl FnOnce(&File, &mut CopyOptions<'_>) -> Result<(), PathError>,
-    ) -> Result<(), PathError> {
+    ) -> Result<File, PathError> {
         options.reserve(ENTRY_BYTES)?;
         let failed = error_of("write", self.path.bytes());
         let temporary = TemporaryName::new(&self.dir, options.temporary_name);
@@ -462,7 +478,26 @@ impl<'a> Target<'a> {
             )
             .map_err(failed)?;
         }
-        renameat(&self.dir, temporary.name, &self.dir, self.name).map_err(failed)
+        self.take_name(temporary.name).map_err(failed)?;
+        Ok(file)
+    }
+
+    /// Renames a complete file or link in this directory.
+    fn take_name(&self, temporary: &str) -> Result<(), Errno> {
+        let (dir, name) = (&self.dir, self.name);
+        if !self.replaces {
+            match renameat_with(dir, temporary, dir, name, RenameFlags::NOREPLACE) {
+                // NFS has no such flag.
+                Err(Errno::INVAL) => {}
+                renamed => return renamed,
+            }
+            match statat(dir, name, AtFlags::SYMLINK_NOFOLLOW) {
+                Ok(_) => return Err(Errno::EXIST),
+                Err(Errno::NOENT) => {}
+                Err(errno) => return Err(errno),
+            }
+        }
+        renameat(dir, temporary, dir, name)
     }
 
     /// The regular file that has this name now.
@@ -493,12 +528,9 @@ impl<'a> Target<'a> {
             let _ = file.set_modified(modified);
         }
         if options.is_durable {
-            fsync(file).map_err(failed)?;
+            sync_file(file).map_err(failed)?;
         } else {
-            // Network file systems report errors of writes when a descriptor is closed.
-            let closed =
-                nix::unistd::close(rustix::io::fcntl_dupfd_cloexec(file, 0).map_err(failed)?);
-            closed.map_err(|errno| failed(Errno::from_raw_os_error(errno as i32)))?;
+            check_close(file).map_err(failed)?;
         }
         // The caller may have given up during the sync.
         options.reserve(0)
@@ -516,16 +548,11 @@ fn allowed_by(replaced: Option<Stat>) -> u32 {
 }
 
 impl CopyOptions<'_> {
-    /// Makes the names in a directory durable, unless the user may write to it but not read it.
     fn sync_directory(&self, dir: BorrowedFd<'_>, path: &[u8]) -> Result<(), PathError> {
         if !self.is_durable {
             return Ok(());
         }
-        match open_beneath(dir, b".", READ_DIR_FLAGS, MOUNT_CROSSING).and_then(fsync) {
-            // Some network file systems cannot sync directories.
-            Ok(()) | Err(Errno::ACCESS | Errno::INVAL) => Ok(()),
-            Err(errno) => Err(error_of("write", path)(errno)),
-        }
+        sync_directory(dir).map_err(error_of("write", path))
     }
 
     fn reserve(&mut self, bytes: u64) -> Result<(), PathError> {

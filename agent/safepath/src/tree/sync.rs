@@ -1,21 +1,83 @@
-//! Writes a tree to its disk.
+//! Makes files durable, each with its own sync.
+//!
+//! `syncfs` is no substitute on a volume. It reports the errors of other writers, misses an error
+//! that another call has reported, and does not reach the servers of SMB and FUSE.
 
-use std::os::fd::AsFd;
+use std::fs::File;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
 
 use rustix::fs::{OFlags, fsync};
+use rustix::io::{Errno, fcntl_dupfd_cloexec};
 
 use super::{MOUNT_CROSSING, Root};
 use crate::error::PathError;
 use crate::kind::Kind;
-use crate::openat::{map_errno, reopen};
+use crate::openat::{READ_DIR_FLAGS, map_errno, open_beneath, reopen};
+use crate::overlap::{BATCH_FILES_MAX, overlap};
+use crate::skipped::SkipReason;
 use crate::walk::{WalkEvent, walk};
 
-/// With more entries, one sync of the file system is faster, although it waits for other writers.
+/// With more entries, one sync of the node's own disk is faster, although it waits for other
+/// writers.
 const SINGLE_SYNCS_MAX: usize = 64;
 
+/// Files and directories that stay open until they are synced together.
+#[derive(Default)]
+#[must_use = "nothing is durable before `finish`"]
+pub struct PendingSyncs {
+    open: Vec<Unsynced>,
+}
+
+struct Unsynced {
+    file: File,
+    kind: Kind,
+    path: Vec<u8>,
+}
+
+impl PendingSyncs {
+    /// Adds a directory whose entries are complete.
+    ///
+    /// # Errors
+    /// Errors of the path as in [`resolve`](crate::resolve()); as [`PendingSyncs::finish`].
+    pub fn add_directory(&mut self, root: &Root, path: &Path) -> Result<(), PathError> {
+        let dir = File::from(root.subtree(path)?.dir);
+        self.add(dir, Kind::Directory, path.as_os_str().as_bytes())
+    }
+
+    /// Makes all that was added durable. A file server needs a thread of the user for that.
+    ///
+    /// # Errors
+    /// If the disk or the server has not taken something.
+    pub fn finish(mut self) -> Result<(), PathError> {
+        self.sync()
+    }
+
+    pub(super) fn add(&mut self, file: File, kind: Kind, path: &[u8]) -> Result<(), PathError> {
+        let path = path.into();
+        self.open.push(Unsynced { file, kind, path });
+        if self.open.len() < BATCH_FILES_MAX {
+            return Ok(());
+        }
+        self.sync()
+    }
+
+    fn sync(&mut self) -> Result<(), PathError> {
+        let results = overlap(&std::mem::take(&mut self.open), |_, unsynced| {
+            let synced = match unsynced.kind {
+                Kind::Directory => sync_directory(unsynced.file.as_fd()),
+                Kind::File | Kind::Link | Kind::Other => sync_file(&unsynced.file),
+            };
+            synced.map_err(|errno| map_errno("write", &unsynced.path, errno, MOUNT_CROSSING))
+        });
+        results.into_iter().collect()
+    }
+}
+
 impl Root {
-    /// Makes all below the directory durable, with the daemon's permissions. Returns false if the
-    /// caller must sync the file system instead.
+    /// Makes all below a directory on the node's own disk durable, with the daemon's permissions.
+    /// Returns false if the caller must sync the file system instead.
     ///
     /// # Errors
     /// If the disk has not taken something.
@@ -26,9 +88,8 @@ impl Root {
                 WalkEvent::Entry(found) if matches!(found.kind(), Kind::Link | Kind::Other) => {
                     return Ok(());
                 }
-                // The user could block a plain open with a lease.
                 WalkEvent::Entry(found) if files.len() < SINGLE_SYNCS_MAX => {
-                    reopen(found.fd.as_fd(), OFlags::RDONLY | OFlags::NONBLOCK).ok()
+                    open_for_sync(found.fd.as_fd()).ok()
                 }
                 WalkEvent::Entry(_) | WalkEvent::Skipped(..) => None,
             };
@@ -41,4 +102,54 @@ impl Root {
         let synced = files.iter().rev().try_for_each(fsync).map(|()| true);
         synced.map_err(|errno| map_errno("sync", b".", errno, MOUNT_CROSSING))
     }
+
+    /// Makes all below a directory on any file system durable, with the daemon's permissions.
+    /// Leaves out what the daemon may not open, and so cannot deliver either.
+    ///
+    /// # Errors
+    /// If the disk or the server has not taken something.
+    pub fn sync_each(&self) -> Result<(), PathError> {
+        let mut syncs = PendingSyncs::default();
+        syncs.add(self.entries()?.into(), Kind::Directory, b".")?;
+        walk(self.entries()?, &mut |event| match event {
+            WalkEvent::Entry(found) if matches!(found.kind(), Kind::File | Kind::Directory) => {
+                match open_for_sync(found.fd.as_fd()) {
+                    Ok(file) => syncs.add(file, found.kind(), found.path),
+                    Err(Errno::ACCESS) => Ok(()),
+                    Err(errno) => Err(map_errno("sync", found.path, errno, MOUNT_CROSSING)),
+                }
+            }
+            WalkEvent::Skipped(path, SkipReason::Unreadable) => {
+                Err(map_errno("sync", path, Errno::IO, MOUNT_CROSSING))
+            }
+            WalkEvent::Entry(_) | WalkEvent::Skipped(..) => Ok(()),
+        })?;
+        syncs.finish()
+    }
+}
+
+/// Makes the content of a file durable. Some servers report an error only when it is closed.
+pub(super) fn sync_file(file: &File) -> Result<(), Errno> {
+    fsync(file)?;
+    check_close(file)
+}
+
+/// Network file systems report errors of writes when any descriptor of a file is closed.
+pub(super) fn check_close(file: &File) -> Result<(), Errno> {
+    let closed = nix::unistd::close(fcntl_dupfd_cloexec(file, 0)?);
+    closed.map_err(|errno| Errno::from_raw_os_error(errno as i32))
+}
+
+/// Makes the names in a directory durable, unless the user may write to it but not read it.
+pub(super) fn sync_directory(dir: BorrowedFd<'_>) -> Result<(), Errno> {
+    match open_beneath(dir, b".", READ_DIR_FLAGS, MOUNT_CROSSING).and_then(fsync) {
+        // Some network file systems cannot sync directories.
+        Err(Errno::ACCESS | Errno::INVAL) => Ok(()),
+        synced => synced,
+    }
+}
+
+/// The user could block a plain open with a lease.
+fn open_for_sync(found: BorrowedFd<'_>) -> Result<File, Errno> {
+    reopen(found, OFlags::RDONLY | OFlags::NONBLOCK)
 }

@@ -12,6 +12,7 @@ use std::path::Path;
 use rustix::fs::{Mode, fstat, mkdirat};
 use rustix::io::Errno;
 
+use super::sync::{sync_directory, sync_file};
 use super::{MOUNT_CROSSING, Root};
 use crate::error::PathError;
 use crate::kind::Kind;
@@ -30,8 +31,7 @@ const DIRECTORY_MODE: u32 = 0o755;
 impl Root {
     /// Writes a file with the user's permissions. Replaces an existing file or symbolic link.
     /// Creates missing parent directories, and removes them again if the write fails.
-    /// Returns the size in bytes. `reader` is called on another thread. The file is not synced: a
-    /// power failure may lose it or leave it empty.
+    /// Returns the size in bytes. `reader` is called on another thread. The file is durable then.
     ///
     /// # Errors
     /// Errors of the path as in [`resolve`](crate::resolve()); [`PathError::Directory`] if it is a
@@ -50,7 +50,10 @@ impl Root {
             let dir = self.create_dirs(parent, &mut created)?;
             let mut temporary = Temporary::new(&dir, path)?;
             let bytes = copy(reader, &mut temporary.file, limit, path)?;
+            let failed = |errno| map_errno("write", path.bytes(), errno, MOUNT_CROSSING);
+            sync_file(&temporary.file).map_err(failed)?;
             temporary.rename(name, path)?;
+            sync_directory(dir.as_fd()).map_err(failed)?;
             created.keep();
             Ok(bytes)
         })
@@ -97,7 +100,10 @@ impl Root {
             .map_err(failed)?;
         for component in parent.components() {
             match mkdirat(&dir, component, Mode::from_raw_mode(DIRECTORY_MODE)) {
-                Ok(()) => created.add(&dir, component).map_err(failed)?,
+                Ok(()) => {
+                    created.add(&dir, component).map_err(failed)?;
+                    sync_directory(dir.as_fd()).map_err(failed)?;
+                }
                 Err(Errno::EXIST) => {}
                 Err(errno) => return Err(failed(errno)),
             }

@@ -15,8 +15,14 @@ use tokio::task::spawn_blocking;
 use super::attempt_dirs::AttemptDirs;
 
 impl AttemptDirs {
-    /// How many syncs of the local file system have failed.
+    /// How many syncs of the local file system have failed. Errors of later writes are noticed
+    /// even if the sync of another program reports them first.
     pub(crate) fn sync_failures(&self) -> u64 {
+        if self.disk.file.get().is_none()
+            && let Ok(file) = File::open(&self.attempts)
+        {
+            self.disk.file.get_or_init(|| file);
+        }
         self.disk.failures.load(Ordering::SeqCst)
     }
 
@@ -58,20 +64,21 @@ impl AttemptDirs {
         if !dir.try_exists()? {
             return Ok(true);
         }
-        let synced = meta
-            .ids()
-            .and_then(|ids| Root::open_uncovered(dir, ids)?.sync_singly());
-        if synced.map_err(|error| io::Error::other(error_chain(&error)))? {
-            let mut parents = dir
-                .ancestors()
-                .skip(1)
-                .take_while(|parent| parent.starts_with(self.new_dirs()));
-            parents.try_for_each(|parent| File::open(parent)?.sync_all())?;
-        } else if self.layers.is_local(dir) {
+        let synced = meta.ids().and_then(|ids| {
+            let root = Root::open_uncovered(dir, ids)?;
+            if self.layers.is_local(dir) {
+                return root.sync_singly();
+            }
+            root.sync_each().map(|()| true)
+        });
+        if !synced.map_err(|error| io::Error::other(error_chain(&error)))? {
             return Ok(false);
-        } else {
-            syncfs(File::open(dir)?)?;
         }
+        let mut parents = dir
+            .ancestors()
+            .skip(1)
+            .take_while(|parent| parent.starts_with(self.new_dirs()));
+        parents.try_for_each(|parent| File::open(parent)?.sync_all())?;
         Ok(true)
     }
 }

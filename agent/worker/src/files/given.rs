@@ -2,6 +2,7 @@
 //!
 //! A file is given if its path, inode, size and time are those in an input layer, or those that
 //! `ATTEMPT.given` has recorded after the copy. That file is a sorted list of short digests.
+//! A program can restore the time of a file that it has edited, so its content must agree too.
 //! `ATTEMPT.passed` lists those that count as results all the same, with their origins.
 
 use std::ffi::OsStr;
@@ -25,10 +26,15 @@ use super::uploaded::{
 pub(super) const EXTENSION: &str = "given";
 pub(super) const PASSED_EXTENSION: &str = "passed";
 
+/// A smaller file is always read, because it could be edited within the tick of its ctime.
+const TRUSTED_CTIME_BYTES_MIN: u64 = 1 << 20;
+
 /// The files that one attempt was given.
 #[derive(Default)]
 pub(crate) struct Given {
     layers: Vec<Root>,
+    /// The job directory without its layers, if it has any.
+    own: Option<Root>,
     copied: Vec<u8>,
     /// In the order of the keys.
     passed: Vec<(Key, Origin)>,
@@ -89,8 +95,13 @@ impl AttemptDirs {
             read => read.and_then(|json| Ok(serde_json::from_slice(&json)?)),
         };
         let layers = self.layers.of(&dir).map_or(Vec::new(), |stack| stack.0);
+        let mut own = None;
+        if !layers.is_empty() {
+            own = Root::open_uncovered(&dir, ids.clone()).ok();
+        }
         let layers = layers.iter().map(|layer| layer.open(ids.clone()));
         Ok(Given {
+            own,
             layers: layers.collect::<Result<_, _>>()?,
             passed: passed.map_err(PathError::Reader)?,
             ..Given::of_list(copied)
@@ -104,10 +115,11 @@ impl Given {
         let mut all = Vec::new();
         as_user(root.ids(), || {
             all_below(root, "work".as_ref(), |path, entry| {
-                all.extend(match &entry.target {
-                    Some(text) => Some(identity_of_link(path, text)),
-                    None => identity_in(root, path),
-                });
+                if let Some(text) = &entry.target {
+                    all.push(identity_of_link(path, text));
+                } else if let Ok(opened) = root.open_file(path) {
+                    all.extend(keys_of(path, &opened.file).map_err(PathError::Reader)?);
+                }
                 Ok(true)
             })
         })??;
@@ -117,14 +129,13 @@ impl Given {
     /// The files in such a list.
     pub(crate) fn of_list(copied: Vec<u8>) -> Given {
         Given {
-            layers: Vec::new(),
             copied,
-            passed: Vec::new(),
+            ..Given::default()
         }
     }
 
     /// Set for an unchanged result of an earlier job that the attempt passes on.
-    pub(crate) fn origin(&self, path: &Path, metadata: &Metadata) -> Option<Origin> {
+    pub(crate) fn origin(&self, path: &Path, file: &File, metadata: &Metadata) -> Option<Origin> {
         if self.passed.is_empty() {
             return None;
         }
@@ -132,16 +143,17 @@ impl Given {
             .passed
             .binary_search_by_key(&identity(path, metadata), |(key, _)| *key);
         let (_, origin) = self.passed[found.ok()?];
-        Some(origin)
+        self.is_unchanged_copy(path, file, metadata)
+            .then_some(origin)
     }
 
     /// `path` is below the job directory. Blocks.
     pub(crate) fn contains(&self, path: &Path, file: &File, metadata: &Metadata) -> bool {
-        if self.origin(path, metadata).is_some() {
+        if self.origin(path, file, metadata).is_some() {
             return false;
         }
-        let is_in = |layer| is_in_layer(layer, path, file, metadata) == Some(true);
-        self.was_copied(&identity(path, metadata)) || self.layers.iter().any(is_in)
+        let is_in = |layer| self.is_in_layer(layer, path, file, metadata) == Some(true);
+        self.is_unchanged_copy(path, file, metadata) || self.layers.iter().any(is_in)
     }
 
     /// True if the attempt was given a link with this text. Blocks.
@@ -173,18 +185,43 @@ impl Given {
         }
     }
 
+    fn is_unchanged_copy(&self, path: &Path, file: &File, metadata: &Metadata) -> bool {
+        let identity = identity(path, metadata);
+        if !self.was_copied(&identity) {
+            return false;
+        }
+        // Releases up to 0.4.0 have recorded only the identity.
+        if !self.was_copied(&with_detail(identity, &[])) {
+            return true;
+        }
+        metadata.size() >= TRUSTED_CTIME_BYTES_MIN
+            && self.was_copied(&with_ctime(identity, metadata))
+            || with_content(identity, file).is_ok_and(|key| self.was_copied(&key))
+    }
+
+    fn is_in_layer(
+        &self,
+        layer: &Root,
+        path: &Path,
+        file: &File,
+        metadata: &Metadata,
+    ) -> Option<bool> {
+        let given = layer.open_file(path.strip_prefix("work").ok()?).ok()?.file;
+        let old = given.metadata().ok()?;
+        if old.size() != metadata.size() || old.modified().ok() != metadata.modified().ok() {
+            return Some(false);
+        }
+        // An overlay copies a file into the job directory before any change, even of its mode. It
+        // may go on showing the old inode.
+        if self.own.iter().any(|own| own.metadata(path).is_ok()) {
+            return Some(begins_alike(&given, file, old.size()));
+        }
+        Some(old.ino() == metadata.ino() || begins_alike(&given, file, COMPARED_BYTES_MAX))
+    }
+
     fn was_copied(&self, key: &Key) -> bool {
         self.copied.as_chunks().0.binary_search(key).is_ok()
     }
-}
-
-fn is_in_layer(layer: &Root, path: &Path, file: &File, metadata: &Metadata) -> Option<bool> {
-    let path = path.strip_prefix("work").ok()?;
-    let given = layer.open_file(path).ok()?.file;
-    let old = given.metadata().ok()?;
-    let is_alike = old.size() == metadata.size() && old.modified().ok() == metadata.modified().ok();
-    // An overlay gives a file another inode when only its mode changes.
-    Some(is_alike && (old.ino() == metadata.ino() || begins_alike(&given, file)))
 }
 
 fn record_passed(root: &Root, origins: &[(PathBuf, Origin)], list: &Path) -> Result<(), PathError> {
@@ -203,7 +240,7 @@ fn record_passed(root: &Root, origins: &[(PathBuf, Origin)], list: &Path) -> Res
     written.map_err(PathError::Reader)
 }
 
-fn begins_alike(one: &File, other: &File) -> bool {
+fn begins_alike(one: &File, other: &File, bytes: u64) -> bool {
     let blocks = |file: &File, offset| {
         let mut block = vec![0; BLOCK_BYTES];
         let count = file
@@ -213,7 +250,7 @@ fn begins_alike(one: &File, other: &File) -> bool {
         block.truncate(count);
         Some(block)
     };
-    let offsets = || (0..COMPARED_BYTES_MAX).step_by(BLOCK_BYTES);
+    let offsets = || (0..bytes).step_by(BLOCK_BYTES);
     offsets()
         .map_while(|at| blocks(one, at))
         .eq(offsets().map_while(|at| blocks(other, at)))
@@ -224,6 +261,43 @@ fn identity_in(root: &Root, path: &Path) -> Option<Key> {
         path,
         &root.open_file(path).ok()?.file.metadata().ok()?,
     ))
+}
+
+/// What the list has of a file.
+fn keys_of(path: &Path, file: &File) -> io::Result<[Key; 4]> {
+    let metadata = file.metadata()?;
+    let identity = identity(path, &metadata);
+    Ok([
+        identity,
+        with_detail(identity, &[]),
+        with_ctime(identity, &metadata),
+        with_content(identity, file)?,
+    ])
+}
+
+/// No program can restore a ctime, but it also changes with the mode and the owner.
+fn with_ctime(identity: Key, file: &Metadata) -> Key {
+    let ctime = [file.ctime(), file.ctime_nsec()].map(i64::to_le_bytes);
+    with_detail(identity, ctime.as_flattened())
+}
+
+/// A fast checksum suffices: a job that forges it only hides its own result.
+fn with_content(identity: Key, file: &File) -> io::Result<Key> {
+    let mut checksum = crc32fast::Hasher::new();
+    let mut block = vec![0; BLOCK_BYTES];
+    let mut offset = 0;
+    loop {
+        let count = file.read_at(&mut block, offset)?;
+        if count == 0 {
+            return Ok(with_detail(identity, &checksum.finalize().to_le_bytes()));
+        }
+        checksum.update(&block[..count]);
+        offset += count as u64;
+    }
+}
+
+fn with_detail(identity: Key, detail: &[u8]) -> Key {
+    key_of(Sha256::new_with_prefix(identity).chain_update(detail))
 }
 
 fn identity_of_link(path: &Path, text: &OsStr) -> Key {
@@ -241,4 +315,37 @@ fn identity(path: &Path, file: &Metadata) -> Key {
     let digest = Sha256::new_with_prefix(numbers.map(u64::to_le_bytes).as_flattened())
         .chain_update(path.as_os_str().as_bytes());
     key_of(digest)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn is_given(keys: &[Key], file: &File) -> bool {
+        let mut keys = keys.to_vec();
+        keys.sort_unstable();
+        let given = Given::of_list(keys.concat());
+        given.contains("work/f".as_ref(), file, &file.metadata().unwrap())
+    }
+
+    #[test]
+    fn file_is_given_until_its_content_changes_whatever_its_size_and_time() {
+        for size in [1, 3 * TRUSTED_CTIME_BYTES_MIN] {
+            let file = tempfile::tempfile().unwrap();
+            file.set_len(size).unwrap();
+            let before = file.metadata().unwrap();
+            let keys = keys_of("work/f".as_ref(), &file).unwrap();
+            assert!(is_given(&keys, &file));
+            let ctime = |file: &Metadata| (file.ctime(), file.ctime_nsec());
+            while ctime(&file.metadata().unwrap()) == ctime(&before) {
+                file.set_permissions(before.permissions()).unwrap();
+            }
+            assert!(is_given(&keys, &file), "only its ctime has changed");
+
+            file.write_all_at(b"x", size - 1).unwrap();
+            file.set_modified(before.modified().unwrap()).unwrap();
+            assert!(!is_given(&keys, &file));
+            assert!(is_given(&keys[..1], &file), "a list of 0.4.0 cannot tell");
+        }
+    }
 }

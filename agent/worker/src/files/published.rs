@@ -48,6 +48,8 @@ pub(crate) enum Refusal {
 pub(crate) struct Content<'a> {
     name: String,
     file: File,
+    /// Its time on the volume.
+    modified_ms: u64,
     listed: &'a PublishedFile,
     /// The position of the bytes that follow `ready`.
     offset: u64,
@@ -85,23 +87,32 @@ impl PublishedFiles {
         &rest[..rest.partition_point(|entry| path_of(entry).starts_with(top))]
     }
 
-    /// Compares the sizes and times of these entries with the volume.
-    pub(crate) fn check_below(&self, top: &Path) -> Result<(), Refusal> {
-        let check = || {
-            self.below(top)
-                .iter()
-                .try_for_each(|entry| self.check(entry))
+    /// Compares the entries at and below a path with the volume. Returns them with the times that
+    /// they have there.
+    pub(crate) fn check_below(&self, top: &Path) -> Result<Vec<PublishedEntry>, Refusal> {
+        let check = |entry: &PublishedEntry| {
+            Ok::<_, Refusal>(PublishedEntry {
+                modified_ms: self.check(entry)?,
+                ..entry.clone()
+            })
         };
-        as_user(self.root.ids(), check).map_err(|error| Refusal::of(&self.name(top), &error))?
+        let check_all = || self.below(top).iter().map(check).collect();
+        as_user(self.root.ids(), check_all).map_err(|error| Refusal::of(&self.name(top), &error))?
     }
 
-    /// The same for one entry.
-    pub(crate) fn check(&self, entry: &PublishedEntry) -> Result<(), Refusal> {
+    /// The same for one entry. Returns its time.
+    pub(crate) fn check(&self, entry: &PublishedEntry) -> Result<u64, Refusal> {
         let path = path_of(entry);
         let refused = |error| Refusal::of(&self.name(path), &error);
         match &entry.kind {
             PublishedKind::Input | PublishedKind::Special => {}
-            PublishedKind::File(file) => drop(self.read(entry, file, 0)?),
+            PublishedKind::File(file) => {
+                let mut content = self.read(entry, file, 0)?;
+                if !is_same_time(entry.modified_ms, content.modified_ms) {
+                    while !content.next(BLOCK_BYTES)?.is_empty() {}
+                }
+                return Ok(content.modified_ms);
+            }
             PublishedKind::Directory => {
                 self.root.list(in_folder(path), None, 1).map_err(refused)?;
             }
@@ -112,10 +123,10 @@ impl PublishedFiles {
                 }
             }
         }
-        Ok(())
+        Ok(entry.modified_ms)
     }
 
-    /// Opens a file that has its listed size and time.
+    /// Opens a file that has its listed size.
     pub(crate) fn read<'a>(
         &self,
         entry: &PublishedEntry,
@@ -134,14 +145,13 @@ impl PublishedFiles {
             .metadata()
             .map_err(PathError::Reader)
             .map_err(refused)?;
-        if found.len() != listed.size
-            || found.modified().ok().map(to_millis) != Some(entry.modified_ms)
-        {
+        if found.len() != listed.size {
             return Err(Refusal::changed(&name));
         }
         Ok(Content {
             name,
             file,
+            modified_ms: found.modified().map_or(0, to_millis),
             listed,
             offset,
             ready: Bytes::new(),
@@ -213,6 +223,11 @@ impl From<Refusal> for PathError {
     fn from(refusal: Refusal) -> PathError {
         PathError::Reader(io::Error::other(refusal))
     }
+}
+
+/// True if a file need not be read to trust it. `tar` and SFTP cut a time to its second.
+fn is_same_time(listed_ms: u64, found_ms: u64) -> bool {
+    found_ms == listed_ms || found_ms == listed_ms - listed_ms % 1_000
 }
 
 /// The path of an entry in the directory of its attempt.

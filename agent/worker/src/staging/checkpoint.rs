@@ -9,20 +9,24 @@ use std::thread;
 use std::time::SystemTime;
 
 use checksum::Sha256;
-use model::FencingToken;
 use model::files::checkpoint::{
     Archive, CLEAN_FOLDER, Checkpoint, Handover, file_name, is_replaced, temporary_name,
 };
 use model::files::published::KeepOn;
 use model::files::upload::Digest;
+use model::limits::{PART_BYTES_MAX, UPLOAD_PARTS_MAX};
+use model::{Bytes, FencingToken};
 use safepath::limits::{COPY_BUFFER_BYTES, PAGE_MAX};
-use safepath::{CopyOptions, Kind, PathError, Root};
+use safepath::{CopyOptions, Entry, Kind, PathError, Root};
 
 use super::{Transfer, TransferError, about, describe};
+use crate::files::uploaded::all_below;
 use crate::uploads::UploadCache;
 
 /// An archive has files that the job may have closed to others.
 const ARCHIVE_MODE: u32 = 0o600;
+/// The largest archive that the heads store.
+const HEADS_BYTES_MAX: Bytes = Bytes(PART_BYTES_MAX as u64 * UPLOAD_PARTS_MAX as u64);
 
 /// The folder of a task on a volume.
 struct Folder<'a> {
@@ -50,15 +54,19 @@ impl Transfer {
         };
         let handover = self.handover()?;
         if let Some(current) = handover.current {
-            let work = self.work()?;
-            remove(&work, spec.path.as_ref())?;
+            let options = &mut CopyOptions {
+                // After a power loss, the node saves what its disk has, which replaces this archive.
+                is_durable: true,
+                makes_holes: true,
+                temporary_name: options.temporary_name,
+                reserve: &mut *options.reserve,
+            };
+            remove(&self.work()?, spec.path.as_ref())?;
             self.unpack_checkpoint(current, "", cache, options)?;
             if let Some(clean) = handover.clean {
                 self.remove_clean_checkpoint()?;
                 self.unpack_checkpoint(clean, CLEAN_FOLDER, cache, options)?;
             }
-            // After a power loss, the node saves what its disk has, which replaces this archive.
-            work.sync_file_system().map_err(about("checkpoint"))?;
         }
         Ok(handover.note(&spec.path))
     }
@@ -89,9 +97,36 @@ impl Transfer {
         let pack = |writer: &mut (dyn Write + Send)| work.pack(path.as_ref(), &own_names, writer);
         let saved = match self.assignment.spec.keep_on() {
             Some(_) => self.write_archive(&self.checkpoint_folder()?, pack),
-            None => self.uploads(cache)?.send_checkpoint(pack),
+            None => {
+                self.check_size_for_heads(&work, path.as_ref())?;
+                self.uploads(cache)?.send_checkpoint(&pack)
+            }
         };
         saved.map_err(describe)
+    }
+
+    /// An archive has holes as zeros and each hard link as a file. So it can be far larger than the
+    /// directory, which was measured.
+    fn check_size_for_heads(&self, work: &Root, path: &Path) -> Result<(), TransferError> {
+        let mut bytes = 0_u64;
+        let mut add = |_: &Path, entry: &Entry| {
+            if entry.kind == Kind::File {
+                bytes = bytes.saturating_add(entry.size);
+            }
+            Ok(true)
+        };
+        let measured = work.metadata(path).and_then(|top| match top.kind {
+            Kind::Directory => all_below(work, path, add),
+            Kind::File | Kind::Link | Kind::Other => add(path, &top),
+        });
+        measured.map_err(describe)?;
+        let excess = match self.assignment.spec.disk_limit {
+            _ if bytes > HEADS_BYTES_MAX.0 => format!("the heads take at most {HEADS_BYTES_MAX}"),
+            Some(limit) if bytes > limit.0 => format!("--disk-limit is {limit}"),
+            Some(_) | None => return Ok(()),
+        };
+        let size = Bytes::mebi(bytes.div_ceil(1 << 20));
+        Err(format!("with its holes it has {size}, but {excess}; use --keep-on").into())
     }
 
     /// Removes the archives of this and earlier attempts from the volume, except those that stay.

@@ -13,6 +13,8 @@ pub(super) struct Failure {
     pub(super) is_transient: bool,
     /// The code of the error, if the server has sent one as S3 does.
     pub(super) s3_code: Option<String>,
+    /// True if the server has answered that there is no such file.
+    pub(super) is_missing: bool,
 }
 
 impl Failure {
@@ -20,6 +22,7 @@ impl Failure {
         Failure {
             message,
             s3_code: None,
+            is_missing: false,
             is_transient: true,
         }
     }
@@ -56,6 +59,7 @@ impl Failure {
         Failure {
             message,
             s3_code: code.map(String::from),
+            is_missing: status == StatusCode::NOT_FOUND,
             is_transient: matches!(status.as_u16(), 408 | 429 | 500 | 502..=504)
                 || matches!(code, Some("RequestTimeout" | "InternalError" | "SlowDown")),
         }
@@ -67,6 +71,7 @@ impl From<String> for Failure {
         Failure {
             message,
             s3_code: None,
+            is_missing: false,
             is_transient: false,
         }
     }
@@ -79,6 +84,7 @@ impl From<reqwest::Error> for Failure {
         let message = error_chain(&error.without_url());
         Failure {
             s3_code: None,
+            is_missing: false,
             is_transient: !is_invalid && !message.contains("invalid peer certificate"),
             message,
         }

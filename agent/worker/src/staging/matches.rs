@@ -77,15 +77,6 @@ impl Search<'_> {
         })
     }
 
-    /// Visits everything below a directory that is not a directory. The limit of `safepath` on the
-    /// components of a path bounds the recursion.
-    pub(super) fn files(&self, dir: &Path, visit: &mut Visitor<'_>) -> Visited {
-        self.entries(dir, &mut |path, entry| match entry.kind {
-            Kind::Directory => self.files(path, visit),
-            Kind::File | Kind::Link | Kind::Other => visit(path, entry),
-        })
-    }
-
     /// Turns an output whose path has wildcards into one with a pattern, unless a file has
     /// exactly that name.
     pub(super) fn split_wildcards(&self, output: &Output) -> Option<Output> {

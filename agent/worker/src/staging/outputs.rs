@@ -1,199 +1,370 @@
 //! Copies the outputs of an attempt to volumes and servers, and lists the files that were copied.
+//!
+//! Links follow the rule of [`links`](super::links), and pipes are left out.
+
+mod destination;
 
 use std::ops::ControlFlow;
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use model::files::staging::{COPIED_FILES_NAME, CopiedFile, CopiedFiles, Location, Output};
+use model::files::staging::{COPIED_FILES_NAME, CopiedFile, CopiedFiles, Output};
+use model::jobs::attempt::Outcome;
 use model::limits::COPIED_FILES_BYTES_MAX;
-use safepath::{CopyOptions, Kind, PathError, Root};
+use safepath::limits::SCAN_MAX;
+use safepath::{BATCH_FILES_MAX, Entry, Kind, PathError, Root, escape};
 use transport::message::SecretFile;
 
-use super::http::{Http, parse_url};
+use self::destination::{Delivery, Destination};
+use super::http::Http;
+use super::links::{Links, Treatment, check_kept};
 use super::matches::{Search, join, parse_pattern};
-use super::s3::Bucket;
 use super::{Transfer, TransferError, describe, without_query};
 use crate::files::replace_json;
 use crate::uploads::UploadCache;
 
 /// Bytes of the list of copied files besides its entries.
 const LIST_OVERHEAD_BYTES: usize = 64;
+/// Files are copied at the same time until they have this size.
+const BATCH_BYTES_MAX: u64 = 16 << 20;
+/// The files that the log names.
+const NOTES_MAX: usize = 1_000;
 
-/// The state of copying all outputs.
-struct Copier<'a> {
-    transfer: &'a Transfer,
-    secrets: &'a [SecretFile],
-    search: &'a Search<'a>,
-    http: Http<'a>,
-    /// Bytes that were copied.
-    total: u64,
-    list: CopiedFiles,
-    /// Bytes of the list as JSON.
-    list_bytes: usize,
+/// What has become of the outputs of an attempt.
+pub(crate) struct CopiedOutputs {
+    /// For the log: what has not arrived, or may not work at its destination.
+    pub(crate) notes: Vec<String>,
+    /// The first error.
+    pub(crate) result: Result<(), TransferError>,
 }
 
-/// An output of this task, with its index.
-type Indexed<'a> = (usize, &'a Output);
+/// What all outputs have copied and left out so far.
+#[derive(Default)]
+struct Report {
+    list: CopiedFiles,
+    /// Bytes of the entries of the list as JSON.
+    list_bytes: usize,
+    notes: Vec<String>,
+    /// The notes beyond [`NOTES_MAX`].
+    more_notes: usize,
+    /// The files that could have replaced others.
+    withheld: usize,
+}
+
+/// The state of copying one output.
+struct Copier<'a, 'h> {
+    /// The position of the output in the job.
+    index: usize,
+    output: &'a Output,
+    job: &'a Root,
+    links: Links<'a>,
+    destination: Destination<'a>,
+    http: &'a mut Http<'h>,
+    report: &'a mut Report,
+    /// The file or folder that is being copied as a whole.
+    top: PathBuf,
+    batch: Vec<Found>,
+}
+
+/// Something in the job directory.
+struct Found {
+    from: PathBuf,
+    /// The path by which it was found. It may lead through links.
+    named: PathBuf,
+    entry: Entry,
+}
 
 impl Transfer {
-    /// Copies all outputs, even if one fails. Returns the first error. Blocks.
+    /// Copies all outputs, even if one fails. Blocks.
     pub(crate) fn copy_outputs(
         &self,
+        outcome: Outcome,
         secrets: &[SecretFile],
         cache: Option<&Arc<UploadCache>>,
-    ) -> Result<(), TransferError> {
-        let entry = self.entry(cache)?;
-        let search = Search {
+    ) -> Result<CopiedOutputs, TransferError> {
+        let search = &Search {
             work: &self.work()?,
             check: &|| self.check_abort(),
         };
-        let mut copier = Copier {
-            transfer: self,
-            secrets,
-            search: &search,
-            http: self.http()?,
-            total: 0,
-            list: CopiedFiles::default(),
-            list_bytes: LIST_OVERHEAD_BYTES,
-        };
-        let mut first_error = Ok(());
-        let staging = self.assignment.spec.staging.iter();
-        for (index, output) in staging.flat_map(|staging| &staging.outputs).enumerate() {
-            let output = self.row(&entry).output(output)?;
-            let with_pattern = search.split_wildcards(&output);
-            let copied = copier.copy_output((index, with_pattern.as_ref().unwrap_or(&output)));
-            let copied = copied.map_err(|cause| {
+        let outputs = self.own_outputs(search, cache)?;
+        // A missing output makes the task fail.
+        let succeeds = outcome == Outcome::Succeeded
+            && outputs
+                .iter()
+                .all(|own| own.optional || is_present(search, own));
+        let replaces = succeeds || !self.assignment.spec.protects_outputs();
+        let job = Root::open(&self.attempt_dir.dir, self.ids.clone())
+            .and_then(|job| job.subtree("".as_ref()))
+            .map_err(describe)?;
+        let names_of_work = runtime::names_of_work_dir(&self.attempt_dir.work());
+        let mut http = self.http()?;
+        let total = Default::default();
+        let mut report = Report::default();
+        let mut result = Ok(());
+        for (index, output) in outputs.iter().enumerate() {
+            let mut copier = Copier {
+                index,
+                output,
+                job: &job,
+                links: Links::new(&job, &names_of_work),
+                destination: Destination {
+                    transfer: self,
+                    secrets,
+                    output,
+                    replaces,
+                    total: &total,
+                },
+                http: &mut http,
+                report: &mut report,
+                top: PathBuf::new(),
+                batch: Vec::new(),
+            };
+            let copied = copier.copy_output(search);
+            result = result.and(copied.and(copier.flush()).map_err(|cause| {
                 let (path, destination) = (&output.path, without_query(&output.destination));
                 format!("output {path}:{destination}: {}", cause.message).into()
-            });
-            first_error = first_error.and(copied);
+            }));
         }
         let path = self.attempt_dir.dir.join(COPIED_FILES_NAME);
-        if let Err(error) = replace_json(&path, &copier.list) {
+        if let Err(error) = replace_json(&path, &report.list) {
             let attempt = self.attempt_dir.attempt;
             tracing::warn!(%attempt, %error, "cannot write the list of outputs");
         }
-        first_error
+        Ok(report.finish(result))
+    }
+
+    /// The outputs without placeholders, and with wildcards only in their patterns.
+    fn own_outputs(
+        &self,
+        search: &Search<'_>,
+        cache: Option<&Arc<UploadCache>>,
+    ) -> Result<Vec<Output>, TransferError> {
+        let entry = self.entry(cache)?;
+        let staging = self.assignment.spec.staging.iter();
+        let mut outputs = Vec::new();
+        for output in staging.flat_map(|staging| &staging.outputs) {
+            let output = self.row(&entry).output(output)?;
+            outputs.push(search.split_wildcards(&output).unwrap_or(output));
+        }
+        Ok(outputs)
     }
 }
 
-impl Copier<'_> {
-    fn copy_output(&mut self, indexed @ (_, output): Indexed<'_>) -> Result<(), TransferError> {
-        let (search, top) = (self.search, Path::new(&output.path));
+impl Copier<'_, '_> {
+    fn copy_output(&mut self, search: &Search<'_>) -> Result<(), TransferError> {
+        let output = self.output;
+        let top = Path::new(&output.path);
         if output.optional && !search.exists(top) {
             return Ok(());
         }
         if output.pattern.is_empty() {
-            return self.copy(indexed, top);
+            return self.copy_top(top);
         }
         let (patterns, mut has_matched) = (parse_pattern(&output.pattern), false);
         let _ = search.matches(top, &patterns, &mut |path, _| {
             has_matched = true;
-            self.copy(indexed, path).map(ControlFlow::Continue)
+            self.copy_top(path).map(ControlFlow::Continue)
         })?;
-        match has_matched || output.optional {
-            true => Ok(()),
-            false => Err(format!("nothing matches {}", output.pattern).into()),
+        if has_matched || output.optional {
+            return Ok(());
         }
+        Err(format!("nothing matches {}", output.pattern).into())
     }
 
-    /// Copies the file or directory at `path`, which is that of the output or below it.
-    fn copy(&mut self, indexed: Indexed<'_>, path: &Path) -> Result<(), TransferError> {
-        let (search, location) = (self.search, indexed.1.location()?);
-        let volume = location.volume();
-        if let Some(name) = volume {
-            let to = join(Path::new(location.path()), &target(indexed.1, path));
-            self.copy_to_volume(&self.transfer.volume(name, true)?, path, &to)?;
+    /// Copies what is at a path of the working directory, which is that of the output or below it.
+    fn copy_top(&mut self, path: &Path) -> Result<(), TransferError> {
+        let from = self.links.resolve_folders(&join("work".as_ref(), path));
+        let entry = self.job.metadata(&from).map_err(|error| match error {
+            PathError::Missing(_) => describe(PathError::Missing(name_of(path))),
+            error => describe(error),
+        })?;
+        if entry.kind == Kind::Other && self.output.pattern.is_empty() {
+            let (path, kind) = (name_of(path), entry.kind);
+            return Err(describe(PathError::NotFile { path, kind }));
         }
-        let mut visit = |path: &Path, kind: Kind, size: u64| {
-            match volume {
-                None => self.upload(indexed.1, location, path)?,
-                Some(_) if self.list.truncated => return Ok(ControlFlow::Break(())),
-                Some(_) => {}
+        self.top.clone_from(&from);
+        let named = path.into();
+        self.copy(Found { from, named, entry })
+    }
+
+    /// The depth is limited, because a root rejects paths with too many components.
+    fn copy(&mut self, found: Found) -> Result<(), TransferError> {
+        match (found.entry.kind, found.entry.target.clone()) {
+            (Kind::Directory, _) => self.copy_folder(&found),
+            (_, Some(text)) => self.copy_link(found, text.as_ref()),
+            (Kind::File, _) => self.add_to_batch(found),
+            (Kind::Link | Kind::Other, _) => {
+                let kind = found.entry.kind;
+                self.report
+                    .note(&found, &format!("is {kind}, and was left out"));
+                Ok(())
             }
-            if kind == Kind::File {
-                self.record(indexed, path, size);
-            }
-            Ok::<_, TransferError>(ControlFlow::Continue(()))
-        };
-        match search.work.open_file(path) {
-            Ok(file) => visit(path, Kind::File, file.length).map(drop),
-            Err(PathError::Directory(_)) => search
-                .files(path, &mut |path, entry| visit(path, entry.kind, entry.size))
-                .map(drop),
-            Err(error) => Err(describe(error)),
         }
     }
 
-    fn copy_to_volume(
-        &mut self,
-        volume: &Root,
-        from: &Path,
-        to: &Path,
-    ) -> Result<(), TransferError> {
-        let (transfer, total) = (self.transfer, &mut self.total);
-        let mut options = CopyOptions {
-            makes_holes: false,
-            temporary_name: &transfer.temporary_name(),
-            is_durable: true,
-            reserve: &mut |bytes| transfer.count(total, bytes),
-        };
-        let copied = volume.copy_from(self.search.work, from, to, &mut options);
-        copied.map_err(describe)
-    }
-
-    fn upload(
-        &mut self,
-        output: &Output,
-        location: Location<'_>,
-        path: &Path,
-    ) -> Result<(), TransferError> {
-        let opened = self.search.work.open_file(path).map_err(describe)?;
-        let (file, length) = (Arc::new(opened.file), opened.length);
-        let counted = self.transfer.count(&mut self.total, length);
-        counted.map_err(|error| error.to_string())?;
-        let target = target(output, path);
-        let target = target.to_str().ok_or("the name of a file is not UTF-8")?;
-        if let Location::S3(object) = location {
-            let is_joined = target.is_empty() || location.is_directory();
-            let key = [object.key, target].join(if is_joined { "" } else { "/" });
-            let bucket = Bucket::of(object, self.secrets)?;
-            return Ok(bucket.upload(&mut self.http, &key, (&file, length))?);
+    fn copy_folder(&mut self, folder: &Found) -> Result<(), TransferError> {
+        let target = self.target(folder);
+        let is_new = self.destination.create_folder(&target, folder.entry.mode)?;
+        let page = self.job.list_many(&folder.from, None, SCAN_MAX);
+        for entry in page.map_err(describe)?.entries {
+            self.copy(Found {
+                from: folder.from.join(&entry.name),
+                named: folder.named.join(&entry.name),
+                entry,
+            })?;
         }
-        // The URL parser drops tabs and line breaks, which can turn a name into `..`.
-        if target.contains(['\t', '\n', '\r']) {
-            return Err("the name of a file contains a tab or a line break".into());
+        if is_new {
+            self.flush()?;
+            self.destination
+                .set_folder_time(&target, folder.entry.modified)?;
         }
-        let mut url = parse_url(&output.destination)?;
-        if !target.is_empty()
-            && let Ok(mut segments) = url.path_segments_mut()
-        {
-            segments.pop_if_empty().extend(target.split('/'));
-        }
-        self.http.put(&|| url.clone(), &file, 0..length)?;
         Ok(())
     }
 
-    fn record(&mut self, (index, output): Indexed<'_>, path: &Path, size_bytes: u64) {
-        let file = CopiedFile {
-            output: index,
-            path: below(output, path).to_string_lossy().into_owned(),
-            size_bytes,
-        };
+    fn copy_link(&mut self, link: Found, text: &Path) -> Result<(), TransferError> {
+        let is_copied = |folder: &Path| folder.starts_with(&self.top);
+        let treatment = self.links.treatment(&link.from, text, is_copied);
+        match treatment.map_err(describe)? {
+            Treatment::Keep { is_loose } => {
+                let is_moved = self.links.is_following();
+                let is_in_folder = link.from != self.top;
+                check_kept(&link.from, text, is_moved, is_in_folder).map_err(describe)?;
+                if is_loose {
+                    let text = name_of(text);
+                    let note = format!("is a link to {text}, which is not part of the output");
+                    self.report.note(&link, &note);
+                }
+                self.add_to_batch(link)
+            }
+            Treatment::Follow {
+                path,
+                entry,
+                may_stay,
+            } => {
+                // A web server has no links, and neither have some file servers.
+                if may_stay && link.from != self.top && self.deliver(&[&link]).is_ok() {
+                    return Ok(());
+                }
+                self.links.enter(&link.from, &entry).map_err(describe)?;
+                self.copy(Found {
+                    from: path,
+                    named: link.named,
+                    entry,
+                })?;
+                self.links.leave();
+                Ok(())
+            }
+        }
+    }
+
+    fn add_to_batch(&mut self, file: Found) -> Result<(), TransferError> {
+        self.batch.push(file);
+        let bytes: u64 = self.batch.iter().map(|file| file.entry.size).sum();
+        if self.batch.len() < BATCH_FILES_MAX && bytes < BATCH_BYTES_MAX {
+            return Ok(());
+        }
+        self.flush()
+    }
+
+    fn flush(&mut self) -> Result<(), TransferError> {
+        let batch = std::mem::take(&mut self.batch);
+        self.deliver(&Vec::from_iter(&batch))
+    }
+
+    /// Returns the first error.
+    fn deliver(&mut self, files: &[&Found]) -> Result<(), TransferError> {
+        if files.is_empty() {
+            return Ok(());
+        }
+        let paths = Vec::from_iter(files.iter().map(|file| (&*file.from, self.target(file))));
+        let deliveries = self.destination.deliver(self.http, self.job, &paths)?;
+        let mut first_error = Ok(());
+        for (file, delivery) in files.iter().zip(deliveries) {
+            match delivery {
+                Ok(Delivery::Copied) if file.entry.kind == Kind::File => {
+                    self.report.record(CopiedFile {
+                        output: self.index,
+                        path: self.below(file).to_string_lossy().into_owned(),
+                        size_bytes: file.entry.size,
+                    });
+                }
+                Ok(Delivery::Copied) => {}
+                Ok(Delivery::Withheld(reason)) => {
+                    self.report.withheld += 1;
+                    let note = format!("was not delivered: the task has failed, and {reason}");
+                    self.report.note(file, &note);
+                }
+                Err(error) => first_error = first_error.and(Err(error)),
+            }
+        }
+        first_error
+    }
+
+    /// The part of a path that follows that of the output.
+    fn below<'p>(&self, found: &'p Found) -> &'p Path {
+        let below = found.named.strip_prefix(&self.output.path);
+        below.unwrap_or(&found.named)
+    }
+
+    /// What follows the destination of the output; may be empty.
+    fn target(&self, found: &Found) -> PathBuf {
+        join(self.output.appended_name().as_ref(), self.below(found))
+    }
+}
+
+impl Report {
+    fn record(&mut self, file: CopiedFile) {
         self.list_bytes += serde_json::to_vec(&file).map_or(0, |json| json.len() + ",".len());
-        match self.list_bytes <= COPIED_FILES_BYTES_MAX {
-            true => self.list.files.push(file),
-            false => self.list.truncated = true,
+        if LIST_OVERHEAD_BYTES + self.list_bytes <= COPIED_FILES_BYTES_MAX {
+            self.list.files.push(file);
+        } else {
+            self.list.truncated = true;
+        }
+    }
+
+    fn note(&mut self, found: &Found, text: &str) {
+        if self.notes.len() < NOTES_MAX {
+            let name = name_of(&found.named);
+            self.notes.push(format!("output {name} {text}"));
+        } else {
+            self.more_notes += 1;
+        }
+    }
+
+    fn finish(mut self, mut result: Result<(), TransferError>) -> CopiedOutputs {
+        if self.more_notes > 0 {
+            let more = self.more_notes;
+            self.notes
+                .push(format!("the same holds for {more} more outputs"));
+        }
+        if self.withheld > 0 {
+            let message = format!(
+                "a task that has failed replaces no file, so {} of its outputs stayed on its node \
+                 (--output-on-failure)",
+                self.withheld
+            );
+            self.notes.push(message.clone());
+            result = result.and(Err(message.into()));
+        }
+        CopiedOutputs {
+            notes: self.notes,
+            result,
         }
     }
 }
 
-/// The part of a path that follows that of the output.
-fn below<'a>(output: &Output, path: &'a Path) -> &'a Path {
-    path.strip_prefix(&output.path).unwrap_or(path)
+/// True if the path of an output exists, and has something that matches its pattern.
+fn is_present(search: &Search<'_>, output: &Output) -> bool {
+    let top = Path::new(&output.path);
+    if output.pattern.is_empty() {
+        return search.exists(top);
+    }
+    let patterns = parse_pattern(&output.pattern);
+    let found = search.matches(top, &patterns, &mut |_, _| Ok(ControlFlow::Break(())));
+    found.is_ok_and(|flow| flow.is_break())
 }
 
-/// What follows the destination of the output for this path; may be empty.
-fn target(output: &Output, path: &Path) -> PathBuf {
-    join(Path::new(output.appended_name()), below(output, path))
+fn name_of(path: &Path) -> String {
+    format!("{:.200}", escape(path.as_os_str().as_bytes()))
 }

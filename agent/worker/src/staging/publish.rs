@@ -5,7 +5,6 @@
 
 mod fetched;
 mod hashing;
-mod links;
 mod receipt;
 mod tree;
 
@@ -411,8 +410,9 @@ impl Destination for TaskFolders<'_> {
         for path in paths {
             first_error = first_error.and(if_present(job.root.remove_read_only(&path)).map(drop));
         }
+        let given = self.storage.given(self.transfer.assignment.attempt, ids)?;
         for input in &self.record.fetched {
-            first_error = first_error.and(input.evict(&job.root));
+            first_error = first_error.and(input.evict(&job.root, &given));
         }
         first_error
     }

@@ -14,9 +14,13 @@ use crate::ids::UMASK;
 
 /// The permissions that are copied: no set-id and sticky bits.
 pub(super) const MODE_MASK: u32 = 0o777;
-/// The extended attribute with the ACL of a file, and the largest size that Linux allows.
+/// The extended attributes with the ACLs of a file, and the largest size that Linux allows.
 const ACCESS_ACL: &str = "system.posix_acl_access";
+const DEFAULT_ACL: &str = "system.posix_acl_default";
+const NFS4_ACL: &str = "system.nfs4_acl";
 const ACL_BYTES_MAX: usize = 64 << 10;
+/// The flags with which new files and directories inherit an entry of an NFSv4 ACL (RFC 7530).
+const NFS4_INHERIT_FLAGS: u32 = 0b11;
 
 /// The modification time of a file. Programs compare these times, as of an index and its data.
 pub(super) fn times(source: &Stat) -> Timestamps {
@@ -34,9 +38,8 @@ pub(super) fn times(source: &Stat) -> Timestamps {
 
 /// Gives a new copy in `dir` the permissions of its source that the umask has removed.
 pub(super) fn undo_umask(copy: impl AsFd, mode: u32, dir: BorrowedFd<'_>) {
-    let dir = format!("/proc/thread-self/fd/{}", dir.as_raw_fd());
     if mode & UMASK != 0
-        && getxattr(dir, "system.posix_acl_default", &mut [0_u8; 0]).is_err()
+        && !passes_on_acl(dir)
         && let Ok(created) = fstat(&copy)
     {
         let _ = fchmod(copy, (created.st_mode | mode & UMASK).into());
@@ -52,9 +55,54 @@ pub(super) fn inherit(copy: impl AsFd, replaced: &Stat, dir: BorrowedFd<'_>, nam
         let dir = format!("/proc/thread-self/fd/{}/", dir.as_raw_fd());
         let path = [dir.as_bytes(), name].concat();
         let mut acl = vec![0; ACL_BYTES_MAX];
-        let _ = match lgetxattr(path, ACCESS_ACL, &mut acl[..]) {
-            Ok(length) => fsetxattr(copy, ACCESS_ACL, &acl[..length], XattrFlags::empty()),
-            Err(_) => fchmod(copy, (replaced.st_mode & MODE_MASK).into()),
+        let _ = match lgetxattr(&path[..], ACCESS_ACL, &mut acl[..]) {
+            Ok(length) => fsetxattr(&copy, ACCESS_ACL, &acl[..length], XattrFlags::empty()),
+            Err(_) => fchmod(&copy, (replaced.st_mode & MODE_MASK).into()),
         };
+        // After the mode, because a server rewrites this ACL when the mode changes.
+        if let Ok(length) = lgetxattr(&path[..], NFS4_ACL, &mut acl[..]) {
+            let _ = fsetxattr(&copy, NFS4_ACL, &acl[..length], XattrFlags::empty());
+        }
+    }
+}
+
+/// True if a directory decides the permissions of its new entries.
+fn passes_on_acl(dir: BorrowedFd<'_>) -> bool {
+    let dir = format!("/proc/thread-self/fd/{}", dir.as_raw_fd());
+    if getxattr(&dir, DEFAULT_ACL, &mut [0_u8; 0]).is_ok() {
+        return true;
+    }
+    let mut acl = vec![0; ACL_BYTES_MAX];
+    getxattr(&dir, NFS4_ACL, &mut acl[..]).is_ok_and(|length| has_inherited_entry(&acl[..length]))
+}
+
+/// An NFSv4 ACL is a count and its entries, in words of four bytes. An entry has a type, flags, a
+/// mask, and the length and the bytes of a name.
+fn has_inherited_entry(acl: &[u8]) -> bool {
+    let mut words = acl.as_chunks::<4>().0.get(1..).unwrap_or_default();
+    while let [_, flags, _, name_bytes, rest @ ..] = words {
+        if u32::from_be_bytes(*flags) & NFS4_INHERIT_FLAGS != 0 {
+            return true;
+        }
+        let name_words = u32::from_be_bytes(*name_bytes).div_ceil(4) as usize;
+        words = rest.get(name_words..).unwrap_or_default();
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nfs4_acl_is_passed_on_if_any_entry_has_an_inherit_flag() {
+        let entry = |flags: u32| {
+            let head = [0, flags, 0x1f01ff, 6].map(u32::to_be_bytes);
+            [head.as_flattened(), b"OWNER@\0\0"].concat()
+        };
+        let acl = |flags| [vec![0, 0, 0, 2], entry(0), entry(flags)].concat();
+        assert!(has_inherited_entry(&acl(1)) && has_inherited_entry(&acl(0x42)));
+        assert!(!has_inherited_entry(&acl(0x40)));
+        assert!(!has_inherited_entry(&acl(1)[..30]) && !has_inherited_entry(&[]));
     }
 }

@@ -9,7 +9,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use rustix::fs::{
-    AtFlags, Dir, Mode, OFlags, Stat, fstat, fsync, ftruncate, openat, renameat, statat, unlinkat,
+    AtFlags, Dir, Mode, OFlags, Stat, fstat, ftruncate, openat, renameat, statat, unlinkat,
 };
 use tar::Header;
 
@@ -20,6 +20,7 @@ use crate::kind::Kind;
 use crate::limits::{PARTIAL_FILE_AGE_MAX, SCAN_MAX};
 use crate::name::RelativePath;
 use crate::openat::{O_PATH_FLAGS, READ_DIR_FLAGS, open_beneath, open_with_error, reopen};
+use crate::tree::sync::sync_file;
 
 /// The type of the tar entries whose link name is a [`Resumption`].
 pub(super) const ENTRY_TYPE: u8 = b'R';
@@ -130,7 +131,11 @@ impl Target<'_> {
             }
             Resumption::Begin(name) => match self.create_partial(&name, mode) {
                 Some(file) => (file, name, 0),
-                None => return self.write_file(reader, Some(mode), modified, options),
+                None => {
+                    return self
+                        .write_file(reader, Some(mode), modified, options)
+                        .map(drop);
+                }
             },
             Resumption::Continue {
                 name,
@@ -188,7 +193,7 @@ impl Target<'_> {
         ftruncate(&file, offset).map_err(failed)?;
         let mut written = self.write_content(reader, &file, offset, options);
         if written.is_ok() && options.is_durable {
-            written = fsync(&file).map_err(failed);
+            written = sync_file(&file).map_err(failed);
         }
         if !matches!(written, Ok(()) | Err(PathError::Reader(_))) && self.has_name(&file, name) {
             // It must not keep a disk full.
@@ -209,10 +214,12 @@ impl Target<'_> {
         let file = file.ok_or_else(|| self.changed())?;
         let has_one_name = fstat(&file).is_ok_and(|stat| stat.st_nlink == 1);
         if has_one_name && modified.is_none_or(|time| file.set_modified(time).is_ok()) {
-            return Ok(());
+            // Whoever has written it may not have synced it.
+            return sync_file(&file).map_err(error_of("write", self.path.bytes()));
         }
         // It belongs to somebody else, or its time is also that of a snapshot.
         self.write_file(file, Some(mode), modified, options)
+            .map(drop)
     }
 
     /// `None` if another copy has that name, or the file system has no locks.

@@ -1,7 +1,7 @@
 //! Creates and renames single entries, for callers that decide about each path of a copy.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -9,17 +9,21 @@ use std::time::SystemTime;
 
 use rustix::fs::{
     Access, AtFlags, Mode, StatVfsMountFlags, accessat, fstat, fstatvfs, mkdirat, renameat,
-    symlinkat, syncfs,
+    symlinkat,
 };
 use rustix::io::Errno;
 
 use super::attributes::{MODE_MASK, undo_umask};
-use super::{CopyOptions, MOUNT_CROSSING, Root, Target, error_of};
+use super::{CopyOptions, MOUNT_CROSSING, Method, Root, Target, error_of};
 use crate::error::PathError;
+use crate::kind::Kind;
 use crate::name::RelativePath;
 use crate::openat::{
-    O_PATH_DIRECTORY_FLAGS, READ_DIR_FLAGS, locate_error, open_beneath, open_with_error,
+    O_PATH_DIRECTORY_FLAGS, O_PATH_FLAGS, READ_DIR_FLAGS, locate_error, open_beneath,
+    open_with_error,
 };
+use crate::tree::PendingSyncs;
+use crate::walk::WalkEntry;
 
 /// A directory in which a user cannot create anything.
 #[derive(Debug)]
@@ -103,8 +107,65 @@ impl Root {
         options: &mut CopyOptions<'_>,
     ) -> Result<(), PathError> {
         self.create(path, options, |target, options| {
-            target.write_file(reader, Some(mode & MODE_MASK), Some(modified), options)
+            target
+                .write_file(reader, Some(mode & MODE_MASK), Some(modified), options)
+                .map(drop)
         })
+    }
+
+    /// Like [`Root::create_file`] with options that are not durable, but `syncs` gets the open file.
+    /// It has its name before it is durable, so nobody may rely on its directory yet.
+    ///
+    /// # Errors
+    /// As [`Root::copy_stream`]; those of the earlier files in `syncs`.
+    pub fn create_unsynced_file(
+        &self,
+        path: &Path,
+        reader: impl Read + Send,
+        (mode, modified): (u32, SystemTime),
+        options: &mut CopyOptions<'_>,
+        syncs: &mut PendingSyncs,
+    ) -> Result<(), PathError> {
+        self.create(path, options, |target, options| {
+            let file =
+                target.write_file(reader, Some(mode & MODE_MASK), Some(modified), options)?;
+            syncs.add(file, Kind::File, target.path.bytes())
+        })
+    }
+
+    /// Copies a file or a symbolic link of `source`. Returns false if something has the new name,
+    /// and `replaces` is false.
+    ///
+    /// # Errors
+    /// As [`Root::copy_from`].
+    pub fn copy_entry(
+        &self,
+        source: &Root,
+        from: &Path,
+        to: &Path,
+        replaces: bool,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<bool, PathError> {
+        let from = RelativePath::parse(from.as_os_str().as_bytes())?;
+        let copied = self.create(to, options, |target, options| {
+            let path = from.bytes();
+            let fd = open_with_error(source.fd(), from, O_PATH_FLAGS, MOUNT_CROSSING)?;
+            let stat = fstat(&fd).map_err(error_of("open", path))?;
+            let entry = WalkEntry { path, fd, stat };
+            if entry.kind() == Kind::Directory {
+                return Err(PathError::Directory(from.truncated()));
+            }
+            target.replaces = replaces;
+            target.write_entry(&entry, options, Method::Copy).map(drop)
+        });
+        match copied {
+            Err(PathError::System { source, .. })
+                if !replaces && source.kind() == ErrorKind::AlreadyExists =>
+            {
+                Ok(false)
+            }
+            copied => copied.map(|()| true),
+        }
     }
 
     /// Creates a directory that does not exist yet. Its owner gets all permissions.
@@ -173,25 +234,17 @@ impl Root {
         });
     }
 
-    /// Makes everything on the file system of this tree durable.
-    ///
-    /// # Errors
-    /// If the disk has not taken something.
-    pub fn sync_file_system(&self) -> Result<(), PathError> {
-        self.as_user(|| syncfs(self.entries()?).map_err(error_of("sync", b".")))
-    }
-
     fn create(
         &self,
         path: &Path,
         options: &mut CopyOptions<'_>,
-        create: impl FnOnce(&Target<'_>, &mut CopyOptions<'_>) -> Result<(), PathError> + Send,
+        create: impl FnOnce(&mut Target<'_>, &mut CopyOptions<'_>) -> Result<(), PathError> + Send,
     ) -> Result<(), PathError> {
         let path = RelativePath::parse(path.as_os_str().as_bytes())?;
         self.as_user(|| {
             options.reserve(0)?;
-            let target = Target::create_parents(self.fd(), path, options)?;
-            create(&target, options)?;
+            let mut target = Target::create_parents(self.fd(), path, options)?;
+            create(&mut target, options)?;
             options.sync_directory(target.dir.as_fd(), path.bytes())
         })
     }

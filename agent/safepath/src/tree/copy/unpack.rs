@@ -14,6 +14,7 @@ use tar::{Archive, Entry, EntryType, Header};
 
 use super::attributes::MODE_MASK;
 use super::resume::{self, Resumption};
+use super::small_files::{SMALL_FILE_BYTES_MAX, SmallFile, SmallFiles};
 use super::{
     CopyOptions, ENTRY_BYTES, MOUNT_CROSSING, Target, TemporaryName, create_directories, error_of,
 };
@@ -39,6 +40,13 @@ struct Exact<R>(io::Take<R>);
 struct OpenFolder {
     path: Vec<u8>,
     modified: SystemTime,
+}
+
+/// What is left to do for the entries that were read.
+#[derive(Default)]
+struct Unfinished {
+    folders: Vec<OpenFolder>,
+    files: SmallFiles,
 }
 
 impl Root {
@@ -87,14 +95,19 @@ impl Root {
                 reader: &mut reader,
                 remaining,
             });
-            let mut folders = Vec::new();
-            for entry in archive.entries().map_err(PathError::Reader)? {
+            let mut unfinished = Unfinished::default();
+            let mut entries = archive.entries().map_err(PathError::Reader)?;
+            let unpacked = entries.try_for_each(|entry| {
                 remaining.set(u64::MAX);
                 let entry = entry.map_err(PathError::Reader)?;
-                self.unpack_entry(entry, to, is_resumable, &mut folders, options)?;
+                self.unpack_entry(entry, to, is_resumable, &mut unfinished, options)?;
                 remaining.set(HEADERS_BYTES_MAX);
-            }
-            self.leave_folders(&mut folders, b"");
+                Ok(())
+            });
+            // The complete files of an interrupted archive stay.
+            let written = unfinished.files.write(self.fd(), options);
+            unpacked.and(written)?;
+            self.leave_folders(&mut unfinished.folders, b"");
             io::copy(&mut archive.into_inner(), &mut io::sink())
                 .map(drop)
                 .map_err(PathError::Reader)
@@ -122,16 +135,22 @@ impl Root {
         entry: Entry<'_, impl Read>,
         to: RelativePath<'_>,
         is_resumable: bool,
-        folders: &mut Vec<OpenFolder>,
+        Unfinished { folders, files }: &mut Unfinished,
         options: &mut CopyOptions<'_>,
     ) -> Result<(), PathError> {
         let name = entry.path_bytes().into_owned();
         let name = RelativePath::parse(plain_name(&name))?;
         let path = Vec::from_iter(to.components().chain(name.components())).join(&b'/');
         let path = RelativePath::parse(&path)?;
-        self.leave_folders(folders, path.bytes());
         let header = entry.header();
         let mut entry_type = header.entry_type();
+        let is_overlapped = options.is_durable
+            && entry_type == EntryType::Regular
+            && entry.size() <= SMALL_FILE_BYTES_MAX;
+        if !is_overlapped || !files.has_room_for(path.bytes()) {
+            files.write(self.fd(), options)?;
+        }
+        self.leave_folders(folders, path.bytes());
         let mut resumption = None;
         if is_resumable && entry_type.as_byte() == resume::ENTRY_TYPE {
             resumption = Some(Resumption::decode(header, path)?);
@@ -163,13 +182,25 @@ impl Root {
                 let modified =
                     exact_time(header).or(UNIX_EPOCH.checked_add(Duration::from_secs(seconds)));
                 let size = entry.size();
+                let mut content = Exact(entry.take(size));
+                if is_overlapped {
+                    let mut file = SmallFile {
+                        path: path.bytes().into(),
+                        content: Vec::new(),
+                        mode,
+                        modified,
+                    };
+                    content
+                        .read_to_end(&mut file.content)
+                        .map_err(PathError::Reader)?;
+                    return files.add(file, options);
+                }
                 let target = Target::create_parents(self.fd(), path, options)?;
-                let content = Exact(entry.take(size));
                 match resumption {
                     Some(resumption) => {
                         target.resume(resumption, content, mode, modified, options)?
                     }
-                    None => target.write_file(content, Some(mode), modified, options)?,
+                    None => drop(target.write_file(content, Some(mode), modified, options)?),
                 }
                 options.sync_directory(target.dir.as_fd(), path.bytes())
             }
@@ -180,7 +211,8 @@ impl Root {
                 let Target { dir, name, .. } = Target::create_parents(self.fd(), path, options)?;
                 let temporary = TemporaryName::new(&dir, options.temporary_name);
                 symlinkat(&*link, &dir, temporary.name).map_err(failed)?;
-                renameat(&dir, temporary.name, &dir, name).map_err(failed)
+                renameat(&dir, temporary.name, &dir, name).map_err(failed)?;
+                options.sync_directory(dir.as_fd(), path.bytes())
             }
             EntryType::XGlobalHeader => Ok(()),
             _ => Err(PathError::NotFile {

@@ -478,7 +478,7 @@ impl Writer {
             && let Ok(metadata) = file.metadata()
         {
             let is_input = given.contains(path, file, &metadata);
-            let origin = given.origin(path, &metadata);
+            let origin = given.origin(path, file, &metadata);
             let is_earlier_upload =
                 self.query.marks_uploads && origin.is_some_and(|origin| origin.is_uploaded);
             let details = Details {

@@ -280,9 +280,17 @@ impl AttemptRunner {
             Ok(secrets) => {
                 let limit = limit.saturating_sub(started.elapsed());
                 let uploads = self.shared.options.uploads.clone();
-                let copy =
-                    move |transfer: &Transfer| transfer.copy_outputs(&secrets, uploads.as_ref());
-                self.transfer(limit, copy).await
+                let copy = move |transfer: &Transfer| {
+                    transfer.copy_outputs(outcome, &secrets, uploads.as_ref())
+                };
+                let copied = match self.transfer(limit, copy).await? {
+                    Ok(copied) => copied,
+                    Err(error) => return Some(Err(error)),
+                };
+                for note in copied.notes {
+                    Box::pin(self.log_error(format!("goagent: {note}"))).await;
+                }
+                Some(copied.result)
             }
             Err(error) => Some(Err(format!("outputs: {error}").into())),
         }

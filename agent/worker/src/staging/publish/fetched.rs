@@ -7,6 +7,7 @@ use std::time::SystemTime;
 use safepath::{Entry, Kind, PathError, Root, as_user};
 use serde::{Deserialize, Serialize};
 
+use crate::files::given::Given;
 use crate::files::uploaded::all_below;
 
 /// Smaller inputs are not worth a record.
@@ -47,13 +48,14 @@ pub(super) fn large_files(work: &Root, top: &Path) -> Result<Vec<Fetched>, PathE
 
 impl Fetched {
     /// Replaces it by a placeholder, unless the job has changed or moved it.
-    pub(super) fn evict(&self, job: &Root) -> Result<(), PathError> {
+    pub(super) fn evict(&self, job: &Root, given: &Given) -> Result<(), PathError> {
         let path = Path::new("work").join(&self.path);
-        match job.metadata(&path) {
-            Ok(found) if found.size == self.size && found.modified == self.modified => {
-                job.create_placeholder(&path, self.size, self.modified)
-            }
-            Ok(_) | Err(_) => Ok(()),
+        if let Ok(opened) = job.open_file(&path)
+            && let Ok(metadata) = opened.file.metadata()
+            && given.contains(&path, &opened.file, &metadata)
+        {
+            job.create_placeholder(&path, self.size, self.modified)?;
         }
+        Ok(())
     }
 }

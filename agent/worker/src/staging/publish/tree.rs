@@ -9,25 +9,22 @@ use std::path::{Path, PathBuf};
 use model::files::published::{Amount, PublishedEntry, PublishedKind};
 use model::files::record::{SCRIPT_PATH, allowed_by_folder};
 use safepath::limits::SCAN_MAX;
-use safepath::{CopyOptions, Entry, Kind, PathError, Root};
+use safepath::{CopyOptions, Entry, Kind, PathError, PendingSyncs, Root};
 
+use super::failure;
 use super::hashing::while_hashing;
-use super::{failure, links};
 use crate::files::attempt_dirs::AttemptDirs;
 use crate::files::given::Given;
 use crate::files::published::in_folder;
 use crate::files::tree_summary::to_millis;
 use crate::files::uploaded::{Uploaded, all_below};
 use crate::staging::Transfer;
+use crate::staging::links::{Links, Treatment, check_kept};
 
 /// The size of the list of one task, which each of its readers holds: about a million files.
 const LIST_BYTES_MAX: usize = 128 << 20;
 /// What an entry takes besides its path.
 const ENTRY_BYTES: usize = 64;
-/// The links to folders that are followed. Links to folders of links multiply.
-const LINKED_FOLDERS_MAX: usize = 4_096;
-/// With more entries, one sync of the file system is faster.
-const SINGLE_SYNCS_MAX: usize = 64;
 
 /// The directory of an attempt, and what tells its inputs from its results.
 pub(super) struct Source {
@@ -55,9 +52,8 @@ struct Copier<'a, 'o> {
     options: &'a mut CopyOptions<'o>,
     tree: Tree,
     list_bytes: usize,
-    linked_folders: usize,
-    /// The links whose targets are being copied.
-    followed: Vec<PathBuf>,
+    links: Links<'a>,
+    syncs: PendingSyncs,
 }
 
 /// Something in the job directory, and the path that it gets in the list.
@@ -94,15 +90,21 @@ impl Source {
             source: self,
             tops: paths.iter().map(|path| work.join(path)).collect(),
             target,
-            options,
+            options: &mut CopyOptions {
+                // Nobody reads the folder yet, so the syncs can follow in batches.
+                is_durable: false,
+                makes_holes: options.makes_holes,
+                temporary_name: options.temporary_name,
+                reserve: &mut *options.reserve,
+            },
             tree: Tree {
                 entries: Vec::new(),
                 amount: Amount::default(),
                 readers: 0o444,
             },
             list_bytes: 0,
-            linked_folders: 0,
-            followed: Vec::new(),
+            links: Links::new(&self.job, &self.names_of_work),
+            syncs: PendingSyncs::default(),
         };
         let top = Found {
             from: work,
@@ -111,10 +113,8 @@ impl Source {
         };
         copier.add(top, PublishedKind::Directory)?;
         copier.copy_children(top)?;
-        if !copier.options.is_durable {
-            target.sync_file_system()?;
-            copier.options.is_durable = true;
-        }
+        copier.syncs.add_directory(target, "".as_ref())?;
+        copier.syncs.finish()?;
         Ok(copier.tree)
     }
 
@@ -172,7 +172,7 @@ impl Copier<'_, '_> {
         let is_input = self.source.is_input(found.from, found.entry)?;
         let is_kept = self.is_kept(found.to);
         // A job that links an input into its results wants it there.
-        if is_input && is_kept && self.followed.is_empty() {
+        if is_input && is_kept && !self.links.is_following() {
             return self.add(found, PublishedKind::Input);
         }
         let place = in_folder(found.to);
@@ -209,56 +209,41 @@ impl Copier<'_, '_> {
         }
         self.tree.readers &= mode & allowed_by_folder(mode);
         self.target.set_directory_time(place, folder.entry.modified);
-        Ok(())
+        self.syncs.add_directory(self.target, place)
     }
 
     fn copy_link(&mut self, link: Found<'_>, text: &Path) -> Result<(), PathError> {
-        let source = self.source;
-        let Some(target) = links::resolve(&source.job, link.from, &source.names_of_work) else {
-            self.tree.amount.loose_links += u64::from(text.is_absolute() || text.starts_with(".."));
-            return self.keep_link(link, text);
-        };
-        let is_in_target = |link: &Path| link.starts_with(&target.path);
-        if is_in_target(link.from) || self.followed.iter().any(|link| is_in_target(link)) {
-            // The folder would contain itself.
-            let stays_inside = target.within.is_some_and(|folder| self.is_kept(&folder));
-            self.tree.amount.loose_links += u64::from(!stays_inside);
-            return self.keep_link(link, text);
+        let is_kept = |folder: &Path| self.is_kept(folder);
+        match self.links.treatment(link.from, text, is_kept)? {
+            Treatment::Keep { is_loose } => {
+                self.tree.amount.loose_links += u64::from(is_loose);
+                self.keep_link(link, text)
+            }
+            Treatment::Follow {
+                path,
+                entry,
+                may_stay,
+            } => {
+                let may_stay = may_stay && !self.source.has_inputs(&path, &entry)?;
+                // Some file servers have no links.
+                if may_stay && self.keep_link(link, text).is_ok() {
+                    return Ok(());
+                }
+                self.links.enter(link.from, &entry)?;
+                self.copy(Found {
+                    from: &path,
+                    to: link.to,
+                    entry: &entry,
+                })?;
+                self.links.leave();
+                Ok(())
+            }
         }
-        let entry = &source.job.metadata(&target.path)?;
-        let stays_inside = self.followed.is_empty()
-            && target.within.is_some_and(|folder| self.is_kept(&folder))
-            && !source.has_inputs(&target.path, entry)?;
-        // Some file servers have no links.
-        if stays_inside && self.keep_link(link, text).is_ok() {
-            return Ok(());
-        }
-        self.linked_folders += usize::from(entry.kind == Kind::Directory);
-        if self.linked_folders > LINKED_FOLDERS_MAX {
-            return Err(failure(format!(
-                "more than {LINKED_FOLDERS_MAX} links lead to folders; keep these folders instead"
-            )));
-        }
-        self.followed.push(link.from.into());
-        self.copy(Found {
-            from: &target.path,
-            to: link.to,
-            entry,
-        })?;
-        self.followed.pop();
-        Ok(())
     }
 
     fn keep_link(&mut self, link: Found<'_>, text: &Path) -> Result<(), PathError> {
-        // At another place, a relative link could lead to another file.
-        let is_moved = link.from != link.to && text.is_relative();
-        if is_moved || !self.is_kept(link.to) || self.tops.iter().any(|top| top == link.to) {
-            return Err(failure(format!(
-                "{} is a link to {:.200}, which cannot be kept; let the job copy that",
-                in_folder(link.from).display(),
-                text.to_string_lossy()
-            )));
-        }
+        let is_in_folder = self.is_kept(link.to) && self.tops.iter().all(|top| top != link.to);
+        check_kept(link.from, text, link.from != link.to, is_in_folder)?;
         self.target
             .create_link(in_folder(link.to), text, self.options)?;
         self.add(
@@ -273,11 +258,16 @@ impl Copier<'_, '_> {
         let opened = source.job.open_file(found.from)?;
         let attributes = (found.entry.mode, opened.modified);
         let mut file = while_hashing(&opened, |content| {
-            self.target
-                .create_file(place, content, attributes, self.options)
+            self.target.create_unsynced_file(
+                place,
+                content,
+                attributes,
+                self.options,
+                &mut self.syncs,
+            )
         })?;
         let metadata = opened.file.metadata().map_err(PathError::Reader)?;
-        file.origin = source.given.origin(found.from, &metadata);
+        file.origin = source.given.origin(found.from, &opened.file, &metadata);
         file.is_uploaded = is_input
             || file.origin.is_some_and(|origin| origin.is_uploaded)
             || (source.uploaded.iter()).any(|all| all.has_content(&opened.file, file.size));
@@ -306,7 +296,6 @@ impl Copier<'_, '_> {
                 "the task has more than {count} files; let it pack them"
             )));
         }
-        self.options.is_durable &= self.tree.entries.len() < SINGLE_SYNCS_MAX;
         self.tree.entries.push(PublishedEntry {
             path: path.into(),
             kind,

@@ -46,6 +46,8 @@ pub(in crate::staging) struct Mounts {
 /// The result of one task on its way into a working directory.
 struct Delivery<'a> {
     files: &'a PublishedFiles,
+    /// Those of the result, with the times that a mount shows.
+    entries: &'a [PublishedEntry],
     result: &'a ListedResult,
     /// Its path in the directory of that task.
     top: &'a Path,
@@ -128,7 +130,7 @@ impl Fetch<'_> {
         let mut others = Vec::new();
         let mut copied_bytes = 0;
         for result in &list.results {
-            let Some(files) = self.open_published(result, top) else {
+            let Some((files, entries)) = self.open_published(result, top) else {
                 others.push(result.clone());
                 continue;
             };
@@ -139,6 +141,7 @@ impl Fetch<'_> {
                 .min(left_on_node.saturating_sub(PLANNED_MOUNTS.load(Ordering::Relaxed)));
             let mut delivery = Delivery {
                 files: &files,
+                entries: &entries,
                 result,
                 top,
                 work,
@@ -167,12 +170,16 @@ impl Fetch<'_> {
 
     /// `None` unless the user of the attempt can read just the listed files on the volume. A head
     /// then sends them, or names what is wrong.
-    fn open_published(&self, result: &ListedResult, top: &Path) -> Option<PublishedFiles> {
+    fn open_published(
+        &self,
+        result: &ListedResult,
+        top: &Path,
+    ) -> Option<(PublishedFiles, Vec<PublishedEntry>)> {
         let folder = result.published.as_ref()?;
         let volume = self.transfer.volume(&folder.volume, false).ok()?;
         let files = PublishedFiles::open(&volume, folder).ok()?;
-        files.check_below(top).ok()?;
-        (summary_of(files.below(top), top) == result.summary).then_some(files)
+        let found = files.check_below(top).ok()?;
+        (summary_of(files.below(top), top) == result.summary).then_some((files, found))
     }
 }
 
@@ -191,7 +198,7 @@ impl Drop for Planned {
 
 impl Delivery<'_> {
     fn write(&mut self, mounts_max: usize, options: &mut CopyOptions<'_>) -> Result<(), PathError> {
-        let entries = self.files.below(self.top);
+        let entries = self.entries;
         let mut largest = Vec::new();
         for entry in entries {
             if let PublishedKind::File(file) = &entry.kind {
@@ -200,7 +207,7 @@ impl Delivery<'_> {
         }
         // A mounted folder would also show files that somebody has added.
         if (1..largest.len()).contains(&mounts_max)
-            && summary(&self.files.root, in_folder(self.top)) == Some(self.result.summary)
+            && summary(&self.files.root, in_folder(self.top)) == Some(summary_of(entries, self.top))
         {
             return self.write_as_folder(entries, options);
         }

@@ -107,6 +107,12 @@ impl Writer {
             modified_ms: entry.modified_ms,
             is_executable: entry.mode & 0o100 != 0,
         };
+        // Otherwise the digests show a change while the file is sent.
+        if self.query.extent != Extent::Content
+            && let Err(refusal) = files.check(entry)
+        {
+            return Ok(Err(refusal));
+        }
         let mut content = match files.read(entry, file, section.offset) {
             Ok(content) => content,
             Err(refusal) => return Ok(Err(refusal)),
