@@ -81,8 +81,10 @@ impl World {
         if matches!(command, Command::UpdateAttempts(_)) && truth.saved.contains(&record.attempt) {
             // The spec of an assignment may lack the retries.
             let job = self.log.state().job(record.attempt.task.job);
-            let code = record.result.exit.code;
-            let is_clean = job.is_some_and(|job| is_clean_exit(&job.spec, code));
+            let exit = record.result.exit;
+            let was_killed = exit.oom_killed || exit.signal.is_some();
+            let is_clean =
+                !was_killed && job.is_some_and(|job| is_clean_exit(&job.spec, exit.code));
             truth.accepted.insert(record.attempt, is_clean);
         }
     }

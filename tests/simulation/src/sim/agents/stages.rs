@@ -170,7 +170,8 @@ impl World {
         for step in input_steps(&assignment.spec) {
             let done = self.ground_truth.stages.entry(own).or_default();
             done.fetched.push(step);
-            if self.has_fault(if step == InputStep::Uploads { 200 } else { 30 }) {
+            let is_rare = step < InputStep::NamedInputs;
+            if self.has_fault(if is_rare { 300 } else { 30 }) {
                 self.cover(match step {
                     InputStep::Uploads => "an agent crashed after it had unpacked uploads",
                     InputStep::Results => "an agent crashed after it had fetched results",
