@@ -2,7 +2,7 @@
 //!
 //! No step can be repeated in the same directory: the record of what the attempt was given would
 //! then include its checkpoint, which must count as its own work. After a restart, the directory is
-//! therefore cleared first ([`Action::ClearDirectory`](crate::next_action::Action::ClearDirectory)).
+//! therefore cleared first.
 
 use model::jobs::spec::JobSpec;
 

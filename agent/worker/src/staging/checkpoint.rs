@@ -55,7 +55,7 @@ impl Transfer {
         let handover = self.handover()?;
         if let Some(current) = handover.current {
             let options = &mut CopyOptions {
-                // After a power loss, the node saves what its disk has, which replaces this archive.
+                // After a power loss, the node saves what its disk has in place of this archive.
                 is_durable: true,
                 makes_holes: true,
                 temporary_name: options.temporary_name,

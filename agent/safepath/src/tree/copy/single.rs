@@ -113,7 +113,7 @@ impl Root {
         })
     }
 
-    /// Like [`Root::create_file`] with options that are not durable, but `syncs` gets the open file.
+    /// Like [`Root::create_file`] with options that are not durable; `syncs` gets the open file.
     /// It has its name before it is durable, so nobody may rely on its directory yet.
     ///
     /// # Errors

@@ -155,7 +155,7 @@ impl ArrayDir {
         erase(&open(self.logs())?, offsets[index], logs[index].len())
     }
 
-    /// Needs no sync: a task that leaves no record of its own has a directory, which readers prefer.
+    /// Needs no sync: a task that leaves no new record has a directory, which readers prefer.
     pub(super) fn erase_record(&self, attempt: AttemptId) -> io::Result<()> {
         if matches!(self.read(attempt), Ok(Some(_))) {
             let records = File::options().write(true).open(self.records())?;
