@@ -20,6 +20,8 @@ pub(crate) struct Files {
     places: BTreeMap<String, (u64, u64)>,
     /// Docker stores a repeated layer as a link.
     links: BTreeMap<String, String>,
+    /// The folder that has the image, as after `tar cf image.tar FOLDER`. Usually empty.
+    top: String,
     json_bytes_read: usize,
 }
 
@@ -52,6 +54,7 @@ impl Files {
         }
         Ok(Files {
             file,
+            top: top_folder(&places).into(),
             places,
             links,
             json_bytes_read: 0,
@@ -96,7 +99,7 @@ impl Files {
     }
 
     fn place(&self, path: &str) -> Option<(u64, u64)> {
-        let path = plain(path);
+        let path = plain(&format!("{}/{path}", self.top));
         self.places
             .get(self.links.get(&path).unwrap_or(&path))
             .copied()
@@ -105,6 +108,22 @@ impl Files {
 
 pub(crate) fn damaged(cause: impl Display) -> io::Error {
     io::Error::other(format!("it is damaged ({cause}): save or copy it again"))
+}
+
+/// The folder of an OCI layout or of the files of `docker save`, if the archive has nothing else.
+fn top_folder(places: &BTreeMap<String, (u64, u64)>) -> &str {
+    let mut folders = places.keys().filter_map(|path| {
+        let (folder, name) = path.rsplit_once('/')?;
+        matches!(name, "oci-layout" | "manifest.json").then_some(folder)
+    });
+    let folder = folders.next().unwrap_or_default();
+    // macOS adds a file `._FOLDER` beside it.
+    let mut paths = places.keys().filter(|path| !path.starts_with("._"));
+    if paths.all(|path| path.starts_with(folder)) {
+        folder
+    } else {
+        ""
+    }
 }
 
 fn plain(path: &str) -> String {
@@ -117,4 +136,21 @@ fn plain(path: &str) -> String {
         }
     }
     names.join("/")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn image_may_be_in_one_folder_of_its_archive() {
+        for (paths, top) in [
+            ("oci-layout index.json blobs/sha256/a", ""),
+            ("._tool tool/oci-layout tool/blobs/sha256/a", "tool"),
+            ("bin/sh app/manifest.json", ""),
+        ] {
+            let places = paths.split(' ').map(|path| (path.to_owned(), (0, 0)));
+            assert_eq!(top_folder(&BTreeMap::from_iter(places)), top);
+        }
+    }
 }

@@ -22,7 +22,7 @@ pub(super) fn save(name: &str, archive: &File) -> io::Result<()> {
         }
     }
     Err(io::Error::other(
-        "it is no file, and no image of your Docker or Podman: build or pull it first",
+        "it is no path of a file, and no image of your Docker or Podman: build or pull it first",
     ))
 }
 

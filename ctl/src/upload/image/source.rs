@@ -34,7 +34,7 @@ impl ImageSource {
         let Some(path) = self.file()? else {
             self.refuse_build_folder()?;
             let archive = temporary_file()?;
-            local_engine::save(&self.text, &archive)?;
+            local_engine::save(&self.text, &archive).map_err(|error| self.with_file_hint(error))?;
             return Ok((read(archive)?, last_part(&self.text)));
         };
         let name = path.file_name().unwrap_or_default();
@@ -84,6 +84,17 @@ impl ImageSource {
             Some(name) => Ok(Some(path.join(name))),
             None => Err(io::Error::other("the folder has no Dockerfile")),
         }
+    }
+
+    /// A name without a dot means an image of an engine, also if a file has that name.
+    fn with_file_hint(&self, error: io::Error) -> io::Error {
+        if !Path::new(&self.text).is_file() {
+            return error;
+        }
+        io::Error::other(format!(
+            "for the file of that name, write ./{}; as the name of an image, it fails: {error}",
+            self.text
+        ))
     }
 
     fn refuse_build_folder(&self) -> io::Result<()> {
