@@ -11,8 +11,8 @@ use crate::limits::ENTRIES_BYTES_MAX;
 use crate::output::{format, print_stderr};
 use crate::text;
 
-/// What separates the columns of a table.
-const SEPARATORS: [char; 3] = [',', ';', '\t'];
+/// Reads a list like `--each-line`, whatever its lines look like.
+const AS_SHEET: &str = "--each-row FILE --header-row 0 --separator none --sheet-keep headers";
 const SIZE_HINT: &str = "put the file into a volume, and let each task of --array read its part";
 
 /// Reads the entries in a file.
@@ -27,9 +27,10 @@ pub fn read(path: &Path, format: EntriesFormat) -> Result<Vec<String>, CliError>
     let entries = match format {
         EntriesFormat::Lines => {
             let entries = lines(text);
-            for mistake in mistakes(path, text, &entries) {
-                crate::output::warn_once(&format!("{}: {mistake}", text::display_name(path)));
-            }
+            check_lines(text, &entries).map_err(|mut error| {
+                error.message = format!("{}: {}", text::display_name(path), error.message);
+                error.field(option)
+            })?;
             Ok(entries)
         }
         EntriesFormat::Json => json_elements(text),
@@ -46,15 +47,21 @@ pub fn read(path: &Path, format: EntriesFormat) -> Result<Vec<String>, CliError>
 ///
 /// # Errors
 /// Returns a usage error if the file cannot be read, or is no valid sheet.
-pub fn read_sheet(path: &Path, options: &SheetOptions, quiet: bool) -> Result<Sheet, CliError> {
+pub fn read_sheet(
+    path: &Path,
+    options: &SheetOptions,
+    job: &str,
+    quiet: bool,
+) -> Result<Sheet, CliError> {
     let bytes = text::read_bytes(path, ENTRIES_BYTES_MAX, SIZE_HINT, &mut std::io::stdin());
     let bytes = bytes.map_err(|error| error.field("--each-row"))?;
     let name = format::sanitize(&text::display_name(path));
-    let sheet = sheet::read(
+    let sheet = sheet::read_for_job(
         &name,
         &bytes,
         ENTRIES_BYTES_MAX.try_into().unwrap_or(usize::MAX),
         options,
+        job,
     )?;
     if !quiet {
         let count = notation::format::grouped(sheet.rows.len() as u64);
@@ -73,71 +80,40 @@ pub fn read_sheet(path: &Path, options: &SheetOptions, quiet: bool) -> Result<Sh
     Ok(sheet)
 }
 
-/// The lines that are not blank.
+/// The lines that are not blank, without the spaces at their ends. A tab may separate columns.
 fn lines(text: &str) -> Vec<String> {
+    let is_space = |character: char| {
+        matches!(character, '\u{200b}' | '\u{feff}')
+            || character.is_whitespace() && character != '\t'
+    };
     let lines = text.split(['\n', '\r']);
+    let lines = lines.map(|line| line.trim_matches(is_space));
     let lines = lines.filter(|line| !line.trim().is_empty());
     lines.map(str::to_owned).collect()
 }
 
-/// What suggests that the lines of a file are not the entries that the user means.
-fn mistakes(path: &Path, text: &str, entries: &[String]) -> Vec<String> {
-    let mut mistakes = Vec::new();
-    if json_elements(text).is_ok() {
-        let hint = "use --from-json for a task for each element";
-        mistakes.push(format!(
-            "this is a JSON array, but each of its lines becomes a task: {hint}"
-        ));
-    } else if has_header(path, entries) {
-        mistakes.push(format!(
-            "this looks like a table with a header, but each of its {} lines becomes a task, also \
-             `{:.40}`: use --each-row, which passes the columns as variables",
-            entries.len(),
-            entries[0]
-        ));
+/// Refuses a file whose lines are not the entries that the user means.
+fn check_lines(text: &str, entries: &[String]) -> Result<(), CliError> {
+    if serde_json::from_str::<Vec<&RawValue>>(text).is_ok() {
+        let hint = format!("use --from-json for a task for each element, or else {AS_SHEET}");
+        return Err(CliError::usage("this is a JSON array").hint(hint));
     }
-    let is_space = |character: char| {
-        matches!(character, '\u{200b}' | '\u{feff}')
-            || character.is_whitespace() && !matches!(character, '\t' | '\r')
-    };
-    let is_padded = |line: &str| !line.trim().is_empty() && line.trim_matches(is_space) != line;
-    if let Some(index) = text.lines().position(is_padded) {
-        let line = index + 1;
-        mistakes.push(format!(
-            "line {line} begins or ends with a space, which is part of its entry"
-        ));
+    if sheet::begins_with_header(entries) {
+        let message = format!(
+            "this is a table with a header, and `{:.40}` would be a task",
+            format::sanitize(&entries[0])
+        );
+        let hint = format!("use --each-row; if that line is a task, use {AS_SHEET}");
+        return Err(CliError::usage(message).hint(hint));
     }
     let is_split = |line: &str| line.trim().contains('\r');
-    if let Some(index) = text
-        .lines()
-        .position(is_split)
-        .filter(|_| text.contains('\n'))
-    {
-        mistakes.push(format!(
-            "line {} has a carriage return inside, which splits it",
-            index + 1
-        ));
+    match text.lines().position(is_split) {
+        Some(index) if text.contains('\n') => {
+            let message = format!("line {} has a carriage return inside", index + 1);
+            Err(CliError::usage(message).hint("remove it, or make it the end of a line"))
+        }
+        Some(_) | None => Ok(()),
     }
-    mistakes
-}
-
-/// True if the first line has names of columns: words that differ from those below them.
-fn has_header(path: &Path, lines: &[String]) -> bool {
-    let [first, second, ..] = lines else {
-        return false;
-    };
-    let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
-    let has_columns = SEPARATORS
-        .iter()
-        .any(|&separator| first.contains(separator) && second.contains(separator));
-    let is_name = |cell: &str| {
-        let cell = cell.trim_matches(['"', ' ', '#']);
-        cell.is_empty() || cell.starts_with(char::is_alphabetic) && !cell.contains('/')
-    };
-    let mut pairs = first.split(SEPARATORS).zip(second.split(SEPARATORS));
-    (has_columns || extension == "csv" || extension == "tsv")
-        && first.split(SEPARATORS).all(is_name)
-        && pairs.all(|(name, value)| name.is_empty() || name != value)
 }
 
 /// The elements of a JSON array, or the values of JSON Lines:

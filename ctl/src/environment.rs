@@ -87,8 +87,8 @@ impl Client for Environment {
         entries::read(path, format).map_err(UsageError::from)
     }
 
-    fn sheet(&self, path: &Path, options: &SheetOptions) -> Result<Sheet, UsageError> {
-        Ok(entries::read_sheet(path, options, self.quiet)?)
+    fn sheet(&self, path: &Path, options: &SheetOptions, job: &str) -> Result<Sheet, UsageError> {
+        Ok(entries::read_sheet(path, options, job, self.quiet)?)
     }
 
     fn read(&self, path: &Path, hint: &str) -> Result<String, UsageError> {

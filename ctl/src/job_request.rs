@@ -57,7 +57,8 @@ pub fn load_program(
     if let Some(path) = job_file(job)? {
         let request = read_job_file(path, stdin, |format, text| format.parse_job(text, client));
         let request = request.map_err(|error| error.field("--file"))?;
-        let mistakes = mistakes_in_file(path, &request).into_iter();
+        check_script_text(path, &request, job.options.has("upload"))?;
+        let mistakes = mistakes_in_file(&request).into_iter();
         warnings.extend(mistakes.map(|what| format!("{}: {what}", path.display())));
         return Ok(Program::Description(Box::new(request)));
     }
@@ -75,17 +76,26 @@ pub fn load_program(
     }
 }
 
-/// Probable mistakes in a valid job file.
-fn mistakes_in_file(path: &Path, request: &JobRequest) -> Vec<String> {
+/// Refuses a job file whose `script` is the name of a file that the job would not find.
+fn check_script_text(path: &Path, request: &JobRequest, uploads: bool) -> Result<(), CliError> {
+    let name = request.script.as_deref().unwrap_or_default().trim();
+    let may_be_found = name.starts_with('/')
+        || name.contains('/') && (uploads || request.upload_ids().next().is_some());
+    if name.is_empty() || may_be_found || !path.with_file_name(name).is_file() {
+        return Ok(());
+    }
+    let message = format!(
+        "{}: `script` is the text of a script, so the file {name} is not sent",
+        path.display()
+    );
+    let hint = format!("use goctl submit {name}, or --batch; for a program of the image use argv");
+    Err(CliError::usage(message).field("--file").hint(hint))
+}
+
+/// What may be a mistake in a valid job file.
+fn mistakes_in_file(request: &JobRequest) -> Vec<String> {
     let mut mistakes = Vec::new();
     let script = request.script.as_deref().unwrap_or_default();
-    let name = script.trim();
-    if !name.is_empty() && !name.starts_with('/') && path.with_file_name(name).is_file() {
-        mistakes.push(format!(
-            "`script` is the text of a script, so the file {name} is not sent: use goctl submit \
-             {name}, or --batch"
-        ));
-    }
     if directive::parse(script).is_ok_and(|lines| !lines.is_empty()) {
         mistakes
             .push("the #GO lines in `script` are ignored: only the keys of the file apply".into());
@@ -182,7 +192,7 @@ pub fn load_script(
 ) -> Result<Program, CliError> {
     let (text, origin) = script(path, args, stdin, warnings)?;
     if directives {
-        let ignored = directive::ignored_directives(&text).into_iter();
+        let ignored = directive::foreign_line(&text).filter(|_| directive::check(&text).is_ok());
         warnings.extend(ignored.map(|(line, what)| format!("{origin}:{line}: {what}")));
         if cfg!(windows) {
             let lines = lines_that_lose_backslashes(&text).into_iter();

@@ -13,7 +13,8 @@ import pandas
 
 NAMES = ["sample", "id", "type", "file", "dose", "run", "name"]
 TEXTS = [
-    *NAMES,
+    "control",
+    "blank",
     "-",
     "---",
     "+",

@@ -787,12 +787,16 @@ def test_correction_that_would_lose_a_sample_by_its_options_is_refused(study, na
     first = finish(study, study.submit(*program))
     (study.folder / "names").write_text(after)
     wrong = "--each-line" if name == "json" else "--each-row"
-    done = study.goctl("rerun", "-q", "--changed", first, wrong, "names", code=9)
-    assert f"use {' '.join(options).replace('names', 'FILE')};" in done.stderr
+    # A list is refused in another format before it is compared with the job.
+    code = 9 if name == "comments" else 2
+    done = study.goctl("rerun", "-q", "--changed", first, wrong, "names", code=code)
+    same = f"use {' '.join(options).replace('names', 'FILE')};"
+    remedy = {"comments": same, "json": "use --from-json"}.get(name, "--header-row 0")
+    assert remedy in done.stderr
     assert study.last() == int(first)
     new = study.goctl("rerun", "-q", "--wait", "--changed", first, *options).stdout.strip()
     assert ran(study, new) == {"c"}
-    study.goctl("rerun", "--changed", first, wrong, "names", code=9)
+    study.goctl("rerun", "--changed", first, wrong, "names", code=code)
 
 
 def test_python_records_and_compares_how_a_sheet_is_read(study):
@@ -882,7 +886,7 @@ def test_format_stays_with_the_rows_that_it_has_read(study):
 
 def test_header_that_is_read_as_a_row_is_named(study):
     options = [*study.sheet("a,1"), "--header-row", "0"]
-    done = study.goctl("submit", "-q", "--dry-run", *options, "--", "true")
+    done = study.goctl("submit", "-q", "--dry-run", *options, "--", "true", code=2)
     assert "looks like a header" in done.stderr
 
 
@@ -978,7 +982,7 @@ def test_step_stays_outdated_if_it_drops_what_its_producer_has_dropped(study, ta
 
 def test_json_array_that_is_read_as_lines_names_the_other_option(study):
     (study.folder / "names").write_text('["a", "b"]')
-    done = study.goctl("submit", "--dry-run", "--each-line", "names", "--", "true")
+    done = study.goctl("submit", "--dry-run", "--each-line", "names", "--", "true", code=2)
     assert "this is a JSON array" in done.stderr and "use --from-json" in done.stderr
 
 
@@ -1099,7 +1103,7 @@ def test_steps_with_their_own_selection_are_not_outdated_by_an_added_row(study):
     first = step(study, "first", "touch out", *study.sheet("a,1 b,2"))
     (study.folder / "s.csv").write_text("sample\na\n")
     taken = f"--results-of={first}_{{row.sample}}:out"
-    pool = step(study, "pool", "true", "--each-row", "s.csv", taken)
+    pool = step(study, "pool", "true", "--each-row", "s.csv", taken, "--allow-missing-results")
     sheet = study.sheet("a,1 b,2 c,3", "all.csv")
     new = study.goctl("rerun", "-q", "--wait", "--changed", first, *sheet).stdout.strip()
     taken = f"--results-of={new}_{{task}}:out"

@@ -70,7 +70,7 @@ def test_rows_name_objects(study):
     ("rows", "option", "cause"),
     [
         ("a,x b,../y", "--input=nas/raw/{row.n}", "task 1 (b): `../y` in the column n"),
-        ("a,x b,", "--input=nas/raw/{row.n}", "the column n is empty"),
+        ("a,x b,", "--input=nas/raw/{row.n}", "optional: true"),
         ("a,cmd.sh/..", "--output=o:nas/{row.n}", "is not a relative path"),
         ("a,x b,x", "--output=o:nas/{row.n}", "task 0 also writes"),
         ("a,x/y b,x", "--output=o:nas/{row.n}", "task 0 also writes"),
@@ -83,18 +83,23 @@ def test_bad_rows_are_refused_before_anything_runs(study, rows, option, cause):
     assert cause in submit(study, *study.sheet(rows), option, code=2)
 
 
-def test_name_that_is_no_placeholder_gets_a_warning(study):
-    said = submit(study, *study.sheet("a,x"), "--input=nas/{n}", "--input=nas/{row.m}")
-    assert "the value of that column is {row.n}" in said
-    assert "the columns are sample, n" in said
+def test_name_that_is_no_placeholder_is_refused(study):
+    rows = study.sheet("a,x")
+    assert "the value of that column is {row.n}" in submit(study, *rows, "--input=nas/{n}", code=2)
+    assert "the columns are sample, n" in submit(study, *rows, "--input=nas/{row.m}", code=2)
+
+
+def test_file_is_fetched_once_however_its_columns_spell_it(study):
+    rows = sheet(study, "sample,ip,control\na,./b.fq,b.fq\n", "s.csv")
+    inputs = ["--input=nas/raw/{row.ip}", "--input=nas/raw/{row.control}"]
+    study.run(*rows, *inputs, "--wrap", 'test "$(cat "$ip" "$control")" = BB')
 
 
 def test_task_takes_the_lanes_of_its_sample_also_after_a_correction(study):
     lanes = study.submit("--wait", *sheet(study, LANES, "l.csv"), "--wrap", "echo $n > n")
     samples = study.sheet("liver,0 lung,0")
-    said = submit(study, *samples, "--hold", "--results-of", f"{lanes}_{{task}}:n")
+    said = submit(study, *samples, "--results-of", f"{lanes}_{{task}}:n", code=2)
     assert "2 rows" in said and "{row.sample} in place of {task}" in said
-    study.goctl("cancel", "last")
     takes = ["--results-of", f"{lanes}_{{row.sample}}:n"]
     study.run(*samples, *takes, "--download", "all", "--wrap", "echo $(cat n/*) > all")
     pooled = study.last()
@@ -108,7 +113,7 @@ def test_task_takes_the_lanes_of_its_sample_also_after_a_correction(study):
     assert study.files("all") == {"0_liver": "a c", "1_lung": "x y"}
 
     assert "has `skin`" in submit(study, *study.sheet("skin,0"), *takes, code=2)
-    assert "for `lung`" in submit(study, *study.sheet("liver,0"), *takes)
+    assert "for `lung`" in submit(study, *study.sheet("liver,0"), *takes, code=2)
     study.goctl("share", lanes, "bob")
     hidden = [*study.sheet("liver,a"), "--results-of", f"{lanes}_{{row.n}}:n", "--", "true"]
     said = study.site.run_goctl("bob", "submit", *hidden, code=9, cwd=study.folder).stderr
@@ -125,11 +130,13 @@ def test_added_lane_adds_no_row_to_a_merge_that_had_equal_rows(study):
     assert study.files("m") == {"0_a": "1", "1_b": "1 2"}
 
 
-def test_merge_of_lanes_that_have_not_all_run_gets_a_warning(study):
+def test_merge_of_lanes_that_have_not_all_run_is_refused(study):
     lanes = study.submit(*sheet(study, LANES, "l.csv"), "--array=0-1", "--wrap", "echo $n > n")
-    takes = [*study.sheet("liver,0 lung,0"), f"--results-of={lanes}_{{row.sample}}:n:{{row.n}}"]
-    said = submit(study, *takes)
-    assert "runs only 2 of its 3 rows" in said and "is only text" in said
+    takes = [*study.sheet("liver,0 lung,0"), f"--results-of={lanes}_{{row.sample}}:n"]
+    assert "runs only 2 of its 3 rows" in submit(study, *takes, code=2)
+    submit(study, *takes, "--allow-missing-results")
+    takes[-1] += ":{row.n}"
+    assert "would be only text" in submit(study, *takes, code=2)
 
 
 def test_correction_names_the_rows_and_files_that_it_leaves_out(study):

@@ -53,7 +53,7 @@ test("a correction begins with the options that have read the sheet @short", asy
   await attach(page, "sheet", "commented.csv", "#a\nb\nc\n");
   await expect(page.locator("#plan")).toContainText("omitted: #a");
   await page.locator("#sheet-options [data-key=header_row]").fill("");
-  await attach(page, "sheet", "headed.csv", "b\nc\n");
+  await attach(page, "sheet", "headed.csv", "sample\nc\n");
   await expect(page.locator("#plan")).toContainText("the new file is read without --header-row");
 });
 

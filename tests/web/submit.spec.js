@@ -261,17 +261,15 @@ test.describe("without JavaScript", () => {
     expect(await countJobs(user)).toBe(1);
   });
 
-  test("a submission names the lines that are ignored @short", async ({ page, user }) => {
+  test("a line that would change the job is refused @short", async ({ page, user }) => {
     await page.goto("/submit");
-    await fill(page, { Image: IMAGE, Script: "true\n#GO --mem 64M", CPUs: "0.1" });
-    await submit(page, user);
-    await expect(page.locator("main > .alert.good")).toContainText(
-      "line 2 of the script has a problem: this #GO line is ignored",
-    );
-    await page.goto("/submit");
-    await fill(page, { Image: IMAGE, Script: `${"# GO --mem 64M\n".repeat(7)}true`, CPUs: "0.1" });
+    await fill(page, { Image: IMAGE, Script: "#SBATCH --array=1-3\ntrue", CPUs: "0.1" });
     await button(page, "Submit").click();
-    await expect(page.locator("#notice")).toContainText("7 such problems in all");
+    await expect(page.locator("main > .alert")).toContainText("would differ without --array=1-3");
+    expect(await countJobs(user)).toBe(0);
+    await fill(page, { Script: "#SBATCH --mem=1G\ntrue" });
+    await submit(page, user);
+    await expect(page.locator("main > .alert.good")).toContainText("Slurm options are ignored");
   });
 });
 

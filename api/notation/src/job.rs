@@ -64,14 +64,19 @@ pub fn build_request(
             args,
         } => {
             request.name = name;
+            request.script = Some(text.clone());
             if directives {
+                let lines = parse_directives(&origin, &text)?;
+                directive::check(&text).map_err(|(line, mut error)| {
+                    error.message = format!("{origin}:{line}: {}", error.message);
+                    error
+                })?;
                 let mut object = serde_json::json!(request);
-                for options in parse_directives(&origin, &text)? {
+                for options in lines {
                     options.merge(&mut object, client)?;
                 }
                 request = serde_json::from_value(object)?;
             }
-            request.script = Some(text);
             request.args = args;
         }
     }

@@ -4,6 +4,7 @@
 
 mod cell_format;
 mod delimited;
+mod evidence;
 pub mod formats;
 mod header;
 mod hidden_rows;
@@ -30,8 +31,10 @@ const PROBE_ROWS_MAX: usize = 200;
 /// The number of ranges of rows that a note names.
 const NOTED_RANGES_MAX: usize = 20;
 /// The values of `--sheet-keep`.
-const RULES: [&str; 6] = [
+const RULES: [&str; 8] = [
     "comments",
+    "numbered-comments",
+    "headers",
     "row-numbers",
     "short-rows",
     "total",
@@ -89,6 +92,20 @@ pub fn read(
     bytes_max: usize,
     options: &SheetOptions,
 ) -> Result<Sheet, UsageError> {
+    read_for_job(name, bytes, bytes_max, options, "")
+}
+
+/// Like [`read`]. A first row is the header also if the text `job` uses one of its variables.
+///
+/// # Errors
+/// As for [`read`].
+pub fn read_for_job(
+    name: &str,
+    bytes: &[u8],
+    bytes_max: usize,
+    options: &SheetOptions,
+    job: &str,
+) -> Result<Sheet, UsageError> {
     check_rules(options.kept())?;
     let mut budget = Budget {
         bytes_max,
@@ -104,7 +121,7 @@ pub fn read(
     } else {
         delimited::read(bytes, options, &mut budget)
     };
-    grid.and_then(|grid| table::from_grid(grid, options, &mut budget))
+    grid.and_then(|grid| table::from_grid(grid, options, job, &mut budget))
         .map_err(|mut error| {
             error.message = format::sanitize(&format!("{name}: {}", error.message));
             error.field("--each-row")
@@ -127,13 +144,36 @@ pub fn is_plain_variable(name: &str) -> bool {
 
 /// The cells of a CSV or TSV file as they are, with titles and comments. `None` if it is neither.
 pub fn cells(bytes: &[u8]) -> Option<Vec<Vec<String>>> {
+    let grid = plain_grid(bytes)?;
+    Some(grid.rows.into_iter().map(|row| row.cells).collect())
+}
+
+/// True if these lines are a table, and the first one evidently has the names of its columns.
+pub fn begins_with_header(lines: &[String]) -> bool {
+    let start = lines[..lines.len().min(PROBE_ROWS_MAX)].join("\n");
+    let rows = plain_grid(start.as_bytes()).unwrap_or_default().rows;
+    let [first, below @ ..] = &rows[..] else {
+        return false;
+    };
+    let below = Vec::from_iter(below);
+    let has_names = match &first.cells[..] {
+        [only] => evidence::is_usual_word(only) || evidence::is_sample_name(only),
+        // Lines with options or commands may have separators too.
+        names => !names
+            .iter()
+            .any(|name| name.contains(['=', '/']) || name.contains("--")),
+    };
+    let is_table = below.iter().all(|row| row.cells.len() == first.cells.len());
+    has_names && is_table && !below.is_empty() && evidence::is_header(first, &below)
+}
+
+fn plain_grid(bytes: &[u8]) -> Option<Grid> {
     let mut budget = Budget {
         bytes_max: bytes.len() * EXPANSION_MAX,
         text_bytes: 0,
         cells: 0,
     };
-    let grid = delimited::read(bytes, &SheetOptions::default(), &mut budget).ok()?;
-    Some(grid.rows.into_iter().map(|row| row.cells).collect())
+    delimited::read(bytes, &SheetOptions::default(), &mut budget).ok()
 }
 
 impl Grid {

@@ -1,12 +1,13 @@
 //! Checks at the submission what the rows of a sheet stand for: files, and results of other jobs.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use model::files::lineage::{ResultInput, ResultTasks};
 use model::files::staging::rows::{ROW_PREFIX, TaskRow, braced_names, names_column};
 use model::files::staging::{Input, Output, Staging};
 use model::jobs::dependency::Parent;
+use model::jobs::index_set::IndexSet;
 use model::jobs::spec::JobSpec;
 use model::users::UserName;
 use model::{JobId, row};
@@ -27,6 +28,7 @@ const SMALL_WORK_MAX: u64 = 10_000;
 /// The destinations of one job, with the folders above them.
 const DESTINATIONS_MAX: usize = 2_000_000;
 const WARNINGS_MAX: usize = 10;
+const ROW_HINT: &str = "correct that row, or the path";
 /// Every job knows these names in braces.
 const BUILT_IN_NAMES: [&str; 2] = ["task", "job"];
 
@@ -56,8 +58,8 @@ struct Writer {
 }
 
 impl Caller {
-    /// Refuses rows that name no file or the same one, and groups without any task. Returns
-    /// warnings for what earlier releases have accepted.
+    /// Refuses rows that name no file or the same one, and results that do not match the rows.
+    /// Returns warnings about the latter for a rerun, whose steps may be corrected one by one.
     pub(crate) async fn check_rows(
         &self,
         owner: &UserName,
@@ -82,8 +84,7 @@ impl Caller {
                 let field = format!("{}{field}", prefix(position));
                 error.with_field(field)
             };
-            checks.warn_of_names(spec);
-            checks.warn_of_result_paths(spec);
+            check_names(spec).map_err(in_field)?;
             let is_required = takes_groups(spec) || !spec.placeholder_columns().is_empty();
             match checks.admit(work_for(spec)) {
                 Ok(()) => {}
@@ -125,43 +126,17 @@ impl<'a> Checks<'a> {
         Ok(())
     }
 
-    fn warn(&mut self, warning: String) {
+    /// Refuses a difference between the rows of a job and those of its producer. For a rerun it is
+    /// a warning, since the other steps of its study may be corrected next.
+    fn mismatch(&mut self, spec: &JobSpec, message: String, hint: &str) -> Result<(), Error> {
+        if spec.attachments().lineage().rerun_of.is_none() {
+            return Err(Error::invalid("results_of", message, hint));
+        }
+        let warning = format!("{message}; {hint}");
         if self.warnings.len() < WARNINGS_MAX && !self.warnings.contains(&warning) {
             self.warnings.push(warning);
         }
-    }
-
-    /// Names what looks like a placeholder for a column, and is none.
-    fn warn_of_names(&mut self, spec: &JobSpec) {
-        let columns = &spec.attachments().columns;
-        let is_column = |name: &str| columns.iter().any(|column| column == name);
-        let paths = spec.staging.iter().flat_map(|staging| staging.paths());
-        for name in paths.flat_map(|path| braced_names(path)) {
-            if is_column(name) && !BUILT_IN_NAMES.contains(&name) {
-                self.warn(format!(
-                    "{{{name}}} in a path is only text; the value of that column is {{row.{name}}}"
-                ));
-            } else if name
-                .strip_prefix(ROW_PREFIX)
-                .is_some_and(|name| !is_column(name))
-            {
-                self.warn(format!(
-                    "{{{name:.80}}} in a path is only text, because the columns are {:.300}",
-                    columns.join(", ")
-                ));
-            }
-        }
-    }
-
-    /// Names a placeholder in the paths of results, where there are none.
-    fn warn_of_result_paths(&mut self, spec: &JobSpec) {
-        let given = spec.attachments();
-        for input in &given.lineage().inputs {
-            if names_column(&input.path, &given.columns) || names_column(&input.to, &given.columns)
-            {
-                self.warn("{row.COLUMN} in a path of --results-of is only text".into());
-            }
-        }
+        Ok(())
     }
 
     /// Replaces the placeholders for each row.
@@ -186,19 +161,20 @@ impl<'a> Checks<'a> {
                 columns,
                 entry,
             };
-            let invalid = |field: &str, problem| {
+            let invalid = |field: &str, problem, hint: &str| {
                 let sample = row::sample(columns, entry).replace(char::is_control, " ");
                 let message = if sample.is_empty() {
                     format!("task {index}: {problem}")
                 } else {
                     format!("task {index} ({sample:.40}): {problem}")
                 };
-                Error::invalid(field, message, "correct that row, or the path")
+                Error::invalid(field, message, hint)
             };
-            check_inputs(spec, staging, row).map_err(|problem| invalid("inputs", problem))?;
+            check_inputs(spec, staging, row)
+                .map_err(|problem| invalid("inputs", problem, &hint_for_inputs(staging, row)))?;
             for output in &staging.outputs {
                 let added = destinations.add(output, row);
-                added.map_err(|problem| invalid("outputs", problem))?;
+                added.map_err(|problem| invalid("outputs", problem, ROW_HINT))?;
             }
             Ok(())
         };
@@ -210,10 +186,10 @@ impl<'a> Checks<'a> {
             ResultTasks::Group(column) => self.groups(spec, input, column).await,
             ResultTasks::Own => {
                 // Such a job is accepted even if the sheets cannot be compared.
-                if let Ok(Some(warning)) = self.unmatched_samples(spec, input).await {
-                    self.warn(warning);
+                match self.unmatched_sample(spec, input).await {
+                    Ok(Some((message, hint))) => self.mismatch(spec, message, &hint),
+                    Ok(None) | Err(_) => Ok(()),
                 }
-                Ok(())
             }
             ResultTasks::All | ResultTasks::One(_) => Ok(()),
         }
@@ -247,7 +223,8 @@ impl<'a> Checks<'a> {
             tokio::task::consume_budget().await;
         }
         // The first of them is the newest.
-        let Some(newest) = theirs.first() else {
+        let newest = theirs.first();
+        let Some(newest) = newest.filter(|_| !spec.attachments().lineage().allows_missing) else {
             return Ok(());
         };
         let producer = self.title_of(input);
@@ -255,18 +232,32 @@ impl<'a> Checks<'a> {
         let mut left = rows.filter(|index| !newest.has_sample_in(*index, &own));
         if let Some(index) = left.next() {
             let value = newest.name(index).unwrap_or_default();
-            self.warn(format!(
+            let message = format!(
                 "no task takes the results for `{value}` of {producer}, which this sheet lacks; \
                  such rows in all: {}",
                 1 + left.count()
-            ));
+            );
+            let hint = "correct one of the sheets, or use --allow-missing-results";
+            self.mismatch(spec, message, hint)?;
         }
-        let count = self.task_count_of(input).await?;
-        if count < newest.row_count() as u64 {
-            self.warn(format!(
-                "{producer} runs only {count} of its {} rows, so a group may be incomplete",
-                newest.row_count()
-            ));
+        let Some(indices) = self.indices_of(input).await? else {
+            return Ok(());
+        };
+        let taken = BTreeSet::from_iter(tasks_of(spec).filter_map(|index| own.name(index)));
+        let mut omitted = (0..).take(newest.row_count());
+        let is_needed = |index: &u32| {
+            !indices.contains(*index)
+                && newest.name(*index).is_some_and(|name| taken.contains(name))
+        };
+        if let Some(index) = omitted.find(is_needed) {
+            let message = format!(
+                "{producer} runs only {} of its {} rows, so the results for `{}` are incomplete",
+                indices.len(),
+                newest.row_count(),
+                newest.name(index).unwrap_or_default()
+            );
+            let hint = "run its other rows too, or use --allow-missing-results";
+            self.mismatch(spec, message, hint)?;
         }
         Ok(())
     }
@@ -281,24 +272,25 @@ impl<'a> Checks<'a> {
         }
     }
 
-    async fn task_count_of(&self, input: &ResultInput) -> Result<u64, Error> {
-        let count = |spec: &JobSpec| spec.array.as_ref().map_or(1, |array| array.indices.len());
+    /// The indices of a producer, if it is an array.
+    async fn indices_of(&self, input: &ResultInput) -> Result<Option<IndexSet>, Error> {
+        let indices = |spec: &JobSpec| spec.array.as_ref().map(|array| array.indices.clone());
         match input.job {
             Parent::Job(job) => {
                 let snapshot = self.caller.service.local_snapshot();
                 let record = self.caller.find_results(&snapshot, job.into()).await?;
-                Ok(count(record.spec()))
+                Ok(indices(record.spec()))
             }
-            Parent::BatchIndex(position) => Ok(self.specs.get(position as usize).map_or(0, count)),
+            Parent::BatchIndex(position) => Ok(self.specs.get(position as usize).and_then(indices)),
         }
     }
 
-    /// A warning if a task will not find its sample.
-    async fn unmatched_samples(
+    /// The cause and the remedy, if a task would not find its sample.
+    async fn unmatched_sample(
         &mut self,
         spec: &'a JobSpec,
         input: &ResultInput,
-    ) -> Result<Option<String>, Error> {
+    ) -> Result<Option<(String, String)>, Error> {
         // A confined job must not learn the samples of another.
         if self.caller.calling_job().is_some() {
             return Ok(None);
@@ -314,10 +306,11 @@ impl<'a> Checks<'a> {
                     _ => format!("{{row.{column}}} in place of {{task}} takes all of them"),
                 };
                 let sample = own.name(index).unwrap_or_default();
-                return Ok(Some(format!(
-                    "task {index} will fail, since {count} rows of {} match `{sample}`; {remedy}",
+                let message = format!(
+                    "task {index} cannot run, since {count} rows of {} match `{sample}`",
                     self.title_of(input)
-                )));
+                );
+                return Ok(Some((message, remedy)));
             }
             tokio::task::consume_budget().await;
         }
@@ -451,18 +444,69 @@ impl Destinations {
     }
 }
 
-fn check_inputs(spec: &JobSpec, staging: &Staging, row: TaskRow<'_>) -> Result<(), String> {
-    let mut inputs = Vec::new();
-    for input in staging.inputs.iter().filter(|input| !row.omits(input)) {
-        // Its content has no placeholders, and may be long.
-        let paths = Input {
-            source: input.source.clone(),
-            path: input.path.clone(),
-            ..Input::default()
+/// Refuses what looks like a placeholder for a column, and is none.
+fn check_names(spec: &JobSpec) -> Result<(), Error> {
+    let given = spec.attachments();
+    let is_column = |name: &str| given.columns.iter().any(|column| column == name);
+    let paths = spec.staging.iter().flat_map(|staging| staging.paths());
+    for name in paths.flat_map(|path| braced_names(path)) {
+        let column = name.strip_prefix(ROW_PREFIX);
+        let remedy = if is_column(name) && !BUILT_IN_NAMES.contains(&name) {
+            format!("the value of that column is {{row.{name}}}")
+        } else if column.is_some_and(|column| !is_column(column)) {
+            format!("the columns are {:.300}", given.columns.join(", "))
+        } else {
+            continue;
         };
-        inputs.push(row.input(&paths)?);
+        let message = format!("{{{name:.80}}} in a path would be only text");
+        let hint = format!("{remedy}; for a brace in a path, write {{{{");
+        return Err(Error::invalid("rows", message, hint));
     }
-    spec.check_task_inputs(&inputs)
+    let inputs = given.lineage().inputs.iter();
+    let mut paths = inputs.flat_map(|input| [&input.path, &input.to]);
+    if paths.any(|path| names_column(path, &given.columns)) {
+        let message = "{row.COLUMN} in its path would be only text";
+        let hint = "name a folder that all tasks have, and choose the file in the script";
+        return Err(Error::invalid("results_of", message, hint));
+    }
+    Ok(())
+}
+
+fn check_inputs(spec: &JobSpec, staging: &Staging, row: TaskRow<'_>) -> Result<(), String> {
+    let inputs = Vec::from_iter(staging.inputs.iter().map(without_content));
+    spec.check_task_inputs(&row.inputs(&inputs)?)
+}
+
+/// The content of an input has no placeholders, and may be long.
+fn without_content(input: &Input) -> Input {
+    Input {
+        source: input.source.clone(),
+        path: input.path.clone(),
+        optional: input.optional,
+        only_file: input.only_file,
+        ..Input::default()
+    }
+}
+
+/// Names the ways to use a row as it is, whose inputs were refused.
+fn hint_for_inputs(staging: &Staging, row: TaskRow<'_>) -> String {
+    let mut hint = String::from(ROW_HINT);
+    let lacks_value = |input: &Input| {
+        let optional = Input {
+            optional: true,
+            ..without_content(input)
+        };
+        !input.optional && row.omits(&optional)
+    };
+    if staging.inputs.iter().any(lacks_value) {
+        hint += "; if some rows have no such file, give that input in a job file, as in \
+                 `inputs: [{source: \"VOLUME/{row.COLUMN}\", optional: true}]`";
+    }
+    let mut values = row.entry.split(row::SEPARATOR);
+    if values.any(|value| value.starts_with('/')) {
+        hint += "; absolute paths work without --input if --volume mounts their volume";
+    }
+    hint
 }
 
 fn takes_groups(spec: &JobSpec) -> bool {

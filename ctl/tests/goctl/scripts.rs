@@ -37,38 +37,21 @@ fn carriage_returns_in_data_are_preserved() {
     assert_eq!(cluster.json("show 1 --spec")["script"], script);
 }
 
-/// Scripts and the expected warnings.
-const SCRIPTS: [(&str, &str); 5] = [
-    (
-        "#!/bin/sh\n#GO--cpu 4\ntrue\n",
-        "job.sh:2: this line is ignored: write #GO --cpu 4",
-    ),
-    (
-        "# GO --cpu 4\ntrue\n",
-        "job.sh:1: this line is ignored: write #GO --cpu 4",
-    ),
-    (
-        "#!/bin/sh\n#SBATCH --mem=2G\n#SBATCH --time=10\n",
-        "job.sh:2: Slurm options are ignored: use #GO lines",
-    ),
-    (
-        "#!/bin/sh\nset -e\n#GO --mem 2G\n",
-        "job.sh:3: this #GO line is ignored: it must precede the first line of code",
-    ),
-    ("#!/bin/sh\n# go on\n##GO --cpu 4\n#GO --mem 2G\n", ""),
-];
-
 #[test]
-fn ignored_directives_cause_warnings() {
+fn line_that_would_change_the_job_is_not_ignored() {
     let cluster = Cluster::new();
-    for (job, (script, warning)) in (1..).zip(SCRIPTS) {
-        let expected = match warning {
-            "" => String::new(),
-            warning => format!("warning: {warning}\n"),
-        };
-        submit(&cluster, script).assert_output(&format!("{job}\n"), &expected);
+    for (script, cause) in [
+        ("#!/bin/sh\n#GO--cpu 4\ntrue\n", "write #GO --cpu 4"),
+        ("set -e\n#GO --mem 2G\n", "job.sh:2: this #GO line follows"),
+        ("#SBATCH --array=1-3\ntrue\n", "goctl slurm sbatch"),
+    ] {
+        submit(&cluster, script).assert_exit(2, &[cause, "--no-directives"]);
     }
-    assert_eq!(cluster.run("submit -q --no-directives job.sh").stderr, "");
+    let ignored = cluster.run("submit -q --no-directives job.sh");
+    ignored.assert_output("1\n", "");
+    let warning = "warning: job.sh:2: Slurm options are ignored: use #GO lines\n";
+    submit(&cluster, "#!/bin/sh\n#SBATCH --mem=2G\n").assert_output("2\n", warning);
+    submit(&cluster, "# go on\n##GO --cpu 4\n#GO --mem 2G\n").assert_output("3\n", "");
 }
 
 #[test]

@@ -35,12 +35,7 @@ impl Transfer {
         options.makes_holes = false;
         let mut http = self.http()?;
         let entry = self.entry(cache)?;
-        for input in &staging.inputs {
-            let row = self.row(&entry);
-            if row.omits(input) {
-                continue;
-            }
-            let input = row.input(input)?;
+        for input in self.row(&entry).inputs(&staging.inputs)? {
             let fetched = self.fetch(&input, secrets, &mut http, options);
             fetched.map_err(|cause| {
                 let source = match input.source.as_str() {

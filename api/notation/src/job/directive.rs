@@ -2,6 +2,12 @@
 //!
 //! An invalid line is an error: ignoring `--mem` would be worse than rejecting the script.
 
+mod foreign;
+
+use self::foreign::System;
+use super::typography::suspect;
+use crate::usage_error::UsageError;
+
 /// Bytes at the top of a script that are searched for directives.
 pub const DIRECTIVE_BYTES_MAX: usize = 32 << 10;
 
@@ -24,7 +30,7 @@ pub fn parse(script: &str) -> Result<Vec<Directive>, (usize, String)> {
     for (at, line) in script.split('\n').enumerate() {
         bytes_read += line.len() + 1;
         let text = line.trim();
-        if bytes_read > DIRECTIVE_BYTES_MAX || !(text.is_empty() || text.starts_with('#')) {
+        if bytes_read > DIRECTIVE_BYTES_MAX || !is_leading(text) {
             break;
         }
         let Some(options) = text.strip_prefix("#GO") else {
@@ -69,42 +75,63 @@ fn split_error(options: &str) -> &'static str {
     }
 }
 
-/// Prefixes of option lines of other batch systems.
-const OTHER_SYSTEMS: [(&str, &str); 4] = [
-    ("#SBATCH", "Slurm"),
-    ("#PBS", "PBS"),
-    ("#BSUB", "LSF"),
-    ("#$ -", "Grid Engine"),
-];
-
-/// Finds comment lines that look like directives but are ignored, and returns a warning for each.
-pub fn ignored_directives(script: &str) -> Vec<(usize, String)> {
-    let mut warnings = Vec::new();
-    let mut foreign = None;
-    let mut lines = (1..).zip(script.lines().map(str::trim)).peekable();
-    let is_leading = |(_, text): &(usize, &str)| text.is_empty() || text.starts_with('#');
-    while let Some((at, text)) = lines.next_if(is_leading) {
-        let is_meant = is_directive(text) || misspelled_options(text).is_some();
-        if let Some(found) = super::typography::suspect(text).filter(|_| is_meant) {
-            warnings.push((at, format!("this line has {found}")));
-        }
-        if let Some(options) = misspelled_options(text).filter(|_| !is_directive(text)) {
-            warnings.push((at, format!("this line is ignored: write #GO {options}")));
-        } else if let Some((_, name)) = OTHER_SYSTEMS
-            .iter()
-            .find(|(start, _)| text.starts_with(start))
-        {
-            foreign.get_or_insert((at, format!("{name} options are ignored: use #GO lines")));
+/// Refuses the lines that are meant as options, and that [`parse`] ignores or misreads.
+///
+/// # Errors
+/// Returns the number of the first such line, and what is wrong with it.
+pub fn check(script: &str) -> Result<(), (usize, UsageError)> {
+    let refusal = |at, cause: String, remedy: &str| {
+        let hint = format!("{remedy}; --no-directives ignores all such lines");
+        Err((at, UsageError::new(cause).field("#GO").hint(hint)))
+    };
+    let directives = parse(script).unwrap_or_default();
+    for directive in &directives {
+        if let Some(found) = suspect(&format!(" {}", directive.words.join(" "))) {
+            let remedy = "if it is meant, give that option on the command line";
+            return refusal(directive.line, format!("this line has {found}"), remedy);
         }
     }
-    warnings.extend(foreign);
+    let mut lines = (1..).zip(script.lines().map(str::trim)).peekable();
+    while let Some((at, text)) = lines.next_if(|(_, text)| is_leading(text)) {
+        if let Some(options) = misspelled_options(text).filter(|_| !is_directive(text)) {
+            let found = suspect(text).map(|found| format!(", and has {found}"));
+            let cause = format!("this is no #GO line{}", found.unwrap_or_default());
+            let remedy = format!("write #GO {options:.200}, or begin a comment with ##");
+            return refusal(at, cause, &remedy);
+        }
+        if directives.is_empty()
+            && let Some(system) = System::of(text)
+            && let Some(option) = system.essential_option(text)
+        {
+            let cause = format!(
+                "{} options are not read, and the job would differ without {option:.80}",
+                system.name
+            );
+            return refusal(at, cause, system.remedy);
+        }
+    }
     // After `<<`, a here-document may contain another script.
     let mut code = lines.take_while(|(_, text)| !text.contains("<<"));
-    if let Some((at, _)) = code.find(|(_, text)| is_directive(text)) {
-        let what = "this #GO line is ignored: it must precede the first line of code";
-        warnings.push((at, what.into()));
-    }
-    warnings
+    let Some((at, _)) = code.find(|(_, text)| is_directive(text)) else {
+        return Ok(());
+    };
+    let cause = "this #GO line follows the first line of code".into();
+    refusal(at, cause, "move it up, or begin it with ##")
+}
+
+/// The first line with options of another batch system, and a warning. After [`check`], they only
+/// ask for resources, or the script has `#GO` lines for the same purpose.
+pub fn foreign_line(script: &str) -> Option<(usize, String)> {
+    let lines = (1..).zip(script.lines().map(str::trim));
+    let mut leading = lines.take_while(|(_, text)| is_leading(text));
+    let (at, system) = leading.find_map(|(at, text)| Some((at, System::of(text)?)))?;
+    let warning = format!("{} options are ignored: use #GO lines", system.name);
+    Some((at, warning))
+}
+
+/// True if a trimmed line may precede a directive.
+fn is_leading(text: &str) -> bool {
+    text.is_empty() || text.starts_with('#')
 }
 
 /// True if a trimmed line is a directive with options.
@@ -184,35 +211,42 @@ mod tests {
         assert_eq!(message("#GO --name 'a \\\n"), "unclosed quote");
     }
 
-    /// Scripts and the line numbers of the expected warnings.
-    const IGNORED: [(&str, &[usize]); 9] = [
-        (
-            "#!/bin/sh\n#GO--cpu 4\n# GO --cpu 4\n#go -i x\n#GO: --mem 2G\ntrue\n",
-            &[2, 3, 4, 5],
-        ),
-        ("#SBATCH --mem=2G\n#SBATCH --time=10\n", &[1]),
-        ("#GO --mem 2G\n#SBATCH --time=10\n", &[2]),
-        ("#PBS -l nodes=1\n", &[1]),
-        ("#$ -pe smp 4\n", &[1]),
-        ("# go home\n# GOAL - all\n##GO --cpu 4\n# go -- now\n", &[]),
-        ("set -e\n#GO --cpu 4\n#GO --mem 2G\n", &[2]),
-        ("cat >job.sh <<EOF\n#GO --cpu 4\nEOF\n", &[]),
-        ("#GO --cpu 4\ntrue\n", &[]),
+    /// Scripts, and the numbers of the lines for which they are refused.
+    const CHECKED: [(&str, Option<usize>); 25] = [
+        ("#!/bin/sh\n#GO--cpu 4\ntrue\n", Some(2)),
+        ("# GO --cpu 4\n", Some(1)),
+        ("#go -i x\n", Some(1)),
+        ("#GO: --mem 2G\n", Some(1)),
+        ("#GO -e A=“b”\n", Some(1)),
+        ("#GO --cpu 2 # “fast”\n", None),
+        ("set -e\n#GO --cpu 4\n#GO --mem 2G\n", Some(2)),
+        ("# go home\n# GOAL - all\n##GO --cpu 4\n# go -- now\n", None),
+        ("cat >job.sh <<EOF\n#GO --cpu 4\nEOF\n", None),
+        ("#SBATCH --mem=2G -c4 -J a # --array\n#SBATCH -t 9\n", None),
+        ("#SBATCH -N 1 --ntasks=1 -n1 --export=ALL\n", None),
+        ("#SBATCH --mem=2G\n#SBATCH --array=1-3\n", Some(2)),
+        ("#SBATCH -J a -a1-3\n", Some(1)),
+        ("#SBATCH --nodes 2\n", Some(1)),
+        ("#SBATCH -n 16\n", Some(1)),
+        ("#SBATCH --export=ALL,A=1\n", Some(1)),
+        ("#SBATCH --gres=gpu:1\n", Some(1)),
+        ("##SBATCH -a 1-3\ntrue\n#SBATCH -a 1-3\n", None),
+        ("#SBATCH -a 1-3\n#GO -a 1-3\n", None),
+        ("#PBS -l walltime=1:00:00 -N a\n", None),
+        ("#PBS -J 1-3\n", Some(1)),
+        ("#$ -pe smp 4\n#$ -cwd\n", None),
+        ("#$ -t 1-3\n", Some(1)),
+        ("#BSUB -J a\n", None),
+        ("#BSUB -J \"a[1-3]\"\n", Some(1)),
     ];
 
     #[test]
-    fn misspelled_directives_are_reported() {
-        for (script, expected) in IGNORED {
-            let lines: Vec<usize> = ignored_directives(script)
-                .iter()
-                .map(|(line, _)| *line)
-                .collect();
-            assert_eq!(lines, expected, "{script}");
+    fn line_that_is_meant_and_not_read_is_refused() {
+        for (script, expected) in CHECKED {
+            let refused = check(script).err().map(|(line, _)| line);
+            assert_eq!(refused, expected, "{script}");
         }
-        assert!(
-            ignored_directives("# GO --cpu 4\n")[0]
-                .1
-                .ends_with("write #GO --cpu 4")
-        );
+        let (_, error) = check("# GO --cpu 4\n").unwrap_err();
+        assert!(error.hint.unwrap().starts_with("write #GO --cpu 4,"));
     }
 }

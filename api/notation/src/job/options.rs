@@ -611,8 +611,8 @@ const OPTIONS: &[Declaration] = &[
         .value_name("CHAR"),
     sheet_option("sheet-keep", Text)
         .help(
-            "Rules of --each-row to skip: comments, row-numbers, short-rows, total, stored-values; \
-             or none",
+            "Rules of --each-row to skip: comments, numbered-comments, headers, row-numbers, \
+             short-rows, total, stored-values; or none",
         )
         .value_name("LIST"),
     option("each-line", "entries", Lines)

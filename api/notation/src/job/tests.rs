@@ -47,7 +47,7 @@ fn build(program: Program, typed: &JobOptions) -> JobRequest {
 fn directives_are_applied_to_the_request() {
     let text = "#!/bin/bash\n#GO --name align -i bwa:1 --cpu 0.5 --mem 2G --time 1h30m\n\n\
         # a remark\n#GO -v genomes:ro -v home -e A=1 --env HOME --tag x --tag y --pull never\n\
-        #GO --requeue --grace 5s --fresh\n#GO --warm\necho\n#GO --cpu 64\n";
+        #GO --requeue --grace 5s --fresh\n#GO --warm\necho\n";
     let request = build(script(text), &JobOptions::default());
     let expected = JobRequest {
         name: Some("align".into()),

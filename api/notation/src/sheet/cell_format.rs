@@ -1,5 +1,5 @@
 //! Writes numbers and dates as their format in a workbook shows them, in an English locale.
-//! A number keeps the digits that its format would round away.
+//! A number keeps the digits that its format would round away. Its thousands are not separated.
 
 use calamine::{ExcelDateTime, NumberFormat};
 use jiff::SignedDuration;
@@ -79,17 +79,15 @@ pub(super) fn number(
     if whole.is_empty() && zeros(right) == 0 && fraction.trim_matches('0').is_empty() {
         whole.push('0');
     }
-    if left.contains(&Code(',')) {
-        for index in (1..whole.len().saturating_sub(2)).rev().step_by(3) {
-            whole.insert(index, ',');
-        }
-    }
     let mut reversed = Vec::new();
     for (index, token) in left.iter().enumerate().rev() {
         match token {
             _ if index == first_digit => reversed.extend(whole.chars().rev()),
             Code('0' | '#') => reversed.extend(whole.pop()),
+            // Programs read `3,000` as 3, so digits are not grouped.
             Code(',') => {}
+            Code(' ' | '\'') | Literal(' ' | '\u{a0}' | '\'')
+                if index > first_digit && left.get(index + 1) == Some(&Code('#')) => {}
             Code(other) | Literal(other) => reversed.push(*other),
         }
     }
@@ -226,6 +224,9 @@ mod tests {
     fn format_neither_invents_nor_hides_digits() {
         for (value, code, text) in [
             (1_234_567.1, "0.0000000000", "1234567.1000000000"),
+            (3e6, "#,##0", "3000000"),
+            (3e6, "#\\ ###\\ ##0.00", "3000000.00"),
+            (7.0, "000", "007"),
             (0.125, "0.00", "0.125"),
             (0.0, "#,###;-#,###;0", "0"),
         ] {

@@ -1,11 +1,9 @@
 //! Finds the row with the names of the columns, below titles or in a section of an Illumina sheet.
 //!
 //! The header is the first row that is neither a comment nor a title. Words decide only where the
-//! structure has two readings, and otherwise cause at most a warning.
+//! structure has two readings. A sheet is refused if that row is not evidently its header.
 
-use api_types::limits::COLUMNS_MAX;
-use api_types::row::sample_column;
-
+use super::evidence::{self, is_sample_name, names_sample};
 use super::{Grid, PROBE_ROWS_MAX, Row, SheetOptions, variable};
 use crate::usage_error::UsageError;
 
@@ -15,7 +13,7 @@ const DATA_SECTIONS: [&str; 2] = ["[Data]", "[BCLConvert_Data]"];
 const NAME_WORDS_MAX: usize = 3;
 
 /// Removes the header and all above it, and returns the header.
-pub(super) fn take(grid: &mut Grid, options: &SheetOptions) -> Result<Row, UsageError> {
+pub(super) fn take(grid: &mut Grid, options: &SheetOptions, job: &str) -> Result<Row, UsageError> {
     if options.header_row.is_none() {
         keep_data_section(grid)?;
     }
@@ -26,9 +24,15 @@ pub(super) fn take(grid: &mut Grid, options: &SheetOptions) -> Result<Row, Usage
     }
     let position = match options.header_row {
         Some(0) => {
-            if names_sample(&grid.rows[0]) {
-                let what = "looks like a header, but runs as a task with --header-row 0";
-                grid.warn(grid.rows[0].number, what);
+            let rows = probe(&grid.rows);
+            if let [first, below @ ..] = &rows[..]
+                && names_sample(first)
+                && evidence::is_header(first, below)
+                && !options.keeps("headers")
+            {
+                let cause = "looks like a header, but would be a task with --header-row 0";
+                let remedy = "omit --header-row; if it is a task, add --sheet-keep headers";
+                return Err(grid.invalid(first.number, cause, remedy));
             }
             let width = grid
                 .rows
@@ -62,15 +66,7 @@ pub(super) fn take(grid: &mut Grid, options: &SheetOptions) -> Result<Row, Usage
             "is the header: skipped what is above it, from `{:.40}`",
             title.first_value()
         );
-        if options.header_row.is_none() && above.iter().any(|row| !row.is_comment && count(row) > 1)
-        {
-            grid.warn(
-                header.number,
-                &format!("{what}; --header-row chooses another"),
-            );
-        } else {
-            grid.note(header.number, &what);
-        }
+        grid.note(header.number, &what);
     }
     if has_row_names(grid, &header, &probe(&grid.rows)) {
         header.cells.insert(0, String::new());
@@ -83,18 +79,11 @@ pub(super) fn take(grid: &mut Grid, options: &SheetOptions) -> Result<Row, Usage
             remedy,
         ));
     }
-    if options.header_row.is_none() {
-        // pandas numbers its columns, but not with fractions.
-        if header.cells.iter().all(|cell| cell.parse::<f64>().is_ok())
-            && header.values().any(|cell| cell.contains('.'))
-        {
-            let remedy = format!(
-                "use --header-row {}, or 0 if there is no header",
-                header.number
-            );
-            return Err(grid.invalid(header.number, "could be the header or a task", &remedy));
+    if options.header_row.is_none() && !grid.rows.is_empty() {
+        check_other_headers(grid, &header, options)?;
+        if !evidence::is_used_by(&header, job) {
+            check_evidence(grid, &header, above.last())?;
         }
-        warn_of_doubts(grid, &header, above.last());
     }
     Ok(header)
 }
@@ -278,26 +267,49 @@ fn may_be_spaced(grid: &Grid, header: &Row) -> bool {
             .all(|row| row.is_comment || words(row) == names)
 }
 
-fn warn_of_doubts(grid: &mut Grid, header: &Row, above: Option<&Row>) {
+/// Refuses a later row that names the sample column too, and has no values.
+fn check_other_headers(
+    grid: &Grid,
+    header: &Row,
+    options: &SheetOptions,
+) -> Result<(), UsageError> {
     let below = probe(&grid.rows);
-    let named = below
-        .iter()
-        .find(|row| is_sample_name(row.first_value()) && row.cells != header.cells);
-    let unit = grid.unit();
-    let doubt = if let Some(Row { number, .. }) = named {
-        format!("if {unit} {number} is, use --header-row {number}")
-    } else if let Some(Row { number, .. }) = above.filter(|row| may_be_header(row, header)) {
-        format!("if {unit} {number} is no comment, use --header-row {number}")
-    } else if let Some(name) = value_in(header, &below) {
-        format!("if `{name:.40}` is a value, use --header-row 0")
-    } else if let [next, rest @ ..] = &below[..]
-        && may_be_comment(header, next, rest)
+    let named = grid.rows.iter().filter(|row| {
+        !row.is_comment && is_sample_name(row.first_value()) && !row.values().eq(header.values())
+    });
+    let has_only_names = |row: &&Row| evidence::first_value(row, &below).is_none();
+    match named.take(PROBE_ROWS_MAX).find(has_only_names) {
+        Some(other) if !options.keeps("headers") => Err(ambiguity(grid, header, other)),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Refuses a header that may be a task or a comment.
+fn check_evidence(grid: &Grid, header: &Row, above: Option<&Row>) -> Result<(), UsageError> {
+    let below = probe(&grid.rows);
+    let is_marked = header.is_comment || header.cell(0).starts_with('#');
+    if is_marked
+        && !evidence::is_numbered_comment(header.cell(0))
+        && let [next, rest @ ..] = &below[..]
     {
-        format!("if it is a comment, use --header-row {}", next.number)
-    } else {
-        return;
-    };
-    grid.warn(header.number, &format!("is taken as the header; {doubt}"));
+        if may_be_comment(header, next, rest) {
+            return Err(ambiguity(grid, header, next));
+        }
+        return Ok(());
+    }
+    if evidence::is_header(header, &below) {
+        return Ok(());
+    }
+    if let Some(comment) = above.filter(|row| may_be_header(row, header)) {
+        return Err(ambiguity(grid, comment, header));
+    }
+    let value = evidence::first_value(header, &below).unwrap_or(header.first_value());
+    let cause = format!("could be the header or a task, since `{value:.40}` may be a value");
+    let remedy = format!(
+        "use --header-row {} if it names the columns, or --header-row 0 if there is no header",
+        header.number
+    );
+    Err(grid.invalid(header.number, &cause, &remedy))
 }
 
 /// True for a skipped comment that has a name for each column of the header below it.
@@ -308,12 +320,9 @@ fn may_be_header(comment: &Row, header: &Row) -> bool {
         && !names_sample(header)
 }
 
-/// True for a header with `#`, also within quotes, unless it names the sample first or above a row
-/// of values. A row that repeats a name above numbers is no such row.
+/// For a header with `#`: true unless it names the sample first, or the next row is evidently a
+/// task. A row that repeats a name above numbers is no task.
 fn may_be_comment(header: &Row, next: &Row, rest: &[&Row]) -> bool {
-    if !header.is_comment && !header.cell(0).starts_with('#') {
-        return false;
-    }
     let repeats = |column| {
         let has_number = |row: &&Row| row.cell(column).parse::<f64>().is_ok();
         next.cell(column).eq_ignore_ascii_case(header.cell(column)) && rest.iter().all(has_number)
@@ -321,8 +330,16 @@ fn may_be_comment(header: &Row, next: &Row, rest: &[&Row]) -> bool {
     if !rest.is_empty() && (1..header.width()).any(repeats) {
         return true;
     }
-    let is_above_values = names_sample(header) && value_in(next, rest).is_some();
-    !is_sample_name(header.first_value()) && !is_above_values
+    if is_sample_name(header.first_value()) {
+        return false;
+    }
+    if evidence::is_header(next, rest) {
+        return true;
+    }
+    let is_sentence = header.values().any(|cell| cell.contains(' '));
+    let below = [&[next], rest].concat();
+    let has_names = !is_sentence && evidence::is_header(header, &below);
+    !has_names && evidence::first_value(next, rest).is_none()
 }
 
 fn ambiguity(grid: &Grid, one: &Row, other: &Row) -> UsageError {
@@ -331,7 +348,11 @@ fn ambiguity(grid: &Grid, one: &Row, other: &Row) -> UsageError {
         grid.unit(),
         other.number
     );
-    grid.invalid(one.number, &cause, "choose one with --header-row")
+    let remedy = format!(
+        "use --header-row {} or --header-row {}, or remove one of them",
+        one.number, other.number
+    );
+    grid.invalid(one.number, &cause, &remedy)
 }
 
 /// The first rows that are no comments.
@@ -346,41 +367,10 @@ fn count(row: &Row) -> usize {
     row.values().count()
 }
 
-/// The first cell of a row that looks like a value, and not like the name of a column.
+/// The first cell that looks like a value, unless the row names the sample column.
 fn value_in<'a>(row: &'a Row, below: &[&Row]) -> Option<&'a str> {
     if names_sample(row) {
         return None;
     }
-    let cells = row
-        .cells
-        .iter()
-        .enumerate()
-        .filter(|(_, name)| !name.is_empty());
-    cells.take(COLUMNS_MAX).find_map(|(column, name)| {
-        let is_number = name.contains(char::is_numeric) && !name.contains(char::is_alphabetic);
-        let is_path = name.starts_with('/') || name.contains("://");
-        let own_shape = shape(name);
-        let is_like_others = below
-            .iter()
-            .any(|other| other.cells != row.cells && shape(other.cell(column)) == own_shape);
-        (is_number || is_path || is_like_others).then_some(name.as_str())
-    })
-}
-
-/// What the values of a column often share: the extension of a file, or all but their numbers.
-fn shape(value: &str) -> String {
-    if let Some(dot) = value.rfind('.').filter(|dot| dot + 1 < value.len()) {
-        return value[dot..].into();
-    }
-    let mut shape = value.replace(char::is_numeric, "");
-    shape.extend((shape.len() < value.len()).then_some('0'));
-    shape
-}
-
-fn names_sample(row: &Row) -> bool {
-    row.values().any(is_sample_name)
-}
-
-pub(super) fn is_sample_name(cell: &str) -> bool {
-    sample_column(&["", &cell.replace([' ', '-', '.', '#'], "")]) == 1
+    evidence::first_value(row, below)
 }

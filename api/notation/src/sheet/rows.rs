@@ -1,13 +1,48 @@
 //! Which rows below the header are tasks, and what the user is told about the others.
 
+use std::collections::BTreeSet;
+
 use api_types::row::sample_column;
 
-use super::{Grid, Row, plural};
+use super::{Grid, Row, evidence, plural};
 use crate::usage_error::UsageError;
 
 const TOTALS: [&str; 6] = ["total", "totals", "grand total", "sum", "summe", "gesamt"];
 /// The relative error of a sum of rounded values.
 const SUM_ERROR_MAX: f64 = 1e-9;
+
+/// Refuses a row that has the names of the header, as in sheets that were joined.
+pub(super) fn check_repeated_header(grid: &Grid, header: &Row) -> Result<(), UsageError> {
+    let plain = |name: &str| name.trim_matches(['#', '"', ' ']).to_lowercase();
+    let names = BTreeSet::from_iter(header.values().map(plain));
+    let repeats = |row: &&Row| {
+        row.values().all(|cell| names.contains(&plain(cell)))
+            && BTreeSet::from_iter(row.values().map(plain)) == names
+            // As a comment it is skipped, which is right if the columns stay in their order.
+            && !(row.is_comment && row.values().map(plain).eq(header.values().map(plain)))
+    };
+    let Some(row) = grid.rows.iter().find(repeats) else {
+        return Ok(());
+    };
+    let remedy = "remove it, and give all rows the same order of columns; if it is a task, use \
+                  --sheet-keep headers";
+    Err(grid.invalid(row.number, "repeats the header", remedy))
+}
+
+/// Refuses a comment that may be a sample, such as `#2`.
+pub(super) fn check_numbered_comments(grid: &Grid, header: &Row) -> Result<(), UsageError> {
+    let may_be_sample = |row: &&Row| {
+        let is_remark = header.width() > 1 && row.width() == 1 && row.cell(0).contains(' ');
+        row.is_comment && evidence::is_numbered_comment(row.cell(0)) && !is_remark
+    };
+    let Some(row) = grid.rows.iter().find(may_be_sample) else {
+        return Ok(());
+    };
+    let cause = format!("could be a comment or the sample `{:.40}`", row.cell(0));
+    let remedy = "to run it, use --sheet-keep comments; to skip it, put a space after the #, or \
+                  use --sheet-keep numbered-comments";
+    Err(grid.invalid(row.number, &cause, remedy))
+}
 
 /// Removes comments, and notes them and the empty rows.
 pub(super) fn skip(grid: &mut Grid, header: &Row) {
@@ -88,15 +123,8 @@ pub(super) fn check_total(grid: &mut Grid) -> Result<(), UsageError> {
     Ok(())
 }
 
-pub(super) fn note_doubts(grid: &mut Grid, header: &Row, columns: &[String]) {
+pub(super) fn note_doubts(grid: &mut Grid, columns: &[String]) {
     let sample = sample_column(columns);
-    if let Some(row) = grid
-        .rows
-        .iter()
-        .find(|row| row.values().eq(header.values()))
-    {
-        grid.warn(row.number, "repeats the header, but is a task too");
-    }
     if let Some(row) = grid
         .rows
         .iter()

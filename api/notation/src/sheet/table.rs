@@ -15,9 +15,13 @@ const NAMES_PER_UNNAMED_MIN: usize = 10;
 pub(super) fn from_grid(
     mut grid: Grid,
     options: &SheetOptions,
+    job: &str,
     budget: &mut Budget,
 ) -> Result<Sheet, UsageError> {
-    let mut header = header::take(&mut grid, options)?;
+    let mut header = header::take(&mut grid, options, job)?;
+    if !options.keeps("headers") {
+        rows::check_repeated_header(&grid, &header)?;
+    }
     // Samples such as `#1` and `#2`. As comments, they would leave nothing to run.
     if grid
         .rows
@@ -27,6 +31,9 @@ pub(super) fn from_grid(
     {
         grid.warn(first.number, "and all below it begin with #, but are tasks");
         grid.rows.iter_mut().for_each(|row| row.is_comment = false);
+    }
+    if !options.keeps("numbered-comments") {
+        rows::check_numbered_comments(&grid, &header)?;
     }
     rows::skip(&mut grid, &header);
     let Some(last) = grid.rows.last() else {
@@ -66,7 +73,7 @@ pub(super) fn from_grid(
     if !options.keeps("total") {
         rows::check_total(&mut grid)?;
     }
-    rows::note_doubts(&mut grid, &header, &columns);
+    rows::note_doubts(&mut grid, &columns);
     Ok(Sheet {
         columns,
         warnings: grid.warnings.iter().map(|text| sanitize(text)).collect(),
@@ -79,7 +86,7 @@ fn no_rows(grid: &Grid, header: &Row) -> UsageError {
     grid.invalid(
         header.number,
         "is the header, and no row follows",
-        "add a row for each task",
+        "add a row for each task, or use --header-row 0 if there is no header",
     )
 }
 
@@ -132,7 +139,7 @@ fn name_other_columns(grid: &mut Grid, header: &mut Row, is_chosen: bool) {
     let is_aside = |row: &mut Row| row.cells.iter().take(width + 1).all(String::is_empty);
     let notes = Vec::from_iter(grid.rows.extract_if(.., is_aside).map(|row| row.number));
     if !notes.is_empty() {
-        grid.warnings.push(format!(
+        grid.notes.push(format!(
             "skipped {}, with values only beside the table",
             grid.list(&notes)
         ));
@@ -142,7 +149,7 @@ fn name_other_columns(grid: &mut Grid, header: &mut Row, is_chosen: bool) {
             .cells
             .resize(header.cells.len().max(column + 1), String::new());
         header.cells[column] = variable::name("", column);
-        grid.warnings.push(format!(
+        grid.notes.push(format!(
             "column {} has no name: it is ${}",
             letters(column),
             header.cell(column)
@@ -198,7 +205,7 @@ fn variables(grid: &mut Grid, header: &Row) -> Result<Vec<String>, UsageError> {
     }
     if !repeated.is_empty() {
         let what = format!(
-            "has equal names, so their columns are {}; if it is a task, use --header-row 0",
+            "has equal names, so their columns are {}",
             repeated.join(", ")
         );
         grid.warn(header.number, &what);

@@ -49,7 +49,7 @@ pub(super) fn choose(
         return Ok(None);
     };
     // The table may go on there, or follow a page of instructions.
-    let has_samples = own.iter().any(|cell| super::header::is_sample_name(cell));
+    let has_samples = own.iter().any(|cell| super::evidence::is_sample_name(cell));
     let competes =
         |row: &Vec<String>| row == own || own.len() == 1 || row.len() > own.len() && !has_samples;
     if let Some((other, _)) = others.iter().find(|(_, row)| competes(row)) {

@@ -17,8 +17,8 @@ pub struct SheetOptions {
     pub header_row: Option<usize>,
     /// One character, `tab`, `space`, or `none` for a single column.
     pub separator: Option<String>,
-    /// Any of `comments`, `row-numbers`, `short-rows`, `total` and `stored-values`, with commas;
-    /// or `none`.
+    /// Any of `comments`, `numbered-comments`, `headers`, `row-numbers`, `short-rows`, `total` and
+    /// `stored-values`, with commas; or `none`.
     pub keep: Option<String>,
 }
 

@@ -78,7 +78,7 @@ impl<'a> Filling<'a> {
     }
 
     fn read_sheet(&mut self, file: &Path, args: &FormArgs) -> Result<(), CliError> {
-        let sheet = entries::read_sheet(file, &args.sheet_options(), true)?;
+        let sheet = entries::read_sheet(file, &args.sheet_options(), "", true)?;
         for note in &sheet.notes {
             self.session.output.status(&sanitize(note));
         }

@@ -336,10 +336,13 @@ fn build_with_format(
     for warning in warnings {
         crate::output::print_stderr(&format!("warning: {warning}"));
     }
-    Ok((request.inspect(warn_of_shared_stream)?, format))
+    let request = request?;
+    check_shared_stream(&request)?;
+    Ok((request, format))
 }
 
-fn warn_of_shared_stream(request: &JobRequest) {
+/// Refuses a file for the output of all tasks, of which only that of the last would remain.
+fn check_shared_stream(request: &JobRequest) -> Result<(), CliError> {
     let workdir = std::path::Path::new(request.workdir.as_deref().unwrap_or_default());
     for file in request.stdout.iter().chain(&request.stderr) {
         let path = workdir.join(file).display().to_string();
@@ -349,9 +352,10 @@ fn warn_of_shared_stream(request: &JobRequest) {
         let is_shared = path.starts_with('/') && !path.starts_with("/dev/") && !is_own;
         if is_shared && request.is_array() && !request.append_output {
             let remedy = "put {task} into its name, or use --append-output";
-            crate::output::warn_once(&format!("each task empties {path}: {remedy}"));
+            return Err(CliError::usage(format!("each task would empty {path}")).hint(remedy));
         }
     }
+    Ok(())
 }
 
 fn print_notes(session: &Session, request: &JobRequest, submitted: &SubmitResponse) {

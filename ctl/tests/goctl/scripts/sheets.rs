@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
-use crate::home::{Home, assert_contains};
+use crate::home::Home;
 
 const BYTES_MAX: usize = 200_000;
 
@@ -24,7 +24,7 @@ const EQUAL: [&[u8]; 12] = [
 ];
 
 /// Files, and their tables or the start of their errors.
-const OTHERS: [(&[u8], &str); 38] = [
+const OTHERS: [(&[u8], &str); 36] = [
     (
         b",type\nliver,treated\nbrain,mock",
         "ROW_A|type/liver|treated/brain|mock",
@@ -35,10 +35,6 @@ const OTHERS: [(&[u8], &str); 38] = [
     ),
     (b"tissue,fq,\na,b,\nc,d,name\ne,f,g", "f: line 3 has `name`"),
     (b"alpha,seed\n-,-\n1,2", "alpha|seed/-|-/1|2"),
-    (
-        b"tissue,fq\na,b\ntissue,fq\nc,d",
-        "tissue|fq/a|b/tissue|fq/c|d",
-    ),
     (b"id;x\nM\xfcller;1,5\n", "id|x/Müller|1,5"),
     (b"id,x\r\na,\"b,\r\n\"\"c\"\"\"\r\n", "id|x/a|b,\n\"c\""),
     (b"file\na b.fq\n", "file/a b.fq"),
@@ -50,9 +46,15 @@ const OTHERS: [(&[u8], &str); 38] = [
     (b"", "f: it has no rows"),
     (b"id,x\n", "f: line 1 is the header, and no row"),
     (b"a,b;c\nd,e;f\n", "f: both `,` and `;`"),
-    (b"S1,liver\nS2,lung\n", "S1|liver/S2|lung"),
-    (b"liver,a.fq\nlung,b.fq\n", "liver|a_fq/lung|b.fq"),
-    (b"By,Ada\nsample,x\na,1\n", "By|Ada/sample|x/a|1"),
+    (
+        b"S1,liver\nS2,lung\n",
+        "f: line 1 could be the header or a task",
+    ),
+    (b"liver,a.fq\nlung,b.fq\n", "f: line 1 could be the header"),
+    (
+        b"By,Ada\nsample,x\na,1\n",
+        "f: line 1 and line 2 could both",
+    ),
     (b"id,a b,a b\n1,2,3\n", "id|a_b_B|a_b_C/1|2|3"),
     (b"a,a,a_B\n1,2,3\n", "f: line 1 gives columns B and C"),
     (b"1.5,2\n2.5,3\n", "f: line 1 could be the header or a task"),
@@ -90,7 +92,6 @@ const OTHERS: [(&[u8], &str); 38] = [
     ),
     (b"id,,x\na,b,c\n", "f: line 2 has `b` in column B"),
     (b"id,x\na,\"1\nb,2\n", "f: line 2 has a quote"),
-    (b"id,x\na,1\nid,x\nb,2\n", "id|x/a|1/id|x/b|2"),
     (b"id,x\na,1\nb,2\nTotal,3\n", "f: line 4 is the total"),
     (b"id\n\xef\xf0\xee\xe1\xe0\n", "f: line 2 is not UTF-8"),
 ];
@@ -99,7 +100,7 @@ const WORKBOOKS: [(&str, &str); 11] = [
     (
         "formats",
         "sample|value/a|1/b|/c|007/c|007/c|123456789012345/c|0.3/c|1.10/c|12.5%\
-         /c|-1,234,567.5 ng\
+         /c|-1234567.5 ng\
          /c|S012-345/c|TRUE/c|2026-03-01/c|01.03.2026 14:05/c|1-Mar 2:05 PM/c|30:00:00",
     ),
     ("pandas", "Sample_ID|day/007|2026-03-01/b|"),
@@ -177,28 +178,119 @@ fn hidden_rows_are_named() {
     }
 }
 
+/// Files that may lose a sample or run a header, and the option that their refusal names.
+const DOUBTFUL: [(&str, &str); 22] = [
+    ("liver\nlung\nbrain", "--header-row 0"),
+    ("liver,left\nlung,right", "--header-row 0"),
+    ("s1,10\ns2,20", "--header-row 0"),
+    ("control,10\ns2,20", "--header-row 0"),
+    ("liver,NA\nlung,2\nbrain,3", "--header-row 0"),
+    ("SRR1\nERR2\nSRR3", "--header-row 0"),
+    ("sample_a\nsample_b", "--header-row 0"),
+    ("s1,sample\ns2,blank", "--header-row 0"),
+    ("#1,left\nb,right", "--header-row 0"),
+    (
+        "#made by export, version 2\npatient,fq\nanna,a.fq",
+        "--header-row 2",
+    ),
+    (
+        "\"#made by export\",v2\npatient,fq\nanna,a.fq",
+        "--header-row 2",
+    ),
+    (
+        "#plate 3,second run\ntissue,site\nliver,left",
+        "--header-row 2",
+    ),
+    ("#id,depth\npatient,depth\nanna,3", "--header-row 2"),
+    ("#exported,sample\npatient,fq\nanna,a.fq", "--header-row 2"),
+    ("# patient, tissue\nanna,liver\nbert,lung", "--header-row 1"),
+    ("sample,n\nA1,1\n#2,2", "--sheet-keep comments"),
+    ("sample\nA1\n#2 left", "--sheet-keep numbered-comments"),
+    ("sample,n\na,1\nsample,n\nb,2", "--sheet-keep headers"),
+    (
+        "tissue,n\na,1\n\u{feff}Tissue,N\nb,2",
+        "--sheet-keep headers",
+    ),
+    ("tissue,n\na,1\nn,tissue\n2,b", "--sheet-keep headers"),
+    (
+        "#SampleID,x,y\na,1,2\n#SampleID,y,x\nb,2,1",
+        "--sheet-keep headers",
+    ),
+    ("sample,n\na,1\nid,depth\nb,2", "--header-row 1"),
+];
+
+/// Files with an evident header, and their number of tasks.
+const EVIDENT: [(&str, usize); 15] = [
+    ("#SampleID,control\ns1,control\ns2,treated", 2),
+    (
+        "#SampleID,tissue\nanna,liver\n#SampleID,tissue\nbert,lung",
+        2,
+    ),
+    ("sample-id\tsite\n#q2:types\tcategorical\nL1\tgut", 1),
+    ("#chrom\tstart\tend\nchr1\t5\t9\nchr2\t1\t4", 2),
+    ("#tissue,side\nliver,left\nlung,right", 2),
+    ("# by Ada, today\npatient,tissue\nanna,liver", 1),
+    ("sample,n\na,1\n#b,2\n# 3,4\n#2026 was dry\nc,3", 2),
+    ("Lane,Sample,Index\n1,a,SI-A1", 1),
+    ("Run_accession,R1,R2\nSRR1,/a_1.fq.gz,/a_2.fq.gz", 1),
+    ("group,control\nip,control\nmock,", 2),
+    ("lr\n1e-3\n0.1", 2),
+    ("Sepal.Length,kind\n5.1,setosa", 1),
+    ("tissue\nliver\nlung", 2),
+    ("sample,0,24\na,1,2", 1),
+    ("type,fq\nsample,a.fq\nblank,b.fq", 2),
+];
+
 #[test]
-fn line_that_can_be_a_comment_or_the_header_is_named_also_with_quiet() {
-    let home = Home::offline();
-    for (file, remedy) in [
-        ("#made by export, version 2\npatient,fq\nanna,a.fq", Some(2)),
-        ("\"#made by export\",v2\npatient,fq\nanna,a.fq", Some(2)),
-        ("#id,depth\npatient,depth\nanna,3", Some(2)),
-        ("#exported,sample\npatient,fq\nanna,a.fq", Some(2)),
-        ("# patient, tissue\nanna,liver\nbert,lung", Some(1)),
-        ("#SampleID,control\ns1,control\ns2,treated", None),
-        ("#SampleID,tissue\nanna,liver\nbert,lung", None),
-        ("# by Ada, today\nsample,tissue\nanna,liver", None),
-        ("# by Ada\npatient,tissue\nanna,liver", None),
-    ] {
-        home.write("s.csv", file);
-        let output = home.run("submit -q --dry-run --each-row s.csv -- true");
-        output.success();
-        let named = output.stderr.split_once("use --header-row ");
-        let named = named.and_then(|(_, number)| number.trim().parse().ok());
-        assert_eq!(named, remedy, "{file}: {output:?}");
-        assert_eq!(output.stderr.is_empty(), remedy.is_none(), "{output:?}");
+fn doubtful_sheet_is_refused_with_the_option_that_settles_it() {
+    for (file, option) in DOUBTFUL {
+        let read = notation::sheet::read("f", file.as_bytes(), BYTES_MAX, &Default::default());
+        let hint = read.expect_err(file).hint.unwrap();
+        assert!(hint.contains(option), "{file}: {hint}");
+        let mut options = notation::sheet::SheetOptions::default();
+        match option.split_once(' ').unwrap() {
+            ("--header-row", number) => options.header_row = number.parse().ok(),
+            (_, rule) => options.keep = Some(rule.into()),
+        }
+        notation::sheet::read("f", file.as_bytes(), BYTES_MAX, &options).expect(file);
     }
+}
+
+#[test]
+fn sheet_with_an_evident_header_is_read() {
+    for (file, count) in EVIDENT {
+        let read = notation::sheet::read("f", file.as_bytes(), BYTES_MAX, &Default::default());
+        assert_eq!(read.expect(file).rows.len(), count, "{file}");
+    }
+}
+
+#[test]
+fn variable_that_the_job_uses_shows_the_header() {
+    let home = Home::offline();
+    home.write("s.csv", "colour\nred\nblue\n");
+    for (script, code) in [
+        ("echo ${colour}", 0),
+        ("os.environ['colour']", 0),
+        ("echo colour $colours", 2),
+    ] {
+        home.write("job.sh", format!("#GO --each-row s.csv\n{script}\n"));
+        home.run("submit --dry-run job.sh").assert_exit(code, &[]);
+    }
+}
+
+#[test]
+fn batch_file_has_the_options_of_its_sheet() {
+    let home = Home::offline();
+    home.write("s.csv", "liver\nlung\n");
+    home.write(
+        "b.yaml",
+        "jobs: [{argv: [a], header_row: 0, each_row: s.csv}]",
+    );
+    let batch: Value = home.json("submit --dry-run --batch b.yaml");
+    assert_eq!(batch["jobs"][0]["rows"], json!([["liver"], ["lung"]]));
+    home.write("b.yaml", "jobs: [{argv: [a], each_row: s.csv}]");
+    let refused = home.run("submit --dry-run --batch b.yaml");
+    refused.assert_exit(2, &["--header-row 0"]);
 }
 
 #[test]
@@ -266,6 +358,7 @@ fn sheet_is_described_and_submitted() {
 fn each_kind_of_list_replaces_the_others() {
     let home = Home::offline();
     home.write("s.csv", "id\na\n");
+    home.write("s.txt", "a \nb\n");
     home.write("s.json", "[1]");
     home.write(
         "job.yaml",
@@ -277,13 +370,12 @@ fn each_kind_of_list_replaces_the_others() {
         request("--each-row s.csv"),
         json!({"columns": ["id"], "rows": [["a"]]})
     );
-    assert_eq!(
-        request("--each-line s.csv"),
-        json!({"entries": ["id", "a"]})
-    );
+    assert_eq!(request("--each-line s.txt"), json!({"entries": ["a", "b"]}));
     assert_eq!(request("--from-json s.json"), json!({"entries": ["1"]}));
     let output = home.run("submit --dry-run --each-line s.csv -- true");
-    assert_contains(&output.stderr, "use --each-row");
+    output.assert_exit(2, &["use --each-row"]);
+    let output = home.run("submit --dry-run --each-line s.json -- true");
+    output.assert_exit(2, &["use --from-json"]);
 }
 
 #[test]
@@ -306,4 +398,27 @@ fn backslashes_and_line_endings_of_windows_are_named_in_an_upload() {
         "{script}"
     );
     assert!(sheet.ends_with("write data/liver.fa"), "{sheet}");
+}
+
+#[test]
+fn lanes_must_match_the_rows_that_take_them() {
+    let cluster = Cluster::new();
+    cluster.apply(model::Command::SetClusterVersion(4));
+    cluster.write("lanes.csv", "sample,patient\nl1,p1\nl2,P1\nl3,p1\n");
+    cluster.write("one.csv", "patient\np1\n");
+    cluster.write("both.csv", "patient\np1\nP1\n");
+    cluster.submit("--each-row lanes.csv");
+    cluster.submit("--each-row lanes.csv --array 0-1");
+    for (options, cause) in [
+        ("one.csv --results-of '1_{row.patient}:out'", "for `P1`"),
+        ("both.csv --results-of '2_{row.patient}:out'", "for `p1`"),
+    ] {
+        let refused = cluster.run(&format!("submit --each-row {options} -- true"));
+        refused.assert_exit(2, &[cause, "--allow-missing-results"]);
+        cluster.submit(&format!("--each-row {options} --allow-missing-results"));
+    }
+    let unmatched = cluster.run("submit --each-row one.csv --results-of '1_{task}:out' -- true");
+    unmatched.assert_exit(2, &["match `p1`"]);
+    cluster.submit("--each-row both.csv --results-of '1_{row.patient}:out'");
+    cluster.submit("--each-row both.csv --array 1 --results-of '2_{row.patient}:out'");
 }

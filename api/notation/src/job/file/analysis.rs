@@ -89,6 +89,11 @@ fn read_field(name: &str, node: &Node) -> Result<Field, String> {
     for (key, value) in &mut entries {
         if matches!(key.as_str(), "default" | "choices") {
             *value = as_text(value);
+        } else if matches!(key.as_str(), "min" | "max")
+            && let Node::Scalar(Value::String(text), _) = &*value
+            && let Ok(number) = text.parse::<serde_json::Number>()
+        {
+            *value = Node::Scalar(number.into(), None);
         }
     }
     entries.push(("name".into(), Node::Scalar(name.into(), None)));

@@ -9,6 +9,7 @@ use super::node::Node;
 use crate::declaration::{Declaration, Table};
 use crate::job::Client;
 use crate::job::options::{self, JobTable, LineParser};
+use crate::usage_error::UsageError;
 
 /// What is wrong with a job, and with which of its keys.
 pub(super) struct Invalid {
@@ -33,6 +34,8 @@ pub(super) fn request(
         ));
     };
     let (mut fields, mut options) = (Vec::new(), Vec::new());
+    // The options of a sheet work only on one line.
+    let (mut sheet_key, mut sheet_words) = (None, Vec::new());
     let mut keys_by_field = BTreeMap::new();
     for (key, value) in entries {
         let option = option_of_key(key);
@@ -66,23 +69,39 @@ pub(super) fn request(
             None if is_unknown => return Err(invalid(key, unknown(key, parser))),
             Some(None) | None => return Err(invalid(key, error)),
         };
-        let parsed = parser.parse(&words).map_err(|error| {
-            let hint = error.hint.map(|hint| format!("; {hint}"));
-            let hint = hint.unwrap_or_default();
-            invalid(key, format!("{key}: {}{hint}", error.message))
-        });
-        options.push((key, parsed?));
+        let parsed = parser.parse(&words);
+        let parsed =
+            parsed.map_err(|error| invalid(key, format!("{key}: {}", with_hint(error))))?;
+        if option.is_some_and(|option| option.path == "rows") {
+            if sheet_key.is_none() || parsed.has("each-row") {
+                sheet_key = Some(key);
+            }
+            sheet_words.extend(words);
+        } else {
+            options.push((key, parsed));
+        }
+    }
+    if let Some(key) = sheet_key {
+        let parsed = parser.parse(&sheet_words);
+        options.push((key, parsed.map_err(|error| invalid(key, error.message))?));
     }
     let mut object = serde_json::json!(from_fields(fields).map_err(|error| invalid("", error))?);
     for (key, option) in options {
         option
             .merge(&mut object, client)
-            .map_err(|error| invalid(key, error.message))?;
+            .map_err(|error| invalid(key, with_hint(error)))?;
     }
     let mut request =
         serde_json::from_value(object).map_err(|error| invalid("", error.to_string()))?;
     options::remove_neutral_values(&mut request);
     Ok(request)
+}
+
+fn with_hint(error: UsageError) -> String {
+    match error.hint {
+        Some(hint) => format!("{}; {hint}", error.message),
+        None => error.message,
+    }
 }
 
 /// The option that a key names: by its name, or by the field that it sets.

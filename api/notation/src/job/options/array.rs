@@ -1,6 +1,7 @@
 //! Merges the options that give an array its indices, rows or entries.
 
 use api_types::files::sheet::{SheetFormat, SheetKind, SheetOptions};
+use serde_json::Value;
 
 use super::JobOptions;
 use crate::client::EntriesFormat;
@@ -36,11 +37,21 @@ pub(super) const fn sheet_option(
 }
 
 pub(super) fn merge_rows(merge: &mut Merge<'_>) -> Merged {
+    let job = text_of_job(merge.object);
     remove_entries(merge);
     let options = sheet_options(|name| merge.typed_for(name));
-    let sheet = merge.client.sheet(&merge.file(), &options)?;
+    let sheet = merge.client.sheet(&merge.file(), &options, &job)?;
     merge.object["columns"] = sheet.columns.into();
     merge.set(sheet.rows)
+}
+
+/// The parts of a job that can use the variables of a sheet, and the variables of its old sheet.
+fn text_of_job(job: &Value) -> String {
+    let fields = ["script", "argv", "args", "inputs", "outputs", "results_of"];
+    let mut parts = Vec::from_iter(fields.map(|field| job[field].to_string()));
+    let columns = job["columns"].as_array().into_iter().flatten();
+    parts.extend(columns.map(|column| format!("${column}")));
+    parts.join(" ")
 }
 
 fn sheet_options(typed: impl Fn(&str) -> Option<String>) -> SheetOptions {

@@ -36,8 +36,13 @@ const SHEET_OPTIONS: [(&str, &str, &str); 3] = [
     ),
 ];
 /// The values of the parameter `keep`, and their labels.
-const SHEET_RULES: [(&str, &str); 5] = [
+const SHEET_RULES: [(&str, &str); 7] = [
     ("comments", "Read lines that begin with # as rows"),
+    (
+        "numbered-comments",
+        "Skip lines that begin with # and a digit",
+    ),
+    ("headers", "Run rows that look like a header"),
     (
         "row-numbers",
         "Keep the row numbers that R or pandas has added",

@@ -140,7 +140,7 @@ impl Draft {
         let script = request.script.as_deref().unwrap_or_default();
         draft.set("script", script);
         // They have been applied already, and perhaps overridden.
-        if directive::parse(script) != Ok(Vec::new()) {
+        if directive::parse(script) != Ok(Vec::new()) || directive::check(script).is_err() {
             draft.set("no-directives", "on");
         }
         draft.set("args", write::join(&request.args));

@@ -104,7 +104,7 @@ impl Render for Editor<'_> {
         html! {
             div .fields.wide { (self.control(named("name"))) (self.image()) }
             (field::text("Script", "script").value(draft.get("script")).rows(12))
-            @if draft.get("script").contains("#GO") { (self.control(named("no-directives"))) }
+            @if has_directives(draft.get("script")) { (self.control(named("no-directives"))) }
             @if has_command { (self.control(named("command"))) }
             (self.attachments)
             div .fields { @for input in resources { (self.control(input)) } }
@@ -292,4 +292,9 @@ fn describe(queue: &Queue) -> String {
         Some(max) => format!("{} (up to {})", queue.name, format::span(max)),
         None => queue.name.clone(),
     }
+}
+
+/// True if it matters whether the option lines of a script are ignored.
+fn has_directives(script: &str) -> bool {
+    script.contains("#GO") || notation::job::directive::check(script).is_err()
 }

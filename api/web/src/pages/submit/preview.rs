@@ -18,8 +18,6 @@ use crate::ui::{self, Tone};
 const FITTING: [&str; 4] = ["free", "busy", "planned", "reserved"];
 /// Size of the text that is shown for `goctl`, in bytes.
 const EQUIVALENT_BYTES_MAX: usize = 64 << 10;
-/// Warnings about the lines of a script that are shown.
-const WARNINGS_MAX: usize = 5;
 
 /// Whether there is nothing to check yet.
 pub(super) fn is_blank(job: &JobRequest) -> bool {
@@ -63,15 +61,8 @@ pub(super) fn ignored_lines(draft: &Draft, job: &JobRequest) -> Vec<String> {
         return Vec::new();
     }
     let script = job.script.as_deref().unwrap_or_default();
-    let ignored = directive::ignored_directives(script);
-    let mut warnings = Vec::new();
-    for (line, what) in ignored.iter().take(WARNINGS_MAX) {
-        warnings.push(format!("line {line} of the script has a problem: {what}"));
-    }
-    if ignored.len() > WARNINGS_MAX {
-        warnings.push(format!("it has {} such problems in all", ignored.len()));
-    }
-    warnings
+    let ignored = directive::foreign_line(script);
+    Vec::from_iter(ignored.map(|(line, what)| format!("line {line} of the script: {what}")))
 }
 
 fn nodes(checked: &Explanation) -> Option<String> {

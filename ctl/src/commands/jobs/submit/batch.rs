@@ -132,7 +132,7 @@ pub(in crate::commands::jobs) fn with_scripts(
             let key = (file, crate::upload::folder_id(&request));
             files.entry(key).or_default().push(index);
         }
-        super::warn_of_shared_stream(&request);
+        super::check_shared_stream(&request)?;
         jobs.push(request);
     }
     for warning in BTreeSet::from_iter(warnings) {

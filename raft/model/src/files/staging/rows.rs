@@ -1,7 +1,7 @@
 //! `{row.COLUMN}` in the paths of inputs and outputs.
 //!
-//! A value is inserted once, so its own braces stay text. It is a relative path without `.` and
-//! `..`, so it cannot lead out of the folder before it.
+//! A value is inserted once, so its own braces stay text. It is a relative path without `..`, so
+//! it cannot lead out of the folder before it.
 
 use alloc::format;
 use alloc::string::String;
@@ -81,6 +81,21 @@ impl TaskRow<'_> {
         })
     }
 
+    /// The inputs of this row. A file that it names twice for the same place counts once.
+    ///
+    /// # Errors
+    /// As [`TaskRow::input`].
+    pub fn inputs(&self, inputs: &[Input]) -> Result<Vec<Input>, String> {
+        let mut own = Vec::new();
+        for input in inputs.iter().filter(|input| !self.omits(input)) {
+            let input = self.input(input)?;
+            if input.source.is_empty() || !own.contains(&input) {
+                own.push(input);
+            }
+        }
+        Ok(own)
+    }
+
     /// True if the input is optional, and this row lacks a value for its source.
     pub fn omits(&self, input: &Input) -> bool {
         let is_empty = |position| self.entry.split(SEPARATOR).nth(position) == Some("");
@@ -145,7 +160,10 @@ impl TaskRow<'_> {
             .split(SEPARATOR)
             .nth(position)
             .unwrap_or_default();
-        let is_name = |name| !matches!(name, "" | "." | "..");
+        // `find .` begins its paths with `./`.
+        let names = Vec::from_iter(value.split('/').filter(|name| !matches!(*name, "" | ".")));
+        let mut path = names.join("/");
+        path.extend(value.ends_with('/').then_some('/'));
         let problem = if value.is_empty() {
             return Err(format!("the column {column} is empty"));
         } else if value.contains(char::is_control) {
@@ -154,14 +172,14 @@ impl TaskRow<'_> {
             "begins with `/`, but must be a path below the folder that the option names"
         } else if value.contains("://") {
             "is a URL, but must be a path below the folder that the option names"
-        } else if !value.split('/').all(is_name) {
-            "is not a relative path without `.`, `..` and a `/` at its end"
+        } else if names.is_empty() || names.contains(&"..") {
+            "is not a relative path without `..`"
         } else if syntax == Syntax::Pattern && value.contains(WILDCARDS) {
             "would be a wildcard in the path of an output"
         } else if syntax == Syntax::Url {
-            return Ok(percent_encoded(value));
+            return Ok(percent_encoded(&path));
         } else {
-            return Ok(value.into());
+            return Ok(path);
         };
         Err(format!(
             "`{:.80}` in the column {column} {problem}",
@@ -178,12 +196,19 @@ fn replace(
     value: impl Fn(usize, &str) -> Result<String, String>,
 ) -> Result<String, String> {
     let mut result = String::new();
+    let last = text.matches('{').count();
     for (number, piece) in text.split('{').enumerate() {
         if number > 0
             && let Some((name, rest)) = piece.split_once('}')
             && let Some(position) = position_of(name, columns)
         {
-            result += &value(position, name)?;
+            let value = value(position, name)?;
+            // The `/` at the end of a folder is needed only if a name follows it.
+            if rest.starts_with('/') || rest.is_empty() && number == last {
+                result += value.trim_end_matches('/');
+            } else {
+                result += &value;
+            }
             result += &others(rest);
         } else if number > 0 {
             result += &others(&format!("{{{piece}"));
@@ -258,6 +283,10 @@ mod tests {
                 "a?secret=x",
                 "s3://b/a?secret=x? a?secret=x",
             ),
+            ("nas/{row.f}", "./a//./b.fq", "nas/a/b.fq a/b.fq"),
+            ("nas/{row.f}", "a/", "nas/a a"),
+            ("nas/{row.f}/b", "a/", "nas/a/b b"),
+            ("nas/{row.f}{row.sample}", "a/", "nas/a/liver a/liver"),
             ("s3://b/{row.f}?secret=s", "a?b", "s3://b/a?b?secret=s a?b"),
             (
                 "https://h/{row.f}?a={job}",
@@ -278,14 +307,30 @@ mod tests {
             "../a",
             "a/../../b",
             "/etc",
-            "a/",
-            "a//b",
+            "./",
+            "./../a",
             "s3://b/k",
             "a\nb",
         ] {
             assert!(input("nas/raw/{row.f}", value).is_err(), "{value}");
         }
         assert!(input(&"nas/{row.f}".repeat(50), &"a".repeat(100)).is_err());
+    }
+
+    #[test]
+    fn file_in_two_columns_is_one_input() {
+        let row = TaskRow {
+            task: JobId(7).task_at(3),
+            columns: &["bam".into(), "control".into()],
+            entry: &format!("a.bam{SEPARATOR}./a.bam"),
+        };
+        let inputs = ["nas/{row.bam}", "nas/{row.control}", "usb/{row.bam}"].map(|source| Input {
+            source: source.into(),
+            ..Input::default()
+        });
+        let own = row.inputs(&inputs).unwrap();
+        let sources = Vec::from_iter(own.iter().map(|input| input.source.as_str()));
+        assert_eq!(sources, ["nas/a.bam", "usb/a.bam"]);
     }
 
     #[test]

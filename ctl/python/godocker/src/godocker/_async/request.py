@@ -40,7 +40,7 @@ async def complete(
     `earlier` is the request that a rerun changes, and is empty for a submission.
     """
     if inputs.script_file is not None:
-        _add_script(request, Path(inputs.script_file))
+        _add_script(request, Path(inputs.script_file), is_rerun=bool(earlier))
     if inputs.rows is not None:
         add_rows(request, inputs.rows)
     if inputs.sheet is not None:
@@ -66,7 +66,7 @@ def _sheet_format(options: dict[str, str | int]) -> dict[str, str | int]:
     return given
 
 
-def _add_script(request: dict[str, Any], path: Path) -> None:
+def _add_script(request: dict[str, Any], path: Path, *, is_rerun: bool) -> None:
     if request.get("script") or request.get("argv"):
         raise InputError("script_file excludes script and argv: use one of them")
     try:
@@ -74,4 +74,9 @@ def _add_script(request: dict[str, Any], path: Path) -> None:
     except (OSError, UnicodeError) as error:
         raise InputError(f"script_file: cannot read {path}: {error}") from error
     if directive := DIRECTIVE.search(request["script"]):
+        if not is_rerun:
+            raise InputError(
+                f"script_file: the #{directive[1]} lines of {path} would be ignored: pass their "
+                "options as arguments, and the text of the file as script"
+            )
         log.warning("%s: #%s lines are ignored: pass the options as arguments", path, directive[1])

@@ -1,0 +1,164 @@
+//! Decides whether a row has the names of columns, or the values of a task.
+//!
+//! A sample that is taken for a header is lost without a trace. So a header needs evidence: a usual
+//! name, a word above numbers or files, or a variable that the job uses.
+
+use api_types::limits::COLUMNS_MAX;
+use api_types::row::sample_column;
+
+use super::{Row, variable};
+
+/// Words in the names of columns. Those that are common values too, such as `control`, `input` and
+/// `reference`, are not among them.
+const USUAL_WORDS: &str = "accession assembly bam barcode batch chrom chromosome condition cram \
+    dataset date description dir directory donor dose experiment fasta fastq file filename \
+    filepath folder fq gene genome genotype group id identifier image index individual isolate \
+    key label lane library method model name organ organism param parameter participant path \
+    patient plate project protein read region replicate run sample seed sequence site species \
+    specimen strain subject time tissue treatment type uri url value vcf well";
+/// What stands for a missing number or file.
+const MISSING: [&str; 6] = ["na", "n/a", "nan", "none", "null", "nd"];
+/// What precedes the name of a variable in shells, placeholders, Python, R, Perl and Julia, apart
+/// from brackets and quotes.
+const VARIABLE_STARTS: [&str; 5] = ["$", "row.", "env", "environ", "environ.get"];
+
+/// True if the row and those below it show that it is a header.
+pub(super) fn is_header(row: &Row, below: &[&Row]) -> bool {
+    // R and pandas leave the name of the first column empty.
+    let has_row_names =
+        row.cell(0).is_empty() && below.iter().all(|other| !other.cell(0).is_empty());
+    if is_sample_name(row.cell(0)) || has_row_names {
+        return true;
+    }
+    if names_sample(row) && !is_value(row, 0, below) {
+        let is_own =
+            |column| is_sample_name(row.cell(column)) && has_usual_name(row, column, below);
+        if columns(row).any(is_own) {
+            return true;
+        }
+    }
+    let is_name = |column| has_usual_name(row, column, below) || is_above_data(row, column, below);
+    first_value(row, below).is_none() && columns(row).any(is_name)
+}
+
+/// The first cell of a row that has the form of a value.
+pub(super) fn first_value<'a>(row: &'a Row, below: &[&Row]) -> Option<&'a str> {
+    let column = columns(row).find(|column| is_value(row, *column, below))?;
+    Some(row.cell(column))
+}
+
+/// True if the text of a job reads the variable of one of these columns.
+pub(super) fn is_used_by(row: &Row, job: &str) -> bool {
+    columns(row).any(|column| {
+        let name = variable::name(row.cell(column), column);
+        job.match_indices(&name).any(|(start, _)| {
+            let continues = |letter: char| letter.is_alphanumeric() || letter == '_';
+            let before = job[..start].trim_end_matches(['{', '[', '(', '"', '\'', '\\']);
+            let is_apart = before.len() < start || before.ends_with(['$', '.']);
+            let ends_with = |word: &&str| {
+                let end = before.get(before.len().saturating_sub(word.len())..);
+                end.is_some_and(|end| end.eq_ignore_ascii_case(word))
+            };
+            is_apart
+                && VARIABLE_STARTS.iter().any(ends_with)
+                && !job[start + name.len()..].starts_with(continues)
+        })
+    })
+}
+
+pub(super) fn names_sample(row: &Row) -> bool {
+    row.values().any(is_sample_name)
+}
+
+pub(super) fn is_sample_name(cell: &str) -> bool {
+    sample_column(&["", &cell.replace([' ', '-', '.', '#'], "")]) == 1
+}
+
+/// True for a cell such as `#2`, which may be a sample.
+pub(super) fn is_numbered_comment(cell: &str) -> bool {
+    cell.strip_prefix('#')
+        .is_some_and(|rest| rest.starts_with(|first: char| first.is_ascii_digit()))
+}
+
+pub(super) fn is_usual_word(word: &str) -> bool {
+    let word = word.to_ascii_lowercase();
+    let singular = word.strip_suffix('s').unwrap_or(&word);
+    USUAL_WORDS
+        .split(' ')
+        .any(|usual| usual == word || usual == singular)
+}
+
+/// The positions of the cells that are not empty.
+fn columns(row: &Row) -> impl Iterator<Item = usize> {
+    let filled = (0..row.cells.len()).filter(|column| !row.cell(*column).is_empty());
+    filled.take(COLUMNS_MAX)
+}
+
+/// The values of a column. A repetition of the whole row says nothing about them.
+fn values_below<'a>(row: &Row, column: usize, below: &[&'a Row]) -> Vec<&'a str> {
+    let others = below.iter().filter(|other| other.cells != row.cells);
+    let cells = others.map(|other| other.cell(column));
+    cells.filter(|cell| !cell.is_empty()).collect()
+}
+
+/// True for a number or a path, and for a file or a numbered name that is like one below it.
+fn is_value(row: &Row, column: usize, below: &[&Row]) -> bool {
+    let cell = row.cell(column);
+    let is_number = cell.contains(char::is_numeric) && !cell.contains(char::is_alphabetic);
+    let is_path = cell.starts_with('/') || cell.contains("://");
+    if is_number || is_path || is_numbered_comment(cell) {
+        return true;
+    }
+    shape(cell).is_some_and(|own| {
+        let mut values = values_below(row, column, below).into_iter();
+        values.any(|value| shape(value).as_ref() == Some(&own))
+    })
+}
+
+/// What the values of a column often share: the extension of a file, or all but their numbers.
+fn shape(value: &str) -> Option<String> {
+    if let Some(dot) = value.rfind('.').filter(|dot| dot + 1 < value.len()) {
+        return Some(value[dot..].into());
+    }
+    let letters = value.replace(char::is_numeric, "");
+    (letters.len() < value.len()).then_some(letters)
+}
+
+/// `patient_a` is no such name above `patient_b`, but `patient` is.
+fn has_usual_name(row: &Row, column: usize, below: &[&Row]) -> bool {
+    let cell = row.cell(column);
+    let values = values_below(row, column, below);
+    if is_usual_word(cell) || is_sample_name(cell) {
+        return !values.iter().any(|value| value.eq_ignore_ascii_case(cell));
+    }
+    let is_in_values = |word: &str| {
+        let mut theirs = values.iter().flat_map(|value| words(value));
+        theirs.any(|other| other.eq_ignore_ascii_case(word))
+    };
+    // Only the last word says what a column has: `file` in `input_file`, but not in `file_a`.
+    words(cell)
+        .last()
+        .is_some_and(|word| is_usual_word(word) && !is_in_values(word))
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    let parts = text.split(|letter: char| !letter.is_alphabetic());
+    parts.filter(|word| !word.is_empty())
+}
+
+/// True for a word above a column that has mostly numbers, signs or files.
+fn is_above_data(row: &Row, column: usize, below: &[&Row]) -> bool {
+    let is_data = |cell: &str| {
+        !cell.contains(char::is_alphabetic)
+            || cell.contains(['.', '/'])
+            || cell.parse::<f64>().is_ok()
+    };
+    let is_missing = |cell: &str| MISSING.iter().any(|word| cell.eq_ignore_ascii_case(word));
+    let cell = row.cell(column);
+    let mut values = values_below(row, column, below);
+    values.retain(|value| !is_missing(value));
+    let data = values.iter().filter(|value| is_data(value)).count();
+    // A dot is usual in the names of R, such as `Sepal.Length`.
+    let is_word = !is_data(cell) || values.iter().all(|value| value.parse::<f64>().is_ok());
+    is_word && cell.contains(char::is_alphabetic) && !is_missing(cell) && 2 * data > values.len()
+}
