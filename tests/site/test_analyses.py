@@ -288,6 +288,24 @@ print([result.run for result in cluster.results({bench.name!r})] == [run.id])
     assert "nothing runs" in bench.correct(run, "a_R1.fq", "b.fq")
 
 
+def test_doubtful_table_needs_a_confirmation_once(bench):
+    bench.offer()
+    lanes = bench.write(a_L1="A", a_L2="C")
+    refused = bench.goctl("analysis", "run", bench.name, *lanes, code=2).stderr
+    assert "lanes or chunks" in refused and "--yes" in refused
+    run = bench.run("--yes", *lanes)
+    assert "runs 1 of 3 tasks" in bench.correct(run, *bench.write(b="G"))
+    program = f"""
+import godocker
+try:
+    cluster.run_analysis({bench.name!r}, files={lanes!r})
+except godocker.ApiError as error:
+    print(error.field)
+print(cluster.run_analysis({bench.name!r}, files={lanes!r}, confirmed=True).wait().sample_count)
+"""
+    assert bench.python(program).split() == ["confirmed", "2"]
+
+
 def test_python_example_of_the_manual(bench):
     bench.offer()
     (bench.folder / "repaired").mkdir()

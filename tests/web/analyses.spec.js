@@ -206,3 +206,17 @@ test("a sheet, picked files and pairs are checked by row", async ({ page, user, 
   expect(env).toMatchObject({ TRIM: "true", KIND: "dna", TEXT: "" });
   expect(env.GENOME).toMatch(/^form-files\/\w{16}\/b.fastq.gz$/);
 });
+
+test("wrong mates start nothing until they are confirmed @short", async ({ page, user, cluster }) => {
+  const { address } = await offer(cluster, user);
+  await page.goto(address);
+  await drop(page, ["liver_R1", "liver_R2", "lung_R1", "lung_R2"].map(fastq));
+  const mate = page.getByLabel("Second reads in row 1", { exact: true });
+  await mate.fill("lung_R2.fastq.gz");
+  await button(page, "Run").click();
+  await expect(page.locator("#outcome")).toContainText("are not its first and second reads");
+  await check(page, "doubt");
+  expect((await user.api("GET", "/jobs?include_finished=true")).items).toEqual([]);
+  await button(page, "The table is right: run").click();
+  await page.waitForURL(/runs/);
+});

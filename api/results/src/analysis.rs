@@ -4,6 +4,7 @@
 //! [`form`] checks what a user has filled in, and [`given`] adds that to the steps.
 
 pub mod arrange;
+mod doubts;
 pub mod form;
 pub mod given;
 mod names;

@@ -260,7 +260,7 @@ async fn changes(
     }
     let memory = request.memory_bytes;
     let time = request.time_limit_seconds;
-    let known = Box::pin(earlier_form(caller, snapshot, run)).await?.files;
+    let known = Box::pin(earlier_form(caller, snapshot, run)).await?;
     let (mut given, own) = Box::pin(read_form(caller, &run.form, project, request, known)).await?;
     warnings.extend(own);
     let table = store_table(caller, std::mem::take(&mut given.table)).await?;

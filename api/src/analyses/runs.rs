@@ -1,8 +1,8 @@
 //! Starts a run of an analysis: an ordinary batch of its user.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use api_types::analyses::run::{RunRequest, RunResponse};
+use api_types::analyses::run::{CONFIRMED_FIELD, RunRequest, RunResponse};
 use api_types::analyses::{Analysis, Form};
 use api_types::jobs::request::{BatchSubmitRequest, JobRequest};
 use axum::http::HeaderMap;
@@ -12,7 +12,7 @@ use model::files::kept::KeepRequest;
 use model::files::lineage::title_error;
 use model::limits::JOB_UPLOADS_MAX;
 use notation::format::grouped;
-use results::analysis::given::Given;
+use results::analysis::given::{Earlier, Given};
 use results::analysis::{StepMark, form};
 
 use super::copies::{Copies, store_table};
@@ -21,12 +21,13 @@ use crate::front_end::extract::{Json, PathNames};
 use crate::jobs::submit::{idempotency_key, key_in_headers, prefix, prepare};
 use crate::limits::BATCH_BYTES_MAX;
 use crate::service::caller::Caller;
-use crate::service::error::Error;
+use crate::service::error::{Code, Error};
 
 /// Start a run of an analysis.
 ///
 /// It runs as the caller, and is kept. Its jobs get the values as variables, and cannot call this
-/// API. Nothing is submitted if a value or a file is missing, or the analysis has another version.
+/// API. Nothing is submitted if a value or a file is missing, the table is doubtful and not
+/// `confirmed`, or the analysis has another version.
 #[utoipa::path(
     post, path = "/analyses/{author}/{name}/runs", tag = "jobs",
     params(
@@ -66,7 +67,7 @@ pub(crate) async fn start_run(
     let mut copies = Copies::new(&caller, &state, &template.user);
     steps.iter().try_for_each(|it| copies.check(&it.request))?;
     let is_dry_run = request.dry_run;
-    let read = read_form(&caller, &shown.form, &project, request, BTreeMap::new());
+    let read = read_form(&caller, &shown.form, &project, request, Earlier::default());
     let (mut given, warnings) = Box::pin(read).await?;
     response.warnings = warnings;
     let count = grouped(given.table.rows.len() as u64);
@@ -161,17 +162,24 @@ pub(super) async fn read_form(
     form: &Form,
     project: &str,
     request: RunRequest,
-    known_files: BTreeMap<String, String>,
+    earlier: Earlier,
 ) -> Result<(Given, Vec<String>), Error> {
     let own_form = form.clone();
+    let is_confirmed = request.confirmed;
     let fill = move || {
-        let filled = form::fill(&own_form, &request, &known_files)?;
+        let filled = form::fill(&own_form, &request, &earlier)?;
         let files = filled.volume_files(&own_form);
         Ok((filled, files))
     };
     let filled = caller.simulation_turn().await?.run(fill).await?;
     let (filled, files) = filled.map_err(Error::invalid_fields)?;
     let versions = picked::versions(caller, project, files).await?;
+    if !filled.doubts.is_empty() && !is_confirmed {
+        let detail = format!("check the samples: {}", filled.doubts.join(". Also, "));
+        let hint = "nothing was started: correct the table, or confirm it with --yes in goctl or \
+                    confirmed=True in Python";
+        return Err(Error::new(Code::Invalid, detail, hint).with_field(CONFIRMED_FIELD));
+    }
     let form = form.clone();
     let give = move || (Given::new(&form, &filled, &versions), filled.warnings);
     caller.simulation_turn().await?.run(give).await

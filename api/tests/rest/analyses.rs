@@ -128,3 +128,31 @@ async fn option_that_the_form_cannot_show_is_refused() {
         assert!(text.contains("not allowed in an analysis"), "{text}");
     }
 }
+
+#[tokio::test]
+async fn doubtful_table_starts_nothing_until_it_is_confirmed() {
+    let (head, _) = prepare().await;
+    let columns = json!([{"name": "r1", "type": "file"}, {"name": "r2", "type": "file"}]);
+    let form = json!({"title": "QC", "samples": columns, "report": "report"});
+    let steps = json!([
+        {"each_sample": true, "request": {"script": "true"}},
+        {"request": {"script": "true"}},
+    ]);
+    let body = json!({"form": form, "steps": steps, "projects": ["lab"]}).to_string();
+    let offered = head.request("alice", "PUT", PATH, &body).await.expect(200);
+    let file = |name| json!({"name": name, "upload": "sha256:1", "digest": "0123456789abcdef"});
+    let mut run = json!({
+        "version": offered["version"],
+        "table": {"columns": ["sample", "r1", "r2"], "rows": [["a", "a_R1.fq", "b_R2.fq"]]},
+        "files": [file("a_R1.fq"), file("b_R2.fq")],
+    });
+    let path = format!("{PATH}/runs");
+    for is_dry_run in [false, true] {
+        run["dry_run"] = is_dry_run.into();
+        let refused = head.request("bob", "POST", &path, &run.to_string()).await;
+        assert_eq!(refused.expect(422)["field"], "confirmed");
+    }
+    run["confirmed"] = true.into();
+    let checked = head.request("bob", "POST", &path, &run.to_string()).await;
+    checked.expect_status(200);
+}

@@ -89,7 +89,7 @@ impl Render for Error {
             html! { li { code { (error.field) } " " (message) "; " (hint) } }
         };
         html! {
-            div .alert.bad role="alert" {
+            div .alert.bad role="alert" data-field=[&problem.field] {
                 p .sentence { (with_code(&problem.detail)) }
                 @if problem.errors.len() > 1 {
                     ul { @for error in &problem.errors { (field(error)) } }

@@ -109,6 +109,9 @@ pub struct FormArgs {
     /// Wait for the end of the run, and exit with 1 unless it has succeeded
     #[arg(long)]
     pub wait: bool,
+    /// Confirm a doubtful table of samples, such as one with lanes or with mates that do not match
+    #[arg(short, long)]
+    pub yes: bool,
     /// Read this worksheet of --each-row, by name or number [default: the first]
     #[arg(long, value_name = "NAME", requires = "each_row")]
     worksheet: Option<String>,
@@ -118,7 +121,8 @@ pub struct FormArgs {
     /// What separates the columns of --each-row: one character, tab or space
     #[arg(long, value_name = "CHAR", requires = "each_row")]
     separator: Option<String>,
-    /// Rules of --each-row to skip: comments, row-numbers, short-rows, total, stored-values
+    /// Rules of --each-row to skip: comments, numbered-comments, headers, row-numbers, short-rows,
+    /// total, stored-values
     #[arg(long, value_name = "LIST", requires = "each_row")]
     sheet_keep: Option<String>,
 }

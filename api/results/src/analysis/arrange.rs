@@ -1,31 +1,26 @@
 //! Puts files into a table of samples by their names, with paired reads in one row.
 //!
-//! That is a proposal: clients show the table and the notes before anything runs.
+//! That is a proposal: clients show the table and the notes, and [`doubts`] decides whether its
+//! user must confirm it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::analyses::run::{field_of, volume_path};
-use api_types::analyses::{ArrangeRequest, Arrangement, Field, FieldKind};
+use api_types::analyses::{ArrangeRequest, Arrangement, Field, FieldKind, SampleTable};
 use api_types::problem::FieldError;
 
-use super::form::{
-    NAME_BYTES_MAX, TABLE_BYTES_MAX, check_length, check_size, doubts, with_columns,
-};
+use super::form::{NAME_BYTES_MAX, TABLE_BYTES_MAX, check_length, check_size, with_columns};
 use super::names::{
-    IndexReads, Mate, are_marked_alike, composed, is_beside, is_later_lane, name_key, own_name,
-    series_among, stem,
+    Batch, Mate, are_marked_alike, composed, folder, is_beside, name_key, names_by_folder,
+    own_name, stem,
 };
-use super::{SAMPLES_MAX, invalid, offer, pattern, quoted};
+use super::{SAMPLES_MAX, doubts, invalid, offer, pattern, quoted};
 
 const NOTES_MAX: usize = 30;
 /// The rows that an error names.
 const NAMED_ROWS_MAX: usize = 2;
 const BARE_PAIRS_NOTE: &str = "names that end in _1 and _2 are taken for paired reads; if they \
                                are replicates, give each its own row";
-const SERIES_NOTE: &str = "names with R1, R2, R3 and so on are taken for replicates; if two of \
-                           them are paired reads, put them into one row";
-const LANES_NOTE: &str = "each lane, such as L001 and L002, is a sample of its own; to count \
-                          them together, join their files first";
 
 struct Table<'a> {
     fields: &'a [Field],
@@ -40,6 +35,15 @@ struct Table<'a> {
     notes: Vec<String>,
     /// The size of the names that were written over the texts of `cells`.
     renamed_bytes: usize,
+}
+
+/// Where a new file belongs.
+struct Place<'a> {
+    file: &'a str,
+    sample: String,
+    column: usize,
+    /// All columns that take it.
+    columns: Vec<usize>,
 }
 
 type Errors = Vec<FieldError>;
@@ -86,14 +90,20 @@ pub fn arrange(request: &ArrangeRequest) -> Result<Arrangement, Errors> {
         }
     }
     files.sort_unstable();
-    let series = series_among(&files);
-    let mut filled_rows = BTreeSet::new();
+    let batch = Batch::new(&files, table.cells.keys().cloned());
+    let mut places = Vec::new();
     for file in files {
-        filled_rows.extend(table.add(file, &series)?);
+        places.extend(table.place_of(file, &batch)?);
+    }
+    name_by_folders(&mut places);
+    let mut filled_rows = BTreeSet::new();
+    for place in places {
+        filled_rows.insert(table.add(place)?);
     }
     table.note_gaps(&filled_rows);
     arranged.rows = table.rows;
-    table.notes.splice(..0, doubts(&request.samples, &arranged));
+    let doubts = doubts::in_table(&request.samples, &arranged, &SampleTable::default());
+    table.notes.splice(..0, doubts);
     if table.notes.len() > NOTES_MAX {
         let more = table.notes.len() - NOTES_MAX;
         table.notes.truncate(NOTES_MAX);
@@ -237,9 +247,9 @@ impl<'a> Table<'a> {
         Ok(())
     }
 
-    /// Returns the row of the file, unless it is left out.
-    fn add(&mut self, file: &str, series: &BTreeSet<String>) -> Result<Option<usize>, Errors> {
-        let columns = match self.columns_for(own_name(file)) {
+    /// `None` for a file that is left out.
+    fn place_of<'b>(&mut self, file: &'b str, batch: &Batch) -> Result<Option<Place<'b>>, Errors> {
+        let columns = match self.columns_for(own_name(file), batch) {
             Ok(columns) => columns,
             Err(cause) => {
                 let note = format!("the file {} is left out: {cause}", quoted(file));
@@ -247,21 +257,31 @@ impl<'a> Table<'a> {
                 return Ok(None);
             }
         };
-        let (sample, column) = self.place_of(file, &columns, series)?;
-        if is_later_lane(&sample) {
-            self.note_once(LANES_NOTE);
-        }
-        let last = self.by_sample.get(&sample).and_then(|rows| rows.last());
+        let (sample, column) = self.sample_of(file, &columns, batch)?;
+        Ok(Some(Place {
+            file,
+            sample,
+            column,
+            columns,
+        }))
+    }
+
+    /// Returns the row of the file.
+    fn add(&mut self, place: Place<'_>) -> Result<usize, Errors> {
+        let last = self
+            .by_sample
+            .get(&place.sample)
+            .and_then(|rows| rows.last());
         let row = match last {
-            Some(&row) if self.can_join(row, column, &columns, file) => row,
-            Some(_) | None => self.add_row(sample)?,
+            Some(&row) if self.can_join(row, place.column, &place.columns, place.file) => row,
+            Some(_) | None => self.add_row(place.sample)?,
         };
-        self.rows[row][column] = file.into();
-        Ok(Some(row))
+        self.rows[row][place.column] = place.file.into();
+        Ok(row)
     }
 
     /// The columns that take a file, or why there is none.
-    fn columns_for(&self, name: &str) -> Result<Vec<usize>, &'static str> {
+    fn columns_for(&self, name: &str, batch: &Batch) -> Result<Vec<usize>, &'static str> {
         let takes = |column: &usize, name: &str| pattern::takes(&self.fields[column - 1], name);
         let mut columns = self.file_columns.clone();
         columns.retain(|column| takes(column, name));
@@ -271,7 +291,7 @@ impl<'a> Table<'a> {
         if name.starts_with("._") {
             return Err("macOS writes such files beside the real ones");
         }
-        if let Some(index) = IndexReads::of(name) {
+        if let Some(index) = batch.index_reads(name) {
             columns.retain(|column| !takes(column, &index.name_of_reads));
             if columns.is_empty() {
                 return Err("it has index reads, and no column is meant for those");
@@ -281,15 +301,15 @@ impl<'a> Table<'a> {
     }
 
     /// The sample of a file, and one of the `columns` that take it.
-    fn place_of(
+    fn sample_of(
         &mut self,
         file: &str,
         columns: &[usize],
-        series: &BTreeSet<String>,
+        batch: &Batch,
     ) -> Result<(String, usize), Errors> {
         let name = name_key(file);
         let first = columns[0];
-        if let Some(index) = IndexReads::of(&name) {
+        if let Some(index) = batch.index_reads(&name) {
             let column = columns.get(index.number).copied().unwrap_or(first);
             return Ok((index.sample, column));
         }
@@ -297,15 +317,9 @@ impl<'a> Table<'a> {
         // A pattern such as `*_R2*` names the mate itself.
         let has_pairs =
             |mate: &Mate| columns.len() > 1 || self.file_columns.len() > 1 && !mate.is_bare;
-        let Some(mate) = Mate::of(stem).filter(has_pairs) else {
+        let Some(mate) = batch.mate(file).filter(has_pairs) else {
             return Ok((stem.into(), first));
         };
-        if series.contains(&mate.sample) {
-            if !mate.is_bare {
-                self.note_once(SERIES_NOTE);
-            }
-            return Ok((stem.into(), first));
-        }
         if mate.has_second_number {
             let message = format!("two numbers in {} can mark paired reads", quoted(file));
             let hint = "attach a sheet that names the files of each sample";
@@ -367,6 +381,31 @@ impl<'a> Table<'a> {
     fn note_once(&mut self, note: &str) {
         if !self.notes.iter().take(NOTES_MAX).any(|known| known == note) {
             self.notes.insert(0, note.into());
+        }
+    }
+}
+
+/// Gives the names of their folders to samples whose files have no other name, or the same names
+/// as those in another folder.
+fn name_by_folders(places: &mut [Place<'_>]) {
+    let namesakes = by_own_name(places.iter().map(|place| place.file));
+    let mut folders = BTreeMap::<String, BTreeSet<&str>>::new();
+    let mut needs_name = BTreeSet::new();
+    for place in places.iter() {
+        let of_sample = folders.entry(place.sample.clone()).or_default();
+        of_sample.insert(folder(place.file));
+        if place.sample.is_empty() || namesakes[&name_key(place.file)].len() > 1 {
+            needs_name.insert(place.sample.clone());
+        }
+    }
+    let names_of = |sample: String| {
+        let names = names_by_folder(&sample, &folders[&sample]);
+        (sample, names)
+    };
+    let names = BTreeMap::from_iter(needs_name.into_iter().map(names_of));
+    for place in places {
+        if let Some(by_folder) = names.get(&place.sample) {
+            place.sample = by_folder[folder(place.file)].clone();
         }
     }
 }

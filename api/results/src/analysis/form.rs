@@ -7,8 +7,8 @@ use api_types::analyses::{Field, FieldKind, Form, SAMPLE_COLUMN, SampleTable};
 use api_types::problem::FieldError;
 use model::row;
 
-use super::names::{are_wrong_mates, composed};
-use super::{ERRORS_MAX, SAMPLES_MAX, invalid, pattern, quoted};
+use super::names::composed;
+use super::{ERRORS_MAX, SAMPLES_MAX, doubts, invalid, pattern, quoted};
 
 const VALUE_BYTES_MAX: usize = 4_096;
 /// The name of a sample or of a file.
@@ -21,8 +21,17 @@ pub(super) const TABLE_BYTES_MAX: usize = 128 << 20;
 /// The memory that a cell needs beside its default, and that a cell for a file needs.
 const CELL_BYTES: usize = 32;
 const FILE_CELL_BYTES: usize = 256;
-/// The unused files that a warning names.
+/// The unused files that a doubt names.
 const NAMED_MAX: usize = 5;
+
+/// What was last filled in for a run.
+#[derive(Default)]
+pub struct Earlier {
+    /// Its values and its table.
+    pub request: RunRequest,
+    /// The places of its uploaded files, by their names in the request.
+    pub files: BTreeMap<String, String>,
+}
 
 /// A form without errors.
 #[derive(Debug, Default)]
@@ -31,8 +40,10 @@ pub struct Filled {
     pub(super) values: Vec<Value>,
     /// The name of each sample, and one value for each column.
     pub(super) samples: Vec<(String, Vec<Value>)>,
-    /// What was left out.
+    /// The columns that were left out.
     pub warnings: Vec<String>,
+    /// Why the user must confirm the table.
+    pub doubts: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -70,16 +81,16 @@ struct Reader<'a> {
     errors: Vec<FieldError>,
 }
 
-/// Checks a request. `known` has the places of the earlier files of a run, by their names.
+/// Checks a request. `earlier` is empty unless it corrects a run.
 ///
 /// # Errors
 /// The first values that are wrong or missing.
 pub fn fill(
     form: &Form,
     request: &RunRequest,
-    known: &BTreeMap<String, String>,
+    earlier: &Earlier,
 ) -> Result<Filled, Vec<FieldError>> {
-    let mut reader = Reader::new(request, known).map_err(|error| vec![error])?;
+    let mut reader = Reader::new(request, &earlier.files).map_err(|error| vec![error])?;
     let mut filled = Filled::default();
     for name in request.values.keys() {
         if !form.fields.iter().any(|field| field.name == *name) {
@@ -96,7 +107,9 @@ pub fn fill(
     if !form.samples.is_empty() {
         let table = with_columns(&form.samples, &request.table, &mut filled.warnings)?;
         filled.samples = reader.samples(&form.samples, &table);
-        filled.warnings.extend(doubts(&form.samples, &table));
+        filled.doubts = doubts::in_table(&form.samples, &table, &earlier.request.table);
+        let left_out = doubts::about_left_out(&form.samples, &request.left_out);
+        filled.doubts.extend(left_out);
     } else if !request.table.rows.is_empty() {
         let message = "this analysis takes none";
         return Err(vec![invalid("Samples", message, "fill in its fields")]);
@@ -110,41 +123,10 @@ pub fn fill(
         let first = Vec::from_iter(unused.iter().take(NAMED_MAX).map(|name| quoted(name)));
         let count = unused.len();
         let first = first.join(", ");
-        let warning = format!("no sample has {count} of the files, such as {first}");
-        filled.warnings.push(warning);
+        let doubt = format!("no sample has {count} of the files, such as {first}");
+        filled.doubts.push(doubt);
     }
     Ok(filled)
-}
-
-/// What looks like a slip in the files of a table: the first case of each kind.
-pub(super) fn doubts(fields: &[Field], table: &SampleTable) -> Vec<String> {
-    let mut columns = (1..=fields.len()).filter(|at| fields[at - 1].kind == FieldKind::File);
-    let Some(first) = columns.next() else {
-        return Vec::new();
-    };
-    let mut doubts = Vec::new();
-    let mut samples_by_file = BTreeMap::new();
-    for row in table.rows.iter().filter(|row| !row[first].is_empty()) {
-        if let Some(other) = samples_by_file.insert(&row[first], &row[0]) {
-            let [other, own, file] = [other, &row[0], &row[first]].map(|text| quoted(text));
-            doubts.push(format!("the samples {other} and {own} both have {file}"));
-            break;
-        }
-    }
-    if let Some(second) = columns.next()
-        && fields[first - 1].pattern == fields[second - 1].pattern
-        && let Some(row) = table
-            .rows
-            .iter()
-            .find(|row| are_wrong_mates(&row[first], &row[second]))
-    {
-        let [sample, first, second] = [0, first, second].map(|at| quoted(&row[at]));
-        doubts.push(format!(
-            "the sample {sample} has {first} and {second}, which by their names are not its first \
-             and second reads"
-        ));
-    }
-    doubts
 }
 
 /// The same table with the columns of a form, in their order. Case is ignored in their names.
@@ -171,7 +153,13 @@ pub(super) fn with_columns(
     }
     let positions = find_columns(fields, &table.columns)?;
     let unused = (0..width).filter(|position| !positions.contains(&Some(*position)));
-    let unused = Vec::from_iter(unused.map(|position| quoted(&table.columns[position])));
+    let unused = Vec::from_iter(unused);
+    check_misnamed(fields, table, &positions[1..], &unused)?;
+    let unused = Vec::from_iter(
+        unused
+            .into_iter()
+            .map(|position| quoted(&table.columns[position])),
+    );
     if !unused.is_empty() {
         let unused = unused.join(", ");
         warnings.push(format!(
@@ -184,6 +172,33 @@ pub(super) fn with_columns(
     };
     let rows = table.rows.iter().map(select).collect();
     Ok(SampleTable { columns, rows })
+}
+
+/// Refuses an unused column whose files an absent column of the form would take, such as `fastq2`
+/// for `fastq_2`. `positions` has that of each field in the table.
+fn check_misnamed(
+    fields: &[Field],
+    table: &SampleTable,
+    positions: &[Option<usize>],
+    unused: &[usize],
+) -> Result<(), Vec<FieldError>> {
+    for (field, position) in fields.iter().zip(positions) {
+        if position.is_some() || field.kind != FieldKind::File || field.pattern.is_none() {
+            continue;
+        }
+        let has_such_files = |column: &&usize| {
+            let mut cells = table.rows.iter().map(|row| row[**column].trim());
+            let first = cells.find(|cell| !cell.is_empty());
+            first.is_some_and(|cell| pattern::takes(field, base_name(cell)))
+        };
+        if let Some(column) = unused.iter().find(has_such_files) {
+            let column = quoted(&table.columns[*column]);
+            let message = format!("the files in the column {column} would not be used");
+            let hint = format!("call that column `{}`, or remove it", field.name);
+            return Err(vec![invalid("Samples", message, &hint)]);
+        }
+    }
+    Ok(())
 }
 
 /// Checks the number of the rows of a table with these columns.

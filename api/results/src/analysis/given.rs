@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::analyses::run::{DIGEST_DIGITS, RunRequest, base_name, field_file, place_of};
+use api_types::analyses::run::{DIGEST_DIGITS, base_name, field_file, place_of};
 use api_types::analyses::{Field, FieldKind, Form, SAMPLE_COLUMN, SampleTable};
 use api_types::files::staging::Input;
 use api_types::jobs::request::JobRequest;
@@ -14,6 +14,7 @@ use model::files::staging::VolumePath;
 use model::files::upload::Digest;
 
 use super::StepMark;
+pub use super::form::Earlier;
 use super::form::{Filled, Value, VolumeFile};
 
 /// The variables, files and rows of a run.
@@ -34,15 +35,6 @@ struct Files {
     /// True if one of them is in an upload of an earlier request.
     has_earlier: bool,
     inputs: Vec<Input>,
-}
-
-/// What was last filled in for a run.
-#[derive(Default)]
-pub struct Earlier {
-    /// Its values and its table.
-    pub request: RunRequest,
-    /// The places of its uploaded files, by their names in the request.
-    pub files: BTreeMap<String, String>,
 }
 
 impl Given {

@@ -79,7 +79,7 @@ fn request(rows: &str, files: &str) -> RunRequest {
 }
 
 fn refusals(request: &RunRequest) -> Vec<String> {
-    lines(&form::fill(&paired(), request, &BTreeMap::new()).unwrap_err())
+    lines(&form::fill(&paired(), request, &Earlier::default()).unwrap_err())
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn files_become_rows_with_their_mates() {
         ),
         (
             "v:a/x_R1.fq v:b/x_R1.fq v:a/x_R2.fq v:b/x_R2.fq",
-            "x,v:a/x_R1.fq,v:a/x_R2.fq; x,v:b/x_R1.fq,v:b/x_R2.fq",
+            "a_x,v:a/x_R1.fq,v:a/x_R2.fq; b_x,v:b/x_R1.fq,v:b/x_R2.fq",
         ),
         (
             "w_R1.fq w_R2.fq w_R3.fq",
@@ -117,6 +117,29 @@ fn files_become_rows_with_their_mates() {
             "t_0.fq t_1.fq t_2.fq",
             "t_0,t_0.fq,; t_1,t_1.fq,; t_2,t_2.fq,",
         ),
+        ("l_F.fq l_R.fq m_F.fq", "l,l_F.fq,l_R.fq; m_F,m_F.fq,"),
+        ("l.rev.fq l.fwd.fq", "l,l.fwd.fq,l.rev.fq"),
+        ("C1_f1.fq C1_r2.fq", "C1,C1_f1.fq,C1_r2.fq"),
+        ("lungR1.fq lungR2.fq", "lung,lungR1.fq,lungR2.fq"),
+        ("SRR1.fq SRR2.fq", "SRR1,SRR1.fq,; SRR2,SRR2.fq,"),
+        (
+            "S_1.trimmed.fq S_2.trimmed.fq",
+            "S,S_1.trimmed.fq,S_2.trimmed.fq",
+        ),
+        ("S_1_val_1.fq S_2_val_2.fq", "S,S_1_val_1.fq,S_2_val_2.fq"),
+        ("l_I1.fq l_R1.fq l_R2.fq", "l,l_R1.fq,l_R2.fq"),
+        (
+            "fam_I1.fq fam_I2.fq",
+            "fam_I1,fam_I1.fq,; fam_I2,fam_I2.fq,",
+        ),
+        (
+            "b1/reads0.fq b2/reads0.fq",
+            "b1,b1/reads0.fq,; b2,b2/reads0.fq,",
+        ),
+        (
+            "a/fq/R1.fq a/fq/R2.fq b/fq/R1.fq b/fq/R2.fq",
+            "a,a/fq/R1.fq,a/fq/R2.fq; b,b/fq/R1.fq,b/fq/R2.fq",
+        ),
         ("b.fq b_2.fq", "b,b.fq,; b,,b_2.fq"),
         ("a_2.fq a_R1.fq", "a,,a_2.fq; a,a_R1.fq,"),
         ("._a.fq x_I1_001.fq x_R1_001.fq", "x,x_R1_001.fq,"),
@@ -128,7 +151,7 @@ fn files_become_rows_with_their_mates() {
         ("a_1.fq a_2.fq", "replicates"),
         ("a.bam", "`a.bam` is left out"),
         ("x_I2_001.fq", "index reads"),
-        ("x_L001_R1_001.fq x_L002_R1_001.fq", "each lane"),
+        ("x_L001_R1_001.fq x_L002_R1_001.fq", "lanes or chunks"),
         ("a_R1.fq a_R2.fq b_R1.fq", "`b` has no file for `r2`"),
     ] {
         assert!(arranged("", "", files).1.contains(note), "{files}");
@@ -173,11 +196,94 @@ fn slips_in_a_sheet_are_named() {
         ("a,a_R1.fq,b_R2.fq", "are not its first and second"),
     ] {
         let request = request(&format!("sample,r1,r2; {rows}"), files);
-        let filled = form::fill(&paired(), &request, &BTreeMap::new()).unwrap();
-        assert!(filled.warnings[0].contains(warning), "{rows}");
+        let filled = form::fill(&paired(), &request, &Earlier::default()).unwrap();
+        assert!(filled.doubts[0].contains(warning), "{rows}");
         let (_, notes) = arranged(&format!("sample,r1,r2; {rows}"), "", "");
         assert!(notes.contains(warning), "{rows}");
     }
+}
+
+/// The doubts of a run with these rows, whose files are on a volume.
+fn doubts(rows: &str, earlier_rows: &str) -> String {
+    let with_header = |rows: &str| format!("sample,r1,r2; {rows}");
+    let mut request = request(&with_header(rows), "");
+    let cells = request.table.rows.iter_mut().flat_map(|row| &mut row[1..]);
+    for cell in cells.filter(|cell| !cell.is_empty()) {
+        cell.insert_str(0, "v:");
+    }
+    let mut earlier = Earlier::default();
+    if !earlier_rows.is_empty() {
+        earlier.request.table = table(&with_header(earlier_rows));
+    }
+    let filled = form::fill(&paired(), &request, &earlier).unwrap();
+    filled.doubts.join("; ")
+}
+
+#[test]
+fn files_that_may_be_one_sample_are_doubtful() {
+    for (files, doubt) in [
+        ("S_1.fq S_2.fq S_3.fq", "paired reads"),
+        ("w_R1.fq w_R2.fq w_R3.fq", "paired reads"),
+        ("k_left.fq k_right.fq", "paired reads"),
+        ("m_1_liver.fq m_2_liver.fq", "paired reads"),
+        ("a_R1.fq a_R2.fq b_R1.fq", "lacks the mate"),
+        ("l_L2_R1.fq l_L2_R2.fq l_L4_R1.fq l_L4_R2.fq", "lanes"),
+        ("l_S1_L001_R1_001.fq l_S1_L002_R1_001.fq", "lanes"),
+        ("l_lane_1.fq l_lane_2.fq", "lanes"),
+        ("l_F.fq l_R.fq m_F.fq", "lacks the mate"),
+        ("l_R1_001.fq l_R1_002.fq", "chunks"),
+        ("l.part_001.fq l.part_002.fq", "chunks"),
+        (
+            "F_pass_b01_ab_0.fq F_pass_b01_ab_1.fq F_pass_b01_ab_2.fq",
+            "chunks",
+        ),
+        ("F_pass_b01_ab_7.fq F_pass_b01_ab_8.fq", "chunks"),
+        ("t_0.fq t_1.fq t_2.fq", "chunks"),
+        ("run1/liver.fq run2/liver.fq", "lanes"),
+    ] {
+        let found = doubts(&arranged("", "", files).0, "");
+        assert!(found.contains(doubt), "{files}: {found}");
+    }
+}
+
+#[test]
+fn ordinary_files_are_not_doubtful() {
+    for files in [
+        "a_R1.fq a_R2.fq b_R1.fq b_R2.fq c.fq",
+        "a_S1_L001_R1_001.fq a_S1_L001_I1_001.fq b_S2_L001_R1_001.fq",
+        "SRR1_1.fq SRR1_2.fq SRR2_1.fq SRR2_2.fq",
+        "s1.fq s2.fq wt_rep1.fq wt_rep2.fq mouse11.fq mouse12.fq",
+        "m_1.fq m_2.fq m_3.fq m_4.fq m_5.fq",
+        "wt_1_R1.fq wt_1_R2.fq wt_2_R1.fq wt_2_R2.fq",
+        "mouse_F.fq mouse_M.fq day_0.fq day_7.fq",
+        "SRR1_pass_1.fq SRR1_pass_2.fq",
+        "b1/reads0.fq b2/reads0.fq",
+    ] {
+        assert_eq!(doubts(&arranged("", "", files).0, ""), "", "{files}");
+    }
+}
+
+#[test]
+fn rows_are_doubtful_unless_their_user_has_decided() {
+    let crossed = "A,A_1.fq,B_2.fq; B,B_1.fq,A_2.fq";
+    assert!(doubts(crossed, "").contains("`v:A_1.fq` and `v:B_2.fq`"));
+    assert!(doubts("a,l_R1.fq,; b,l_R2.fq,", "").contains("paired reads"));
+    assert_eq!(doubts("day,l_L1.fq,; night,l_L2.fq,", ""), "");
+    assert_eq!(doubts(&format!("{crossed}; c,c.fq,"), crossed), "");
+    let more = doubts(&format!("{crossed}; c,c_R2.fq,c_R1.fq"), crossed);
+    assert!(more.starts_with("the sample `c` has"), "{more}");
+}
+
+#[test]
+fn file_that_would_be_lost_is_doubtful_or_refused() {
+    let mut given = request("sample,r1; a,a.fq", "a.fq");
+    given.left_out = words("._a.fq md5sum.txt a_I1_001.fq b.fastq");
+    let filled = form::fill(&paired(), &given, &Earlier::default()).unwrap();
+    assert!(filled.doubts[0].starts_with("no column takes `b.fastq`"));
+    assert_eq!(
+        refusals(&request("sample,r1,r_2; a,a.fq,b.fq", "a.fq b.fq")),
+        ["Samples: the files in the column `r_2` would not be used"]
+    );
 }
 
 #[test]
@@ -291,7 +397,7 @@ fn form_is_read_back_from_its_jobs() {
     request.values = values
         .map(|(name, value)| (name.into(), value.into()))
         .into();
-    let filled = form::fill(&paired(), &request, &BTreeMap::new()).unwrap();
+    let filled = form::fill(&paired(), &request, &Earlier::default()).unwrap();
     let given = Given::new(&paired(), &filled, &BTreeMap::new());
     let mark = StepMark {
         each_sample: true,
@@ -308,7 +414,7 @@ fn form_is_read_back_from_its_jobs() {
     let rows = "sample,r1,r2; a,form-files/0123456789abcdef/x.fq,v:{job}.fq; \
                 b,form-files/ffffffffffffffff/x.fq,";
     assert_eq!(earlier.request.table, table(rows));
-    let filled = form::fill(&paired(), &earlier.request, &earlier.files).unwrap();
+    let filled = form::fill(&paired(), &earlier.request, &earlier).unwrap();
     let again = Given::new(&paired(), &filled, &BTreeMap::new());
     assert_eq!(again.table, given.table);
 }

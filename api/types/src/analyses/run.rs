@@ -13,6 +13,8 @@ use crate::jobs::JobState;
 const FILES_FOLDER: &str = "form-files";
 /// The hexadecimal digits of [`UploadedFile::digest`].
 pub const DIGEST_DIGITS: usize = 16;
+/// The `field` of the error about a table that needs [`RunRequest::confirmed`].
+pub const CONFIRMED_FIELD: &str = "confirmed";
 
 /// Request body of `POST /analyses/{author}/{name}/runs` and of `POST /runs/{id}/corrections`.
 #[serde_with_macros::skip_serializing_none]
@@ -34,6 +36,13 @@ pub struct RunRequest {
     /// The files that were uploaded for this request. A correction also has those of the run.
     #[serde(default)]
     pub files: Vec<UploadedFile>,
+    /// The files that the user has given, and that `POST /samples:arrange` has left out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left_out: Vec<String>,
+    /// The user has confirmed the table. Without this, a doubtful table is refused with an error
+    /// that lists the doubts and has this `field`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub confirmed: bool,
     /// In a correction: more memory for the steps that have failed.
     pub memory_bytes: Option<u64>,
     /// In a correction: a longer time limit for these.

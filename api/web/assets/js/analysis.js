@@ -26,6 +26,8 @@ const chosen = new Map();
 const known = new Set();
 /** A request that is sent again starts no second run. */
 let last = { body: "", key: "" };
+/** The request whose doubtful table the user has confirmed. Any change needs a new confirmation. */
+let confirmedBody = "";
 let pending = Promise.resolve();
 
 async function post(url, body, signal, headers) {
@@ -174,6 +176,8 @@ function read() {
     if (isChosen) local.set(ownName, chosen.get(name));
   }
   if (shown.samples.length > 0) request.table = table.value;
+  const used = new Set(table.fileNames);
+  request.left_out = [...known].filter((name) => !used.has(name));
   return { request, local };
 }
 
@@ -208,6 +212,7 @@ async function sendFiles(local, signal) {
 async function start(signal) {
   const { action } = form.dataset;
   const { request, local } = read();
+  request.confirmed = JSON.stringify(request) === confirmedBody;
   if (local.size > 0) {
     const files = [...local.keys()].map((name) => ({ name }));
     await post(action, { ...request, files, dry_run: true }, signal);
@@ -242,6 +247,20 @@ function showStarted({ id, summary, warnings }) {
   find("#start").hidden = summary.length > 0;
 }
 
+/** Offers to run a table about which the head has doubts. */
+function askForConfirmation(alert) {
+  const body = JSON.stringify(read().request);
+  const textContent = "The table is right: run";
+  const button = element("button", { type: "button", textContent });
+  button.addEventListener("click", () => {
+    confirmedBody = body;
+    form.requestSubmit();
+  });
+  alert.classList.replace("bad", "warn");
+  alert.querySelector(".muted").textContent = "Nothing has started. Correct or confirm the table.";
+  alert.append(button);
+}
+
 form.addEventListener("submit", async (event) => {
   event.preventDefault();
   const transfer = new AbortController();
@@ -257,6 +276,7 @@ form.addEventListener("submit", async (event) => {
     setBusy(false);
     if (transfer.signal.aborted) return;
     const alert = alertOf(error);
+    if (alert.dataset.field === "confirmed") askForConfirmation(alert);
     find("#outcome").replaceChildren(alert);
     table.markErrors([...alert.querySelectorAll("p, li")].map((line) => line.textContent));
     alert.querySelector("ul")?.setAttribute("tabindex", "0");

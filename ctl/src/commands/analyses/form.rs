@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use api_types::analyses::run::{RunForm, RunResponse, UploadedFile, field_file, volume_path};
+use api_types::analyses::run::{
+    CONFIRMED_FIELD, RunForm, RunResponse, UploadedFile, field_file, volume_path,
+};
 use api_types::analyses::{ArrangeRequest, Arrangement, FieldKind, SampleTable};
 use reqwest::Method;
 
@@ -12,7 +14,7 @@ use crate::client::{Request, new_idempotency_key};
 use crate::entries;
 use crate::error::CliError;
 use crate::output::format::sanitize;
-use crate::output::warn_once;
+use crate::output::{print_stderr, warn_once};
 use crate::session::Session;
 use crate::upload::form_files;
 
@@ -61,15 +63,16 @@ impl<'a> Filling<'a> {
             ..UploadedFile::default()
         });
         self.form.request.files = unsent.collect();
+        self.form.request.confirmed = args.yes;
         if args.dry_run || !self.local.is_empty() {
             // Errors are found before any file is sent.
-            let checked = self.post(true).await?;
+            let checked = self.post_or_ask(true).await?;
             if args.dry_run {
                 return self.print(&checked, true).map(|()| 0);
             }
             self.form.request.files = form_files::send(self.session, &self.local).await?;
         }
-        let response = self.post(false).await?;
+        let response = self.post_or_ask(false).await?;
         self.print(&response, false)?;
         match response.id {
             Some(run) if args.wait => super::status::show(self.session, run, true).await,
@@ -127,9 +130,27 @@ impl<'a> Filling<'a> {
         let cells = BTreeSet::from_iter(table.rows.iter().flatten());
         for left_out in body.files.iter().filter(|file| !cells.contains(file)) {
             self.local.remove(left_out);
+            self.form.request.left_out.push(left_out.clone());
         }
         self.form.request.table = table;
         Ok(())
+    }
+
+    /// At a terminal, lets the user confirm a table about which the head has doubts.
+    async fn post_or_ask(&mut self, dry_run: bool) -> Result<RunResponse, CliError> {
+        let is_doubt = |error: &CliError| {
+            let field = error.problem.as_ref().and_then(|it| it.field.as_deref());
+            field == Some(CONFIRMED_FIELD)
+        };
+        match self.post(dry_run).await {
+            Err(error) if is_doubt(&error) && self.session.can_prompt() => {
+                print_stderr(&error.message);
+                self.session.confirm("Is the table right?", false)?;
+                self.form.request.confirmed = true;
+                self.post(dry_run).await
+            }
+            response => response,
+        }
     }
 
     async fn post(&mut self, dry_run: bool) -> Result<RunResponse, CliError> {

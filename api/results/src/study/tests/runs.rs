@@ -115,7 +115,7 @@ impl User {
     }
 
     /// Uploads the files that `earlier` lacks, and with `sends_all` the others too.
-    fn give(&mut self, earlier: &BTreeMap<String, String>, sends_all: bool) -> Given {
+    fn give(&mut self, earlier: &Earlier, sends_all: bool) -> Given {
         let upload = format!("upload {}", self.uploads.len());
         let places = self.uploads.entry(upload.clone()).or_default();
         let mut request = RunRequest::default();
@@ -135,7 +135,7 @@ impl User {
                 };
                 versions.insert(file, sample.file_version);
                 name = format!("nas:{name}");
-            } else if sends_all || earlier.get(&name) != Some(&place) {
+            } else if sends_all || earlier.files.get(&name) != Some(&place) {
                 places.insert(place);
                 request.files.push(UploadedFile {
                     name: name.clone(),
@@ -154,7 +154,7 @@ impl User {
     }
 
     fn start(&mut self) -> Cluster {
-        let given = self.give(&BTreeMap::new(), true);
+        let given = self.give(&Earlier::default(), true);
         let mut cluster = Cluster::default();
         for (name, each_sample, inputs) in STEPS {
             let mut request = JobRequest {
@@ -175,7 +175,7 @@ impl User {
             columns: align.columns.clone(),
             rows: align.rows.clone(),
         };
-        let given = self.give(&Earlier::read(&form(), align, &table).files, rng.bool());
+        let given = self.give(&Earlier::read(&form(), align, &table), rng.bool());
         let uploads = steps.iter().flat_map(|it| &cluster.requests[it].uploads);
         let uploads = uploads.cloned().collect();
         let mut corrections = Vec::new();

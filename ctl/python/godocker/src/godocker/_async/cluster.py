@@ -133,6 +133,7 @@ class AsyncCluster:
         values: Mapping[str, Value] | None = None,
         title: str | None = None,
         project: str | None = None,
+        confirmed: bool = False,
     ) -> AsyncRun:
         """Starts a run of an analysis. Give one of `files`, `samples` and `sheet`.
 
@@ -146,12 +147,14 @@ class AsyncCluster:
             values: those of the fields
             title: what to call the run in your results
             project: one of those to which the analysis is offered
+            confirmed: runs a table that would be refused as doubtful, such as one with lanes
         """
         found = await find_analysis(self._http, analysis)
         request = {"version": found["version"], "title": title, "project": project}
         filling = Filling(self._http, {"form": found["form"], "request": request})
         await filling.add(files, samples, sheet, values)
-        started = await filling.submit(f"/api/v1/analyses/{found['author']}/{found['name']}/runs")
+        path = f"/api/v1/analyses/{found['author']}/{found['name']}/runs"
+        started = await filling.submit(path, confirmed=confirmed)
         return self.run(started["id"])
 
     def run(self, id: int) -> AsyncRun:

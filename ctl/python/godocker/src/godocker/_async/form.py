@@ -72,8 +72,10 @@ class Filling:
             cells = [[_text(row.get(column)) for column in columns] for row in rows]
             self._set_table(columns, cells, Path())
 
-    async def submit(self, path: str) -> dict[str, Any]:
+    async def submit(self, path: str, *, confirmed: bool) -> dict[str, Any]:
         """Finds errors before it sends any file. Logs the warnings."""
+        if confirmed:
+            self.request["confirmed"] = True
         if self._local:
             unsent = [{"name": name} for name in self._local]
             await self._post(path, self.request | {"files": unsent, "dry_run": True})
@@ -117,8 +119,9 @@ class Filling:
         for note in arranged["notes"]:
             log.warning("%s", note)
         self.request["table"] = arranged["table"]
-        for left_out in set(names).difference(*arranged["table"]["rows"]):
+        for left_out in sorted(set(names).difference(*arranged["table"]["rows"])):
             self._local.pop(left_out, None)
+            self.request.setdefault("left_out", []).append(left_out)
 
     async def _send_files(self) -> list[dict[str, str]]:
         folder, digests = await call_in_thread(lambda: _list_files(self._local))

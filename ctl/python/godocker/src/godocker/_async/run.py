@@ -95,6 +95,7 @@ class AsyncRun:
         values: Mapping[str, Value] | None = None,
         memory_bytes: int | None = None,
         time_limit_seconds: int | None = None,
+        confirmed: bool = False,
     ) -> list[str]:
         """Runs what has failed or changed, and returns what runs in each step.
 
@@ -105,12 +106,13 @@ class AsyncRun:
             values: the fields that change; that repeats all steps
             memory_bytes: more memory for the steps that have failed
             time_limit_seconds: a longer time limit for these
+            confirmed: runs a table that would be refused as doubtful, such as one with lanes
         """
         shown = (await self._http.get(f"/api/v1/runs/{self.id}/form")).json()
         shown["request"].update(memory_bytes=memory_bytes, time_limit_seconds=time_limit_seconds)
         filling = Filling(self._http, shown)
         await filling.add(files, samples, sheet, values)
-        response = await filling.submit(f"/api/v1/runs/{self.id}/corrections")
+        response = await filling.submit(f"/api/v1/runs/{self.id}/corrections", confirmed=confirmed)
         return list(response["summary"])
 
     async def cancel(self) -> None:
