@@ -10,12 +10,13 @@ use super::{Row, variable};
 
 /// Words in the names of columns. Those that are common values too, such as `control`, `input` and
 /// `reference`, are not among them.
-const USUAL_WORDS: &str = "accession assembly bam barcode batch chrom chromosome condition cram \
-    dataset date description dir directory donor dose experiment fasta fastq file filename \
-    filepath folder fq gene genome genotype group id identifier image index individual isolate \
-    key label lane library method model name organ organism param parameter participant path \
-    patient plate project protein read region replicate run sample seed sequence site species \
-    specimen strain subject time tissue treatment type uri url value vcf well";
+const USUAL_WORDS: &str = "accession algorithm assembly bam barcode batch category chrom \
+    chromosome class cohort condition config country cram dataset date description dir directory \
+    donor dose experiment fasta fastq file filename filepath folder fq gene genome genotype group \
+    id identifier image index individual isolate key label lane library line method mode model \
+    name optimizer organ organism param parameter participant path patient plate project protein \
+    read region replicate run sample seed sequence sex site species specimen status strain subject \
+    time tissue treatment type uri url value vcf well";
 /// What stands for a missing number or file.
 const MISSING: [&str; 6] = ["na", "n/a", "nan", "none", "null", "nd"];
 /// What precedes the name of a variable in shells, placeholders, Python, R, Perl and Julia, apart
@@ -38,7 +39,10 @@ pub(super) fn is_header(row: &Row, below: &[&Row]) -> bool {
         }
     }
     let is_name = |column| has_usual_name(row, column, below) || is_above_data(row, column, below);
-    first_value(row, below).is_none() && columns(row).any(is_name)
+    // One such column may begin with a sample called `blank`.
+    let mut above_numbered = columns(row).filter(|column| is_above_numbered(row, *column, below));
+    let has_names = columns(row).any(is_name) || above_numbered.nth(1).is_some();
+    has_names && first_value(row, below).is_none()
 }
 
 /// The first cell of a row that has the form of a value.
@@ -136,14 +140,23 @@ fn has_usual_name(row: &Row, column: usize, below: &[&Row]) -> bool {
         theirs.any(|other| other.eq_ignore_ascii_case(word))
     };
     // Only the last word says what a column has: `file` in `input_file`, but not in `file_a`.
-    words(cell)
-        .last()
-        .is_some_and(|word| is_usual_word(word) && !is_in_values(word))
+    let last = words(cell).last().unwrap_or_default();
+    let after_capital = &last[last.rfind(char::is_uppercase).unwrap_or(0)..];
+    [last, after_capital]
+        .into_iter()
+        .any(|word| is_usual_word(word) && !is_in_values(word))
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
     let parts = text.split(|letter: char| !letter.is_alphabetic());
     parts.filter(|word| !word.is_empty())
+}
+
+/// True for a word above values such as `T1` and `T2`.
+fn is_above_numbered(row: &Row, column: usize, below: &[&Row]) -> bool {
+    let has_digit = |cell: &str| cell.contains(char::is_numeric);
+    let values = values_below(row, column, below);
+    !has_digit(row.cell(column)) && !values.is_empty() && values.into_iter().all(has_digit)
 }
 
 /// True for a word above a column that has mostly numbers, signs or files.

@@ -220,7 +220,7 @@ const DOUBTFUL: [(&str, &str); 22] = [
 ];
 
 /// Files with an evident header, and their number of tasks.
-const EVIDENT: [(&str, usize); 15] = [
+const EVIDENT: [(&str, usize); 17] = [
     ("#SampleID,control\ns1,control\ns2,treated", 2),
     (
         "#SampleID,tissue\nanna,liver\n#SampleID,tissue\nbert,lung",
@@ -234,6 +234,8 @@ const EVIDENT: [(&str, usize); 15] = [
     ("Lane,Sample,Index\n1,a,SI-A1", 1),
     ("Run_accession,R1,R2\nSRR1,/a_1.fq.gz,/a_2.fq.gz", 1),
     ("group,control\nip,control\nmock,", 2),
+    ("tumor,normal\nT1,N1\nT2,N2", 2),
+    ("patientId,kind\nanna,dna", 1),
     ("lr\n1e-3\n0.1", 2),
     ("Sepal.Length,kind\n5.1,setosa", 1),
     ("tissue\nliver\nlung", 2),
