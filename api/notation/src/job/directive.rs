@@ -85,9 +85,13 @@ pub fn check(script: &str) -> Result<(), (usize, UsageError)> {
         Err((at, UsageError::new(cause).field("#GO").hint(hint)))
     };
     let directives = parse(script).unwrap_or_default();
+    let texts = Vec::from_iter(script.split('\n'));
     for directive in &directives {
-        if let Some(found) = suspect(&format!(" {}", directive.words.join(" "))) {
-            let remedy = "if it is meant, give that option on the command line";
+        // Within plain quotes and in a comment, any character is meant.
+        let text = texts[directive.line - 1].trim();
+        let unquoted = text.split(['\'', '"']).next().unwrap_or_default();
+        if let Some(found) = suspect(unquoted.split(" #").next().unwrap_or_default()) {
+            let remedy = "if it is meant, put the value into plain quotes";
             return refusal(directive.line, format!("this line has {found}"), remedy);
         }
     }

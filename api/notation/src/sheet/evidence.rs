@@ -8,7 +8,7 @@ use api_types::row::sample_column;
 
 use super::{Row, variable};
 
-/// Words in the names of columns. Those that are common values too, such as `control`, `input` and
+/// Usual names of columns. Those that are common values too, such as `control`, `input` and
 /// `reference`, are not among them.
 const USUAL_WORDS: &str = "accession algorithm assembly bam barcode batch category chrom \
     chromosome class cohort condition config country cram dataset date description dir directory \
@@ -17,6 +17,17 @@ const USUAL_WORDS: &str = "accession algorithm assembly bam barcode batch catego
     name optimizer organ organism param parameter participant path patient plate project protein \
     read region replicate run sample seed sequence sex site species specimen status strain subject \
     time tissue treatment type uri url value vcf well";
+/// Words that end a longer name, as in `input_file`. Others also end values, as in `wild_type`.
+const LAST_WORDS: [&str; 8] = [
+    "accession",
+    "dir",
+    "file",
+    "filepath",
+    "id",
+    "name",
+    "path",
+    "url",
+];
 /// What stands for a missing number or file.
 const MISSING: [&str; 6] = ["na", "n/a", "nan", "none", "null", "nd"];
 /// What precedes the name of a variable in shells, placeholders, Python, R, Perl and Julia, apart
@@ -130,7 +141,7 @@ fn shape(value: &str) -> Option<String> {
 
 /// `patient_a` is no such name above `patient_b`, but `patient` is.
 fn has_usual_name(row: &Row, column: usize, below: &[&Row]) -> bool {
-    let cell = row.cell(column);
+    let cell = row.cell(column).trim_start_matches('#');
     let values = values_below(row, column, below);
     if is_usual_word(cell) || is_sample_name(cell) {
         return !values.iter().any(|value| value.eq_ignore_ascii_case(cell));
@@ -139,12 +150,12 @@ fn has_usual_name(row: &Row, column: usize, below: &[&Row]) -> bool {
         let mut theirs = values.iter().flat_map(|value| words(value));
         theirs.any(|other| other.eq_ignore_ascii_case(word))
     };
-    // Only the last word says what a column has: `file` in `input_file`, but not in `file_a`.
+    let is_last_word = |word: &str| LAST_WORDS.contains(&word.to_ascii_lowercase().as_str());
     let last = words(cell).last().unwrap_or_default();
     let after_capital = &last[last.rfind(char::is_uppercase).unwrap_or(0)..];
     [last, after_capital]
         .into_iter()
-        .any(|word| is_usual_word(word) && !is_in_values(word))
+        .any(|word| is_last_word(word) && !is_in_values(word))
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {

@@ -179,16 +179,18 @@ fn hidden_rows_are_named() {
 }
 
 /// Files that may lose a sample or run a header, and the option that their refusal names.
-const DOUBTFUL: [(&str, &str); 22] = [
+const DOUBTFUL: [(&str, &str); 24] = [
     ("liver\nlung\nbrain", "--header-row 0"),
     ("liver,left\nlung,right", "--header-row 0"),
     ("s1,10\ns2,20", "--header-row 0"),
     ("control,10\ns2,20", "--header-row 0"),
     ("liver,NA\nlung,2\nbrain,3", "--header-row 0"),
+    ("a.bam\nb.cram", "--header-row 0"),
+    ("wild_type\nmutant", "--header-row 0"),
     ("SRR1\nERR2\nSRR3", "--header-row 0"),
     ("sample_a\nsample_b", "--header-row 0"),
     ("s1,sample\ns2,blank", "--header-row 0"),
-    ("#1,left\nb,right", "--header-row 0"),
+    ("\"#1\",left\nb,right", "--header-row 0"),
     (
         "#made by export, version 2\npatient,fq\nanna,a.fq",
         "--header-row 2",
