@@ -1,5 +1,5 @@
-//! What a [`JobSpec`] may contain only from cluster version 2. Heads of version 1 reject it, and
-//! all heads must decide alike.
+//! What a [`JobSpec`] may contain only from a later cluster version. Heads of earlier releases
+//! reject it, and all heads must decide alike.
 
 use alloc::format;
 use alloc::string::String;
@@ -17,9 +17,9 @@ impl JobSpec {
     /// The first error of the spec in a cluster of this version.
     pub(crate) fn first_error(&self, version: u8) -> Option<FieldError> {
         self.validate().into_iter().next().or_else(|| {
-            let field = (version < 2).then(|| self.field_beyond_version_1())??;
+            let (field, needed) = self.field_beyond(version)?;
             let message =
-                format!("this value needs cluster version 2, and the cluster has {version}");
+                format!("this value needs cluster version {needed}, and the cluster has {version}");
             Some(field_error(
                 field,
                 message,
@@ -28,7 +28,18 @@ impl JobSpec {
         })
     }
 
-    /// The first field with such a value.
+    /// The first field with a value that needs a later version than this, and that version.
+    fn field_beyond(&self, version: u8) -> Option<(&'static str, u8)> {
+        if version < 2
+            && let Some(field) = self.field_beyond_version_1()
+        {
+            return Some((field, 2));
+        }
+        let keeps_only_checkpoints = self.keep_on().is_some_and(|on| on.paths.is_empty());
+        (version < 5 && keeps_only_checkpoints).then_some(("keep_on", 5))
+    }
+
+    /// The first field with a value that version 1 rejects.
     pub fn field_beyond_version_1(&self) -> Option<&'static str> {
         let (Program::Script { args, .. } | Program::Exec(args)) = &self.program;
         let is_long = |words: &[String]| words.len() > WORDS_MAX;
@@ -71,6 +82,8 @@ mod tests {
     use alloc::vec;
 
     use super::*;
+    use crate::files::published::KeepOn;
+    use crate::files::staging::Staging;
     use crate::limits::{CPU_MIN, MEMORY_MIN};
 
     #[test]
@@ -87,5 +100,19 @@ mod tests {
             let error = spec.first_error(version);
             assert_eq!(error.map(|error| error.field).as_deref(), field);
         }
+    }
+
+    #[test]
+    fn volume_for_checkpoints_alone_waits_for_version_5() {
+        let staging = Staging {
+            keep_on: Some(KeepOn::default()),
+            ..Staging::default()
+        };
+        let spec = JobSpec {
+            staging: Some(staging.into()),
+            ..JobSpec::default()
+        };
+        assert_eq!(spec.field_beyond(4), Some(("keep_on", 5)));
+        assert_eq!(spec.field_beyond(5), None);
     }
 }
