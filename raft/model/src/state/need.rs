@@ -95,10 +95,10 @@ impl State {
 
     /// False if no task has ended on a node, or if another node can read its job directories.
     pub fn has_own_results(&self, node: &Node) -> bool {
-        let is_shared = !node.info.shared_dir.is_empty()
-            && self
-                .nodes()
-                .any(|other| other.id != node.id && !other.info.shared_dir.is_empty());
+        let shared_dir = &node.info.shared_dir;
+        let mut others = self.nodes().filter(|other| other.id != node.id);
+        let is_shared =
+            !shared_dir.is_empty() && others.any(|other| other.info.shared_dir == *shared_dir);
         !is_shared && self.disk_usage_on(node.id).is_some()
     }
 
