@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use safepath::{Entry, Kind, PathError, Root};
 
+use super::matches::join;
 use crate::files::published::in_folder;
 
 /// Links on the way to one target, as Linux allows.
@@ -104,6 +105,13 @@ impl<'a> Links<'a> {
 
     pub(super) fn is_following(&self) -> bool {
         !self.followed.is_empty()
+    }
+
+    /// What a path of the working directory leads to, as a path of that directory.
+    pub(super) fn resolve_in_work(&self, path: &Path) -> PathBuf {
+        let named = self.resolve_folders(&join("work".as_ref(), path));
+        let target = resolve(self.job, &named, self.names_of_work);
+        in_folder(&target.map_or(named, |target| target.path)).into()
     }
 
     /// A path without the links among its folders, as far as they lead to something.

@@ -28,6 +28,8 @@ pub(super) type Visited = Result<ControlFlow<()>, TransferError>;
 /// Searches the working directory.
 pub(super) struct Search<'a> {
     pub(super) work: &'a Root,
+    /// Follows the links of a path within that directory.
+    pub(super) resolve: &'a dyn Fn(&Path) -> PathBuf,
     /// Fails once the transfer is aborted.
     pub(super) check: &'a dyn Fn() -> Result<(), TransferError>,
 }
@@ -52,7 +54,7 @@ pub(super) fn join(base: &Path, rest: &Path) -> PathBuf {
 }
 
 impl Search<'_> {
-    /// Visits what matches below a directory. Links are not followed.
+    /// Visits what matches below a directory. As in a shell, only `**` follows no link.
     pub(super) fn matches(
         &self,
         dir: &Path,
@@ -72,6 +74,11 @@ impl Search<'_> {
             match (is_match, rest.is_empty(), entry.kind) {
                 (true, true, _) => visit(path, entry),
                 (true, false, Kind::Directory) => self.matches(path, rest, visit),
+                (true, false, Kind::Link)
+                    if !is_recursive && self.kind_of(path) == Some(Kind::Directory) =>
+                {
+                    self.matches(path, rest, visit)
+                }
                 _ => Ok(ControlFlow::Continue(())),
             }
         })
@@ -96,14 +103,22 @@ impl Search<'_> {
 
     /// True if there is a file or a directory at this path.
     pub(super) fn exists(&self, path: &Path) -> bool {
-        !matches!(self.work.open_file(path), Err(PathError::Missing(_)))
+        let opened = self.work.open_file(&(self.resolve)(path));
+        !matches!(opened, Err(PathError::Missing(_)))
+    }
+
+    /// What a path leads to. It is a link only if that leads nowhere, or out of the directory.
+    pub(super) fn kind_of(&self, path: &Path) -> Option<Kind> {
+        let entry = self.work.metadata(&(self.resolve)(path));
+        entry.ok().map(|entry| entry.kind)
     }
 
     fn entries(&self, dir: &Path, visit: &mut Visitor<'_>) -> Visited {
+        let resolved = (self.resolve)(dir);
         let mut after: Option<OsString> = None;
         loop {
             (self.check)()?;
-            let page = self.work.list(dir, after.as_deref(), PAGE_MAX);
+            let page = self.work.list(&resolved, after.as_deref(), PAGE_MAX);
             let mut page = page.map_err(describe)?;
             // Each level of the recursion holds a page, and links can have 4 KiB each.
             for entry in &mut page.entries {

@@ -83,21 +83,20 @@ impl Transfer {
         secrets: &[SecretFile],
         cache: Option<&Arc<UploadCache>>,
     ) -> Result<CopiedOutputs, TransferError> {
-        let search = &Search {
-            work: &self.work()?,
-            check: &|| self.check_abort(),
-        };
-        let outputs = self.own_outputs(search, cache)?;
-        // A missing output makes the task fail.
-        let succeeds = outcome == Outcome::Succeeded
-            && outputs
-                .iter()
-                .all(|own| own.optional || is_present(search, own));
-        let replaces = succeeds || !self.assignment.spec.protects_outputs();
         let job = Root::open(&self.attempt_dir.dir, self.ids.clone())
             .and_then(|job| job.subtree("".as_ref()))
             .map_err(describe)?;
         let names_of_work = runtime::names_of_work_dir(&self.attempt_dir.work());
+        let links = Links::new(&job, &names_of_work);
+        let search = &Search {
+            work: &self.work()?,
+            resolve: &|path| links.resolve_in_work(path),
+            check: &|| self.check_abort(),
+        };
+        let outputs = self.own_outputs(search, cache)?;
+        let succeeds =
+            outcome == Outcome::Succeeded && outputs.iter().all(|own| can_be_copied(search, own));
+        let replaces = succeeds || !self.assignment.spec.protects_outputs();
         let mut http = self.http()?;
         let total = Default::default();
         let mut report = Report::default();
@@ -354,15 +353,25 @@ impl Report {
     }
 }
 
-/// True if the path of an output exists, and has something that matches its pattern.
-fn is_present(search: &Search<'_>, output: &Output) -> bool {
+/// False if an output will make its task fail, because it is missing or is neither a file nor a
+/// folder.
+fn can_be_copied(search: &Search<'_>, output: &Output) -> bool {
     let top = Path::new(&output.path);
-    if output.pattern.is_empty() {
-        return search.exists(top);
+    if !search.exists(top) {
+        return output.optional;
     }
-    let patterns = parse_pattern(&output.pattern);
-    let found = search.matches(top, &patterns, &mut |_, _| Ok(ControlFlow::Break(())));
-    found.is_ok_and(|flow| flow.is_break())
+    if output.pattern.is_empty() {
+        return matches!(search.kind_of(top), Some(Kind::File | Kind::Directory));
+    }
+    let mut has_matched = false;
+    let found = search.matches(top, &parse_pattern(&output.pattern), &mut |path, entry| {
+        has_matched = true;
+        if entry.kind == Kind::Link && search.kind_of(path) == Some(Kind::Link) {
+            return Ok(ControlFlow::Break(()));
+        }
+        Ok(ControlFlow::Continue(()))
+    });
+    found.is_ok_and(|flow| flow.is_continue()) && (has_matched || output.optional)
 }
 
 fn name_of(path: &Path) -> String {
