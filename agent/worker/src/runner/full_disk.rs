@@ -22,7 +22,7 @@ const ASKED_JOBS_MAX: usize = 128;
 
 impl Runner {
     /// While space is short, removes the directories that are older than `age` and have a verified
-    /// copy. Skips the jobs in `verified`, and adds those whose copy a head has read.
+    /// copy. Skips the jobs in `verified`, and adds those of which it has removed all that it may.
     pub async fn evict_copied(self: &Arc<Self>, age: Duration, verified: &mut BTreeSet<JobId>) {
         let Some(calls) = self.calls_of_full_node() else {
             return;
@@ -39,7 +39,6 @@ impl Runner {
                 && let Some(position) = asked.iter().position(|other| *other == job)
             {
                 asked = &asked[position + 1..];
-                verified.insert(job);
                 let runner = self.clone();
                 let is_low = spawn_blocking(move || {
                     runner.evict(job, age);
@@ -48,6 +47,7 @@ impl Runner {
                 if !is_low.await.unwrap_or(false) {
                     return;
                 }
+                verified.insert(job);
             }
         }
     }
