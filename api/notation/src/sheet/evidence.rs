@@ -49,10 +49,14 @@ pub(super) fn is_header(row: &Row, below: &[&Row]) -> bool {
             return true;
         }
     }
-    let is_name = |column| has_usual_name(row, column, below) || is_above_data(row, column, below);
-    // One such column may begin with a sample called `blank`.
-    let mut above_numbered = columns(row).filter(|column| is_above_numbered(row, *column, below));
-    let has_names = columns(row).any(is_name) || above_numbered.nth(1).is_some();
+    // A list may begin with a sample called `control`, above `1001` or `ko.1`.
+    let is_list = columns(row).count() == 1;
+    let has_data = !is_list && columns(row).any(|column| is_above_data(row, column, below));
+    // One such column is not enough: `anna,patient` may be a task, and so may `blank` above `T1`.
+    let mut likely = columns(row).filter(|column| {
+        has_usual_name(row, *column, below) || is_above_numbered(row, *column, below)
+    });
+    let has_names = has_usual_name(row, 0, below) || has_data || likely.nth(1).is_some();
     has_names && first_value(row, below).is_none()
 }
 

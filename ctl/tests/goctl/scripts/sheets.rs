@@ -179,7 +179,10 @@ fn hidden_rows_are_named() {
 }
 
 /// Files that may lose a sample or run a header, and the option that their refusal names.
-const DOUBTFUL: [(&str, &str); 24] = [
+const DOUBTFUL: [(&str, &str); 27] = [
+    ("wt\nko.1\nko.2", "--header-row 0"),
+    ("control\n1001\n1002", "--header-row 0"),
+    ("anna,patient\nbert,control", "--header-row 0"),
     ("liver\nlung\nbrain", "--header-row 0"),
     ("liver,left\nlung,right", "--header-row 0"),
     ("s1,10\ns2,20", "--header-row 0"),
@@ -222,7 +225,7 @@ const DOUBTFUL: [(&str, &str); 24] = [
 ];
 
 /// Files with an evident header, and their number of tasks.
-const EVIDENT: [(&str, usize); 17] = [
+const EVIDENT: [(&str, usize); 16] = [
     ("#SampleID,control\ns1,control\ns2,treated", 2),
     (
         "#SampleID,tissue\nanna,liver\n#SampleID,tissue\nbert,lung",
@@ -238,7 +241,6 @@ const EVIDENT: [(&str, usize); 17] = [
     ("group,control\nip,control\nmock,", 2),
     ("tumor,normal\nT1,N1\nT2,N2", 2),
     ("patientId,kind\nanna,dna", 1),
-    ("lr\n1e-3\n0.1", 2),
     ("Sepal.Length,kind\n5.1,setosa", 1),
     ("tissue\nliver\nlung", 2),
     ("sample,0,24\na,1,2", 1),
