@@ -11,8 +11,8 @@ use api_types::problem::FieldError;
 
 use super::form::{NAME_BYTES_MAX, TABLE_BYTES_MAX, check_length, check_size, with_columns};
 use super::names::{
-    Batch, Mate, are_marked_alike, composed, folder, is_beside, name_key, names_by_folder,
-    own_name, stem,
+    Batch, Mate, are_marked_alike, composed, folder, is_beside, is_generic, name_key,
+    names_by_folder, own_name, stem,
 };
 use super::{SAMPLES_MAX, doubts, invalid, offer, pattern, quoted};
 
@@ -398,6 +398,12 @@ fn name_by_folders(places: &mut [Place<'_>]) {
             needs_name.insert(place.sample.clone());
         }
     }
+    // `reads_1` is a part of the same sample as the `reads_0` beside it.
+    let generic = || places.iter().filter(|place| is_generic(&place.sample));
+    let named = generic().filter(|place| needs_name.contains(&place.sample));
+    let named_folders = BTreeSet::from_iter(named.map(|place| folder(place.file)));
+    let parts = generic().filter(|place| named_folders.contains(folder(place.file)));
+    needs_name.extend(parts.map(|place| place.sample.clone()));
     let names_of = |sample: String| {
         let names = names_by_folder(&sample, &folders[&sample]);
         (sample, names)

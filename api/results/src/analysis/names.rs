@@ -295,6 +295,13 @@ pub(super) fn whole_of_part(stem: &str) -> String {
     kept.join("_")
 }
 
+/// True for a name that says nothing about its sample, such as `reads_0`.
+pub(super) fn is_generic(sample: &str) -> bool {
+    let letters = sample.trim_end_matches(|end: char| end.is_ascii_digit() || end == '_');
+    let mut generic = GENERIC_NAMES.split(' ');
+    sample.is_empty() || generic.any(|name| letters.eq_ignore_ascii_case(name))
+}
+
 /// The names for the samples that files of one name in several folders suggest, by their folders.
 pub(super) fn names_by_folder<'a>(
     sample: &str,
@@ -302,9 +309,6 @@ pub(super) fn names_by_folder<'a>(
 ) -> BTreeMap<&'a str, String> {
     let parts_of = |folder: &'a str| folder.rsplit(['/', '\\', ':']).filter(|it| !it.is_empty());
     let mut all = Vec::from_iter(folders.iter().map(|folder| parts_of(folder)));
-    let letters = sample.trim_end_matches(|end: char| end.is_ascii_digit() || end == '_');
-    let mut generic = GENERIC_NAMES.split(' ');
-    let is_generic = sample.is_empty() || generic.any(|name| letters.eq_ignore_ascii_case(name));
     // In `liver/fastq` and `lung/fastq`, the last folders that differ count.
     loop {
         let parts = Vec::from_iter(all.iter_mut().map(Iterator::next));
@@ -313,7 +317,7 @@ pub(super) fn names_by_folder<'a>(
             continue;
         }
         let name = |part: Option<&str>| match part.filter(|part| !matches!(*part, "." | "..")) {
-            Some(part) if is_generic => composed(part),
+            Some(part) if is_generic(sample) => composed(part),
             Some(part) => format!("{}_{sample}", composed(part)),
             None if sample.is_empty() => "sample".into(),
             None => sample.into(),
