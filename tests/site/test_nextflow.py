@@ -29,6 +29,7 @@ def site(request):
         ("0::/job\n", {"job/memory.events": 10}, "", 137),
         ("0::/job\n", {"job/memory.events": 0, "memory.events": 1}, "", 0),
         ("0::/job\n", {"job/memory.events": 1}, "GO_ALLOW_OOM_KILLS=1", 0),
+        ("0::/job\n", {"job/memory.events": 1}, "GO_JOB_ID=", 0),
         (V1, {"memory/job/memory.oom_control": 1}, "", 137),
         (V1, {"memory/job/memory.oom_control": 0, "memory/memory.oom_control": 1}, "", 0),
         (V1, {"memory/memory.oom_control": 1}, "", 137),
@@ -43,7 +44,7 @@ def test_kill_is_found_in_the_own_cgroup_of_either_version(
         (tmp_path / path).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / path).write_text(text)
     script = "mount --bind cgroup /sys/fs/cgroup; mount --bind proc /proc"
-    script += f"; source {CHECK_MEMORY}; {variable} godocker_check_memory"
+    script += f"; source {CHECK_MEMORY}; GO_JOB_ID=1; {variable} godocker_check_memory"
     argv = ["unshare", "--mount", "bash", "-euc", script]
     assert subprocess.run(argv, cwd=tmp_path, check=False).returncode == code
 

@@ -2,6 +2,8 @@
 # Fails with 137 if the kernel has killed a process of this job for memory. Nextflow reads only the
 # exit code that its wrapper writes, and a pipe hides that of a killed program.
 godocker_check_memory() {
+    # The cgroup of a local task has the kills of a whole login session.
+    [ -n "${GO_JOB_ID-}" ] || return 0
     [ "${GO_ALLOW_OOM_KILLS-}" != 1 ] || return 0
     local root=/sys/fs/cgroup file=memory.events own='' controllers path key count
     while IFS=: read -r _ controllers path; do
