@@ -3,12 +3,11 @@
 //! A `keep_on` that cannot be written is refused, and so is an output that would mix the samples of
 //! two sheets. The warnings are about what only the job's run can show.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use model::files::staging::rows::{braced_names, names_column};
 use model::files::staging::{Location, Output, VolumePath};
-use model::jobs::Job;
 use model::jobs::spec::JobSpec;
 use model::projects::DEFAULT;
 use model::users::{FileRoot, UserName};
@@ -37,6 +36,9 @@ const VARIABLE: [char; 4] = ['{', '*', '?', '['];
 const ALTERNATIVE: &str =
     "--keep PATH --keep-on VOLUME/PATH gives each job and sample its own folder";
 
+/// The destination of an output, and its [`target`].
+type Place = (String, String);
+
 /// The checks of one submission.
 struct Checks<'a> {
     caller: &'a Caller,
@@ -44,6 +46,10 @@ struct Checks<'a> {
     state: &'a State,
     deadline: Instant,
     examined: BTreeSet<String>,
+    /// The outputs with `{task}` of the owner's unfinished jobs, once one needs them.
+    active: Option<BTreeMap<Place, JobId>>,
+    /// Those of the jobs of this submission that were checked.
+    submitted: BTreeSet<Place>,
     warnings: Vec<String>,
 }
 
@@ -63,6 +69,8 @@ impl Caller {
             state,
             deadline: Instant::now() + PROBE_TIMEOUT,
             examined: BTreeSet::new(),
+            active: None,
+            submitted: BTreeSet::new(),
             warnings: Vec::from_iter(quota_warning(state, owner, specs)),
         };
         for (position, spec) in specs.iter().enumerate() {
@@ -76,15 +84,16 @@ impl Caller {
                 return Err(Error::invalid(field, message, hint));
             }
             for output in &staging.outputs {
-                let earlier = &specs[..position];
-                if let Some(message) = Box::pin(checks.samples(spec, output, earlier)).await {
+                if let Some(message) = Box::pin(checks.samples(spec, output)).await {
                     let field = format!("{}outputs", prefix(position));
                     let hint = "write {row.COLUMN} in place of {task}, add {job} to the \
                                 destination, or name a new folder";
                     return Err(Error::invalid(field, message, hint));
                 }
                 Box::pin(checks.output(spec, output)).await;
+                tokio::task::consume_budget().await;
             }
+            checks.submitted.extend(places_by_task(spec));
         }
         Ok(checks.warnings)
     }
@@ -104,13 +113,8 @@ impl Checks<'_> {
         Some(format!("{destination:.200}: {cause}"))
     }
 
-    /// Why an output would mix the samples of two sheets. `earlier` are of the same submission.
-    async fn samples(
-        &mut self,
-        spec: &JobSpec,
-        output: &Output,
-        earlier: &[JobSpec],
-    ) -> Option<String> {
+    /// Why an output would mix the samples of two sheets.
+    async fn samples(&mut self, spec: &JobSpec, output: &Output) -> Option<String> {
         let target = target(output);
         let lineage = spec.attachments().lineage();
         let is_part = lineage
@@ -123,20 +127,14 @@ impl Checks<'_> {
         }
         let shown = shown(output);
         let cause = format!("{{task}} in {shown} is the number of a row");
-        let is_rival = |other: &JobSpec| {
-            let mut outputs = other.staging.iter().flat_map(|staging| &staging.outputs);
-            outputs.any(|other| {
-                other.destination == output.destination && self::target(other) == target
-            })
-        };
-        let is_own_rival = |job: &&Job| job.owner == *self.owner && is_rival(&job.spec);
-        if let Some(job) = self.state.jobs().find(is_own_rival) {
+        let place = (output.destination.clone(), target.clone());
+        if let Some(job) = self.active_writer(&place) {
             return Some(format!(
                 "{cause}, and job {} still writes there, so the samples could be mixed",
-                job.id.0
+                job.0
             ));
         }
-        if earlier.iter().any(is_rival) {
+        if self.submitted.contains(&place) {
             return Some(format!(
                 "{cause}, and another of these jobs writes there, so the samples could be mixed"
             ));
@@ -146,6 +144,7 @@ impl Checks<'_> {
                 "{cause}, and the folder has such files already, so the samples could be mixed"
             )),
             Some(_) => None,
+            None if self.warnings.len() >= DESTINATIONS_MAX => None,
             None => {
                 let warning = format!(
                     "{cause}, and the cluster cannot tell whether another sheet has filled that \
@@ -155,6 +154,17 @@ impl Checks<'_> {
                 None
             }
         }
+    }
+
+    fn active_writer(&mut self, place: &Place) -> Option<JobId> {
+        let active = self.active.get_or_insert_with(|| {
+            let mut active = BTreeMap::new();
+            for job in self.state.jobs().filter(|job| job.owner == *self.owner) {
+                active.extend(places_by_task(&job.spec).map(|place| (place, job.id)));
+            }
+            active
+        });
+        active.get(place).copied()
     }
 
     /// The highest index in the names that are at the destination already, if there is any. The
@@ -270,6 +280,12 @@ impl Checks<'_> {
 fn target(output: &Output) -> String {
     let [path, name, pattern] = output.destination_parts();
     format!("{path}{name}/{pattern}")
+}
+
+fn places_by_task(spec: &JobSpec) -> impl Iterator<Item = Place> {
+    let outputs = spec.staging.iter().flat_map(|staging| &staging.outputs);
+    let places = outputs.map(|output| (output.destination.clone(), target(output)));
+    places.filter(|(_, target)| target.contains(TASK))
 }
 
 /// The destination without its query, which may be secret.
