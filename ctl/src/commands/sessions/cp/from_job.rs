@@ -49,6 +49,10 @@ impl Transfer<RawSftpSession> {
             (_, false, _) if !to.with_file_name(".").is_dir() => {
                 Err(file_error(to.display(), "its directory does not exist"))
             }
+            (Some(name), false, _) if destination.is_parent => {
+                std::fs::create_dir(to).map_err(local_error(to))?;
+                self.download_entry(from, &attrs, &to.join(name), 0).await
+            }
             (_, false, _) => {
                 destination.remember();
                 self.download_entry(from, &attrs, to, 0).await

@@ -40,6 +40,11 @@ impl Transfer<SftpSession> {
                     to.to_owned()
                 }
             }
+            Some(name) if metadata.is_dir() && destination.is_parent => {
+                let created = self.sftp.create_dir(to).await;
+                created.map_err(|error| remote_error(to, error))?;
+                join(to, name)
+            }
             Some(_) if metadata.is_dir() => {
                 destination.remember();
                 to.to_owned()
