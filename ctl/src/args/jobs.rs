@@ -91,7 +91,8 @@ pub struct Ps {
     #[arg(long, value_name = "FIELD", allow_hyphen_values = true)]
     #[arg(conflicts_with_all = ["tree", "count_by"])]
     pub sort: Option<Order>,
-    /// Let --where and --sort go on if the result of a successful task could not be read
+    /// Let --where and --sort go on if the result of a successful task could not be read, and
+    /// --count-by count only the newest of very many jobs
     #[arg(long)]
     pub allow_missing_results: bool,
     /// Maximum number of jobs to show, 0 for all [default: 50]

@@ -72,7 +72,7 @@ async fn show(session: Session) -> Result<Page> {
         page = page.command(["admin", "health"]);
     }
     let page = page.actions(html! { a .button.primary href="/submit" { "Submit a job" } });
-    let page = page.command(["ps", "--all", "--count-by", "state"]);
+    let page = page.command(["ps", "--count-by", "state"]);
     Ok(page.command(["quota"]).command(["overview"]))
 }
 

@@ -44,7 +44,7 @@ pub async fn ps(session: &Session, args: Ps) -> Result<(), CliError> {
         CliError::usage(message).field("--where").hint(hint)
     })?;
     if let Some(by) = args.count_by {
-        return count(session, &query(session, &args)?, by).await;
+        return count(session, &args, by).await;
     }
     columns.push(result_column(filter.is_some()));
     if sweep::is_requested(&args, filter.as_ref(), &session.output) {
@@ -158,12 +158,13 @@ fn refuse_unread(unread: &UnreadResults, args: &Ps) -> Result<(), CliError> {
 }
 
 /// `goctl ps --count-by`.
-async fn count(session: &Session, query: &JobQuery, by: CountBy) -> Result<(), CliError> {
-    let request = Request::get(format!("/job-counts/{}", by.as_str())).query(query)?;
+async fn count(session: &Session, args: &Ps, by: CountBy) -> Result<(), CliError> {
+    let query = query(session, args)?;
+    let request = Request::get(format!("/job-counts/{}", by.as_str())).query(&query)?;
     let counts: JobCounts = session.client()?.request_json(&request).await?;
-    if counts.partial_active || counts.partial_finished {
-        let hint = "select fewer jobs, as with --since, or list them all with -n 0 -o csv; \
-                    goctl usage report sums up the finished ones";
+    if (counts.partial_active || counts.partial_finished) && !args.allow_missing_results {
+        let hint = "select fewer jobs, as with --since, list them all with -n 0 -o csv, or \
+                    count the newest with --allow-missing-results";
         let error = CliError::failed("there are more matching jobs than a head counts");
         return Err(error.field("--count-by").hint(hint));
     }
