@@ -72,9 +72,9 @@ impl System {
             Some((short, value)) if is_slurm && !value.is_empty() => (short, value),
             Some(_) | None => (word, next),
         };
-        // LSF has the indices of an array in its name, and the others have GPUs among resources.
-        let hides_more =
-            name == "-J" && value.contains('[') || name == "-l" && value.contains("gpu");
+        // LSF has the indices of an array in its name, and GPUs and nodes are among the resources.
+        let hides_more = name == "-J" && value.contains('[')
+            || matches!(name, "-l" | "-R") && (value.contains("gpu") || has_several_nodes(value));
         if hides_more && !is_slurm {
             return false;
         }
@@ -82,4 +82,12 @@ impl System {
         let mut harmless = self.harmless.split(' ');
         harmless.any(|known| known == name || known == with_value)
     }
+}
+
+/// For resources such as `nodes=4:ppn=8` and `select=4`.
+fn has_several_nodes(resources: &str) -> bool {
+    let mut settings = resources
+        .split([',', ':'])
+        .filter_map(|part| part.split_once('='));
+    settings.any(|(name, count)| matches!(name, "nodes" | "select") && count != "1")
 }

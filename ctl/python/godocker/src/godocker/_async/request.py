@@ -15,7 +15,8 @@ from .._study import file_name, folder_key
 from ..errors import InputError
 from .upload import PathName, add_sheet, attach
 
-DIRECTIVE = re.compile(r"^#(GO|SBATCH)\s", re.MULTILINE)
+# A line with options among the comments at the top of a script.
+DIRECTIVE = re.compile(r"\A(?:[ \t]*(?:#.*)?\n)*?[ \t]*#(GO|SBATCH|PBS|BSUB|\$)[ \t]+-")
 
 log = logging.getLogger("godocker")
 
