@@ -13,6 +13,7 @@ use model::files::upload::ENVIRONMENT_PATH;
 use model::jobs::array::ArrayTask;
 use model::jobs::assignment::Assignment;
 use model::jobs::plan::AttemptPlan;
+use model::jobs::spec::JobSpec;
 use model::row;
 
 use crate::gang;
@@ -104,16 +105,6 @@ pub(crate) fn variables(
     set("GO_ATTEMPT", &number.to_string());
     set("GO_CPUS", &cpus);
     set("GO_CPU_LIMIT", &resources.cpu.to_string());
-    if assignment.spec.execution().allow_oom_kills {
-        set("GO_ALLOW_OOM_KILLS", "1");
-    }
-    set(
-        "GO_MEMORY",
-        &assignment.spec.announced_memory().0.to_string(),
-    );
-    if let Some(auto) = assignment.spec.auto_memory() {
-        set("GO_MEMORY_MAX", &auto.max.0.to_string());
-    }
     set("GO_JOBDIR", work);
     for (name, file) in FILE_VARIABLES {
         set(name, &format!("{work}/{file}"));
@@ -135,6 +126,7 @@ pub(crate) fn variables(
     if let Some(array) = &assignment.array {
         vars.extend(array_variables(task.index, array));
     }
+    vars.extend(memory_variables(&assignment.spec));
     vars.extend(checkpoint_variables(assignment, work));
     add_commands(&mut vars, assignment, image_env);
     launchers::add_defaults(&mut vars, assignment, work, image_env);
@@ -192,6 +184,17 @@ fn visible_devices(gpus: &[String]) -> String {
         [] => "void".into(),
         _ => gpus.join(","),
     }
+}
+
+fn memory_variables(spec: &JobSpec) -> Vec<(String, String)> {
+    let mut variables = vec![("GO_MEMORY".into(), spec.announced_memory().0.to_string())];
+    if let Some(auto) = spec.auto_memory() {
+        variables.push(("GO_MEMORY_MAX".into(), auto.max.0.to_string()));
+    }
+    if spec.execution().allow_oom_kills {
+        variables.push(("GO_ALLOW_OOM_KILLS".into(), "1".into()));
+    }
+    variables
 }
 
 /// All are set, so that a job cannot inherit one from the job that has submitted it.

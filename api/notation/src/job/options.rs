@@ -2,8 +2,8 @@
 
 mod array;
 mod begin;
+mod staging;
 
-use api_types::files::staging::{Input, Output};
 use api_types::jobs::request::{JobRequest, SecretRef, VolumeMount};
 use api_types::notifications::NotifyEvent;
 use clap::{Args, FromArgMatches};
@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use self::array::{merge_array, merge_entries, merge_rows, sheet_option};
 use self::begin::{begin, merge_begin, write_begin};
+use self::staging::{merge_inputs, write_input, write_output};
 use crate::client::{Client, EntriesFormat};
 use crate::declaration::Kind::{
     Choice, Count, Counts, Cpus, Flag, Integer, Lines, List, Name, Off, PositiveSeconds, Seconds,
@@ -848,43 +849,6 @@ fn write_secret(secret: &SecretRef) -> String {
 fn port(text: &str) -> Result<u16, String> {
     let port = text.parse().ok().filter(|port| *port > 0);
     port.ok_or_else(|| format!("`{text}` is not a port: use 1 to 65535"))
-}
-
-/// An input replaces one of an earlier line with the same path.
-fn merge_inputs(merge: &mut Merge<'_>) -> Merged {
-    for input in merge.values {
-        let source = input["source"].as_str().unwrap_or_default();
-        let Some(path) = input["path"].as_str() else {
-            continue;
-        };
-        if source.starts_with("http") && may_be_cut(source, path) {
-            merge.client.warn(&format!(
-                "--input: `{path}` names the file; if it is part of the URL, append `:`"
-            ));
-        }
-        if let Some(Value::Array(inputs)) = merge.object.get_mut("inputs") {
-            inputs.retain(|known| known["path"] != path);
-        }
-    }
-    merge.store()
-}
-
-/// True if the name of an input could also be the end of its URL, as in `/log-12:30.txt`.
-fn may_be_cut(url: &str, name: &str) -> bool {
-    let end = name.rsplit_once(['.', '/']).map(|(_, end)| end);
-    let is_plain = name.is_empty() || end.is_some_and(|end| end.starts_with(char::is_alphabetic));
-    name.starts_with(char::is_numeric) || url.contains('?') && !is_plain
-}
-
-fn write_input(input: &Input) -> String {
-    if parse::staging::input(&input.source).as_ref() == Ok(input) {
-        return input.source.clone();
-    }
-    format!("{}:{}", input.source, input.path)
-}
-
-fn write_output(output: &Output) -> String {
-    format!("{}:{}", output.path, output.destination)
 }
 
 fn write_events(events: &[NotifyEvent]) -> String {

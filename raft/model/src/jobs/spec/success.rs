@@ -43,12 +43,10 @@ impl JobSpec {
 
     /// True if its program asks for another attempt with this exit code, as after saving its state.
     pub(crate) fn continues_after(&self, exit_code: i32) -> bool {
-        let is_named = |cause: &Cause| match cause {
-            Cause::ExitCode(code) => i32::from(*code) == exit_code,
-            _ => false,
+        let (Some(retry), Ok(code)) = (&self.retry, u8::try_from(exit_code)) else {
+            return false;
         };
-        let mut causes = self.retry.iter().flat_map(|retry| &retry.causes);
-        self.is_strict() && causes.any(is_named)
+        self.is_strict() && retry.causes.contains(&Cause::ExitCode(code))
     }
 
     fn is_strict(&self) -> bool {
