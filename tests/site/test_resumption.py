@@ -6,16 +6,15 @@ A repeated command means the same place, and none reports a file that its file s
 import contextlib
 import hashlib
 import os
-import socket
 import ssl
 import subprocess
-import threading
 import urllib.request
 from pathlib import Path
 
 import pytest
 
 from lab import PROGRAMS, UID, Lab
+from link import linked
 from nodes import PASSWORD
 from study import Study
 from support.processes import wait_until
@@ -23,39 +22,6 @@ from support.processes import wait_until
 MIB = 1 << 20
 # More than requests, checksums and one section that is sent again.
 OVERHEAD = MIB // 2
-
-
-class Link:
-    """Counts the bytes to and from a head. A connection beyond the limit stalls, or is cut."""
-
-    def __init__(self, limit, cuts):
-        self.bytes = 0
-        self.limit = limit
-        self.cuts = cuts
-
-    def copy(self, source, sink):
-        copied = 0
-        with contextlib.suppress(OSError):
-            while chunk := source.recv(1 << 16):
-                self.bytes += len(chunk)
-                copied += len(chunk)
-                if self.limit is None or copied < self.limit:
-                    sink.sendall(chunk)
-                elif self.cuts:
-                    self.limit = None
-                    break
-        with contextlib.suppress(OSError):
-            sink.shutdown(socket.SHUT_RDWR)
-        source.close()
-
-    def serve(self, listener, port):
-        with contextlib.suppress(OSError):
-            while True:
-                ends = [listener.accept()[0], socket.create_connection(("127.0.0.1", port))]
-                for end in ends:
-                    end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                for args in ends, ends[::-1]:
-                    threading.Thread(target=self.copy, args=args, daemon=True).start()
 
 
 @pytest.fixture(scope="module")
@@ -71,19 +37,6 @@ def site():
 @pytest.fixture
 def study(site, tmp_path):
     return Study(site, tmp_path)
-
-
-@contextlib.contextmanager
-def linked(site, limit=None, cuts=False):
-    link = Link(limit, cuts)
-    ports = site.ports
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        threading.Thread(target=link.serve, args=(listener, ports["head1"]), daemon=True).start()
-        site.ports = ports | {"head1": listener.getsockname()[1]}
-        try:
-            yield link
-        finally:
-            site.ports = ports
 
 
 def traffic(study, *args):
