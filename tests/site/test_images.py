@@ -247,10 +247,12 @@ def test_image_is_chosen_among_those_of_an_archive(site, tmp_path):
     assert pushed("--select=1") == ("/from-dockerfile", "one")
 
 
-def test_short_name_of_a_pushed_image_is_explained(site, tmp_path):
+def test_short_name_of_a_pushed_image_is_refused(site, tmp_path):
     push(site, write_archive(tmp_path / "a.tar", [layer({})]), "short:1")
-    assert f"pushed is {OWN}/short:1" in site.run("--pull=never", *READ, image="short:1", code=125)
-    assert "pushed" not in site.run("--pull=never", *READ, image="short:2", code=125)
+    check = ["alice", "submit", "--check", "--pull=never", "--mem=64M", "--image"]
+    assert f"pushed is {OWN}/short:1" in site.goctl(*check, "short:1", *READ, code=2)
+    for other in "short:2", "docker.io/library/short:1":
+        assert "pushed" not in site.run("--pull=never", *READ, image=other, code=125)
     site.goctl("alice", "images", "rm", "short:1")
 
 

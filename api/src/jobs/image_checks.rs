@@ -1,6 +1,4 @@
-//! Warns of a short image name that the user probably means as one of their stored images.
-
-use std::collections::BTreeSet;
+//! Refuses a short image name that the user may mean as one of their stored images.
 
 use model::State;
 use model::files::stored_image::{full_name, is_stored};
@@ -8,24 +6,33 @@ use model::jobs::image::{familiar, normalize};
 use model::jobs::spec::JobSpec;
 use model::users::UserName;
 
-/// The different images of one submission that are looked up.
-const IMAGES_MAX: usize = 10;
+use super::submit::default_image;
+use crate::service::error::Error;
 
-pub(super) fn warnings(state: &State, owner: &UserName, specs: &[JobSpec]) -> Vec<String> {
-    let images = BTreeSet::from_iter(specs.iter().map(|spec| spec.image.as_str()));
-    let mut warnings = Vec::new();
-    for image in images.into_iter().take(IMAGES_MAX) {
-        if image.is_empty() || is_stored(image) {
+pub(super) fn check(
+    state: &State,
+    owner: &UserName,
+    specs: &[JobSpec],
+    prefix: fn(usize) -> String,
+) -> Result<(), Error> {
+    let default = default_image(state);
+    let mut previous = "";
+    for (position, spec) in specs.iter().enumerate() {
+        let image = spec.image.as_str();
+        let is_checked = std::mem::replace(&mut previous, image) == image;
+        if is_checked || image.is_empty() || is_stored(image) || default.as_deref() == Some(image) {
             continue;
         }
-        let short = familiar(image);
-        let own = full_name(owner, &short);
-        if state.stored_image(&normalize(&own)).is_some() {
-            warnings.push(format!(
-                "{short} means {}; the image that you have pushed is {own}",
-                normalize(image)
+        let public = normalize(image);
+        let own = full_name(owner, &familiar(image));
+        let names_registry = image.split('/').next() == public.split('/').next();
+        if !names_registry && state.stored_image(&normalize(&own)).is_some() {
+            return Err(Error::invalid(
+                format!("{}image", prefix(position)),
+                format!("{image} means {public}, but the image that you have pushed is {own}"),
+                "write one of these names in full",
             ));
         }
     }
-    warnings
+    Ok(())
 }

@@ -245,9 +245,9 @@ impl Caller {
         });
         if !is_repeated {
             warnings.extend(self.check_destinations(owner, &specs, prefix).await?);
+            image_checks::check(&self.service.state(), owner, &specs, prefix)?;
         }
         let state = self.service.state();
-        warnings.extend(image_checks::warnings(&state, owner, &specs));
         let fields = ErrorFields::new(&state, &specs, prefix);
         drop(state);
         let mut command = self.submission(key, specs);
@@ -295,11 +295,7 @@ impl Caller {
             submit.finished_parents = self.finished_parents(&submit.specs).await?;
         }
         let snapshot = self.service.linearizable_snapshot().await?;
-        warnings.extend(image_checks::warnings(
-            &snapshot.data,
-            self.name(),
-            &submit.specs,
-        ));
+        image_checks::check(&snapshot.data, self.name(), &submit.specs, no_prefix)?;
         let fields = ErrorFields::new(&snapshot.data, &submit.specs, no_prefix);
         let command = self.audited(Command::SubmitJobs(submit));
         let at = EntryMeta {
