@@ -108,9 +108,10 @@ def test_job_has_the_files_of_the_last_accepted_change(site):
     assert site.api("alice", "GET", "/templates")["items"] == []
 
 
-def test_days_that_cron_reads_differently_get_a_warning_with_the_remedy(site):
-    for days, warns in [("1 * SAT", False), ("*/2 * SAT", True), ("*/2 * +SAT", False)]:
+def test_days_that_cron_reads_differently_are_refused_with_the_remedy(site):
+    for days, code in [("1-31/2 * SAT", 0), ("*/2 * SAT", 2), ("*/2 * +SAT", 0)]:
         args = ["set", "s", "--cron", f"0 16 {days}", "--time-zone", "UTC", *SMALL, "--", "true"]
-        assert ("cron would" in site.run_goctl("alice", "schedule", *args).stderr) == warns
+        said = site.run_goctl("alice", "schedule", *args, code=code).stderr
+        assert ("cron would" in said) == bool(code)
     due = datetime.fromisoformat(show(site)["next_run_at"])
     assert due.isoweekday() == 6 and due.day % 2 == 1

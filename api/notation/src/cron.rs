@@ -1,7 +1,7 @@
-//! Warns of a cron expression that means other days here than in a crontab.
+//! Finds a cron expression that means other days here than in a crontab.
 
 /// For cron, a day field that begins with `*` makes both apply. Here only a lone `*` does.
-pub fn warning(expression: &str) -> Option<String> {
+pub fn difference(expression: &str) -> Option<String> {
     let [_, _, day, _, weekday] = Vec::from_iter(expression.split_whitespace())[..] else {
         return None;
     };

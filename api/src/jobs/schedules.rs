@@ -82,7 +82,14 @@ pub(crate) async fn put_schedule(
     };
     let turn = caller.simulation_turn().await?;
     let snapshot = caller.service.linearizable_snapshot().await?;
-    let is_new = snapshot.data.schedule(caller.name(), &name).is_none();
+    let old = snapshot.data.schedule(caller.name(), &name);
+    let is_new = old.is_none();
+    if old.is_none_or(|old| old.spec.cron != spec.cron)
+        && let Some(difference) = notation::cron::difference(&spec.cron)
+    {
+        let hint = "to run it if either matches, write a range for the `*`, as in `1-31/2`";
+        return Err(Error::invalid("cron", difference, hint));
+    }
     let owner = caller.clone();
     let check = move || {
         let next = cron::next_run(&spec, owner.service.now())?;

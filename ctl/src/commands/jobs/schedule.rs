@@ -121,9 +121,6 @@ async fn set(session: &Session, args: Set) -> Result<Schedule, CliError> {
                 "--cron '0 2 * * *' is every night at 02:00",
             )
         })?;
-    if let Some(warning) = notation::cron::warning(&cron) {
-        crate::output::warn_once(&warning);
-    }
     let time_zone = args
         .time_zone
         .or_else(|| Some(old?.time_zone.clone()))
@@ -254,7 +251,7 @@ fn describe(schedule: &Schedule, view: &View) -> String {
         ("schedule", Some(format::sanitize(&schedule.name))),
         ("template", Some(format::sanitize(&schedule.template))),
         ("cron", Some(format::sanitize(&schedule.cron))),
-        ("warning", notation::cron::warning(&schedule.cron)),
+        ("warning", notation::cron::difference(&schedule.cron)),
         ("time zone", Some(format::sanitize(&schedule.time_zone))),
         ("overlap", Some(overlap.into())),
         (
