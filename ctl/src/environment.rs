@@ -104,8 +104,14 @@ impl Client for Environment {
         crate::output::warn_once(message);
     }
 
-    fn time_zone(&self) -> TimeZone {
-        TimeZone::system()
+    fn time_zone(&self) -> Result<TimeZone, UsageError> {
+        match self.get("TZ") {
+            None => Ok(TimeZone::system()),
+            Some(name) => TimeZone::try_system().map_err(|_| {
+                UsageError::new(format!("TZ={name} is not a time zone"))
+                    .hint("set TZ to a name such as Europe/Paris, or give the time an offset")
+            }),
+        }
     }
 }
 

@@ -47,7 +47,10 @@ pub trait Client {
     }
 
     /// The time zone of times without an offset.
-    fn time_zone(&self) -> TimeZone;
+    ///
+    /// # Errors
+    /// Returns an error if the client has named a time zone that does not exist.
+    fn time_zone(&self) -> Result<TimeZone, UsageError>;
 
     /// Tells the user of a probable mistake.
     fn warn(&self, _message: &str) {}
@@ -71,8 +74,8 @@ impl Client for RemoteClient {
         Err(UsageError::new(message).field(option).hint(hint))
     }
 
-    fn time_zone(&self) -> TimeZone {
-        self.0.clone()
+    fn time_zone(&self) -> Result<TimeZone, UsageError> {
+        Ok(self.0.clone())
     }
 }
 

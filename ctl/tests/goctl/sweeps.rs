@@ -167,6 +167,8 @@ fn partial_count_is_refused() {
     cluster.ok("cancel 1-1001 --yes");
     let output = cluster.run("ps -a --count-by state");
     output.assert_exit(1, &["more matching jobs", "--since"]);
+    let part = cluster.ok("ps -a --count-by state --allow-missing-results");
+    assert!(part.contains("1000"), "{part}");
 }
 
 #[test]
@@ -176,6 +178,15 @@ fn local_time_of_a_filter_needs_a_time_zone() {
     local.assert_exit(2, &["is a local time"]);
     for since in ["-6h", "2026-11-01T00:00:00Z", "2026-11-01 --utc"] {
         cluster.ok(&format!("TZ=Europe/Pariss ps --since {since}"));
+    }
+}
+
+#[test]
+fn local_time_of_a_start_needs_a_time_zone() {
+    let cluster = Cluster::new();
+    for (time, code) in [("2036-11-01", 2), ("2036-11-01T00:00:00Z", 0), ("+1h", 0)] {
+        let command = format!("TZ=Europe/Pariss submit --dry-run --begin {time} -- true");
+        cluster.run(&command).assert_exit(code, &[]);
     }
 }
 

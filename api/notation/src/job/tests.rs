@@ -28,8 +28,8 @@ impl Client for Laptop {
         Err(UsageError::new("not found"))
     }
 
-    fn time_zone(&self) -> TimeZone {
-        TimeZone::UTC
+    fn time_zone(&self) -> Result<TimeZone, UsageError> {
+        Ok(TimeZone::UTC)
     }
 }
 

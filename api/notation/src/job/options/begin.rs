@@ -25,7 +25,12 @@ pub(super) fn merge_begin(merge: &mut Merge<'_>) -> Merged {
     let Some(text) = merge.value().as_str() else {
         return merge.set(Value::Null);
     };
-    let at = begin_time(text, &merge.client.time_zone())
+    let has_offset = text.parse::<Timestamp>().is_ok();
+    let zone = match has_offset {
+        true => TimeZone::UTC,
+        false => merge.client.time_zone()?,
+    };
+    let at = begin_time(text, &zone)
         .map_err(|what| UsageError::new(format!("--begin: {what}")).field("--begin"))?;
     merge.set(at.to_string())
 }
