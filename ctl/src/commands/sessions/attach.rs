@@ -2,7 +2,7 @@
 //!
 //! A lost session is opened again, on any head, at the next byte of the output.
 
-use api_types::jobs::{Job, JobRef};
+use api_types::jobs::{Job, JobRef, JobState};
 use api_types::sessions::{AttachRequest, EndReason, SessionRequest};
 use tokio::time::{Instant, sleep};
 
@@ -26,6 +26,8 @@ const END_POLL_SECONDS: u32 = 1;
 enum End {
     /// The attempt of this job has ended.
     AttemptEnded(Box<Job>),
+    /// The job has succeeded, but the end of its output could not be read.
+    OutputMissing(CliError),
     /// The user has left, by the detach keys or a signal.
     Detached { exit_code: u8 },
 }
@@ -106,6 +108,11 @@ impl<'a> Attachment<'a> {
                 let message = format!("the attempt has ended, and job {id} was requeued");
                 Err(CliError::failed(message).hint(format!("once it runs: goctl attach {id}")))
             }
+            Ok(End::OutputMissing(error)) => {
+                let cause = error.message;
+                let message = format!("job {id} has succeeded, but output is missing: {cause}");
+                Err(CliError::failed(message).hint(format!("try again with goctl logs {id}")))
+            }
             Ok(End::Detached { exit_code }) => {
                 session
                     .output
@@ -159,6 +166,7 @@ impl<'a> Attachment<'a> {
         console: &mut Console,
     ) -> Result<End, CliError> {
         let mut was_lost = false;
+        let mut unread = None;
         loop {
             let socket = match first.take() {
                 Some(socket) => Some(socket),
@@ -166,10 +174,7 @@ impl<'a> Attachment<'a> {
             };
             let Some(mut socket) = socket else {
                 let rest = logs::print_from(self.client, self.id, self.attempt, self.offsets);
-                // How the job has ended matters more, and explains a node that is down.
-                if let Err(error) = rest.await {
-                    print_stderr(&format!("warning: output is missing: {}", error.message));
-                }
+                unread = rest.await.err();
                 break;
             };
             if was_lost {
@@ -199,6 +204,14 @@ impl<'a> Attachment<'a> {
             if self.has_ended(&job) {
                 if job.exit_code.is_some() && job.signal.is_none() {
                     console.program_exited();
+                }
+                match unread {
+                    Some(error) if job.state == JobState::Succeeded => {
+                        return Ok(End::OutputMissing(error));
+                    }
+                    // How the job has ended matters more, and explains a node that is down.
+                    Some(error) => print_stderr(&format!("output is missing: {}", error.message)),
+                    None => {}
                 }
                 return Ok(End::AttemptEnded(Box::new(job)));
             }
