@@ -88,6 +88,14 @@ def test_wildcards_and_outputs_of_a_failed_task(cluster, tes):
     assert set(tree(here)) == {"x/a1.txt", "*"}
 
 
+def test_wildcard_follows_a_linked_folder(cluster, tes):
+    here = cluster.directory("linked")
+    outputs = [{"path": "/work/out/*/n", "path_prefix": "/work/out", "url": str(here)}]
+    script = "mkdir -p out/a b; echo 1 > out/a/n; echo 2 > b/n; ln -s ../b out/b"
+    tes.wait(tes.create(shell(script, workdir="/work"), outputs=outputs))
+    assert tree(here) == {"a/n": "1\n", "b/n": "2\n"}
+
+
 def test_list_of_outputs_is_bounded(cluster, tes):
     here = cluster.directory("many")
     outputs = [{"path": "/out", "url": str(here), "type": "DIRECTORY"}]

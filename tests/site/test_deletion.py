@@ -2,7 +2,7 @@
 
 import pytest
 
-from keeping import damage, kept, restart_worker, small_site, wait_kept
+from keeping import damage, kept, restart_head, restart_worker, small_site, wait_kept
 from nodes import PASSWORD
 from study import Study
 from support.processes import wait_until
@@ -45,6 +45,14 @@ def test_node_stays_until_all_its_results_have_a_copy(study):
     study.submit("--hold", "--results-of", f"{whole}:out", "--", "true")
     site.admin("node", "remove", "process1", "--yes")
     assert study.goctl("files", "get", f"{array}_1", "work/out/b", "-").stdout == "2\n"
+
+
+def test_shared_directory_is_no_copy_if_no_other_node_has_it(study):
+    site = study.site
+    restart_worker(site, GODOCKER_STORAGE__SHARED_DIR=str(site.directory("first")))
+    job = study.submit("--wait", *WRITE)
+    restart_head(site, GODOCKER_STORAGE__SHARED_DIR=str(site.directory("second")))
+    assert f"job {job} of alice" in refusal_of_node(site)
 
 
 def test_results_of_a_removed_node_are_called_lost(study):

@@ -151,3 +151,18 @@ def test_correction_names_the_rows_and_files_that_it_leaves_out(study):
     assert "own sheet" not in study.goctl(*plan, *lanes).stderr
     sheet(study, LANES + "skin,1,d\n", "lanes.csv")
     assert "no task for `skin`" in study.goctl(*plan, *lanes).stderr
+
+
+@pytest.mark.parametrize(
+    ("script", "code"),
+    [
+        ("#!/bin/sh\n\n#SBATCH --array=1-3\ntrue\n", 1),
+        ("#PBS -l nodes=4\ntrue\n", 1),
+        ("cat > inner.sh <<END\n#GO --cpu 4\nEND\n", 0),
+    ],
+)
+def test_python_refuses_options_at_the_top_of_a_script(site, tmp_path, script, code):
+    (tmp_path / "job.sh").write_text(script)
+    program = "cluster.submit(script_file='job.sh', cpu=1, memory_bytes=64 << 20)"
+    done = Study(site, tmp_path).python(program, code=code)
+    assert ("would be ignored" in done.stderr) == bool(code)

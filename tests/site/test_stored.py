@@ -209,6 +209,8 @@ def test_failed_task_replaces_no_output_unless_it_is_asked_to(study):
     assert "output out/r was not delivered" in study.run(output, *failing, code=1).stderr
     assert study.goctl("files", "get", study.last(), "work/out/r", "-").stdout == ""
     study.run(output, "--output=absent:data/absent", "--wrap", "mkdir out; : > out/r", code=125)
+    dangling = "mkdir out; : > out/r; ln -s absent best"
+    study.run(output, "--output=best:data/best", "--wrap", dangling, code=125)
     assert study.files(folder) == {"r": "complete", "log": "why"}
     study.run(output, "--output-on-failure", *failing, code=1)
     assert study.files(folder) == {"r": "", "log": "why"}

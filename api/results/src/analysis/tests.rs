@@ -137,6 +137,10 @@ fn files_become_rows_with_their_mates() {
             "b1,b1/reads0.fq,; b2,b2/reads0.fq,",
         ),
         (
+            "b1/reads0.fq b1/reads7.fq b2/reads0.fq",
+            "b1,b1/reads0.fq,; b1,b1/reads7.fq,; b2,b2/reads0.fq,",
+        ),
+        (
             "a/fq/R1.fq a/fq/R2.fq b/fq/R1.fq b/fq/R2.fq",
             "a,a/fq/R1.fq,a/fq/R2.fq; b,b/fq/R1.fq,b/fq/R2.fq",
         ),
