@@ -104,10 +104,8 @@ mod tests {
 
     #[test]
     fn volume_for_checkpoints_alone_waits_for_version_5() {
-        let staging = Staging {
-            keep_on: Some(KeepOn::default()),
-            ..Staging::default()
-        };
+        let mut staging = Staging::default();
+        staging.keep_on = Some(KeepOn::default());
         let spec = JobSpec {
             staging: Some(staging.into()),
             ..JobSpec::default()
