@@ -216,7 +216,7 @@ mod tests {
     }
 
     /// Scripts, and the numbers of the lines for which they are refused.
-    const CHECKED: [(&str, Option<usize>); 28] = [
+    const CHECKED: [(&str, Option<usize>); 31] = [
         ("#!/bin/sh\n#GO--cpu 4\ntrue\n", Some(2)),
         ("# GO --cpu 4\n", Some(1)),
         ("#go -i x\n", Some(1)),
@@ -238,6 +238,9 @@ mod tests {
         ("#SBATCH -a 1-3\n#GO -a 1-3\n", None),
         ("#PBS -l walltime=1:00:00 -N a\n", None),
         ("#PBS -J 1-3\n", Some(1)),
+        ("#PBS -joe\n", None),
+        ("#PBS -lnodes=1:ppn=2+1:ppn=4\n", Some(1)),
+        ("#$-t 1-3\n", Some(1)),
         ("#PBS -l nodes=1:ppn=8\n", None),
         ("#PBS -l nodes=4:ppn=8\n", Some(1)),
         ("#BSUB -R rusage[ngpus_physical=1]\n", Some(1)),

@@ -11,7 +11,8 @@ const SYSTEMS: [System; 4] = [
             --mem-per-cpu --mincpus --nice --no-requeue -w --nodelist --open-mode -o --output -p \
             --partition -q --qos --requeue --reservation -t --time --time-min --tmp --wckey -M \
             --clusters --threads-per-core --get-user-env -N=1 --nodes=1 --nodes=1-1 -n=1 \
-            --ntasks=1 --ntasks-per-node=1 --tasks-per-node=1 --export=ALL --export=NONE",
+            --ntasks=1 --ntasks-per-node=1 --tasks-per-node=1 --export=ALL --export=NONE \
+            --gres=gpu:0",
     },
     System {
         prefix: "#PBS",
@@ -48,7 +49,8 @@ impl System {
     pub(super) fn of(line: &str) -> Option<&'static System> {
         SYSTEMS.iter().find(|system| {
             let rest = line.strip_prefix(system.prefix).unwrap_or_default();
-            rest.starts_with([' ', '\t']) && rest.trim_start().starts_with(['-', '–', '—'])
+            let is_apart = rest.starts_with([' ', '\t']) || system.prefix == "#$";
+            is_apart && rest.trim_start().starts_with(['-', '–', '—'])
         })
     }
 
@@ -57,19 +59,21 @@ impl System {
         let rest = &line[self.prefix.len()..];
         let by_spaces = || rest.split_whitespace().map(String::from).collect();
         let words = shlex::split(rest).unwrap_or_else(by_spaces);
-        let mut options = words.iter().enumerate();
-        let found = options.find(|(position, word)| {
-            let next = words.get(position + 1).map_or("", String::as_str);
-            word.starts_with(['-', '–', '—']) && !self.is_harmless(word, next)
-        });
-        found.map(|(_, word)| crate::format::sanitize(word))
+        let is_option = |word: &str| word.starts_with(['-', '–', '—']);
+        words.iter().enumerate().find_map(|(position, word)| {
+            let next = words.get(position + 1).filter(|next| !is_option(next));
+            let next = next.map_or("", String::as_str);
+            (is_option(word) && !self.is_harmless(word, next))
+                .then(|| crate::format::sanitize(format!("{word} {next}").trim_end()))
+        })
     }
 
     fn is_harmless(&self, word: &str, next: &str) -> bool {
         let is_slurm = self.name == "Slurm";
+        let joins_values = is_slurm || self.name == "PBS";
         let (name, value) = match word.split_at_checked(2) {
             Some(("--", _)) => word.split_once('=').unwrap_or((word, next)),
-            Some((short, value)) if is_slurm && !value.is_empty() => (short, value),
+            Some((short, value)) if joins_values && !value.is_empty() => (short, value),
             Some(_) | None => (word, next),
         };
         // LSF has the indices of an array in its name, and GPUs and nodes are among the resources.
@@ -89,5 +93,8 @@ fn has_several_nodes(resources: &str) -> bool {
     let mut settings = resources
         .split([',', ':'])
         .filter_map(|part| part.split_once('='));
-    settings.any(|(name, count)| matches!(name, "nodes" | "select") && count != "1")
+    let has_further_nodes = resources.contains('+');
+    settings.any(|(name, count)| {
+        matches!(name, "nodes" | "select") && (count != "1" || has_further_nodes)
+    })
 }

@@ -16,7 +16,7 @@ from ..errors import InputError
 from .upload import PathName, add_sheet, attach
 
 # A line with options among the comments at the top of a script.
-DIRECTIVE = re.compile(r"\A(?:[ \t]*(?:#.*)?\n)*?[ \t]*#(GO|SBATCH|PBS|BSUB|\$)[ \t]+-")
+DIRECTIVE = re.compile(r"\A(?:[ \t]*(?:#.*)?\n)*?[ \t]*#(GO|SBATCH|PBS|BSUB|\$)[ \t]*-")
 
 log = logging.getLogger("godocker")
 
