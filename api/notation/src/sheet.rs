@@ -150,7 +150,18 @@ pub fn cells(bytes: &[u8]) -> Option<Vec<Vec<String>>> {
 
 /// True if these lines are a table, and the first one evidently has the names of its columns.
 pub fn begins_with_header(lines: &[String]) -> bool {
-    let start = lines[..lines.len().min(PROBE_ROWS_MAX)].join("\n");
+    let lines = &lines[..lines.len().min(PROBE_ROWS_MAX)];
+    let mut first_words = lines
+        .iter()
+        .filter_map(|line| line.split(['\t', ',', ';', ' ']).next());
+    if let Some(name) = first_words
+        .next()
+        .filter(|word| evidence::is_sample_name(word))
+        && first_words.next().is_some_and(|other| other != name)
+    {
+        return true;
+    }
+    let start = lines.join("\n");
     let rows = plain_grid(start.as_bytes()).unwrap_or_default().rows;
     let [first, below @ ..] = &rows[..] else {
         return false;

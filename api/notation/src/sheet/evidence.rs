@@ -51,12 +51,11 @@ pub(super) fn is_header(row: &Row, below: &[&Row]) -> bool {
     }
     // A list may begin with a sample called `control`, above `1001` or `ko.1`.
     let is_list = columns(row).count() == 1;
-    let has_data = !is_list && columns(row).any(|column| is_above_data(row, column, below));
-    // One such column is not enough: `anna,patient` may be a task, and so may `blank` above `T1`.
-    let mut likely = columns(row).filter(|column| {
-        has_usual_name(row, *column, below) || is_above_numbered(row, *column, below)
-    });
-    let has_names = has_usual_name(row, 0, below) || has_data || likely.nth(1).is_some();
+    let has_name = |column: &usize| {
+        has_usual_name(row, *column, below) || !is_list && is_above_data(row, *column, below)
+    };
+    // One later column is not enough: `anna,patient` is a task, and so is `wt,untreated` above doses.
+    let has_names = has_name(&0) || columns(row).filter(has_name).nth(1).is_some();
     has_names && first_value(row, below).is_none()
 }
 
@@ -165,13 +164,6 @@ fn has_usual_name(row: &Row, column: usize, below: &[&Row]) -> bool {
 fn words(text: &str) -> impl Iterator<Item = &str> {
     let parts = text.split(|letter: char| !letter.is_alphabetic());
     parts.filter(|word| !word.is_empty())
-}
-
-/// True for a word above values such as `T1` and `T2`.
-fn is_above_numbered(row: &Row, column: usize, below: &[&Row]) -> bool {
-    let has_digit = |cell: &str| cell.contains(char::is_numeric);
-    let values = values_below(row, column, below);
-    !has_digit(row.cell(column)) && !values.is_empty() && values.into_iter().all(has_digit)
 }
 
 /// True for a word above a column that has mostly numbers, signs or files.

@@ -274,9 +274,14 @@ fn check_other_headers(
     options: &SheetOptions,
 ) -> Result<(), UsageError> {
     let below = probe(&grid.rows);
-    let named = grid.rows.iter().filter(|row| {
-        !row.is_comment && is_sample_name(row.first_value()) && !row.values().eq(header.values())
-    });
+    let repeats = |row: &Row| {
+        let is_name = |cell| header.values().any(|name| name == cell);
+        count(row) == count(header) && row.values().all(is_name)
+    };
+    let named = grid
+        .rows
+        .iter()
+        .filter(|row| !row.is_comment && is_sample_name(row.first_value()) && !repeats(row));
     let has_only_names = |row: &&Row| evidence::first_value(row, &below).is_none();
     match named.take(PROBE_ROWS_MAX).find(has_only_names) {
         Some(other) if !options.keeps("headers") => Err(ambiguity(grid, header, other)),

@@ -179,7 +179,14 @@ fn hidden_rows_are_named() {
 }
 
 /// Files that may lose a sample or run a header, and the option that their refusal names.
-const DOUBTFUL: [(&str, &str); 27] = [
+const DOUBTFUL: [(&str, &str); 31] = [
+    ("Mock,NA\nS1,5\nS2,6", "--header-row 0"),
+    ("WT,untreated\nKO1,10\nKO2,20", "--header-row 0"),
+    ("WT,vehicle\nKO1,drug1\nKO2,drug2", "--header-row 0"),
+    (
+        "sample,a,b\nx,1,2\nsample,b,a\ny,2,1",
+        "--sheet-keep headers",
+    ),
     ("wt\nko.1\nko.2", "--header-row 0"),
     ("control\n1001\n1002", "--header-row 0"),
     ("anna,patient\nbert,control", "--header-row 0"),
@@ -239,7 +246,7 @@ const EVIDENT: [(&str, usize); 16] = [
     ("Lane,Sample,Index\n1,a,SI-A1", 1),
     ("Run_accession,R1,R2\nSRR1,/a_1.fq.gz,/a_2.fq.gz", 1),
     ("group,control\nip,control\nmock,", 2),
-    ("tumor,normal\nT1,N1\nT2,N2", 2),
+    ("tumor,normal\nT1.bam,N1.bam\nT2.bam,N2.bam", 2),
     ("patientId,kind\nanna,dna", 1),
     ("Sepal.Length,kind\n5.1,setosa", 1),
     ("tissue\nliver\nlung", 2),
@@ -382,6 +389,20 @@ fn each_kind_of_list_replaces_the_others() {
     output.assert_exit(2, &["use --each-row"]);
     let output = home.run("submit --dry-run --each-line s.json -- true");
     output.assert_exit(2, &["use --from-json"]);
+}
+
+#[test]
+fn irregular_table_is_no_list() {
+    let home = Home::offline();
+    for (file, code) in [
+        ("#SampleID\tBarcode\n#a remark\nPC.354\tAGC", 2),
+        ("sample fq1 fq2\nA a_1.fq a_2.fq\nB b.fq", 2),
+        ("sample 1\nsample 2", 0),
+    ] {
+        home.write("s.txt", file);
+        home.run("submit --dry-run --each-line s.txt -- true")
+            .assert_exit(code, &[]);
+    }
 }
 
 #[test]
