@@ -272,7 +272,25 @@ pub(super) fn has_reads(file: &str) -> bool {
     extensions.any(|it| it.eq_ignore_ascii_case("fq") || it.eq_ignore_ascii_case("fastq"))
 }
 
-/// A name without the marks of its mate, lane and chunk: `liver` for `liver_L002_R1_001`.
+/// True for a word, in lower case, in which two runs of one sample differ: Illumina's place in the
+/// sheet and its flow cell, and Nanopore's ID of the run.
+fn names_run(words: &[String], position: usize) -> bool {
+    let word = words[position].as_str();
+    let is_numbered = |word: &str, letter| {
+        let number = word.strip_prefix(letter);
+        number.is_some_and(|number| number.parse::<u32>().is_ok())
+    };
+    let precedes_lane = words
+        .get(position + 1)
+        .is_some_and(|next| is_numbered(next, 'l'));
+    let is_place = is_numbered(word, 's') && words.last().is_some_and(|last| last == "001");
+    let is_flow_cell =
+        word.len() == 9 && (word.get(7..8) == Some("x") || word.get(6..8) == Some("lt"));
+    let is_id = word.len() >= 8 && word.bytes().all(|digit| digit.is_ascii_hexdigit());
+    is_place || is_flow_cell && precedes_lane || is_id && is_counted(&words[..=position].join("_"))
+}
+
+/// A name without the marks of its mate, run, lane and chunk: `liver` for `liver_L002_R1_001`.
 pub(super) fn whole_of_part(stem: &str) -> String {
     let words = Vec::from_iter(stem.split(SEPARATORS).map(str::to_ascii_lowercase));
     let mut kept = Vec::new();
@@ -287,7 +305,8 @@ pub(super) fn whole_of_part(stem: &str) -> String {
             "r1" | "r2" => is_last,
             _ => is_last && is_counted(&words[..position].join("_")),
         };
-        if position == 0 || !(is_mark || letters.is_empty() && counts_parts) {
+        let is_part = is_mark || letters.is_empty() && counts_parts || names_run(&words, position);
+        if position == 0 || !is_part {
             kept.push(own);
         }
         previous = word;

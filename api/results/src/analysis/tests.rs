@@ -234,6 +234,12 @@ fn files_that_may_be_one_sample_are_doubtful() {
         ("l_L2_R1.fq l_L2_R2.fq l_L4_R1.fq l_L4_R2.fq", "lanes"),
         ("l_S1_L001_R1_001.fq l_S1_L002_R1_001.fq", "lanes"),
         ("l_lane_1.fq l_lane_2.fq", "lanes"),
+        ("l_S1_R1_001.fq l_S13_R1_001.fq", "lanes"),
+        ("l_HAAAADSX5_L1_R1.fq l_22BBBBLT3_L3_R1.fq", "lanes"),
+        (
+            "F_pass_b01_a1b2c3d4_0.fq F_pass_b01_99ffee00_0.fq",
+            "chunks",
+        ),
         ("l_F.fq l_R.fq m_F.fq", "lacks the mate"),
         ("l_R1_001.fq l_R1_002.fq", "chunks"),
         ("l.part_001.fq l.part_002.fq", "chunks"),
@@ -261,6 +267,7 @@ fn ordinary_files_are_not_doubtful() {
         "wt_1_R1.fq wt_1_R2.fq wt_2_R1.fq wt_2_R2.fq",
         "mouse_F.fq mouse_M.fq day_0.fq day_7.fq",
         "SRR1_pass_1.fq SRR1_pass_2.fq",
+        "p_S1_R1.fq p_S2_R1.fq e_WILDTYPE1_L1.fq e_KNOCKOUT1_L1.fq",
         "b1/reads0.fq b2/reads0.fq",
     ] {
         assert_eq!(doubts(&arranged("", "", files).0, ""), "", "{files}");
