@@ -425,19 +425,36 @@ async fn read_last_lines(mut reader: Reader, tasks: &mut [Job], attempts: &[Opti
                 continue;
             };
             // The error output comes last.
+            let mut end = Vec::new();
             while let Ok(Some(item)) = reader.next(attempt.located()).await {
-                task.last_line = last_line(&item.content).or(task.last_line.take());
+                end.extend_from_slice(&item.content);
+                end.push(b'\n');
             }
+            task.last_line = last_line(&end);
         }
     }
 }
 
-/// The last line that says something. R ends each error with the same lines.
+/// The last line that says something. R ends each error with the same lines, and the notes of the
+/// node follow the cause of a failure.
 fn last_line(end: &[u8]) -> Option<String> {
     let text = String::from_utf8_lossy(end);
     let text = anstream::adapter::strip_str(&text).to_string();
-    let mut lines = text.rsplit(['\n', '\r']).map(str::trim);
-    let line = lines
-        .find(|line| !matches!(*line, "" | "Execution halted") && !line.starts_with("Calls: "))?;
+    let lines = text.rsplit(['\n', '\r']).map(str::trim);
+    let lines = lines
+        .filter(|line| !matches!(*line, "" | "Execution halted") && !line.starts_with("Calls: "));
+    let line = lines.min_by_key(|line| line.starts_with("goagent: "))?;
     Some(line.chars().take(LAST_LINE_CHARS_MAX).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn note_of_the_node_hides_no_cause() {
+        let line = |text: &str| last_line(text.as_bytes()).unwrap();
+        assert_eq!(line("start\nno index\ngoagent: a\n"), "no index");
+        assert_eq!(line("goagent: a\ngoagent: b\n"), "goagent: b");
+    }
 }
