@@ -86,7 +86,7 @@ def test_succeeded_tasks_move_their_files_and_a_repair_adds_the_rest(study):
     assert "data/study" in study.goctl("files", "rm", f"{job}_0", "work/bam", code=9).stderr
     assert "1 file, 8 bytes, in" in study.goctl("show", job).stdout
 
-    assert "stay readable" in study.goctl("files", "rm", f"{job}_0", "work", code=9).stderr
+    assert "on that volume" in study.goctl("files", "rm", f"{job}_0", "work", code=9).stderr
     study.goctl("files", "rm", "--node-only", f"{job}_0", "work")
     for path in "bam", "notes":
         taking = ["submit", "--hold", f"--results-of={job}:{path}", "--", "true"]

@@ -316,6 +316,13 @@ pub(super) fn refused(refusal: Refusal, file: &FileRef) -> Error {
             "to delete it, first use `goctl keep --remove JOB`, and afterwards keep what its node \
              still has; to free only the node, add --node-only (`node_only=true` in the API)",
         ),
+        Refusal::OnVolume => (
+            format!(
+                "{path} of job {job} is kept on a volume, so it would stay readable, also for guests"
+            ),
+            "delete its folder on that volume, or end the access with `goctl share --remove`; to \
+             free only the node, add --node-only (`node_only=true` in the API)",
+        ),
         Refusal::Uncopied => (format!("{path} is yet to be copied from its node"), of_copy),
         Refusal::BeingCopied => (
             format!("{path} is yet to be copied from its node, which has begun"),

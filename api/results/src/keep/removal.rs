@@ -35,8 +35,10 @@ pub struct Consent {
 /// Why files must stay on their node.
 #[derive(Debug)]
 pub enum Refusal {
-    /// They would still be read from their copy or their volume.
+    /// They would still be read from their copy.
     Kept,
+    /// They would still be read from their volume.
+    OnVolume,
     /// They are yet to be copied.
     Uncopied,
     /// They are being copied, so the copy may get them after their removal.
@@ -84,8 +86,10 @@ impl Results {
         if is_copied && trimmed.files && !is_whole {
             return Err(Refusal::PartlyKept);
         }
-        let is_published = file.is_published && file.path == WORK;
-        if (is_copied || is_published) && !consent.node_only {
+        if file.is_published && file.path == WORK && !consent.node_only {
+            return Err(Refusal::OnVolume);
+        }
+        if is_copied && !consent.node_only {
             return Err(Refusal::Kept);
         }
         if is_wanted && kept.iter().any(|kept| kept.draft.is_some()) {

@@ -52,6 +52,10 @@ pub async fn run(session: &Session, args: Keep) -> Result<(), CliError> {
         session
             .output
             .status(&format!("job {id} and its repairs are no longer kept"));
+        let job = resolve::job(client, id).await.ok();
+        if job.is_some_and(|job| job.spec.is_some_and(|spec| spec.keep_on.is_some())) {
+            print_stderr("its files stay on their volume, where its guests can still read them");
+        }
         return Ok(());
     }
     let mut settled = Vec::new();
