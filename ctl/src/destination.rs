@@ -4,7 +4,7 @@
 //! second copy in the first. Here, a command that has created its destination keeps that place.
 //! Where the destination may be a copy that this computer does not remember, it is refused.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::config::ConfigFiles;
 use crate::error::CliError;
@@ -77,8 +77,16 @@ impl Destination {
 
     fn key(&self) -> String {
         let here = std::env::current_dir().unwrap_or_default();
-        let source = self.source.trim_end_matches(std::path::is_separator);
-        sha256(format!("{}\0{source}\0{}", here.display(), self.destination).as_bytes())
+        // `reads`, `./reads/` and its absolute path are one source.
+        let full = |typed: &str| PathBuf::from_iter(here.join(typed).components());
+        let (source, destination) = (full(&self.source), full(&self.destination));
+        let text = format!(
+            "{}\0{}\0{}",
+            source.display(),
+            destination.display(),
+            self.is_parent
+        );
+        sha256(text.as_bytes())
     }
 }
 

@@ -199,8 +199,11 @@ def test_repeated_copy_to_a_new_folder_nests_nothing(study, direction):
     assert traffic(study, "cp", *args) < OVERHEAD
     assert digests(target) == digests(source)
 
-    # This computer does not remember the command in another spelling.
-    other = [arg if ":" in arg else f"./{arg}" for arg in args]
+    study.goctl("cp", *[arg if ":" in arg else study.folder / arg for arg in args])
+    assert digests(target) == digests(source)
+
+    # This computer does not remember the command in every spelling.
+    other = [arg if ":" in arg else f"../{study.folder.name}/{arg}" for arg in args]
     assert f"{other[0]}/. instead" in study.goctl("cp", *other, code=2).stderr
     study.goctl("cp", f"{other[0]}/.", other[1])
     assert digests(target) == digests(source)
@@ -217,8 +220,8 @@ def test_repeated_copy_with_a_running_job_nests_nothing(study):
             study.goctl("cp", "reads", f"{job}:copy")
             study.goctl("cp", f"{job}:copy", "back")
             assert digests(study.folder / "back") == digests(source)
-        study.goctl("cp", "./reads", f"{job}:copy", code=2)
-        study.goctl("cp", f"{job}:copy", "./back", code=2)
+        study.goctl("cp", f"../{study.folder.name}/reads", f"{job}:copy", code=2)
+        study.goctl("cp", f"{job}:copy", f"../{study.folder.name}/back", code=2)
         for _ in range(2):
             study.goctl("cp", "reads", f"{job}:parent")
         study.goctl("cp", f"{job}:parent/reads", "inner")
