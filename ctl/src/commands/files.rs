@@ -259,13 +259,24 @@ fn is_own_place(session: &Session, path: &str, to: &std::path::Path) -> bool {
     destination.is_remembered() || receipt::has_download(to, path)
 }
 
-/// Warns if a single task or job is outdated or repaired. An array has its own warnings.
+/// Warns if a single task or job has not succeeded, or is outdated or repaired. An array has its own warnings.
 async fn warn_of_newer(client: &Client, id: JobRef) {
     let Ok(whole) = resolve::job(client, id.job.into()).await else {
         return;
     };
     if id.task.is_none() && whole.array.is_some() {
         return;
+    }
+    let state = match id.task {
+        Some(_) => resolve::job(client, id).await.ok().map(|task| task.state),
+        None => Some(whole.state),
+    };
+    if let Some(state) = state.filter(|state| state.is_finished() && *state != JobState::Succeeded)
+    {
+        let state = state.as_str();
+        print_stderr(&format!(
+            "warning: {id}: {state}, so its files may be incomplete or wrong"
+        ));
     }
     for warning in crate::provenance::of(client, &whole, id, None)
         .await
