@@ -95,6 +95,13 @@ fn failed_tasks_come_last_in_a_ranking() {
     cluster.run(best).assert_exit(1, &["none of the tasks"]);
     assert_eq!(cluster.ok(&format!("{best} -s failed")), "1_0\n");
     assert!(cluster.ok(&format!("{best},state")).contains("FAILED"));
+    for options in ["", "--sort task"] {
+        let line = format!("ps 1 -o name --where 'result.auc>0.5' {options}");
+        cluster.run(&line).assert_exit(1, &["1_0 matches but"]);
+        assert_eq!(cluster.ok(&format!("{line} -s succeeded")), "1_3\n");
+    }
+    let misspelled = cluster.run("ps 1 --where 'result.acu>0.5'");
+    misspelled.assert_exit(2, &["`result.acu`", "result.auc"]);
 }
 
 #[test]

@@ -95,6 +95,31 @@ impl ResultFilter {
 }
 
 impl Condition {
+    fn is_equality(&self) -> bool {
+        self.accepted == [Some(Ordering::Equal)] || self.accepted.contains(&None)
+    }
+
+    /// Refuses what would count as a text, but is probably meant as something else.
+    fn check_operand(&self) -> Result<(), String> {
+        let operand = &self.operand;
+        let is_number = matches!(Comparable::of_text(operand), Comparable::Number(_));
+        let is_of_time = |sign: char| sign.is_ascii_digit() || "-:.+TZ ".contains(sign);
+        let remedy = if self.is_quoted {
+            return Ok(());
+        } else if operand.contains(['<', '>', '=']) {
+            "has a second operator: separate conditions with a comma"
+        } else if operand.starts_with('\'') {
+            "has single quotes: leave them out"
+        } else if !self.is_equality() && !is_number && !operand.chars().all(is_of_time) {
+            "is neither a number nor a date: correct it"
+        } else {
+            return Ok(());
+        };
+        Err(format!(
+            "`{operand:.40}` {remedy}, or put a text into double quotes"
+        ))
+    }
+
     /// Compares two numbers by value, and two texts by their characters. `None` for other pairs,
     /// which are only unequal.
     fn compare(&self, field: &Value) -> Option<Ordering> {
@@ -102,8 +127,10 @@ impl Condition {
         if field.is_null() {
             return (self.operand == "null").then_some(Ordering::Equal);
         }
-        let is_equality = self.accepted == [Some(Ordering::Equal)] || self.accepted.contains(&None);
-        if let Some(text) = field.as_str().filter(|_| self.is_quoted && is_equality) {
+        if let Some(text) = field
+            .as_str()
+            .filter(|_| self.is_quoted && self.is_equality())
+        {
             // The versions "3.1" and "3.10" are the same number.
             return (text == self.operand).then_some(Ordering::Equal);
         }
@@ -131,7 +158,9 @@ impl FromStr for ResultFilter {
         }
         let conditions = text.split(',').map(|text| {
             let invalid = || format!("`{text:.40}` is not a condition such as 'result.auc>0.9'");
-            parse_condition(text).ok_or_else(invalid)
+            let condition = parse_condition(text).ok_or_else(invalid)?;
+            condition.check_operand()?;
+            Ok(condition)
         });
         conditions.collect::<Result<_, _>>().map(ResultFilter)
     }
@@ -149,7 +178,7 @@ fn parse_condition(text: &str) -> Option<Condition> {
         name: name.into(),
         accepted,
         operand: operand.trim_matches('"').into(),
-        is_quoted: operand.starts_with('"'),
+        is_quoted: operand.starts_with('"') && operand.matches('"').count() <= 2,
     })
 }
 
@@ -174,7 +203,8 @@ mod tests {
             ("result.auc >= 0.93, result.n<=1e1", Some(true)),
             ("result.auc>0.9,result.n<9", Some(false)),
             ("result.n==10.0", Some(true)),
-            ("result.n>many", Some(false)),
+            ("result.n>\"many\"", Some(false)),
+            ("result.model.name!=\"a=b\"", Some(true)),
             ("result.model.name=rf", Some(true)),
             ("result.model.name!=\"rf\"", Some(false)),
             ("result.mAP@0.5>0.2", Some(true)),
@@ -193,6 +223,12 @@ mod tests {
             "row.=1",
             "result.auc>",
             "result.auc=>1",
+            "result.auc>0.7 and result.auc<0.8",
+            "row.a=\"x\" && row.b=\"y\"",
+            "result.auc>75%",
+            "result.auc>row.lr",
+            "result.auc>NaN",
+            "row.opt='adam'",
         ] {
             assert!(text.parse::<ResultFilter>().is_err(), "{text}");
         }
@@ -223,7 +259,16 @@ mod tests {
         ] {
             let result = json!({"x": value});
             let operators = ["<", "=", ">", "!="].into_iter().filter(|operator| {
-                holds(&format!("result.x{operator}{operand}"), &result) == Some(true)
+                let is_bare_word = operand.starts_with(char::is_alphabetic);
+                let quote = if is_bare_word && !operator.ends_with('=') {
+                    "\""
+                } else {
+                    ""
+                };
+                holds(
+                    &format!("result.x{operator}{quote}{operand}{quote}"),
+                    &result,
+                ) == Some(true)
             });
             let operators = Vec::from_iter(operators).join(" ");
             assert_eq!(operators, expected, "{result} and {operand}");

@@ -65,6 +65,9 @@ pub async fn ps(session: &Session, args: Ps) -> Result<(), CliError> {
         !args.all && !args.finished && !args.state.iter().any(|state| state.is_finished());
     let only_active = only_active && filter.is_none();
     let listed = resolve::list(client, query, max).await?;
+    for job in &listed.jobs {
+        sweep::refuse_hidden_failure(job, &args, filter.as_ref(), &session.output)?;
+    }
     print(session, &listed.jobs, &columns, args.tree)?;
     if listed.jobs.is_empty() && !session.output.is_document() {
         session.output.status(match (has_no_filters, only_active) {
@@ -102,6 +105,7 @@ async fn selected(
         if !passes_filters(&job, args, filter, &mut unread) {
             return Ok(());
         }
+        sweep::refuse_hidden_failure(&job, args, filter, output)?;
         is_empty = false;
         if let Some(sample) = columns.get_mut(sample_at).filter(|_| job.entry.is_some()) {
             sample.priority = ColumnPriority::Always;
@@ -117,6 +121,10 @@ async fn selected(
         .await?
         .purged;
     refuse_unread(&unread, args)?;
+    if is_empty && filter.is_some() && purged.is_empty() && !args.tree {
+        // Only the fields of the tasks tell whether a name is misspelled.
+        return Box::pin(sweep::list(session, args, filter, columns)).await;
+    }
     if args.tree {
         print(session, &tree, &columns, true)?;
     } else {

@@ -10,7 +10,7 @@ use api_types::files::results::fields::{
 };
 use api_types::files::results::unread::UnreadResults;
 use api_types::jobs::tasks::{TASK_PAGE_MAX, TaskQuery};
-use api_types::jobs::{Job, JobPage, JobRef};
+use api_types::jobs::{Job, JobPage, JobRef, JobState};
 
 use crate::args::jobs::Ps;
 use crate::client::{Client, Request};
@@ -100,6 +100,9 @@ pub(super) async fn list(
     }
     if let Some(limit) = args.limit.filter(|limit| *limit > 0) {
         tasks.truncate(limit);
+    }
+    for task in &tasks {
+        refuse_hidden_failure(task, args, filter, &session.output)?;
     }
     let names = sweep.names.to_vec();
     let output = Output {
@@ -240,6 +243,29 @@ fn compared_fields<'a>(
 /// False if `--columns` replaces them.
 fn has_default_columns(output: &Output) -> bool {
     output.columns.is_empty() || output.columns.iter().any(|name| name.starts_with('+'))
+}
+
+/// Fails if the result of an unsuccessful task matches, and neither the output nor its order would
+/// tell it from the others.
+pub(super) fn refuse_hidden_failure(
+    task: &Job,
+    args: &Ps,
+    filter: Option<&ResultFilter>,
+    output: &Output,
+) -> Result<(), CliError> {
+    let mut names = filter.into_iter().flat_map(ResultFilter::names);
+    let has_failed = task.state.is_finished() && task.state != JobState::Succeeded;
+    let comes_last = args
+        .sort
+        .as_ref()
+        .is_some_and(|order| order.puts_last(task));
+    let is_told = comes_last || !args.state.is_empty() || shows_state(output);
+    if !has_failed || is_told || names.all(fields::is_of_row) {
+        return Ok(());
+    }
+    let id = task.reference();
+    let message = format!("{id} matches but has not succeeded, and the output would not say so");
+    Err(CliError::failed(message).hint("add --state succeeded, or show the column `state`"))
 }
 
 fn shows_state(output: &Output) -> bool {
