@@ -1,8 +1,10 @@
 """Nothing that is needed is deleted by the way, and what is called removed is gone."""
 
+import subprocess
+
 import pytest
 
-from keeping import damage, kept, restart_head, restart_worker, small_site, wait_kept
+from keeping import damage, kept, restart_worker, small_site, wait_kept
 from nodes import PASSWORD
 from study import Study
 from support.processes import wait_until
@@ -49,9 +51,14 @@ def test_node_stays_until_all_its_results_have_a_copy(study):
 
 def test_shared_directory_is_no_copy_if_no_other_node_has_it(study):
     site = study.site
-    restart_worker(site, GODOCKER_STORAGE__SHARED_DIR=str(site.directory("first")))
+    for node in "head1", "process1":
+        folder = site.root / f"shared-{node}"
+        folder.mkdir(mode=0o755)
+        env = {"GODOCKER_STORAGE__SHARED_DIR": str(folder)}
+        site.goagent(node, "init-storage", **env).wait()
+        site.stop(node)
+        site.start(node, **env)
     job = study.submit("--wait", *WRITE)
-    restart_head(site, GODOCKER_STORAGE__SHARED_DIR=str(site.directory("second")))
     assert f"job {job} of alice" in refusal_of_node(site)
 
 
@@ -60,6 +67,10 @@ def test_results_of_a_removed_node_are_called_lost(study):
     study.submit("--hold", "--results-of", f"{job}:out", "--", "true")
     assert "waits for them" in refusal_of_node(site)
     site.admin("node", "remove", "process1", "--yes", "--lose-results")
+    # The node may answer until its connection is closed.
+    logs = [site.programs / "goctl", "logs", job]
+    options = {"env": site.goctl_env("alice"), "capture_output": True}
+    wait_until(lambda: subprocess.run(logs, check=False, **options).returncode, "the log is gone")
     said = study.goctl("logs", job, code=1).stderr
     assert "are gone" in said
     assert "retry" not in said

@@ -226,7 +226,7 @@ def test_repeated_copy_with_a_running_job_nests_nothing(study):
             study.goctl("cp", "reads", f"{job}:parent")
         study.goctl("cp", f"{job}:parent/reads", "inner")
         assert digests(study.folder / "inner") == digests(source)
-        study.goctl("cp", "reads", "inner", f"{job}:both")
+        study.goctl("cp", "reads", "inner", f"{job}:both/")
         study.goctl("cp", f"{job}:both/reads", "new/")
         assert digests(study.folder / "new/reads") == digests(source)
     finally:
