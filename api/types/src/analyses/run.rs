@@ -38,10 +38,12 @@ pub struct RunRequest {
     pub files: Vec<UploadedFile>,
     /// The files that the user has given, and that `POST /samples:arrange` has left out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(write_only)]
     pub left_out: Vec<String>,
     /// The user has confirmed the table. Without this, a doubtful table is refused with an error
     /// that lists the doubts and has this `field`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[schema(write_only)]
     pub confirmed: bool,
     /// In a correction: more memory for the steps that have failed.
     pub memory_bytes: Option<u64>,
