@@ -283,7 +283,8 @@ fn names_run(words: &[String], position: usize) -> bool {
     let precedes_lane = words
         .get(position + 1)
         .is_some_and(|next| is_numbered(next, 'l'));
-    let is_place = is_numbered(word, 's') && words.last().is_some_and(|last| last == "001");
+    let is_chunk = |word: &String| word.len() == 3 && word.parse::<u32>().is_ok();
+    let is_place = is_numbered(word, 's') && words.last().is_some_and(is_chunk);
     let is_flow_cell =
         word.len() == 9 && (word.get(7..8) == Some("x") || word.get(6..8) == Some("lt"));
     let is_id = word.len() >= 8 && word.bytes().all(|digit| digit.is_ascii_hexdigit());

@@ -242,6 +242,7 @@ fn files_that_may_be_one_sample_are_doubtful() {
         ),
         ("l_F.fq l_R.fq m_F.fq", "lacks the mate"),
         ("l_R1_001.fq l_R1_002.fq", "chunks"),
+        ("l_S1_L001_R1_001.fq l_S1_L001_R1_002.fq", "chunks"),
         ("l.part_001.fq l.part_002.fq", "chunks"),
         (
             "F_pass_b01_ab_0.fq F_pass_b01_ab_1.fq F_pass_b01_ab_2.fq",
