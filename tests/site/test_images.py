@@ -251,6 +251,8 @@ def test_short_name_of_a_pushed_image_is_refused(site, tmp_path):
     push(site, write_archive(tmp_path / "a.tar", [layer({})]), "short:1")
     check = ["alice", "submit", "--check", "--pull=never", "--mem=64M", "--image"]
     assert f"pushed is {OWN}/short:1" in site.goctl(*check, "short:1", *READ, code=2)
+    schedule = ["schedule", "set", "s", "--cron=@daily", "--time-zone=UTC", "--image=short:1"]
+    assert "pushed is" in site.goctl("alice", *schedule, "--mem=64M", *READ, code=2)
     for other in "short:2", "docker.io/library/short:1":
         assert "pushed" not in site.run("--pull=never", *READ, image=other, code=125)
     site.goctl("alice", "images", "rm", "short:1")

@@ -6,7 +6,6 @@ use model::jobs::image::{familiar, normalize};
 use model::jobs::spec::JobSpec;
 use model::users::UserName;
 
-use super::submit::default_image;
 use crate::service::error::Error;
 
 pub(super) fn check(
@@ -15,7 +14,7 @@ pub(super) fn check(
     specs: &[JobSpec],
     prefix: fn(usize) -> String,
 ) -> Result<(), Error> {
-    let default = default_image(state);
+    let default = state.policy().software.default_image.clone();
     let mut previous = "";
     for (position, spec) in specs.iter().enumerate() {
         let image = spec.image.as_str();

@@ -210,6 +210,7 @@ fn find<'a>(owner: &UserName, state: &'a State, name: &str) -> Result<&'a Schedu
 fn check_submission(caller: &Caller, snapshot: &Snapshot, template: &str) -> Result<(), Error> {
     let request = template_request(&snapshot.data, caller.name(), template)?;
     let specs = vec![job_spec(&caller.service, caller.name(), request)?];
+    super::image_checks::check(&snapshot.data, caller.name(), &specs, no_prefix)?;
     let fields = ErrorFields::new(&snapshot.data, &specs, no_prefix);
     let at = EntryMeta {
         index: LogIndex(snapshot.index.0 + 1),
