@@ -54,7 +54,7 @@ pub(super) fn is_header(row: &Row, below: &[&Row]) -> bool {
     let has_name = |column: &usize| {
         has_usual_name(row, *column, below) || !is_list && is_above_data(row, *column, below)
     };
-    // One later column is not enough: `anna,patient` is a task, and so is `wt,untreated` above doses.
+    // One later column is not enough: `anna,patient` may be a task, like `wt,untreated`.
     let has_names = has_name(&0) || columns(row).filter(has_name).nth(1).is_some();
     has_names && first_value(row, below).is_none()
 }
@@ -114,7 +114,10 @@ fn columns(row: &Row) -> impl Iterator<Item = usize> {
 
 /// The values of a column. A repetition of the whole row says nothing about them.
 fn values_below<'a>(row: &Row, column: usize, below: &[&'a Row]) -> Vec<&'a str> {
-    let others = below.iter().filter(|other| other.cells != row.cells);
+    let differs = |other: &Row, at| !other.cell(at).eq_ignore_ascii_case(row.cell(at));
+    let others = below
+        .iter()
+        .filter(|other| columns(row).any(|at| differs(other, at)));
     let cells = others.map(|other| other.cell(column));
     cells.filter(|cell| !cell.is_empty()).collect()
 }
