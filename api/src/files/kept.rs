@@ -318,7 +318,7 @@ pub(super) fn refused(refusal: Refusal, file: &FileRef) -> Error {
         ),
         Refusal::OnVolume => (
             format!(
-                "{path} of job {job} is kept on a volume, so it would stay readable, also for guests"
+                "{path} of job {job} is on a volume, so it would stay readable, also for guests"
             ),
             "delete its folder on that volume, or end the access with `goctl share --remove`; to \
              free only the node, add --node-only (`node_only=true` in the API)",

@@ -259,7 +259,8 @@ fn is_own_place(session: &Session, path: &str, to: &std::path::Path) -> bool {
     destination.is_remembered() || receipt::has_download(to, path)
 }
 
-/// Warns if a single task or job has not succeeded, or is outdated or repaired. An array has its own warnings.
+/// Warns if a single task or job has not succeeded, or is outdated or repaired.
+/// An array has its own warnings.
 async fn warn_of_newer(client: &Client, id: JobRef) {
     let Ok(whole) = resolve::job(client, id.job.into()).await else {
         return;

@@ -94,7 +94,9 @@ fn row(session: &Session, schedule: &Schedule) -> Markup {
             }
             td {
                 code { (schedule.cron) } " " (schedule.time_zone)
-                @if let Some(text) = notation::cron::difference(&schedule.cron) { p .muted { (text) } }
+                @if let Some(text) = notation::cron::difference(&schedule.cron) {
+                    p .muted { (text) }
+                }
             }
             td { (schedule.template) }
             td { div .row {
