@@ -145,7 +145,7 @@ offer_analysis() {
     goctl admin project set lab >/dev/null 2>&1
     goctl project members add lab admin >/dev/null
     (cd analysis && show template set align --batch analysis.yaml --upload . --share lab)
-    run=$(goctl analysis run align --quiet lanes/L1_1.fq lanes/L1_2.fq 2>"$RUN/run.err") ||
+    run=$(goctl analysis run align --quiet --yes lanes/L1_?.fq 2>"$RUN/run.err") ||
         fail "the run did not start: $(cat "$RUN/run.err")"
     show analysis status --timeout "${JOB_SECONDS}s" --wait "$run" || fail "the run has failed"
     job=$(goctl analysis status "$run" -o json | jq .report.job)

@@ -292,7 +292,7 @@ def test_doubtful_table_needs_a_confirmation_once(bench):
     bench.offer()
     lanes = bench.write(a_L1="A", a_L2="C")
     refused = bench.goctl("analysis", "run", bench.name, *lanes, code=2).stderr
-    assert "lanes or chunks" in refused and "--yes" in refused
+    assert "lanes, chunks" in refused and "--yes" in refused
     run = bench.run("--yes", *lanes)
     assert "runs 1 of 3 tasks" in bench.correct(run, *bench.write(b="G"))
     program = f"""

@@ -195,6 +195,9 @@ pub struct Arrangement {
     pub table: SampleTable,
     /// What was replaced, left out or assumed. Clients must show these.
     pub notes: Vec<String>,
+    /// The samples that have got a file because of its name. The request of the run repeats them.
+    #[serde(default)]
+    pub proposed: Vec<String>,
 }
 
 impl Field {

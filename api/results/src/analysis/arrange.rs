@@ -19,8 +19,6 @@ use super::{SAMPLES_MAX, doubts, invalid, offer, pattern, quoted};
 const NOTES_MAX: usize = 30;
 /// The rows that an error names.
 const NAMED_ROWS_MAX: usize = 2;
-const BARE_PAIRS_NOTE: &str = "names that end in _1 and _2 are taken for paired reads; if they \
-                               are replicates, give each its own row";
 
 struct Table<'a> {
     fields: &'a [Field],
@@ -101,8 +99,10 @@ pub fn arrange(request: &ArrangeRequest) -> Result<Arrangement, Errors> {
         filled_rows.insert(table.add(place)?);
     }
     table.note_gaps(&filled_rows);
+    let proposed = Vec::from_iter(filled_rows.iter().map(|row| table.rows[*row][0].clone()));
     arranged.rows = table.rows;
-    let doubts = doubts::in_table(&request.samples, &arranged, &SampleTable::default());
+    let no_rows = SampleTable::default();
+    let doubts = doubts::in_table(&request.samples, &arranged, &no_rows, &proposed);
     table.notes.splice(..0, doubts);
     if table.notes.len() > NOTES_MAX {
         let more = table.notes.len() - NOTES_MAX;
@@ -112,6 +112,7 @@ pub fn arrange(request: &ArrangeRequest) -> Result<Arrangement, Errors> {
     Ok(Arrangement {
         table: arranged,
         notes: table.notes,
+        proposed,
     })
 }
 
@@ -302,7 +303,7 @@ impl<'a> Table<'a> {
 
     /// The sample of a file, and one of the `columns` that take it.
     fn sample_of(
-        &mut self,
+        &self,
         file: &str,
         columns: &[usize],
         batch: &Batch,
@@ -324,9 +325,6 @@ impl<'a> Table<'a> {
             let message = format!("two numbers in {} can mark paired reads", quoted(file));
             let hint = "attach a sheet that names the files of each sample";
             return Err(vec![invalid("Samples", message, hint)]);
-        }
-        if mate.is_bare {
-            self.note_once(BARE_PAIRS_NOTE);
         }
         let column = columns.get(mate.number).copied().unwrap_or(first);
         Ok((mate.sample, column))
@@ -374,13 +372,6 @@ impl<'a> Table<'a> {
                     self.notes.push(note);
                 }
             }
-        }
-    }
-
-    /// Puts a note first, so that it is never cut off, unless the table already has it.
-    fn note_once(&mut self, note: &str) {
-        if !self.notes.iter().take(NOTES_MAX).any(|known| known == note) {
-            self.notes.insert(0, note.into());
         }
     }
 }

@@ -1,20 +1,17 @@
-//! Finds what is probably a slip in a table of samples. A run with doubts starts only once its user
-//! has confirmed the table.
+//! Finds what the user must confirm in a table of samples before its run starts.
 //!
-//! Only the table counts, so it does not matter whether files or a sheet have filled it. A user who
-//! gives two files other names than they suggest has decided that they are two samples.
+//! Any row can have a slip. Rows that were proposed from the names of files are doubtful as well,
+//! unless those names leave one reading. A sheet, or a name that the user has typed, decides that.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::analyses::{Field, FieldKind, SampleTable};
 
 use super::names::{
-    Mate, are_wrong_mates, composed, has_reads, name_key, own_name, stem, whole_of_part,
+    Mate, are_wrong_mates, composed, has_reads, is_accession, is_from_sequencer, name_key,
+    own_name, stem, words_of_sample,
 };
 use super::{pattern, quoted};
-
-/// More numbered files than this are replicates. A run of SRA has up to four.
-const FILES_OF_RUN_MAX: usize = 4;
 
 /// A row that has a file in the first column for files.
 struct Sample<'a> {
@@ -22,18 +19,21 @@ struct Sample<'a> {
     first: &'a str,
     /// Empty if the form has no second column for files.
     second: &'a str,
-    /// The own name of `first`, without its extensions.
-    stem: String,
+    /// The mark in the name of `first`.
+    mate: Option<Mate>,
     /// False if the run had this row before.
     is_new: bool,
+    /// True for a new row that the names of its files have made.
+    is_proposed: bool,
 }
 
 /// The first case of each kind. Rows that `earlier` has too were confirmed already. Both tables
-/// have the columns of the form.
+/// have the columns of the form. `proposed` has the names of samples.
 pub(super) fn in_table(
     fields: &[Field],
     table: &SampleTable,
     earlier: &SampleTable,
+    proposed: &[String],
 ) -> Vec<String> {
     let mut columns = (1..=fields.len()).filter(|at| fields[at - 1].kind == FieldKind::File);
     let Some(first) = columns.next() else {
@@ -45,27 +45,31 @@ pub(super) fn in_table(
         (row[0].clone(), name_key(&row[first]), second)
     };
     let known = BTreeSet::from_iter(earlier.rows.iter().map(key));
-    let rows = table.rows.iter().filter(|row| !row[first].is_empty());
-    let samples = Vec::from_iter(rows.map(|row| Sample {
-        name: &row[0],
-        first: &row[first],
-        second: second.map_or("", |at| row[at].as_str()),
-        stem: stem(&name_key(&row[first])).into(),
-        is_new: !known.contains(&key(row)),
-    }));
+    let proposed = BTreeSet::from_iter(proposed.iter().map(|name| name.trim()));
+    let mut samples = Vec::new();
+    for row in table.rows.iter().filter(|row| !row[first].is_empty()) {
+        let is_new = !known.contains(&key(row));
+        samples.push(Sample {
+            name: &row[0],
+            first: &row[first],
+            second: second.map_or("", |at| row[at].as_str()),
+            mate: Mate::in_pair(stem(&name_key(&row[first]))),
+            is_new,
+            is_proposed: is_new && proposed.contains(row[0].trim()),
+        });
+    }
     let mut doubts = Vec::from_iter(shared_file(&samples));
-    let parts = parts(&samples);
     if let Some(second) = second.map(|at| &fields[at - 1]) {
         let takes_same_files = fields[first - 1].pattern == second.pattern;
         doubts.extend(wrong_mates(&samples, takes_same_files));
-        if takes_same_files && parts.is_none() {
-            doubts.extend(separated_mates(&samples));
-        }
         if takes_same_files || samples.iter().any(|sample| has_reads(sample.second)) {
             doubts.extend(missing_mate(&samples));
         }
+        if takes_same_files {
+            doubts.extend(numbered_pair(&samples));
+        }
     }
-    doubts.extend(parts);
+    doubts.extend(similar_names(&samples));
     doubts
 }
 
@@ -87,20 +91,10 @@ pub(super) fn about_left_out(fields: &[Field], files: &[String]) -> Option<Strin
     ))
 }
 
-impl Sample<'_> {
-    /// True if its name is the one that its file suggests, perhaps after that of a folder.
-    fn has_name_of_file(&self) -> bool {
-        let name = composed(self.name);
-        let of_mate = Mate::in_pair(&self.stem).map(|mate| mate.sample);
-        let mut suggested = of_mate.iter().chain([&self.stem]);
-        suggested.any(|own| name == *own || name.ends_with(&format!("_{own}")))
-    }
-}
-
 fn shared_file(samples: &[Sample<'_>]) -> Option<String> {
-    let groups = grouped(samples.iter(), |sample| Some(sample.first));
-    let group = groups.iter().find(|group| group.len() > 1)?;
-    let [one, other, file] = [group[0].name, group[1].name, group[0].first].map(quoted);
+    let by_file = samples.iter().map(|sample| (sample.first, sample));
+    let (one, other) = with_equal_keys(by_file, |sample| sample.is_new)?;
+    let [one, other, file] = [one.name, other.name, one.first].map(quoted);
     Some(format!("the samples {one} and {other} both have {file}"))
 }
 
@@ -116,97 +110,64 @@ fn wrong_mates(samples: &[Sample<'_>], takes_same_files: bool) -> Option<String>
     ))
 }
 
-/// Two rows without second reads, whose files may be one pair.
-fn separated_mates(samples: &[Sample<'_>]) -> Option<String> {
-    let single = samples
-        .iter()
-        .filter(|sample| sample.second.is_empty() && has_reads(sample.first));
-    let groups = grouped(single, |sample| Some(Mate::possible(&sample.stem)?.sample));
-    groups.iter().find_map(|group| {
-        let with_number = |number| {
-            let mut members = group.iter();
-            members
-                .find(|sample| Mate::possible(&sample.stem).is_some_and(|it| it.number == number))
-        };
-        let (first, second) = (with_number(0)?, with_number(1)?);
-        let is_marked = group.len() == 2 && Mate::of(&first.stem).is_some_and(|it| !it.is_bare);
-        let is_undecided = first.has_name_of_file() && group.len() <= FILES_OF_RUN_MAX;
-        let [first, second] = [first.first, second.first].map(quoted);
-        (is_marked || is_undecided).then(|| {
-            format!(
-                "{first} and {second} are two samples, as replicates would be; if they are paired \
-                 reads, put them into one row"
-            )
-        })
-    })
-}
-
-/// A file with the mark of a mate, alone in its row although other samples are pairs.
+/// Second reads that are alone in their row, or first reads if other samples are pairs.
 fn missing_mate(samples: &[Sample<'_>]) -> Option<String> {
-    if samples.iter().all(|sample| sample.second.is_empty()) {
-        return None;
-    }
+    let has_pairs = samples.iter().any(|sample| !sample.second.is_empty());
+    let lacks_mate = |sample: &Sample<'_>, mate: &Mate| {
+        let name = composed(sample.name);
+        let is_second = mate.number == 1 && !mate.is_bare && has_reads(sample.first);
+        let is_marked = name == mate.sample || sample.is_proposed && !mate.is_bare;
+        is_second || has_pairs && is_marked
+    };
     let sample = samples.iter().find(|sample| {
-        let mate = Mate::in_pair(&sample.stem);
-        let is_marked = mate.is_some_and(|mate| {
-            let name = composed(sample.name);
-            name == mate.sample || name == sample.stem && !mate.is_bare
-        });
-        sample.is_new && sample.second.is_empty() && is_marked
+        let is_alone = sample.is_new && sample.second.is_empty();
+        is_alone && sample.mate.iter().any(|mate| lacks_mate(sample, mate))
     })?;
     let [name, file] = [sample.name, sample.first].map(quoted);
     Some(format!(
-        "the sample {name} lacks the mate of {file}, although others have paired reads"
+        "the sample {name} lacks the mate of {file}; paired reads belong in one row"
     ))
 }
 
-/// Rows that may be lanes, chunks or runs of one sample.
-fn parts(samples: &[Sample<'_>]) -> Option<String> {
-    let undecided = samples.iter().filter(|sample| sample.has_name_of_file());
-    let groups = grouped(undecided, |sample| Some(whole_of_part(&sample.stem)));
-    let groups_from_zero = numbered_from_zero(samples);
-    let (one, other) = groups.iter().chain(&groups_from_zero).find_map(|group| {
-        // Mates in two rows are a doubt of another kind.
-        let number = |sample: &Sample<'_>| Mate::marked_pair(&sample.stem).map(|it| it.number);
-        let mut others = group[1..].iter();
-        let other = others.find(|other| number(other) == number(group[0]))?;
-        Some((group[0].name, other.name))
+/// `ctrl_1` and `ctrl_2` may be mates or replicates.
+fn numbered_pair(samples: &[Sample<'_>]) -> Option<String> {
+    let is_open = |mate: &Mate| mate.is_bare && !is_accession(&mate.sample);
+    let sample = samples.iter().find(|sample| {
+        sample.is_proposed && !sample.second.is_empty() && sample.mate.iter().any(is_open)
     })?;
-    let [one, other] = [one, other].map(quoted);
+    let [first, second] = [sample.first, sample.second].map(quoted);
     Some(format!(
-        "{one} and {other} are two samples, but may be lanes or chunks of one; to count them \
-         together, join their files first"
+        "{first} and {second} are taken for the paired reads of one sample; if they are \
+         replicates, give each its own row"
     ))
 }
 
-/// Reads that are numbered from 0, as chunks are.
-fn numbered_from_zero<'a, 'b>(samples: &'a [Sample<'b>]) -> Vec<Vec<&'a Sample<'b>>> {
-    let undecided = samples
-        .iter()
-        .filter(|sample| has_reads(sample.first) && sample.has_name_of_file());
-    let mut groups = grouped(undecided, |sample| {
-        let (start, number) = sample.stem.rsplit_once('_')?;
-        number.parse::<u32>().is_ok().then_some(start)
-    });
-    groups.retain(|group| {
-        let has_end = |end| group.iter().any(|sample| sample.stem.ends_with(end));
-        has_end("_0") && has_end("_1")
-    });
-    groups
+/// Names with a word in common do not show whether they differ in the sample or in its part.
+fn similar_names(samples: &[Sample<'_>]) -> Option<String> {
+    let mut by_word = Vec::new();
+    for sample in samples.iter().filter(|it| is_from_sequencer(it.first)) {
+        let words = BTreeSet::from_iter(words_of_sample(&composed(sample.name)));
+        by_word.extend(words.into_iter().map(|word| (word, sample)));
+    }
+    let (one, other) = with_equal_keys(by_word, |sample| sample.is_proposed)?;
+    let [one, other] = [one.name, other.name].map(quoted);
+    Some(format!(
+        "{one} and {other} are taken for two samples, but lanes, chunks or mates of one sample \
+         can have such names; join its lanes and chunks first, and put its mates into one row"
+    ))
 }
 
-/// The groups of samples with equal keys that have a new sample.
-fn grouped<'a, 'b, Key: Ord>(
-    samples: impl Iterator<Item = &'a Sample<'b>>,
-    key_of: impl Fn(&'a Sample<'b>) -> Option<Key>,
-) -> Vec<Vec<&'a Sample<'b>>> {
-    let mut groups = BTreeMap::<Key, Vec<_>>::new();
-    for sample in samples {
-        if let Some(key) = key_of(sample) {
-            groups.entry(key).or_default().push(sample);
+/// The first two samples with one key, of which at least one `counts`.
+fn with_equal_keys<'a, 'b, Key: Ord>(
+    samples: impl IntoIterator<Item = (Key, &'a Sample<'b>)>,
+    counts: impl Fn(&Sample<'_>) -> bool,
+) -> Option<(&'a Sample<'b>, &'a Sample<'b>)> {
+    let mut first_by_key = BTreeMap::new();
+    for (key, sample) in samples {
+        let first = *first_by_key.entry(key).or_insert(sample);
+        if !std::ptr::eq(first, sample) && (counts(first) || counts(sample)) {
+            return Some((first, sample));
         }
     }
-    let mut groups = Vec::from_iter(groups.into_values());
-    groups.retain(|group| group.iter().any(|sample| sample.is_new));
-    groups
+    None
 }

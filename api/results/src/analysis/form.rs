@@ -107,7 +107,8 @@ pub fn fill(
     if !form.samples.is_empty() {
         let table = with_columns(&form.samples, &request.table, &mut filled.warnings)?;
         filled.samples = reader.samples(&form.samples, &table);
-        filled.doubts = doubts::in_table(&form.samples, &table, &earlier.request.table);
+        let earlier_table = &earlier.request.table;
+        filled.doubts = doubts::in_table(&form.samples, &table, earlier_table, &request.proposed);
         let left_out = doubts::about_left_out(&form.samples, &request.left_out);
         filled.doubts.extend(left_out);
     } else if !request.table.rows.is_empty() {

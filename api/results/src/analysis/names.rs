@@ -28,19 +28,17 @@ const PAIRED_WORDS: [[&str; 2]; 12] = [
     ["pe1", "pe2"],
     ["1p", "2p"],
 ];
-/// Words that may mark mates, but as well two samples.
-const DOUBTFUL_WORDS: [[&str; 2]; 5] = [
-    ["1", "2"],
-    ["left", "right"],
-    ["end1", "end2"],
-    ["pair1", "pair2"],
-    ["5p", "3p"],
-];
 /// What tools append to the names of reads that they have processed.
 const PROCESSING_WORDS: &str = "clean cleaned cutadapt dedup fastp filt filtered paired qc raw \
     sequence sub subset trim trimmed val";
-/// Words that precede the number of a lane or a chunk.
-const PART_WORDS: [&str; 4] = ["l", "lane", "part", "chunk"];
+/// Words that name a part of a sample. A name that begins with one has no word for the sample.
+const PART_WORDS: [&str; 8] = [
+    "chunk", "l", "lane", "left", "part", "reads", "right", "run",
+];
+/// With their numbers, these words tell samples of one kind apart, as in `wt_rep1`.
+const REPLICATE_WORDS: [&str; 3] = ["day", "rep", "replicate"];
+/// With a number or a letter, these words name a sample, as in `patient_3`.
+const SAMPLE_WORDS: [&str; 5] = ["donor", "mouse", "patient", "sample", "subject"];
 /// Names of files that say nothing about their sample, apart from digits.
 const GENERIC_NAMES: &str = "aligned all calls data fastq merged pass r read reads sample seq \
     sequence sequences";
@@ -77,12 +75,7 @@ impl Mate {
 
     /// Also finds the words that mark a mate only if the other one is there too.
     pub(super) fn in_pair(stem: &str) -> Option<Mate> {
-        Mate::of(stem).or_else(|| Mate::worded(stem, &PAIRED_WORDS))
-    }
-
-    /// Also finds the words that may mean something else.
-    pub(super) fn possible(stem: &str) -> Option<Mate> {
-        Mate::in_pair(stem).or_else(|| Mate::worded(stem, &DOUBTFUL_WORDS))
+        Mate::of(stem).or_else(|| Mate::worded(stem))
     }
 
     /// Finds the last `_R1` or `_R2`.
@@ -90,13 +83,13 @@ impl Mate {
         Mate::marked(stem, b'1'..=b'2')
     }
 
-    /// Finds the last of these words. It may be the whole name.
-    fn worded(stem: &str, pairs: &[[&str; 2]]) -> Option<Mate> {
+    /// Finds the last of the [`PAIRED_WORDS`]. It may be the whole name.
+    fn worded(stem: &str) -> Option<Mate> {
         let stem = without_processing(stem);
         let mut ranges = word_ranges(stem).into_iter().rev();
         let (start, end, number) = ranges.find_map(|(start, end)| {
             let is_word = |word: &&str| stem[start..end].eq_ignore_ascii_case(word);
-            let number = pairs
+            let number = PAIRED_WORDS
                 .iter()
                 .find_map(|pair| pair.iter().position(is_word))?;
             Some((start, end, number))
@@ -109,7 +102,7 @@ impl Mate {
         Some(Mate {
             sample: sample.trim_start_matches(SEPARATORS).into(),
             number,
-            is_bare: stem[start..end].parse::<u8>().is_ok(),
+            is_bare: false,
             has_second_number: false,
         })
     }
@@ -189,7 +182,7 @@ impl Batch {
         for file in files {
             let name = name_key(file);
             if has_reads(file)
-                && let Some(mate) = Mate::worded(stem(&name), &PAIRED_WORDS)
+                && let Some(mate) = Mate::worded(stem(&name))
             {
                 let key = (folder(file).to_owned(), mate.sample);
                 worded.entry(key).or_default().push(mate.number);
@@ -215,7 +208,7 @@ impl Batch {
             numbers.is_some_and(|numbers| numbers.contains(&0) && numbers.contains(&1))
                 && !(is_series && mate.sample.is_empty())
         };
-        let worded = || Mate::worded(stem, &PAIRED_WORDS).filter(is_complete);
+        let worded = || Mate::worded(stem).filter(is_complete);
         let mate = Mate::marked_pair(stem)
             .or_else(worded)
             .or_else(|| Mate::of(stem))?;
@@ -267,52 +260,66 @@ pub(super) fn are_wrong_mates(first: &str, second: &str) -> bool {
 
 /// True for a file in the format FASTQ.
 pub(super) fn has_reads(file: &str) -> bool {
+    has_extension(file, &["fq", "fastq"])
+}
+
+/// True for a file in a format in which sequencers write lanes and chunks.
+pub(super) fn is_from_sequencer(file: &str) -> bool {
+    has_reads(file) || has_extension(file, &["bam", "fast5", "pod5"])
+}
+
+fn has_extension(file: &str, known: &[&str]) -> bool {
     let name = own_name(file);
-    let mut extensions = name[stem(name).len()..].split('.');
-    extensions.any(|it| it.eq_ignore_ascii_case("fq") || it.eq_ignore_ascii_case("fastq"))
+    let extensions = name[stem(name).len()..].to_ascii_lowercase();
+    extensions.split('.').any(|it| known.contains(&it))
 }
 
-/// True for a word, in lower case, in which two runs of one sample differ: Illumina's place in the
-/// sheet and its flow cell, and Nanopore's ID of the run.
-fn names_run(words: &[String], position: usize) -> bool {
-    let word = words[position].as_str();
-    let is_numbered = |word: &str, letter| {
-        let number = word.strip_prefix(letter);
-        number.is_some_and(|number| number.parse::<u32>().is_ok())
-    };
-    let precedes_lane = words
-        .get(position + 1)
-        .is_some_and(|next| is_numbered(next, 'l'));
-    let is_chunk = |word: &String| word.len() == 3 && word.parse::<u32>().is_ok();
-    let is_place = is_numbered(word, 's') && words.last().is_some_and(is_chunk);
-    let is_flow_cell =
-        word.len() == 9 && (word.get(7..8) == Some("x") || word.get(6..8) == Some("lt"));
-    let is_id = word.len() >= 8 && word.bytes().all(|digit| digit.is_ascii_hexdigit());
-    is_place || is_flow_cell && precedes_lane || is_id && is_counted(&words[..=position].join("_"))
+/// True for the ID of a run in SRA, ENA or DDBJ, whose files `_1` and `_2` are always mates.
+pub(super) fn is_accession(sample: &str) -> bool {
+    let first = sample.split(SEPARATORS).next().unwrap_or_default();
+    let (letters, digits) = split_number(first);
+    matches!(letters, "SRR" | "ERR" | "DRR") && !digits.is_empty()
 }
 
-/// A name without the marks of its mate, run, lane and chunk: `liver` for `liver_L002_R1_001`.
-pub(super) fn whole_of_part(stem: &str) -> String {
-    let words = Vec::from_iter(stem.split(SEPARATORS).map(str::to_ascii_lowercase));
-    let mut kept = Vec::new();
-    let mut previous = "";
-    for (position, (word, own)) in words.iter().zip(stem.split(SEPARATORS)).enumerate() {
-        let letters = word.trim_end_matches(|end: char| end.is_ascii_digit());
-        let is_mark = PART_WORDS.contains(&letters) && word != "l" || word == "r1" || word == "r2";
-        let is_last = position + 1 == words.len();
-        let counts_parts = match previous {
-            "lane" | "part" | "chunk" => true,
-            "rep" | "replicate" => false,
-            "r1" | "r2" => is_last,
-            _ => is_last && is_counted(&words[..position].join("_")),
-        };
-        let is_part = is_mark || letters.is_empty() && counts_parts || names_run(&words, position);
-        if position == 0 || !is_part {
-            kept.push(own);
+/// The words of a name that another part of the same sample may have too, in lower case.
+///
+/// Only what is known to say nothing about the sample, or to count samples, is treated specially.
+/// So an unknown convention leads to a question, and never to a wrong table.
+pub(super) fn words_of_sample(name: &str) -> Vec<String> {
+    let name = Mate::marked_pair(name).map_or(name.to_owned(), |mate| mate.sample);
+    let name = without_illumina_ending(without_processing(&name)).to_lowercase();
+    let mut words = Vec::<String>::new();
+    let mut awaits_number = false;
+    for word in name.split(|it: char| !it.is_alphanumeric()) {
+        let (letters, digits) = split_number(word);
+        let is_number = letters.is_empty() || word.len() == 1;
+        let belongs_to_previous = REPLICATE_WORDS.contains(&letters) || awaits_number && is_number;
+        match words.last_mut() {
+            Some(previous) if belongs_to_previous => previous.extend(["_", word]),
+            None if PART_WORDS.contains(&letters) => words.push(String::new()),
+            Some(_) | None => words.push(word.into()),
         }
-        previous = word;
+        let is_counting = REPLICATE_WORDS.contains(&letters) || SAMPLE_WORDS.contains(&letters);
+        awaits_number = is_counting && digits.is_empty();
     }
-    kept.join("_")
+    words
+}
+
+/// `liver` for `liver_S1_L001` and `liver_S1`: Illumina adds the place in its sheet and the lane.
+fn without_illumina_ending<'a>(name: &'a str) -> &'a str {
+    let without = |name: &'a str, letter: &str| {
+        let (before, word) = name.rsplit_once('_')?;
+        let (letters, digits) = split_number(word);
+        (letters == letter && !digits.is_empty()).then_some(before)
+    };
+    let without_lane = without(name, "L").unwrap_or(name);
+    without(without_lane, "S").unwrap_or(name)
+}
+
+/// A word without the digits at its end, and these digits.
+fn split_number(word: &str) -> (&str, &str) {
+    let letters = word.trim_end_matches(|end: char| end.is_ascii_digit());
+    word.split_at(letters.len())
 }
 
 /// True for a name that says nothing about its sample, such as `reads_0`.

@@ -155,7 +155,7 @@ fn files_become_rows_with_their_mates() {
         ("a_1.fq a_2.fq", "replicates"),
         ("a.bam", "`a.bam` is left out"),
         ("x_I2_001.fq", "index reads"),
-        ("x_L001_R1_001.fq x_L002_R1_001.fq", "lanes or chunks"),
+        ("x_L001_R1_001.fq x_L002_R1_001.fq", "lanes, chunks"),
         ("a_R1.fq a_R2.fq b_R1.fq", "`b` has no file for `r2`"),
     ] {
         assert!(arranged("", "", files).1.contains(note), "{files}");
@@ -207,29 +207,49 @@ fn slips_in_a_sheet_are_named() {
     }
 }
 
-/// The doubts of a run with these rows, whose files are on a volume.
+/// The doubts of a run whose table was proposed from these files.
+fn doubts_of_files(files: &str) -> String {
+    let arranged = arrange::arrange(&ArrangeRequest {
+        samples: paired().samples,
+        files: words(files),
+        ..ArrangeRequest::default()
+    });
+    let arranged = arranged.unwrap();
+    let request = RunRequest {
+        table: arranged.table,
+        proposed: arranged.proposed,
+        ..RunRequest::default()
+    };
+    doubts_of(request, &Earlier::default())
+}
+
+/// The doubts of a run with a sheet.
 fn doubts(rows: &str, earlier_rows: &str) -> String {
     let with_header = |rows: &str| format!("sample,r1,r2; {rows}");
-    let mut request = request(&with_header(rows), "");
-    let cells = request.table.rows.iter_mut().flat_map(|row| &mut row[1..]);
-    for cell in cells.filter(|cell| !cell.is_empty()) {
-        cell.insert_str(0, "v:");
-    }
     let mut earlier = Earlier::default();
     if !earlier_rows.is_empty() {
         earlier.request.table = table(&with_header(earlier_rows));
     }
-    let filled = form::fill(&paired(), &request, &earlier).unwrap();
+    doubts_of(request(&with_header(rows), ""), &earlier)
+}
+
+/// Takes all files from a volume.
+fn doubts_of(mut request: RunRequest, earlier: &Earlier) -> String {
+    let cells = request.table.rows.iter_mut().flat_map(|row| &mut row[1..]);
+    for cell in cells.filter(|cell| !cell.is_empty()) {
+        cell.insert_str(0, "v:");
+    }
+    let filled = form::fill(&paired(), &request, earlier).unwrap();
     filled.doubts.join("; ")
 }
 
 #[test]
 fn files_that_may_be_one_sample_are_doubtful() {
     for (files, doubt) in [
-        ("S_1.fq S_2.fq S_3.fq", "paired reads"),
-        ("w_R1.fq w_R2.fq w_R3.fq", "paired reads"),
-        ("k_left.fq k_right.fq", "paired reads"),
-        ("m_1_liver.fq m_2_liver.fq", "paired reads"),
+        ("S_1.fq S_2.fq S_3.fq", "mates"),
+        ("w_R1.fq w_R2.fq w_R3.fq", "mates"),
+        ("k_left.fq k_right.fq", "mates"),
+        ("m_1_liver.fq m_2_liver.fq", "mates"),
         ("a_R1.fq a_R2.fq b_R1.fq", "lacks the mate"),
         ("l_L2_R1.fq l_L2_R2.fq l_L4_R1.fq l_L4_R2.fq", "lanes"),
         ("l_S1_L001_R1_001.fq l_S1_L002_R1_001.fq", "lanes"),
@@ -251,8 +271,19 @@ fn files_that_may_be_one_sample_are_doubtful() {
         ("F_pass_b01_ab_7.fq F_pass_b01_ab_8.fq", "chunks"),
         ("t_0.fq t_1.fq t_2.fq", "chunks"),
         ("run1/liver.fq run2/liver.fq", "lanes"),
+        ("V350_L01_57_R1.fq V351_L03_57_R1.fq", "lanes"),
+        ("l_HAAAADSX5_R1.fq l_22BBBBLT3_R1.fq", "lanes"),
+        ("FAK1_pass_b01_ab_0.fq FAL2_pass_b01_cd_0.fq", "chunks"),
+        ("l_1P.fq l_1U.fq l_2P.fq l_2U.fq", "mates"),
+        ("l.fq l_topup.fq", "lanes"),
+        ("sample_1_L1.fq sample_1_L2.fq", "lanes"),
+        ("sample_L1.fq sample_L2.fq", "lanes"),
+        ("wt_rep1_a.fq wt_rep1_b.fq", "lanes"),
+        ("lane1.fq lane2.fq", "lanes"),
+        ("left.fq right.fq", "mates"),
+        ("ctrl_1.fq ctrl_2.fq", "replicates"),
     ] {
-        let found = doubts(&arranged("", "", files).0, "");
+        let found = doubts_of_files(files);
         assert!(found.contains(doubt), "{files}: {found}");
     }
 }
@@ -264,14 +295,14 @@ fn ordinary_files_are_not_doubtful() {
         "a_S1_L001_R1_001.fq a_S1_L001_I1_001.fq b_S2_L001_R1_001.fq",
         "SRR1_1.fq SRR1_2.fq SRR2_1.fq SRR2_2.fq",
         "s1.fq s2.fq wt_rep1.fq wt_rep2.fq mouse11.fq mouse12.fq",
-        "m_1.fq m_2.fq m_3.fq m_4.fq m_5.fq",
-        "wt_1_R1.fq wt_1_R2.fq wt_2_R1.fq wt_2_R2.fq",
+        "sample_1.fq sample_2.fq sample_3.fq patient_A.fq patient_B.fq",
+        "wt_rep_1_R1.fq wt_rep_1_R2.fq wt_rep_2_R1.fq wt_rep_2_R2.fq ko_rep_1.fq",
+        "a_R1.trimmed.fq a_R2.trimmed.fq b_R1.trimmed.fq b_R2.trimmed.fq",
         "mouse_F.fq mouse_M.fq day_0.fq day_7.fq",
         "SRR1_pass_1.fq SRR1_pass_2.fq",
-        "p_S1_R1.fq p_S2_R1.fq e_WILDTYPE1_L1.fq e_KNOCKOUT1_L1.fq",
         "b1/reads0.fq b2/reads0.fq",
     ] {
-        assert_eq!(doubts(&arranged("", "", files).0, ""), "", "{files}");
+        assert_eq!(doubts_of_files(files), "", "{files}");
     }
 }
 
@@ -280,7 +311,8 @@ fn rows_are_doubtful_unless_their_user_has_decided() {
     let crossed = "A,A_1.fq,B_2.fq; B,B_1.fq,A_2.fq";
     assert!(doubts(crossed, "").contains("`v:A_1.fq` and `v:B_2.fq`"));
     assert!(doubts("a,l_R1.fq,; b,l_R2.fq,", "").contains("paired reads"));
-    assert_eq!(doubts("day,l_L1.fq,; night,l_L2.fq,", ""), "");
+    assert_eq!(doubts("l_L1,l_L1.fq,; l_L2,l_L2.fq,", ""), "");
+    assert_eq!(doubts("ctrl,ctrl_1.fq,ctrl_2.fq", ""), "");
     assert_eq!(doubts(&format!("{crossed}; c,c.fq,"), crossed), "");
     let more = doubts(&format!("{crossed}; c,c_R2.fq,c_R1.fq"), crossed);
     assert!(more.starts_with("the sample `c` has"), "{more}");

@@ -40,6 +40,10 @@ pub struct RunRequest {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(write_only)]
     pub left_out: Vec<String>,
+    /// The samples that `POST /samples:arrange` has proposed. All others count as declared.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(write_only)]
+    pub proposed: Vec<String>,
     /// The user has confirmed the table. Without this, a doubtful table is refused with an error
     /// that lists the doubts and has this `field`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

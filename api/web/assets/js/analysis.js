@@ -24,6 +24,8 @@ const dropped = new Map();
 const chosen = new Map();
 /** The names of the files for samples that this form was given. */
 const known = new Set();
+/** The samples that the names of files have made, and no sheet. */
+const proposed = new Set();
 /** A request that is sent again starts no second run. */
 let last = { body: "", key: "" };
 /** The request whose doubtful table the user has confirmed. Any change needs a new confirmation. */
@@ -64,17 +66,19 @@ function change(work) {
   });
 }
 
-async function arrange(base, files) {
+async function arrange(base, files, isSheet) {
   const given = { known_files: [...known], earlier_files: shown.earlierFiles, files };
   const body = { samples: shown.samples, table: base, ...given };
-  const { table: arranged, notes } = await post("/samples/arrange", body);
-  table.set(arranged.rows);
+  const arranged = await post("/samples/arrange", body);
+  table.set(arranged.table.rows);
   for (const name of files) known.add(name);
-  return notes;
+  if (isSheet) proposed.clear();
+  for (const sample of arranged.proposed) proposed.add(sample);
+  return arranged.notes;
 }
 
-async function addFiles(base, files) {
-  const notes = await arrange(base, files.map(({ name }) => name.trim()));
+async function addFiles(base, files, isSheet) {
+  const notes = await arrange(base, files.map(({ name }) => name.trim()), isSheet);
   for (const file of files) dropped.set(file.name.trim(), file);
   return notes;
 }
@@ -83,7 +87,7 @@ async function attachSheet(file, others = []) {
   const query = new URLSearchParams({ name: file.name });
   const { columns, rows, notes, warnings } = await post(`/samples/sheet?${query}`, file);
   const earlier = new Set(table.fileNames);
-  const arranged = await addFiles({ columns, rows }, others);
+  const arranged = await addFiles({ columns, rows }, others, true);
   const used = new Set(table.fileNames);
   const unused = [...earlier].filter((name) => name !== "" && !used.has(name));
   if (unused.length > 0) {
@@ -178,6 +182,7 @@ function read() {
   if (shown.samples.length > 0) request.table = table.value;
   const used = new Set(table.fileNames);
   request.left_out = [...known].filter((name) => !used.has(name));
+  request.proposed = [...proposed];
   return { request, local };
 }
 

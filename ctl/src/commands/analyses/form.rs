@@ -119,14 +119,18 @@ impl<'a> Filling<'a> {
         };
         let request = Request::new(Method::POST, "/samples:arrange").idempotent();
         let client = self.session.client()?;
-        let Arrangement { table, notes } = client.request_json(&request.body(&body)?).await?;
+        let arranged: Arrangement = client.request_json(&request.body(&body)?).await?;
+        let table = arranged.table;
         let is_new = |row: &&Vec<String>| row.iter().any(|cell| body.files.contains(cell));
         let rows = table.rows.iter().filter(is_new).take(PRINTED_ROWS_MAX);
         for row in [&table.columns].into_iter().chain(rows) {
             let line = sanitize(&format!("  {}", row.join("  ")));
             self.session.output.status(line.trim_end());
         }
-        notes.iter().for_each(|note| warn_once(&sanitize(note)));
+        for note in &arranged.notes {
+            warn_once(&sanitize(note));
+        }
+        self.form.request.proposed = arranged.proposed;
         let cells = BTreeSet::from_iter(table.rows.iter().flatten());
         for left_out in body.files.iter().filter(|file| !cells.contains(file)) {
             self.local.remove(left_out);
