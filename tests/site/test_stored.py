@@ -207,13 +207,20 @@ def test_failed_task_replaces_no_output_unless_it_is_asked_to(study):
     study.run(output, "--wrap", "mkdir out; echo complete > out/r")
     failing = ["--wrap", "mkdir out; : > out/r; echo why > out/log; exit 1"]
     assert "output out/r was not delivered" in study.run(output, *failing, code=1).stderr
-    assert study.goctl("files", "get", study.last(), "work/out/r", "-").stdout == ""
+    fetched = study.goctl("files", "get", study.last(), "work/out/r", "-")
+    assert fetched.stdout == "" and "failed, so its files may be incomplete" in fetched.stderr
     study.run(output, "--output=absent:data/absent", "--wrap", "mkdir out; : > out/r", code=125)
     dangling = "mkdir out; : > out/r; ln -s absent best"
     study.run(output, "--output=best:data/best", "--wrap", dangling, code=125)
     assert study.files(folder) == {"r": "complete", "log": "why"}
     study.run(output, "--output-on-failure", *failing, code=1)
     assert study.files(folder) == {"r": "", "log": "why"}
+
+
+def test_retry_leaves_no_output_of_the_failed_attempt(study):
+    script = 'mkdir out; echo x > "out/of-$GO_ATTEMPT"; [ "$GO_ATTEMPT" = 2 ]'
+    study.run("--output=out:data/retried", "--retry=1", "--retry-delay=1s", "--wrap", script)
+    assert study.files(study.site.data / "retried") == {"of-2": "x"}
 
 
 def test_failed_task_replaces_no_object(site, study):

@@ -30,6 +30,8 @@ const LIST_OVERHEAD_BYTES: usize = 64;
 const BATCH_BYTES_MAX: u64 = 16 << 20;
 /// The files that the log names.
 const NOTES_MAX: usize = 1_000;
+const WITHHELD_FOR_RETRY: &str = "with --retry, the outputs of a failed attempt stay on its node \
+                                  (--output-on-failure)";
 
 /// What has become of the outputs of an attempt.
 pub(crate) struct CopiedOutputs {
@@ -83,6 +85,12 @@ impl Transfer {
         secrets: &[SecretFile],
         cache: Option<&Arc<UploadCache>>,
     ) -> Result<CopiedOutputs, TransferError> {
+        if self.assignment.spec.withholds_outputs_after(outcome) {
+            return Ok(CopiedOutputs {
+                notes: vec![WITHHELD_FOR_RETRY.into()],
+                result: Err(WITHHELD_FOR_RETRY.into()),
+            });
+        }
         let job = Root::open(&self.attempt_dir.dir, self.ids.clone())
             .and_then(|job| job.subtree("".as_ref()))
             .map_err(describe)?;

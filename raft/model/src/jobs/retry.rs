@@ -104,23 +104,29 @@ impl<'a> Limit<'a> {
 }
 
 impl Cause {
-    fn matches(self, result: &AttemptResult) -> bool {
-        let signal = result.exit.signal.map(|signal| 128 + i32::from(signal));
+    /// True if an attempt with this outcome can have this cause.
+    pub(crate) fn is_about(self, outcome: Outcome) -> bool {
         match self {
             Cause::Node => matches!(
-                result.outcome,
+                outcome,
                 Outcome::SystemError | Outcome::NodeFailed | Outcome::NotStarted
             ),
-            Cause::Image => result.outcome == Outcome::ImagePullFailed,
-            Cause::Input => result.outcome == Outcome::InputFailed,
-            Cause::Oom => result.outcome == Outcome::OutOfMemory,
-            Cause::Timeout => result.outcome == Outcome::TimedOut,
-            Cause::Exit => result.outcome == Outcome::Failed,
-            Cause::ExitCode(code) => {
-                result.outcome == Outcome::Failed
-                    && signal.or(result.exit.code) == Some(i32::from(code))
-            }
+            Cause::Image => outcome == Outcome::ImagePullFailed,
+            Cause::Input => outcome == Outcome::InputFailed,
+            Cause::Oom => outcome == Outcome::OutOfMemory,
+            Cause::Timeout => outcome == Outcome::TimedOut,
+            Cause::Exit | Cause::ExitCode(_) => outcome == Outcome::Failed,
         }
+    }
+
+    fn matches(self, result: &AttemptResult) -> bool {
+        let signal = result.exit.signal.map(|signal| 128 + i32::from(signal));
+        if let Cause::ExitCode(code) = self
+            && signal.or(result.exit.code) != Some(i32::from(code))
+        {
+            return false;
+        }
+        self.is_about(result.outcome)
     }
 }
 
