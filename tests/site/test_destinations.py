@@ -105,6 +105,19 @@ def test_output_by_index_mixes_no_samples(study):
     assert sorted(study.files(study.site.data / "rows").values()) == ["a 1", "b 2", "c 5", "d 4"]
 
 
+def test_outputs_by_index_of_two_sheets_share_no_folder(study):
+    def submit(rows, extension, code=0):
+        output = f"--output=o:data/beside/{{task}}.{extension}"
+        options = [*study.sheet(rows), output, "--hold", "--wrap", "echo $sample >o"]
+        return study.goctl("submit", "-q", *SMALL, *options, code=code)
+
+    jobs = [submit("a,1 b,2", extension).stdout.strip() for extension in ("bam", "bai")]
+    assert "still writes there" in submit("b,2 a,1", "stats", code=2).stderr
+    study.goctl("release", *jobs)
+    study.goctl("wait", *jobs)
+    assert "has such files already" in submit("b,2 a,1", "stats", code=2).stderr
+
+
 def test_paths_that_fit_the_quota_are_kept(study):
     site = study.site
     site.admin("policy", "set", "--keep-quota", "0")

@@ -36,8 +36,17 @@ const VARIABLE: [char; 4] = ['{', '*', '?', '['];
 const ALTERNATIVE: &str =
     "--keep PATH --keep-on VOLUME/PATH gives each job and sample its own folder";
 
-/// The destination of an output, and its [`target`].
-type Place = (String, String);
+/// Where an output with `{task}` writes.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Place {
+    /// The volume or the server, and all that precedes `{task}`.
+    start: String,
+    /// All that follows it.
+    end: String,
+}
+
+/// The jobs that write to each place; `None` stands for a job of this submission.
+type Writers<'a> = BTreeMap<Place, (Option<JobId>, &'a JobSpec)>;
 
 /// The checks of one submission.
 struct Checks<'a> {
@@ -46,10 +55,10 @@ struct Checks<'a> {
     state: &'a State,
     deadline: Instant,
     examined: BTreeSet<String>,
-    /// The outputs with `{task}` of the owner's unfinished jobs, once one needs them.
-    active: Option<BTreeMap<Place, JobId>>,
-    /// Those of the jobs of this submission that were checked.
-    submitted: BTreeSet<Place>,
+    /// The owner's unfinished jobs, once an output needs them.
+    active: Option<Writers<'a>>,
+    /// The jobs of this submission that were checked.
+    submitted: Writers<'a>,
     warnings: Vec<String>,
 }
 
@@ -70,7 +79,7 @@ impl Caller {
             deadline: Instant::now() + PROBE_TIMEOUT,
             examined: BTreeSet::new(),
             active: None,
-            submitted: BTreeSet::new(),
+            submitted: Writers::new(),
             warnings: Vec::from_iter(quota_warning(state, owner, specs)),
         };
         for (position, spec) in specs.iter().enumerate() {
@@ -93,7 +102,8 @@ impl Caller {
                 Box::pin(checks.output(spec, output)).await;
                 tokio::task::consume_budget().await;
             }
-            checks.submitted.extend(places_by_task(spec));
+            let places = places_by_task(spec).map(|place| (place, (None, spec)));
+            checks.submitted.extend(places);
         }
         Ok(checks.warnings)
     }
@@ -127,16 +137,13 @@ impl Checks<'_> {
         }
         let shown = shown(output);
         let cause = format!("{{task}} in {shown} is the number of a row");
-        let place = (output.destination.clone(), target.clone());
-        if let Some(job) = self.active_writer(&place) {
+        if let Some(writer) = self.other_writer(spec, &Place::of(output)?) {
+            let writer = match writer {
+                Some(job) => format!("job {} still writes", job.0),
+                None => "another of these jobs writes".into(),
+            };
             return Some(format!(
-                "{cause}, and job {} still writes there, so the samples could be mixed",
-                job.0
-            ));
-        }
-        if self.submitted.contains(&place) {
-            return Some(format!(
-                "{cause}, and another of these jobs writes there, so the samples could be mixed"
+                "{cause}, and {writer} there, so the samples could be mixed"
             ));
         }
         match Box::pin(self.highest_index(spec, output, &target)).await {
@@ -156,15 +163,33 @@ impl Checks<'_> {
         }
     }
 
-    fn active_writer(&mut self, place: &Place) -> Option<JobId> {
+    /// A job that writes the same files, or files beside them for the rows of another sheet.
+    fn other_writer(&mut self, spec: &JobSpec, place: &Place) -> Option<Option<JobId>> {
         let active = self.active.get_or_insert_with(|| {
-            let mut active = BTreeMap::new();
+            let mut active = Writers::new();
             for job in self.state.jobs().filter(|job| job.owner == *self.owner) {
-                active.extend(places_by_task(&job.spec).map(|place| (place, job.id)));
+                let writer = (Some(job.id), &*job.spec);
+                active.extend(places_by_task(&job.spec).map(|place| (place, writer)));
             }
             active
         });
-        active.get(place).copied()
+        let first = Place {
+            start: place.start.clone(),
+            end: String::new(),
+        };
+        for writers in [&*active, &self.submitted] {
+            if let Some((job, _)) = writers.get(place) {
+                return Some(*job);
+            }
+            // The writers with one start were checked against each other, so one stands for all.
+            if let Some((other, (job, its_spec))) = writers.range(&first..).next()
+                && other.start == place.start
+                && !has_same_rows(spec, its_spec)
+            {
+                return Some(*job);
+            }
+        }
+        None
     }
 
     /// The highest index in the names that are at the destination already, if there is any. The
@@ -191,7 +216,8 @@ impl Checks<'_> {
                 Ok(Err(_)) | Err(_) => break,
             };
             let names = page.entries.iter().map(|entry| &entry.name);
-            highest = highest.max(names.filter_map(|name| index_in(name, template)).max());
+            let indices = names.filter_map(|name| index_in(name, template, |it| spec.has_task(it)));
+            highest = highest.max(indices.max());
             if !page.more {
                 return Some(highest);
             }
@@ -276,6 +302,19 @@ impl Checks<'_> {
     }
 }
 
+impl Place {
+    /// `None` for an output without `{task}`.
+    fn of(output: &Output) -> Option<Place> {
+        let target = target(output);
+        let (start, end) = target.split_once(TASK)?;
+        let before_task = output.destination.split(TASK).next().unwrap_or_default();
+        Some(Place {
+            start: format!("{before_task}\n{start}"),
+            end: end.into(),
+        })
+    }
+}
+
 /// The path of an output within its volume or on its server, with placeholders and wildcards.
 fn target(output: &Output) -> String {
     let [path, name, pattern] = output.destination_parts();
@@ -284,8 +323,12 @@ fn target(output: &Output) -> String {
 
 fn places_by_task(spec: &JobSpec) -> impl Iterator<Item = Place> {
     let outputs = spec.staging.iter().flat_map(|staging| &staging.outputs);
-    let places = outputs.map(|output| (output.destination.clone(), target(output)));
-    places.filter(|(_, target)| target.contains(TASK))
+    outputs.filter_map(Place::of)
+}
+
+fn has_same_rows(one: &JobSpec, other: &JobSpec) -> bool {
+    let [own, others] = [one, other].map(|spec| spec.array.as_ref().map(|array| &array.entries));
+    one.attachments().entries == other.attachments().entries && own == others
 }
 
 /// The destination without its query, which may be secret.
@@ -303,8 +346,9 @@ fn split_at_variable(target: &str) -> (Vec<&str>, &str) {
 }
 
 /// The index of the task that may have written a name, such as 7 for `7.txt` and `{task}.txt`.
-/// Where the template does not tell, any name may be that of any task.
-fn index_in(name: &str, template: &str) -> Option<u32> {
+/// `7.bam` counts too if the job has a task 7, whose file would seem to belong to it. Where the
+/// template does not tell, any name may be that of any task.
+fn index_in(name: &str, template: &str, has_task: impl Fn(u32) -> bool) -> Option<u32> {
     let parts = template.split_once(TASK);
     let Some((prefix, suffix)) = parts.filter(|(prefix, _)| !prefix.contains(VARIABLE)) else {
         return Some(u32::MAX);
@@ -313,11 +357,12 @@ fn index_in(name: &str, template: &str) -> Option<u32> {
     let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
     (1..=digits).rev().find_map(|length| {
         let (index, end) = rest.split_at(length);
+        let index = index.parse().ok()?;
         let fits = match suffix.split_once(VARIABLE) {
             Some((literal, _)) => end.starts_with(literal),
             None => end == suffix,
         };
-        index.parse().ok().filter(|_| fits)
+        (fits || length == digits && has_task(index)).then_some(index)
     })
 }
 
@@ -371,12 +416,14 @@ mod tests {
             ("7.txt", "{task}.txt", Some(7)),
             ("s12", "s{task}", Some(12)),
             ("3-a.out", "{task}-*.out", Some(3)),
-            ("7.csv", "{task}.txt", None),
+            ("7.csv", "{task}.txt", Some(7)),
+            ("12.csv", "{task}.txt", None),
             ("README", "{task}", None),
             ("2024_notes", "{task}", None),
             ("any", "*", Some(u32::MAX)),
         ] {
-            assert_eq!(index_in(name, template), index, "{name} {template}");
+            let found = index_in(name, template, |index| index < 10);
+            assert_eq!(found, index, "{name} {template}");
         }
     }
 }
