@@ -11,6 +11,7 @@ pub fn notes(counts: &JobCounts) -> Vec<String> {
         counts.partial_active.then(|| active.into()),
         counts.partial_finished.then(|| finished.into()),
         (counts.omitted_groups > 0).then_some(omitted),
+        counts.unread.as_deref().map(crate::format::sanitize),
     ];
     notes.into_iter().flatten().collect()
 }

@@ -6,6 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use api_types::files::results::unread::UnreadResults;
 use api_types::jobs::JobState;
 use api_types::jobs::overview::{CountBy, JobCount, JobCounts, StateCount};
 use api_types::query::JobQuery;
@@ -67,13 +68,20 @@ pub(crate) async fn count_jobs(
         let search = FinishedJobQuery { limit, ..search };
         let page = store.finished_jobs(search).await?;
         counts.partial_finished = page.next.is_some();
+        let mut unread = UnreadResults::default();
         for job in &page.jobs {
-            let converted =
-                || caller.visible_part(from_finished(job, None, View::Minimal), &job.spec);
-            if results.as_ref().is_none_or(|it| it.matches(&converted())) {
-                tally.add_job(by, &job.owner, &job.spec, job_state(job.outcome));
+            if let Some(filter) = &results {
+                let shown = caller.visible_part(from_finished(job, None, View::Minimal), &job.spec);
+                if filter.is_undecided(&shown) {
+                    unread.add(&shown);
+                }
+                if !filter.matches(&shown) {
+                    continue;
+                }
             }
+            tally.add_job(by, &job.owner, &job.spec, job_state(job.outcome));
         }
+        counts.unread = unread.message();
     }
     counts.items = tally.largest_first();
     counts.omitted_groups = counts.items.len().saturating_sub(COUNT_GROUPS_MAX) as u64;

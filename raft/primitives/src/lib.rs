@@ -11,3 +11,7 @@ pub mod row;
 pub mod unit;
 
 pub use enums::*;
+
+/// A node adds this name to a `$GO_RESULT` of which it has left something out, so that no ranking
+/// takes a missing value for one that was never written.
+pub const UNREAD_NAME: &str = "go_unread";

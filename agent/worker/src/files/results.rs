@@ -10,16 +10,14 @@ use agent_core::attempt_dir::AttemptDir;
 use agent_core::error_chain::error_chain;
 use agent_core::runtime_error::first_line;
 use model::Bytes;
-use model::files::results::{ERROR_FILE, RESULT_FILE, Results, SUMMARY_FILE, is_within_limits};
+use model::files::results::{
+    ERROR_FILE, RESULT_FILE, Results, SUMMARY_FILE, UNREAD_NAME, is_within_limits,
+};
 use model::limits::{RESULT_BYTES_MAX, RESULT_DEPTH_MAX, RESULT_FILE_BYTES_MAX};
 use runtime::attempt_meta::AttemptMeta;
 use safepath::Root;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
-
-/// Added to a result of which something is left out, so that no ranking takes a missing value for
-/// one that was never written. Clients know it as `api_types::files::results::unread::UNREAD_NAME`.
-const UNREAD_NAME: &str = "go_unread";
 
 /// The content of the result files.
 #[derive(Default)]
@@ -81,6 +79,9 @@ fn read_start(root: &Root, name: &str) -> Result<Vec<u8>, String> {
 fn parse(bytes: &[u8]) -> Result<Map<String, Value>, String> {
     if bytes.len() as u64 > RESULT_FILE_BYTES_MAX {
         return Err(format!("more than {}", Bytes(RESULT_FILE_BYTES_MAX)));
+    }
+    if bytes.trim_ascii().is_empty() {
+        return Err("the file is empty".into());
     }
     let text = String::from_utf8_lossy(bytes);
     let json = repair::to_json(text.trim_start_matches('\u{feff}'));

@@ -157,7 +157,12 @@ impl FromStr for ResultFilter {
             return Err(format!("more than {CONDITIONS_MAX} conditions"));
         }
         let conditions = text.split(',').map(|text| {
-            let invalid = || format!("`{text:.40}` is not a condition such as 'result.auc>0.9'");
+            let invalid = || {
+                format!(
+                    "`{text:.40}` is not a condition such as 'result.auc>0.9': begin with result. \
+                     or row., and put it in quotes for the shell"
+                )
+            };
             let condition = parse_condition(text).ok_or_else(invalid)?;
             condition.check_operand()?;
             Ok(condition)
@@ -239,7 +244,9 @@ mod tests {
         for (value, operand, expected) in [
             (json!("NA"), "0.9", "!="),
             (json!("NaN"), "0.9", "!="),
-            (json!("Infinity"), "0.9", "!="),
+            (json!("Infinity"), "0.9", "> !="),
+            (json!("-Inf"), "0.9", "< !="),
+            (json!("12e4567"), "0.9", "!="),
             (json!(""), "0.9", "!="),
             (json!(null), "0.9", "!="),
             (json!(true), "0.9", "!="),

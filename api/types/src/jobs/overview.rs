@@ -55,6 +55,9 @@ pub struct JobCounts {
     pub partial_active: bool,
     /// True if only the jobs that finished last were counted.
     pub partial_finished: bool,
+    /// Names the jobs that were not counted, because `where` needs a result that is unreadable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unread: Option<String>,
 }
 
 /// The number of jobs in a group.

@@ -38,11 +38,7 @@ pub async fn ps(session: &Session, args: Ps) -> Result<(), CliError> {
     let filter = conditions(&args)
         .map(|text| text.parse::<ResultFilter>())
         .transpose();
-    let filter = filter.map_err(|message| {
-        let hint = "begin with result. or row., and put it in quotes, or the shell reads > and < \
-                    as redirections";
-        CliError::usage(message).field("--where").hint(hint)
-    })?;
+    let filter = filter.map_err(|message| CliError::usage(message).field("--where"))?;
     if let Some(by) = args.count_by {
         return count(session, &args, by).await;
     }

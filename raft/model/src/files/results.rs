@@ -13,6 +13,8 @@ use crate::jobs::execution::InitStepResult;
 use crate::limits::{INIT_STEPS_MAX, RESULT_BYTES_MAX, RESULT_DEPTH_MAX};
 use crate::text::truncated;
 
+pub use primitives::UNREAD_NAME;
+
 /// The file `$GO_PROGRESS`: lines with a fraction and a text.
 pub const PROGRESS_FILE: &str = ".go-progress";
 /// The file `$GO_SUMMARY`: Markdown.

@@ -6,7 +6,7 @@ use serde_json::Value;
 /// derived order only makes lists sortable.
 #[derive(Clone, PartialEq, PartialOrd, Debug)]
 pub(super) enum Comparable {
-    /// A finite number, also if it is written as a text.
+    /// A number or an infinity, also if it is written as a text.
     Number(Number),
     /// Any other text, or `true` or `false`.
     Text(String),
@@ -16,7 +16,7 @@ pub(super) enum Comparable {
     Missing,
 }
 
-/// A finite number.
+/// Never NaN.
 #[derive(Clone, Copy, PartialEq, PartialOrd, Debug)]
 pub(super) struct Number {
     rounded: f64,
@@ -77,7 +77,9 @@ impl Number {
             Ok(integer) => integer.saturating_sub(rounded as i128),
             Err(_) => 0,
         };
-        rounded.is_finite().then_some(Number { rounded, remainder })
+        // A digest such as `12e4567` is no infinity.
+        let is_infinity = rounded.is_infinite() && !text.contains(|it: char| it.is_ascii_digit());
+        (rounded.is_finite() || is_infinity).then_some(Number { rounded, remainder })
     }
 }
 

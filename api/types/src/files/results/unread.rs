@@ -1,9 +1,9 @@
 //! Tasks that cannot be ranked or filtered, because their node could not read all of their result.
 
+use primitives::UNREAD_NAME;
+
 use crate::jobs::{Job, JobState};
 
-/// A node adds this name to a result of which it has left something out.
-pub const UNREAD_NAME: &str = "go_unread";
 /// Tasks that a message names.
 const NAMED_TASKS_MAX: usize = 5;
 
