@@ -20,7 +20,7 @@ use crate::jobs::kept_status;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 
-const WAIT_FOR_CONSUMER: &str = "wait for that job, or cancel it; to go on all the same, add \
+const WAIT_FOR_CONSUMER: &str = "wait until that job has ended; to go on all the same, add \
                                  --lose-results (`lose_results=true` in the API)";
 
 /// List kept jobs.

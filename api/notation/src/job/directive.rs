@@ -216,7 +216,7 @@ mod tests {
     }
 
     /// Scripts, and the numbers of the lines for which they are refused.
-    const CHECKED: [(&str, Option<usize>); 31] = [
+    const CHECKED: [(&str, Option<usize>); 33] = [
         ("#!/bin/sh\n#GO--cpu 4\ntrue\n", Some(2)),
         ("# GO --cpu 4\n", Some(1)),
         ("#go -i x\n", Some(1)),
@@ -238,6 +238,8 @@ mod tests {
         ("#SBATCH -a 1-3\n#GO -a 1-3\n", None),
         ("#PBS -l walltime=1:00:00 -N a\n", None),
         ("#PBS -J 1-3\n", Some(1)),
+        ("#PBS-t 1-3\n", Some(1)),
+        ("#SBATCH--array=1-3\n", Some(1)),
         ("#PBS -joe\n", None),
         ("#PBS -lnodes=1:ppn=2+1:ppn=4\n", Some(1)),
         ("#$-t 1-3\n", Some(1)),

@@ -49,7 +49,7 @@ pub fn input(text: &str) -> Result<Input, String> {
 }
 
 /// True if what follows the last colon of a URL does not look like the name of a file, as in
-/// `?region=chr1:100-200` or `?id=GO:0008150`.
+/// `?region=chr1:100-200`, `?id=GO:0008150` or `/log-12:30.txt`.
 fn continues_url(source: &str, path: &str) -> bool {
     if path.is_empty() || path.starts_with("./") {
         return false;
@@ -59,7 +59,9 @@ fn continues_url(source: &str, path: &str) -> bool {
             let bounds = path.split_once(separator);
             bounds.is_some_and(|(from, to)| from.parse::<u64>().and(to.parse::<u64>()).is_ok())
         };
-        return path.contains('?') || is_range("-") || is_range("..");
+        let is_between_digits =
+            source.ends_with(char::is_numeric) && path.starts_with(char::is_numeric);
+        return path.contains('?') || is_between_digits || is_range("-") || is_range("..");
     }
     let parameter = source.rsplit(['?', '&']).next().unwrap_or_default();
     let (key, _) = parameter.split_once('=').unwrap_or_default();
@@ -67,8 +69,7 @@ fn continues_url(source: &str, path: &str) -> bool {
         return false;
     }
     let extension = path.rsplit_once('.').map_or("", |(_, extension)| extension);
-    let is_name = extension.starts_with(char::is_alphabetic)
-        || path.starts_with(|first: char| first.is_lowercase() || first == '{');
+    let is_name = extension.starts_with(char::is_alphabetic) || path.starts_with('{');
     !is_name || path.starts_with('/') || path.contains(['?', '&', '=', '+', '%', ')'])
 }
 

@@ -49,8 +49,7 @@ impl System {
     pub(super) fn of(line: &str) -> Option<&'static System> {
         SYSTEMS.iter().find(|system| {
             let rest = line.strip_prefix(system.prefix).unwrap_or_default();
-            let is_apart = rest.starts_with([' ', '\t']) || system.prefix == "#$";
-            is_apart && rest.trim_start().starts_with(['-', '–', '—'])
+            rest.trim_start().starts_with(['-', '–', '—'])
         })
     }
 
