@@ -63,7 +63,8 @@ impl Destination {
         let Some(name) = shared.filter(|_| !self.is_parent) else {
             return Ok(true);
         };
-        let (source, destination) = (self.source.trim_end_matches('/'), &self.destination);
+        let source = self.source.trim_end_matches('/');
+        let destination = &self.destination;
         let message = format!(
             "{destination} has {} as {source} does, so it may be a copy of that folder already",
             name.as_ref().display()
@@ -79,7 +80,8 @@ impl Destination {
         let here = std::env::current_dir().unwrap_or_default();
         // `reads`, `./reads/` and its absolute path are one source.
         let full = |typed: &str| PathBuf::from_iter(here.join(typed).components());
-        let (source, destination) = (full(&self.source), full(&self.destination));
+        let source = full(&self.source);
+        let destination = full(&self.destination);
         let text = format!(
             "{}\0{}\0{}",
             source.display(),

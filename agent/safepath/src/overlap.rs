@@ -23,7 +23,8 @@ pub fn overlap<T: Sync, R: Send>(items: &[T], work: impl Fn(usize, &T) -> R + Sy
     thread::scope(|scope| {
         let mut threads = Vec::new();
         for (number, part) in items.chunks(items.len().div_ceil(THREADS_MAX)).enumerate() {
-            let (user, run) = (&user, &run);
+            let user = &user;
+            let run = &run;
             let started = thread::Builder::new().spawn_scoped(scope, move || {
                 if let Some(user) = user {
                     set_current_user(user);

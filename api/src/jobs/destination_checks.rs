@@ -207,7 +207,8 @@ impl Checks<'_> {
         let path = &fixed.join("/");
         let folder = self.locate(spec, VolumePath { path, ..place })?;
         let files = self.caller.service.backend().files();
-        let (mut highest, mut after) = (None, None);
+        let mut highest = None;
+        let mut after = None;
         while Instant::now() < self.deadline {
             let listing = files.list(folder.clone(), after, PAGE_ENTRIES_MAX);
             let page = match timeout_at(self.deadline, listing).await {

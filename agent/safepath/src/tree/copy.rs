@@ -484,7 +484,8 @@ impl<'a> Target<'a> {
 
     /// Renames a complete file or link in this directory.
     fn take_name(&self, temporary: &str) -> Result<(), Errno> {
-        let (dir, name) = (&self.dir, self.name);
+        let dir = &self.dir;
+        let name = self.name;
         if !self.replaces {
             match renameat_with(dir, temporary, dir, name, RenameFlags::NOREPLACE) {
                 // NFS has no such flag.

@@ -187,7 +187,8 @@ impl Copier<'_, '_> {
             error => describe(error),
         })?;
         if entry.kind == Kind::Other && self.output.pattern.is_empty() {
-            let (path, kind) = (name_of(path), entry.kind);
+            let path = name_of(path);
+            let kind = entry.kind;
             return Err(describe(PathError::NotFile { path, kind }));
         }
         self.top.clone_from(&from);

@@ -51,7 +51,8 @@ impl SmallFiles {
             return Ok(());
         };
         let parent = Target::create_parents(root, RelativePath::parse(&first.path)?, options)?.dir;
-        let (temporary_name, makes_holes) = (options.temporary_name, options.makes_holes);
+        let temporary_name = options.temporary_name;
+        let makes_holes = options.makes_holes;
         let results = overlap(&files, |thread, file| {
             let path = RelativePath::parse(&file.path)?;
             let target = Target {

@@ -111,7 +111,8 @@ impl Destination<'_> {
 
     fn upload(&self, http: &mut Http<'_>, job: &Root, from: &Path, target: &Path) -> Delivered {
         let opened = job.open_file(from).map_err(describe)?;
-        let (file, length) = (Arc::new(opened.file), opened.length);
+        let file = Arc::new(opened.file);
+        let length = opened.length;
         self.count(length).map_err(|error| error.to_string())?;
         let target = target.to_str().ok_or("the name of a file is not UTF-8")?;
         let location = self.output.location()?;

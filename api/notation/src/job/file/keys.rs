@@ -35,7 +35,8 @@ pub(super) fn request(
     };
     let (mut fields, mut options) = (Vec::new(), Vec::new());
     // The options of a sheet work only on one line.
-    let (mut sheet_key, mut sheet_words) = (None, Vec::new());
+    let mut sheet_key = None;
+    let mut sheet_words = Vec::new();
     let mut keys_by_field = BTreeMap::new();
     for (key, value) in entries {
         let option = option_of_key(key);

@@ -76,7 +76,8 @@ impl Importer<'_> {
     ) -> Result<bool, CliError> {
         let name = name(user)?;
         let path = format!("/users/{name}");
-        let (uid, gid) = (numeric_id(user, "/uid"), numeric_id(user, "/gid"));
+        let uid = numeric_id(user, "/uid");
+        let gid = numeric_id(user, "/gid");
         if self.find::<User>(&path).await?.is_some() {
             return Ok(false);
         }
