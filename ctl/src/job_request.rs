@@ -7,11 +7,7 @@ use std::path::Path;
 use api_types::jobs::request::JobRequest;
 use clap::Args;
 use notation::job::file::FileFormat;
-use notation::job::options::JobOptions;
-use notation::job::{
-    Client, Program, build_request, directive, name_of_script, option_of, unix_lines,
-};
-use serde_json::json;
+use notation::job::{Client, Program, directive, name_of_script, option_of, unix_lines};
 
 use crate::args::job::{JobArgs, Submit};
 use crate::error::CliError;
@@ -62,9 +58,6 @@ pub fn load_program(
         let request = read_job_file(path, stdin, |format, text| format.parse_job(text, client));
         let request = request.map_err(|error| error.field("--file"))?;
         check_script_text(path, &request, job.options.has("upload"))?;
-        if !job.no_directives {
-            check_directives_in_file(path, &request, client)?;
-        }
         let quotes = curly_quotes(&request);
         warnings.extend(quotes.map(|what| format!("{}: {what}", path.display())));
         return Ok(Program::Description(Box::new(request)));
@@ -97,42 +90,6 @@ fn check_script_text(path: &Path, request: &JobRequest, uploads: bool) -> Result
     );
     let hint = format!("use goctl submit {name}, or --batch; for a program of the image use argv");
     Err(CliError::usage(message).field("--file").hint(hint))
-}
-
-/// Only the keys of a job file apply, so its script must ask for no option that it lacks. A file
-/// that was exported from a job has both.
-fn check_directives_in_file(
-    path: &Path,
-    request: &JobRequest,
-    client: &dyn Client,
-) -> Result<(), CliError> {
-    let Some(text) = request.script.clone() else {
-        return Ok(());
-    };
-    let origin = format!("{}: script", path.display());
-    let program = Program::Script {
-        origin: origin.clone(),
-        name: None,
-        text,
-        args: Vec::new(),
-    };
-    let asked = json!(build_request(
-        program,
-        &JobOptions::default(),
-        true,
-        client
-    )?);
-    let given = json!(request);
-    let unset = json!(JobRequest::default());
-    for (key, value) in asked.as_object().into_iter().flatten() {
-        if *value != unset[key] && given[key] == unset[key] {
-            let option = option_of(key);
-            let message = format!("{origin}: the #GO line with {option} would be ignored");
-            let hint = format!("set `{key}` in the file, or add --no-directives");
-            return Err(CliError::usage(message).field("--file").hint(hint));
-        }
-    }
-    Ok(())
 }
 
 /// A warning about a value of a job file that begins with a curly quote.

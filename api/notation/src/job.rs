@@ -6,6 +6,7 @@
 pub mod directive;
 pub mod file;
 pub mod options;
+mod script_in_file;
 pub mod typography;
 pub mod write;
 
@@ -55,6 +56,9 @@ pub fn build_request(
         Program::Description(description) => {
             request = *description;
             request.script = request.script.map(|script| unix_lines(script).0);
+            if directives {
+                script_in_file::check(&request, typed)?;
+            }
         }
         Program::Argv(argv) => request.argv = argv,
         Program::Script {
@@ -67,10 +71,7 @@ pub fn build_request(
             request.script = Some(text.clone());
             if directives {
                 let lines = parse_directives(&origin, &text)?;
-                directive::check(&text).map_err(|(line, mut error)| {
-                    error.message = format!("{origin}:{line}: {}", error.message);
-                    error
-                })?;
+                check_lines(&origin, &text)?;
                 let mut object = serde_json::json!(request);
                 for options in lines {
                     options.merge(&mut object, client)?;
@@ -103,6 +104,14 @@ pub fn sheet_format(
     }
     let mut all = lines.iter().chain([typed]).rev();
     all.find_map(JobOptions::sheet_format)
+}
+
+/// Refuses the lines of a script that are meant as options, and are not read.
+fn check_lines(origin: &str, text: &str) -> Result<(), UsageError> {
+    directive::check(text).map_err(|(line, mut error)| {
+        error.message = format!("{origin}:{line}: {}", error.message);
+        error
+    })
 }
 
 /// Parses the `#GO` lines of a script.

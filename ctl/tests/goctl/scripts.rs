@@ -2,6 +2,7 @@
 
 mod sheets;
 
+use model::command::Command;
 use serde_json::json;
 
 use crate::cluster::Cluster;
@@ -35,6 +36,45 @@ fn carriage_returns_in_data_are_preserved() {
     let script = "#!/bin/sh\nprintf 'GET / HTTP/1.0\r\n'\n";
     submit(&cluster, script).assert_output("1\n", "");
     assert_eq!(cluster.json("show 1 --spec")["script"], script);
+}
+
+#[test]
+fn job_file_must_repeat_the_options_of_its_script() {
+    let cluster = Cluster::new();
+    for (keys, line, cause) in [
+        ("", "#GO --mem 64M", "--mem would be ignored"),
+        ("env: {B: b}", "#GO -e A=a", "--env would be ignored"),
+        ("keep: [b]", "#GO --keep a", "--keep would be ignored"),
+        ("", "#GO --each-row s.csv", "--each-row would be ignored"),
+        ("", "#SBATCH -a 1-3", "would differ without -a"),
+    ] {
+        cluster.write("a.yaml", format!("{keys}\nscript: |\n {line}\n true"));
+        cluster.run("submit a.yaml").assert_rejected(&[cause]);
+        cluster.ok("submit --dry-run --no-directives a.yaml");
+    }
+    cluster.write("a.yaml", "script: |\n #GO --mem 64M\n true");
+    cluster.ok("submit --dry-run --mem 32M a.yaml");
+}
+
+#[test]
+fn exported_job_repeats_the_options_of_its_script() {
+    let cluster = Cluster::permissive();
+    cluster.apply(Command::SetClusterVersion(5));
+    for (command, line) in [
+        ("submit -q -e A=b", "#GO -e A=a --mem auto --tag a --hold"),
+        ("submit -q", "#GO --begin +1h --no-requeue --no-exclusive"),
+        ("submit -q", "#GO --each-row s.csv --header-row 1"),
+        ("submit -q", "#GO --keep ./out/ -d afterok:1 --time 1m"),
+        ("submit -q", "#GO --input https://h/a --output o:https://h/"),
+        ("slurm sbatch --parsable", "#SBATCH --array=1-3"),
+    ] {
+        cluster.write("s.csv", "sample\na\nb\n");
+        cluster.write("job.sh", format!("#!/bin/sh\n{line}\ntrue\n"));
+        let job = cluster.ok(&format!("{command} job.sh"));
+        cluster.write("s.csv", "");
+        cluster.write("job.yaml", cluster.ok(&format!("show {job} --spec")));
+        cluster.ok("submit --dry-run -f job.yaml");
+    }
 }
 
 #[test]

@@ -96,10 +96,21 @@ impl<T: Table> Changes<T> {
     /// As for [`Changes::merge`].
     pub fn merged_alone(&self, key: &str, client: &dyn Client) -> Result<Value, UsageError> {
         let mut object = Value::Object(Default::default());
-        for given in self.given.iter().filter(|given| given.option.path == key) {
-            self.merge_one(given, &mut object, client)?;
-        }
+        self.merge_key(key, &mut object, client)?;
         Ok(object[key].take())
+    }
+
+    /// Merges only the options of one key.
+    pub(crate) fn merge_key(&self, key: &str, object: &mut Value, client: &dyn Client) -> Merged {
+        for given in self.given.iter().filter(|given| given.option.path == key) {
+            self.merge_one(given, object, client)?;
+        }
+        Ok(())
+    }
+
+    /// The options that were given.
+    pub(crate) fn options(&self) -> impl Iterator<Item = &'static Declaration> {
+        self.given.iter().map(|given| given.option)
     }
 
     /// Merges the options into an object, and converts it to its type.

@@ -123,6 +123,11 @@ pub fn check(script: &str) -> Result<(), (usize, UsageError)> {
     refusal(at, cause, "move it up, or begin it with ##")
 }
 
+/// True if a script has lines that are read as options, or refused.
+pub fn has_options(script: &str) -> bool {
+    parse(script) != Ok(Vec::new()) || check(script).is_err()
+}
+
 /// The first line with options of another batch system, and a warning. After [`check`], they only
 /// ask for resources, or the script has `#GO` lines for the same purpose.
 pub fn foreign_line(script: &str) -> Option<(usize, String)> {

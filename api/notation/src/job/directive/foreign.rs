@@ -10,8 +10,8 @@ const SYSTEMS: [System; 4] = [
             --exclude --exclusive --hint -J --job-name --mail-type --mail-user --mem \
             --mem-per-cpu --mincpus --nice --no-requeue -w --nodelist --open-mode -o --output -p \
             --partition -q --qos --requeue --reservation -t --time --time-min --tmp --wckey -M \
-            --clusters --threads-per-core --get-user-env -N=1 --nodes=1 --nodes=1-1 -n=1 \
-            --ntasks=1 --ntasks-per-node=1 --tasks-per-node=1 --export=ALL --export=NONE \
+            --clusters --threads-per-core --get-user-env -N=1 -N=1-1 --nodes=1 --nodes=1-1 \
+            -n=1 --ntasks=1 --ntasks-per-node=1 --tasks-per-node=1 --export=ALL --export=NONE \
             --gres=gpu:0",
     },
     System {

@@ -110,8 +110,21 @@ impl Draft {
         };
         draft.unwrap_or_else(|| {
             let (format, text) = file::write(request);
-            Draft::of_file(format, text)
+            let mut draft = Draft::of_file(format, text);
+            draft.ignore_applied_lines(request);
+            draft
         })
+    }
+
+    /// The option lines in the script of a request have been applied, and perhaps overridden.
+    fn ignore_applied_lines(&mut self, request: &JobRequest) {
+        if request
+            .script
+            .as_deref()
+            .is_some_and(directive::has_options)
+        {
+            self.set("no-directives", "on");
+        }
     }
 
     fn of_file(format: FileFormat, text: String) -> Draft {
@@ -137,12 +150,8 @@ impl Draft {
             let input = fields::of_option(option)?;
             draft.add(input.field.name, value.unwrap_or_else(|| option.into()));
         }
-        let script = request.script.as_deref().unwrap_or_default();
-        draft.set("script", script);
-        // They have been applied already, and perhaps overridden.
-        if directive::parse(script) != Ok(Vec::new()) || directive::check(script).is_err() {
-            draft.set("no-directives", "on");
-        }
+        draft.set("script", request.script.as_deref().unwrap_or_default());
+        draft.ignore_applied_lines(request);
         draft.set("args", write::join(&request.args));
         draft.set("command", write::join(&request.argv));
         draft.set("entries", request.entries.join("\n"));
@@ -347,6 +356,7 @@ mod tests {
                 Mode::Form,
             ),
             (json!({"script": "a\rb"}), Mode::File),
+            (json!({"script": "#GO --tag a\na\rb"}), Mode::File),
             (json!({"script": "a", "args": ["b\nc"]}), Mode::File),
             (json!({"env": {"A": "1\nB=2"}}), Mode::File),
             (json!({"entries": ["a", ""]}), Mode::File),
@@ -356,5 +366,12 @@ mod tests {
             assert_eq!(draft.mode(), mode, "{request:?}");
             assert_eq!(draft.request(&TimeZone::UTC).unwrap(), request);
         }
+    }
+
+    #[test]
+    fn typed_job_file_must_repeat_the_options_of_its_script() {
+        let draft = Draft::of_file(FileFormat::Yaml, r##"script: "#GO -a 1-3""##.into());
+        let error = draft.request(&TimeZone::UTC).unwrap_err();
+        assert!(error.0.detail.contains("--array would be ignored"));
     }
 }

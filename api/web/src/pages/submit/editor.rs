@@ -46,7 +46,12 @@ pub(super) async fn render(session: &Session, draft: &Draft, attachments: &Marku
             let formats = [("yaml", "YAML"), ("toml", "TOML"), ("json", "JSON")];
             html! {
                 (field::text("Job file", "text").value(draft.get("text")).rows(22)
-                    .hint("A job as goctl show --spec prints it. Its #GO lines are ignored."))
+                    .hint("A job as goctl show --spec prints it. Only its keys apply."))
+                @if draft.get("text").contains('#') {
+                    @let ignore = &named("no-directives").field;
+                    @let is_checked = !draft.get(ignore.name).is_empty();
+                    (field::checkbox(ignore.label, ignore.name, "on", is_checked))
+                }
                 div .fields { (field::select("Format", "format", formats, draft.get("format"))) }
                 (attachments)
             }

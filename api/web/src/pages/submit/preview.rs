@@ -144,5 +144,9 @@ fn for_goctl(job: &JobRequest) -> (String, Option<String>) {
         return (line, None);
     }
     let (format, text) = file::write(job);
-    (format!("job.{}", format.extension()), Some(text))
+    let mut line = format!("job.{}", format.extension());
+    if job.script.as_deref().is_some_and(directive::has_options) {
+        line.insert_str(0, "--no-directives ");
+    }
+    (line, Some(text))
 }
