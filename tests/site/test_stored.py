@@ -198,7 +198,8 @@ def test_output_has_the_links_and_pipes_of_keep_on(study):
         "o\n",
     ]
     loose = "mkdir out; ln -s /etc/hosts out/l"
-    assert "not part of the output" in study.run(outputs[0], "--wrap", loose).stderr
+    assert "not part of the output" in study.run(outputs[0], "--wrap", loose, code=125).stderr
+    study.run(outputs[0], "--output-on-failure", "--wrap", loose)
     assert "symbolic link" in study.run("--output=out/l:data/l", "--wrap", loose, code=125).stderr
 
 
@@ -221,6 +222,8 @@ def test_retry_leaves_no_output_of_the_failed_attempt(study):
     script = 'mkdir out; echo x > "out/of-$GO_ATTEMPT"; [ "$GO_ATTEMPT" = 2 ]'
     study.run("--output=out:data/retried", "--retry=1", "--retry-delay=1s", "--wrap", script)
     assert study.files(study.site.data / "retried") == {"of-2": "x"}
+    study.run("--output=out:data/once", "--retry=1:exit=85", "--wrap", script, code=1)
+    assert study.files(study.site.data / "once") == {"of-1": "x"}
 
 
 def test_failed_task_replaces_no_object(site, study):

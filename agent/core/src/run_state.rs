@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use model::files::checkpoint::Saved;
 use model::jobs::assignment::NotStarted;
-use model::jobs::attempt::Outcome;
+use model::jobs::attempt::{ExitStatus, Outcome};
 use model::jobs::plan::Stages;
 use model::jobs::spec::JobSpec;
 
@@ -153,6 +153,12 @@ impl RunState {
     pub fn on_checkpoint(&mut self, saved: Saved) {
         self.stages.checkpoint = false;
         self.checkpoint = Some(saved);
+    }
+
+    /// The exit status of the program; empty before its end.
+    pub fn exit_status(&self) -> ExitStatus {
+        let result = self.ended.as_ref().map(|(result, _)| result.exit);
+        result.unwrap_or_default()
     }
 
     /// Records that the outputs are copied, or why they are not.

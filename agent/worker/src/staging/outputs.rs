@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use model::files::staging::{COPIED_FILES_NAME, CopiedFile, CopiedFiles, Output};
-use model::jobs::attempt::Outcome;
+use model::jobs::attempt::{ExitStatus, Outcome};
 use model::limits::COPIED_FILES_BYTES_MAX;
 use safepath::limits::SCAN_MAX;
 use safepath::{BATCH_FILES_MAX, Entry, Kind, PathError, Root, escape};
@@ -52,6 +52,8 @@ struct Report {
     more_notes: usize,
     /// The files that could have replaced others.
     withheld: usize,
+    /// The error about the first link whose target has not arrived.
+    lost_target: Option<String>,
 }
 
 /// The state of copying one output.
@@ -82,10 +84,11 @@ impl Transfer {
     pub(crate) fn copy_outputs(
         &self,
         outcome: Outcome,
+        exit: &ExitStatus,
         secrets: &[SecretFile],
         cache: Option<&Arc<UploadCache>>,
     ) -> Result<CopiedOutputs, TransferError> {
-        if self.assignment.spec.withholds_outputs_after(outcome) {
+        if self.assignment.spec.withholds_outputs_after(outcome, exit) {
             return Ok(CopiedOutputs {
                 notes: vec![WITHHELD_FOR_RETRY.into()],
                 result: Err(WITHHELD_FOR_RETRY.into()),
@@ -239,9 +242,7 @@ impl Copier<'_, '_> {
                 let is_in_folder = link.from != self.top;
                 check_kept(&link.from, text, is_moved, is_in_folder).map_err(describe)?;
                 if is_loose {
-                    let text = name_of(text);
-                    let note = format!("is a link to {text}, which is not part of the output");
-                    self.report.note(&link, &note);
+                    self.note_loose_link(&link, text);
                 }
                 self.add_to_batch(link)
             }
@@ -263,6 +264,23 @@ impl Copier<'_, '_> {
                 self.links.leave();
                 Ok(())
             }
+        }
+    }
+
+    /// The target of such a link is lost with the job, unless it is on one of its volumes.
+    fn note_loose_link(&mut self, link: &Found, text: &Path) {
+        let note = format!(
+            "is a link to {}, which is not part of the output",
+            name_of(text)
+        );
+        self.report.note(link, &note);
+        let assignment = &self.destination.transfer.assignment;
+        let mut mounts = assignment.mounts.iter();
+        let is_on_volume = mounts.any(|mount| text.starts_with(&mount.mount_path));
+        if !is_on_volume && assignment.spec.protects_outputs() {
+            let name = name_of(&link.named);
+            let message = format!("output {name} {note}; let the job copy or remove it");
+            self.report.lost_target.get_or_insert(message);
         }
     }
 
@@ -345,6 +363,9 @@ impl Report {
             let more = self.more_notes;
             self.notes
                 .push(format!("the same holds for {more} more outputs"));
+        }
+        if let Some(message) = self.lost_target {
+            result = result.and(Err(message.into()));
         }
         if self.withheld > 0 {
             let message = format!(

@@ -10,7 +10,7 @@ use core::fmt;
 use core::str::FromStr;
 use serde::{Deserialize, Serialize};
 
-use super::result::{AttemptResult, Outcome};
+use super::result::{AttemptResult, ExitStatus, Outcome};
 use crate::limits;
 use crate::unit::{Bytes, Millis};
 
@@ -94,8 +94,9 @@ impl<'a> Limit<'a> {
         if result.outcome == Outcome::NotStarted && result.started.is_none() {
             return Some(Limit { retry: None });
         }
-        let retry = retry.filter(|retry| retry.causes.iter().any(|cause| cause.matches(result)));
-        let is_retried = match Cause::Node.matches(result) {
+        let matches = |cause: &Cause| cause.matches(result.outcome, &result.exit);
+        let retry = retry.filter(|retry| retry.causes.iter().any(matches));
+        let is_retried = match matches(&Cause::Node) {
             true => requeue,
             false => retry.is_some(),
         };
@@ -105,7 +106,7 @@ impl<'a> Limit<'a> {
 
 impl Cause {
     /// True if an attempt with this outcome can have this cause.
-    pub(crate) fn is_about(self, outcome: Outcome) -> bool {
+    fn is_about(self, outcome: Outcome) -> bool {
         match self {
             Cause::Node => matches!(
                 outcome,
@@ -119,14 +120,14 @@ impl Cause {
         }
     }
 
-    fn matches(self, result: &AttemptResult) -> bool {
-        let signal = result.exit.signal.map(|signal| 128 + i32::from(signal));
+    pub(crate) fn matches(self, outcome: Outcome, exit: &ExitStatus) -> bool {
+        let signal = exit.signal.map(|signal| 128 + i32::from(signal));
         if let Cause::ExitCode(code) = self
-            && signal.or(result.exit.code) != Some(i32::from(code))
+            && signal.or(exit.code) != Some(i32::from(code))
         {
             return false;
         }
-        self.is_about(result.outcome)
+        self.is_about(outcome)
     }
 }
 

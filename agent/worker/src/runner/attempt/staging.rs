@@ -280,8 +280,9 @@ impl AttemptRunner {
             Ok(secrets) => {
                 let limit = limit.saturating_sub(started.elapsed());
                 let uploads = self.shared.options.uploads.clone();
+                let exit = self.run.exit_status();
                 let copy = move |transfer: &Transfer| {
-                    transfer.copy_outputs(outcome, &secrets, uploads.as_ref())
+                    transfer.copy_outputs(outcome, &exit, &secrets, uploads.as_ref())
                 };
                 let copied = match self.transfer(limit, copy).await? {
                     Ok(copied) => copied,

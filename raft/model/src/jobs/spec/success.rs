@@ -1,7 +1,7 @@
 //! What the end of a program means for a job: whether it has succeeded, and what it leaves.
 
 use super::JobSpec;
-use crate::jobs::attempt::Outcome;
+use crate::jobs::attempt::{ExitStatus, Outcome};
 use crate::jobs::retry::Cause;
 
 /// True if jobs that are submitted at this cluster version have the rules of this file.
@@ -28,11 +28,11 @@ impl JobSpec {
         self.is_strict() && !self.execution().output_on_failure
     }
 
-    /// True if an attempt with this outcome delivers no output at all, because the job retries such
+    /// True if an attempt with this end delivers no output at all, because the job retries such
     /// failures. Its files would stay among those of the attempt that succeeds.
-    pub fn withholds_outputs_after(&self, outcome: Outcome) -> bool {
+    pub fn withholds_outputs_after(&self, outcome: Outcome, exit: &ExitStatus) -> bool {
         let mut causes = self.retry.iter().flat_map(|retry| &retry.causes);
-        self.protects_outputs() && causes.any(|cause| cause.is_about(outcome))
+        self.protects_outputs() && causes.any(|cause| cause.matches(outcome, exit))
     }
 
     /// True if the stop signal goes to all its processes, and all get the grace period. The one
