@@ -116,6 +116,9 @@ def test_outputs_by_index_of_two_sheets_share_no_folder(study):
     study.goctl("release", *jobs)
     study.goctl("wait", *jobs)
     assert "has such files already" in submit("b,2 a,1", "stats", code=2).stderr
+    submit("a,1 b,2", "stats")
+    other = [*study.sheet("b,2 a,1"), "--output={task}.stats:data/beside/", "--wrap", "true"]
+    assert "still writes there" in study.goctl("submit", *SMALL, *other, code=2).stderr
 
 
 def test_paths_that_fit_the_quota_are_kept(study):

@@ -8,8 +8,11 @@ use std::time::Duration;
 
 use model::files::staging::rows::{braced_names, names_column};
 use model::files::staging::{Location, Output, VolumePath};
+use model::jobs::FinishedJob;
+use model::jobs::attempt::Outcome;
 use model::jobs::spec::JobSpec;
 use model::projects::DEFAULT;
+use model::store::FinishedJobQuery;
 use model::users::{FileRoot, UserName};
 use model::{JobId, State};
 use notation::format::size;
@@ -26,6 +29,8 @@ const DESTINATIONS_MAX: usize = 8;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The entries of a folder that one request lists.
 const PAGE_ENTRIES_MAX: u32 = 1_000;
+/// The finished jobs among which an earlier step with the same sheet is searched.
+const FINISHED_JOBS_MAX: usize = 200;
 /// From this share on, the quota for kept results counts as full.
 const FULL_PERCENT: u64 = 95;
 /// Stands for a file whose name is not known yet.
@@ -59,6 +64,8 @@ struct Checks<'a> {
     active: Option<Writers<'a>>,
     /// The jobs of this submission that were checked.
     submitted: Writers<'a>,
+    /// The owner's latest finished jobs, once an output needs them.
+    finished: Option<Vec<FinishedJob>>,
     warnings: Vec<String>,
 }
 
@@ -80,6 +87,7 @@ impl Caller {
             examined: BTreeSet::new(),
             active: None,
             submitted: Writers::new(),
+            finished: None,
             warnings: Vec::from_iter(quota_warning(state, owner, specs)),
         };
         for (position, spec) in specs.iter().enumerate() {
@@ -137,7 +145,8 @@ impl Checks<'_> {
         }
         let shown = shown(output);
         let cause = format!("{{task}} in {shown} is the number of a row");
-        if let Some(writer) = self.other_writer(spec, &Place::of(output)?) {
+        let place = Place::of(output)?;
+        if let Some(writer) = self.other_writer(spec, &place) {
             let writer = match writer {
                 Some(job) => format!("job {} still writes", job.0),
                 None => "another of these jobs writes".into(),
@@ -146,7 +155,8 @@ impl Checks<'_> {
                 "{cause}, and {writer} there, so the samples could be mixed"
             ));
         }
-        match Box::pin(self.highest_index(spec, output, &target)).await {
+        let is_same_sheet = Box::pin(self.follows_same_sheet(spec, &place)).await;
+        match Box::pin(self.highest_index(spec, output, is_same_sheet)).await {
             Some(Some(index)) if !replaces_in_place(spec, index) => Some(format!(
                 "{cause}, and the folder has such files already, so the samples could be mixed"
             )),
@@ -192,18 +202,38 @@ impl Checks<'_> {
         None
     }
 
+    /// True if the owner's last job that wrote beside this place has succeeded with the same rows.
+    async fn follows_same_sheet(&mut self, spec: &JobSpec, place: &Place) -> bool {
+        if self.finished.is_none() {
+            let query = FinishedJobQuery {
+                owner: Some(self.owner.clone()),
+                limit: FINISHED_JOBS_MAX,
+                ..FinishedJobQuery::default()
+            };
+            let page = self.caller.service.store().finished_jobs(query).await;
+            self.finished = Some(page.map(|page| page.jobs).unwrap_or_default());
+        }
+        let mut finished = self.finished.iter().flatten();
+        finished
+            .find(|job| places_by_task(&job.spec).any(|other| other.start == place.start))
+            .is_some_and(|job| job.outcome == Outcome::Succeeded && has_same_rows(spec, &job.spec))
+    }
+
     /// The highest index in the names that are at the destination already, if there is any. The
-    /// outer `None` stands for a destination that cannot be listed.
+    /// outer `None` stands for a destination that cannot be listed. With `is_same_sheet`, names
+    /// with other endings are those of an earlier step, and do not count.
     async fn highest_index(
         &self,
         spec: &JobSpec,
         output: &Output,
-        target: &str,
+        is_same_sheet: bool,
     ) -> Option<Option<u32>> {
         let Ok(Location::Volume(place)) = output.location() else {
             return None;
         };
-        let (fixed, template) = split_at_variable(target);
+        let target = target(output);
+        let (fixed, template) = split_at_variable(&target);
+        let is_taken = |index| !is_same_sheet && spec.has_task(index);
         let path = &fixed.join("/");
         let folder = self.locate(spec, VolumePath { path, ..place })?;
         let files = self.caller.service.backend().files();
@@ -217,7 +247,7 @@ impl Checks<'_> {
                 Ok(Err(_)) | Err(_) => break,
             };
             let names = page.entries.iter().map(|entry| &entry.name);
-            let indices = names.filter_map(|name| index_in(name, template, |it| spec.has_task(it)));
+            let indices = names.filter_map(|name| index_in(name, template, is_taken));
             highest = highest.max(indices.max());
             if !page.more {
                 return Some(highest);
@@ -307,10 +337,12 @@ impl Place {
     /// `None` for an output without `{task}`.
     fn of(output: &Output) -> Option<Place> {
         let target = target(output);
-        let (start, end) = target.split_once(TASK)?;
-        let before_task = output.destination.split(TASK).next().unwrap_or_default();
+        let names = target.split('/').filter(|name| !matches!(*name, "" | "."));
+        let container = output.location().ok()?.container();
+        let whole = format!("{container}/{}", Vec::from_iter(names).join("/"));
+        let (start, end) = whole.split_once(TASK)?;
         Some(Place {
-            start: format!("{before_task}\n{start}"),
+            start: start.into(),
             end: end.into(),
         })
     }
@@ -358,12 +390,13 @@ fn index_in(name: &str, template: &str, has_task: impl Fn(u32) -> bool) -> Optio
     let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
     (1..=digits).rev().find_map(|length| {
         let (index, end) = rest.split_at(length);
+        let is_padded = index.len() > 1 && index.starts_with('0');
         let index = index.parse().ok()?;
         let fits = match suffix.split_once(VARIABLE) {
             Some((literal, _)) => end.starts_with(literal),
             None => end == suffix,
         };
-        (fits || length == digits && has_task(index)).then_some(index)
+        (fits || length == digits && !is_padded && has_task(index)).then_some(index)
     })
 }
 
@@ -421,6 +454,7 @@ mod tests {
             ("12.csv", "{task}.txt", None),
             ("README", "{task}", None),
             ("2024_notes", "{task}", None),
+            ("01_raw", "{task}", None),
             ("any", "*", Some(u32::MAX)),
         ] {
             let found = index_in(name, template, |index| index < 10);
