@@ -104,10 +104,17 @@ fn keep_data_section(grid: &mut Grid) -> Result<(), UsageError> {
             None => Ok(()),
         };
     };
-    grid.notes.push(format!(
-        "skipped all but the section {}",
-        grid.rows[start].cell(0)
-    ));
+    let name = grid.rows[start].cell(0).to_owned();
+    let is_data = |row: &&Row| {
+        let mut known = DATA_SECTIONS.iter();
+        is_section(row) && known.any(|known| row.cell(0).eq_ignore_ascii_case(known))
+    };
+    if let Some(second) = grid.rows.iter().filter(is_data).nth(1) {
+        let message = format!("line {} begins a second section of samples", second.number);
+        return Err(UsageError::new(message).hint("put all samples into one section"));
+    }
+    grid.notes
+        .push(format!("skipped all but the section {name}"));
     grid.rows.drain(..=start);
     if let Some(end) = grid.rows.iter().position(is_section) {
         grid.rows.truncate(end);

@@ -24,7 +24,11 @@ const EQUAL: [&[u8]; 12] = [
 ];
 
 /// Files, and their tables or the start of their errors.
-const OTHERS: [(&[u8], &str); 36] = [
+const OTHERS: [(&[u8], &str); 37] = [
+    (
+        b"[Data]\nid\na\n[Header]\n[Data]\nid\nb",
+        "f: line 5 begins a second section",
+    ),
     (
         b",type\nliver,treated\nbrain,mock",
         "ROW_A|type/liver|treated/brain|mock",
@@ -179,7 +183,9 @@ fn hidden_rows_are_named() {
 }
 
 /// Files that may lose a sample or run a header, and the option that their refusal names.
-const DOUBTFUL: [(&str, &str); 31] = [
+const DOUBTFUL: [(&str, &str); 33] = [
+    (",S1,a.fq\nb2,S2,b.fq", "--header-row 0"),
+    ("Boise,ID,200\nReno,NV,300", "--header-row 0"),
     ("Mock,NA\nS1,5\nS2,6", "--header-row 0"),
     ("WT,untreated\nKO1,10\nKO2,20", "--header-row 0"),
     ("WT,vehicle\nKO1,drug1\nKO2,drug2", "--header-row 0"),
