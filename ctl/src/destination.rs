@@ -6,6 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::args::files::VolumePath;
 use crate::config::ConfigFiles;
 use crate::error::CliError;
 use crate::output::format;
@@ -78,8 +79,12 @@ impl Destination {
 
     fn key(&self) -> String {
         let here = std::env::current_dir().unwrap_or_default();
-        // `reads`, `./reads/` and its absolute path are one source.
-        let full = |typed: &str| PathBuf::from_iter(here.join(typed).components());
+        // `reads`, `./reads/` and its absolute path are one place, and so are `data:a` and
+        // `data:/a`, from any directory.
+        let full = |typed: &str| match VolumePath::parse(typed) {
+            Some(remote) => PathBuf::from(format!("{}:{}", remote.volume, remote.path)),
+            None => PathBuf::from_iter(here.join(typed).components()),
+        };
         let source = full(&self.source);
         let destination = full(&self.destination);
         let text = format!(

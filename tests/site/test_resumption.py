@@ -199,7 +199,8 @@ def test_repeated_copy_to_a_new_folder_nests_nothing(study, direction):
     assert traffic(study, "cp", *args) < OVERHEAD
     assert digests(target) == digests(source)
 
-    study.goctl("cp", *[arg if ":" in arg else study.folder / arg for arg in args])
+    absolute = [arg.replace(":", ":/") if ":" in arg else study.folder / arg for arg in args]
+    study.goctl("cp", *absolute)
     assert digests(target) == digests(source)
 
     # This computer does not remember the command in every spelling.
