@@ -220,3 +220,31 @@ test("wrong mates start nothing until they are confirmed @short", async ({ page,
   await button(page, "The table is right: run").click();
   await page.waitForURL(/runs/);
 });
+
+test("files of one name are told apart by their folders @short", async ({ page, user, cluster }) => {
+  const { address, dir } = await offer(cluster, user);
+  await page.goto(address);
+  await drop(page, [fastq("reads", 1)]);
+  await drop(page, [fastq("reads", 2)]);
+  await expect(page.locator("#notes")).toContainText("The table has another file reads.fastq.gz");
+
+  await page.reload();
+  const samples = { barcode01: fastq("reads", 1), barcode02: fastq("reads", 2) };
+  for (const [sample, { name, buffer }] of Object.entries(samples)) {
+    mkdirSync(`${dir}/pass/${sample}`, { recursive: true });
+    writeFileSync(`${dir}/pass/${sample}/${name}`, buffer);
+  }
+  const devtools = await page.context().newCDPSession(page);
+  const data = { items: [], files: [`${dir}/pass`], dragOperationsMask: 1 };
+  for (const type of ["dragEnter", "dragOver", "drop"]) {
+    await devtools.send("Input.dispatchDragEvent", { type, x: 600, y: 400, data });
+  }
+  await expect(page.locator("#sample-count")).toHaveText("2 samples");
+  await page.getByLabel("Shortest read").fill("9");
+  await button(page, "Run").click();
+  await expect(page.locator("#run-outcome")).toContainText("all 2 samples are done", { timeout: 120_000 });
+  await link(page, "Open report").click();
+  const expected = Object.entries(samples).map(([sample, file]) => localRow(dir, sample, [file], "9"));
+  const rows = (await page.frameLocator("iframe").locator("pre").textContent()).trim().split("\n");
+  expect(rows.toSorted()).toEqual(expected.map((row) => row.trim()));
+});

@@ -69,11 +69,12 @@ pub fn arrange(request: &ArrangeRequest) -> Result<Arrangement, Errors> {
     let of_form = request.known_files.iter().map(String::as_str);
     known.extend(of_form.clone());
     let given = by_own_name(request.files.iter().map(String::as_str));
-    table.fill_with_known(by_own_name(of_form), &known, &given)?;
+    table.fill_with_known(by_own_name(of_form.clone()), &known, &given)?;
+    let of_form = BTreeSet::from_iter(of_form);
     let mut files = Vec::new();
     for (name, namesakes) in &given {
         for file in namesakes {
-            let is_placed = table.replace(file, namesakes.len(), &known)?;
+            let is_placed = table.replace(file, namesakes.len(), &known, &of_form)?;
             if let Some(field) = fields.get(name) {
                 if !is_placed {
                     return Err(file_of_field(file, field));
@@ -166,12 +167,13 @@ impl<'a> Table<'a> {
     }
 
     /// Puts a file into the cells that have its name. False if it needs a cell of its own.
-    /// `namesakes` counts the new files of that name.
+    /// `namesakes` counts the new files of that name. `of_form` lacks the files of an earlier run.
     fn replace(
         &mut self,
         file: &str,
         namesakes: usize,
         known: &BTreeSet<&str>,
+        of_form: &BTreeSet<&str>,
     ) -> Result<bool, Errors> {
         let Some(texts) = self.cells.get(&name_key(file)) else {
             return Ok(false);
@@ -198,6 +200,11 @@ impl<'a> Table<'a> {
         // Two folders of a volume often have files of one name.
         let is_picked = volume_path(text).is_some();
         if is_picked && volume_path(file).is_some() {
+            return Ok(false);
+        }
+        // So do the folders of samples, if they are dropped one by one.
+        let is_dropped = !is_picked && of_form.contains(text.as_str());
+        if is_dropped && namesakes == 1 && !folder(file).is_empty() {
             return Ok(false);
         }
         let has_file = is_picked || known.contains(text.as_str());

@@ -9,7 +9,7 @@ use api_types::analyses::{Field, FieldKind, SampleTable};
 
 use super::names::{
     Mate, are_wrong_mates, composed, has_reads, is_accession, is_from_sequencer, name_key,
-    own_name, stem, words_of_sample,
+    own_name, path_key, stem, words_of_sample,
 };
 use super::{pattern, quoted};
 
@@ -70,6 +70,7 @@ pub(super) fn in_table(
         }
     }
     doubts.extend(similar_names(&samples));
+    doubts.extend(barcodes(&samples));
     doubts
 }
 
@@ -92,7 +93,9 @@ pub(super) fn about_left_out(fields: &[Field], files: &[String]) -> Option<Strin
 }
 
 fn shared_file(samples: &[Sample<'_>]) -> Option<String> {
-    let by_file = samples.iter().map(|sample| (sample.first, sample));
+    let by_file = samples
+        .iter()
+        .map(|sample| (path_key(sample.first), sample));
     let (one, other) = with_equal_keys(by_file, |sample| sample.is_new)?;
     let [one, other, file] = [one.name, other.name, one.first].map(quoted);
     Some(format!("the samples {one} and {other} both have {file}"))
@@ -126,6 +129,16 @@ fn missing_mate(samples: &[Sample<'_>]) -> Option<String> {
     let [name, file] = [sample.name, sample.first].map(quoted);
     Some(format!(
         "the sample {name} lacks the mate of {file}; paired reads belong in one row"
+    ))
+}
+
+/// QIIME has the index reads of all samples in `barcodes.fastq.gz`.
+fn barcodes(samples: &[Sample<'_>]) -> Option<String> {
+    let mut proposed = samples.iter().filter(|sample| sample.is_proposed);
+    let sample = proposed.find(|sample| sample.name == "barcodes" && has_reads(sample.first))?;
+    let file = quoted(sample.first);
+    Some(format!(
+        "{file} is taken for a sample, but may have index reads"
     ))
 }
 

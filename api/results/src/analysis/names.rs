@@ -265,7 +265,7 @@ pub(super) fn has_reads(file: &str) -> bool {
 
 /// True for a file in a format in which sequencers write lanes and chunks.
 pub(super) fn is_from_sequencer(file: &str) -> bool {
-    has_reads(file) || has_extension(file, &["bam", "fast5", "pod5"])
+    has_reads(file) || has_extension(file, &["bam", "cram", "sam", "fast5", "pod5"])
 }
 
 fn has_extension(file: &str, known: &[&str]) -> bool {
@@ -284,10 +284,11 @@ pub(super) fn is_accession(sample: &str) -> bool {
 /// The words of a name that another part of the same sample may have too, in lower case.
 ///
 /// Only what is known to say nothing about the sample, or to count samples, is treated specially.
-/// So an unknown convention leads to a question, and never to a wrong table.
+/// So an unknown mark leads to a question, if it is a word of its own.
 pub(super) fn words_of_sample(name: &str) -> Vec<String> {
     let name = Mate::marked_pair(name).map_or(name.to_owned(), |mate| mate.sample);
-    let name = without_illumina_ending(without_processing(&name)).to_lowercase();
+    let name = without_attached_mate(without_illumina_ending(without_processing(&name)));
+    let name = with_word_breaks(name).to_lowercase();
     let mut words = Vec::<String>::new();
     let mut awaits_number = false;
     for word in name.split(|it: char| !it.is_alphanumeric()) {
@@ -303,6 +304,28 @@ pub(super) fn words_of_sample(name: &str) -> Vec<String> {
         awaits_number = is_counting && digits.is_empty();
     }
     words
+}
+
+/// `WT` for `WTR1` and `WTF`, whose last letters may mark a mate.
+fn without_attached_mate(name: &str) -> &str {
+    if is_accession(name) {
+        return name;
+    }
+    let mut marks = ["R1", "R2", "F", "R"].into_iter();
+    let start = marks.find_map(|mark| name.strip_suffix(mark));
+    start.unwrap_or(name)
+}
+
+/// `liver_L001` for `liverL001`: a capital after a small letter begins a word.
+fn with_word_breaks(name: &str) -> String {
+    let mut broken = String::new();
+    for letter in name.chars() {
+        if letter.is_uppercase() && broken.ends_with(char::is_lowercase) {
+            broken.push('_');
+        }
+        broken.push(letter);
+    }
+    broken
 }
 
 /// `liver` for `liver_S1_L001` and `liver_S1`: Illumina adds the place in its sheet and the lane.
@@ -413,6 +436,14 @@ pub(super) fn own_name(file: &str) -> &str {
 /// The own name of a file, in a form that is equal for names that look equal.
 pub(super) fn name_key(file: &str) -> String {
     composed(own_name(file))
+}
+
+/// The volume and the names of a path, which are equal for `a/b` and `./a//b`.
+pub(super) fn path_key(file: &str) -> (&str, Vec<&str>) {
+    let (volume, path) = volume_path(file).unwrap_or(("", file));
+    let names = path.split(['/', '\\']);
+    let names = names.filter(|name| !matches!(*name, "" | "."));
+    (volume, names.collect())
 }
 
 /// macOS writes `ü` as two characters, and most sheets have one.

@@ -280,6 +280,11 @@ fn files_that_may_be_one_sample_are_doubtful() {
         ("sample_L1.fq sample_L2.fq", "lanes"),
         ("wt_rep1_a.fq wt_rep1_b.fq", "lanes"),
         ("lane1.fq lane2.fq", "lanes"),
+        ("liverL001_R1.fq liverL002_R1.fq", "lanes"),
+        ("liverF.fq liverR.fq", "mates"),
+        ("WTR1.fq WTR2.fq", "mates"),
+        ("S1F.fq S1R.fq", "mates"),
+        ("forward.fq reverse.fq barcodes.fq", "index reads"),
         ("left.fq right.fq", "mates"),
         ("ctrl_1.fq ctrl_2.fq", "replicates"),
     ] {
@@ -300,6 +305,7 @@ fn ordinary_files_are_not_doubtful() {
         "a_R1.trimmed.fq a_R2.trimmed.fq b_R1.trimmed.fq b_R2.trimmed.fq",
         "mouse_F.fq mouse_M.fq day_0.fq day_7.fq",
         "SRR1_pass_1.fq SRR1_pass_2.fq",
+        "sampleA.fq sampleB.fq wtRep1.fq wtRep2.fq",
         "b1/reads0.fq b2/reads0.fq",
     ] {
         assert_eq!(doubts_of_files(files), "", "{files}");
@@ -313,6 +319,7 @@ fn rows_are_doubtful_unless_their_user_has_decided() {
     assert!(doubts("a,l_R1.fq,; b,l_R2.fq,", "").contains("paired reads"));
     assert_eq!(doubts("l_L1,l_L1.fq,; l_L2,l_L2.fq,", ""), "");
     assert_eq!(doubts("ctrl,ctrl_1.fq,ctrl_2.fq", ""), "");
+    assert_eq!(super::names::path_key("./x//l.fq"), ("", vec!["x", "l.fq"]));
     assert_eq!(doubts(&format!("{crossed}; c,c.fq,"), crossed), "");
     let more = doubts(&format!("{crossed}; c,c_R2.fq,c_R1.fq"), crossed);
     assert!(more.starts_with("the sample `c` has"), "{more}");
@@ -347,6 +354,8 @@ fn file_takes_the_cell_that_has_its_name() {
         )
     );
     assert_eq!(arranged(picked, "a.fq", "").0, "a,v:run1/a.fq,");
+    let dropped = arranged("sample,r1; liver,b1/a.fq", "b1/a.fq", "b2/a.fq");
+    assert_eq!(dropped.0, "liver,b1/a.fq,; a,b2/a.fq,");
     assert_eq!(
         arranged(picked, "", "v:run2/a.fq").0,
         "a,v:run1/a.fq,; a,v:run2/a.fq,"

@@ -1,6 +1,7 @@
 // The form of an analysis: see src/pages/analyses/form.rs. Dropped files stay in the browser until
 // the head has accepted everything else.
 
+import { droppedFiles } from "./dropped.js";
 import { size } from "./format.js";
 import { pickFiles } from "./picker.js";
 import { SampleTable } from "./samples.js";
@@ -77,9 +78,21 @@ async function arrange(base, files, isSheet) {
   return arranged.notes;
 }
 
-async function addFiles(base, files, isSheet) {
-  const notes = await arrange(base, files.map(({ name }) => name.trim()), isSheet);
-  for (const file of files) dropped.set(file.name.trim(), file);
+/** A browser does not tell the folder of a file, so a namesake may belong to another sample. */
+function refuseNamesake(base, { path, file }) {
+  const earlier = dropped.get(path);
+  const isSame = earlier?.size === file.size && earlier.lastModified === file.lastModified;
+  if (!earlier || isSame || !base.rows.some((row) => row.includes(path))) return;
+  throw new Refusal(
+    `The table has another file ${path}. For a further sample, drop the folder of that file. ` +
+      "To replace the first file, empty its cell, and add the new one again.",
+  );
+}
+
+async function addFiles(base, entries, isSheet) {
+  for (const entry of entries) refuseNamesake(base, entry);
+  const notes = await arrange(base, entries.map(({ path }) => path), isSheet);
+  for (const { path, file } of entries) dropped.set(path, file);
   return notes;
 }
 
@@ -97,16 +110,18 @@ async function attachSheet(file, others = []) {
 }
 
 /** A table among the dropped files is the sheet, unless the samples themselves can be tables. */
-async function addDropped(files) {
-  if (new Set(files.map(({ name }) => name.trim())).size < files.length) {
-    throw new Refusal("Two of the files have the same name. Rename one of them.");
+async function addDropped(given) {
+  const entries = given.map(({ path, file }) => ({ path: path.trim(), file }));
+  if (new Set(entries.map(({ path }) => path)).size < entries.length) {
+    throw new Refusal("Two of the files have the same name. Drop their folders instead.");
   }
   const takesTables = shown.samples.some(({ type, pattern }) =>
     type === "file" && (!pattern || pattern.split(" ").some((own) => SHEET.test(own))));
-  const sheets = takesTables ? [] : files.filter(({ name }) => SHEET.test(name));
+  const isSheet = ({ path }) => SHEET.test(path) && !path.includes("/");
+  const sheets = takesTables ? [] : entries.filter(isSheet);
   if (sheets.length > 1) throw new Refusal("There are several sheets. Drop only one of them.");
-  const others = files.filter((file) => !sheets.includes(file));
-  return sheets.length > 0 ? attachSheet(sheets[0], others) : addFiles(table.value, others);
+  const others = entries.filter((entry) => !sheets.includes(entry));
+  return sheets.length > 0 ? attachSheet(sheets[0].file, others) : addFiles(table.value, others);
 }
 
 if (shown.samples.length > 0) {
@@ -117,17 +132,14 @@ if (shown.samples.length > 0) {
   });
   document.addEventListener("dragleave", () => form.classList.remove("is-target"));
   document.addEventListener("drop", (event) => {
-    const { files, items } = event.dataTransfer;
-    if (files.length === 0) return;
+    if (event.dataTransfer.files.length === 0) return;
     event.preventDefault();
     form.classList.remove("is-target");
     if (form.classList.contains("is-busy")) return;
-    const hasFolder = [...items].some((item) => item.webkitGetAsEntry?.()?.isDirectory);
-    const all = [...files];
-    change(async () => {
-      if (hasFolder) throw new Refusal("Open the folder, and drop the files in it.");
-      return addDropped(all);
+    const entries = droppedFiles(event.dataTransfer).catch(({ message }) => {
+      throw new Refusal(message);
     });
+    change(async () => addDropped(await entries));
   });
 }
 
@@ -136,7 +148,8 @@ form.addEventListener("change", ({ target }) => {
   const files = [...target.files];
   target.value = "";
   if (target.id === "sheet") return change(() => attachSheet(files[0]));
-  if (target.id === "sample-files") return change(() => addDropped(files));
+  const entries = files.map((file) => ({ path: file.name, file }));
+  if (target.id === "sample-files") return change(() => addDropped(entries));
   chosen.set(target.dataset.field, files[0]);
   form.elements[target.dataset.field].value = files[0].name;
 });

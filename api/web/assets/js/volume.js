@@ -1,5 +1,6 @@
 // The page of a folder in a writable volume: see `upload_form` in src/pages/volumes.rs.
 
+import { droppedFiles } from "./dropped.js";
 import { size } from "./format.js";
 import { below, pageOf } from "./volume-api.js";
 import { Upload, createFolder } from "./volume-upload.js";
@@ -50,33 +51,6 @@ find("#new-folder").addEventListener("submit", async (event) => {
     find(".form-error").replaceChildren(Object.assign(alert, { role: "alert" }));
   }
 });
-
-/** The items of a drop can be read only during its event, so that comes before any `await`. */
-async function droppedFiles({ items }) {
-  const tops = [...items]
-    .filter(({ kind }) => kind === "file")
-    .map((item) => ({ entry: item.webkitGetAsEntry(), file: item.getAsFile() }));
-  const found = [];
-  for (const { entry, file } of tops) {
-    if (entry?.isDirectory) await collect(entry, found);
-    else found.push({ path: file.name, file });
-  }
-  return found;
-}
-
-async function collect(entry, found) {
-  const path = entry.fullPath.slice(1);
-  const call = (object, method) =>
-    new Promise((resolve, reject) => {
-      const fail = () => reject(new Error(`${path} cannot be read. Check its permissions.`));
-      object[method](resolve, fail);
-    });
-  if (entry.isFile) return found.push({ path, file: await call(entry, "file") });
-  const reader = entry.createReader();
-  for (let children; (children = await call(reader, "readEntries")).length > 0; ) {
-    for (const child of children) await collect(child, found);
-  }
-}
 
 /** `chosen` has, or resolves to, the `{ path, file }` to upload. */
 async function upload(chosen) {

@@ -119,7 +119,7 @@ class Filling:
         for note in arranged["notes"]:
             log.warning("%s", note)
         self.request["table"] = arranged["table"]
-        self.request["proposed"] = arranged["proposed"]
+        self.request["proposed"] = arranged.get("proposed", [])
         for left_out in sorted(set(names).difference(*arranged["table"]["rows"])):
             self._local.pop(left_out, None)
             self.request.setdefault("left_out", []).append(left_out)
