@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use api_types::files::results::fields::{
     self, FieldNames, Order, ROW_PREFIX, SORTED_TASKS_MAX, SortKey,
 };
-use api_types::files::results::unread::UnreadResults;
+use api_types::files::results::unread::{UnreadResults, unfinished_warning};
 use api_types::jobs::{Job, JobState};
 use model::jobs::index_set::IndexSet;
 use model::{JobRef, row};
@@ -36,6 +36,8 @@ pub(super) struct Sweep<'a> {
     pub(super) names: FieldNames,
     /// The tasks whose place [`Sweep::sort`] could not tell.
     pub(super) unread: UnreadResults,
+    /// The tasks whose results [`Sweep::sort`] could not have yet.
+    unfinished: usize,
     caller: &'a Caller,
     snapshot: &'a Snapshot,
     has_fields: bool,
@@ -71,6 +73,7 @@ impl<'a> Sweep<'a> {
         let mut sweep = Sweep {
             names: FieldNames::default(),
             unread: UnreadResults::default(),
+            unfinished: 0,
             caller,
             snapshot,
             has_fields: has_fields && !own.record.shows_only_status,
@@ -182,6 +185,7 @@ impl<'a> Sweep<'a> {
     /// What the tasks that were converted lack.
     pub(super) fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.names.warning());
+        warnings.extend(unfinished_warning(self.unfinished));
         if self.lacks_rows {
             warnings.push(format!(
                 "rows are missing, because {UNREADABLE_SHEET}: {UPLOAD_AGAIN}"
@@ -210,6 +214,7 @@ impl<'a> Sweep<'a> {
             if order.is_undecided(&task) {
                 self.unread.add(&task);
             }
+            self.unfinished += usize::from(order.awaits(&task));
             key_bytes += key.heap_bytes();
             if key_bytes > SORT_KEY_BYTES_MAX {
                 let mebibytes = SORT_KEY_BYTES_MAX >> 20;

@@ -150,6 +150,11 @@ impl Order {
         self.is_by_result() && unread::is_incomplete(task) && value(task, &self.name).is_none()
     }
 
+    /// True if the task has not finished, so that its result may still change the order.
+    pub fn awaits(&self, task: &Job) -> bool {
+        self.is_by_result() && !task.state.is_finished()
+    }
+
     fn is_by_result(&self) -> bool {
         self.name.starts_with(RESULT_PREFIX)
     }

@@ -1,4 +1,5 @@
-//! Tasks that cannot be ranked or filtered, because their node could not read all of their result.
+//! Tasks that cannot be ranked or filtered, because their node could not read all of their result,
+//! or because they have not finished.
 
 use primitives::UNREAD_NAME;
 
@@ -14,6 +15,11 @@ pub struct UnreadResults {
     named: Vec<String>,
     /// The message of the first task.
     cause: Option<String>,
+}
+
+/// The warning about a ranking in which this many tasks have not finished.
+pub fn unfinished_warning(tasks: usize) -> Option<String> {
+    (tasks > 0).then(|| format!("this ranking may change (unfinished tasks: {tasks})"))
 }
 
 /// True if a task has succeeded, and a value that its result lacks may still be in its file.

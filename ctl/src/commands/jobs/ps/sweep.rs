@@ -8,7 +8,7 @@ use api_types::files::results::ResultFilter;
 use api_types::files::results::fields::{
     self, FieldNames, Order, RESULT_NAMES_MAX, ROW_PREFIX, SORTED_TASKS_MAX,
 };
-use api_types::files::results::unread::UnreadResults;
+use api_types::files::results::unread::{UnreadResults, unfinished_warning};
 use api_types::jobs::tasks::{TASK_PAGE_MAX, TaskQuery};
 use api_types::jobs::{Job, JobPage, JobRef, JobState};
 
@@ -85,6 +85,10 @@ pub(super) async fn list(
     check_names(&sweep.names, compared_fields(args, filter), &session.output)?;
     let mut tasks = sweep.tasks;
     if let Some(order) = order {
+        let unfinished = tasks.iter().filter(|task| order.awaits(task));
+        if let Some(warning) = unfinished_warning(unfinished.count()) {
+            warn_once(&warning);
+        }
         let mut keyed = Vec::from_iter(tasks.into_iter().map(|task| (order.key(&task), task)));
         keyed.sort_by(|(one, _), (other, _)| order.compare(one, other));
         tasks = keyed.into_iter().map(|(_, task)| task).collect();

@@ -22,7 +22,10 @@ from .streams import FileStream, read_records
 LOCK_POLL_SECONDS = 0.05
 # How heads before release 0.3 refuse to list only the names of files.
 UNSUPPORTED_STATUSES = (400, 404, 409, 422)
-UNSUCCESSFUL = "it did not succeed, so its files may be wrong: choose the tasks with states="
+UNSUCCESSFUL = (
+    "it did not succeed, so its files may be wrong: choose the tasks with states=, "
+    "and a new folder, because this one has those files now"
+)
 
 log = logging.getLogger("godocker")
 
