@@ -11,7 +11,7 @@ use api_types::problem::FieldError;
 
 use super::form::{NAME_BYTES_MAX, TABLE_BYTES_MAX, check_length, check_size, with_columns};
 use super::names::{
-    Batch, Mate, are_marked_alike, composed, folder, is_beside, is_generic, name_key,
+    Batch, Mate, are_marked_alike, composed, end_alike, folder, is_beside, is_generic, name_key,
     names_by_folder, own_name, stem,
 };
 use super::{SAMPLES_MAX, doubts, invalid, offer, pattern, quoted};
@@ -74,7 +74,10 @@ pub fn arrange(request: &ArrangeRequest) -> Result<Arrangement, Errors> {
     let mut files = Vec::new();
     for (name, namesakes) in &given {
         for file in namesakes {
-            let is_placed = table.replace(file, namesakes.len(), &known, &of_form)?;
+            let is_placed = match table.place_by_folder(file, namesakes, &known, &of_form)? {
+                Some(is_placed) => is_placed,
+                None => table.replace(file, namesakes.len(), &known)?,
+            };
             if let Some(field) = fields.get(name) {
                 if !is_placed {
                     return Err(file_of_field(file, field));
@@ -166,14 +169,50 @@ impl<'a> Table<'a> {
         Ok(())
     }
 
+    /// Like [`Table::replace`], for a file from a folder, such as `barcode01/reads.fq`: it takes no
+    /// cell that names another folder. `None` if the folders do not decide. `of_form` lacks the
+    /// files of an earlier run, which a file from any folder replaces.
+    fn place_by_folder(
+        &mut self,
+        file: &str,
+        namesakes: &BTreeSet<&str>,
+        known: &BTreeSet<&str>,
+        of_form: &BTreeSet<&str>,
+    ) -> Result<Option<bool>, Errors> {
+        let Some(texts) = self.cells.get(&name_key(file)) else {
+            return Ok(None);
+        };
+        let is_open = |text: &String| {
+            let is_dropped = of_form.contains(text.as_str());
+            if folder(text).is_empty() {
+                return !is_dropped || namesakes.len() > 1;
+            }
+            volume_path(text).is_some() || known.contains(text.as_str()) && !is_dropped
+        };
+        let is_from_folder = !folder(file).is_empty() && volume_path(file).is_none();
+        if !is_from_folder || texts.contains_key(file) || texts.keys().any(is_open) {
+            return Ok(None);
+        }
+        let is_meant = |text: &&String| !known.contains(text.as_str()) && end_alike(text, file);
+        let meant = Vec::from_iter(texts.keys().filter(is_meant).cloned());
+        let has_rival = |text| {
+            let mut others = namesakes.iter().filter(|other| **other != file);
+            others.any(|other| end_alike(text, other))
+        };
+        match &meant[..] {
+            [] => Ok(Some(false)),
+            [text] if !has_rival(text) => self.rename(text, file).map(|()| Some(true)),
+            _ => Ok(None),
+        }
+    }
+
     /// Puts a file into the cells that have its name. False if it needs a cell of its own.
-    /// `namesakes` counts the new files of that name. `of_form` lacks the files of an earlier run.
+    /// `namesakes` counts the new files of that name.
     fn replace(
         &mut self,
         file: &str,
         namesakes: usize,
         known: &BTreeSet<&str>,
-        of_form: &BTreeSet<&str>,
     ) -> Result<bool, Errors> {
         let Some(texts) = self.cells.get(&name_key(file)) else {
             return Ok(false);
@@ -200,11 +239,6 @@ impl<'a> Table<'a> {
         // Two folders of a volume often have files of one name.
         let is_picked = volume_path(text).is_some();
         if is_picked && volume_path(file).is_some() {
-            return Ok(false);
-        }
-        // So do the folders of samples, if they are dropped one by one.
-        let is_dropped = !is_picked && of_form.contains(text.as_str());
-        if is_dropped && namesakes == 1 && !folder(file).is_empty() {
             return Ok(false);
         }
         let has_file = is_picked || known.contains(text.as_str());

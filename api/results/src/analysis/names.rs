@@ -287,7 +287,8 @@ pub(super) fn is_accession(sample: &str) -> bool {
 /// So an unknown mark leads to a question, if it is a word of its own.
 pub(super) fn words_of_sample(name: &str) -> Vec<String> {
     let name = Mate::marked_pair(name).map_or(name.to_owned(), |mate| mate.sample);
-    let name = without_attached_mate(without_illumina_ending(without_processing(&name)));
+    let name = without_illumina_ending(without_processing(&name));
+    let name = without_attached_mark(name);
     let name = with_word_breaks(name).to_lowercase();
     let mut words = Vec::<String>::new();
     let mut awaits_number = false;
@@ -306,12 +307,12 @@ pub(super) fn words_of_sample(name: &str) -> Vec<String> {
     words
 }
 
-/// `WT` for `WTR1` and `WTF`, whose last letters may mark a mate.
-fn without_attached_mate(name: &str) -> &str {
+/// `WT` for `WTR1`, `WTF` and `WTL001`, whose last letters may mark a mate or a lane.
+fn without_attached_mark(name: &str) -> &str {
     if is_accession(name) {
         return name;
     }
-    let mut marks = ["R1", "R2", "F", "R"].into_iter();
+    let mut marks = ["R1", "R2", "F", "R", "L001", "L002"].into_iter();
     let start = marks.find_map(|mark| name.strip_suffix(mark));
     start.unwrap_or(name)
 }
@@ -444,6 +445,14 @@ pub(super) fn path_key(file: &str) -> (&str, Vec<&str>) {
     let names = path.split(['/', '\\']);
     let names = names.filter(|name| !matches!(*name, "" | "."));
     (volume, names.collect())
+}
+
+/// True if one path is the end of the other, as `a/r.fq` is of `run/a/r.fq`.
+pub(super) fn end_alike(one: &str, other: &str) -> bool {
+    let one = composed(one);
+    let other = composed(other);
+    let [one, other] = [&one, &other].map(|path| path_key(path).1);
+    one.ends_with(&other) || other.ends_with(&one)
 }
 
 /// macOS writes `ü` as two characters, and most sheets have one.

@@ -283,6 +283,7 @@ fn files_that_may_be_one_sample_are_doubtful() {
         ("liverL001_R1.fq liverL002_R1.fq", "lanes"),
         ("liverF.fq liverR.fq", "mates"),
         ("WTR1.fq WTR2.fq", "mates"),
+        ("WTL001.fq WTL002.fq", "lanes"),
         ("S1F.fq S1R.fq", "mates"),
         ("forward.fq reverse.fq barcodes.fq", "index reads"),
         ("left.fq right.fq", "mates"),
@@ -367,6 +368,17 @@ fn file_takes_the_cell_that_has_its_name() {
     // One file must not stand for two that a sheet tells apart.
     let (rows, _) = arranged("sample,r1; one,1/a.fq; two,2/a.fq", "a.fq", "");
     assert_eq!(rows, "one,1/a.fq,; two,2/a.fq,");
+}
+
+#[test]
+fn file_takes_no_cell_that_names_another_folder() {
+    let sheet = "sample,r1; A,b1/r.fq; B,b2/r.fq";
+    let all = arranged(sheet, "", "p/b1/r.fq p/b2/r.fq p/b3/r.fq").0;
+    assert_eq!(all, "A,p/b1/r.fq,; B,p/b2/r.fq,; r,p/b3/r.fq,");
+    let other = arranged("sample,r1; A,b1/r.fq", "", "b2/r.fq").0;
+    assert_eq!(other, "A,b1/r.fq,; r,b2/r.fq,");
+    let (_, error) = arranged(sheet, "", "x/b1/r.fq y/b1/r.fq");
+    assert!(error.contains("several files or cells"), "{error}");
 }
 
 #[test]
