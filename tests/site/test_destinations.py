@@ -115,6 +115,8 @@ def test_outputs_by_index_of_two_sheets_share_no_folder(study):
     assert "still writes there" in submit("b,2 a,1", "stats", code=2).stderr
     study.goctl("release", *jobs)
     study.goctl("wait", *jobs)
+    own = ["--output=o:data/beside/{task}-{job}.log", "--wrap", "echo $sample >o"]
+    study.run(*study.sheet("b,2 a,1"), *own)
     assert "has such files already" in submit("b,2 a,1", "stats", code=2).stderr
     submit("a,1 b,2", "stats")
     other = [*study.sheet("b,2 a,1"), "--output={task}.stats:data/beside/", "--wrap", "true"]

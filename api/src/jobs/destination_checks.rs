@@ -155,11 +155,15 @@ impl Checks<'_> {
                 "{cause}, and {writer} there, so the samples could be mixed"
             ));
         }
-        let is_same_sheet = Box::pin(self.follows_same_sheet(spec, &place)).await;
-        match Box::pin(self.highest_index(spec, output, is_same_sheet)).await {
-            Some(Some(index)) if !replaces_in_place(spec, index) => Some(format!(
-                "{cause}, and the folder has such files already, so the samples could be mixed"
-            )),
+        match Box::pin(self.highest_index(spec, output, &target)).await {
+            Some(Some(index)) if !replaces_in_place(spec, index) => {
+                if spec.has_task(index) && Box::pin(self.follows_same_sheet(spec, &place)).await {
+                    return None;
+                }
+                Some(format!(
+                    "{cause}, and the folder has such files already, so the samples could be mixed"
+                ))
+            }
             Some(_) => None,
             None if self.warnings.len() >= DESTINATIONS_MAX => None,
             None => {
@@ -220,20 +224,17 @@ impl Checks<'_> {
     }
 
     /// The highest index in the names that are at the destination already, if there is any. The
-    /// outer `None` stands for a destination that cannot be listed. With `is_same_sheet`, names
-    /// with other endings are those of an earlier step, and do not count.
+    /// outer `None` stands for a destination that cannot be listed.
     async fn highest_index(
         &self,
         spec: &JobSpec,
         output: &Output,
-        is_same_sheet: bool,
+        target: &str,
     ) -> Option<Option<u32>> {
         let Ok(Location::Volume(place)) = output.location() else {
             return None;
         };
-        let target = target(output);
-        let (fixed, template) = split_at_variable(&target);
-        let is_taken = |index| !is_same_sheet && spec.has_task(index);
+        let (fixed, template) = split_at_variable(target);
         let path = &fixed.join("/");
         let folder = self.locate(spec, VolumePath { path, ..place })?;
         let files = self.caller.service.backend().files();
@@ -247,7 +248,7 @@ impl Checks<'_> {
                 Ok(Err(_)) | Err(_) => break,
             };
             let names = page.entries.iter().map(|entry| &entry.name);
-            let indices = names.filter_map(|name| index_in(name, template, is_taken));
+            let indices = names.filter_map(|name| index_in(name, template, |it| spec.has_task(it)));
             highest = highest.max(indices.max());
             if !page.more {
                 return Some(highest);
@@ -356,7 +357,8 @@ fn target(output: &Output) -> String {
 
 fn places_by_task(spec: &JobSpec) -> impl Iterator<Item = Place> {
     let outputs = spec.staging.iter().flat_map(|staging| &staging.outputs);
-    outputs.filter_map(Place::of)
+    let by_index = outputs.filter(|output| !names_job_or_row(spec, &target(output)));
+    by_index.filter_map(Place::of)
 }
 
 fn has_same_rows(one: &JobSpec, other: &JobSpec) -> bool {
@@ -419,9 +421,12 @@ fn is_only_by_index(spec: &JobSpec, target: &str) -> bool {
     let has_samples = spec.attachments().entries.is_some()
         || spec.array.iter().any(|array| !array.entries.is_empty());
     has_samples
-        && !is_per_job(target)
         && braced_names(target).any(|name| name == "task")
-        && !names_column(target, spec.placeholder_columns())
+        && !names_job_or_row(spec, target)
+}
+
+fn names_job_or_row(spec: &JobSpec, target: &str) -> bool {
+    is_per_job(target) || names_column(target, spec.placeholder_columns())
 }
 
 fn quota_warning(state: &State, owner: &UserName, specs: &[JobSpec]) -> Option<String> {

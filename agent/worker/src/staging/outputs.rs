@@ -276,7 +276,8 @@ impl Copier<'_, '_> {
         self.report.note(link, &note);
         let assignment = &self.destination.transfer.assignment;
         let mut mounts = assignment.mounts.iter();
-        let is_on_volume = mounts.any(|mount| text.starts_with(&mount.mount_path));
+        let is_on_volume = mounts.any(|mount| text.starts_with(&mount.mount_path))
+            && text.iter().all(|name| name != "..");
         if !is_on_volume && assignment.spec.protects_outputs() {
             let name = name_of(&link.named);
             let message = format!("output {name} {note}; let the job copy or remove it");
