@@ -39,21 +39,26 @@ pub(super) fn is_header(row: &Row, below: &[&Row]) -> bool {
     // R and pandas leave the name of the first column empty.
     let has_row_names =
         row.cell(0).is_empty() && below.iter().all(|other| !other.cell(0).is_empty());
-    if is_sample_name(row.cell(0)) {
+    // Beside such evidence, a number is the name of a column too, such as a year.
+    let is_name =
+        |column| !is_value(row, column, below) || !row.cell(column).contains(char::is_alphabetic);
+    if is_sample_name(row.cell(0)) || has_row_names && columns(row).all(is_name) {
         return true;
     }
-    let names_samples =
-        |column| is_sample_name(row.cell(column)) && has_usual_name(row, column, below);
+    if names_sample(row) && !is_value(row, 0, below) {
+        let is_own =
+            |column| is_sample_name(row.cell(column)) && has_usual_name(row, column, below);
+        if columns(row).any(is_own) {
+            return true;
+        }
+    }
     // A list may begin with a sample called `control`, above `1001` or `ko.1`.
     let is_list = columns(row).count() == 1;
     let has_name = |column: &usize| {
         has_usual_name(row, *column, below) || !is_list && is_above_data(row, *column, below)
     };
     // One later column is not enough: `anna,patient` may be a task, like `wt,untreated`.
-    let has_names = has_row_names
-        || columns(row).any(names_samples)
-        || has_name(&0)
-        || columns(row).filter(has_name).nth(1).is_some();
+    let has_names = has_name(&0) || columns(row).filter(has_name).nth(1).is_some();
     has_names && first_value(row, below).is_none()
 }
 

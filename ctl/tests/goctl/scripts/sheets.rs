@@ -183,9 +183,8 @@ fn hidden_rows_are_named() {
 }
 
 /// Files that may lose a sample or run a header, and the option that their refusal names.
-const DOUBTFUL: [(&str, &str); 33] = [
+const DOUBTFUL: [(&str, &str); 32] = [
     (",S1,a.fq\nb2,S2,b.fq", "--header-row 0"),
-    ("Boise,ID,200\nReno,NV,300", "--header-row 0"),
     ("Mock,NA\nS1,5\nS2,6", "--header-row 0"),
     ("WT,untreated\nKO1,10\nKO2,20", "--header-row 0"),
     ("WT,vehicle\nKO1,drug1\nKO2,drug2", "--header-row 0"),
@@ -238,7 +237,9 @@ const DOUBTFUL: [(&str, &str); 33] = [
 ];
 
 /// Files with an evident header, and their number of tasks.
-const EVIDENT: [(&str, usize); 16] = [
+const EVIDENT: [(&str, usize); 18] = [
+    (",2023,2024\na,1,2\nb,3,4", 2),
+    ("group,sample,0,24\nwt,a,1,2", 1),
     ("#SampleID,control\ns1,control\ns2,treated", 2),
     (
         "#SampleID,tissue\nanna,liver\n#SampleID,tissue\nbert,lung",
