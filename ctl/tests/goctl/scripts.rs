@@ -67,6 +67,8 @@ fn exported_job_repeats_the_options_of_its_script() {
         ("submit -q", "#GO --keep ./out/ -d afterok:1 --time 1m"),
         ("submit -q", "#GO --input https://h/a --output o:https://h/"),
         ("slurm sbatch --parsable", "#SBATCH --array=1-3"),
+        ("submit -q", "#GO -N 1 --gpus 0 --retry 0 --nice 0"),
+        ("submit -q", "#GO --notify none --keep ./"),
     ] {
         cluster.write("s.csv", "sample\na\nb\n");
         cluster.write("job.sh", format!("#!/bin/sh\n{line}\ntrue\n"));

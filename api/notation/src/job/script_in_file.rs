@@ -28,14 +28,12 @@ const RESOLVED: [(&str, &[&str]); 5] = [
 struct Submitter;
 
 pub(super) fn check(request: &JobRequest, typed: &JobOptions) -> Result<(), UsageError> {
-    let Some(script) = &request.script else {
+    // The front end of another scheduler has read the lines that were meant for it.
+    let (Some(script), None) = (&request.script, &request.compat) else {
         return Ok(());
     };
     let lines = parse_directives(ORIGIN, script)?;
-    // The front end of another scheduler has translated its lines.
-    if request.compat.is_none() {
-        check_lines(ORIGIN, script)?;
-    }
+    check_lines(ORIGIN, script)?;
     for line in &lines {
         for option in line.options() {
             if typed.touches(option.path) || is_repeated(option, line, request)? {
@@ -70,7 +68,18 @@ fn is_repeated(
     if option.is_repeatable {
         return Ok(item_count(&merged[option.path]) <= item_count(&given[option.path]));
     }
-    Ok(is_set(option.path) || serde_json::from_value::<JobRequest>(merged)? == *request)
+    Ok(is_set(option.path)
+        || is_default(option.path, &merged[option.path])
+        || serde_json::from_value::<JobRequest>(merged)? == *request)
+}
+
+/// True for a value that an exported job leaves out, as that of `--gpus 0`.
+fn is_default(field: &str, value: &Value) -> bool {
+    match field {
+        "nodes" => *value == 1,
+        "retry" => value.is_null(),
+        _ => *value == 0 || *value == json!([]),
+    }
 }
 
 fn item_count(value: &Value) -> usize {
@@ -84,6 +93,7 @@ fn item_count(value: &Value) -> usize {
 /// The cluster stores the path `./out/` as `out`.
 fn as_stored(item: &Value) -> String {
     match item.as_str() {
+        Some(".") => String::new(),
         Some(path) => path.trim_start_matches("./").trim_end_matches('/').into(),
         None => item.to_string(),
     }
