@@ -170,7 +170,7 @@ fn result_that_could_not_be_read_is_not_passed_over() {
 fn ranking_names_its_unfinished_tasks() {
     let cluster = sweep_with(&[(0, r#"{"auc":0.5}"#)]);
     let warning = "this ranking may change (unfinished tasks: 3)";
-    let ranking = cluster.run("ps 1 -o name --sort -result.auc -n 1");
+    let ranking = cluster.run("ps 1 -o name --sort -result.auc --where result.auc>0");
     ranking.assert_output("1_0\n", &format!("warning: {warning}\n"));
     let page = get(&cluster, "alice", "sort=-result.auc").expect(200);
     assert_eq!(page["warnings"], json!([warning]));

@@ -49,6 +49,8 @@ struct Sweep<'a> {
     known: HashSet<JobRef>,
     /// Those of which it is unknown whether they pass the filters, or where they belong.
     unread: UnreadResults,
+    /// Those whose results may still change the order.
+    unfinished: HashSet<JobRef>,
 }
 
 /// True if the options need the fields of tasks.
@@ -78,6 +80,7 @@ pub(super) async fn list(
         names: FieldNames::default(),
         known: HashSet::new(),
         unread: UnreadResults::default(),
+        unfinished: HashSet::new(),
     };
     Box::pin(sweep.read(session.client()?)).await?;
     let order = args.sort.as_ref();
@@ -85,8 +88,7 @@ pub(super) async fn list(
     check_names(&sweep.names, compared_fields(args, filter), &session.output)?;
     let mut tasks = sweep.tasks;
     if let Some(order) = order {
-        let unfinished = tasks.iter().filter(|task| order.awaits(task));
-        if let Some(warning) = unfinished_warning(unfinished.count()) {
+        if let Some(warning) = unfinished_warning(sweep.unfinished.len()) {
             warn_once(&warning);
         }
         let mut keyed = Vec::from_iter(tasks.into_iter().map(|task| (order.key(&task), task)));
@@ -188,10 +190,13 @@ impl Sweep<'_> {
 
     fn add(&mut self, task: Job) -> Result<(), CliError> {
         self.names.add_task(&task);
+        let order = self.args.sort.as_ref();
+        if self.args.state.is_empty() && order.is_some_and(|order| order.awaits(&task)) {
+            self.unfinished.insert(task.reference());
+        }
         if super::passes_filters(&task, self.args, self.filter, &mut self.unread)
             && self.known.insert(task.reference())
         {
-            let order = self.args.sort.as_ref();
             if order.is_some_and(|order| order.is_undecided(&task)) {
                 self.unread.add(&task);
             }
