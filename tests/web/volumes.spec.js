@@ -106,6 +106,8 @@ test("a folder is uploaded into a new one, and dropping it again sends only what
   await expect(page.getByRole("navigation", { name: "Path" })).toContainText("study 1");
   await chooseFiles(page.getByLabel("Upload a folder"), `${laptop}/run`);
   await expect(outcome(page)).toHaveText("Uploaded 4 files.");
+  // The list is replaced after the upload, and a drop onto the old one would be lost.
+  await expect(page.getByRole("link", { name: "run/" })).toBeVisible();
 
   write(`${laptop}/run`, { "deep/new": "n" });
   const devtools = await page.context().newCDPSession(page);
