@@ -5,6 +5,7 @@ import subprocess
 import pytest
 
 from keeping import kept, small_site, wait_kept
+from nodes import PASSWORD
 from s3_server import ACCOUNT, minio
 from study import SMALL, Study
 
@@ -113,6 +114,12 @@ def test_outputs_by_index_of_two_sheets_share_no_folder(study):
 
     jobs = [submit("a,1 b,2", extension).stdout.strip() for extension in ("bam", "bai")]
     assert "still writes there" in submit("b,2 a,1", "stats", code=2).stderr
+    study.site.api("admin", "PUT", "/users/bob", {"uid": 4400, "gid": 4400})
+    study.site.api("admin", "PUT", "/users/bob/password", {"password": PASSWORD})
+    study.site.login("bob")
+    by_bob = [*study.sheet("c,1"), "--output=o:data/beside/{task}.bam", "--wrap", "true"]
+    said = study.site.run_goctl("bob", "submit", *SMALL, *by_bob, code=2, cwd=study.folder).stderr
+    assert "a job of another user still writes there" in said
     study.goctl("release", *jobs)
     study.goctl("wait", *jobs)
     own = ["--output=o:data/beside/{task}-{job}.log", "--wrap", "echo $sample >o"]

@@ -64,6 +64,8 @@ struct Checks<'a> {
     active: Option<Writers<'a>>,
     /// The jobs of this submission that were checked.
     submitted: Writers<'a>,
+    /// The starts of the places of other users' unfinished jobs, once an output needs them.
+    foreign: Option<BTreeSet<String>>,
     /// The owner's latest finished jobs, once an output needs them.
     finished: Option<Vec<FinishedJob>>,
     warnings: Vec<String>,
@@ -87,6 +89,7 @@ impl Caller {
             examined: BTreeSet::new(),
             active: None,
             submitted: Writers::new(),
+            foreign: None,
             finished: None,
             warnings: Vec::from_iter(quota_warning(state, owner, specs)),
         };
@@ -155,6 +158,12 @@ impl Checks<'_> {
                 "{cause}, and {writer} there, so the samples could be mixed"
             ));
         }
+        if self.foreign_places().contains(&place.start) {
+            return Some(format!(
+                "{cause}, and a job of another user still writes there, so the samples could be \
+                 mixed"
+            ));
+        }
         match Box::pin(self.highest_index(spec, output, &target)).await {
             Some(Some(index)) if !replaces_in_place(spec, index) => {
                 if spec.has_task(index) && Box::pin(self.follows_same_sheet(spec, &place)).await {
@@ -204,6 +213,24 @@ impl Checks<'_> {
             }
         }
         None
+    }
+
+    /// Only places on volumes count, and only if the owner has the same folder under that name.
+    fn foreign_places(&mut self) -> &BTreeSet<String> {
+        let Checks { state, owner, .. } = *self;
+        self.foreign.get_or_insert_with(|| {
+            let mut starts = BTreeSet::new();
+            for job in state.jobs().filter(|job| job.owner != *owner) {
+                for place in places_by_task(&job.spec) {
+                    let volume = VolumePath::split(&place.start).volume;
+                    let writer = (&job.owner, job.spec.project.as_str());
+                    if state.published_host_path(volume, writer, owner).is_some() {
+                        starts.insert(place.start);
+                    }
+                }
+            }
+            starts
+        })
     }
 
     /// True if the owner's last job that wrote beside this place has succeeded with the same rows.
