@@ -49,8 +49,10 @@ def interrupt(study, args, folder, complete):
     """Kills a command after these files of 3 MiB and 2 MiB of the next. Returns its partial."""
 
     def partial_files():
-        if all((folder / name).exists() for name in complete):
-            return [path for path in folder.glob("*.part") if path.stat().st_size >= 2 * MIB]
+        # The partial file of a small file can get its final name before it is measured.
+        with contextlib.suppress(FileNotFoundError):
+            if all((folder / name).exists() for name in complete):
+                return [path for path in folder.glob("*.part") if path.stat().st_size >= 2 * MIB]
         return []
 
     with linked(study.site, limit=(3 * len(complete) + 2.6) * MIB):
