@@ -109,7 +109,7 @@ def view(site):
     for user, paths in VIEWS.items():
         for path in paths.split():
             get(user, path)
-    for listed in site.api("alice", "GET", "/jobs?include_finished=true")["items"]:
+    for listed in site.api("alice", "GET", "/jobs?include_finished=true&limit=1000")["items"]:
         id = listed["id"]
         job = get("alice", f"/jobs/{id}")
         seen[f"goctl show {id}"] = json.loads(site.goctl("alice", "show", id, "-o", "json"))

@@ -147,7 +147,7 @@ def view(site):
             get(user, path)
     for upload in seen["/uploads"].pop("items"):
         get("carol", f"/uploads/{upload['id']}")
-    for listed in site.api("carol", "GET", "/jobs?include_finished=true")["items"]:
+    for listed in site.api("carol", "GET", "/jobs?include_finished=true&limit=1000")["items"]:
         id = listed["id"]
         if "later" in listed["tags"]:
             continue

@@ -154,7 +154,7 @@ def observe(site, jobs):
             get(user, path)
     get("bob", f"/jobs/{jobs['qc']}")
     get("dave", f"/jobs/{jobs['image']}/image")
-    for listed in site.api("dave", "GET", "/jobs?include_finished=true")["items"]:
+    for listed in site.api("dave", "GET", "/jobs?include_finished=true&limit=1000")["items"]:
         id = listed["id"]
         get("dave", f"/jobs/{id}")
         for task in get("dave", f"/jobs/{id}/tasks?limit=2")["items"]:

@@ -172,7 +172,7 @@ def observe(site, jobs):
     for path in "/whoami", "/kept", f"/runs/{jobs['run']}":
         get("erin", path)
     get("bob", "/analyses")
-    for listed in site.api("erin", "GET", "/jobs?include_finished=true")["items"]:
+    for listed in site.api("erin", "GET", "/jobs?include_finished=true&limit=1000")["items"]:
         get("erin", f"/jobs/{listed['id']}")
         get("erin", f"/jobs/{listed['id']}/tasks")
     results = json.loads(goctl(site, "results -o json"))
