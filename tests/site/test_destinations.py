@@ -106,6 +106,13 @@ def test_output_by_index_mixes_no_samples(study):
     assert sorted(study.files(study.site.data / "rows").values()) == ["a 1", "b 2", "c 5", "d 4"]
 
 
+def test_column_beside_the_index_mixes_no_samples(study):
+    options = ["--output=o:data/groups/{row.n}/{task}.txt", "--wrap", "echo $sample >o"]
+    study.run(*study.sheet("a,1 b,1"), *options)
+    said = study.goctl("submit", *SMALL, *study.sheet("b,1"), *options, code=2).stderr
+    assert "could be mixed" in said
+
+
 def test_outputs_by_index_of_two_sheets_share_no_folder(study):
     def submit(rows, extension, code=0):
         output = f"--output=o:data/beside/{{task}}.{extension}"

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use model::files::staging::rows::{braced_names, names_column};
+use model::files::staging::rows::braced_names;
 use model::files::staging::{Location, Output, VolumePath};
 use model::jobs::FinishedJob;
 use model::jobs::attempt::Outcome;
@@ -143,7 +143,7 @@ impl Checks<'_> {
             .as_ref()
             .is_some_and(|planned| planned.part_number.is_some());
         // The tasks of a repair have the indices that they had before.
-        if !is_only_by_index(spec, &target) || lineage.repairs.is_some() || is_part {
+        if !is_by_index(spec, &target) || lineage.repairs.is_some() || is_part {
             return None;
         }
         let shown = shown(output);
@@ -309,7 +309,7 @@ impl Checks<'_> {
         if let Some(cause) = self.obstacle(file).await {
             self.warnings
                 .push(format!("the output to {shown} is likely to fail: {cause}"));
-        } else if has_files && !is_per_job(&target) && !is_only_by_index(spec, &target) {
+        } else if has_files && !is_per_job(&target) && !is_by_index(spec, &target) {
             self.warnings.push(format!(
                 "the output to {shown} replaces files of the same names there, and leaves all \
                  others, also those of an earlier run; {ALTERNATIVE}"
@@ -384,7 +384,7 @@ fn target(output: &Output) -> String {
 
 fn places_by_task(spec: &JobSpec) -> impl Iterator<Item = Place> {
     let outputs = spec.staging.iter().flat_map(|staging| &staging.outputs);
-    let by_index = outputs.filter(|output| !names_job_or_row(spec, &target(output)));
+    let by_index = outputs.filter(|output| !is_per_job(&target(output)));
     by_index.filter_map(Place::of)
 }
 
@@ -443,17 +443,12 @@ fn is_per_job(target: &str) -> bool {
     braced_names(target).any(|name| name == "job")
 }
 
-/// True if tasks have samples, and only their indices tell their destinations apart.
-fn is_only_by_index(spec: &JobSpec, target: &str) -> bool {
+/// True if tasks have samples, and their destinations depend on their places in the sheet. A column
+/// beside the index, as in `{row.group}/{task}`, does not change that.
+fn is_by_index(spec: &JobSpec, target: &str) -> bool {
     let has_samples = spec.attachments().entries.is_some()
         || spec.array.iter().any(|array| !array.entries.is_empty());
-    has_samples
-        && braced_names(target).any(|name| name == "task")
-        && !names_job_or_row(spec, target)
-}
-
-fn names_job_or_row(spec: &JobSpec, target: &str) -> bool {
-    is_per_job(target) || names_column(target, spec.placeholder_columns())
+    has_samples && braced_names(target).any(|name| name == "task") && !is_per_job(target)
 }
 
 fn quota_warning(state: &State, owner: &UserName, specs: &[JobSpec]) -> Option<String> {
