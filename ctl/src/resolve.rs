@@ -13,7 +13,6 @@ use api_types::query::JobQuery;
 use crate::client::{Client, Request};
 use crate::error::{CliError, ErrorKind};
 use crate::limits::{PAGE_SIZE, SELECTED_JOBS_MAX};
-use crate::output::warn_once;
 use crate::parse::selector::{Selector, literal, matches, parse_reference};
 pub use arrays::{each_finished_task, jobs_and_tasks, states, tasks, with_finished_tasks};
 pub use batch::{BATCH_MIN, Detail, Reading, read_each};
@@ -356,6 +355,8 @@ pub struct JobList {
     pub active_total: Option<u64>,
     /// The log index that all pages reflect.
     pub index: Option<u64>,
+    /// Names jobs that may match the conditions too, but whose results could not be read.
+    pub unread: Option<String>,
 }
 
 /// Lists at most `max` matching jobs, page by page.
@@ -368,6 +369,7 @@ pub async fn list(client: &Client, mut query: JobQuery, max: usize) -> Result<Jo
         more: false,
         active_total: None,
         index: None,
+        unread: None,
     };
     loop {
         let left = max.saturating_sub(listed.jobs.len());
@@ -378,7 +380,7 @@ pub async fn list(client: &Client, mut query: JobQuery, max: usize) -> Result<Jo
         let (page, index): (JobPage, _) = client.request_json_with_index(&request).await?;
         listed.index = listed.index.into_iter().chain(index).min();
         listed.active_total = listed.active_total.or(page.active_total);
-        page.warnings.iter().for_each(|text| warn_once(text));
+        listed.unread = listed.unread.or(page.warnings.into_iter().next());
         listed.jobs.extend(page.items);
         listed.more = page.next_cursor.is_some();
         match page.next_cursor {

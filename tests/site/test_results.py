@@ -177,9 +177,10 @@ def test_reads_name_failed_tasks_and_follow_repairs(study):
     said = study.goctl("files", "get", f"{job}_*", "work/out", code=3).stderr
     assert f"warning: {job}_[1]: failed" in said
     assert f"missing: {job}_[2]: failed" in said
-    get = ["files", "get", f"{job}_[0-1]", "work/out"]
-    assert "--allow-failed-results" in study.goctl(*get, code=1).stderr
-    study.goctl(*get, "--allow-failed-results")
+    for selection in (f"{job}_[0-1]", "work/out"), (f"{job}_1", "work/out/n.txt", "-"):
+        get = ["files", "get", *selection]
+        assert "--allow-failed-results" in study.goctl(*get, code=1).stderr
+        study.goctl(*get, "--allow-failed-results")
     assert f"{job}_[1-2]: failed" in study.goctl("logs", job).stderr
     study.goctl("rerun", "--failed", "--wait", *study.sheet("brain,3 lung,2 liver,1"), job)
     study.goctl("files", "get", f"{job}_*", "work/out")

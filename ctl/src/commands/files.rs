@@ -23,7 +23,7 @@ use api_types::files::record::TaskFilesQuery;
 use api_types::files::{
     ArchiveQuery, File, FileKind, FileListQuery, FilePage, FileQuery, FileWriteResponse,
 };
-use api_types::jobs::{JobRef, JobState};
+use api_types::jobs::{Job, JobRef, JobState};
 use api_types::problem::code;
 use reqwest::Method;
 use reqwest::header::HeaderValue;
@@ -173,11 +173,40 @@ async fn get(session: &Session, mut args: Get) -> Result<(), CliError> {
         selector => (resolve::one(client, selector).await?, None),
     };
     let is_result = args.path.starts_with("work");
-    let fetched = Box::pin(get_path(session, job, tasks, args)).await;
-    if is_result && fetched.is_ok() {
-        Box::pin(warn_of_newer(client, job)).await;
+    let allows_unsuccessful = args.allow_failed_results;
+    Box::pin(get_path(session, job, tasks, args)).await?;
+    if is_result
+        && let Some(doubt) = Box::pin(check_single_task(client, job)).await?
+        && !allows_unsuccessful
+    {
+        return Err(CliError::failed(doubt).hint("--allow-failed-results accepts them"));
     }
-    fetched
+    Ok(())
+}
+
+/// Says why the files of a task, or of a job that is no array, may be wrong. The download of an
+/// array checks its tasks itself.
+async fn check_single_task(client: &Client, job: JobRef) -> Result<Option<String>, CliError> {
+    let whole = resolve::job(client, job.job.into()).await?;
+    if job.task.is_none() && whole.array.is_some() {
+        return Ok(None);
+    }
+    Box::pin(warn_of_newer(client, &whole, job)).await;
+    let task = match job.task {
+        Some(_) => resolve::job(client, job).await?,
+        None => whole,
+    };
+    let state = task.state.as_str();
+    let doubt = || format!("{job}: {state}, so these files may be incomplete or wrong");
+    Ok(has_partial_files(&task).then(doubt))
+}
+
+/// True if the program of a task has ended without success. An app runs until it is stopped, and
+/// after `output_failed` only the copy is missing.
+fn has_partial_files(task: &Job) -> bool {
+    let is_complete = matches!(task.state, JobState::Succeeded | JobState::OutputFailed);
+    let is_app = task.full_request().is_some_and(|it| it.web_port.is_some());
+    task.state.is_finished() && !is_complete && !is_app
 }
 
 async fn get_path(
@@ -259,33 +288,15 @@ fn is_own_place(session: &Session, path: &str, to: &std::path::Path) -> bool {
     destination.is_remembered() || receipt::has_download(to, path)
 }
 
-/// Warns if a single task or job has not succeeded, or is outdated or repaired.
-/// An array has its own warnings.
-async fn warn_of_newer(client: &Client, id: JobRef) {
-    let Ok(whole) = resolve::job(client, id.job.into()).await else {
-        return;
-    };
-    if id.task.is_none() && whole.array.is_some() {
-        return;
-    }
-    let state = match id.task {
-        Some(_) => resolve::job(client, id).await.ok().map(|task| task.state),
-        None => Some(whole.state),
-    };
-    if let Some(state) = state.filter(|state| state.is_finished() && *state != JobState::Succeeded)
-    {
-        let state = state.as_str();
-        print_stderr(&format!(
-            "warning: {id}: {state}, so its files may be incomplete or wrong"
-        ));
-    }
-    for warning in crate::provenance::of(client, &whole, id, None)
+/// Warns if a single task or job is outdated or repaired.
+async fn warn_of_newer(client: &Client, whole: &Job, id: JobRef) {
+    for warning in crate::provenance::of(client, whole, id, None)
         .await
         .warnings
     {
         crate::output::warn_once(&warning);
     }
-    let lineage = whole.lineage.unwrap_or_default();
+    let lineage = whole.lineage.clone().unwrap_or_default();
     for job in lineage.repaired_by.into_iter().rev() {
         let newer = JobRef { job, ..id };
         if resolve::job(client, newer)
@@ -373,7 +384,10 @@ async fn archive(session: &Session, args: Archive) -> Result<(), CliError> {
         stream_check = Some(StreamCheck::start().map_err(unchecked)?);
     }
     let only_kept = receive_archive(session, &request, &target, stream_check.as_mut()).await?;
-    Box::pin(warn_of_newer(client, job)).await;
+    // An archive has the logs too, and is how a failure is passed on for help.
+    if let Ok(Some(doubt)) = Box::pin(check_single_task(client, job)).await {
+        print_stderr(&format!("warning: {doubt}"));
+    }
     let lacks_files = match (stream_check, &target) {
         (Some(check), _) => check.finish(),
         (None, Target::File(to)) => left_out::is_in_file(to, target.format()?),

@@ -162,8 +162,12 @@ fn result_that_could_not_be_read_is_not_passed_over() {
 
     cluster.submit("");
     finish(&cluster, (2, 0), 0, r#"{"go_unread":"all fields"}"#);
-    let search = cluster.run("ps --where 'result.auc>0.75'");
-    search.assert_exit(0, &["cannot compare 2, whose"]);
+    for options in ["", "--count-by state"] {
+        let line = format!("ps -a --where 'result.auc>0.75' {options}");
+        let search = cluster.run(&line);
+        search.assert_exit(1, &["cannot compare 2, whose"]);
+        cluster.ok(&format!("{line} --allow-missing-results"));
+    }
 }
 
 #[test]

@@ -61,6 +61,7 @@ pub async fn ps(session: &Session, args: Ps) -> Result<(), CliError> {
         !args.all && !args.finished && !args.state.iter().any(|state| state.is_finished());
     let only_active = only_active && filter.is_none();
     let listed = resolve::list(client, query, max).await?;
+    refuse_unread(listed.unread.clone(), &args)?;
     for job in &listed.jobs {
         sweep::refuse_hidden_failure(job, &args, filter.as_ref(), &session.output)?;
     }
@@ -118,7 +119,7 @@ async fn selected(
     let mut purged = resolve::read_each(client, selection, detail, &mut add)
         .await?
         .purged;
-    refuse_unread(&unread, args)?;
+    refuse_unread(unread.message(), args)?;
     if is_empty && has_results && filter.is_some() && purged.is_empty() && !args.tree {
         // Only the fields of the tasks tell whether a name is misspelled.
         return Box::pin(sweep::list(session, args, filter, columns)).await;
@@ -155,8 +156,8 @@ fn passes_filters(
     filter.is_none_or(|filter| filter.matches(job))
 }
 
-fn refuse_unread(unread: &UnreadResults, args: &Ps) -> Result<(), CliError> {
-    let Some(message) = unread.message().filter(|_| !args.allow_missing_results) else {
+fn refuse_unread(message: Option<String>, args: &Ps) -> Result<(), CliError> {
+    let Some(message) = message.filter(|_| !args.allow_missing_results) else {
         return Ok(());
     };
     let hint = "correct and repeat these tasks, or compare the others with --allow-missing-results";
@@ -174,6 +175,7 @@ async fn count(session: &Session, args: &Ps, by: CountBy) -> Result<(), CliError
         let error = CliError::failed("there are more matching jobs than a head counts");
         return Err(error.field("--count-by").hint(hint));
     }
+    refuse_unread(counts.unread.clone(), args)?;
     let columns = [
         Column::left(by.as_str(), ColumnPriority::Always, |it: &JobCount, _| {
             format::sanitize(&it.group)

@@ -84,7 +84,7 @@ pub(super) async fn list(
     };
     Box::pin(sweep.read(session.client()?)).await?;
     let order = args.sort.as_ref();
-    super::refuse_unread(&sweep.unread, args)?;
+    super::refuse_unread(sweep.unread.message(), args)?;
     check_names(&sweep.names, compared_fields(args, filter), &session.output)?;
     let mut tasks = sweep.tasks;
     if let Some(order) = order {
