@@ -30,8 +30,9 @@ const ASSETS: [&str; 4] = ["style.css", "htmx.js", "idiomorph.js", "app.js"];
 /// Scripts that define global variables, and so cannot be loaded as modules.
 const CLASSIC_SCRIPTS: [&str; 3] = ["htmx.js", "idiomorph.js", "uplot.js"];
 
-const HTMX_CONFIG: &str = r#"{"allowEval":false,"allowScriptTags":false,"historyEnabled":false,
-"includeIndicatorStyles":false,"attributesToSettle":[],"disableInheritance":true}"#;
+/// No timeout, because an upload may take hours. A response with an error status is not a page.
+const HTMX_CONFIG: &str = r#"{"history":false,"includeIndicatorCSS":false,"defaultTimeout":0,
+"defaultSettleDelay":0,"allowEmptySwapAfterOOB":true,"noSwap":[204,304,"4xx","5xx"]}"#;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Requester {

@@ -111,10 +111,10 @@ document.addEventListener("click", async ({ target }) => {
   setTimeout(() => (target.textContent = "Copy"), 1500);
 });
 
-function showFailure({ detail }) {
+function showFailure({ target, detail }) {
   // A head that is overloaded says so in plain text.
-  const text = detail.xhr.status === 429
-    ? detail.xhr.responseText
+  const text = detail.ctx?.response?.status === 429
+    ? detail.ctx.text
     : "The head did not respond. Check whether the change was made, then try again.";
   const alert = document.createElement("div");
   alert.className = "alert bad";
@@ -123,7 +123,7 @@ function showFailure({ detail }) {
     const line = alert.appendChild(document.createElement("p"));
     Object.assign(line, { className: "sentence", textContent });
   }
-  detail.elt.querySelector(".form-error")?.replaceChildren(alert);
+  target.querySelector(".form-error")?.replaceChildren(alert);
 }
 
 function focusFirstField({ target, newState }) {
@@ -134,9 +134,9 @@ function focusFirstField({ target, newState }) {
 
 // The event does not bubble.
 document.addEventListener("toggle", focusFirstField, { capture: true });
-document.addEventListener("htmx:sendError", showFailure);
-document.addEventListener("htmx:responseError", showFailure);
-document.addEventListener("htmx:afterSwap", ({ target }) => {
+document.addEventListener("htmx:error", showFailure);
+document.addEventListener("htmx:response:error", showFailure);
+document.addEventListener("htmx:after:settle", ({ target }) => {
   if (target.matches("main")) target.focus({ preventScroll: true });
   if (target.matches(".form-error")) target.scrollIntoView({ block: "nearest" });
 });

@@ -86,5 +86,5 @@ for (const link of document.querySelectorAll("[data-head]")) {
 // After all modules of the page have added their listeners.
 document.addEventListener("DOMContentLoaded", connect);
 document.addEventListener("visibilitychange", connect);
-document.addEventListener("htmx:afterSwap", ({ target }) => target.matches("main") && connect());
+document.addEventListener("htmx:after:settle", ({ target }) => target.matches("main") && connect());
 addEventListener("pagehide", close);

@@ -19,8 +19,12 @@ document.addEventListener("keydown", (event) => {
   if (event.target.name === "template") press(event.target.form, "save");
 });
 
+document.addEventListener("htmx:config:request", ({ target, detail }) => {
+  if (target.id === "verdict") detail.ctx.request.body.delete("upload");
+});
+
 // An error that begins with the label of a field is repeated at that field.
-document.addEventListener("htmx:afterSwap", () => {
+document.addEventListener("htmx:after:settle", () => {
   const message = document.querySelector("#verdict .alert.bad p")?.textContent ?? "";
   for (const old of document.querySelectorAll(".field-error")) old.remove();
   for (const label of document.querySelectorAll(".submit .field > label")) {

@@ -106,7 +106,7 @@ async fn last_line(session: &Session, job: &Job) -> Option<String> {
 /// Asks once, and is replaced by the response. So no further request interrupts a redirect.
 fn poller(job: &Job, query: &TicketRequest, reason: &str) -> Markup {
     let url = with_query(&format!("/jobs/{}/app/poll", job.reference()), query);
-    let trigger = "load delay:1s, htmx:sendError delay:1s, htmx:responseError delay:1s";
+    let trigger = "load delay:1s, htmx:error delay:1s, htmx:response:error delay:1s";
     html! { p .sentence hx-get=(url) hx-trigger=(trigger) hx-swap="outerHTML" { (reason) } }
 }
 

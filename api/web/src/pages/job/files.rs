@@ -275,7 +275,7 @@ fn upload_dialog(id: &str, directory: &Location) -> Markup {
     let command = attempt_choice::command(&["files", "put", id, "FILE", &path], target.attempt);
     let content = html! {
         form .form method="post" enctype="multipart/form-data" action=(action) hx-post=(action)
-            hx-encoding="multipart/form-data" hx-sync="this:drop" hx-target="find .form-error" {
+            hx-sync="this:drop" hx-target="find .form-error" {
             input type="file" name="file" aria-label="Files to upload" multiple required;
             p .muted {
                 "They are put into " code { (target.path) } ", and replace files of the same name."

@@ -34,7 +34,7 @@ pub(super) async fn show(session: Session, Path(id): Path<u64>) -> Result<Page> 
     let action = format!("/jobs/{}/correct", job.id);
     let body = html! {
         form .submit method="post" action=(action) enctype=(ENCODING) hx-post=(action)
-            hx-encoding=(ENCODING) hx-sync="this:drop" hx-target="find .form-error" {
+            hx-sync="this:drop" hx-target="find .form-error" {
             // Enter in a field presses the first button, which must not submit a job.
             button hidden disabled {}
             (field::hidden("key", &new_key()?))
@@ -59,9 +59,9 @@ pub(super) async fn show(session: Session, Path(id): Path<u64>) -> Result<Page> 
                 }
             }
             div .stack { section .card.stack aria-label="Plan" {
-                div #plan aria-live="polite" hx-post={ (action) "/plan" } hx-encoding=(ENCODING)
+                div #plan aria-live="polite" hx-post={ (action) "/plan" }
                     hx-target="this" hx-sync="this:replace"
-                    hx-trigger="load, input from:closest form delay:400ms" {}
+                    hx-trigger="load, input from:'closest form' delay:400ms" {}
                 div { button .primary name="action" value="run" { "Run again" } }
                 div .form-error {}
             } }

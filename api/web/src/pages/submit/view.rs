@@ -28,8 +28,7 @@ pub(super) async fn page(
     let body = html! {
         (message)
         form .submit method="post" action="/submit" enctype=(ENCODING)
-            hx-post="/submit" hx-encoding=(ENCODING) hx-sync="this:drop"
-            hx-target="find .form-error" {
+            hx-post="/submit" hx-sync="this:drop" hx-target="find .form-error" {
             // Enter in a field presses the first button, which must not submit a job.
             button hidden name="action" value="check" { "Check" }
             (field::hidden("key", draft.get("key")))
@@ -67,8 +66,8 @@ fn buttons(draft: &Draft) -> Markup {
     let name = field::text("Template name", "template").value(draft.get("template"));
     let name = name.hint("Letters, digits, . _ and -. A template of this name is replaced.");
     html! {
-        div #verdict aria-live="polite" hx-post="/submit/check" hx-encoding=(ENCODING)
-            hx-params="not upload" hx-trigger="load, input from:closest form delay:400ms" {}
+        div #verdict aria-live="polite" hx-post="/submit/check" hx-sync="this:queue last"
+            hx-trigger="load, input from:'closest form' delay:400ms" {}
         div .row {
             button .primary name="action" value="submit" { "Submit" }
             button .without-script name="action" value="check" { "Check" }
