@@ -92,6 +92,8 @@ build_program() (
     if ! has_standard_library "$triple"; then
         install_rust
         export PATH=$conda_rust/bin:$PATH
+        # The Rust of conda-forge lags behind that of the project.
+        options+=(--ignore-rust-version)
     fi
     if ! has_standard_library "$triple"; then
         # conda-forge has only the sources of this one. Compiling them is an unstable feature.

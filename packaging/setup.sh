@@ -273,6 +273,17 @@ check_rust() {
     log "rust: $installed"
 }
 
+# Checks Node.js, which runs the browser tests and their linter. Debian 12 has an older one.
+check_node() {
+    local required installed
+    required=$(sed -n 's/.*"node": *">=\([0-9]*\)".*/\1/p' tests/web/package.json)
+    installed=$(node --print process.versions.node)
+    [ "${installed%%.*}" -ge "$required" ] ||
+        fail "Node.js $installed is too old: $required is required" \
+            "install it from https://nodejs.org, open a new shell, and run this again"
+    log "node: $installed"
+}
+
 install_nextest() {
     log "compiling cargo-nextest (once, some minutes)"
     env -u CARGO_TARGET_DIR cargo install --locked --debug --root "$GODOCKER_CACHE" \
@@ -325,6 +336,7 @@ main() {
     esac
     check_rust
     if [[ ${1:-all} == all || $1 == lint ]]; then
+        check_node
         has_command cargo-nextest || install_nextest
         install_browser_tests
     fi

@@ -11,6 +11,9 @@ runs:
   using: composite
   steps:
     - uses: mamba-org/setup-micromamba@v2
+    - uses: actions/setup-node@v4
+      with:
+        node-version: 26
     - run: sudo install -d -o "$USER" /mnt/godocker
       shell: bash
     - uses: actions/cache@v4

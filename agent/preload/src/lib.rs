@@ -7,7 +7,7 @@
 #[path = "../../shim/src/launcher.rs"]
 pub mod launcher;
 
-use core::ffi::{CStr, c_char, c_int, c_long};
+use core::ffi::{CStr, c_char, c_int, c_long, c_void};
 use core::ptr::null;
 use core::slice::from_raw_parts_mut;
 
@@ -33,7 +33,7 @@ const SYS_EXECVE: c_long = 11;
 unsafe extern "C" {
     static environ: Strings;
     fn open(path: *const c_char, flags: c_int, ...) -> c_int;
-    fn read(file: c_int, buffer: *mut u8, length: usize) -> isize;
+    fn read(file: c_int, buffer: *mut c_void, length: usize) -> isize;
     fn close(file: c_int) -> c_int;
     fn syscall(number: c_long, ...) -> c_long;
     fn execvpe(file: *const c_char, argv: Strings, env: Strings) -> c_int;
@@ -136,7 +136,7 @@ fn read_file<'a>(path: &CStr, buffer: &'a mut [u8]) -> &'a [u8] {
     // SAFETY: `read` writes no more than the length of the buffer.
     let length = unsafe {
         let file = open(path.as_ptr(), 0);
-        let length = read(file, buffer.as_mut_ptr(), buffer.len());
+        let length = read(file, buffer.as_mut_ptr().cast(), buffer.len());
         close(file);
         usize::try_from(length).unwrap_or(0)
     };

@@ -19,7 +19,8 @@ use russh_sftp::extensions::{
     EXPAND_PATH, FSYNC, HARDLINK, LIMITS, LimitsExtension as Limits, STATVFS,
 };
 use russh_sftp::protocol::{
-    self, Attrs, Data, ExtendedReply, FileAttributes, Name, OpenFlags, Packet, StatusCode, Version,
+    self, Attrs, Data, ExtendedReply, FileAttributes, Name, OpenFlags, Packet, SftpHandle,
+    StatusCode, Version,
 };
 use rustix::fs::{CWD, Mode, OFlags, RenameFlags, fstatvfs, renameat_with, statvfs};
 use rustix::io::Errno;
@@ -55,8 +56,8 @@ const EXTENSIONS: [(&str, &str); 8] = [
 /// The open files and directories of a client, by handle.
 #[derive(Default)]
 struct Server {
-    files: BTreeMap<String, File>,
-    directories: BTreeMap<String, ReadDir>,
+    files: BTreeMap<SftpHandle, File>,
+    directories: BTreeMap<SftpHandle, ReadDir>,
     last_handle: u64,
 }
 
@@ -154,7 +155,7 @@ impl Server {
                 return reply(id, &attributes::file_system(&status));
             }
             FSTATVFS => {
-                let status = fstatvfs(self.file(&decode::<String>(data)?)?)?;
+                let status = fstatvfs(self.file(&decode(data)?)?)?;
                 return reply(id, &attributes::file_system(&status));
             }
             EXPAND_PATH => {
@@ -175,22 +176,22 @@ impl Server {
                 let (path, attrs): (String, FileAttributes) = decode(data)?;
                 attributes::set_without_following(&path, &attrs)?;
             }
-            FSYNC => self.file(&decode::<String>(data)?)?.sync_all()?,
+            FSYNC => self.file(&decode(data)?)?.sync_all()?,
             _ => return Ok(Packet::error(id, StatusCode::OpUnsupported)),
         }
         Ok(Packet::error(id, StatusCode::Ok))
     }
 
-    fn new_handle(&mut self) -> io::Result<String> {
+    fn new_handle(&mut self) -> io::Result<SftpHandle> {
         if self.files.len() + self.directories.len() >= HANDLES_MAX {
             let reason = format!("{HANDLES_MAX} files are open already: close one");
             return Err(io::Error::other(reason));
         }
         self.last_handle += 1;
-        Ok(self.last_handle.to_string())
+        Ok(self.last_handle.to_string().into())
     }
 
-    fn file(&self, handle: &str) -> io::Result<&File> {
+    fn file(&self, handle: &SftpHandle) -> io::Result<&File> {
         Ok(self.files.get(handle).ok_or(Errno::BADF)?)
     }
 
@@ -218,7 +219,7 @@ impl Server {
         Ok(protocol::Handle { id, handle }.into())
     }
 
-    fn close(&mut self, handle: &str) -> io::Result<()> {
+    fn close(&mut self, handle: &SftpHandle) -> io::Result<()> {
         let file = self.files.remove(handle).map(drop);
         let closed = file.or_else(|| self.directories.remove(handle).map(drop));
         Ok(closed.ok_or(Errno::BADF)?)
@@ -235,7 +236,7 @@ impl Server {
         Ok(Data { id, data }.into())
     }
 
-    fn read_directory(&mut self, id: u32, handle: &str) -> io::Result<Packet> {
+    fn read_directory(&mut self, id: u32, handle: &SftpHandle) -> io::Result<Packet> {
         let mut files = Vec::new();
         for entry in self.directories.get_mut(handle).ok_or(Errno::BADF)? {
             let entry = entry?;

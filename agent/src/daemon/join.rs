@@ -82,7 +82,7 @@ impl Joins {
         };
         let joined = match self.check(&redeem).await {
             Ok(joined) => joined,
-            Err(response) => return response,
+            Err(response) => return *response,
         };
         let _permit = self.admissions.acquire().await;
         if let Some(node) = joined {
@@ -104,7 +104,7 @@ impl Joins {
     }
 
     /// Checks a request against the local state; see [`model::State::check_join`].
-    async fn check(&self, redeem: &RedeemJoinToken) -> Result<Option<NodeId>, JoinResponse> {
+    async fn check(&self, redeem: &RedeemJoinToken) -> Result<Option<NodeId>, Box<JoinResponse>> {
         let check = || {
             let state = self.log.read();
             let joined = state.check_join(redeem, state.now())?;
@@ -124,7 +124,7 @@ impl Joins {
         if checked.is_err() {
             tokio::time::sleep(REJECT_DELAY).await;
         }
-        checked.map_err(|reason| JoinResponse::Rejected(rejection_message(&reason)))
+        Ok(checked.map_err(|reason| JoinResponse::Rejected(rejection_message(&reason)))?)
     }
 
     /// Issues the node's certificate.

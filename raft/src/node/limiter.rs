@@ -74,7 +74,7 @@ impl AdaptiveLimiter {
         // Never fails: the closure always returns `Some`.
         let _ = self
             .limit
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, next);
+            .try_update(Ordering::AcqRel, Ordering::Acquire, next);
     }
 }
 

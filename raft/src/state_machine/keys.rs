@@ -64,7 +64,7 @@ pub(crate) fn task_ranges(highest: TaskId, segment: u64) -> Vec<u8> {
 }
 
 /// Key prefix of [`by_time`].
-pub(crate) const BY_TIME: [u8; 1] = [b'T'];
+pub(crate) const BY_TIME: [u8; 1] = *b"T";
 
 /// Index key: all finished jobs, latest first.
 pub(crate) fn by_time(finished_at: Timestamp, id: JobId) -> Vec<u8> {
@@ -166,7 +166,7 @@ impl SortKey {
 }
 
 /// Key prefix of [`segment_info`].
-pub(crate) const CATALOG: [u8; 1] = [b'C'];
+pub(crate) const CATALOG: [u8; 1] = *b"C";
 
 /// Key of a segment's summary, in the state machine. The last one is the open segment.
 pub(crate) fn segment_info(segment: u64) -> [u8; 9] {
@@ -197,7 +197,7 @@ pub(crate) fn block(segment: u64, block: Block) -> Vec<u8> {
         Block::Usage => b'U',
         Block::Audit => b'A',
     };
-    [[b'B'].as_slice(), &numbered(letter, segment)].concat()
+    [b"B".as_slice(), &numbered(letter, segment)].concat()
 }
 
 /// The log index of a key of [`event`].

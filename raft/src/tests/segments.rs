@@ -348,11 +348,7 @@ async fn damaged_history_does_not_keep_a_head_from_starting() {
     let mut detected = 0;
     for file in files.map(Result::unwrap) {
         let size = usize::try_from(file.metadata().unwrap().len()).unwrap();
-        for byte in [
-            None,
-            size.checked_sub(1),
-            Some(size / 2).filter(|_| size > 0),
-        ] {
+        for byte in [None, size.checked_sub(1), (size > 0).then_some(size / 2)] {
             let dir = stores::crash_image(original.path());
             let path = dir.path().join("history").join(file.file_name());
             match byte.filter(|_| path.exists()) {

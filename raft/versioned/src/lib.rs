@@ -107,10 +107,10 @@ pub fn encode_for<T: Serialize>(
     let start = out.len();
     let mut version = FIRST;
     loop {
-        let append = || postcard::to_extend(value, std::mem::take(out));
+        let append = || postcard::to_extend(value, out);
         let (extended, needed) = pass::run(version, reader, append);
         // Postcard fails only on sequences of unknown length; no stored or sent type has one.
-        *out = extended.unwrap_or_else(|error| unreachable!("cannot encode a type: {error}"));
+        extended.unwrap_or_else(|error| unreachable!("cannot encode a type: {error}"));
         if needed == version {
             return Ok(version);
         }
@@ -149,7 +149,9 @@ pub fn decode_prefix<T: DeserializeOwned>(
     }
     let (decoded, _) = pass::run(version, version, || postcard::take_from_bytes(bytes));
     decoded.map_err(|error| match error {
-        postcard::Error::DeserializeUnexpectedEnd => DecodeError::Truncated,
+        postcard::DeserializerError::Decode(postcard::DecodeError::Pop(_)) => {
+            DecodeError::Truncated
+        }
         _ => DecodeError::Malformed,
     })
 }

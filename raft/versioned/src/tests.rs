@@ -51,7 +51,7 @@ fn submit(scratch: Option<u64>, watts: u32) -> Command {
 }
 
 fn old_bytes() -> Vec<u8> {
-    postcard::to_allocvec(&OldCommand::Submit(vec![(300, "align".into()); 2])).unwrap()
+    postcard::to_vec(&OldCommand::Submit(vec![(300, "align".into()); 2])).unwrap()
 }
 
 fn encoded(reader: u8, command: &Command) -> Result<(u8, Vec<u8>), NeedsVersion> {

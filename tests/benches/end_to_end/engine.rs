@@ -119,7 +119,7 @@ impl DirectClient {
             loops.spawn(async move {
                 let take = |remaining: usize| remaining.checked_sub(1);
                 while remaining
-                    .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take)
+                    .try_update(Ordering::Relaxed, Ordering::Relaxed, take)
                     .is_ok()
                 {
                     client.run_container().await?;

@@ -6,7 +6,7 @@ use russh_sftp::protocol::{Close, OpenDir, Read as ReadRequest};
 
 use super::*;
 
-fn open(server: &mut Server, path: &Path) -> io::Result<String> {
+fn open(server: &mut Server, path: &Path) -> io::Result<SftpHandle> {
     let request = protocol::Open {
         id: 1,
         filename: path.to_str().unwrap().into(),

@@ -134,7 +134,8 @@ impl Bucket {
         let tags = tags.iter().map(String::as_str);
         let complete = bucket.complete_multipart_upload(credentials, key, id, tags);
         let url = || complete.sign(SIGNATURE_TTL);
-        let text = http.send(&Method::POST, &url, &complete.clone().body())?;
+        let body = complete.clone().body().map_err(|_| invalid_response())?;
+        let text = http.send(&Method::POST, &url, &body)?;
         element(&text, "ETag")
             .map(drop)
             .ok_or_else(invalid_response)

@@ -23,8 +23,9 @@ pub(super) fn has_header(text: &str) -> bool {
 }
 
 pub(super) fn parse(text: &str, options: &ReadOptions) -> Result<Trace, Error> {
-    let delimiter = [b'\t', b';']
-        .into_iter()
+    let delimiter = b"\t;"
+        .iter()
+        .copied()
         .find(|byte| first_line(text).as_bytes().contains(byte))
         .unwrap_or(b',');
     let mut reader = csv::ReaderBuilder::new()

@@ -25,7 +25,7 @@ async fn with_new_head(count: u64) -> (Heads, Allowance) {
     let allowance = Allowance::default();
     let left = allowance.clone();
     let failpoints = Failpoints::new(move |point| {
-        let take = || left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1));
+        let take = || left.try_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1));
         match point {
             Failpoint::SegmentWrite if take().is_err() => Err(io::Error::other("not yet")),
             _ => Ok(()),

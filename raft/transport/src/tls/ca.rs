@@ -102,7 +102,7 @@ impl Ca {
             return Err(cert_error("not the keys of a GO-Docker cluster"));
         };
         let key = KeyPair::from_pem(key).map_err(cert_error)?;
-        let predecessors = older.chunks_exact(2).map(|pair| {
+        let predecessors = older.as_chunks::<2>().0.iter().map(|pair| {
             CaCertificate::from_pem(&pair[1]).map(|predecessor| (predecessor, pair[0].clone()))
         });
         let ca = Ca {

@@ -169,7 +169,7 @@ impl Graph {
         let query = JobQuery {
             user: Some(job.owner.clone()),
             // A member of a project sees the jobs of another only in that project.
-            project: Some(job.project.clone()).filter(|_| job.owner != session.name()),
+            project: (job.owner != session.name()).then(|| job.project.clone()),
             since: Some(job.submitted_at.clone()),
             include_finished: Some(true),
             limit: Some(SEARCHED_JOBS_MAX),

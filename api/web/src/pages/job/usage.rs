@@ -91,7 +91,7 @@ pub(super) async fn show(
     let samples: Vec<_> = points.iter().map(sample).collect();
     let data = json!({ "attempt": series.attempt, "charts": charts, "samples": samples });
     let address = |number| {
-        let attempt = Some(number).filter(|_| Some(number) != last);
+        let attempt = (Some(number) != last).then_some(number);
         with_query(&format!("/jobs/{id}/usage"), &SeriesQuery { attempt })
     };
     let above = html! {

@@ -9,7 +9,7 @@ use std::path::Path;
 use futures_util::future::{FutureExt, join_all};
 use russh_sftp::client::RawSftpSession;
 use russh_sftp::client::error::Error;
-use russh_sftp::protocol::{FileAttributes, FileType, OpenFlags, StatusCode};
+use russh_sftp::protocol::{FileAttributes, FileType, OpenFlags, SftpHandle, StatusCode};
 
 use super::{
     BUFFER_BYTES, OWNER_BITS, PERMISSION_BITS, Transfer, base_name, file_error, join, local_error,
@@ -156,7 +156,7 @@ impl Transfer<RawSftpSession> {
     }
 
     /// Sends the request, and does not wait for the response.
-    fn close(&self, handle: String) {
+    fn close(&self, handle: SftpHandle) {
         let _ = self.sftp.close(handle).now_or_never();
     }
 
@@ -164,7 +164,7 @@ impl Transfer<RawSftpSession> {
     async fn read_file(
         &self,
         path: &str,
-        handle: &str,
+        handle: &SftpHandle,
         size: Option<u64>,
         mut write: impl FnMut(&[u8]) -> Result<(), CliError>,
     ) -> Result<(), CliError> {
