@@ -8,6 +8,8 @@ use std::time::Duration;
 use agent_core::join_token::{InvalidJoinToken, JoinToken};
 use model::cluster::certificate::LIFETIME_DEFAULT;
 use model::cluster::policy::{JobApi, Timeouts};
+use model::cluster::safety::SafetyPolicy;
+use model::cluster::web::WebPolicy;
 use model::command::{CreateJoinToken, InitCluster};
 use model::id::FIRST_HEAD_ID;
 use model::nodes::{NodeInfo, NodeRole};
@@ -48,7 +50,7 @@ pub struct BootstrapResult {
 pub struct PolicyArgs {
     /// What a job reaches with goctl and sbatch: confined (only what it was given), or full (all
     /// data of its user)
-    #[arg(long, value_name = "REACH", default_value = "full", value_parser = parse_job_api)]
+    #[arg(long, value_name = "REACH", default_value = "confined", value_parser = parse_job_api)]
     pub job_api: JobApi,
 }
 
@@ -158,6 +160,12 @@ pub async fn init(
     // A cluster that skips version 2 confines its jobs.
     commands.extend((job_api == JobApi::Full).then_some(Command::SetClusterVersion(2)));
     commands.push(Command::SetClusterVersion(model::format::CLUSTER_VERSION));
+    // The defaults of these types are those by which older settings are read.
+    commands.push(Command::SetSafetyPolicy(Box::new(SafetyPolicy::initial())));
+    commands.push(Command::SetWebPolicy(Box::new(WebPolicy {
+        isolate_app_cookies: true,
+        ..WebPolicy::default()
+    })));
     let first_extra = commands.len();
     commands.extend(extra_commands);
     let mut replies = propose_initial(config, &dir, &file, commands).await?;

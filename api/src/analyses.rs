@@ -10,7 +10,9 @@ pub(crate) mod status;
 
 use std::collections::BTreeSet;
 
-use api_types::analyses::{Analysis, AnalysisList, AnalysisRequest, ArrangeRequest, Arrangement};
+use api_types::analyses::{
+    Analysis, AnalysisList, AnalysisRequest, ArrangeRequest, Arrangement, Step,
+};
 use api_types::jobs::request::{BatchSubmitRequest, JobRequest};
 use axum::http::StatusCode;
 use model::command::{Command, RemoveTemplate};
@@ -28,6 +30,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::convert;
 use crate::front_end::extract::{Json, PathNames};
+use crate::jobs::image_checks;
 use crate::jobs::lineage::resolve_names;
 use crate::jobs::submit::{default_image, prepare};
 use crate::limits::BATCH_BYTES_MAX;
@@ -114,6 +117,9 @@ pub(crate) async fn put_analysis(
         return Err(Error::unknown("project", other).with_hint(hint));
     }
     fill_in_defaults(&state, &mut analysis)?;
+    if !projects.is_empty() {
+        require_images(&state, &analysis.steps)?;
+    }
     offer::admit(&mut analysis).map_err(|error| Error::invalid_fields(vec![error]))?;
     let project = choose_project(&caller, &Vec::from_iter(projects.iter().cloned()));
     Box::pin(try_steps(&caller, &state, &analysis, &project)).await?;
@@ -235,6 +241,14 @@ fn check_size(analysis: &AnalysisRequest) -> Result<String, Error> {
         return Err(Error::too_large("the analysis", TEMPLATE_BYTES_MAX, hint));
     }
     Ok(text)
+}
+
+fn require_images(state: &State, steps: &[Step]) -> Result<(), Error> {
+    steps.iter().try_for_each(|step| {
+        let JobRequest { name, image, .. } = &step.request;
+        let [name, image] = [name, image].map(|text| text.as_deref().unwrap_or_default());
+        image_checks::check_shared_step(state, name, image)
+    })
 }
 
 /// A later policy must not give a run more than its form has shown.

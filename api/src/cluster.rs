@@ -4,6 +4,7 @@ pub(crate) mod ca;
 pub(crate) mod health;
 pub(crate) mod policy;
 pub(crate) mod raft;
+pub(crate) mod safety;
 pub(crate) mod snapshots;
 pub(crate) mod software;
 pub(crate) mod upgrade;

@@ -6,7 +6,7 @@ pub(crate) mod control;
 pub(crate) mod counts;
 mod destination_checks;
 pub(crate) mod diagnosis;
-mod image_checks;
+pub(crate) mod image_checks;
 pub(crate) mod image_ids;
 pub(crate) mod images;
 pub(crate) mod joint_tasks;

@@ -27,6 +27,9 @@ use crate::service::Stored;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 
+/// The user ID of accounts without one, unless a node is configured with another.
+const NOBODY: u32 = 65_534;
+
 /// List the user accounts, ordered by name. For administrators.
 #[utoipa::path(
     get, path = "/users", tag = "users", params(PageQuery),
@@ -54,7 +57,8 @@ pub(crate) async fn show_user(
 
 /// Create or update a user account. For administrators.
 ///
-/// A new account has no password until one is set. Disabling an account revokes its tokens.
+/// A new account has no password until one is set. It needs a user ID of its own, or `shared_uid`,
+/// unless the safety policy says otherwise. Disabling an account revokes its tokens.
 #[utoipa::path(
     put, path = "/users/{name}", tag = "users",
     params(("name" = String, Path, description = "User name")),
@@ -68,6 +72,7 @@ pub(crate) async fn put_user(
 ) -> Result<Stored<api::User>, Error> {
     let state = caller.service.state();
     let is_new = state.user(&name).is_none();
+    let is_local = request.identity_provider.is_none();
     if let Some(provider) = request.identity_provider.take() {
         caller.require(Scope::Admin, Role::Admin)?;
         let user = caller.service.create_external(&provider, &name).await?;
@@ -104,6 +109,10 @@ pub(crate) async fn put_user(
             return Err(Error::invalid(field, message, "set both or neither"));
         }
     };
+    if is_local && !request.shared_uid && state.policy().safety.needs_user_ids {
+        caller.require(Scope::Admin, Role::Admin)?;
+        require_own_id(&state, &name, request.uid)?;
+    }
     let account = PutUser {
         name: UserName(name.clone()),
         role: request.role,
@@ -120,6 +129,25 @@ pub(crate) async fn put_user(
         is_new,
         object: user_to_api(user),
     })
+}
+
+/// Fails if an account would newly get a user ID with which the jobs of others run.
+fn require_own_id(state: &State, name: &str, uid: Option<u32>) -> Result<(), Error> {
+    let id_of = |user: &User| user.ids.as_ref().map(|ids| ids.uid);
+    if state.user(name).is_some_and(|user| id_of(user) == uid) {
+        return Ok(());
+    }
+    let message = match uid {
+        None => "is missing, and all accounts without one can change each other's files".into(),
+        Some(NOBODY) => format!("{NOBODY} is that of all accounts without a user ID"),
+        Some(id) => match state.users().find(|user| id_of(user) == uid) {
+            Some(other) => format!("{id} is that of {}", other.name),
+            None => return Ok(()),
+        },
+    };
+    let hint = "use the IDs that `id NAME` prints on your file server; to share an ID on purpose, \
+                add --shared-uid (`shared_uid` in the API)";
+    Err(Error::invalid("uid", message, hint))
 }
 
 /// Set a password. Users need their current one; administrators can set that of any user.

@@ -18,7 +18,7 @@ use crate::admission::{connections, requests};
 use crate::analyses::{self, corrections, runs};
 use crate::app::AppState;
 use crate::apps::{access, definitions};
-use crate::cluster::{self, ca, health, policy, raft, snapshots, software, upgrade, web};
+use crate::cluster::{self, ca, health, policy, raft, safety, snapshots, software, upgrade, web};
 use crate::files::{
     self, changes, download, kept, logs, results, shares, stored_images, tasks, uploads, views,
     volume_files, volumes,
@@ -321,6 +321,10 @@ fn cluster_routes() -> OpenApiRouter<AppState> {
         ))
         .routes(routes!(policy::list_licenses))
         .routes(routes!(web::show_web_policy, web::put_web_policy))
+        .routes(routes!(
+            safety::show_safety_policy,
+            safety::put_safety_policy
+        ))
         .routes(routes!(reservations::list_reservations))
         .routes(routes!(
             reservations::show_reservation,

@@ -11,7 +11,8 @@ pub use self::objects::{
     ProjectTable, QUEUE_ADDITIONS, QueueTable, UserTable, VolumeTable, queue_request,
 };
 pub use self::policy::{
-    JobPolicyTable, RetentionTable, SchedulerTable, SoftwareTable, TimeoutTable, WebTable,
+    JobPolicyTable, RetentionTable, SafetyTable, SchedulerTable, SoftwareTable, TimeoutTable,
+    WebTable,
 };
 
 #[cfg(test)]

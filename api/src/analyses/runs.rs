@@ -64,6 +64,9 @@ pub(crate) async fn start_run(
     let shown = super::to_api(&caller, &state, template)?;
     let (project, title) = check_request(&shown, &request)?;
     let steps = super::definition(template)?.steps;
+    if template.user != *caller.name() {
+        super::require_images(&state, &steps)?;
+    }
     let mut copies = Copies::new(&caller, &state, &template.user);
     steps.iter().try_for_each(|it| copies.check(&it.request))?;
     let is_dry_run = request.dry_run;

@@ -3,16 +3,15 @@
 pub(crate) mod checks;
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
 
 use api_types::cluster::health::{Finding, Health, NodeDiagnostics, Severity};
 use model::State;
-use model::cluster::policy::JobApi;
 use model::nodes::{NodeStatus, RuntimeKind};
 use model::projects::DEFAULT;
 use model::users::{Role, Scope, User};
 
 use self::checks::{CHECKS, Observed};
+use super::safety::{UNSAFE_SETTINGS, has_policy, shortened};
 use crate::apps::catalog;
 use crate::files::environments::can_reach_packages;
 use crate::front_end::extract::{Json, PathName};
@@ -20,10 +19,6 @@ use crate::history::audit_buffer::Outcome;
 use crate::nodes::find_node;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
-use crate::users::identity_clients::oidc_settings;
-
-/// Accounts, or pairs of them, that one piece of advice names.
-const SHOWN_MAX: usize = 20;
 
 /// Say what is wrong with the cluster, and what to do. For operators.
 ///
@@ -58,41 +53,28 @@ pub(crate) async fn show_health(caller: Caller) -> Result<Json<Health>, Error> {
     }))
 }
 
-/// What release 0.2.0 has allowed and is unsafe, once the cluster can change it.
+/// The unsafe settings that the cluster can change, and that no administrator has confirmed.
 fn advice(state: &State) -> Vec<Finding> {
-    let (jobs, web) = (&state.policy().jobs, &state.policy().web);
-    let shared = shared_user_ids(state);
-    let all = [
-        (
-            jobs.job_api == JobApi::Full && !jobs.deny_job_api,
-            "job_api",
-            "every job reaches all volumes, secrets and files of its user",
-            "goctl admin policy set --job-api confined",
-        ),
-        (
-            web.app_domain.is_some() && !web.isolate_app_cookies,
-            "app_cookies",
-            "the app of one user can set cookies for the apps of others",
-            "goctl admin policy set --isolate-app-cookies yes",
-        ),
-        (
-            state
-                .identity_providers()
-                .filter_map(oidc_settings)
-                .any(|settings| settings.directory.is_some() && !settings.verify_accounts),
-            "sign_on",
-            "a first sign-on gets an account of the directory by its name alone",
-            "add `verify_accounts = true` to the settings of each OpenID provider with a directory",
-        ),
-        (
-            !shared.is_empty(),
-            "user_ids",
-            shared.as_str(),
-            "unless they are one person, run goctl admin user set NAME --uid UID --gid GID for a \
-             local one, or disable one until its provider has given it another ID",
-        ),
-    ];
-    to_advice(all.into_iter().filter(|_| state.meta().version >= 3))
+    let confirmed = &state.policy().safety.confirmed;
+    let settings = UNSAFE_SETTINGS
+        .iter()
+        .filter(|setting| state.meta().version >= 3 && !confirmed.contains(setting.check));
+    let findings = settings.filter_map(|setting| {
+        let mut remedy = setting.remedy.to_owned();
+        if has_policy(state) {
+            let all = confirmed.iter().map(String::as_str).chain([setting.check]);
+            let all = Vec::from_iter(all).join(",");
+            remedy += &format!("; to keep it, goctl admin policy set --confirm-unsafe {all}");
+        }
+        Some(Finding {
+            check: setting.check.into(),
+            severity: Severity::Ok,
+            message: (setting.describe)(state)?,
+            remedy,
+            local: false,
+        })
+    });
+    findings.collect()
 }
 
 /// What users cannot do until an administrator has set it up.
@@ -165,7 +147,7 @@ fn missing_features(state: &State) -> Vec<Finding> {
             "app_domain",
             "users cannot open apps from the web UI, only with goctl app",
             "let *.DOMAIN lead to the heads; goctl admin policy set --url https://HEAD:8443 \
-             --app-domain DOMAIN --isolate-app-cookies yes",
+             --app-domain DOMAIN",
         ),
     ];
     to_advice(all.into_iter().filter(|_| state.meta().version >= 3))
@@ -225,32 +207,6 @@ fn to_advice<'a>(all: impl Iterator<Item = (bool, &'a str, &'a str, &'a str)>) -
         local: false,
     });
     findings.collect()
-}
-
-/// Describes the accounts that have one user ID, unless one identity provider has given it to both.
-/// A sign-on cannot know the IDs of those in a directory who have not logged in yet.
-fn shared_user_ids(state: &State) -> String {
-    let mut first_by_id = HashMap::new();
-    let pairs = state
-        .users()
-        .filter(|user| !user.disabled)
-        .filter_map(|user| {
-            let uid = user.ids.as_ref()?.uid;
-            let provider = user.external.as_ref().map(|it| &it.provider);
-            let (first, its_provider) = *first_by_id.entry(uid).or_insert((&user.name, provider));
-            (*first != user.name && (provider.is_none() || its_provider != provider))
-                .then(|| format!("{first} and {} both have the user ID {uid}", user.name))
-        });
-    shortened(pairs).join("; ")
-}
-
-/// The first items, and how many follow.
-fn shortened(mut items: impl Iterator<Item = String>) -> Vec<String> {
-    let mut shown = Vec::from_iter(items.by_ref().take(SHOWN_MAX));
-    if let more @ 1.. = items.count() {
-        shown.push(format!("and {more} more"));
-    }
-    shown
 }
 
 /// Show the effective configuration and the latest log of a node. For administrators.

@@ -88,7 +88,7 @@ enum Root {
     OneFile(Box<Root>, ShownFile),
 }
 
-/// The file of a job for which a key was made.
+/// The file of a job for which a key was made. Its path is empty if none was named.
 #[derive(Clone, Serialize, Deserialize)]
 struct ShownFile {
     path: String,
@@ -119,31 +119,33 @@ pub(crate) async fn view_job(
     caller.require_reading()?;
     let snapshot = caller.service.linearizable_snapshot().await?;
     let job = caller.find_results(&snapshot, id).await?;
-    let mut root = if job.array().is_some() && id.task.is_none() {
+    let root = if job.array().is_some() && id.task.is_none() {
         Root::Array(id.job)
     } else {
         Root::Attempt(id.job, id.task, query.attempt)
     };
-    if let Some(path) = query.path {
-        let given = job.spec().attachments();
-        let sources = given.lineage().source_jobs();
-        let mut is_recorded = tells_uploads_apart(&snapshot.data, id.job, job.spec());
-        for source in &sources {
-            let earlier = caller.service.results.finished_job(*source).await?;
-            is_recorded &=
-                earlier.is_some_and(|job| tells_uploads_apart(&snapshot.data, job.id, &job.spec));
-        }
-        let inputs =
-            if given.files.is_empty() && given.lineage().inputs.is_empty() && sources.is_empty() {
-                Inputs::None
-            } else if is_recorded {
-                Inputs::Recorded
-            } else {
-                Inputs::Unrecorded
-            };
-        root = Root::OneFile(Box::new(root), ShownFile { path, inputs });
+    let given = job.spec().attachments();
+    let sources = given.lineage().source_jobs();
+    let mut is_recorded = tells_uploads_apart(&snapshot.data, id.job, job.spec());
+    for source in &sources {
+        let earlier = caller.service.results.finished_job(*source).await?;
+        is_recorded &=
+            earlier.is_some_and(|job| tells_uploads_apart(&snapshot.data, job.id, &job.spec));
     }
-    create(&caller, root)
+    let has_inputs =
+        !given.files.is_empty() || !given.lineage().inputs.is_empty() || !sources.is_empty();
+    let inputs = if !has_inputs && query.path.is_some() {
+        Inputs::None
+    } else if is_recorded {
+        Inputs::Recorded
+    } else {
+        Inputs::Unrecorded
+    };
+    let path = query.path.unwrap_or_default();
+    create(
+        &caller,
+        Root::OneFile(Box::new(root), ShownFile { path, inputs }),
+    )
 }
 
 /// Get a key with which a browser shows one file of a volume.

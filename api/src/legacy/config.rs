@@ -25,6 +25,7 @@ pub(super) struct Credentials {
 }
 
 /// Names only: no paths, no nodes, and nothing that has an access list.
+#[derive(Default)]
 pub(crate) struct Choices {
     /// The volumes that everyone may mount, and whether they are writable.
     pub(crate) volumes: Vec<(String, bool)>,
@@ -33,9 +34,12 @@ pub(crate) struct Choices {
 }
 
 impl Service {
-    /// Returns the names of volumes and labels. Needs no token.
+    /// Returns the names of volumes and labels, if the policy publishes them. Needs no token.
     fn public_choices(&self) -> Choices {
         let state = self.state();
+        if state.policy().safety.hides_config {
+            return Choices::default();
+        }
         let volumes = state.volumes().filter(|volume| volume.access.everyone);
         let all = state.nodes().flat_map(|node| &node.labels);
         let mut labels: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();

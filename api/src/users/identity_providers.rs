@@ -44,8 +44,10 @@ pub(crate) async fn list_identity_providers(
 pub(crate) async fn put_identity_provider(
     mut caller: Caller,
     PathName(name): PathName,
-    Json(request): Json<IdentityProviderRequest>,
+    Json(mut request): Json<IdentityProviderRequest>,
 ) -> Result<Stored<IdentityProvider>, Error> {
+    let state = caller.service.state();
+    verify_accounts_by_default(&state, &name, &mut request.settings);
     let text = request.settings.to_string();
     let hint = "see the chapter on identity providers in the administrators' guide";
     let invalid_settings = |message: String| Error::invalid("settings", message, hint);
@@ -55,7 +57,6 @@ pub(crate) async fn put_identity_provider(
         .validate()
         .map_err(|error| invalid_settings(error.to_string()))?;
     let cache_ttl = identity_clients::cache_ttl(&settings);
-    let state = caller.service.state();
     let existing = state.identity_provider(&name).cloned();
     if request.secret.is_none() {
         // The secret comes from the local state: reject the change if it changes meanwhile.
@@ -116,6 +117,21 @@ pub(crate) async fn put_identity_provider(
         is_new,
         object: provider_to_api(provider),
     })
+}
+
+/// Gives `verify_accounts` to a sign-on that gets a directory. One that has a directory already
+/// keeps its value. The stored settings name it, because their default must stay `false`.
+fn verify_accounts_by_default(state: &State, name: &str, settings: &mut serde_json::Value) {
+    let stored = state.identity_provider(name);
+    let stored = stored.and_then(identity_clients::oidc_settings);
+    let verifies = stored.is_none_or(|old| old.directory.is_none() || old.verify_accounts);
+    if verifies
+        && state.meta().version >= 3
+        && settings["directory"].is_string()
+        && let Some(settings) = settings.as_object_mut()
+    {
+        settings.entry("verify_accounts").or_insert(true.into());
+    }
 }
 
 /// Delete an identity provider. Its users keep their accounts and jobs, but can no longer log in.

@@ -324,6 +324,8 @@ pub const PERMISSIONS: &[Permission] = &[
     row("PUT", "/policy/software", Scope::Admin, Admin, Any),
     row("GET", "/policy/web", Read, User, Any),
     row("PUT", "/policy/web", Scope::Admin, Admin, Any),
+    row("GET", "/policy/safety", Read, User, Any),
+    row("PUT", "/policy/safety", Scope::Admin, Admin, Any),
     row("GET", "/apps", Read, User, Any),
     row("GET", "/apps/{name}", Read, User, Any),
     row("PUT", "/apps/{name}", Scope::Admin, Admin, Any),

@@ -62,7 +62,7 @@ fn record_of(path: &str) -> Option<RecordKey> {
     let path = path.strip_prefix(api_types::PREFIX).unwrap_or(path);
     let parts: Vec<&str> = path.split('/').skip(1).collect();
     let key = match parts[..] {
-        ["policy"] | ["policy", "software" | "web"] => RecordKey::Policy,
+        ["policy"] | ["policy", "software" | "web" | "safety"] => RecordKey::Policy,
         ["projects", name] => RecordKey::Project(name.into()),
         ["queues", name] => RecordKey::Queue(name.into()),
         ["reservations", name] => RecordKey::Reservation(name.into()),

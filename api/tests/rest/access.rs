@@ -54,6 +54,8 @@ const ROWS: &[Row] = &[
     ),
     ("GET", "/policy/web", "/policy/web", "", Users),
     ("PUT", "/policy/web", "/policy/web", "{}", Admins),
+    ("GET", "/policy/safety", "/policy/safety", "", Users),
+    ("PUT", "/policy/safety", "/policy/safety", "{}", Admins),
     ("GET", "/apps", "/apps", "", Users),
     ("GET", "/apps/{name}", "/apps/jupyter", "", Users),
     (
@@ -666,7 +668,10 @@ pub(crate) async fn prepare() -> TestHead {
     let head = TestHead::new().await;
     head.join("n2", NodeRole::Worker).await;
     head.join("n3", NodeRole::Worker).await;
-    head.apply(model::Command::SetClusterVersion(3)).await;
+    head.apply(model::Command::SetClusterVersion(
+        model::format::CLUSTER_VERSION,
+    ))
+    .await;
     head.request("admin", "PUT", "/projects/secret", "{}")
         .await
         .expect(201);

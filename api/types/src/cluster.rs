@@ -4,6 +4,7 @@ pub mod ca;
 pub mod health;
 pub mod policy;
 pub mod raft;
+pub mod safety;
 pub mod snapshot;
 pub mod upgrade;
 pub mod web;

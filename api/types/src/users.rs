@@ -74,6 +74,10 @@ pub struct UserRequest {
     pub uid: Option<u32>,
     /// Unix group ID of the user's jobs. Requires `uid`.
     pub gid: Option<u32>,
+    /// Accept that the account gets no user ID of its own. It can then read and delete the files of
+    /// all accounts with the same ID, or without any.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shared_uid: bool,
     /// Supplementary group IDs of the user's jobs. Requires `uid` and `gid`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<u32>,

@@ -8,7 +8,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use notation::declaration::Changes;
 use notation::settings::{
     JobPolicyTable, NotificationTable, ProjectTable, QueueTable, QuotaTable, RetentionTable,
-    SchedulerTable, SoftwareTable, TimeoutTable, UserTable, VolumeTable, WebTable,
+    SafetyTable, SchedulerTable, SoftwareTable, TimeoutTable, UserTable, VolumeTable, WebTable,
 };
 
 use crate::parse;
@@ -537,6 +537,9 @@ pub struct PolicySet {
     /// The policy for browsers.
     #[command(flatten)]
     pub web: Changes<WebTable>,
+    /// The exceptions from the settings that keep users apart.
+    #[command(flatten)]
+    pub safety: Changes<SafetyTable>,
 }
 
 /// `goctl admin audit`.

@@ -170,6 +170,7 @@ impl ApplyContext<'_> {
             Command::RecordCopy(job, step) => self.record_copy(job, *step),
             Command::SetDefaultProject(user, project) => self.set_default_project(user, project),
             Command::SetWebPolicy(policy) => self.set_web_policy(*policy),
+            Command::SetSafetyPolicy(policy) => Ok(self.set_safety_policy(*policy)),
             Command::SetApp(app) => self.set_app(app),
             Command::RebindUser(rebind) => self.rebind_user(rebind),
             Command::ImportJobs(import) => self.import_jobs(import),

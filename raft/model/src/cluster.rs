@@ -5,4 +5,5 @@ pub mod certificate;
 pub mod policy;
 pub mod raft_status;
 pub mod recovery;
+pub mod safety;
 pub mod web;

@@ -32,6 +32,7 @@ pub use upload::{ChangeUpload, UploadChange};
 use crate::cluster::certificate::{CaChange, ReportCertificate};
 use crate::cluster::policy::{Announcement, JobPolicy, PreviousLeases, Timeouts, Volume};
 use crate::cluster::recovery::Recover;
+use crate::cluster::safety::SafetyPolicy;
 use crate::cluster::web::WebPolicy;
 use crate::files::disk_usage::DiskUsage;
 use crate::files::upload::SoftwarePolicy;
@@ -247,6 +248,8 @@ pub enum Command {
     /// Drops those of these records that are no longer needed.
     #[serde(with = "versioned::UnitVariantSince::<4>")]
     DropSetAside,
+    /// Sets the settings that keep users apart.
+    SetSafetyPolicy(#[serde(with = "versioned::VariantSince::<5>")] Box<SafetyPolicy>),
 }
 
 impl Command {

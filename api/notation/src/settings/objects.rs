@@ -202,6 +202,8 @@ const USER: &[Declaration] = &[
         .help("Group ID (GID) that jobs run as")
         .value_name("GID")
         .clap(|arg| arg.requires("uid")),
+    option("shared-uid", "shared_uid", Flag)
+        .help("Accept that it has no user ID of its own, and so shares its files with others"),
     option("groups", "groups", List)
         .help("Supplementary group IDs of jobs, or none")
         .value_name("GID,GID")

@@ -1,6 +1,7 @@
 //! The settings of the cluster policy: jobs, timeouts, retention and the scheduler.
 
 use api_types::cluster::policy::{JobPolicy, Retention, Timeouts};
+use api_types::cluster::safety::SafetyPolicy;
 use api_types::cluster::web::WebPolicy;
 use api_types::files::upload::SoftwarePolicy;
 use api_types::scheduling::policy::SchedulerPolicy;
@@ -19,6 +20,7 @@ use crate::{format, parse};
 table!(JobPolicyTable, JobPolicy, JOBS);
 table!(SoftwareTable, SoftwarePolicy, SOFTWARE);
 table!(WebTable, WebPolicy, WEB);
+table!(SafetyTable, SafetyPolicy, SAFETY);
 table!(TimeoutTable, Timeouts, TIMEOUTS);
 table!(RetentionTable, Retention, RETENTION);
 table!(SchedulerTable, SchedulerPolicy, SCHEDULER);
@@ -226,7 +228,7 @@ const WEB: &[Declaration] = &[
         .field(APPS, 1, "Domain of apps")
         .hint("It needs a wildcard in DNS and in a certificate of the site."),
     option("isolate-app-cookies", "isolate_app_cookies", YesNo)
-        .help("Pass an app only the cookies that its own responses have set [initially: no]")
+        .help("Pass an app only the cookies that its own responses have set [initially: yes]")
         .line("isolate-cookies")
         .field(APPS, 3, "Pass an app only the cookies that it has set"),
     option("app-idle-timeout", "app_idle_timeout_seconds", Seconds)
@@ -240,6 +242,36 @@ const WEB: &[Declaration] = &[
         .field(APPS, 2, "Cancel idle apps after")
         .or("0")
         .hint("Their owners are warned after half of it. 0: like other jobs."),
+];
+
+const EXCEPTIONS: Section = section(1, "Exceptions from what keeps users apart");
+
+const SAFETY: &[Declaration] = &[
+    option("allow-shared-uids", "allow_shared_uids", YesNo)
+        .heading("Safety")
+        .help("Create accounts without an own user ID also without --shared-uid [initially: no]")
+        .line("shared-uids")
+        .field(EXCEPTIONS, 1, "New accounts need no user ID of their own")
+        .hint("Accounts with one ID can read and delete each other's files."),
+    option("publish-config", "publish_config", YesNo)
+        .help("Name volumes and labels in /api/1.0/config, which needs no login [initially: no]")
+        .field(EXCEPTIONS, 2, "Name volumes and labels without a login")
+        .hint("The clients of the original GO-Docker need that."),
+    option(
+        "allow-analyses-without-image",
+        "allow_analyses_without_image",
+        YesNo,
+    )
+    .help("Let users run shared analyses whose steps have no image [initially: no]")
+    .line("bare-analyses")
+    .field(EXCEPTIONS, 3, "Shared analyses need no image")
+    .hint("Their authors can then read the files of those who run them."),
+    option("confirm-unsafe", "confirmed", List)
+        .help("All unsafe settings that goctl admin health no longer names, or none")
+        .value_name("CHECKS")
+        .line("confirmed")
+        .field(EXCEPTIONS, 4, "Confirmed unsafe settings")
+        .hint("The health report no longer names them, for example job_api, public_config."),
 ];
 
 const UPLOADS: Section = section(1, "Uploads");

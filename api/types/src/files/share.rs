@@ -45,7 +45,7 @@ pub struct ViewQuery {
     pub attempt: Option<u32>,
     /// The file to show, such as `work/report/index.html`. The key then opens that file and what a
     /// guest of the job gets. For an HTML file, it also opens the styles, scripts, fonts and images
-    /// in and below its folder. Without a path, the key opens every file that you can read.
+    /// in and below its folder. Without a path, the key opens only what a guest gets.
     pub path: Option<String>,
 }
 

@@ -9,8 +9,8 @@ use maud::{Markup, html};
 use notation::declaration::json::set;
 use notation::declaration::{Declaration, Table};
 use notation::settings::{
-    JobPolicyTable, NotificationTable, RetentionTable, SchedulerTable, SoftwareTable, TimeoutTable,
-    VolumeTable, WebTable,
+    JobPolicyTable, NotificationTable, RetentionTable, SafetyTable, SchedulerTable, SoftwareTable,
+    TimeoutTable, VolumeTable, WebTable,
 };
 use serde_json::{Value, json};
 
@@ -24,7 +24,7 @@ use crate::ui::pager::{PageNumber, paginate};
 use crate::ui::{self, resources};
 
 /// The parts of the policy that have routes of their own.
-const SEPARATE_PARTS: [&str; 2] = ["software", "web"];
+const SEPARATE_PARTS: [&str; 3] = ["software", "web", "safety"];
 
 /// A tab of the page, with one form.
 struct Tab {
@@ -69,7 +69,7 @@ impl Tab {
     }
 }
 
-static TABS: [Tab; 10] = [
+static TABS: [Tab; 11] = [
     tab::<JobPolicyTable>("Quotas", "jobs"),
     tab::<JobPolicyTable>("Jobs", "jobs"),
     tab::<JobPolicyTable>("Permissions", "jobs"),
@@ -79,6 +79,7 @@ static TABS: [Tab; 10] = [
     },
     tab::<SoftwareTable>("Software", "software"),
     tab::<WebTable>("Web", "web"),
+    tab::<SafetyTable>("Safety", "safety"),
     tab::<SchedulerTable>("Scheduler", "scheduler"),
     Tab {
         command: &["admin", "notifications", "show"],

@@ -24,6 +24,8 @@ use crate::session::Session;
 use crate::settings;
 use crate::ui::{self, Tone, field};
 
+const SHARED_ID_LABEL: &str = "No ID of its own: shares its files with other accounts";
+
 pub(super) fn routes() -> Router {
     Router::new()
         .route("/admin/users", get(list).post(create))
@@ -127,9 +129,9 @@ fn id_fields(user: &User) -> Markup {
         }
         small {
             "Jobs read and write files with these numbers, which " code { "id NAME" } " prints on "
-            "your file server. Without them, jobs run as the default user of the nodes, and the "
-            "cluster creates no personal folder in a volume."
+            "your file server."
         }
+        (field::checkbox(SHARED_ID_LABEL, "shared_uid", "true", false))
     }
 }
 
@@ -182,6 +184,7 @@ struct UserForm {
     role: Role,
     uid: Option<u32>,
     gid: Option<u32>,
+    shared_uid: bool,
     groups: Option<String>,
     home: String,
     mail: String,
@@ -200,6 +203,7 @@ impl UserForm {
             role: self.role,
             uid: self.uid,
             gid: self.gid,
+            shared_uid: self.shared_uid,
             groups: groups.unwrap_or_default(),
             home: self.home.trim().into(),
             mail: self.mail.trim().into(),

@@ -5,7 +5,8 @@ use std::path::Path;
 use api_types::cluster::policy::{JobPolicy, Policy};
 use notation::declaration::{Changes, Table};
 use notation::settings::{
-    JobPolicyTable, RetentionTable, SchedulerTable, SoftwareTable, TimeoutTable, WebTable,
+    JobPolicyTable, RetentionTable, SafetyTable, SchedulerTable, SoftwareTable, TimeoutTable,
+    WebTable,
 };
 use reqwest::Method;
 use serde::Serialize;
@@ -23,6 +24,7 @@ use crate::text;
 
 const SOFTWARE: &str = "/policy/software";
 const WEB: &str = "/policy/web";
+const SAFETY: &str = "/policy/safety";
 
 /// `goctl admin policy …`.
 ///
@@ -62,6 +64,7 @@ async fn set(session: &Session, args: &PolicySet) -> Result<(), CliError> {
         scheduler,
         software,
         web,
+        safety,
     } = args;
     if jobs.is_empty()
         && timeouts.is_empty()
@@ -69,6 +72,7 @@ async fn set(session: &Session, args: &PolicySet) -> Result<(), CliError> {
         && scheduler.is_empty()
         && software.is_empty()
         && web.is_empty()
+        && safety.is_empty()
     {
         return Err(CliError::usage("no option given")
             .field("--user-cpu")
@@ -92,6 +96,7 @@ async fn set(session: &Session, args: &PolicySet) -> Result<(), CliError> {
     let policy = put(client, &changes).await?;
     set_part(session, SOFTWARE, software).await?;
     set_part(session, WEB, web).await?;
+    set_part(session, SAFETY, safety).await?;
     print(session, &policy).await?;
     if kind.is_some_and(|kind| kind.starts_with("exec:")) {
         session
@@ -203,6 +208,7 @@ async fn print(session: &Session, policy: &Policy) -> Result<(), CliError> {
     };
     let software = read(SOFTWARE).await;
     let web = read(WEB).await;
+    let safety = read(SAFETY).await;
     session.output.print_one(policy, |_| {
         let mut lines = Vec::new();
         if let Some(jobs) = &policy.jobs {
@@ -219,6 +225,7 @@ async fn print(session: &Session, policy: &Policy) -> Result<(), CliError> {
         lines.extend(SchedulerTable::lines(&json!(policy.scheduler)));
         lines.extend(software.iter().flat_map(SoftwareTable::lines));
         lines.extend(web.iter().flat_map(WebTable::lines));
+        lines.extend(safety.iter().flat_map(SafetyTable::lines));
         fields::format_fields(&lines)
     })
 }

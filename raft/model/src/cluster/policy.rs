@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 pub use primitives::{JobApi, Network, QuotaExceededAction, RootVolumes};
 use serde::{Deserialize, Serialize};
 
+use super::safety::SafetyPolicy;
 use super::web::WebPolicy;
 use crate::files::upload::SoftwarePolicy;
 use crate::history::Retention;
@@ -262,6 +263,9 @@ pub struct Policy {
     /// The policy for browsers.
     #[serde(default, with = "versioned::Since::<2>")]
     pub web: WebPolicy,
+    /// The other settings that keep users apart.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub safety: SafetyPolicy,
 }
 
 /// A message from the administrators to all users.

@@ -89,6 +89,7 @@ impl Command {
             | Command::SetJobPolicy(_)
             | Command::SetSoftwarePolicy(_)
             | Command::SetWebPolicy(_)
+            | Command::SetSafetyPolicy(_)
             | Command::SetApp(_)
             | Command::RebindUser(_)
             | Command::SetSchedulerPolicy(_)

@@ -46,7 +46,7 @@ pub(crate) fn commands(samples: &mut Samples) {
         AuthorizeBackup, RecordBackup, Recover, ImportJobs, ChangeUpload, SetSoftwarePolicy,
         ChangeSchedule, AdvanceSchedule, SetWebPolicy, SetApp, RebindUser, ExpireBy, ChangeResults,
         RecordCopy, SetDefaultProject, ChangeImage, PinImage, Observe, DrainGpu, RescanVolume,
-        RecordRepair, SetAside, DropSetAside);
+        RecordRepair, SetAside, DropSetAside, SetSafetyPolicy);
     samples.put_all(all, &values(), &form());
 }
 
@@ -68,6 +68,7 @@ pub(crate) fn values() -> Vec<Command> {
         crate::scheduling_fixtures::commands(),
         crate::certificate_fixtures::commands(),
         backups(),
+        crate::safety::commands(),
     ]
     .concat()
 }

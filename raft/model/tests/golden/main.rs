@@ -17,6 +17,7 @@ mod policy_fixtures;
 mod published_fixtures;
 mod records;
 mod result_fixtures;
+mod safety;
 mod schedule_fixtures;
 mod scheduling_fixtures;
 mod sign_on;

@@ -73,6 +73,7 @@ const TABLE: &str = "
     ImportJobs admin admin
     SetSoftwarePolicy admin admin
     SetWebPolicy admin admin
+    SetSafetyPolicy admin admin
     SetApp admin admin
     RebindUser admin admin
     ReportCertificate - -

@@ -255,6 +255,7 @@ fn usage_history() -> UsageHistory {
 
 fn policy(samples: &mut Samples, name: &str) {
     let policy = Policy {
+        safety: Default::default(),
         web: Default::default(),
         software: Default::default(),
         timeouts: timeouts(),

@@ -1,6 +1,7 @@
 //! Commands about bootstrap, nodes, accounts and policy.
 
 use model::cluster::policy::{PreviousLeases, Timeouts, Volume};
+use model::cluster::safety::SafetyPolicy;
 use model::cluster::web::WebPolicy;
 use model::command::{
     ClearPreviousLeases, CreateJoinToken, DrainNode, InitCluster, PutUser, RebindUser,
@@ -253,6 +254,7 @@ impl CommandGenerator {
         }
         let name = self.rng.choose(["bob", "cy", "dan"]).into();
         match self.rng.below(8) {
+            0 if self.rng.chance(20) => Command::SetSafetyPolicy(SafetyPolicy::initial().into()),
             0 => Command::SetWebPolicy(Box::new(WebPolicy {
                 max_token_lifetime: self
                     .rng

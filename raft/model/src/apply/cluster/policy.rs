@@ -6,6 +6,7 @@ use alloc::sync::Arc;
 
 use crate::apply::{ApplyContext, check_name, invalid, limit_exceeded, not_found};
 use crate::cluster::policy::{Announcement, JobPolicy, Network, Policy, Volume};
+use crate::cluster::safety::SafetyPolicy;
 use crate::cluster::web::WebPolicy;
 use crate::command::{ObjectKind, Rejection, Reply};
 use crate::files::mount;
@@ -115,6 +116,12 @@ impl ApplyContext<'_> {
         }
         self.mark_dirty(RecordKey::Policy);
         Ok(Reply::Done)
+    }
+
+    pub(in crate::apply) fn set_safety_policy(&mut self, policy: SafetyPolicy) -> Reply {
+        Arc::make_mut(&mut self.state.policy).safety = policy;
+        self.mark_dirty(RecordKey::Policy);
+        Reply::Done
     }
 
     pub(in crate::apply) fn put_identity_provider(
