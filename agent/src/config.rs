@@ -85,7 +85,8 @@ pub struct NodeConfig {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RuntimeConfig {
-    /// `docker`, `process`, `mock`, `none` (no jobs) or `auto` (docker if available, else process).
+    /// `docker`, `process`, `mock`, `none` (no jobs) or `auto` (docker; but process on a node that
+    /// had no Docker installed when it was upgraded from 0.4.0 or earlier).
     /// `exec:PATH` runs containers with a plugin. `mock` simulates jobs and is not included in
     /// released packages.
     pub kind: RuntimeChoice,

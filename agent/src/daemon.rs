@@ -192,17 +192,15 @@ impl Node<'_> {
             .await?;
         tasks.spawn(certificates.run(head.as_ref().map(|head| head.raft.clone())));
         let result = {
-            // With existing attempts, the worker waits for their engine before the node is ready.
             let serve = async {
                 (self.supervision).enter(Phase::WaitingForEngine(head.clone()));
                 let head_client = worker.started().await?;
                 (self.supervision).enter(Phase::Serving(head.clone(), head_client.clone()));
                 tasks.spawn(head_client.clone().run());
                 ready();
-                let (current, is_idle) = (head_client.runtime(), || head_client.is_idle());
                 tokio::select! {
                     task = tasks.join_next() => Err(task_ended(task)),
-                    () = runtime_detection::wait_for_engine(config, current, is_idle) => {
+                    () = runtime_detection::wait_for_engine(config, &head_client) => {
                         Err(AgentError::Detected("container engine"))
                     }
                     () = gpus::wait_for_driver(&config.runtime.gpus, head_client.info()) => {

@@ -65,7 +65,16 @@ impl DataDir {
     /// [`IdentityError::File`].
     pub fn create(&self) -> Result<(), IdentityError> {
         let mut dirs = [self.0.clone(), self.tls(), self.attempts()].into_iter();
-        dirs.try_for_each(|dir| make_private(&dir))
+        dirs.try_for_each(|dir| make_private(&dir))?;
+        if !self.is_initialized() {
+            write(&self.auto_runtime(), b"docker\n", 0o644)?;
+        }
+        Ok(())
+    }
+
+    /// Names the runtime for which `auto` stands. The nodes of 0.4.0 and earlier lack this file.
+    pub fn auto_runtime(&self) -> PathBuf {
+        self.0.join("auto-runtime")
     }
 
     /// True if the directory contains a node.

@@ -199,6 +199,7 @@ mod tests {
                 program,
                 ..JobSpec::default()
             }),
+            hidden_paths: Vec::new(),
             mounts: Vec::new(),
             staging: None,
             gpus: Vec::new(),

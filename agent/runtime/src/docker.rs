@@ -195,6 +195,11 @@ impl Runtime for DockerRuntime {
         RuntimeKind::Docker
     }
 
+    async fn is_listening(&self) -> bool {
+        let socket = self.config.socket.trim_start_matches("unix://");
+        tokio::net::UnixStream::connect(socket).await.is_ok()
+    }
+
     async fn mounting_process(&self) -> Option<u32> {
         let socket = self.config.socket.trim_start_matches("unix://");
         let engine = tokio::net::UnixStream::connect(socket).await.ok()?;

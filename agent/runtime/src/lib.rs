@@ -5,6 +5,7 @@
 //! idempotent, has a timeout, and may be repeated after a crash of the agent. An engine that does
 //! not answer or fails is a [`RuntimeError`], never the end of an attempt.
 
+pub mod absent;
 mod atomic_file;
 pub mod attempt_meta;
 mod blocking;
@@ -75,6 +76,16 @@ pub(crate) fn output_bytes(limit: Option<Bytes>) -> u64 {
 pub trait Runtime: Send + Sync {
     /// The kind of runtime, as the node reports it.
     fn kind(&self) -> RuntimeKind;
+
+    /// Why the node must get no new attempts for as long as it has this runtime.
+    fn lasting_fault(&self) -> Option<&str> {
+        None
+    }
+
+    /// False if the engine accepts no connection. Much cheaper than [`Runtime::probe`].
+    async fn is_listening(&self) -> bool {
+        true
+    }
 
     /// True if an attempt's directory must exist before [`Runtime::create`]. If not, its files are
     /// on the node's own disk.

@@ -59,18 +59,18 @@ impl ProcessRuntime {
         attempt_dir: &AttemptDir,
     ) -> Result<Arc<HostPaths>, RuntimeError> {
         let last = || self.paths.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(paths) = last()
-            .clone()
-            .filter(|paths| assignment.array.is_some() && paths.are_valid_for(attempt_dir))
-        {
+        if let Some(paths) = last().clone().filter(|paths| {
+            assignment.array.is_some() && paths.are_valid_for(assignment, attempt_dir)
+        }) {
             return Ok(paths);
         }
         let (config, dir) = (self.config.clone(), attempt_dir.clone());
         let (shims, owner) = (self.sandboxes.shims.clone(), assignment.owner.clone());
+        let hidden = assignment.hidden_paths.clone();
         let paths = blocking("create", move || {
             let commands = shims.user_dir(&owner);
             shims.create_mount_source(&commands, Some(&owner))?;
-            HostPaths::resolve(&config, &dir, commands)
+            HostPaths::resolve(&config, &dir, commands, hidden)
                 .map_err(|error| io_error(&dir.work(), error))
         })
         .await?;
@@ -103,6 +103,11 @@ fn hosts_file(
 impl Runtime for ProcessRuntime {
     fn kind(&self) -> RuntimeKind {
         RuntimeKind::Process
+    }
+
+    fn lasting_fault(&self) -> Option<&str> {
+        let fault = "the node changes to Docker once its processes have finished";
+        self.config.only_finishes.then_some(fault)
     }
 
     async fn mounting_process(&self) -> Option<u32> {

@@ -7,7 +7,7 @@ use runtime::Runtime;
 use runtime::docker::{DockerConfig, DockerRuntime, EngineInfo};
 
 use super::result::CheckResult;
-use crate::config::{Config, RuntimeChoice};
+use crate::config::Config;
 use crate::identity::DataDir;
 
 const NAME: &str = "docker";
@@ -36,7 +36,7 @@ pub(super) async fn run(config: &Config, cluster: ClusterId, node: NodeId) -> Ve
             results.extend(gpus_in_container(config, &docker).await);
             results
         }
-        Err(error) => vec![unavailable(config, &socket, &error.to_string())],
+        Err(error) => vec![unavailable(&socket, &error.to_string())],
     }
 }
 
@@ -91,21 +91,11 @@ fn container(error: Option<String>) -> CheckResult {
     CheckResult::fail(name, reason, hint)
 }
 
-fn unavailable(config: &Config, socket: &str, reason: &str) -> CheckResult {
+fn unavailable(socket: &str, reason: &str) -> CheckResult {
     let detail = format!("no container engine on {socket}: {reason}");
-    let install = "install and start docker.io, or set its socket in runtime.docker_socket";
-    match config.runtime.kind {
-        RuntimeChoice::Docker => CheckResult::fail(NAME, detail, install),
-        RuntimeChoice::Auto
-        | RuntimeChoice::Process
-        | RuntimeChoice::Exec(_)
-        | RuntimeChoice::Mock
-        | RuntimeChoice::None => {
-            let hint =
-                format!("{install}; without an engine jobs run as processes, without images");
-            CheckResult::warn(NAME, detail, hint)
-        }
-    }
+    let hint = "install and start docker.io, or set its socket in runtime.docker_socket; to run \
+                jobs without images, set runtime.kind to `process`";
+    CheckResult::fail(NAME, detail, hint)
 }
 
 fn evaluate(info: &EngineInfo) -> Vec<CheckResult> {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum RuntimeChoice {
-    /// Docker if available, else `process`.
+    /// Docker, or `process` on a node that had no Docker when it was upgraded from 0.4.0.
     #[default]
     Auto,
     /// Docker engine.

@@ -1,17 +1,16 @@
 //! Removes the directories of old attempts, and unused environments and images.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, UNIX_EPOCH};
 
+use agent_core::clock;
 use agent_core::trusted_time::TrustedTime;
-use agent_core::{attempt_dir, clock};
 use model::{Millis, Timestamp};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
-use worker::{AttemptDirs, NeededResults, RestoredState, Runner};
+use worker::{NeededResults, Runner};
 
 use crate::config::Config;
 use crate::identity::{self, DataDir};
@@ -81,37 +80,6 @@ impl Retention {
             expired,
             copied,
             unkept: if self.evicts_unkept { copied } else { expired },
-        }
-    }
-
-    /// Removes old directories when space is short, while the node waits for the engine of its
-    /// attempts. Never returns.
-    pub(super) async fn without_engine(
-        &mut self,
-        storage: &AttemptDirs,
-        restored: &RestoredState,
-    ) -> Infallible {
-        let attempts = restored.attempts.iter();
-        let names: BTreeSet<String> = attempts
-            .map(|(assignment, _)| assignment.attempt)
-            .flat_map(|attempt| [attempt_dir::name(attempt), attempt.task.job.to_string()])
-            .collect();
-        loop {
-            // First, so that a node whose engine responds asks a head instead.
-            sleep(FREE_SPACE_INTERVAL).await;
-            let storage = storage.clone();
-            let names = names.clone();
-            let needed_file = self.needed_file.clone();
-            let age = self.ages(None).unkept;
-            let removed = spawn_blocking(move || {
-                let needed = NeededResults::load(&needed_file);
-                NeededResults::free_space(needed.as_ref(), &storage, age, |name| {
-                    names.contains(name)
-                });
-            });
-            if let Err(error) = removed.await {
-                tracing::error!(%error, "garbage collection of attempt directories failed");
-            }
         }
     }
 

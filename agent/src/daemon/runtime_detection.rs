@@ -1,26 +1,28 @@
-//! Selects the container runtime of a node: as configured, or detected.
+//! Selects the container runtime of a node. No fault changes it, because processes isolate less.
 
-use std::path::Path;
+use std::env;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use agent_core::progress::PersistedAttempt;
+use agent_core::runtime_error::RuntimeError;
 use model::jobs::assignment::Assignment;
 use model::nodes::RuntimeKind;
 use model::{ClusterId, NodeId};
+use runtime::absent::AbsentEngine;
 use runtime::docker::{DockerConfig, DockerRuntime, ImageGc};
 use runtime::plugin::{LaunchedAttempts, PluginConfig, PluginRuntime};
 use runtime::process::{ProcessConfig, ProcessRuntime};
 use runtime::{CredentialProvider, ImageSource, Runtime};
+use worker::HeadClient;
 
-use crate::config::{Config, RuntimeChoice};
+use crate::config::{Config, RuntimeChoice, RuntimeConfig};
 use crate::error::AgentError;
-use crate::identity::{DataDir, NodeRecord};
+use crate::identity::{self, DataDir, NodeRecord};
 
-/// Interval of connection attempts while existing attempts need the engine.
-const ENGINE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval at which an idle node without an engine looks for one.
-const ENGINE_POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// Interval at which a node without its engine tries to connect.
+const ENGINE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Cluster and node id, for the names and labels of containers.
 #[derive(Clone, Copy)]
@@ -102,8 +104,40 @@ impl ExistingAttempts {
     }
 }
 
-/// Returns the runtime of the node's existing attempts. Waits for a container engine that is down:
-/// without it their state is unknown.
+/// The runtime that is configured, or that `auto` stands for on this node. That is decided once:
+/// only a node that an earlier release has created, and that has no Docker, gets processes.
+pub(crate) fn choice(config: &Config, dir: &DataDir) -> Result<RuntimeChoice, AgentError> {
+    let (path, kind) = (dir.auto_runtime(), &config.runtime.kind);
+    if !path.exists() {
+        let search_path = env::var_os("PATH").unwrap_or_default();
+        let has_docker = is_docker_installed(&config.runtime, env::split_paths(&search_path));
+        let keeps_processes = *kind == RuntimeChoice::Auto && !has_docker;
+        let name = if keeps_processes {
+            "process\n"
+        } else {
+            "docker\n"
+        };
+        identity::write(&path, name.as_bytes(), 0o644)?;
+    }
+    Ok(match kind {
+        RuntimeChoice::Auto if identity::read(&path)?.trim() == "process" => RuntimeChoice::Process,
+        other => other.clone(),
+    })
+}
+
+/// An engine that is down may have no socket, so its programs and its setting count too.
+fn is_docker_installed(
+    config: &RuntimeConfig,
+    mut program_dirs: impl Iterator<Item = PathBuf>,
+) -> bool {
+    let socket = &config.docker_socket;
+    *socket != RuntimeConfig::default().docker_socket
+        || program_dirs.any(|dir| dir.join("dockerd").exists() || dir.join("docker").exists())
+        || Path::new(socket.trim_start_matches("unix://")).exists()
+}
+
+/// Returns the runtime of the node's existing attempts. If that is an engine that is down, the node
+/// still serves its files.
 pub(crate) async fn for_existing_attempts(
     config: &Config,
     dir: &DataDir,
@@ -111,7 +145,7 @@ pub(crate) async fn for_existing_attempts(
     attempts: &[(Assignment, PersistedAttempt)],
     registries: &RegistryAccess,
 ) -> Result<Option<Arc<dyn Runtime>>, AgentError> {
-    let chosen = &config.runtime.kind;
+    let chosen = &choice(config, dir)?;
     let launched = match attempts {
         [] => LaunchedAttempts::default(),
         _ => LaunchedAttempts::count(&dir.shims()).map_err(|error| AgentError::Runtime {
@@ -123,47 +157,54 @@ pub(crate) async fn for_existing_attempts(
         return Err(AgentError::Runtime { reason });
     }
     match (chosen, existing) {
-        (RuntimeChoice::Docker | RuntimeChoice::Auto, ExistingAttempts::Containers(_)) => {}
         (RuntimeChoice::Auto, ExistingAttempts::Programs(_)) => {
-            return process(config, dir, owner).map(Some);
+            process(config, dir, owner, true).map(Some)
         }
-        _ => return runtime(config, dir, owner, registries).await,
+        (RuntimeChoice::Auto | RuntimeChoice::Docker, _) => {
+            let docker = docker(config, dir, owner, registries).await;
+            docker.or_else(|error| absent(dir, &error)).map(Some)
+        }
+        _ => runtime(config, dir, owner, registries).await,
+    }
+}
+
+fn absent(dir: &DataDir, error: &AgentError) -> Result<Arc<dyn Runtime>, AgentError> {
+    tracing::error!(%error, "waiting for the container engine");
+    let cause = format!(
+        "{error}; start Docker, or set runtime.kind to `process` to run jobs without images"
+    );
+    match AbsentEngine::new(cause, &dir.shims()) {
+        Ok(absent) => Ok(Arc::new(absent)),
+        Err(error) => Err(AgentError::Runtime {
+            reason: error.to_string(),
+        }),
+    }
+}
+
+/// Waits until a node whose runtime has a lasting fault can start again with Docker. Pending forever
+/// on other nodes.
+pub(crate) async fn wait_for_engine(config: &Config, worker: &HeadClient) {
+    if !worker.has_lasting_fault() {
+        return std::future::pending().await;
     }
     loop {
-        match docker(config, dir, owner, registries).await {
-            Ok(docker) => return Ok(Some(docker)),
-            Err(error) => {
-                let count = attempts.len();
-                tracing::warn!(
-                    %error,
-                    count,
-                    "waiting for the container engine of existing attempts"
-                );
-                tokio::time::sleep(ENGINE_RETRY_INTERVAL).await;
-            }
+        tokio::time::sleep(ENGINE_POLL_INTERVAL).await;
+        let can_start = match worker.runtime() == RuntimeKind::Process {
+            true => worker.is_idle(),
+            false => try_engine(config).await.is_ok(),
+        };
+        if can_start {
+            return;
         }
     }
 }
 
-/// Waits until a container engine is available and `is_idle` returns true. Pending forever unless
-/// `runtime.kind` is `auto` and the node has fallen back to processes.
-pub(crate) async fn wait_for_engine(
-    config: &Config,
-    current: RuntimeKind,
-    is_idle: impl Fn() -> bool,
-) {
-    if config.runtime.kind != RuntimeChoice::Auto || current != RuntimeKind::Process {
-        return std::future::pending().await;
-    }
+/// Fails unless the container engine responds.
+pub(crate) async fn try_engine(config: &Config) -> Result<(), RuntimeError> {
     let socket = config.runtime.docker_socket.clone();
     let mut options = DockerConfig::new(socket, ClusterId::default(), NodeId(0));
     options.shims = DataDir(config.node.data_dir.clone()).shims();
-    loop {
-        tokio::time::sleep(ENGINE_POLL_INTERVAL).await;
-        if is_idle() && DockerRuntime::connect(options.clone()).await.is_ok() {
-            return;
-        }
-    }
+    DockerRuntime::connect(options).await.map(drop)
 }
 
 /// Creates the configured runtime; `None`: the node runs no jobs.
@@ -173,22 +214,14 @@ pub(crate) async fn runtime(
     owner: NodeIdentity,
     registries: &RegistryAccess,
 ) -> Result<Option<Arc<dyn Runtime>>, AgentError> {
-    Ok(Some(match &config.runtime.kind {
+    Ok(Some(match &choice(config, dir)? {
         RuntimeChoice::None => return Ok(None),
-        RuntimeChoice::Docker => docker(config, dir, owner, registries).await?,
-        RuntimeChoice::Process => process(config, dir, owner)?,
+        RuntimeChoice::Auto | RuntimeChoice::Docker => {
+            docker(config, dir, owner, registries).await?
+        }
+        RuntimeChoice::Process => process(config, dir, owner, false)?,
         RuntimeChoice::Exec(program) => Arc::new(plugin(config, program, dir, owner)?),
         RuntimeChoice::Mock => mock(config, dir)?,
-        RuntimeChoice::Auto => match docker(config, dir, owner, registries).await {
-            Ok(docker) => docker,
-            Err(error) => {
-                tracing::warn!(
-                    %error,
-                    "no container engine, running jobs as processes without images"
-                );
-                process(config, dir, owner)?
-            }
-        },
     }))
 }
 
@@ -230,8 +263,10 @@ fn process(
     config: &Config,
     dir: &DataDir,
     owner: NodeIdentity,
+    only_finishes: bool,
 ) -> Result<Arc<dyn Runtime>, AgentError> {
     let mut options = ProcessConfig::new(&dir.0, owner.cluster, owner.node);
+    options.only_finishes = only_finishes;
     options.default_ids = (config.runtime.default_uid, config.runtime.default_gid);
     options.shared = config.storage.shared_dir();
     options.has_rdma = !config.runtime.rdma_devices.is_empty();
@@ -305,6 +340,7 @@ mod tests {
                     image: (*image).into(),
                     ..JobSpec::default()
                 }),
+                hidden_paths: Vec::new(),
                 mounts: Vec::new(),
                 staging: None,
                 gpus: Vec::new(),
@@ -336,6 +372,25 @@ mod tests {
         }
         assert_eq!(conflict(&[""], RuntimeChoice::Process), None);
         assert_eq!(conflict(&[], RuntimeChoice::Process), None);
+    }
+
+    #[test]
+    fn auto_keeps_what_was_decided_once() {
+        let top = tempfile::tempdir().expect("a directory");
+        let (dir, mut config) = (DataDir(top.path().into()), Config::default());
+        dir.create().expect("a new node");
+        assert_eq!(choice(&config, &dir).ok(), Some(RuntimeChoice::Auto));
+        std::fs::write(dir.auto_runtime(), "process\n").expect("an upgraded node");
+        config.runtime.docker_socket = "unix:///elsewhere".into();
+        assert_eq!(choice(&config, &dir).ok(), Some(RuntimeChoice::Process));
+        std::fs::remove_file(dir.auto_runtime()).expect("a node of an earlier release");
+        assert_eq!(choice(&config, &dir).ok(), Some(RuntimeChoice::Auto));
+
+        let config = RuntimeConfig::default();
+        let is_installed = || is_docker_installed(&config, [dir.0.clone()].into_iter());
+        assert_eq!(is_installed(), Path::new("/var/run/docker.sock").exists());
+        std::fs::write(dir.0.join("dockerd"), "").expect("a program");
+        assert!(is_installed());
     }
 
     #[test]

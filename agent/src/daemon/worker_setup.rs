@@ -39,16 +39,12 @@ pub(super) async fn start(
         credentials: secrets_client.clone(),
         cache: Some(Arc::new(images)),
     };
-    let mut retention = Retention::open(config, dir);
+    let retention = Retention::open(config, dir);
     let storage = AttemptDirs::new(dir.attempts(), owner.cluster)
         .with_shared(config.storage.shared_dir())
         .with_min_free(config.storage.min_free_mib.saturating_mul(1 << 20));
     let attempts = &restored.attempts;
-    let waiting = retention.without_engine(&storage, &restored);
-    let runtime = tokio::select! {
-        runtime = for_existing_attempts(config, dir, owner, attempts, &registries) => runtime?,
-        never = waiting => match never {},
-    };
+    let runtime = for_existing_attempts(config, dir, owner, attempts, &registries).await?;
     if runtime.is_none() && !attempts.is_empty() {
         let count = attempts.len();
         let reason = format!("{count} attempts exist on this node, but runtime.kind is `none`");

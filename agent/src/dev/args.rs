@@ -16,8 +16,8 @@ pub struct DevArgs {
     /// Number of workers; with 0 the heads run jobs themselves
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(0..=32))]
     pub workers: u32,
-    /// Container runtime of the nodes: docker, process (without images), auto (docker if available,
-    /// else process), exec:PATH (a plugin) or mock (only in builds with that cargo feature)
+    /// Container runtime of the nodes: docker or auto, process (without images),
+    /// exec:PATH (a plugin) or mock (only in builds with that cargo feature)
     #[arg(long, default_value = "auto")]
     pub runtime: RuntimeChoice,
     /// Store everything in this directory instead of a temporary one; a cluster that it already

@@ -19,7 +19,9 @@ use super::args::DevArgs;
 use super::cleanup::cleanup;
 use super::node::Node;
 use crate::bootstrap::{self, InitialToken};
-use crate::identity;
+use crate::config::RuntimeChoice;
+use crate::daemon::runtime_detection;
+use crate::identity::{self, DataDir};
 
 /// Timeout for the start of a node.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -124,8 +126,28 @@ impl Cluster {
         })
     }
 
+    /// Nodes without their engine would never become ready.
+    async fn require_engine(&self) -> anyhow::Result<()> {
+        for node in &self.nodes {
+            let dir = DataDir(node.config.node.data_dir.clone());
+            let kind = match dir.is_initialized() {
+                true => runtime_detection::choice(&node.config, &dir)?,
+                false => node.config.runtime.kind.clone(),
+            };
+            if matches!(kind, RuntimeChoice::Auto | RuntimeChoice::Docker) {
+                let tried = runtime_detection::try_engine(&node.config).await;
+                return tried.context(
+                    "Docker does not respond: start it, or create a cluster with --runtime \
+                     process, whose jobs have no images",
+                );
+            }
+        }
+        Ok(())
+    }
+
     /// Starts all nodes and prints how to use the cluster. Then reports nodes that exit, forever.
     pub(super) async fn serve(&mut self) -> anyhow::Result<()> {
+        self.require_engine().await?;
         if self.exists {
             self.start_again().await?;
         } else {

@@ -200,6 +200,7 @@ fn program(job: u64, program: Program) -> Assignment {
             resources,
             ..JobSpec::default()
         }),
+        hidden_paths: Vec::new(),
         mounts: Vec::new(),
         staging: None,
         gpus: Vec::new(),

@@ -19,6 +19,9 @@ use tokio::sync::{Notify, watch};
 
 use crate::files::attempt_dirs::AttemptDirs;
 
+/// Interval at which a healthy node checks that its engine still listens.
+const ENGINE_INTERVAL: Duration = Duration::from_secs(5);
+
 /// Runs the probes of one node and publishes its health.
 #[derive(Debug)]
 pub(crate) struct Health {
@@ -27,11 +30,11 @@ pub(crate) struct Health {
 }
 
 impl Health {
-    /// Creates a node that is healthy until a probe fails.
-    pub(crate) fn new() -> Arc<Health> {
+    /// Creates a node that is healthy until a probe fails, unless its runtime has a lasting fault.
+    pub(crate) fn new(runtime: &dyn Runtime) -> Arc<Health> {
         Arc::new(Health {
             failures: Notify::new(),
-            reason: watch::Sender::new(None),
+            reason: watch::Sender::new(runtime.lasting_fault().map(str::to_owned)),
         })
     }
 
@@ -47,14 +50,17 @@ impl Health {
 
     /// Probes the node whenever necessary, until dropped.
     pub(crate) async fn run(&self, runtime: &dyn Runtime, storage: &AttemptDirs) {
+        if runtime.lasting_fault().is_some() {
+            return std::future::pending().await;
+        }
         let mut state = ProbeState::new(clock::boottime());
         let mut failure_reported = false;
         loop {
             let now = clock::boottime();
             match state.next_probe(failure_reported) {
                 None => {
-                    self.failures.notified().await;
-                    failure_reported = true;
+                    let reported = tokio::time::timeout(ENGINE_INTERVAL, self.failures.notified());
+                    failure_reported = reported.await.is_ok() || !runtime.is_listening().await;
                 }
                 Some(at) if at > now => {
                     tokio::time::sleep(Duration::from_millis(at.0 - now.0)).await;

@@ -86,7 +86,7 @@ impl Runner {
         options.volumes.remove_stale(&attempt_dirs);
         options.storage.unmount_stale(&attempt_dirs);
         options.scratch.remove_stale(&attempt_dirs);
-        let health = Health::new();
+        let health = Health::new(&*runtime);
         if options.storage.is_shared() {
             // Probed before a job needs it, so that an unavailable storage is reported at once.
             health.report_failure();
@@ -277,6 +277,11 @@ impl Runner {
     /// Notifies of changes of the outbox.
     pub fn outbox_changes(&self) -> watch::Receiver<u64> {
         self.shared.outbox.subscribe()
+    }
+
+    /// See [`Runtime::lasting_fault`].
+    pub fn has_lasting_fault(&self) -> bool {
+        self.shared.runtime.lasting_fault().is_some()
     }
 
     /// Subscribes to the reason why the node cannot run attempts; `None` while it is healthy.

@@ -289,6 +289,7 @@ mod tests {
             owner: "alice".into(),
             ids: None,
             spec: std::sync::Arc::default(),
+            hidden_paths: Vec::new(),
             mounts: Vec::new(),
             staging: None,
             node: "n1".into(),

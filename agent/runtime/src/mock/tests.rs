@@ -62,6 +62,7 @@ impl Fixture {
             owner: "alice".into(),
             ids: None,
             spec: Arc::new(spec),
+            hidden_paths: Vec::new(),
             mounts: Vec::new(),
             staging: None,
             node: "n1".into(),

@@ -28,6 +28,8 @@ pub struct ProcessConfig {
     pub has_rdma: bool,
     /// Maximum number of processes and threads of an attempt.
     pub pids_max: u32,
+    /// The node uses this runtime only for the attempts that it has already.
+    pub only_finishes: bool,
 }
 
 impl ProcessConfig {
@@ -44,6 +46,7 @@ impl ProcessConfig {
             host_network: false,
             has_rdma: false,
             pids_max: 4_096,
+            only_finishes: false,
         }
     }
 

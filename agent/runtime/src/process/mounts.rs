@@ -1,6 +1,6 @@
 //! The mounts of an attempt: the machine's files as its user may see them, its volumes, its own
 //! `/proc`, `/tmp` and `/dev/shm`. The data directory and the shared storage are hidden, except for
-//! the job's own directory.
+//! the job's own directory. So are the volumes that its user may not use.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -24,8 +24,8 @@ const SHARED_MEMORY: &str = "/dev/shm";
 const USER_RUNTIME_DIRS: &str = "/run/user";
 /// Where each rank of a gang sees its job directory. `mpirun` expects the same path on all nodes.
 pub(crate) const GANG_DIR: &str = "/run/godocker-work";
-/// Options of the tmpfs that masks a directory. Large enough for the parents of the job directory.
-const MASK_OPTIONS: [(&str, &str); 3] = [("size", "256k"), ("nr_inodes", "64"), ("mode", "0711")];
+/// Options of the tmpfs that masks a directory. Large enough for the mount points in it.
+const MASK_OPTIONS: [(&str, &str); 3] = [("size", "256k"), ("nr_inodes", "512"), ("mode", "0711")];
 
 /// Attributes of all mounts.
 const RESTRICTED: u32 = NOSUID | NODEV;
@@ -36,6 +36,8 @@ pub(super) struct HostPaths {
     /// The parent of the job directories as it is configured, and without links.
     parent: (PathBuf, PathBuf),
     masked: Vec<PathBuf>,
+    /// [`Assignment::hidden_paths`], and those of them that need a mask, without links.
+    hidden: (Vec<String>, Vec<PathBuf>),
     /// See [`crate::shim::commands`].
     commands: PathBuf,
     tmp_dirs: BTreeSet<PathBuf>,
@@ -49,13 +51,15 @@ impl HostPaths {
         config: &ProcessConfig,
         attempt_dir: &AttemptDir,
         commands: PathBuf,
+        hidden_paths: Vec<String>,
     ) -> io::Result<HostPaths> {
         [HOST_MOUNT_POINT, GANG_DIR]
             .iter()
             .try_for_each(std::fs::create_dir_all)?;
         let parent = attempt_dir.dir.parent().ok_or(io::ErrorKind::NotFound)?;
         let system_dir = |dir| Path::new(dir).canonicalize().ok();
-        Ok(HostPaths {
+        let mut paths = HostPaths {
+            hidden: Default::default(),
             commands,
             job: attempt_dir.attempt.task.job,
             parent: (parent.into(), parent.canonicalize()?),
@@ -63,12 +67,27 @@ impl HostPaths {
             tmp_dirs: TMP_DIRS.into_iter().filter_map(system_dir).collect(),
             shared_memory: system_dir(SHARED_MEMORY),
             user_runtime_dirs: system_dir(USER_RUNTIME_DIRS),
-        })
+        };
+        let found = hidden_paths
+            .iter()
+            .filter_map(|path| existing_dir(path.as_ref()));
+        let dirs = outermost(found.filter(|dir| !paths.is_replaced(dir)).collect());
+        paths.hidden = (hidden_paths, dirs);
+        Ok(paths)
+    }
+
+    /// True if [`HostPaths::shared_mounts`] put something else at this directory or above it.
+    fn is_replaced(&self, dir: &Path) -> bool {
+        let mut replaced = (self.masked.iter().chain(&self.tmp_dirs))
+            .chain(&self.shared_memory)
+            .chain(&self.user_runtime_dirs);
+        replaced.any(|top| dir.starts_with(top))
     }
 
     /// True if they apply to this attempt too.
-    pub(super) fn are_valid_for(&self, attempt_dir: &AttemptDir) -> bool {
+    pub(super) fn are_valid_for(&self, assignment: &Assignment, attempt_dir: &AttemptDir) -> bool {
         self.job == attempt_dir.attempt.task.job
+            && self.hidden.0 == assignment.hidden_paths
             && attempt_dir.dir.parent() == Some(&self.parent.0)
             && self.masked.iter().any(|dir| self.parent.1.starts_with(dir))
     }
@@ -83,7 +102,6 @@ impl HostPaths {
 
     /// The mounts that can stay for the next task. `tmp` is the directory for temporary files.
     pub(super) fn shared_mounts(&self, assignment: &Assignment, tmp: &Path) -> Vec<Mount> {
-        let mask = |dir| Mount::new("tmpfs", &MASK_OPTIONS, dir, RESTRICTED);
         let mut mounts = Vec::from_iter(self.masked.iter().map(mask));
         mounts.extend(
             self.tmp_dirs
@@ -108,8 +126,9 @@ impl HostPaths {
 }
 
 /// The other mounts of an attempt with the job directory `work`, a canonical path.
-pub(super) fn own_mounts(assignment: &Assignment, work: &Path) -> Vec<Mount> {
-    let mut mounts = Vec::new();
+pub(super) fn own_mounts(assignment: &Assignment, paths: &HostPaths, work: &Path) -> Vec<Mount> {
+    let hidden = &paths.hidden.1;
+    let mut mounts = Vec::from_iter(hidden.iter().map(mask));
     mounts.push(Mount {
         create_target: true,
         ..Mount::bind(work, work, RESTRICTED)
@@ -122,8 +141,9 @@ pub(super) fn own_mounts(assignment: &Assignment, work: &Path) -> Vec<Mount> {
         let read_only = if volume.writable { 0 } else { READ_ONLY };
         let noexec = if target == SECRETS_DIR { NOEXEC } else { 0 };
         mounts.push(Mount {
-            // The job's own temporary directory is still empty.
-            create_target: TMP_DIRS.iter().any(|dir| target.starts_with(dir)),
+            // The job's own temporary directory is still empty, and so is a mask.
+            create_target: TMP_DIRS.iter().any(|dir| target.starts_with(dir))
+                || hidden.iter().any(|dir| target.starts_with(dir)),
             ..Mount::bind(&volume.host_path, target, RESTRICTED | read_only | noexec)
         });
     }
@@ -142,8 +162,28 @@ fn masked_dirs(config: &ProcessConfig, work: &Path) -> io::Result<Vec<PathBuf>> 
     };
     let closed = work.ancestors().skip(1).filter(|dir| !is_open(dir));
     dirs.extend(closed.map(Path::to_path_buf));
+    Ok(outermost(dirs))
+}
+
+/// The directories that are neither the root nor below another of them.
+fn outermost(mut dirs: Vec<PathBuf>) -> Vec<PathBuf> {
     dirs.retain(|dir| dir.parent().is_some());
     dirs.sort();
     dirs.dedup_by(|dir, parent| dir.starts_with(parent));
-    Ok(dirs)
+    dirs
+}
+
+/// A directory without links. If a file server denies root the way there, the last one on that way.
+fn existing_dir(path: &Path) -> Option<PathBuf> {
+    match path.canonicalize() {
+        Ok(dir) => Some(dir),
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            existing_dir(path.parent()?)
+        }
+        Err(_) => None,
+    }
+}
+
+fn mask(dir: impl Into<PathBuf>) -> Mount {
+    Mount::new("tmpfs", &MASK_OPTIONS, dir, RESTRICTED)
 }

@@ -165,7 +165,7 @@ pub(super) fn sandbox_spec(
     launch.launch.env.extend(environment(assignment, &work));
     let mut mounts = paths.shared_mounts(assignment, &place.tmp);
     launch.share_mounts(place.slot(), mounts.len());
-    mounts.extend(own_mounts(assignment, &host_work));
+    mounts.extend(own_mounts(assignment, paths, &host_work));
     launch.launch.sandbox = Some(Sandbox {
         namespaces: Namespaces::Host {
             hostname,

@@ -228,6 +228,7 @@ pub(crate) fn assignment(attempt_dir: &AttemptDir, spec: JobSpec) -> Assignment 
         owner: serde_json::from_str("\"ada\"").unwrap(),
         ids: None,
         spec: Arc::new(spec),
+        hidden_paths: Vec::new(),
         mounts: Vec::new(),
         staging: None,
         node: "n1".into(),

@@ -166,6 +166,11 @@ impl HeadClient {
         self.info.runtime
     }
 
+    /// See [`Runner::has_lasting_fault`].
+    pub fn has_lasting_fault(&self) -> bool {
+        self.runner.has_lasting_fault()
+    }
+
     /// True if the node has no attempts.
     pub fn is_idle(&self) -> bool {
         self.runner.attempts().is_empty()

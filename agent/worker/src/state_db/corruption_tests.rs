@@ -25,6 +25,7 @@ fn assignment(job: u64) -> Assignment {
             name: format!("job {job}").repeat(20),
             ..JobSpec::default()
         }),
+        hidden_paths: Vec::new(),
         mounts: Vec::new(),
         staging: None,
         gpus: Vec::new(),

@@ -32,6 +32,7 @@ pub(crate) fn script_assignment(
         owner: "alice".into(),
         ids: None,
         spec: Arc::new(spec),
+        hidden_paths: Vec::new(),
         mounts: Vec::new(),
         staging: None,
         node: "n1".into(),

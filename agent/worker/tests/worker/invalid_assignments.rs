@@ -214,6 +214,7 @@ fn valid(job: u64) -> Assignment {
             groups: vec![100],
         }),
         spec: Arc::new(spec()),
+        hidden_paths: Vec::new(),
         mounts: vec![Mount {
             host_path: "/srv/data".into(),
             sub_path: "part".into(),

@@ -121,6 +121,15 @@ impl Volume {
         Some(path)
     }
 
+    /// The directory that contains the host paths of all users and projects.
+    pub fn top_directory(&self) -> &str {
+        let fixed = match self.host_path.split_once('$') {
+            Some((start, _)) => start.rsplit_once('/').map_or("", |(parent, _)| parent),
+            None => &self.host_path,
+        };
+        fixed.trim_end_matches('/')
+    }
+
     /// Returns the first unknown variable in the host path.
     pub fn unknown_variable(&self) -> Option<&str> {
         let mut variables = self.host_path.split('$').skip(1).map(split_variable);

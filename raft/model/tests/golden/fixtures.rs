@@ -520,6 +520,7 @@ pub(crate) fn assignment() -> Assignment {
         owner: "alice".into(),
         ids: Some(ids()),
         spec: Arc::new(spec()),
+        hidden_paths: Vec::new(),
         mounts: vec![Mount {
             host_path: "/srv/genomes".into(),
             sub_path: "hg38".into(),

@@ -3,9 +3,10 @@
 use model::Command;
 use model::cluster::policy::Policy;
 use model::cluster::safety::SafetyPolicy;
+use model::jobs::assignment::Assignment;
 
 use crate::harness::Samples;
-use crate::{check, form};
+use crate::{check, fixtures, form};
 
 fn policy() -> SafetyPolicy {
     SafetyPolicy {
@@ -26,5 +27,10 @@ fn encoding_of_what_keeps_users_apart_matches_the_golden_file() {
         ..Policy::default()
     };
     samples.put("policy.safety", &whole, &form());
+    let assignment = Assignment {
+        hidden_paths: vec!["/srv/patients".into()],
+        ..fixtures::assignment()
+    };
+    samples.put("assignment.hidden_paths", &assignment, &form());
     check(&samples, "safety");
 }

@@ -82,6 +82,7 @@ fn assignment(program: Program) -> Assignment {
             env,
             ..JobSpec::default()
         }),
+        hidden_paths: Vec::new(),
         mounts: vec![Mount {
             host_path: "/srv/data".into(),
             sub_path: String::new(),

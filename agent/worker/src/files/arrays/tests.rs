@@ -34,6 +34,7 @@ fn assignment(index: u32) -> Assignment {
             program,
             ..JobSpec::default()
         }),
+        hidden_paths: Vec::new(),
         mounts: Vec::new(),
         staging: None,
         gpus: Vec::new(),
