@@ -79,6 +79,8 @@ struct Walk<'a> {
     /// The names that other walks send.
     named: &'a BTreeSet<PathBuf>,
     downloads: &'a [String],
+    /// The permissions that are sent.
+    mode_mask: u32,
 }
 
 impl Folder {
@@ -119,6 +121,7 @@ impl Folder {
                 rules,
                 named,
                 downloads,
+                mode_mask: 0o755,
             }
             .run(name)?;
         }
@@ -169,6 +172,7 @@ impl Folder {
             rules: None,
             named: &BTreeSet::new(),
             downloads: &[],
+            mode_mask: 0o775,
         }
         .run(name)?;
         Ok(folder)
@@ -301,7 +305,7 @@ impl Walk<'_> {
                 if let Ok(modified) = metadata.modified() {
                     self.folder.directory_times.insert(name.clone(), modified);
                 }
-                self.folder.add(name, Item::Directory(mode(metadata)))?;
+                self.folder.add(name, Item::Directory(self.mode(metadata)))?;
             }
             if let Some(rules) = &mut self.rules {
                 rules.enter(&path)?;
@@ -317,7 +321,7 @@ impl Walk<'_> {
                     path,
                     size: metadata.len(),
                     modified,
-                    mode: mode(metadata),
+                    mode: self.mode(metadata),
                 }),
             )
         } else {
@@ -326,6 +330,12 @@ impl Walk<'_> {
                 .insert(name, "as pipes, sockets or devices");
             Ok(())
         }
+    }
+
+    /// The permissions of a copy. Its owner can always read and write it. Others never can write,
+    /// because a disk without permissions shows all files as open to everybody.
+    fn mode(&self, metadata: &Metadata) -> u32 {
+        mode_of(metadata) & self.mode_mask | 0o600
     }
 
     /// True if this walk does not send the path.
@@ -346,7 +356,7 @@ impl Walk<'_> {
                 let metadata = path.join(&dir).metadata().map_err(unreadable(path))?;
                 self.folder.add(
                     name.iter().chain(&dir).collect(),
-                    Item::Directory(mode(&metadata)),
+                    Item::Directory(self.mode(&metadata)),
                 )?;
             }
         }
@@ -466,8 +476,3 @@ fn is_log(name: &Path) -> bool {
     name.ends_with(".out") || words.any(|word| ["log", "logs", "err", "typescript"].contains(&word))
 }
 
-/// Names the outermost paths.
-/// The permissions of a copy. Its owner can always read and write it, and nobody else can write.
-fn mode(metadata: &Metadata) -> u32 {
-    mode_of(metadata) & 0o755 | 0o600
-}

@@ -281,6 +281,7 @@ fn create_directories(
     for component in path.components() {
         match mkdirat(&dir, component, Mode::from_raw_mode(DIRECTORY_MODE)) {
             Ok(()) => {
+                attributes::share_with_group(dir.as_fd(), component);
                 options.reserve(ENTRY_BYTES)?;
                 options.sync_directory(dir.as_fd(), path.bytes())?;
             }

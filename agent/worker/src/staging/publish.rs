@@ -295,19 +295,23 @@ impl TaskFolders<'_> {
         path: &Path,
         options: &mut CopyOptions<'_>,
     ) -> Result<Publication, PathError> {
-        self.root.create_directories(path, options)?;
+        // A folder gets its group and its ACL where it is created, and the parent of this one has
+        // those that the study had at its first job.
+        let own = self.name(self.transfer.assignment.fencing_token);
+        let new = PathBuf::from(format!(".go-new-{own}"));
+        self.root.create_directories(&new, options)?;
+        self.root.rename_directory(&new, path, options)?;
         let target = self.root.subtree(path)?;
         let tree = source.copy(&self.keep_on.paths, &target, options)?;
         let assignment = &self.transfer.assignment;
         let list = model::format::encode(&tree.entries);
         let receipt = receipt::write(assignment, &self.record, self.image_digest, &tree.entries);
-        let writer = self.name(assignment.fencing_token);
         // They must not tell anybody of a file that is closed to them.
         let attributes = (0o600 | tree.readers, SystemTime::now());
         for (name, content) in [
             (LIST_PATH, &list[..]),
             (receipt::PATH, receipt.as_bytes()),
-            (WRITER_PATH, writer.as_bytes()),
+            (WRITER_PATH, own.as_bytes()),
         ] {
             target.create_file(name.as_ref(), content, attributes, options)?;
         }

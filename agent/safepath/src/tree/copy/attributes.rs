@@ -6,10 +6,11 @@
 
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 
+use rustix::fs::{Mode, XattrFlags, fsetxattr, lgetxattr};
 use rustix::fs::{Stat, Timespec, Timestamps, UTIME_OMIT, fchmod, fchown, fstat, getxattr};
-use rustix::fs::{XattrFlags, fsetxattr, lgetxattr};
 use rustix::process::Gid;
 
+use super::{MOUNT_CROSSING, READ_DIR_FLAGS, open_beneath};
 use crate::ids::UMASK;
 
 /// The permissions that are copied: no set-id and sticky bits.
@@ -43,6 +44,35 @@ pub(super) fn undo_umask(copy: impl AsFd, mode: u32, dir: BorrowedFd<'_>) {
         && let Ok(created) = fstat(&copy)
     {
         let _ = fchmod(copy, (created.st_mode | mode & UMASK).into());
+    }
+}
+
+/// [`undo_umask`] for a new directory that is not open.
+pub(super) fn undo_umask_of_directory(parent: BorrowedFd<'_>, name: &[u8], mode: u32) {
+    if mode & UMASK != 0
+        && let Ok(dir) = open_beneath(parent, name, READ_DIR_FLAGS, MOUNT_CROSSING)
+    {
+        undo_umask(dir, mode, parent);
+    }
+}
+
+/// Opens a new directory to the group that may write to its parent, if its user is in that group.
+/// With an ACL, the mode does not tell what the group may do.
+pub(super) fn share_with_group(parent: BorrowedFd<'_>, name: &[u8]) {
+    let has_acl = || {
+        let path = format!("/proc/thread-self/fd/{}", parent.as_raw_fd());
+        getxattr(&path, ACCESS_ACL, &mut [0_u8; 0]).is_ok() || passes_on_acl(parent)
+    };
+    if let Ok(above) = fstat(parent)
+        && Mode::from(above.st_mode).contains(Mode::WGRP)
+        && !has_acl()
+        && let Ok(dir) = open_beneath(parent, name, READ_DIR_FLAGS, MOUNT_CROSSING)
+        && let Ok(created) = fstat(&dir)
+        && (created.st_gid == above.st_gid
+            || fchown(&dir, None, Some(Gid::from_raw(above.st_gid))).is_ok())
+    {
+        let sticky = Mode::from(above.st_mode) & Mode::SVTX;
+        let _ = fchmod(dir, Mode::from(created.st_mode) | Mode::WGRP | sticky);
     }
 }
 

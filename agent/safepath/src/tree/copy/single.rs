@@ -13,7 +13,7 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
-use super::attributes::{MODE_MASK, undo_umask};
+use super::attributes::{MODE_MASK, undo_umask_of_directory};
 use super::{CopyOptions, MOUNT_CROSSING, Method, Root, Target, error_of};
 use crate::error::PathError;
 use crate::kind::Kind;
@@ -183,9 +183,7 @@ impl Root {
             let parent = target.dir.as_fd();
             let permissions = Mode::from(mode & MODE_MASK) | Mode::RWXU;
             mkdirat(parent, target.name, permissions).map_err(failed)?;
-            if let Ok(dir) = open_beneath(parent, target.name, READ_DIR_FLAGS, MOUNT_CROSSING) {
-                undo_umask(dir, mode, parent);
-            }
+            undo_umask_of_directory(parent, target.name, mode);
             Ok(())
         })
     }

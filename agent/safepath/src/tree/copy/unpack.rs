@@ -13,6 +13,7 @@ use rustix::fs::{Mode, mkdirat, renameat, symlinkat};
 use tar::{Archive, Entry, EntryType, Header};
 
 use super::attributes::MODE_MASK;
+use super::attributes::undo_umask_of_directory;
 use super::resume::{self, Resumption};
 use super::small_files::{SMALL_FILE_BYTES_MAX, SmallFile, SmallFiles};
 use super::{
@@ -164,6 +165,7 @@ impl Root {
                 let Target { dir, name, .. } = Target::create_parents(self.fd(), path, options)?;
                 // The next call reports why this fails, unless the directory exists.
                 if mkdirat(&dir, name, mode | Mode::RWXU).is_ok() {
+                    undo_umask_of_directory(dir.as_fd(), name, mode.bits());
                     options.sync_directory(dir.as_fd(), path.bytes())?;
                 } else if is_resumable {
                     resume::remove_expired(self.fd(), path);
