@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use api_types::files::kept::{KeptJob, KeptState};
+use api_types::files::share::GuestsRequest;
 use api_types::jobs::Job;
 use api_types::nodes::Node;
 use jiff::{SignedDuration, Timestamp};
@@ -123,6 +124,21 @@ pub fn deletion(nodes: &[Node]) -> String {
     let days = nodes.iter().filter_map(|node| node.retention_days).min();
     let time = days.map_or("some weeks".into(), |days| format!("{days} days"));
     format!("deleted {time} after its end")
+}
+
+/// Says what a change of guests has done.
+pub fn guests_changed(request: &GuestsRequest) -> String {
+    let mut text = String::from("Saved.");
+    if !request.add.is_empty() {
+        text += &format!(" It is now under Results for {}.", request.add.join(", "));
+    }
+    if !request.remove.is_empty() {
+        text += &format!(
+            " No version is shared with {} any more.",
+            request.remove.join(", ")
+        );
+    }
+    text
 }
 
 #[cfg(test)]

@@ -122,7 +122,8 @@ impl Listing<'_> {
         } else {
             let shares = state
                 .shares()
-                .filter(|(_, _, share)| share.guests.contains(user));
+                .filter(|(_, _, share)| share.guests.contains(user))
+                .filter(|(owner, job, _)| !super::shares::is_superseded(state, owner, *job));
             jobs.extend(shares.map(|(owner, job, share)| (job, owner, &share.name)));
             jobs.sort_unstable_by_key(|(job, ..)| *job);
         }

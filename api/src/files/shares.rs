@@ -27,17 +27,18 @@ pub(crate) async fn list_shares(
     let state = caller.service.linearizable_snapshot().await?.data;
     let shares = state
         .shares()
-        .filter(|(owner, _, share)| **owner == user || share.guests.contains(&user));
+        .filter(|(owner, _, share)| **owner == user || share.guests.contains(&user))
+        .filter(|(owner, job, _)| !is_superseded(&state, owner, *job));
     let mut items =
         Vec::from_iter(shares.map(|(owner, job, share)| to_api(&user, owner, job, share)));
     items.sort_by_key(|share| std::cmp::Reverse(share.job));
     Ok(Json(ShareList { items }))
 }
 
-/// Share a job and its repairs with users, or take that back. Its owner and administrators may.
+/// Share a job, its repairs and all its versions with users, or take that back.
 ///
-/// Guests see its state, its logs and the files that it has written. They see neither its request,
-/// nor its script, nor its uploads, and they can change nothing.
+/// Its owner and administrators may. Guests see its state, its logs and the files that it has
+/// written. They see neither its request, nor its script, nor its uploads, and they can change nothing.
 #[utoipa::path(
     post, path = "/jobs/{id}/guests", tag = "files",
     params(("id" = String, Path, description = "Job (`42`)")),
@@ -59,15 +60,18 @@ pub(crate) async fn change_guests(
     let snapshot = caller.service.linearizable_snapshot().await?;
     let mut state = snapshot.data.clone();
     let job = state.original_of(id.job);
+    let versions = state.versions_of(job);
     let mut owner = caller.name().clone();
     if caller.has_role(Role::Admin)
-        && let Some(user) = state
-            .users()
-            .find(|user| state.share_of(&user.name, job).is_some())
+        && let Some(user) = state.users().find(|user| {
+            versions
+                .iter()
+                .any(|job| state.share_of(&user.name, *job).is_some())
+        })
     {
         owner = user.name.clone();
     }
-    let mut share = state.share_of(&owner, job).cloned().unwrap_or_default();
+    let mut share = joint_share(&state, &owner, job);
     // Guests can also be removed from a job that the history no longer has.
     if !request.add.is_empty() || share.guests.is_empty() {
         let records = caller.own_results(&snapshot, id, "share").await?;
@@ -105,18 +109,47 @@ pub(crate) async fn change_guests(
         guest: UserName(guest),
         name: share.name.clone(),
     });
-    let removed = request
-        .remove
-        .into_iter()
-        .map(|guest| ResultsChange::Unshare(UserName(guest)));
-    for change in Vec::from_iter(added.chain(removed)) {
+    for change in Vec::from_iter(added) {
         state = kept::change(&caller, &owner, job, change).await?;
     }
-    share.guests = state
-        .share_of(&owner, job)
-        .map(|now| now.guests.clone())
-        .unwrap_or_default();
+    for guest in request.remove.into_iter().map(UserName) {
+        // Before `ALL_VERSIONS`, one command removes the guest of one version.
+        while let Some(version) = version_with_guest(&state, &owner, job, &guest) {
+            let change = ResultsChange::Unshare(guest.clone());
+            state = kept::change(&caller, &owner, version, change).await?;
+        }
+    }
+    share.guests = joint_share(&state, &owner, job).guests;
     Ok(Json(to_api(&owner, &owner, job, &share)))
+}
+
+/// One share with the guests of all versions of a job.
+fn joint_share(state: &State, owner: &UserName, job: JobId) -> share::Share {
+    let mut joint = share::Share::default();
+    for (_, share) in state.shared_versions(owner, job) {
+        joint.name.clone_from(&share.name);
+        joint.guests.extend(share.guests.iter().cloned());
+    }
+    joint
+}
+
+fn version_with_guest(
+    state: &State,
+    owner: &UserName,
+    job: JobId,
+    guest: &UserName,
+) -> Option<JobId> {
+    let mut shares = state.shared_versions(owner, job).into_iter();
+    let found = shares.find(|(_, share)| share.guests.contains(guest));
+    found.map(|(version, _)| version)
+}
+
+/// True if the correction of a job is shared with all guests of that job, and so stands for it.
+pub(crate) fn is_superseded(state: &State, owner: &UserName, job: JobId) -> bool {
+    let correction = state.own_relatives(job).and_then(|own| own.corrected_by);
+    let newer = correction.and_then(|job| state.share_of(owner, job));
+    let shares = state.share_of(owner, job).zip(newer);
+    shares.is_some_and(|(own, newer)| own.guests.is_subset(&newer.guests))
 }
 
 /// A guest learns of no other guest.

@@ -407,9 +407,8 @@ impl JobRecord<'_> {
         // Each task of a page would repeat the lists.
         let relatives = state.relatives_of(id).filter(|_| self.id.task.is_none());
         let relatives = relatives.cloned().unwrap_or_default();
-        let share = state
-            .share_of(self.owner(), id)
-            .filter(|_| self.shows_guests && self.id.task.is_none());
+        let guests = (self.shows_guests && self.id.task.is_none())
+            .then(|| state.guests_of(self.owner(), id));
         let whole = state.relatives_of(id);
         let mut sources = BTreeSet::new();
         if self.id.task.is_none() {
@@ -463,9 +462,9 @@ impl JobRecord<'_> {
                 .kept_job(id)
                 .map(|kept| kept_status::to_api(state, id, kept)),
             checkpoints,
-            guests: share
+            guests: guests
                 .iter()
-                .flat_map(|share| &share.guests)
+                .flatten()
                 .map(|guest| guest.0.clone())
                 .collect(),
             as_guest: self.is_for_guest,

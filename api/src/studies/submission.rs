@@ -6,6 +6,7 @@ use std::sync::Arc;
 use api_types::jobs::rerun::{NO_PLAN, PlannedJob, RerunPlan};
 use model::command::{IdempotencyKey, ResultsChange};
 use model::files::kept::KeepRequest;
+use model::files::share::ALL_VERSIONS;
 use model::jobs::dependency::Parent;
 use model::jobs::spec::JobSpec;
 use model::{JobId, State};
@@ -43,9 +44,14 @@ pub(super) async fn submit(
         if let Some(earlier) = job.planned.corrects
             && state.share_of(caller.name(), earlier).is_some()
         {
-            response.notes.push(format!(
-                "job {earlier} is shared, and its correction is not"
-            ));
+            response
+                .notes
+                .push(match state.meta().version >= ALL_VERSIONS {
+                    true => {
+                        format!("job {earlier} is shared, and its guests see its correction too")
+                    }
+                    false => format!("job {earlier} is shared, and its correction is not"),
+                });
         }
         let mut spec = to_spec(caller, state, job)?;
         if resumes.is_some() {

@@ -6,6 +6,7 @@ mod image_pin;
 mod kept;
 mod lineage;
 mod result_volumes;
+mod share;
 mod stored_image;
 mod upload;
 

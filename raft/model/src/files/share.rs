@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::users::UserName;
 
+/// From this cluster version on, a change of guests applies to all corrections of a job.
+pub const ALL_VERSIONS: u8 = 5;
 /// Shared jobs of one owner.
 pub const SHARED_JOBS_PER_USER_MAX: usize = 5_000;
 /// Guests of one job.

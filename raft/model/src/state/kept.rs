@@ -1,5 +1,8 @@
 //! Kept and shared jobs, and what their owners use of the quota.
 
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
 use rpds::RedBlackTreeMapSync as Map;
 
 use super::job_indexes::remove_from;
@@ -170,6 +173,32 @@ impl State {
     /// The guests of a job of this owner, which are those of its original.
     pub fn share_of(&self, owner: &UserName, job: JobId) -> Option<&Share> {
         self.shares.get(&(owner.clone(), self.original_of(job)))
+    }
+
+    /// The shared jobs of one owner, the oldest first.
+    pub fn shares_of(&self, owner: &UserName) -> impl Iterator<Item = (JobId, &Share)> + use<'_> {
+        let keys = (owner.clone(), JobId(0))..=(owner.clone(), JobId(u64::MAX));
+        self.shares
+            .range(keys)
+            .map(|((_, job), share)| (*job, share))
+    }
+
+    /// The shared versions of a job. If one was corrected twice, they include both corrections.
+    pub fn shared_versions(&self, owner: &UserName, job: JobId) -> Vec<(JobId, &Share)> {
+        let mut versions = self.versions_of(job);
+        let mut shares = Vec::from_iter(self.shares_of(owner));
+        shares.retain(|(job, _)| {
+            let earlier = self.own_relatives(*job).and_then(|own| own.corrects);
+            versions.extend(earlier.filter(|it| versions.contains(it)).map(|_| *job));
+            versions.contains(job)
+        });
+        shares
+    }
+
+    /// The guests of any version of a job.
+    pub fn guests_of(&self, owner: &UserName, job: JobId) -> BTreeSet<&UserName> {
+        let shares = self.shared_versions(owner, job).into_iter();
+        shares.flat_map(|(_, share)| &share.guests).collect()
     }
 
     /// The shared jobs of all owners.

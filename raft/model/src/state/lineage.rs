@@ -1,5 +1,6 @@
 //! Queries for the repairs and consumers of jobs.
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use super::State;
@@ -27,6 +28,16 @@ impl State {
     /// The repairs and consumers of a job or its original, if there are any.
     pub fn relatives_of(&self, job: JobId) -> Option<&Relatives> {
         self.own_relatives(self.original_of(job))
+    }
+
+    /// The original of a job, what that has corrected, and its corrections.
+    pub fn versions_of(&self, job: JobId) -> BTreeSet<JobId> {
+        let chain = |next: fn(&Relatives) -> Option<JobId>| {
+            let first = Some(self.original_of(job));
+            core::iter::successors(first, move |job| next(self.own_relatives(*job)?))
+        };
+        let earlier = chain(|own| own.corrects);
+        earlier.chain(chain(|own| own.corrected_by)).collect()
     }
 
     /// The jobs that have inherited results of this one.

@@ -227,7 +227,7 @@ async fn share_dialog(session: &Session, run: &Run) -> Markup {
     let job = session.api.get(&["jobs", &run.report.job.to_string()]);
     let lineage = job.json::<Job>().await.ok().and_then(|job| job.lineage);
     let fields = html! {
-        p { "They see this report and its log. After a correction, share the new one again." }
+        p { "They see the report and its log, in all versions of this run, also in later ones." }
         (field::text("Add users", "add").hint("Their names, separated by commas."))
         @for guest in lineage.iter().flat_map(|lineage| &lineage.guests) {
             (field::checkbox(&format!("Remove {guest}"), "remove", guest, false))
@@ -287,7 +287,7 @@ async fn share(
     };
     let call = session.api.post(&["jobs", &job, "guests"]);
     call.body(&request).send().await?;
-    Ok(Redirect::to(format!("/runs/{id}")).notice("Saved. They find the report under Results."))
+    Ok(Redirect::to(format!("/runs/{id}")).notice(notation::kept::guests_changed(&request)))
 }
 
 async fn cancel(session: Session, Path(id): Path<u64>) -> Result<Redirect> {

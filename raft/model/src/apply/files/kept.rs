@@ -1,4 +1,4 @@
-//! Records which jobs are kept or shared, and the progress of their copies.
+//! Records which jobs are kept, and the progress of their copies.
 
 use alloc::format;
 use alloc::string::String;
@@ -11,7 +11,6 @@ use crate::files::kept::{
     CopyLocation, CopySummary, KEPT_JOBS_PER_USER_MAX, KeepRequest, KeepStatus, KeptCopy, KeptJob,
     Outlook, paths_error,
 };
-use crate::files::share::{GUESTS_MAX, SHARED_JOBS_PER_USER_MAX};
 use crate::files::upload::{Blob, Content, Part, Upload};
 use crate::id::{JobId, LogIndex};
 use crate::jobs::spec::JobSpec;
@@ -104,19 +103,8 @@ impl ApplyContext<'_> {
                     self.put_kept(job, kept);
                 }
             }
-            ResultsChange::Share { guest, name } => {
-                self.share((user, self.state.original_of(job)), guest, name)?
-            }
-            ResultsChange::Unshare(guest) => {
-                let key = (user, self.state.original_of(job));
-                if let Some(share) = self.state.shares.get_mut(&key) {
-                    share.guests.remove(&guest);
-                    if share.guests.is_empty() {
-                        self.state.shares.remove_mut(&key);
-                    }
-                    self.mark_dirty(RecordKey::Share(key.0, key.1));
-                }
-            }
+            ResultsChange::Share { guest, name } => self.share(&user, job, &guest, &name)?,
+            ResultsChange::Unshare(guest) => self.unshare(&user, job, &guest),
         }
         Ok(Reply::Done)
     }
@@ -424,37 +412,5 @@ impl ApplyContext<'_> {
         for batch in 0..location.batches {
             self.remove_upload(kept.owner.clone(), location.batch_id(job, batch));
         }
-    }
-
-    fn share(
-        &mut self,
-        key: (UserName, JobId),
-        guest: UserName,
-        name: String,
-    ) -> Result<(), Rejection> {
-        self.user(&guest)?;
-        let (owner, job) = key.clone();
-        let mut share = self.state.shares.get(&key).cloned().unwrap_or_default();
-        let own = self
-            .state
-            .shares
-            .range((owner.clone(), JobId(0))..=(owner.clone(), JobId(u64::MAX)));
-        if share.guests.is_empty() && own.count() >= SHARED_JOBS_PER_USER_MAX {
-            return Err(limit_exceeded(
-                "shared jobs of one user",
-                SHARED_JOBS_PER_USER_MAX,
-            ));
-        }
-        share.name = name;
-        share.guests.insert(guest);
-        if share.guests.len() > GUESTS_MAX {
-            return Err(limit_exceeded(
-                "users with whom one job is shared",
-                GUESTS_MAX,
-            ));
-        }
-        self.state.shares.insert_mut(key, share);
-        self.mark_dirty(RecordKey::Share(owner, job));
-        Ok(())
     }
 }

@@ -154,6 +154,7 @@ impl ApplyContext<'_> {
         if let Some(earlier) = lineage.planned.as_ref().and_then(|own| own.corrects) {
             self.change_relatives(earlier, |own| own.corrected_by = Some(id));
             self.change_relatives(id, |own| own.corrects = Some(earlier));
+            self.share_correction(owner, earlier, id);
         } else if let Some(first) = lineage.rerun_of
             && lineage.repairs.is_none()
             && self.state.meta.version >= PLANS_VERSION

@@ -48,6 +48,7 @@ pub(in crate::pages::job) async fn dialogs(session: &Session, job: &Job) -> Mark
     };
     let share = html! {
         p { "Guests see its logs and what it has written, but no script, variables or uploads." }
+        p { "That holds for all its versions, also for later corrections." }
         (field::text("Add users", "add").hint("Their names, separated by commas."))
         @for guest in job.lineage.iter().flat_map(|lineage| &lineage.guests) {
             (field::checkbox(&format!("Remove {guest}"), "remove", guest, false))
@@ -144,7 +145,7 @@ async fn share(
         .body(&request)
         .send()
         .await?;
-    Ok(Redirect::to(path(&["jobs", &id])).notice("Saved. Guests find the job under Results."))
+    Ok(Redirect::to(path(&["jobs", &id])).notice(notation::kept::guests_changed(&request)))
 }
 
 fn split(text: &str, separators: &[char]) -> Vec<String> {

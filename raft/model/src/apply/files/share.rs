@@ -1,0 +1,84 @@
+//! Adds and removes the guests of jobs.
+
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::apply::{ApplyContext, limit_exceeded};
+use crate::command::Rejection;
+use crate::files::share::{ALL_VERSIONS, GUESTS_MAX, SHARED_JOBS_PER_USER_MAX};
+use crate::id::JobId;
+use crate::table::RecordKey;
+use crate::users::UserName;
+
+impl ApplyContext<'_> {
+    pub(super) fn share(
+        &mut self,
+        owner: &UserName,
+        job: JobId,
+        guest: &UserName,
+        name: &str,
+    ) -> Result<(), Rejection> {
+        self.user(guest)?;
+        let jobs = match self.state.meta.version >= ALL_VERSIONS {
+            true => self.state.versions_of(job),
+            false => BTreeSet::from([self.state.original_of(job)]),
+        };
+        let shares = Vec::from_iter(jobs.into_iter().map(|job| {
+            let share = self.state.share_of(owner, job);
+            (job, share.cloned().unwrap_or_default())
+        }));
+        let new = shares.iter().filter(|(_, share)| share.guests.is_empty());
+        if !self.may_share_more(owner, new.count()) {
+            let what = "shared jobs of one user";
+            return Err(limit_exceeded(what, SHARED_JOBS_PER_USER_MAX));
+        }
+        let mut guests = shares.iter().map(|(_, share)| &share.guests);
+        if guests.any(|own| own.len() >= GUESTS_MAX && !own.contains(guest)) {
+            let what = "users with whom one job is shared";
+            return Err(limit_exceeded(what, GUESTS_MAX));
+        }
+        for (job, mut share) in shares {
+            share.name = String::from(name);
+            share.guests.insert(guest.clone());
+            self.state.shares.insert_mut((owner.clone(), job), share);
+            self.mark_dirty(RecordKey::Share(owner.clone(), job));
+        }
+        Ok(())
+    }
+
+    pub(super) fn unshare(&mut self, owner: &UserName, job: JobId, guest: &UserName) {
+        let jobs = match self.state.meta.version >= ALL_VERSIONS {
+            true => {
+                let shares = self.state.shared_versions(owner, job);
+                Vec::from_iter(shares.into_iter().map(|(job, _)| job))
+            }
+            false => Vec::from([self.state.original_of(job)]),
+        };
+        for job in jobs {
+            let key = (owner.clone(), job);
+            if let Some(share) = self.state.shares.get_mut(&key) {
+                share.guests.remove(guest);
+                if share.guests.is_empty() {
+                    self.state.shares.remove_mut(&key);
+                }
+                self.mark_dirty(RecordKey::Share(key.0, key.1));
+            }
+        }
+    }
+
+    /// Gives a correction the guests of the job that it corrects.
+    pub(super) fn share_correction(&mut self, owner: &UserName, earlier: JobId, job: JobId) {
+        if self.state.meta.version >= ALL_VERSIONS
+            && let Some(share) = self.state.share_of(owner, earlier).cloned()
+            && self.may_share_more(owner, 1)
+        {
+            self.state.shares.insert_mut((owner.clone(), job), share);
+            self.mark_dirty(RecordKey::Share(owner.clone(), job));
+        }
+    }
+
+    fn may_share_more(&self, owner: &UserName, more: usize) -> bool {
+        more == 0 || self.state.shares_of(owner).count() + more <= SHARED_JOBS_PER_USER_MAX
+    }
+}
