@@ -242,7 +242,7 @@ fn find<'a>(state: &'a State, caller: &Caller, name: &str) -> Result<&'a Project
     project.ok_or_else(|| Error::unknown("project", name))
 }
 
-fn project_to_api(project: &Project, revision: u32) -> api::Project {
+pub(crate) fn project_to_api(project: &Project, revision: u32) -> api::Project {
     let names = |users: &std::collections::BTreeSet<UserName>| {
         users.iter().map(|user| user.0.clone()).collect()
     };

@@ -244,7 +244,7 @@ fn find_visible<'a>(
     user.ok_or_else(|| Error::unknown("user", name))
 }
 
-fn user_to_api(user: &User) -> api::User {
+pub(crate) fn user_to_api(user: &User) -> api::User {
     api::User {
         name: user.name.0.clone(),
         role: user.role,

@@ -184,7 +184,7 @@ impl Service {
     }
 }
 
-fn policy_to_api(policy: &Policy, revision: u32) -> api::Policy {
+pub(crate) fn policy_to_api(policy: &Policy, revision: u32) -> api::Policy {
     let timeouts = &policy.timeouts;
     api::Policy {
         timeouts: Some(Timeouts {

@@ -94,7 +94,7 @@ pub(crate) async fn put_web_policy(
     Ok(Json(to_api(state.policy().web.clone(), caller.revision)))
 }
 
-fn to_api(policy: WebPolicy, revision: u32) -> api::WebPolicy {
+pub(crate) fn to_api(policy: WebPolicy, revision: u32) -> api::WebPolicy {
     api::WebPolicy {
         url: policy.url,
         app_domain: policy.app_domain,

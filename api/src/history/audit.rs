@@ -4,8 +4,9 @@
 //! job files, are recorded through a buffer.
 
 use std::mem;
+use std::time::Duration;
 
-use api_types::history::audit::{AuditEvent, AuditPage, CanIQuery, CanIResponse};
+use api_types::history::audit::{AuditChange, AuditEvent, AuditPage, CanIQuery, CanIResponse};
 use model::LogIndex;
 use model::command::Command;
 use model::history::accounting::{self, AuditResult};
@@ -23,6 +24,8 @@ use crate::service::caller::Caller;
 use crate::service::error::Error;
 use crate::v1::authz::{self, Ownership};
 
+/// How long a request looks for its first event.
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(2);
 /// Reason recorded for requests that did not finish.
 pub(crate) const ABORTED: &str = "aborted";
 
@@ -44,12 +47,26 @@ pub(crate) async fn read_audit(
     Query(query): Query<api_types::history::audit::AuditQuery>,
 ) -> Result<Json<AuditPage>, Error> {
     caller.require(Scope::Admin, Role::Admin)?;
-    let audit_query = AuditQuery {
-        user: query.user,
-        before: query.cursor.as_deref().map(position).transpose()?,
-        limit: pagination::limit(query.limit, AUDIT_PAGE_DEFAULT)?,
+    let time = |field, text: Option<String>| {
+        let parsed = text.map(|text| convert::parse_time(field, &text));
+        parsed.transpose()
     };
-    let page = caller.service.store().audit(audit_query).await?;
+    let limit = pagination::limit(query.limit, AUDIT_PAGE_DEFAULT)?;
+    let mut audit_query = AuditQuery {
+        user: query.user,
+        about: query.about,
+        since: time("since", query.since)?,
+        until: time("until", query.until)?,
+        before: query.cursor.as_deref().map(position).transpose()?,
+        limit,
+    };
+    let deadline = Instant::now() + SEARCH_TIME_MAX;
+    let mut page = caller.service.store().audit(audit_query.clone()).await?;
+    // One read examines a limited number of events, of which a filter may leave none.
+    while page.next.is_some() && page.events.is_empty() && Instant::now() < deadline {
+        audit_query.before = page.next;
+        page = caller.service.store().audit(audit_query.clone()).await?;
+    }
     let events = page.events.iter();
     Ok(Json(AuditPage {
         items: events
@@ -187,6 +204,12 @@ fn event_to_api(index: LogIndex, event: &accounting::AuditEvent) -> AuditEvent {
         AuditResult::Repeated { times } => ("done", None, Some(*times)),
         AuditResult::Failed { reason, times } => ("failed", Some(reason.clone()), Some(*times)),
     };
+    let changes = event.details.changes.iter().map(|change| AuditChange {
+        object: change.object.clone(),
+        field: Some(change.field.clone()).filter(|field| !field.is_empty()),
+        old: change.old.clone(),
+        new: change.new.clone(),
+    });
     AuditEvent {
         index: index.0,
         time: convert::time(event.time),
@@ -197,6 +220,9 @@ fn event_to_api(index: LogIndex, event: &accounting::AuditEvent) -> AuditEvent {
         result: result.into(),
         reason,
         count: times,
+        affected_users: event.details.users.clone(),
+        changes: changes.collect(),
+        omitted_changes: Some(event.details.omitted).filter(|count| *count > 0),
     }
 }
 

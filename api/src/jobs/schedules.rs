@@ -256,7 +256,7 @@ fn job_spec(service: &Service, user: &UserName, request: JobRequest) -> Result<J
     Ok(spec)
 }
 
-fn to_api(state: &State, schedule: &Schedule) -> api::Schedule {
+pub(crate) fn to_api(state: &State, schedule: &Schedule) -> api::Schedule {
     api::Schedule {
         name: schedule.name.clone(),
         owner: schedule.user.0.clone(),

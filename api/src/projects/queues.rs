@@ -114,7 +114,7 @@ pub(crate) fn is_visible(state: &State, caller: &Caller, queue: &Queue) -> bool 
 }
 
 /// Converts a queue. Only operators may see its access list.
-fn queue_to_api(state: &State, queue: &Queue, show_access: bool) -> api::Queue {
+pub(crate) fn queue_to_api(state: &State, queue: &Queue, show_access: bool) -> api::Queue {
     let seconds = |duration: Millis| duration.0.div_ceil(1000);
     api::Queue {
         name: queue.name.clone(),

@@ -141,7 +141,8 @@ impl Caller {
         rate.check(user, kind, Instant::now())?;
         let rewritten = rewrite_cost(&command, &self.service.state());
         let size = size_cost(&command).saturating_add(rewritten);
-        let result = self.service.propose_internal(self.audited(command)).await;
+        let command = self.audited_with_details(command).await?;
+        let result = self.service.propose_internal(command).await;
         let reply = match &result {
             Ok(committed) => Some(&committed.reply),
             // The command may still be committed.
@@ -178,7 +179,11 @@ impl Caller {
 
     /// Adds the caller and the request to a command.
     pub(crate) fn audited(&self, command: Command) -> Command {
-        Command::Audited(AuditedCommand {
+        Command::Audited(self.audit_of(command))
+    }
+
+    pub(crate) fn audit_of(&self, command: Command) -> AuditedCommand {
+        AuditedCommand {
             caller: model::Caller {
                 user: self.name().clone(),
                 credential: self.credential.clone(),
@@ -187,7 +192,8 @@ impl Caller {
             request: self.request.text.clone(),
             precondition: self.precondition.clone(),
             command: Box::new(command),
-        })
+            details: Default::default(),
+        }
     }
 
     /// Proposes a command. Waits for a limited time until this head has applied it.

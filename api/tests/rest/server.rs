@@ -375,9 +375,8 @@ async fn shutdown_ends_streams_and_finishes_requests() {
 /// Returns the audit events of file requests, oldest first.
 async fn file_events(store: &MemoryStore) -> Vec<(String, String, AuditResult)> {
     let search = AuditQuery {
-        user: None,
-        before: None,
         limit: 1_000,
+        ..AuditQuery::default()
     };
     let events = store.audit(search).await.unwrap().events.into_iter().rev();
     let events = events.map(|(_, event)| event);

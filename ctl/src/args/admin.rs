@@ -545,9 +545,18 @@ pub struct PolicySet {
 /// `goctl admin audit`.
 #[derive(Args, Debug)]
 pub struct Audit {
-    /// Filter by user
+    /// Show the requests of this user
     #[arg(short, long, value_name = "NAME")]
     pub user: Option<String>,
+    /// Show what affects this user
+    #[arg(long, value_name = "NAME")]
+    pub about: Option<String>,
+    /// Show entries since: -6h, 2026-11-01, 2026-11-01T12:00
+    #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
+    pub since: Option<String>,
+    /// Show entries before: -6h, 2026-11-01, 2026-11-01T12:00
+    #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
+    pub until: Option<String>,
     /// Maximum number of entries to show, up to 1000 [default: 100]
     #[arg(short = 'n', long, value_name = "COUNT")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1000))]

@@ -186,10 +186,35 @@ pub struct FinishedJobPage {
 pub struct AuditQuery {
     /// Only events of this user.
     pub user: Option<String>,
+    /// Only events that affect this user.
+    pub about: Option<String>,
+    /// Only events at this time or later.
+    pub since: Option<Timestamp>,
+    /// Only events before this time.
+    pub until: Option<Timestamp>,
     /// Cursor: only events of entries before this one.
     pub before: Option<LogIndex>,
     /// Approximate number of events to return. Events of one entry are never split.
     pub limit: usize,
+}
+
+impl AuditQuery {
+    /// True if an event passes the filters.
+    pub fn matches(&self, event: &AuditEvent) -> bool {
+        let is_about = |user: &String| {
+            // Refused requests, and those before version 5, name the user only in their path.
+            let words = Vec::from_iter(event.request.split(['/', ' ']));
+            let is_named =
+                |pair: &[&str]| matches!(pair[0], "users" | "members") && pair[1] == user;
+            event.details.users.contains(user) || words.windows(2).any(is_named)
+        };
+        self.user
+            .as_ref()
+            .is_none_or(|user| *user == event.actor.user)
+            && self.since.is_none_or(|since| since <= event.time)
+            && self.until.is_none_or(|until| event.time < until)
+            && self.about.as_ref().is_none_or(is_about)
+    }
 }
 
 /// A page of the audit log.

@@ -52,7 +52,10 @@ pub(crate) fn audit(view: &StateView, query: &AuditQuery) -> io::Result<AuditPag
     let (mut page, mut scanned, mut last) = (AuditPage::default(), 0, None);
     let is_full =
         |page: &AuditPage, scanned| page.events.len() >= limit || scanned >= limits::AUDIT_SCAN_MAX;
-    let segments = view.catalog.segments().rev();
+    let segments = view.catalog.segments().rev().filter(|info| {
+        query.since.is_none_or(|since| since <= info.latest)
+            && query.until.is_none_or(|until| info.earliest < until)
+    });
     for info in segments.filter(|info| info.audit_events > 0 && info.first_index < before) {
         if is_full(&page, scanned) && last != Some(info.last_index) {
             page.next = last;
@@ -71,8 +74,7 @@ pub(crate) fn audit(view: &StateView, query: &AuditQuery) -> io::Result<AuditPag
                     return;
                 }
                 (scanned, last) = (scanned + 1, Some(*index));
-                let user = query.user.as_ref();
-                if user.is_none_or(|user| *user == event.actor.user) {
+                if query.matches(event) {
                     page.events.push((*index, event.clone()));
                 }
             }

@@ -165,6 +165,7 @@ fn segments(samples: &mut Samples) {
     let headers = stages.map(|stage| (stage, info.checksums));
     samples.put("segment_headers", &headers, &form());
     let event = AuditEvent {
+        details: Default::default(),
         time: Timestamp(9),
         actor: Actor::default(),
         request: "PUT /policy".into(),

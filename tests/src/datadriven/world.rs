@@ -306,6 +306,7 @@ fn audited(via: &str, command: Command) -> Command {
         None => (via, Credential::Password),
     };
     Command::Audited(AuditedCommand {
+        details: Default::default(),
         caller: Caller {
             user: user.into(),
             credential,

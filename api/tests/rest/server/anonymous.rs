@@ -42,9 +42,8 @@ async fn unauthenticated_requests_are_not_proposed() {
         log.wait_applied(index).await;
     }
     let search = AuditQuery {
-        user: None,
-        before: None,
         limit: 1_000,
+        ..AuditQuery::default()
     };
     let events = log.audit(search).await.unwrap().events.into_iter();
     let events: Vec<_> = events

@@ -201,8 +201,8 @@ async fn revocation_and_shutdown_end_sessions_and_are_audited() {
 
         let query = AuditQuery {
             user: Some("alice".into()),
-            before: None,
             limit: 100,
+            ..AuditQuery::default()
         };
         let events = format!("{:?}", wait(store.audit(query)).unwrap().events);
         for event in ["start", "end (credential_revoked)", "end (head_stopping)"] {

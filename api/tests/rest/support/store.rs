@@ -358,8 +358,7 @@ impl ReplicatedStore for MemoryStore {
         let disk_result = self.check_disk();
         let inner = self.inner.lock().unwrap();
         let selected = |(index, record): &&(LogIndex, AuditEvent)| {
-            search.before.is_none_or(|before| *index < before)
-                && (search.user.as_ref()).is_none_or(|user| *user == record.actor.user)
+            search.before.is_none_or(|before| *index < before) && search.matches(record)
         };
         let records = inner.audit.iter().rev().filter(selected);
         let more = records.clone().count() > search.limit;

@@ -27,6 +27,49 @@ pub struct AuditEvent {
     pub reason: Option<String>,
     /// Number of identical requests that this event stands for. Only set for aggregated events.
     pub count: Option<u32>,
+    /// The users whose accounts, jobs or access the request concerns.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub affected_users: Vec<String>,
+    /// What it has changed, from cluster version 5 on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<AuditChange>,
+    /// The number of further changes, which are not recorded.
+    pub omitted_changes: Option<u32>,
+}
+
+/// The change of one field of an object.
+#[serde_with_macros::skip_serializing_none]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct AuditChange {
+    /// Its kind and name, such as `user ada`.
+    pub object: String,
+    /// The field. Absent for the object as a whole.
+    pub field: Option<String>,
+    /// The earlier value, if there was one. A secret is `(hidden)`. Of a long list, only the
+    /// removed items follow `…`.
+    pub old: Option<String>,
+    /// The new value, in the same form.
+    pub new: Option<String>,
+}
+
+impl AuditEvent {
+    /// One line for each change, such as `user ada: role user → admin`.
+    pub fn change_lines(&self) -> Vec<String> {
+        let lines = self.changes.iter().map(|change| {
+            let field = change.field.as_ref().map(|name| format!("{name} "));
+            let values = match (&change.old, &change.new) {
+                (None, Some(new)) if field.is_none() => new.clone(),
+                (old, new) => [old, new]
+                    .map(|it| it.as_deref().unwrap_or("none"))
+                    .join(" → "),
+            };
+            format!("{}: {}{values}", change.object, field.unwrap_or_default())
+        });
+        let omitted = self
+            .omitted_changes
+            .map(|count| format!("and {count} more"));
+        lines.chain(omitted).collect()
+    }
 }
 
 /// Response of `GET /audit`.
@@ -45,13 +88,33 @@ pub struct AuditPage {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct AuditQuery {
-    /// Only events of this user.
+    /// Only the requests of this user.
     pub user: Option<String>,
+    /// Only events that affect this user.
+    pub about: Option<String>,
+    /// Only events at this time or later, in RFC 3339.
+    pub since: Option<String>,
+    /// Only events before this time, in RFC 3339.
+    pub until: Option<String>,
     /// Position to continue from: `next_cursor` of the previous page, or a log index, to get the
     /// events before it.
     pub cursor: Option<String>,
     /// Maximum number of events. Default: 100.
     pub limit: Option<u32>,
+}
+
+impl AuditQuery {
+    /// The filters that are set, by their names, which are also those of the options of `goctl`.
+    pub fn filters(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        let all = [
+            ("user", &self.user),
+            ("about", &self.about),
+            ("since", &self.since),
+            ("until", &self.until),
+        ];
+        all.into_iter()
+            .filter_map(|(name, value)| Some((name, value.as_deref()?)))
+    }
 }
 
 /// Query parameters of `GET /can-i`.

@@ -14,9 +14,11 @@ use crate::session::Session;
 /// # Errors
 /// Returns the error of the server.
 pub async fn audit(session: &Session, args: Audit) -> Result<(), CliError> {
-    let user = args.user.clone();
     let query = AuditQuery {
         user: args.user,
+        about: args.about,
+        since: session.timestamp("--since", args.since.as_deref())?,
+        until: session.timestamp("--until", args.until.as_deref())?,
         cursor: args.cursor.map(|entry| entry.to_string()),
         limit: args.limit,
     };
@@ -24,16 +26,17 @@ pub async fn audit(session: &Session, args: Audit) -> Result<(), CliError> {
     let page: AuditPage = session.client()?.request_json(&request).await?;
     session.output.list(&page.items, &columns())?;
     if let Some(next) = page.next_cursor.filter(|_| !session.output.is_document()) {
-        let user = user.map_or_else(String::new, |user| format!(" --user {user}"));
+        let filters = query.filters().map(|(name, value)| format!(" --{name} {value}"));
+        let filters = String::from_iter(filters);
         session.output.status(&format!(
-            "older entries: goctl admin audit{user} --cursor {}",
+            "older entries: goctl admin audit{filters} --cursor {}",
             format::sanitize(&next)
         ));
     }
     Ok(())
 }
 
-fn columns() -> [Column<AuditEvent>; 9] {
+fn columns() -> [Column<AuditEvent>; 10] {
     [
         Column::right("index", ColumnPriority::Always, |line, _| {
             line.index.to_string()
@@ -65,6 +68,9 @@ fn columns() -> [Column<AuditEvent>; 9] {
             line.reason
                 .as_deref()
                 .map_or_else(String::new, format::sanitize)
+        }),
+        Column::left("changes", ColumnPriority::Always, |line, _| {
+            format::sanitize(&line.change_lines().join("; "))
         }),
     ]
 }

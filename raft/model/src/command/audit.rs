@@ -23,6 +23,9 @@ pub struct AuditedCommand {
     pub precondition: Option<Precondition>,
     /// The command; must have a [`Command::permission`].
     pub command: Box<Command>,
+    /// What the proposing head has seen it change. Heads of all releases must store the same text.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub details: crate::history::accounting::AuditDetails,
 }
 
 /// Optimistic concurrency control: the record as the client has read it. If it has changed, the

@@ -88,6 +88,38 @@ pub struct AuditEvent {
     pub request: String,
     /// The result.
     pub result: AuditResult,
+    /// What the request has changed, and whom that concerns.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub details: AuditDetails,
+}
+
+/// See [`AuditEvent::details`].
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct AuditDetails {
+    /// The affected users.
+    pub users: Vec<String>,
+    /// The first changes.
+    pub changes: Vec<AuditChange>,
+    /// The number of the others.
+    pub omitted: u32,
+}
+
+impl AuditDetails {
+    /// The cluster version that records them.
+    pub const VERSION: u8 = 5;
+}
+
+/// The change of one field of an object. It contains no secret.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct AuditChange {
+    /// Its kind and name, such as `user ada`.
+    pub object: String,
+    /// As in the API. Empty for the object as a whole.
+    pub field: String,
+    /// `None` if it had no value.
+    pub old: Option<String>,
+    /// `None` if it has none now.
+    pub new: Option<String>,
 }
 
 /// Who sent a request.

@@ -157,6 +157,7 @@ fn requests() -> Vec<Command> {
     let alice = || model::users::UserName::from("alice");
     vec![
         Command::Audited(AuditedCommand {
+            details: Default::default(),
             caller: Caller {
                 user: alice(),
                 credential: Credential::Token(model::users::TokenId("tk".into())),
@@ -170,6 +171,7 @@ fn requests() -> Vec<Command> {
             command: Box::new(Command::RemoveQueue("night".into())),
         }),
         Command::Audited(AuditedCommand {
+            details: Default::default(),
             caller: Caller {
                 user: alice(),
                 credential: Credential::Password,
@@ -180,6 +182,7 @@ fn requests() -> Vec<Command> {
             command: Box::new(Command::RevokeTokens(alice())),
         }),
         Command::Audited(AuditedCommand {
+            details: Default::default(),
             caller: Caller {
                 user: alice(),
                 credential: Credential::SshKey("SHA256:abc".into()),

@@ -159,6 +159,7 @@ fn is_denied(state: &mut State, user: &UserName, command: Command) -> bool {
     let (reply, unchanged) = apply(
         state,
         Command::Audited(AuditedCommand {
+            details: Default::default(),
             caller: Caller {
                 user: user.clone(),
                 credential: Credential::Token(TokenId("t".into())),

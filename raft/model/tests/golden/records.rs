@@ -141,6 +141,7 @@ pub(crate) fn records(samples: &mut Samples) {
         model::history::accounting::UsageSum::of([(record.submitted_at, &record)].into_iter());
     samples.put("usage_sums", &sums, &form());
     let record = AuditEvent {
+        details: Default::default(),
         time: Timestamp(1_700_000_000_000),
         actor: actor(),
         request: "PUT /users/bob".into(),

@@ -1,9 +1,11 @@
 //! Samples of what keeps users apart.
 
-use model::Command;
 use model::cluster::policy::Policy;
 use model::cluster::safety::SafetyPolicy;
+use model::command::AuditedCommand;
+use model::history::accounting::{AuditChange, AuditDetails, AuditEvent, AuditResult};
 use model::jobs::assignment::Assignment;
+use model::{Caller, Command, Credential, Timestamp};
 
 use crate::harness::Samples;
 use crate::{check, fixtures, form};
@@ -32,5 +34,36 @@ fn encoding_of_what_keeps_users_apart_matches_the_golden_file() {
         ..fixtures::assignment()
     };
     samples.put("assignment.hidden_paths", &assignment, &form());
+    let change = AuditChange {
+        object: "user ada".into(),
+        field: "role".into(),
+        old: Some("user".into()),
+        new: None,
+    };
+    let details = AuditDetails {
+        users: vec!["ada".into()],
+        changes: vec![change],
+        omitted: 2,
+    };
+    let event = AuditEvent {
+        time: Timestamp(7),
+        actor: Default::default(),
+        request: "PUT /users/ada".into(),
+        result: AuditResult::Done,
+        details: details.clone(),
+    };
+    samples.put("audit_event.details", &event, &form());
+    let audited = AuditedCommand {
+        caller: Caller {
+            user: "root".into(),
+            credential: Credential::Password,
+        },
+        source_ip: String::new(),
+        request: event.request,
+        precondition: None,
+        command: Box::new(Command::Expire),
+        details,
+    };
+    samples.put("audited.details", &audited, &form());
     check(&samples, "safety");
 }

@@ -72,6 +72,7 @@ impl CommandGenerator {
     /// Wraps a command as the API submits it.
     fn as_request(&mut self, command: Command) -> Command {
         Command::Audited(AuditedCommand {
+            details: Default::default(),
             caller: Caller {
                 user: self.user(),
                 credential: Credential::Password,

@@ -136,6 +136,7 @@ fn submit_as(cluster: &mut Cluster, parent: JobId, child: JobSpec) -> Reply {
     });
     let user = cluster.user("ada");
     cluster.try_apply(Command::Audited(AuditedCommand {
+        details: Default::default(),
         command: Box::new(Command::SubmitJobs(SubmitJobs {
             by: user.clone(),
             key: None,

@@ -6,7 +6,8 @@ use alloc::vec::Vec;
 
 use crate::apply::{ApplyContext, limit_exceeded};
 use crate::command::{AuditedAction, AuditedCommand, Rejection, Reply};
-use crate::history::accounting::{Actor, AuditEvent, AuditResult};
+use crate::history::accounting::{Actor, AuditChange, AuditDetails, AuditEvent, AuditResult};
+use crate::id::JobId;
 use crate::limits;
 use crate::text::truncated_to;
 use crate::users::caller::Credential;
@@ -22,6 +23,7 @@ impl ApplyContext<'_> {
             request,
             precondition,
             command,
+            mut details,
         } = audited;
         self.caller = Some(caller.clone());
         let authorized = self.authorize(&caller, &command);
@@ -32,6 +34,17 @@ impl ApplyContext<'_> {
             Ok(_) => AuditResult::Done,
             Err(rejection) => AuditResult::Rejected(rejection_message(rejection)),
         };
+        match reply {
+            Err(_) => (details.changes, details.omitted) = (Vec::new(), 0),
+            Ok(Reply::Submitted {
+                first,
+                count,
+                replayed: false,
+            }) if self.state.meta.version >= AuditDetails::VERSION => {
+                details.changes.push(submission(first, count));
+            }
+            Ok(_) => {}
+        }
         let token = match caller.credential {
             Credential::Token(id) => id.0,
             Credential::SshKey(fingerprint) => fingerprint,
@@ -47,6 +60,7 @@ impl ApplyContext<'_> {
             },
             request,
             result,
+            details,
         );
         reply
     }
@@ -62,13 +76,20 @@ impl ApplyContext<'_> {
             ));
         }
         for action in actions {
-            self.push_event(action.actor, action.request, action.result);
+            let details = AuditDetails::default();
+            self.push_event(action.actor, action.request, action.result, details);
         }
         Ok(Reply::Done)
     }
 
     /// Truncates every text, because users choose parts of them and only age purges events.
-    fn push_event(&mut self, actor: Actor, request: String, mut result: AuditResult) {
+    fn push_event(
+        &mut self,
+        actor: Actor,
+        request: String,
+        mut result: AuditResult,
+        details: AuditDetails,
+    ) {
         let truncated = |text: String| truncated_to(text, limits::AUDIT_TEXT_BYTES_MAX);
         match &mut result {
             AuditResult::Rejected(reason)
@@ -86,7 +107,21 @@ impl ApplyContext<'_> {
             actor,
             request: truncated(request),
             result,
+            details,
         });
+    }
+}
+
+/// Only `apply` knows the IDs of new jobs.
+fn submission(first: JobId, count: u32) -> AuditChange {
+    let object = match count {
+        0 | 1 => format!("job {first}"),
+        _ => format!("jobs {first}-{}", first.0 + u64::from(count - 1)),
+    };
+    AuditChange {
+        object,
+        new: Some("submitted".into()),
+        ..AuditChange::default()
     }
 }
 
