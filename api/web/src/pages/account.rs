@@ -56,6 +56,7 @@ async fn show(session: Session) -> Page {
         (field::password("Current password", "current", "current-password").required())
         (field::password("New password", "password", "new-password").required())
         (field::password("Repeat the new password", "repeated", "new-password").required())
+        p { "This ends your other logins and all your API tokens, so programs that use one stop." }
     };
     let project = field::text("Default project", "project")
         .value(user.project())
@@ -105,5 +106,6 @@ async fn change_password(session: Session, Form(form): Form<PasswordForm>) -> Re
     };
     let call = session.api.put(&["users", session.name(), "password"]);
     call.body(&request).send().await?;
-    Ok(Redirect::to("/account").notice("Your password has been changed."))
+    let notice = "Your password has been changed. Your other logins and your tokens have ended.";
+    Ok(Redirect::to("/account").notice(notice))
 }

@@ -225,10 +225,10 @@ fn member_table(project: &Project, manages: bool, page: Option<usize>) -> Markup
 }
 
 fn add_member_button(name: &str, is_admin: bool) -> Markup {
-    let roles = [("member", "Member"), ("manager", "Manager")];
+    let roles = [("at_least_member", "Member"), ("manager", "Manager")];
     let fields = html! {
         (field::text("User", "user").required().autocomplete("off"))
-        (field::select("Role", "role", roles, "member"))
+        (field::select("Role", "role", roles, "at_least_member"))
         small { "Managers add and remove members, and see and cancel the project's jobs." }
         @if is_admin {
             (field::checkbox(DEFAULT_LABEL, "is_default", "true", true))
@@ -251,6 +251,8 @@ fn add_member_button(name: &str, is_admin: bool) -> Markup {
 enum MemberRole {
     None,
     Member,
+    /// Leaves a manager as one.
+    AtLeastMember,
     Manager,
 }
 
@@ -281,7 +283,13 @@ async fn change_member(
         };
         return Ok(Redirect::to(next).notice(format!("Removed {user} from {name}.")));
     }
-    let manager = matches!(form.role, MemberRole::Manager);
+    let manager = match form.role {
+        MemberRole::AtLeastMember => {
+            let project: Project = session.api.get(&["projects", &name]).json().await?;
+            project.managers.iter().any(|other| other == user)
+        }
+        role => matches!(role, MemberRole::Manager),
+    };
     let call = session.api.put(&path).body(&MemberRequest { manager });
     call.send().await?;
     let mut notice = format!("User {user} is now a {}.", role_name(manager));

@@ -118,6 +118,10 @@ fn edit_fields(user: &User) -> Markup {
         (other_fields(user))
         (field::text("Mail", "mail").value(&user.mail))
         (field::checkbox("Disabled: cannot log in", "disabled", "true", user.disabled))
+        small {
+            "Disabling ends all logins and API tokens, and pauses the schedules. Running jobs go on: "
+            "see Leave."
+        }
     }
 }
 
@@ -161,6 +165,7 @@ async fn show(session: Session, Path(name): Path<String>) -> Result<Page> {
         @if user.identity_provider.is_none() {
             (ui::confirmation(&action("password"), "Reset password", &format!("of {name}"), html! {
                 p { "The current password stops working. You get a one-time password to pass on." }
+                p { "All logins and API tokens of the user end, so their programs stop." }
             }))
         }
         (ui::confirmation(&action("logout"), "Revoke tokens", &format!("of {name}"), html! {

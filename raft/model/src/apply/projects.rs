@@ -67,9 +67,27 @@ impl ApplyContext<'_> {
 
     fn store_project(&mut self, project: Project) {
         self.mark_dirty(RecordKey::Project(project.name.clone()));
-        self.state
-            .projects
-            .insert_mut(project.name.clone(), project);
+        let name = project.name.clone();
+        self.state.projects.insert_mut(name.clone(), project);
+        self.reset_default_projects(&name);
+    }
+
+    /// Returns those who can no longer submit to their default project to the project `default`.
+    fn reset_default_projects(&mut self, name: &str) {
+        if self.state.meta.version < 5 {
+            return;
+        }
+        let project = self.state.project(name);
+        let users = self.state.users().filter(|user| {
+            user.default_project.as_deref() == Some(name)
+                && !project.is_some_and(|project| project.can_submit(&user.name))
+        });
+        for name in Vec::from_iter(users.map(|user| user.name.clone())) {
+            if let Some(user) = self.state.users.get_mut(&name) {
+                user.default_project = None;
+            }
+            self.mark_dirty(RecordKey::User(name));
+        }
     }
 
     pub(super) fn remove_project(&mut self, name: &str) -> Result<Reply, Rejection> {
@@ -81,6 +99,7 @@ impl ApplyContext<'_> {
             return Err(Rejection::Conflict { what });
         }
         self.state.projects.remove_mut(name);
+        self.reset_default_projects(name);
         self.mark_dirty(RecordKey::Project(name.into()));
         self.remove_usage(QuotaSubject::Project(name.into()));
         self.remove_associations(name);
