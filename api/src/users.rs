@@ -5,6 +5,7 @@ pub(crate) mod device_login;
 pub(crate) mod identity_clients;
 pub(crate) mod identity_providers;
 pub(crate) mod keys;
+pub(crate) mod leaving;
 pub(crate) mod login;
 pub(crate) mod login_code;
 pub(crate) mod secrets;

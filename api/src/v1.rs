@@ -34,7 +34,8 @@ use crate::scheduling::{preview, priority, reservations, why};
 use crate::sessions::websocket;
 use crate::shared_route::shared;
 use crate::users::{
-    self, device_login, identity_providers, keys, login, login_code, secrets, sign_on, tokens,
+    self, device_login, identity_providers, keys, leaving, login, login_code, secrets, sign_on,
+    tokens,
 };
 
 /// The OpenAPI 3.1 document of the API.
@@ -247,6 +248,8 @@ fn account_routes() -> OpenApiRouter<AppState> {
         ))
         .routes(routes!(quota::reset_user_usage))
         .routes(routes!(users::set_password))
+        .routes(routes!(leaving::show_belongings))
+        .routes(routes!(leaving::leave))
         .routes(routes!(projects::set_default_project))
         .routes(routes!(tokens::list_tokens, tokens::create_token))
         .routes(routes!(tokens::rotate_token))

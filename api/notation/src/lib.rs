@@ -14,6 +14,7 @@ pub mod format;
 pub mod image;
 pub mod job;
 pub mod kept;
+pub mod leaving;
 pub mod life;
 pub mod outcome;
 pub mod parse;

@@ -150,11 +150,7 @@ impl Results {
     ) -> Result<(UserName, FileRoot), ReadError> {
         let state = self.log.state();
         let job = file.attempt.task.job;
-        let is_shared = |job| {
-            let share = state.share_of(&file.owner, job);
-            share.is_some_and(|share| share.guests.contains(&file.requester))
-        };
-        let reader = if is_guest || is_shared(job) {
+        let reader = if is_guest || state.is_guest(&file.requester, &file.owner, job) {
             &file.owner
         } else {
             &file.requester

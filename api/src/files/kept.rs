@@ -125,7 +125,8 @@ pub(crate) async fn keep_job(
         let job = listed_job(&caller, &snapshot, id.job).await;
         newest = change(&caller, &owner, job, ResultsChange::SetTitle(title)).await?;
     }
-    Ok(Json(list(&newest, &owner, records.into_keys())))
+    let holder = newest.holder_of(&owner, id.job);
+    Ok(Json(list(&newest, holder, records.into_keys())))
 }
 
 /// Delete the kept copies of a job and of its repairs. Its owner and administrators may.
@@ -234,7 +235,7 @@ pub(super) fn checked_title(title: &str) -> Result<String, Error> {
 pub(super) fn kept_original(caller: &Caller, state: &State, job: JobId) -> Option<JobId> {
     let original = state.original_of(job);
     let may_remove =
-        state.kept_job(original)?.owner == *caller.name() || caller.has_role(Role::Admin);
+        state.kept_job(original)?.holder() == caller.name() || caller.has_role(Role::Admin);
     (original != job && may_remove).then_some(original)
 }
 
@@ -253,7 +254,7 @@ pub(super) fn released_with<'a>(
         .into_iter()
         .rev()
         .filter_map(|job| Some((job, state.kept_job(job)?)));
-    kept.filter(|(_, kept)| kept.owner == *caller.name() || caller.has_role(Role::Admin))
+    kept.filter(|(_, kept)| kept.holder() == caller.name() || caller.has_role(Role::Admin))
         .collect()
 }
 

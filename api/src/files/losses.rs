@@ -69,13 +69,15 @@ pub(super) async fn of_image(caller: &Caller, name: &str) -> Result<LossList, Er
             );
         }
     }
-    let mut kept = Vec::new();
+    let mut users = std::collections::BTreeSet::new();
     for user in state.users() {
         if user.name != owner && state.check_image_access(&user.name, &name).is_ok() {
-            kept.extend(state.kept_jobs_of(&user.name).map(|(job, _)| job));
+            users.insert(&user.name);
         }
     }
-    for job in kept {
+    let kept = state.kept_jobs_from(JobId(0));
+    let kept = kept.filter_map(|(job, kept)| users.contains(&kept.owner).then_some(job));
+    for job in Vec::from_iter(kept) {
         let record = search
             .read(caller.service.results.finished_job(job))
             .await

@@ -102,8 +102,9 @@ pub(crate) async fn put_title(
     let snapshot = caller.service.linearizable_snapshot().await?;
     let record = caller.find_results(&snapshot, id.job.into()).await?;
     let owner = record.owner();
-    if owner != caller.name() && !caller.has_role(Role::Admin) {
-        let detail = format!("only {owner} can change the title of job {}", id.job);
+    let holder = snapshot.data.holder_of(owner, id.job);
+    if holder != caller.name() && !caller.has_role(Role::Admin) {
+        let detail = format!("only {holder} can change the title of job {}", id.job);
         return Err(Error::forbidden(detail, "ask its owner"));
     }
     let job = listed_job(&caller, &snapshot, id.job).await;
@@ -118,7 +119,7 @@ impl Listing<'_> {
         let mut jobs = Vec::new();
         if self.kind == ResultKind::Kept {
             let own = state.kept_jobs_of(user);
-            jobs.extend(own.map(|(job, kept)| (job, user, &kept.request.name)));
+            jobs.extend(own.map(|(job, kept)| (job, &kept.owner, &kept.request.name)));
         } else {
             let shares = state
                 .shares()

@@ -25,14 +25,21 @@ pub(crate) async fn list_shares(
     let user = kept::listed_user(&caller, query)?;
     let _permit = caller.permit(&caller.service.admission.overviews)?;
     let state = caller.service.linearizable_snapshot().await?.data;
-    let shares = state
-        .shares()
-        .filter(|(owner, _, share)| **owner == user || share.guests.contains(&user))
-        .filter(|(owner, job, _)| !is_superseded(&state, owner, *job));
-    let mut items =
-        Vec::from_iter(shares.map(|(owner, job, share)| to_api(&user, owner, job, share)));
-    items.sort_by_key(|share| std::cmp::Reverse(share.job));
+    let items = shares_for(&state, &user);
     Ok(Json(ShareList { items }))
+}
+
+/// The shares of a user, and those with that user, the newest first.
+pub(crate) fn shares_for(state: &State, user: &UserName) -> Vec<Share> {
+    let mut items = Vec::new();
+    for (owner, job, share) in state.shares() {
+        let holder = state.holder_of(owner, job);
+        if (holder == user || share.guests.contains(user)) && !is_superseded(state, owner, job) {
+            items.push(to_api(user, holder, job, share));
+        }
+    }
+    items.sort_by_key(|share| std::cmp::Reverse(share.job));
+    items
 }
 
 /// Share a job, its repairs and all its versions with users, or take that back.
@@ -62,7 +69,7 @@ pub(crate) async fn change_guests(
     let job = state.original_of(id.job);
     let versions = state.versions_of(job);
     let mut owner = caller.name().clone();
-    if caller.has_role(Role::Admin)
+    if (caller.has_role(Role::Admin) || state.keeper_of(job) == Some(caller.name()))
         && let Some(user) = state.users().find(|user| {
             versions
                 .iter()
@@ -120,7 +127,8 @@ pub(crate) async fn change_guests(
         }
     }
     share.guests = joint_share(&state, &owner, job).guests;
-    Ok(Json(to_api(&owner, &owner, job, &share)))
+    let holder = state.holder_of(&owner, job);
+    Ok(Json(to_api(holder, holder, job, &share)))
 }
 
 /// One share with the guests of all versions of a job.

@@ -23,8 +23,8 @@ pub(crate) async fn list_storage(
     let _permit = caller.permit(&caller.service.admission.overviews)?;
     let state = caller.service.linearizable_snapshot().await?.data;
     let mut shares = BTreeMap::new();
-    for (owner, ..) in state.shares() {
-        *shares.entry(owner).or_default() += 1;
+    for (owner, job, _) in state.shares() {
+        *shares.entry(state.holder_of(owner, job)).or_default() += 1;
     }
     let mut items = Vec::new();
     for user in state.users() {

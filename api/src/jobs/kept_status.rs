@@ -107,6 +107,7 @@ fn of_own_tasks(state: &State, job: JobId, kept: &KeptJob) -> api::KeptJob {
         files: summary.files,
         size_bytes: summary.size.0,
         inputs_removed: kept.has_released_inputs,
+        keeper: kept.keeper.as_ref().map(|user| user.0.clone()),
         kept_at: kept.copy.as_ref().map(|copy| time(copy.at)),
     }
 }

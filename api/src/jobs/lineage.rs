@@ -165,9 +165,10 @@ impl Caller {
         verb: &str,
     ) -> Result<BTreeMap<JobId, JobRecord<'a>>, Error> {
         let named = self.find_results(snapshot, id).await?;
-        if named.owner() != self.name() && !self.has_role(model::users::Role::Admin) {
+        let holder = snapshot.data.holder_of(named.owner(), id.job);
+        if holder != self.name() && !self.has_role(model::users::Role::Admin) {
             return Err(Error::forbidden(
-                format!("only {} can {verb} job {}", named.owner(), id.job),
+                format!("only {holder} can {verb} job {}", id.job),
                 "ask its owner or an administrator",
             ));
         }
@@ -191,7 +192,7 @@ impl Caller {
         }
         for job in jobs {
             let is_inherited = snapshot.data.original_of(job) != snapshot.data.original_of(id.job);
-            let record = match self.find_job(snapshot, job.into()).await {
+            let record = match self.find_results(snapshot, job.into()).await {
                 // Its results are gone, and those of the other tasks are still wanted.
                 Err(error) if is_inherited && error.code == Code::Purged => continue,
                 found => found?,

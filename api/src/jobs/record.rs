@@ -128,7 +128,7 @@ impl Caller {
         };
         record.shows_only_status = self.sees_only_status(id.job, record.spec());
         record.is_own = record.owner() == self.name();
-        record.shows_guests |= record.is_own;
+        record.shows_guests |= snapshot.data.holder_of(record.owner(), id.job) == self.name();
         record.can_view_delivery_failures |= record.is_own;
         match (id.task, &record.spec().array) {
             (None, _) | (Some(0), None) => record.id.task = None,
@@ -182,10 +182,7 @@ impl Caller {
             StoredJob::Finished(job) => (&job.owner, &job.spec, job.submitted_at),
         };
         let is_visible = self.can_view_job(state, owner, &spec.project, submitted_at);
-        let is_found = is_visible
-            || state
-                .share_of(owner, id)
-                .is_some_and(|share| share.guests.contains(self.name()));
+        let is_found = is_visible || state.is_guest(self.name(), owner, id);
         Ok(is_found.then_some((job, !is_visible)))
     }
 
@@ -194,10 +191,9 @@ impl Caller {
         let Some(job) = self.service.store().purged_job(id).await? else {
             return Ok(true);
         };
-        let share = state.share_of(&job.owner, id);
         Ok(
             self.can_view_job(state, &job.owner, &job.project, job.submitted_at)
-                || share.is_some_and(|share| share.guests.contains(self.name())),
+                || state.is_guest(self.name(), &job.owner, id),
         )
     }
 

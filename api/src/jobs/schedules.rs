@@ -191,7 +191,7 @@ async fn apply(
     Ok(to_api(&state, find(owner, &state, name)?))
 }
 
-fn command(owner: &UserName, name: &str, change: ScheduleChange) -> Command {
+pub(crate) fn command(owner: &UserName, name: &str, change: ScheduleChange) -> Command {
     Command::ChangeSchedule(Box::new(ChangeSchedule {
         user: owner.clone(),
         name: name.into(),

@@ -234,6 +234,8 @@ pub const PERMISSIONS: &[Permission] = &[
     row("GET", "/users", Scope::Admin, Admin, Any),
     row("GET", "/users/{name}", Read, User, Own),
     row("PUT", "/users/{name}", Scope::Admin, Admin, Any),
+    row("GET", "/users/{name}/belongings", Scope::Admin, Admin, Any),
+    row("POST", "/users/{name}/leave", Scope::Admin, Admin, Any),
     row("POST", "/users/{name}/rebind", Scope::Admin, Admin, Any),
     row("PUT", "/users/{name}/password", Account, User, Own),
     row("PUT", "/users/{name}/default-project", Account, User, Own),

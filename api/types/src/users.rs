@@ -2,6 +2,7 @@
 
 pub mod identity_provider;
 pub mod key;
+pub mod leaving;
 pub mod login;
 pub mod secret;
 pub mod sign_on;

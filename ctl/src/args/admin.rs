@@ -292,6 +292,20 @@ pub enum User {
         /// User name
         name: String,
     },
+    /// Show the jobs, schedules, analyses, shares and results of a person who leaves, or settle them
+    Leave {
+        /// User name
+        name: String,
+        /// Disable the account, and revoke its tokens
+        #[arg(long)]
+        disable: bool,
+        /// Pause the schedules, and cancel all unfinished jobs
+        #[arg(long)]
+        cancel: bool,
+        /// Give all kept results to this user, who then bears their quota
+        #[arg(long, value_name = "USER")]
+        give_to: Option<String>,
+    },
     /// Enable a user account
     Enable {
         /// User name

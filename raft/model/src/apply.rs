@@ -162,6 +162,7 @@ impl ApplyContext<'_> {
             Command::ChangeUpload(change) => self.change_upload(*change),
             Command::SetSoftwarePolicy(policy) => self.set_software_policy(*policy),
             Command::ChangeResults(change) => self.change_results(*change),
+            Command::GiveResults(from, to) => self.give_results(&from, &to),
             Command::ChangeImage(change) => self.change_image(*change),
             Command::RecordRepair(job, step) => self.record_repair(job, *step),
             Command::SetAside(records) => Ok(self.set_aside(records)),

@@ -250,6 +250,11 @@ pub enum Command {
     DropSetAside,
     /// Sets the settings that keep users apart.
     SetSafetyPolicy(#[serde(with = "versioned::VariantSince::<5>")] Box<SafetyPolicy>),
+    /// Gives all kept results that the first user holds to the second.
+    GiveResults(
+        #[serde(with = "versioned::VariantSince::<5>")] UserName,
+        UserName,
+    ),
 }
 
 impl Command {

@@ -2,6 +2,7 @@
 //! secrets. A record that is not listed here is not shown.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use model::files::upload::Digest;
 use model::jobs::template::{SITE, Template};
@@ -89,6 +90,7 @@ pub(super) fn of(state: &State, key: &RecordKey) -> Option<View> {
             let fields = json!({
                 "kept_paths": kept.request.all_paths(),
                 "inputs_removed": kept.has_released_inputs,
+                "keeper": kept.keeper,
             });
             View::owned("job", job, &kept.owner, fields)
         }
@@ -115,10 +117,10 @@ impl View {
         empty.with("", fields)
     }
 
-    fn owned(kind: &str, name: impl ToString, user: &UserName, fields: impl Serialize) -> View {
+    fn owned(kind: &str, name: impl Display, user: &UserName, fields: impl Serialize) -> View {
         View {
             user: Some(user.0.clone()),
-            ..View::new(format!("{kind} {} of {user}", name.to_string()), fields)
+            ..View::new(format!("{kind} {name} of {user}"), fields)
         }
     }
 

@@ -71,6 +71,9 @@ pub struct KeptJob {
     /// True if its uploaded files, its environment and its images are no longer kept with it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub inputs_removed: bool,
+    /// The user to whom an administrator has given it, and who now decides about it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keeper: Option<String>,
     /// What its tasks keep on a volume. That is not counted in `files` and `size_bytes`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_volume: Option<KeptOnVolume>,

@@ -1,5 +1,6 @@
 //! User accounts, for administrators.
 
+mod leaving;
 mod quota;
 
 use api_types::projects::{MemberRequest, ProjectList};
@@ -33,6 +34,7 @@ pub(super) fn routes() -> Router {
         .route("/admin/users/{name}/password", post(reset_password))
         .route("/admin/users/{name}/logout", post(log_out))
         .merge(quota::routes())
+        .merge(leaving::routes())
 }
 
 fn url(name: &str) -> String {
@@ -161,6 +163,8 @@ async fn show(session: Session, Path(name): Path<String>) -> Result<Page> {
     );
     let actions = html! {
         a .button href=(with_query("/jobs", &[("user", &name)])) { "Jobs" }
+        a .button href=(with_query("/admin/audit", &[("about", &name)])) { "Changes" }
+        a .button href=(action("leave")) { "Leave" }
         (ui::dialog("edit", "Edit", &format!("Edit {name}"), edit))
         @if user.identity_provider.is_none() {
             (ui::confirmation(&action("password"), "Reset password", &format!("of {name}"), html! {

@@ -2,6 +2,7 @@
 
 use api_types::query::PageQuery;
 use api_types::users::key::SshKeyList;
+use api_types::users::leaving::LeaveRequest;
 use api_types::users::sign_on::ProviderChoice;
 use api_types::users::token::TokenList;
 use api_types::users::{PasswordRequest, User as Account, UserList, UserRequest};
@@ -11,7 +12,7 @@ use reqwest::Method;
 use serde_json::json;
 
 use super::account::{account_fields, runs_as};
-use super::{key, token};
+use super::{key, leaving, token};
 use crate::args::admin::User;
 use crate::client::{Client, Request, new_idempotency_key, percent_encode};
 use crate::error::{CliError, ErrorKind};
@@ -48,6 +49,10 @@ pub async fn run(session: &Session, args: User) -> Result<(), CliError> {
         }
         User::Disable { name } => set_disabled(session, &name, true).await,
         User::Enable { name } => set_disabled(session, &name, false).await,
+        User::Leave { name, disable, cancel, give_to } => {
+            let request = LeaveRequest { disable, cancel, give_to };
+            leaving::run(session, &name, &request).await
+        }
         User::Tokens { name } => {
             let request = Request::get(format!("/users/{}/tokens", percent_encode(&name)));
             let list: TokenList = client.request_json(&request).await?;

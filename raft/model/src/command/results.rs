@@ -59,6 +59,25 @@ pub enum ResultsChange {
     SetTitle(#[serde(with = "versioned::VariantSince::<4>")] String),
 }
 
+impl ResultsChange {
+    /// True if the right to it passes on with the results. The others concern the job's nodes.
+    pub fn is_for_holder(&self) -> bool {
+        match self {
+            ResultsChange::Keep(_)
+            | ResultsChange::Release
+            | ResultsChange::Share { .. }
+            | ResultsChange::Unshare(_)
+            | ResultsChange::Withdraw(_)
+            | ResultsChange::ReleaseInputs
+            | ResultsChange::SetTitle(_) => true,
+            ResultsChange::Edit
+            | ResultsChange::Trim(_)
+            | ResultsChange::Read(_)
+            | ResultsChange::RemoveCheckpoints => false,
+        }
+    }
+}
+
 /// See [`super::Command::RecordCopy`]. The index in a step is that of the entry with its `Begin`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum CopyStep {

@@ -51,6 +51,9 @@ pub struct KeptJob {
     /// True if its owner has given up its uploaded files, its environment and its images.
     #[serde(default, with = "versioned::Since::<4>")]
     pub has_released_inputs: bool,
+    /// The user to whom an administrator has given its results.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub keeper: Option<UserName>,
 }
 
 /// See [`KeptJob::damage`].
@@ -200,6 +203,11 @@ impl Damage {
 }
 
 impl KeptJob {
+    /// The user who bears its quota, and who may share and delete it.
+    pub fn holder(&self) -> &UserName {
+        self.keeper.as_ref().unwrap_or(&self.owner)
+    }
+
     /// What it counts against the quota.
     pub fn size(&self) -> Bytes {
         self.copy

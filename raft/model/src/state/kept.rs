@@ -20,7 +20,7 @@ use crate::users::UserName;
 pub(crate) struct KeptJobs {
     pub(super) by_id: Map<JobId, KeptJob>,
     pub(super) by_upload: Map<(UserName, Digest), JobIdBitmap>,
-    by_owner: Map<UserName, JobIdBitmap>,
+    by_holder: Map<UserName, JobIdBitmap>,
     over_quota: Map<UserName, JobIdBitmap>,
     usage: Map<UserName, u64>,
     /// Those for which the leader has something to do, now or later.
@@ -33,13 +33,13 @@ impl KeptJobs {
         for upload in &kept.request.uploads {
             entry(&mut self.by_upload, &(kept.owner.clone(), *upload)).insert(id);
         }
-        entry(&mut self.by_owner, &kept.owner).insert(id);
-        *entry(&mut self.usage, &kept.owner) += kept.size().0;
+        entry(&mut self.by_holder, kept.holder()).insert(id);
+        *entry(&mut self.usage, kept.holder()) += kept.size().0;
         if kept.awaits_copy() || kept.damage.is_some() || !kept.discarded.is_empty() {
             self.unsettled.insert(id);
         }
         if matches!(kept.status, KeepStatus::OverQuota(_)) {
-            entry(&mut self.over_quota, &kept.owner).insert(id);
+            entry(&mut self.over_quota, kept.holder()).insert(id);
         }
         self.by_id.insert_mut(id, kept);
     }
@@ -49,9 +49,9 @@ impl KeptJobs {
         for upload in &kept.request.uploads {
             remove_from(&mut self.by_upload, &(kept.owner.clone(), *upload), id);
         }
-        remove_from(&mut self.by_owner, &kept.owner, id);
-        *entry(&mut self.usage, &kept.owner) -= kept.size().0;
-        remove_from(&mut self.over_quota, &kept.owner, id);
+        remove_from(&mut self.by_holder, kept.holder(), id);
+        *entry(&mut self.usage, kept.holder()) -= kept.size().0;
+        remove_from(&mut self.over_quota, kept.holder(), id);
         self.unsettled.remove(id);
         self.by_id.remove_mut(&id);
         Some(kept)
@@ -71,7 +71,7 @@ impl KeptJobs {
     }
 
     pub(crate) fn count_of(&self, user: &UserName) -> usize {
-        self.by_owner.get(user).map_or(0, JobIdBitmap::len)
+        self.by_holder.get(user).map_or(0, JobIdBitmap::len)
     }
 }
 
@@ -83,14 +83,14 @@ impl State {
             .filter(|kept| kept.status != KeepStatus::Removed)
     }
 
-    /// The kept jobs of a user, the oldest first.
+    /// The kept jobs that a user [holds](KeptJob::holder), the oldest first.
     pub fn kept_jobs_of(
         &self,
         user: &UserName,
     ) -> impl Iterator<Item = (JobId, &KeptJob)> + use<'_> {
         let ids = self
             .kept
-            .by_owner
+            .by_holder
             .get(user)
             .into_iter()
             .flat_map(JobIdBitmap::iter);
@@ -135,7 +135,10 @@ impl State {
 
     /// The size that a new copy of a job may have.
     pub fn room_to_keep(&self, kept: &KeptJob) -> Bytes {
-        let others = self.kept_usage(&kept.owner).0.saturating_sub(kept.size().0);
+        let others = self
+            .kept_usage(kept.holder())
+            .0
+            .saturating_sub(kept.size().0);
         Bytes(self.keep_quota().0.saturating_sub(others))
     }
 
@@ -168,6 +171,23 @@ impl State {
                 .filter_map(|batch| self.uploads.get(&kept.owner, location.batch_id(id, batch)))
                 .any(|upload| upload.lost_at.is_some())
         })
+    }
+
+    /// The user to whom the results of a job, or of its original, were given.
+    pub fn keeper_of(&self, job: JobId) -> Option<&UserName> {
+        let keeper = |job| self.kept_job(job)?.keeper.as_ref();
+        keeper(job).or_else(|| keeper(self.original_of(job)))
+    }
+
+    /// The user who decides about the results of a job of this owner.
+    pub fn holder_of<'a>(&'a self, owner: &'a UserName, job: JobId) -> &'a UserName {
+        self.keeper_of(job).unwrap_or(owner)
+    }
+
+    /// True if a user may see the results of a job of this owner, but not its request.
+    pub fn is_guest(&self, user: &UserName, owner: &UserName, job: JobId) -> bool {
+        let share = self.share_of(owner, job);
+        self.keeper_of(job) == Some(user) || share.is_some_and(|share| share.guests.contains(user))
     }
 
     /// The guests of a job of this owner, which are those of its original.

@@ -90,6 +90,7 @@ impl Command {
             | Command::SetSoftwarePolicy(_)
             | Command::SetWebPolicy(_)
             | Command::SetSafetyPolicy(_)
+            | Command::GiveResults(..)
             | Command::SetApp(_)
             | Command::RebindUser(_)
             | Command::SetSchedulerPolicy(_)

@@ -46,7 +46,7 @@ pub(crate) fn commands(samples: &mut Samples) {
         AuthorizeBackup, RecordBackup, Recover, ImportJobs, ChangeUpload, SetSoftwarePolicy,
         ChangeSchedule, AdvanceSchedule, SetWebPolicy, SetApp, RebindUser, ExpireBy, ChangeResults,
         RecordCopy, SetDefaultProject, ChangeImage, PinImage, Observe, DrainGpu, RescanVolume,
-        RecordRepair, SetAside, DropSetAside, SetSafetyPolicy);
+        RecordRepair, SetAside, DropSetAside, SetSafetyPolicy, GiveResults);
     samples.put_all(all, &values(), &form());
 }
 

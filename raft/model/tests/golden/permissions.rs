@@ -74,6 +74,7 @@ const TABLE: &str = "
     SetSoftwarePolicy admin admin
     SetWebPolicy admin admin
     SetSafetyPolicy admin admin
+    GiveResults admin admin
     SetApp admin admin
     RebindUser admin admin
     ReportCertificate - -

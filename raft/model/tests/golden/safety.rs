@@ -3,6 +3,7 @@
 use model::cluster::policy::Policy;
 use model::cluster::safety::SafetyPolicy;
 use model::command::AuditedCommand;
+use model::files::kept::KeptJob;
 use model::history::accounting::{AuditChange, AuditDetails, AuditEvent, AuditResult};
 use model::jobs::assignment::Assignment;
 use model::{Caller, Command, Credential, Timestamp};
@@ -18,7 +19,10 @@ fn policy() -> SafetyPolicy {
 }
 
 pub(crate) fn commands() -> Vec<Command> {
-    vec![Command::SetSafetyPolicy(policy().into())]
+    vec![
+        Command::SetSafetyPolicy(policy().into()),
+        Command::GiveResults("ada".into(), "bob".into()),
+    ]
 }
 
 #[test]
@@ -65,5 +69,10 @@ fn encoding_of_what_keeps_users_apart_matches_the_golden_file() {
         details,
     };
     samples.put("audited.details", &audited, &form());
+    let kept = KeptJob {
+        keeper: Some("bob".into()),
+        ..KeptJob::default()
+    };
+    samples.put("kept.keeper", &kept, &form());
     check(&samples, "safety");
 }

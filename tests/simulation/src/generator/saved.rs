@@ -110,6 +110,10 @@ impl CommandGenerator {
             }))
         };
         let step = match self.rng.below(if kept.is_some() { 22 } else { 6 }) {
+            0 if self.rng.chance(30) => {
+                let colleague = self.rng.choose(["root", "bob"]).into();
+                return Command::GiveResults(user, colleague);
+            }
             0 => {
                 return Command::SetDefaultProject(
                     user,

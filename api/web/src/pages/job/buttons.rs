@@ -11,8 +11,14 @@ use crate::session::Session;
 use crate::ui::{self, field};
 
 pub(super) async fn buttons(session: &Session, job: &Job) -> Markup {
+    let kept = job.lineage.as_ref().and_then(|own| own.kept.as_ref());
+    let holder = kept
+        .and_then(|kept| kept.keeper.as_ref())
+        .unwrap_or(&job.owner);
+    let holds = job.task.is_none() && (holder == session.name() || session.has_role(Role::Admin));
+    let results = html! { @if holds { (super::results::access::dialogs(session, job).await) } };
     if job.is_for_guest() {
-        return html! {};
+        return results;
     }
     let has = |wanted: JobState| count_tasks(job, |state| state == wanted) > 0;
     let can_change = !job.state.is_finished() && may_change(session, job).await;
@@ -44,9 +50,7 @@ pub(super) async fn buttons(session: &Session, job: &Job) -> Markup {
         @if job.state.is_finished() && job.owner == session.name() {
             a #correct .button href={ "/jobs/" (job.id) "/correct" } { "Correct and run again" }
         }
-        @if is_whole && (job.owner == session.name() || session.has_role(Role::Admin)) {
-            (super::results::access::dialogs(session, job).await)
-        }
+        (results)
         a #copy-job .button href={ "/submit?from=" (job.reference()) } { "Copy to new job" }
     }
 }

@@ -17,6 +17,7 @@ use crate::jobs::spec::JobSpec;
 use crate::limits::PARTS_MAX;
 use crate::table::RecordKey;
 use crate::text::truncated;
+use crate::unit::Bytes;
 use crate::users::UserName;
 
 impl ApplyContext<'_> {
@@ -100,11 +101,47 @@ impl ApplyContext<'_> {
                     kept.status = KeepStatus::Removed;
                     kept.damage = None;
                     kept.has_released_inputs = false;
+                    // Only an administrator could still end the access of its guests.
+                    let key = (user.clone(), job);
+                    if kept.keeper.take().is_some() && self.state.shares.remove_mut(&key) {
+                        self.mark_dirty(RecordKey::Share(key.0, key.1));
+                    }
                     self.put_kept(job, kept);
                 }
             }
             ResultsChange::Share { guest, name } => self.share(&user, job, &guest, &name)?,
             ResultsChange::Unshare(guest) => self.unshare(&user, job, &guest),
+        }
+        Ok(Reply::Done)
+    }
+
+    pub(in crate::apply) fn give_results(
+        &mut self,
+        from: &UserName,
+        to: &UserName,
+    ) -> Result<Reply, Rejection> {
+        self.user(to)?;
+        if from == to {
+            return Err(invalid("give_to", "must be another user"));
+        }
+        let held = self.state.kept_jobs_of(from);
+        let held = Vec::from_iter(held.map(|(job, kept)| (job, kept.clone())));
+        self.check_kept_count(to, held.len())?;
+        let size = Bytes(held.iter().map(|(_, kept)| kept.size().0).sum());
+        let used = self.state.kept_usage(to);
+        let room = Bytes(self.state.keep_quota().0.saturating_sub(used.0));
+        if size > room {
+            return Err(Rejection::QuotaExceeded {
+                field: "give_to".into(),
+                message: format!(
+                    "the results have {size}, and {to} has room for {room}: remove some with goctl \
+                     keep --remove, or raise --keep-quota in the policy"
+                ),
+            });
+        }
+        for (job, mut kept) in held {
+            kept.keeper = Some(to.clone()).filter(|to| *to != kept.owner);
+            self.put_kept(job, kept);
         }
         Ok(Reply::Done)
     }

@@ -104,6 +104,13 @@ impl ApplyContext<'_> {
         if is_about_results && is_admin && self.state.meta().version >= 4 {
             return Ok(());
         }
+        if let Command::ChangeResults(results) = command
+            && results.change.is_for_holder()
+            && let Some(keeper) = self.state.keeper_of(results.job)
+        {
+            let what = format!("the results of job {} were given to {keeper}", results.job);
+            return (*keeper == caller.user).ok_or_else(|| forbidden(what));
+        }
         match permission.subject {
             Subject::Any => Ok(()),
             Subject::Caller(user) | Subject::Managed(user) if *user == caller.user => Ok(()),
