@@ -32,7 +32,7 @@ start_cluster() {
     # A separate session, so that Ctrl-C reaches only this script and not the nodes. The workers
     # offer so few CPUs that the jobs need both, that some chunks must wait, and that on a machine
     # with two CPUs some are left for the heads.
-    setsid "$GOAGENT" dev --heads 3 --workers 2 --cpus 0.75 --runtime docker --job-api confined \
+    setsid "$GOAGENT" dev --heads 3 --workers 2 --cpus 0.75 --runtime docker \
         --dir "$RUN/cluster" \
         >"$RUN/dev.out" 2>&1 </dev/null 8>&- 9>&- &
     dev=$!

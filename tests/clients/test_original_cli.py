@@ -161,7 +161,7 @@ def test_administrators_manage_projects_and_submit_for_users(cluster, venv, god)
     admin("godproject", "delete", "genomes")
     assert "does not exist" in god("godproject", "show", "genomes")
 
-    cluster.api("PUT", "/users/quoted", {}, admin=True)
+    cluster.api("PUT", "/users/quoted", {"shared_uid": True}, admin=True)
     admin("goduser", "update", "quoted", "-c", 4, "-r", 8, "-t", 0, "-p", 20)
     assert ["8.0", "4.0", "0.0", "20"] in admin.rows("goduser", "show", "quoted")
     quota = cluster.api("GET", "/users/quoted/quota", admin=True)["quota"]

@@ -112,7 +112,6 @@ class Cluster(Lab):
         ]
         self.init()
         self.admin("policy", "set", "--lease", "20s", "--lease-margin", "5s")
-        self.admin("policy", "set", "--job-api", "confined")
         for name, address in self.addresses.items():
             # The first two advertise their names, as by default.
             advertised = address if name.endswith("3") else name

@@ -267,12 +267,8 @@ def test_confined_job_gets_its_own_checkpoint_and_no_other(site, study, store):
     study.goctl("wait", other, code=1)
     tries = f"! goctl rerun --resume {other} && ! goctl keep --remove-checkpoints {other}"
     own = "trap '' TERM; goctl requeue $GO_JOB_ID >&2"
-    site.admin("policy", "set", "--job-api", "confined")
-    try:
-        job = study.start(*store, attempts=[own, tries])
-        study.goctl("wait", job)
-    finally:
-        site.admin("policy", "set", "--job-api", "full")
+    job = study.start(*store, attempts=[own, tries])
+    study.goctl("wait", job)
     assert study.log(job, 2) == "clean 1"
     assert study.log(study.rerun("--resume", other), 1) == "failed 1"
 

@@ -62,7 +62,7 @@ def site(old_engine):
         site.api("admin", "PUT", "/users/bob", {"uid": 4400, "gid": 4400})
         site.api("admin", "PUT", "/users/bob/password", {"password": PASSWORD})
         site.login("bob")
-        site.admin("policy", "set", "--root-everyone", "--job-api", "confined")
+        site.admin("policy", "set", "--root-everyone")
         site.admin("policy", "set", "--root-volumes", "read-only")
         site.wait_ready()
         yield site

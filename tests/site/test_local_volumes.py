@@ -153,7 +153,7 @@ def test_accounts_without_a_user_id_get_no_directory(site):
     def advice():
         return str(site.api("admin", "GET", "/health").get("advice"))
 
-    site.api("admin", "PUT", "/users/bob", {})
+    site.api("admin", "PUT", "/users/bob", {"shared_uid": True})
     site.api("admin", "PUT", "/users/bob/password", {"password": PASSWORD})
     site.login("bob")
     site.volume("notes", "--rw", "--create-dirs", nodes=["process1"], below="/$USER/new")

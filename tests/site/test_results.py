@@ -384,11 +384,7 @@ def test_confined_task_passes_on_only_its_own_sample(study):
         goctl submit -q --hold --results-of {producer}$task:out -- true >&2; echo $?
     done"""
     given = [*study.sheet("lung,2", "own.csv"), "--results-of", f"{producer}_{{task}}:out"]
-    study.site.admin("policy", "set", "--job-api", "confined")
-    try:
-        job = study.submit("--wait", *given, "--wrap", script)
-    finally:
-        study.site.admin("policy", "set", "--job-api", "full")
+    job = study.submit("--wait", *given, "--wrap", script)
     assert study.goctl("logs", "--stdout", f"{job}_0").stdout.split() == ["5", "0", "5"]
 
 

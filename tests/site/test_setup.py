@@ -34,8 +34,6 @@ def test_remedies_of_health_enable_what_users_lack():
         site.goagent(
             "head1",
             "init",
-            "--job-api",
-            "confined",
             "--setup-password-file",
             site.root / "password",
         ).wait()

@@ -48,6 +48,7 @@ subjects! {
     resumption: resumption;
     shared_copies: shared_copies;
     rows: rows;
+    safety: safety;
     stored: stored;
     setup: certificates, downloads, proxies, setup;
     short_tasks: power_loss, series, short_tasks;

@@ -45,6 +45,9 @@ test("one dialog adds a person to the lab @short", async ({ page, admin, cluster
   await dialog.getByLabel("Project", { exact: true }).selectOption(lab);
   await checkPage(page);
   await dialog.getByRole("button", { name: "Create" }).click();
+  await expect(dialog.getByRole("alert")).toContainText("change each other's files");
+  await dialog.getByLabel("No ID of its own").check();
+  await dialog.getByRole("button", { name: "Create" }).click();
   await expect(page.getByText(`a member of ${lab}, which is their default project`)).toBeVisible();
   const password = await page.getByText(/^[0-9a-f]{32}$/).textContent();
   const login = { user: name, password, new_password: "chosen by me" };
@@ -58,10 +61,43 @@ test("one dialog adds a person to the lab @short", async ({ page, admin, cluster
   await admin.api("DELETE", `/projects/${lab}`);
 });
 
+test("a person leaves, and a colleague gets the results @short", async ({ page, cluster, context }) => {
+  const [leaver, colleague] = [
+    await cluster.createUser(uniqueName("leaver")),
+    await cluster.createUser(uniqueName("colleague")),
+  ];
+  const kept = await leaver.submit("echo 1 > out", "--keep", "out", "--name", "thesis", "--wait");
+  const held = await leaver.submit("true", "--hold", "--name", "later");
+  await page.goto(`/admin/users/${leaver.name}`);
+  await page.getByRole("link", { name: "Leave" }).click();
+  await expect(page.getByRole("row", { name: `${held} later waiting` })).toBeVisible();
+  await expect(page.getByRole("row", { name: `${kept} thesis` })).toBeVisible();
+  await checkPage(page);
+  await page.getByLabel("Disable the account").check();
+  await page.getByLabel("Cancel the jobs").check();
+  await page.getByLabel("Give the kept results to").fill(colleague.name);
+  await page.getByRole("button", { name: "Apply" }).click();
+  await expect(page.getByRole("status")).toContainText(`${colleague.name} now has`);
+  await expect(page.getByText("There are none.")).toHaveCount(6);
+
+  await page.goto(`/admin/users/${leaver.name}`);
+  await page.getByRole("link", { name: "Changes" }).click();
+  await expect(page.getByText(`user ${leaver.name}: disabled false → true`)).toBeVisible();
+  await checkPage(page);
+  await page.getByLabel("Before").fill("-1h");
+  await page.getByRole("button", { name: "Filter" }).click();
+  await expect(page.getByText("No entries.")).toBeVisible();
+
+  await logIn(context, colleague);
+  await page.goto(`/jobs/${kept}`);
+  await submitDialog(page, "Share", { "Add users": "admin" });
+  await expect(page.getByRole("status")).toContainText("under Results for admin");
+});
+
 test("an old page does not enable a disabled account", async ({ page, admin, cluster }) => {
   const { name } = await cluster.createUser(uniqueName("user"));
   await page.goto(`/admin/users/${name}`);
-  await admin.api("PUT", `/users/${name}`, { disabled: true });
+  await admin.api("PUT", `/users/${name}`, { disabled: true, shared_uid: true });
   await submitDialog(page, "Edit", { Mail: "a@example.org" });
   await expect(page.getByRole("alert")).toContainText("someone has changed this");
   expect((await admin.api("GET", `/users/${name}`)).disabled).toBe(true);

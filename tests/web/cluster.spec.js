@@ -154,6 +154,8 @@ test("a project has members, a quota, a share and usage", async ({
   expect((await admin.api("GET", "/users/ada")).default_project).toBe("lab");
   await button(row(page, "ada"), "Make manager").click();
   await expectNotice(page, "ada is now a manager");
+  await send(page, button(page, "Add member"), { User: "ada" }, "Add");
+  await expectNotice(page, "ada is now a manager. Their default project");
   await link(page, "Edit project lab").click();
   await save(page, { Shares: "3" });
   const expected = { shares: 3, managers: ["ada"], quota: { core_hours: 400 } };

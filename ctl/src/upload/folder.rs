@@ -305,7 +305,8 @@ impl Walk<'_> {
                 if let Ok(modified) = metadata.modified() {
                     self.folder.directory_times.insert(name.clone(), modified);
                 }
-                self.folder.add(name, Item::Directory(self.mode(metadata)))?;
+                self.folder
+                    .add(name, Item::Directory(self.mode(metadata)))?;
             }
             if let Some(rules) = &mut self.rules {
                 rules.enter(&path)?;
@@ -475,4 +476,3 @@ fn is_log(name: &Path) -> bool {
     let mut words = name.split(|letter: char| !letter.is_alphabetic());
     name.ends_with(".out") || words.any(|word| ["log", "logs", "err", "typescript"].contains(&word))
 }
-

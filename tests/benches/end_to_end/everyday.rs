@@ -87,7 +87,7 @@ impl Site<'_> {
             head.data_dir.display(),
         );
         let login = format!(
-            "{{ $GOCTL admin user create bob | sed -n 1p; echo a made-up password; }} |
+            "{{ $GOCTL admin user create bob --shared-uid | sed -n 1p; echo a made-up password; }} |
              GOCTL_CONFIG=$PWD/bob.toml $GOCTL login {url} --ca-file {data}/tls/ca.crt -ubob \
              --password-stdin"
         );

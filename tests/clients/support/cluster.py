@@ -261,7 +261,7 @@ class Cluster:
         self.api("PUT", f"/users/{USER}/password", {"password": PASSWORD}, admin=True)
         self.token = ""
         self.token = self.api("POST", "/login", {"user": USER, "password": PASSWORD})["token"]
-        self.goctl("admin", "policy", "set", "--host-network-everyone")
+        self.goctl("admin", "policy", "set", "--host-network-everyone", "--publish-config", "yes")
         for name, path, access in (
             ("shared", self.shared, "--rw"),
             ("environments", environments.ROOT, "--ro"),

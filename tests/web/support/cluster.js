@@ -53,7 +53,9 @@ export class Cluster {
   async createUser(name, account = {}) {
     const id = 20_000 + Math.floor(Math.random() * 30_000);
     const password = `password of ${name}`;
-    await this.admin.api("PUT", `/users/${name}`, { uid: id, gid: id, ...account });
+    // Two tests may draw the same ID.
+    const ids = { uid: id, gid: id, shared_uid: true };
+    await this.admin.api("PUT", `/users/${name}`, { ...ids, ...account });
     await this.admin.api("PUT", `/users/${name}/password`, { password });
     const { token } = await new User(this).api("POST", "/login", { user: name, password });
     return Object.assign(new User(this, name, token), { password });

@@ -45,7 +45,6 @@ class Site {
     this.heads = [...this.cluster.info.heads];
     this.url = (await balance(this.heads)).replace("127.0.0.1", "hpc.lab.localhost");
     await this.admin("policy", "set", "--url", this.url, "--app-domain", DOMAIN);
-    await this.admin("policy", "set", "--isolate-app-cookies", "yes");
     this.provider = await OpenIdProvider.start(this.dir, `${this.url}/login/sso/campus/callback`);
     await this.configureSignOn({});
   }

@@ -26,7 +26,9 @@ pub async fn audit(session: &Session, args: Audit) -> Result<(), CliError> {
     let page: AuditPage = session.client()?.request_json(&request).await?;
     session.output.list(&page.items, &columns())?;
     if let Some(next) = page.next_cursor.filter(|_| !session.output.is_document()) {
-        let filters = query.filters().map(|(name, value)| format!(" --{name} {value}"));
+        let filters = query
+            .filters()
+            .map(|(name, value)| format!(" --{name} {value}"));
         let filters = String::from_iter(filters);
         session.output.status(&format!(
             "older entries: goctl admin audit{filters} --cursor {}",

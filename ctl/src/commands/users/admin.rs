@@ -49,8 +49,17 @@ pub async fn run(session: &Session, args: User) -> Result<(), CliError> {
         }
         User::Disable { name } => set_disabled(session, &name, true).await,
         User::Enable { name } => set_disabled(session, &name, false).await,
-        User::Leave { name, disable, cancel, give_to } => {
-            let request = LeaveRequest { disable, cancel, give_to };
+        User::Leave {
+            name,
+            disable,
+            cancel,
+            give_to,
+        } => {
+            let request = LeaveRequest {
+                disable,
+                cancel,
+                give_to,
+            };
             leaving::run(session, &name, &request).await
         }
         User::Tokens { name } => {

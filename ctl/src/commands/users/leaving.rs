@@ -9,7 +9,11 @@ use crate::error::CliError;
 use crate::output::format::sanitize;
 use crate::session::Session;
 
-pub(super) async fn run(session: &Session, name: &str, steps: &LeaveRequest) -> Result<(), CliError> {
+pub(super) async fn run(
+    session: &Session,
+    name: &str,
+    steps: &LeaveRequest,
+) -> Result<(), CliError> {
     let user = format!("/users/{}", percent_encode(name));
     let only_shows = *steps == LeaveRequest::default();
     let request = match only_shows {
@@ -26,7 +30,11 @@ pub(super) async fn run(session: &Session, name: &str, steps: &LeaveRequest) -> 
 }
 
 fn text(name: &str, belongings: &Belongings) -> String {
-    let state = if belongings.disabled { "disabled" } else { "enabled" };
+    let state = if belongings.disabled {
+        "disabled"
+    } else {
+        "enabled"
+    };
     let mut text = format!("The account {} is {state}.\n", sanitize(name));
     for section in sections(belongings) {
         text += &format!("{}: {}\n", section.heading, section.count);

@@ -74,7 +74,7 @@ fn prepare(cluster: &Cluster, dir: &Path) -> anyhow::Result<String> {
     let results = results.display();
     let lines = [
         format!("admin volume set results --path {results} --mount /data/results --rw"),
-        "admin user create bob --no-password".to_owned(),
+        "admin user create bob --shared-uid --no-password".to_owned(),
         format!("admin volume set genomes --path {genomes} --mount /data/genomes"),
         "admin project set lab --description wet-lab --cpu 16".into(),
         "project members add lab ada --manager".into(),
@@ -183,7 +183,7 @@ fn analysis_examples_work_as_shown() -> anyhow::Result<()> {
 #[test]
 fn keep_examples_work_as_shown() -> anyhow::Result<()> {
     let cluster = start(1, 1, "process", &[])?;
-    cluster.goctl(&["admin", "user", "create", "bob"])?;
+    cluster.goctl(&["admin", "user", "create", "bob", "--shared-uid"])?;
     run_page(&cluster, KEEP)
 }
 
@@ -212,7 +212,7 @@ fn run_page_with_volume(name: &str) -> anyhow::Result<()> {
         "--mount=/mnt",
         "--rw",
     ])?;
-    cluster.goctl(&["admin", "user", "create", "bob"])?;
+    cluster.goctl(&["admin", "user", "create", "bob", "--shared-uid"])?;
     run_page(&cluster, name)
 }
 
@@ -248,7 +248,15 @@ fn admin_guide_examples_work_as_shown() -> anyhow::Result<()> {
     let provider = format!("[identity_provider]\n{provider}");
     std::fs::write(dir.path().join("campus.toml"), provider)?;
     std::fs::write(dir.path().join("password"), READER_PASSWORD)?;
-    let password = cluster.goctl(&["admin", "user", "create", "eve", "--role", "admin"])?;
+    let password = cluster.goctl(&[
+        "admin",
+        "user",
+        "create",
+        "eve",
+        "--shared-uid",
+        "--role",
+        "admin",
+    ])?;
     let mut session = session(&cluster, dir.path(), password.trim())?;
     session.replies.push(visible_reply("[y/N] ", "y"));
     let repository = format!("{}/..", env!("CARGO_MANIFEST_DIR"));

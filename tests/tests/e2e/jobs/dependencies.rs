@@ -105,7 +105,7 @@ fn failure_ends_the_chain(live: &LiveCluster) -> anyhow::Result<()> {
 
 /// Creates the user `bob`, and logs him in.
 pub(super) fn other_user(cluster: &Cluster) -> anyhow::Result<User> {
-    let created = cluster.goctl(&["admin", "user", "create", "bob"])?;
+    let created = cluster.goctl(&["admin", "user", "create", "bob", "--shared-uid"])?;
     let once = created.lines().next().context("no password was printed")?;
     let head = cluster.node("head-1")?;
     let url = head.api.as_deref().context("the head has no API address")?;

@@ -25,7 +25,7 @@ pub(super) fn plant_secrets(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
     let (secret, key) = (secret.display(), key.display());
     let token = goctl(cluster, "token create")?;
     let join = goctl(cluster, "admin join-token create --role worker")?;
-    let password = goctl(cluster, "admin user create ada")?;
+    let password = goctl(cluster, "admin user create ada --shared-uid")?;
     for line in [
         format!("secret set db --file {secret}"),
         format!("secret set hook --webhook https://10.0.0.7:1/{CANARY} --file {key}"),
@@ -142,7 +142,10 @@ pub(super) fn check_audit_and_permission(cluster: &Cluster) -> anyhow::Result<()
         // Concurrent requests are aggregated, and only the first node is named.
         Ok(audit.contains("/diagnostics ").then_some(()))
     })?;
-    let password = goctl(cluster, "admin user create olga --role operator")?;
+    let password = goctl(
+        cluster,
+        "admin user create olga --shared-uid --role operator",
+    )?;
     let context = &cluster.goctl_json(&words("context list"))?[0];
     let url = context["heads"][0].as_str().context("no URL")?;
     let ca = context["ca_sha256"].as_str().context("no fingerprint")?;

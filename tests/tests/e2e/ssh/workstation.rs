@@ -29,7 +29,7 @@ Host *
 const SETUP: &str = "ssh-keygen -q -N '' -t ed25519 -f $KEY
     goctl key add $KEY.pub >/dev/null; goctl ssh-config --write >/dev/null";
 
-const ADD_BOB: &str = r#"once=$(goctl admin user create bob 2>/dev/null)
+const ADD_BOB: &str = r#"once=$(goctl admin user create bob --shared-uid 2>/dev/null)
     export GOCTL_CONFIG=$PWD/bob.toml; ssh-keygen -q -N '' -t ed25519 -f $BOB_KEY
     printf '%s\n' $once 'the new password' |
         goctl login $URL --ca-file $CA -u bob --password-stdin >/dev/null

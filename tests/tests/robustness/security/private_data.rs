@@ -142,7 +142,13 @@ impl PrivateData {
 /// Creates the accounts of all ordinary users and of `names`.
 pub(super) async fn create_accounts(admin: &Client, names: &[&str]) -> anyhow::Result<()> {
     for name in USERS.iter().chain(names) {
-        send(admin, Method::PUT, &format!("/users/{name}"), &json!({})).await?;
+        send(
+            admin,
+            Method::PUT,
+            &format!("/users/{name}"),
+            &json!({"shared_uid": true}),
+        )
+        .await?;
         let quota = json!({"disk_bytes": DISK_QUOTA});
         send(admin, Method::PUT, &format!("/users/{name}/quota"), &quota).await?;
         let password = json!({"password": PASSWORD});

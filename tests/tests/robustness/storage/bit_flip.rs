@@ -97,7 +97,9 @@ fn wait_recent_snapshots(validator: &Validator, heads: &[String]) -> anyhow::Res
                 return Ok(Some(()));
             }
             // Append entries until there is a new snapshot.
-            client.put::<Value>(leader, &path, &json!({})).await?;
+            client
+                .put::<Value>(leader, &path, &json!({"shared_uid": true}))
+                .await?;
             Ok(None)
         })
     })

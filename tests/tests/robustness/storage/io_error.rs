@@ -104,7 +104,11 @@ async fn create_accounts(
         }
         let (name, sent_at) = (format!("{prefix}{number}"), Instant::now());
         let result = client
-            .put::<Value>(head, &format!("/users/{name}"), &json!({}))
+            .put::<Value>(
+                head,
+                &format!("/users/{name}"),
+                &json!({"shared_uid": true}),
+            )
             .await;
         if result.is_ok() {
             accounts.push((name, sent_at));

@@ -4,7 +4,7 @@
   when: godocker_is_new
   ansible.builtin.shell:
     cmd: >-
-      umask 077; goagent init --no-check --no-start --name {{ godocker_name | quote }} --job-api confined
+      umask 077; goagent init --no-check --no-start --name {{ godocker_name | quote }}
       --setup-password-file password >first-login.txt
     chdir: "{{ godocker_dir }}"
     creates: "{{ godocker_data_dir }}/node.json"

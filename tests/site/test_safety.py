@@ -1,0 +1,321 @@
+"""A cluster whose administrator has changed nothing, with the users alice, bob and eve."""
+
+import json
+import os
+import shutil
+import stat
+import subprocess
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from lab import IMAGE, PASSWORD, PROGRAMS, SMALL, UID, Lab
+from support.packages import REPOSITORY
+from support.processes import wait_until
+
+BOB, EVE, GROUP = 4400, 4401, 4500
+
+
+@pytest.fixture(scope="module")
+def site():
+    subprocess.run([REPOSITORY / "packaging/images.sh", IMAGE], check=True)
+    with Lab.create(PROGRAMS, is_isolated=True) as site:
+        site.ports["head1"] = 8388
+        # Without this link, the node cannot connect to Docker.
+        site.socket = site.root / "docker.sock"
+        site.socket.symlink_to(os.environ["DOCKER_HOST"].removeprefix("unix://"))
+        site.init()
+        site.join(
+            "docker1",
+            GODOCKER_RUNTIME__KIND="auto",
+            GODOCKER_RUNTIME__DOCKER_SOCKET=f"unix://{site.socket}",
+        )
+        site.join("process1")
+        site.add_alice()
+        site.admin("user", "set", "alice", "--groups", GROUP)
+        add_user(site, "bob", BOB, groups=[GROUP])
+        add_user(site, "eve", EVE)
+        site.wait_ready()
+        yield site
+
+
+def add_user(site, name, uid, **more):
+    site.api("admin", "PUT", f"/users/{name}", {"uid": uid, "gid": uid, **more})
+    site.api("admin", "PUT", f"/users/{name}/password", {"password": PASSWORD})
+    site.login(name)
+
+
+def submit(site, user, script, *options):
+    args = ["submit", "-q", "--image", IMAGE, *SMALL, *options, "--wrap", script]
+    return site.goctl(user, *args)
+
+
+def finished(site, user, script, *options):
+    job = submit(site, user, script, *options)
+    site.goctl(user, "wait", job)
+    return job
+
+
+def status(site, user, method, path, body=None):
+    return site.request("head1", user, method, path, body)[0]
+
+
+def advice(site):
+    return {item["check"]: item["message"] for item in site.api("admin", "GET", "/health")["advice"]}
+
+
+def mode(path):
+    return stat.S_IMODE(path.stat().st_mode)
+
+
+def test_new_cluster_has_the_safe_settings(site):
+    unsafe = {"job_api", "app_cookies", "new_accounts", "public_config", "analyses", "default_uid"}
+    assert not unsafe & advice(site).keys()
+    assert "isolate-cookies yes" in " ".join(site.admin("policy", "show").split())
+    site.goctl("alice", "secret", "set", "key", input="hidden")
+    child = f"goctl submit --image {IMAGE} --secret key --wrap true"
+    assert "confined" in site.run("--wrap", child, code=4).lower()
+
+    def config():
+        url = "https://127.0.0.1:8388/api/1.0/config"
+        return subprocess.check_output(["curl", "-fsSk", "--noproxy", "*", url], text=True)
+
+    assert '"data"' not in config()
+    site.admin("policy", "set", "--publish-config", "yes", "--job-api", "full")
+    assert '"data"' in config()
+    assert unsafe & advice(site).keys() == {"job_api", "public_config"}
+    site.admin("policy", "set", "--confirm-unsafe", "job_api")
+    assert unsafe & advice(site).keys() == {"public_config"}
+    assert "job_api" in site.goctl("admin", "admin", "policy", "set", "--confirm-unsafe", "x", code=2)
+    assert status(site, "bob", "PUT", "/policy/safety", {}) == 403
+    safe = ["--publish-config", "no", "--job-api", "confined", "--confirm-unsafe", "none"]
+    site.admin("policy", "set", *safe)
+    assert site.api("bob", "GET", "/policy/safety")["confirmed"] == []
+
+
+def test_further_account_needs_its_own_user_id(site):
+    def create(*options, code=0):
+        return site.goctl("admin", "admin", "user", "create", "dan", *options, code=code)
+
+    assert "--shared-uid" in create(code=2)
+    assert "that of alice" in create("--uid", UID, "--gid", 1, code=2)
+    assert "without a user ID" in create("--uid", 65534, "--gid", 1, code=2)
+    assert status(site, "admin", "PUT", "/users/bob", {}) == 422
+    create("--shared-uid")
+    assert "admin, dan" in advice(site)["default_uid"]
+    site.admin("user", "disable", "dan")
+    assert "default_uid" not in advice(site)
+
+
+def test_node_without_its_docker_serves_files_and_runs_no_processes(site):
+    def node():
+        return site.api("admin", "GET", "/nodes/docker1")
+
+    job = finished(site, "alice", "echo kept >file")
+    away = site.socket.rename(site.root / "away")
+    wait_until(lambda: node()["status"] == "not_ready", "the node has missed Docker", 60)
+    site.stop("docker1")
+    site.start("docker1")
+    wait_until(lambda: "start Docker" in json.dumps(node()), "the node names the cause", 60)
+    assert (node()["status"], node()["runtime"]) == ("not_ready", "docker")
+    assert site.goctl("alice", "files", "get", job, "work/file", "-") == "kept"
+    waiting = submit(site, "bob", "true")
+    away.rename(site.socket)
+    site.goctl("bob", "wait", waiting)
+
+
+def test_job_without_an_image_sees_no_volume_that_its_user_may_not_use(site, request):
+    # A job has its own /tmp.
+    top = Path(tempfile.mkdtemp(prefix="godocker-test-", dir="/srv"))
+    request.addfinalizer(lambda: shutil.rmtree(top))
+    for folder in top / "closed", top / "closed/open", top / "homes", top / "homes/alice":
+        folder.mkdir()
+        folder.chmod(0o755)
+        (folder / "file").write_text(folder.name)
+        (folder / "file").chmod(0o644)
+    top.chmod(0o755)
+    (top / "link").symlink_to("closed")
+    volumes = {"closed": top / "link", "homes": top / "homes/$USER", "gone": top / "gone"}
+    for name, path in volumes.items():
+        site.admin("volume", "set", name, "--path", path, "--mount", "/mnt", "--users", "alice")
+    inner = top / "closed/open"
+    site.admin("volume", "set", "open", "--path", inner, "--mount", inner)
+
+    def seen(user, *options):
+        script = f"cd {top}; cat closed/file homes/alice/file closed/open/file 2>/dev/null; true"
+        return site.goctl(user, "run", "--mem", "64M", *options, "--wrap", script)
+
+    assert seen("alice") == "closedaliceopen"
+    assert seen("bob") == ""
+    assert seen("bob", "--volume", "open") == "open"
+
+
+def test_shared_analysis_runs_only_with_an_image(site, tmp_path):
+    form = "form: {title: T, report: out}\njobs:\n- {name: step, argv: [touch, out]}\n"
+    (tmp_path / "a.yaml").write_text(form)
+    site.api("admin", "PUT", "/projects/lab", {"members": ["alice", "bob"]})
+
+    def offer(code):
+        args = ["template", "set", "bare", "--batch", "a.yaml", "--mem", "64M", "--share", "lab"]
+        return site.goctl("alice", *args, code=code, cwd=tmp_path)
+
+    assert "has no image" in offer(4)
+    site.admin("policy", "set", "--allow-analyses-without-image", "yes")
+    offer(0)
+    run = site.goctl("bob", "analysis", "run", "bare", "-q", "--wait")
+    site.admin("policy", "set", "--allow-analyses-without-image", "no")
+    assert "has no image" in site.goctl("bob", "analysis", "run", "bare", code=4)
+    assert "has no image" in site.goctl("bob", "rerun", run, code=4)
+    site.goctl("alice", "analysis", "run", "bare", "--wait")
+
+
+def test_key_without_a_path_opens_what_a_guest_gets(site):
+    (site.root / "private.txt").write_text("an upload")
+    job = finished(site, "alice", "echo made >made.txt", "--upload", "private.txt")
+    key = site.api("alice", "GET", f"/jobs/{job}/view")["key"]
+    assert site.api("", "GET", f"/views/{key}/work/made.txt") == "made\n"
+    assert status(site, "", "GET", f"/views/{key}/work/private.txt") in (403, 404)
+
+
+def test_guests_are_those_of_all_versions(site):
+    sheet = site.root / "versions.csv"
+
+    def correct(job, value):
+        sheet.write_text(f"sample,value\na,1\nb,{value}\n")
+        job = site.goctl("alice", "rerun", "-q", job, "--changed", "--each-row", sheet)
+        site.goctl("alice", "wait", job)
+        return job
+
+    def readable(user):
+        return [status(site, user, "GET", f"/jobs/{job}") == 200 for job in versions]
+
+    sheet.write_text("sample,value\na,1\nb,2\n")
+    versions = [finished(site, "alice", "echo $value >out", "--each-row", sheet)]
+    site.goctl("alice", "share", versions[0], "bob")
+    versions.append(correct(versions[0], 3))
+    site.goctl("alice", "share", versions[1], "eve")
+    assert readable("bob") == readable("eve") == [True, True]
+    listed = site.api("bob", "GET", "/results?kind=shared")["items"]
+    assert [str(item["job"]) for item in listed] == versions[1:]
+    site.goctl("alice", "share", "--remove", versions[1], "bob")
+    assert (readable("bob"), readable("eve")) == ([False, False], [True, True])
+    site.goctl("alice", "share", "--remove", versions[0], "eve")
+    assert readable("eve") == [False, False]
+
+
+@pytest.mark.parametrize("folder_mode", [0o2770, 0o770])
+def test_each_member_keeps_results_in_the_folder_of_a_group(site, folder_mode):
+    lab = site.data / f"lab{folder_mode}"
+    lab.mkdir()
+    os.chown(lab, 0, GROUP)
+    lab.chmod(folder_mode)
+    keep = ["--keep", "out", "--keep-on", f"data/{lab.name}/study/run"]
+    for user in "alice", "bob":
+        job = finished(site, user, f"echo {user} >out", *keep)
+        assert [path.read_text() for path in lab.glob(f"study/run/{job}/**/out")] == [f"{user}\n"]
+    source = site.root / f"folder{folder_mode}"
+    source.mkdir()
+    source.chmod(0o775)
+    for name, bits in ("shared", 0o664), ("private", 0o600), ("open", 0o666):
+        (source / name).write_text(name)
+        (source / name).chmod(bits)
+    site.goctl("bob", "cp", source, f"data:{lab.name}/")
+    copy = lab / source.name
+    modes = [mode(copy / name) & 0o777 for name in (".", "shared", "private", "open")]
+    assert modes == [0o775, 0o664, 0o600, 0o664]
+
+
+def test_new_results_get_the_group_that_their_folder_has_now(site):
+    study = site.directory("regrouped")
+    for group in GROUP, GROUP + 1:
+        os.chown(study, UID, group)
+        study.chmod(0o2750)
+        job = finished(site, "alice", "echo >out", "--keep", "out", "--keep-on", "data/regrouped")
+        assert [path.stat().st_gid for path in study.glob(f"{job}/**/out")] == [group]
+    assert mode(study / job) == 0o2755
+
+
+def test_audit_log_says_what_has_changed(site):
+    def changes(*filters):
+        events = json.loads(site.admin("audit", "-o", "json", *filters))
+        return [change for event in events for change in event.get("changes", [])]
+
+    add_user(site, "fay", 4402)
+    site.admin("user", "set", "fay", "--role", "operator")
+    site.goctl("fay", "secret", "set", "key", input="the value of a secret")
+    site.goctl("admin", "project", "members", "add", "default", "fay")
+    job = finished(site, "alice", "true", "--env", "KEY=the value of a variable")
+    site.goctl("alice", "share", job, "fay")
+    about = changes("--about", "fay")
+    assert {"object": "user fay", "field": "role", "old": "user", "new": "operator"} in about
+    assert {"object": "user fay", "field": "password", "new": "(hidden)"} in about
+    assert {"object": "secret key of fay", "field": "value", "new": "(hidden)"} in about
+    assert {"object": f"job {job} of alice", "field": "guests", "new": "fay"} in about
+    assert any(change["object"] == "project default" for change in about)
+    assert not any("bob" in change["object"] for change in about)
+    assert {"object": f"job {job}", "new": "submitted"} in changes("--user", "alice")
+    site.admin("policy", "set", "--keep-quota", "7G")
+    assert f"software.keep_quota_bytes {50 << 30} → {7 << 30}" in site.admin("audit", "-n", "1")
+    everything = site.admin("audit", "-o", "json", "-n", "1000")
+    assert "the value of" not in everything and "argon2" not in everything
+    assert changes("--until", "-1h") == [] and changes("--since", "2200-01-01") == []
+    assert changes("--since", "-1h", "--about", "fay") == about
+    assert status(site, "bob", "GET", "/audit?about=bob") == 403
+
+
+def test_removed_member_gets_the_default_project_back(site):
+    site.api("admin", "PUT", "/projects/imaging", {"members": ["eve"]})
+    site.api("eve", "PUT", "/users/eve/default-project", {"project": "imaging"})
+    site.goctl("admin", "project", "members", "remove", "imaging", "eve")
+    assert site.job(finished(site, "eve", "true"))["project"] == "default"
+
+
+def test_colleague_gets_the_results_of_a_person_who_leaves(site):
+    def kept(user):
+        return site.api("admin", "GET", f"/kept?user={user}")
+
+    def leave(*options, code=0):
+        return site.goctl("admin", "admin", "user", "leave", "gil", *options, code=code)
+
+    add_user(site, "gil", 4403)
+    add_user(site, "hal", 4404)
+    (site.root / "raw.txt").write_text("an upload")
+    options = ["--keep", "out", "--env", "KEY=a variable", "--upload", "raw.txt"]
+    thesis = finished(site, "gil", "seq 50000 >out", "--name", "thesis", *options)
+    wait_until(lambda: kept("gil")["items"][0]["state"] == "kept", "the job is kept")
+    site.goctl("gil", "share", thesis, "eve")
+    site.goctl("gil", "template", "set", "night", "--image", IMAGE, "--wrap", "true")
+    schedule = {"template": "night", "cron": "0 3 1 1 *", "time_zone": "UTC"}
+    site.api("gil", "PUT", "/schedules/night", schedule)
+    running = submit(site, "gil", "sleep 600", "--name", "endless")
+    shown = " ".join(leave().split())
+    for text in f"{running} endless", "night 0 3 1 1 * active", f"{thesis} thesis eve":
+        assert text in shown
+    size = kept("gil")["usage_bytes"]
+    assert status(site, "hal", "POST", "/users/gil/leave", {"give_to": "hal"}) == 403
+    assert "nobody" in leave("--disable", "--give-to", "nobody", code=5)
+    site.admin("policy", "set", "--keep-quota", "100K")
+    assert "has room for" in site.request(
+        "head1", "admin", "POST", "/users/gil/leave", {"give_to": "hal", "disable": True}
+    )[1]["detail"]
+    site.admin("policy", "set", "--keep-quota", "50G")
+
+    leave("--give-to", "hal")
+    assert (kept("gil")["usage_bytes"], kept("hal")["usage_bytes"]) == (0, size)
+    assert status(site, "gil", "DELETE", f"/jobs/{thesis}/kept") == 404
+    assert status(site, "gil", "POST", f"/jobs/{thesis}/guests", {"remove": ["eve"]}) == 403
+    leave("--disable", "--cancel")
+    assert status(site, "gil", "GET", "/jobs") == 401
+    wait_until(lambda: site.job(running)["state"] == "cancelled", "the job has ended")
+    assert "paused" in leave()
+
+    assert site.goctl("hal", "files", "get", thesis, "work/out", "-").endswith("50000")
+    assert "thesis" in site.goctl("hal", "results")
+    assert "a variable" not in site.goctl("hal", "show", thesis, "-o", "json")
+    assert status(site, "hal", "GET", f"/jobs/{thesis}/files/content?path=work/raw.txt") != 200
+    assert "bob, eve" in site.goctl("hal", "share", thesis, "bob")
+    assert status(site, "bob", "POST", f"/jobs/{thesis}/guests", {"remove": ["eve"]}) == 403
+    site.goctl("hal", "keep", "--remove", thesis)
+    assert kept("hal")["usage_bytes"] == 0
+    assert {status(site, user, "GET", f"/jobs/{thesis}") for user in ("hal", "bob", "eve")} == {404}
