@@ -62,7 +62,9 @@ def status(site, user, method, path, body=None):
 
 
 def advice(site):
-    return {item["check"]: item["message"] for item in site.api("admin", "GET", "/health")["advice"]}
+    return {
+        item["check"]: item["message"] for item in site.api("admin", "GET", "/health")["advice"]
+    }
 
 
 def mode(path):
@@ -75,7 +77,7 @@ def test_new_cluster_has_the_safe_settings(site):
     assert "isolate-cookies yes" in " ".join(site.admin("policy", "show").split())
     site.goctl("alice", "secret", "set", "key", input="hidden")
     child = f"goctl submit --image {IMAGE} --secret key --wrap true"
-    assert "confined" in site.run("--wrap", child, code=4).lower()
+    assert "confined" in site.run("--wrap", child, code=5).lower()
 
     def config():
         url = "https://127.0.0.1:8388/api/1.0/config"
@@ -87,7 +89,9 @@ def test_new_cluster_has_the_safe_settings(site):
     assert unsafe & advice(site).keys() == {"job_api", "public_config"}
     site.admin("policy", "set", "--confirm-unsafe", "job_api")
     assert unsafe & advice(site).keys() == {"public_config"}
-    assert "job_api" in site.goctl("admin", "admin", "policy", "set", "--confirm-unsafe", "x", code=2)
+    assert "job_api" in site.goctl(
+        "admin", "admin", "policy", "set", "--confirm-unsafe", "x", code=2
+    )
     assert status(site, "bob", "PUT", "/policy/safety", {}) == 403
     safe = ["--publish-config", "no", "--job-api", "confined", "--confirm-unsafe", "none"]
     site.admin("policy", "set", *safe)
@@ -160,13 +164,13 @@ def test_shared_analysis_runs_only_with_an_image(site, tmp_path):
         args = ["template", "set", "bare", "--batch", "a.yaml", "--mem", "64M", "--share", "lab"]
         return site.goctl("alice", *args, code=code, cwd=tmp_path)
 
-    assert "has no image" in offer(4)
+    assert "has no image" in offer(5)
     site.admin("policy", "set", "--allow-analyses-without-image", "yes")
     offer(0)
     run = site.goctl("bob", "analysis", "run", "bare", "-q", "--wait")
     site.admin("policy", "set", "--allow-analyses-without-image", "no")
-    assert "has no image" in site.goctl("bob", "analysis", "run", "bare", code=4)
-    assert "has no image" in site.goctl("bob", "rerun", run, code=4)
+    assert "has no image" in site.goctl("bob", "analysis", "run", "bare", code=5)
+    assert "has no image" in site.goctl("bob", "rerun", run, code=5)
     site.goctl("alice", "analysis", "run", "bare", "--wait")
 
 
@@ -294,11 +298,10 @@ def test_colleague_gets_the_results_of_a_person_who_leaves(site):
         assert text in shown
     size = kept("gil")["usage_bytes"]
     assert status(site, "hal", "POST", "/users/gil/leave", {"give_to": "hal"}) == 403
-    assert "nobody" in leave("--disable", "--give-to", "nobody", code=5)
+    assert "nobody" in leave("--disable", "--give-to", "nobody", code=3)
     site.admin("policy", "set", "--keep-quota", "100K")
-    assert "has room for" in site.request(
-        "head1", "admin", "POST", "/users/gil/leave", {"give_to": "hal", "disable": True}
-    )[1]["detail"]
+    assert "has room for" in leave("--disable", "--give-to", "hal", code=5)
+    assert not site.api("admin", "GET", "/users/gil")["disabled"]
     site.admin("policy", "set", "--keep-quota", "50G")
 
     leave("--give-to", "hal")

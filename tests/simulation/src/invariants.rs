@@ -69,6 +69,9 @@ impl Replica {
         if let Some(before) = before.filter(|_| reply == Reply::Done) {
             crate::account_oracle::check(&before, command, &self.state)?;
         }
+        if reply == Reply::Done {
+            crate::access_oracle::check(command, &self.state)?;
+        }
         self.state.check().map_err(anyhow::Error::msg)?;
         // Time may go back only when a clock that was too far ahead is corrected.
         let reduction = clock.since(self.state.now());

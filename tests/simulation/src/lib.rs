@@ -3,6 +3,7 @@
 //!
 //! A separate package, because it runs millions of times and is compiled with optimisations.
 
+mod access_oracle;
 mod account_oracle;
 pub mod generator;
 pub mod gpu_and_license_oracle;
