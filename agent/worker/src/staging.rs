@@ -160,6 +160,7 @@ impl Transfer {
         };
         let mut options = CopyOptions {
             makes_holes: true,
+            opens_to_group: false,
             temporary_name: &self.temporary_name(),
             // No attempt continues after a power failure with inputs from before it.
             is_durable: false,

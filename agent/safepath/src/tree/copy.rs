@@ -67,6 +67,9 @@ pub struct CopyOptions<'a> {
     pub is_durable: bool,
     /// Leaves holes for blocks of zeros. They are not reserved, so the source must be finite.
     pub makes_holes: bool,
+    /// Lets a group that may write to a directory also write to the missing parents that are created
+    /// in it. Only for paths that a user has named.
+    pub opens_to_group: bool,
     /// Called with the number of bytes that are about to be written. An error aborts the copy, and
     /// is returned as [`PathError::Reader`].
     pub reserve: &'a mut (dyn FnMut(u64) -> io::Result<()> + Send),
@@ -281,7 +284,9 @@ fn create_directories(
     for component in path.components() {
         match mkdirat(&dir, component, Mode::from_raw_mode(DIRECTORY_MODE)) {
             Ok(()) => {
-                attributes::share_with_group(dir.as_fd(), component);
+                if options.opens_to_group {
+                    attributes::share_with_group(dir.as_fd(), component);
+                }
                 options.reserve(ENTRY_BYTES)?;
                 options.sync_directory(dir.as_fd(), path.bytes())?;
             }

@@ -15,6 +15,7 @@ use crate::fixture::{directory, file, link, mode, snapshot, user, with_fixture};
 fn copy(fixture: &Fixture, from: &str, to: &str, mut allowed: u64) -> Result<(), PathError> {
     let mut options = CopyOptions {
         makes_holes: false,
+        opens_to_group: false,
         is_durable: true,
         temporary_name: ".part",
         reserve: &mut |bytes| {

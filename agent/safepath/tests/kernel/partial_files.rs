@@ -24,6 +24,7 @@ fn unpack(fixture: &Fixture, instruction: &str) -> Result<(), PathError> {
     let archive = archive.into_inner().unwrap();
     let mut options = CopyOptions {
         makes_holes: true,
+        opens_to_group: false,
         is_durable: true,
         temporary_name: ".part",
         reserve: &mut |_| Ok(()),

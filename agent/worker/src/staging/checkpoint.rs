@@ -58,6 +58,7 @@ impl Transfer {
                 // After a power loss, the node saves what its disk has in place of this archive.
                 is_durable: true,
                 makes_holes: true,
+                opens_to_group: false,
                 temporary_name: options.temporary_name,
                 reserve: &mut *options.reserve,
             };

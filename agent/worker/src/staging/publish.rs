@@ -166,8 +166,12 @@ impl Transfer {
         let record = self.load_record(storage);
         let volume = self.volume(&keep_on.volume, true)?;
         let folder = Path::new(&keep_on.folder);
-        self.durably(|options| volume.create_directories(folder, options))
-            .map_err(failed)?;
+        self.durably(|options| {
+            // Other members keep results there too. Those of this job stay closed to them.
+            options.opens_to_group = true;
+            volume.create_directories(folder, options)
+        })
+        .map_err(failed)?;
         let submitted_at = self.access()?.submitted_at.unwrap_or_default();
         let mut folders = TaskFolders {
             transfer: self,
@@ -203,6 +207,7 @@ impl Transfer {
     pub(super) fn durably<T>(&self, copy: impl FnOnce(&mut CopyOptions<'_>) -> T) -> T {
         copy(&mut CopyOptions {
             makes_holes: true,
+            opens_to_group: false,
             temporary_name: &self.temporary_name(),
             is_durable: true,
             reserve: &mut |_| self.count(&mut 0, 0),

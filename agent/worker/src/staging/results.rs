@@ -362,6 +362,7 @@ impl Fetch<'_> {
         let reserve = &mut **reserve;
         copy(&mut CopyOptions {
             makes_holes: true,
+            opens_to_group: false,
             temporary_name: self.temporary_name,
             is_durable: false,
             reserve: &mut |bytes| {

@@ -119,6 +119,7 @@ impl AttemptUploads {
         let disk = File::open(&unfinished).map_err(PathError::Reader)?;
         let mut options = CopyOptions {
             makes_holes: false,
+            opens_to_group: false,
             temporary_name: ".go-unpacking",
             is_durable: false,
             reserve: &mut |_| check_space(&disk, self.cache.store.min_free()),

@@ -69,6 +69,7 @@ impl Root {
             temporary_name: "",
             is_durable: false,
             makes_holes: true,
+            opens_to_group: false,
             reserve: &mut |_| Ok(()),
         };
         let fd = source.entries()?;

@@ -65,6 +65,7 @@ impl SmallFiles {
                 temporary_name: &format!("{temporary_name}-{thread}"),
                 is_durable: true,
                 makes_holes,
+                opens_to_group: false,
                 reserve: &mut |_| Ok(()),
             };
             let written =

@@ -129,6 +129,7 @@ pub(super) async fn unpack(target: FileTarget, stream: &mut Stream) -> Result<()
     let unpacked = blocking(move || {
         let mut options = CopyOptions {
             makes_holes: true,
+            opens_to_group: true,
             temporary_name: &format!(".go-copy-{:x}", getrandom::u64().unwrap_or_default()),
             is_durable: true,
             reserve: &mut |_| Ok(()),

@@ -168,6 +168,7 @@ impl Destination<'_> {
     fn durably<T>(&self, thread: usize, copy: impl FnOnce(&mut CopyOptions<'_>) -> T) -> T {
         copy(&mut CopyOptions {
             makes_holes: false,
+            opens_to_group: true,
             temporary_name: &format!("{}-{thread}", self.transfer.temporary_name()),
             is_durable: true,
             reserve: &mut |bytes| self.count(bytes),

@@ -94,6 +94,7 @@ impl Source {
                 // Nobody reads the folder yet, so the syncs can follow in batches.
                 is_durable: false,
                 makes_holes: options.makes_holes,
+                opens_to_group: false,
                 temporary_name: options.temporary_name,
                 reserve: &mut *options.reserve,
             },

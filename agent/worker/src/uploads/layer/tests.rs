@@ -163,6 +163,7 @@ impl Node {
             temporary_name: "temporary",
             is_durable: false,
             makes_holes: true,
+            opens_to_group: false,
             reserve: &mut |_| Ok(()),
         };
         let target = (&layer, base);
