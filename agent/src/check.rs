@@ -22,6 +22,8 @@ use model::ClusterId;
 use model::NodeId;
 
 use crate::config::{CertificateFiles, Config, RuntimeChoice};
+use crate::daemon::runtime_detection;
+use crate::identity::DataDir;
 
 pub use result::{CheckResult, CheckStatus};
 
@@ -30,14 +32,15 @@ pub async fn run(config: &Config) -> Vec<CheckResult> {
     let mut results = vec![machine::privileges(config)];
     results.extend(machine::kernel_version());
     let (cluster, node) = (ClusterId([0; 16]), NodeId(0));
-    results.extend(match &config.runtime.kind {
+    let dir = DataDir(config.node.data_dir.clone());
+    let kind = runtime_detection::recorded_choice(config, &dir);
+    results.extend(match &kind {
         RuntimeChoice::Auto | RuntimeChoice::Docker => engine::run(config, cluster, node).await,
         RuntimeChoice::Exec(program) => plugin::run(config, program, cluster, node).await,
         RuntimeChoice::Process | RuntimeChoice::Mock | RuntimeChoice::None => Vec::new(),
     });
     results.extend(
-        machine::user_namespaces(Path::new("/proc/sys"))
-            .filter(|_| matches!(config.runtime.kind, RuntimeChoice::Process)),
+        machine::user_namespaces(Path::new("/proc/sys")).filter(|_| kind == RuntimeChoice::Process),
     );
     results.extend(gpus::run(config).await);
     results.extend(offer::cpuset(config));

@@ -119,10 +119,16 @@ pub(crate) fn choice(config: &Config, dir: &DataDir) -> Result<RuntimeChoice, Ag
         };
         identity::write(&path, name.as_bytes(), 0o644)?;
     }
-    Ok(match kind {
-        RuntimeChoice::Auto if identity::read(&path)?.trim() == "process" => RuntimeChoice::Process,
+    Ok(recorded_choice(config, dir))
+}
+
+/// Like [`choice`], but decides nothing.
+pub(crate) fn recorded_choice(config: &Config, dir: &DataDir) -> RuntimeChoice {
+    let has_processes = identity::read(&dir.auto_runtime()).is_ok_and(|it| it.trim() == "process");
+    match &config.runtime.kind {
+        RuntimeChoice::Auto if has_processes => RuntimeChoice::Process,
         other => other.clone(),
-    })
+    }
 }
 
 /// An engine that is down may have no socket, so its programs and its setting count too.

@@ -68,11 +68,11 @@ impl HostPaths {
             shared_memory: system_dir(SHARED_MEMORY),
             user_runtime_dirs: system_dir(USER_RUNTIME_DIRS),
         };
-        let found = hidden_paths
-            .iter()
-            .filter_map(|path| existing_dir(path.as_ref()));
-        let dirs = outermost(found.filter(|dir| !paths.is_replaced(dir)).collect());
-        paths.hidden = (hidden_paths, dirs);
+        let mut dirs = Vec::new();
+        for path in &hidden_paths {
+            dirs.extend(existing_dir(path.as_ref())?.filter(|dir| !paths.is_replaced(dir)));
+        }
+        paths.hidden = (hidden_paths, outermost(dirs));
         Ok(paths)
     }
 
@@ -173,14 +173,18 @@ fn outermost(mut dirs: Vec<PathBuf>) -> Vec<PathBuf> {
     dirs
 }
 
-/// A directory without links. If a file server denies root the way there, the last one on that way.
-fn existing_dir(path: &Path) -> Option<PathBuf> {
-    match path.canonicalize() {
-        Ok(dir) => Some(dir),
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            existing_dir(path.parent()?)
-        }
-        Err(_) => None,
+/// A directory without links; `None` if it does not exist. If a file server fails, or denies root
+/// the way there, the last directory on that way.
+fn existing_dir(path: &Path) -> io::Result<Option<PathBuf>> {
+    use io::ErrorKind::{NotADirectory, NotFound};
+    match (path.canonicalize(), path.parent()) {
+        (Ok(dir), _) => Ok(Some(dir)),
+        (Err(error), _) if matches!(error.kind(), NotFound | NotADirectory) => Ok(None),
+        (Err(_), Some(parent)) if parent.parent().is_some() => existing_dir(parent),
+        (Err(error), _) => Err(io::Error::other(format!(
+            "cannot hide {}: {error}",
+            path.display()
+        ))),
     }
 }
 
