@@ -80,6 +80,17 @@ pub(crate) fn size_cost(command: &Command) -> u32 {
     u32::try_from(bytes.div_ceil(1 << 10)).unwrap_or(u32::MAX)
 }
 
+/// The cost of what the audit log keeps of a command beyond one KiB, which only age purges.
+pub(crate) fn audit_cost(command: &Command) -> u32 {
+    /// How much more such a KiB costs than one of a job.
+    const WEIGHT: usize = 8;
+    let Command::Audited(audited) = command else {
+        return 0;
+    };
+    let bytes = model::format::encode(&audited.details).len();
+    u32::try_from(WEIGHT * (bytes >> 10)).unwrap_or(u32::MAX)
+}
+
 /// The cost of the records that heads write again for a change of jobs, in KiB.
 pub(crate) fn rewrite_cost(command: &Command, state: &State) -> u32 {
     let (ids, writes_spec) = match command {

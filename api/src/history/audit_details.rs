@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use model::command::{AuditedCommand, ResultsChange};
 use model::history::accounting::{AuditChange, AuditDetails};
 use model::id::EntryMeta;
+use model::jobs::Job;
 use model::users::permission::Subject;
 use model::{Command, JobId, LogIndex, RecordKey, State};
 use serde_json::Value;
@@ -53,19 +54,35 @@ impl Caller {
         {
             recorder.users.insert(user.0.clone());
         }
+        let may_change = |job: &&Job| {
+            self.can_view_all()
+                || job.owner == *self.name()
+                || state.manages(self.name(), &job.spec.project)
+        };
+        let changeable = |ids: &[JobId]| {
+            Vec::from_iter(
+                ids.iter()
+                    .filter_map(|id| state.job(*id))
+                    .filter(may_change),
+            )
+        };
         match &command {
             // These are frequent, and change no setting.
             Command::SubmitJobs(_) | Command::ImportJobs(_) | Command::ChangeUpload(_) => {}
             Command::ChangeResults(results)
                 if matches!(results.change, ResultsChange::Read(_) | ResultsChange::Edit) => {}
-            Command::CancelJobs(cancel) => recorder.name(&state, &cancel.jobs, "cancel requested"),
+            Command::CancelJobs(cancel) => {
+                recorder.name(changeable(&cancel.jobs), "cancel requested")
+            }
             Command::ControlJobs(control) => {
                 let action = format!("{:?} requested", control.action).to_lowercase();
-                recorder.name(&state, &control.jobs, &action);
+                recorder.name(changeable(&control.jobs), &action);
             }
-            Command::MarkJobLost(mark) => recorder.name(&state, &[mark.job.job], "marked as lost"),
+            Command::MarkJobLost(mark) => {
+                recorder.name(changeable(&[mark.job.job]), "marked as lost")
+            }
             Command::UpdateJobs(update) if update.jobs.len() > COMPARED_JOBS_MAX => {
-                recorder.name(&state, &update.jobs, "update requested");
+                recorder.name(changeable(&update.jobs), "update requested");
             }
             _ => Box::pin(self.try_out(&command, &mut recorder)).await?,
         }
@@ -111,8 +128,8 @@ impl Caller {
 
 impl Recorder {
     /// Records what is requested of jobs. Their nodes carry it out later.
-    fn name(&mut self, state: &State, jobs: &[JobId], request: &str) {
-        for job in jobs.iter().filter_map(|id| state.job(*id)) {
+    fn name(&mut self, jobs: Vec<&Job>, request: &str) {
+        for job in jobs {
             self.users.insert(job.owner.0.clone());
             self.push(AuditChange {
                 object: format!("job {}", job.id),

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::Service;
 use super::error::{Code, Error};
 use crate::admission::Turn;
-use crate::admission::commands::{Kind, rewrite_cost, size_cost};
+use crate::admission::commands::{Kind, audit_cost, rewrite_cost, size_cost};
 use crate::admission::pool::{Client, Permit, Pool};
 use crate::request_id::{ACTIVITY, request_id};
 
@@ -142,6 +142,7 @@ impl Caller {
         let rewritten = rewrite_cost(&command, &self.service.state());
         let size = size_cost(&command).saturating_add(rewritten);
         let command = self.audited_with_details(command).await?;
+        let size = size.saturating_add(audit_cost(&command));
         let result = self.service.propose_internal(command).await;
         let reply = match &result {
             Ok(committed) => Some(&committed.reply),

@@ -158,8 +158,15 @@ impl View {
 fn whole_policy(state: &State) -> View {
     let all = state.policy();
     let smtp = all.notifications.smtp.as_ref();
+    let mut software = software::to_api(state, ALL_FIELDS);
+    let sources = [&mut software.package_indexes, &mut software.conda_channels];
+    for url in sources.into_iter().flatten().flatten() {
+        if let Some((_login, place)) = url.rsplit_once('@') {
+            *url = format!("(hidden)@{place}");
+        }
+    }
     View::new("policy".into(), policy::policy_to_api(all, ALL_FIELDS))
-        .with("software", software::to_api(state, ALL_FIELDS))
+        .with("software", software)
         .with("web", web::to_api(all.web.clone(), ALL_FIELDS))
         .with("safety", safety::to_api(&all.safety))
         .hiding(
