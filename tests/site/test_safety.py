@@ -218,6 +218,7 @@ def test_each_member_keeps_results_in_the_folder_of_a_group(site, folder_mode):
     for user in "alice", "bob":
         job = finished(site, user, f"echo {user} >out", *keep)
         assert [path.read_text() for path in lab.glob(f"study/run/{job}/**/out")] == [f"{user}\n"]
+        assert mode(lab / "study/run" / job) & 0o777 == 0o755
     source = site.root / f"folder{folder_mode}"
     source.mkdir()
     source.chmod(0o775)
@@ -319,6 +320,7 @@ def test_colleague_gets_the_results_of_a_person_who_leaves(site):
     assert status(site, "hal", "GET", f"/jobs/{thesis}/files/content?path=work/raw.txt") != 200
     assert "bob, eve" in site.goctl("hal", "share", thesis, "bob")
     assert status(site, "bob", "POST", f"/jobs/{thesis}/guests", {"remove": ["eve"]}) == 403
+    assert "eve" not in site.goctl("hal", "share", "--remove", thesis, "eve")
     site.goctl("hal", "keep", "--remove", thesis)
     assert kept("hal")["usage_bytes"] == 0
     assert {status(site, user, "GET", f"/jobs/{thesis}") for user in ("hal", "bob", "eve")} == {404}

@@ -3,7 +3,7 @@
 use api_types::files::kept::KeptQuery;
 use api_types::files::share::{GuestsRequest, Share, ShareList};
 use model::command::ResultsChange;
-use model::files::share::{self, GUESTS_MAX};
+use model::files::share::{self, ALL_VERSIONS, GUESTS_MAX};
 use model::jobs::spec::JobSpec;
 use model::users::{Role, UserName};
 use model::{JobId, State};
@@ -120,10 +120,14 @@ pub(crate) async fn change_guests(
         state = kept::change(&caller, &owner, job, change).await?;
     }
     for guest in request.remove.into_iter().map(UserName) {
-        // Before `ALL_VERSIONS`, one command removes the guest of one version.
-        while let Some(version) = version_with_guest(&state, &owner, job, &guest) {
+        let mut jobs = vec![job];
+        if state.meta().version < ALL_VERSIONS {
+            let shares = state.shared_versions(&owner, job).into_iter();
+            jobs = shares.map(|(version, _)| version).collect();
+        }
+        for job in jobs {
             let change = ResultsChange::Unshare(guest.clone());
-            state = kept::change(&caller, &owner, version, change).await?;
+            state = kept::change(&caller, &owner, job, change).await?;
         }
     }
     share.guests = joint_share(&state, &owner, job).guests;
@@ -139,17 +143,6 @@ fn joint_share(state: &State, owner: &UserName, job: JobId) -> share::Share {
         joint.guests.extend(share.guests.iter().cloned());
     }
     joint
-}
-
-fn version_with_guest(
-    state: &State,
-    owner: &UserName,
-    job: JobId,
-    guest: &UserName,
-) -> Option<JobId> {
-    let mut shares = state.shared_versions(owner, job).into_iter();
-    let found = shares.find(|(_, share)| share.guests.contains(guest));
-    found.map(|(version, _)| version)
 }
 
 /// True if the correction of a job is shared with all guests of that job, and so stands for it.
@@ -175,6 +168,6 @@ fn to_api(user: &UserName, owner: &UserName, job: JobId, share: &share::Share) -
 }
 
 /// False for a job with uploads that has run before nodes recorded which files these are.
-pub(super) fn tells_uploads_apart(state: &State, job: JobId, spec: &JobSpec) -> bool {
+pub(crate) fn tells_uploads_apart(state: &State, job: JobId, spec: &JobSpec) -> bool {
     job.0 > state.meta().last_job_of_version_2 || spec.attachments().files.is_empty()
 }

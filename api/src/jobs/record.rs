@@ -182,7 +182,9 @@ impl Caller {
             StoredJob::Finished(job) => (&job.owner, &job.spec, job.submitted_at),
         };
         let is_visible = self.can_view_job(state, owner, &spec.project, submitted_at);
-        let is_found = is_visible || state.is_guest(self.name(), owner, id);
+        let is_found = is_visible
+            || state.is_guest(self.name(), owner, id)
+                && crate::files::shares::tells_uploads_apart(state, id, spec);
         Ok(is_found.then_some((job, !is_visible)))
     }
 

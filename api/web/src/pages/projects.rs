@@ -221,7 +221,15 @@ fn member_table(project: &Project, manages: bool, page: Option<usize>) -> Markup
     };
     let columns = &["User", "Role", "Actions"][..2 + usize::from(manages)];
     let table = ui::table("Members", columns, &rows, "This project has no members.");
-    html! { (table) (pager) }
+    html! {
+        (table) (pager)
+        @if manages && !members.is_empty() {
+            p .muted {
+                "If this is the default project of a removed member, that becomes " code { "default" }
+                ". If that is closed to them, they cannot submit until they join another project."
+            }
+        }
+    }
 }
 
 fn add_member_button(name: &str, is_admin: bool) -> Markup {

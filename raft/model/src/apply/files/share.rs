@@ -20,10 +20,13 @@ impl ApplyContext<'_> {
         name: &str,
     ) -> Result<(), Rejection> {
         self.user(guest)?;
-        let jobs = match self.state.meta.version >= ALL_VERSIONS {
+        let mut jobs = match self.state.meta.version >= ALL_VERSIONS {
             true => self.state.versions_of(job),
             false => BTreeSet::from([self.state.original_of(job)]),
         };
+        // A keeper decides only about the versions that were given.
+        jobs.retain(|version| self.state.keeper_of(*version) == self.state.keeper_of(job));
+        jobs.insert(self.state.original_of(job));
         let shares = Vec::from_iter(jobs.into_iter().map(|job| {
             let share = self.state.share_of(owner, job);
             (job, share.cloned().unwrap_or_default())
