@@ -5,6 +5,7 @@
 //! identify its attempt. State in memory (running pulls, containers not yet launched, last usage
 //! samples) may be lost.
 
+pub mod absent;
 mod accounts;
 mod archive;
 mod checked_mount_points;
@@ -414,6 +415,12 @@ impl Runtime for DockerRuntime {
     }
 
     async fn probe(&self) -> Result<(), RuntimeError> {
+        if !self.is_listening().await {
+            return Err(RuntimeError::Unavailable {
+                call: "connect",
+                reason: format!("nothing listens on {}; start Docker", self.config.socket),
+            });
+        }
         self.probe_engine().await
     }
 

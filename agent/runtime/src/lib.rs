@@ -5,7 +5,6 @@
 //! idempotent, has a timeout, and may be repeated after a crash of the agent. An engine that does
 //! not answer or fails is a [`RuntimeError`], never the end of an attempt.
 
-pub mod absent;
 mod atomic_file;
 pub mod attempt_meta;
 mod blocking;

@@ -10,7 +10,7 @@ use agent_core::runtime_error::RuntimeError;
 use model::jobs::assignment::Assignment;
 use model::nodes::RuntimeKind;
 use model::{ClusterId, NodeId};
-use runtime::absent::AbsentEngine;
+use runtime::docker::absent::AbsentEngine;
 use runtime::docker::{DockerConfig, DockerRuntime, ImageGc};
 use runtime::plugin::{LaunchedAttempts, PluginConfig, PluginRuntime};
 use runtime::process::{ProcessConfig, ProcessRuntime};
@@ -187,8 +187,8 @@ fn absent(dir: &DataDir, error: &AgentError) -> Result<Arc<dyn Runtime>, AgentEr
     }
 }
 
-/// Waits until a node whose runtime has a lasting fault can start again with Docker. Pending forever
-/// on other nodes.
+/// Waits until a node whose runtime has a lasting fault can start again with Docker. Pending
+/// forever on other nodes.
 pub(crate) async fn wait_for_engine(config: &Config, worker: &HeadClient) {
     if !worker.has_lasting_fault() {
         return std::future::pending().await;

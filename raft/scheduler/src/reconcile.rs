@@ -146,8 +146,8 @@ fn stop_orphan(running: &AttemptRef) -> StopRequest {
     }
 }
 
-/// See [`Assignment::hidden_paths`]. A directory stays visible if it is also that of another volume,
-/// which the owner may use.
+/// See [`Assignment::hidden_paths`]. A directory stays visible if it is also that of another
+/// volume, which the owner may use.
 fn hidden_paths(state: &State, job: &Job) -> Vec<String> {
     if !job.spec.image.is_empty() || state.meta().version < 5 {
         return Vec::new();

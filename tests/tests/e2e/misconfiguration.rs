@@ -242,16 +242,14 @@ fn port_or_directory_in_use_is_an_error() -> anyhow::Result<()> {
 fn unreachable_engine_is_an_error_that_names_the_socket() -> anyhow::Result<()> {
     let node = LocalNode::initialised()?;
     node.configure("[runtime]\nkind = \"docker\"\ndocker_socket = \"unix:///nonexistent/sock\"\n")?;
-    let result = node.goagent(&["run"], &[])?;
-    for word in ["/nonexistent/sock", "goagent check"] {
-        ensure!(
-            !result.success && result.stderr.contains(word),
-            "no `{word}`: {result:?}"
-        );
-    }
     let result = node.goagent(&["check"], &[])?;
     ensure!(!result.success, "{result:?}");
-    for word in ["× docker", "runtime.docker_socket", "host is not ready"] {
+    for word in [
+        "× docker",
+        "/nonexistent/sock",
+        "runtime.docker_socket",
+        "host is not ready",
+    ] {
         ensure!(
             result.stdout.contains(word),
             "no `{word}`: {}",

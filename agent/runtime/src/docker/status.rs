@@ -22,7 +22,7 @@ use crate::blocking::blocking;
 use crate::shim::{ShimState, ShimStatus};
 
 /// Exit code of a program that SIGTERM has ended.
-const TERMINATED: u8 = 143;
+pub(super) const TERMINATED: u8 = 143;
 /// What the engine reports if it does not know the exit code.
 const UNKNOWN_EXIT_CODES: [i32; 2] = [0, 255];
 /// Poll interval until the engine has noticed that a shim was killed.

@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 use agent_core::attempt_dir::AttemptDir;
 use model::JobId;
 use model::jobs::assignment::Assignment;
+use rustix::io::Errno;
+use safepath::{ConfiguredDir, PathError};
 use shim::sandbox::{Mount, NODEV, NOEXEC, NOSUID, READ_ONLY};
 
 use super::config::ProcessConfig;
@@ -173,15 +175,26 @@ fn outermost(mut dirs: Vec<PathBuf>) -> Vec<PathBuf> {
     dirs
 }
 
-/// A directory without links; `None` if it does not exist. If a file server fails, or denies root
-/// the way there, the last directory on that way.
+/// The directory of a volume, without links; `None` if no job could mount it. A user's link is not
+/// followed, or it could hide anything from others. If a file server fails, or denies root the way
+/// there, this is the last directory on that way.
 fn existing_dir(path: &Path) -> io::Result<Option<PathBuf>> {
-    use io::ErrorKind::{NotADirectory, NotFound};
-    match (path.canonicalize(), path.parent()) {
-        (Ok(dir), _) => Ok(Some(dir)),
-        (Err(error), _) if matches!(error.kind(), NotFound | NotADirectory) => Ok(None),
-        (Err(_), Some(parent)) if parent.parent().is_some() => existing_dir(parent),
-        (Err(error), _) => Err(io::Error::other(format!(
+    let error = match ConfiguredDir::open(path) {
+        Ok(dir) => return dir.path().read_link().map(Some),
+        Err(error) => error,
+    };
+    let is_absent = match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        Some(PathError::System { source, .. }) => {
+            let errno = Errno::from_io_error(source);
+            matches!(errno, Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP))
+        }
+        Some(_unsuitable) => true,
+        None => false,
+    };
+    match path.parent().filter(|parent| parent.parent().is_some()) {
+        _ if is_absent => Ok(None),
+        Some(parent) => existing_dir(parent),
+        None => Err(io::Error::other(format!(
             "cannot hide {}: {error}",
             path.display()
         ))),

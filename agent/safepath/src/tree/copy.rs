@@ -67,8 +67,8 @@ pub struct CopyOptions<'a> {
     pub is_durable: bool,
     /// Leaves holes for blocks of zeros. They are not reserved, so the source must be finite.
     pub makes_holes: bool,
-    /// Lets a group that may write to a directory also write to the missing parents that are created
-    /// in it. Only for paths that a user has named.
+    /// Lets a group that may write to a directory also write to the missing parents that are
+    /// created in it. Only for paths that a user has named.
     pub opens_to_group: bool,
     /// Called with the number of bytes that are about to be written. An error aborts the copy, and
     /// is returned as [`PathError::Reader`].
