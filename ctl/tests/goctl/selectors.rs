@@ -193,12 +193,14 @@ fn tasks_are_read_in_pages() {
         ("ps 1_*", 6_001),
         ("slurm sacct -j 1", 6_002),
         ("eff 1_*", 1),
-        ("ps 1 --where result.a=1", 1),
     ] {
         let output = cluster.run(line);
         assert_eq!(output.success().lines().count(), rows, "{line}");
         assert!(output.requests.len() < 15, "{line}: {:?}", output.routes());
     }
+    let output = cluster.run("ps 1 --where result.a=1");
+    output.assert_exit(2, &["none of these tasks has the field"]);
+    assert!(output.requests.len() < 30, "{:?}", output.routes());
 }
 
 #[test]

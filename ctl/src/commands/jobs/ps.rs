@@ -97,10 +97,8 @@ async fn selected(
     let mut printer = Printer::new(output);
     let mut tree = Vec::new();
     let mut is_empty = true;
-    let mut has_results = false;
     let mut unread = UnreadResults::default();
     let mut add = |job: Job| {
-        has_results |= job.result.is_some();
         if !passes_filters(&job, args, filter, &mut unread) {
             return Ok(());
         }
@@ -120,7 +118,7 @@ async fn selected(
         .await?
         .purged;
     refuse_unread(unread.message(), args)?;
-    if is_empty && has_results && filter.is_some() && purged.is_empty() && !args.tree {
+    if is_empty && filter.is_some() && purged.is_empty() && !args.tree {
         // Only the fields of the tasks tell whether a name is misspelled.
         return Box::pin(sweep::list(session, args, filter, columns)).await;
     }

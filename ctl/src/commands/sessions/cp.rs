@@ -150,7 +150,7 @@ fn get_command(id: JobRef, path: &str) -> String {
     let is_in_work = !path.starts_with('/') && !path.split('/').any(|part| part == "..");
     let path = without_dots(&join("work", if is_in_work { path } else { "" }));
     format!(
-        "goctl files get {id} {}",
+        "goctl files get --allow-failed-results {id} {}",
         shlex::try_quote(&path).unwrap_or_default()
     )
 }
