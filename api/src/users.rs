@@ -147,7 +147,7 @@ fn require_own_id(state: &State, name: &str, uid: Option<u32>) -> Result<(), Err
         },
     };
     let hint = "use the IDs that `id NAME` prints on your file server; to share an ID on purpose, \
-                add --shared-uid (`shared_uid` in the API)";
+                tick that box, or add --shared-uid (`shared_uid` in the API)";
     Err(Error::invalid("uid", message, hint))
 }
 

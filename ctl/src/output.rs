@@ -120,6 +120,44 @@ impl Output {
         }
     }
 
+    /// Like [`Output::list`]. A terminal would cut the long texts of `details`, so it gets them as
+    /// `lines` below each row, in place of these columns.
+    ///
+    /// # Errors
+    /// As [`Output::list`].
+    pub fn list_with_details<T: Serialize>(
+        &self,
+        items: &[T],
+        (mut columns, details): (Vec<Column<T>>, Vec<Column<T>>),
+        lines: fn(&T) -> Vec<String>,
+    ) -> Result<(), CliError> {
+        let is_table = matches!(self.format, Format::Table | Format::Wide);
+        if !is_table || self.width.is_none() || !self.columns.is_empty() {
+            columns.extend(details);
+            return self.list(items, &columns);
+        }
+        let table = self.layout(!self.no_headers).table(items, &columns)?;
+        let mut rows = table.split_inclusive('\n');
+        let mut text = String::from_iter(rows.by_ref().take(usize::from(!self.no_headers)));
+        for (row, item) in rows.zip(items) {
+            text += row;
+            for line in lines(item) {
+                text += &format!("    {}\n", format::sanitize(&line));
+            }
+        }
+        self.stdout(&text)
+    }
+
+    fn layout(&self, header: bool) -> Layout<'_> {
+        Layout {
+            names: &self.columns,
+            wide: matches!(self.format, Format::Wide | Format::Csv),
+            header,
+            width: self.width,
+            view: self.view,
+        }
+    }
+
     /// Prints table rows without enclosing JSON or YAML, for lists printed in several parts.
     ///
     /// # Errors
@@ -130,13 +168,7 @@ impl Output {
         columns: &[Column<T>],
         header: bool,
     ) -> Result<(), CliError> {
-        let layout = Layout {
-            names: &self.columns,
-            wide: matches!(self.format, Format::Wide | Format::Csv),
-            header,
-            width: self.width,
-            view: self.view,
-        };
+        let layout = self.layout(header);
         let text = match self.format {
             Format::Csv => layout.csv(items, columns)?,
             Format::Name => layout.names(items, columns),

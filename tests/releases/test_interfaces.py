@@ -30,6 +30,11 @@ REPLACED_LAYOUTS = {
     "StepProgress": "InitStepProgress",
     "StepPhase": "InitStepPhase",
 }
+# Unsafe defaults that were changed on purpose. The changelog has each, with its old behaviour.
+CHANGED_DEFAULTS = {
+    "/goagent/dev/--job-api/default: was 'full', is 'confined'",
+    "/goagent/init/--job-api/default: was 'full', is 'confined'",
+}
 
 
 @pytest.fixture(params=RELEASES, ids=lambda path: path.name)
@@ -47,7 +52,7 @@ def test_rest_api_serves_released_clients(released):
 
 
 def test_commands_and_options_remain(released, command_lines):
-    assert_none(differences(released["commands"], command_lines))
+    assert_none(set(differences(released["commands"], command_lines)) - CHANGED_DEFAULTS)
 
 
 def test_configuration_keys_remain_with_their_defaults(released, tmp_path):

@@ -129,7 +129,8 @@ class Cluster(Lab):
 
     def add_user(self):
         self.uid = UNKNOWN_UID if self.runtime == "docker" else UID
-        self.api("admin", "PUT", "/users/nobody", {"uid": self.uid, "gid": self.uid})
+        account = {"uid": self.uid, "gid": self.uid, "shared_uid": True}
+        self.api("admin", "PUT", "/users/nobody", account)
         self.api("admin", "PUT", "/users/nobody/password", {"password": PASSWORD})
         self.login("nobody")
         self.shared.chmod(0o755)

@@ -254,7 +254,7 @@ def test_inherited_results_are_downloaded_kept_and_shared(study):
     try:
         site.run_goctl("bob", "files", "get", new, "work/out", "bob", cwd=study.folder)
         assert study.files("bob") == {"0_c/n.txt": "c 3", "1_a/n.txt": "a 1"}
-        site.goctl("bob", "files", "get", f"{whole}_1", "work/out/n.txt", "-", code=3)
+        assert site.goctl("bob", "files", "get", f"{whole}_1", "work/out/n.txt", "-") == "b 2"
     finally:
         site.start("process1")
 

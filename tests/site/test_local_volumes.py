@@ -168,7 +168,7 @@ def test_accounts_without_a_user_id_get_no_directory(site):
     assert "which these lack: bob" in advice()
 
     # Only the node knows the ID of the accounts that have none.
-    site.admin("user", "set", "bob", "--uid", 65534, "--gid", 7)
+    site.admin("user", "set", "bob", "--uid", 65534, "--gid", 7, "--shared-uid")
     for command, code in (write, 126), (output, 126), (copy, 1):
         assert remedy in site.goctl("bob", *command, code=code)
     assert site.on("process1", "ls notes") == ""

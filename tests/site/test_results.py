@@ -282,7 +282,8 @@ def test_single_file_has_an_origin_and_names_its_repair(study):
     job = study.submit("--env", "n=0", "one.sh")
     study.goctl("wait", job, code=1)
     repair = study.goctl("rerun", "-q", "--wait", "--env", "n=1", job).stdout.strip()
-    assert f"is that of {repair}" in study.goctl("files", "get", job, "work/out/n.txt").stderr
+    fetched = study.goctl("files", "get", job, "work/out/n.txt", "--allow-failed-results")
+    assert f"is that of {repair}" in fetched.stderr
     assert f'{job} "one" of alice, failed' in study.goctl("origin", "n.txt").stdout
 
 
@@ -375,7 +376,7 @@ def test_key_of_a_report_opens_results_and_only_its_own_assets(study):
             study.goctl("keep", job)
         assert opened_by("?path=work/out/index.html") == {*results, "out/css/a.css"}
         assert opened_by("?path=work/.env") == {*results, ".env"}
-        assert opened_by("") == {*results, *uploads, "out/copy", "cmd.sh"}
+        assert opened_by("") == results
 
 
 def test_confined_task_passes_on_only_its_own_sample(study):

@@ -117,16 +117,30 @@ def test_node_without_its_docker_serves_files_and_runs_no_processes(site):
         return site.api("admin", "GET", "/nodes/docker1")
 
     job = finished(site, "alice", "echo kept >file")
+    endless = submit(site, "alice", "sleep 600")
+    failing = submit(site, "bob", "until [ -e /data/go ]; do sleep 0.1; done; exit 3", "-v", "data")
+    wait_until(lambda: site.job(endless)["state"] == "running", "the job runs")
+    wait_until(lambda: site.job(failing)["state"] == "running", "the job runs")
     away = site.socket.rename(site.root / "away")
-    wait_until(lambda: node()["status"] == "not_ready", "the node has missed Docker", 60)
+    wait_until(lambda: "nothing listens" in json.dumps(node()), "the node has missed Docker", 60)
     site.stop("docker1")
     site.start("docker1")
-    wait_until(lambda: "start Docker" in json.dumps(node()), "the node names the cause", 60)
+    wait_until(lambda: "runtime.kind" in json.dumps(node()), "the node names the cause", 60)
     assert (node()["status"], node()["runtime"]) == ("not_ready", "docker")
     assert site.goctl("alice", "files", "get", job, "work/file", "-") == "kept"
+    site.goctl("alice", "cancel", endless)
+    (site.data / "go").touch()
+    wait_until(lambda: site.job(endless)["state"] == "cancelled", "the job is cancelled", 60)
+    wait_until(lambda: site.job(failing).get("exit_code") == 3, "the job has failed", 60)
     waiting = submit(site, "bob", "true")
     away.rename(site.socket)
     site.goctl("bob", "wait", waiting)
+
+
+def test_development_cluster_does_not_start_without_its_docker(tmp_path):
+    argv = [PROGRAMS / "goagent", "dev", "--dir", tmp_path, "--docker-socket", "unix:///missing"]
+    done = subprocess.run(argv, capture_output=True, text=True, timeout=60)
+    assert done.returncode != 0 and "--runtime process" in done.stderr and "/missing" in done.stderr
 
 
 def test_job_without_an_image_sees_no_volume_that_its_user_may_not_use(site, request):
@@ -140,19 +154,25 @@ def test_job_without_an_image_sees_no_volume_that_its_user_may_not_use(site, req
         (folder / "file").chmod(0o644)
     top.chmod(0o755)
     (top / "link").symlink_to("closed")
-    volumes = {"closed": top / "link", "homes": top / "homes/$USER", "gone": top / "gone"}
+    (top / "by-user").symlink_to("/usr")
+    os.lchown(top / "by-user", UID, UID)
+    (top / "loop").symlink_to("loop")
+    (top / "plain").write_text("plain")
+    (top / "plain").chmod(0o644)
+    volumes = {"closed": top / "link", "homes": top / "homes/$USER"}
+    volumes |= {name: top / name for name in ("gone", "by-user", "loop", "plain")}
     for name, path in volumes.items():
         site.admin("volume", "set", name, "--path", path, "--mount", "/mnt", "--users", "alice")
     inner = top / "closed/open"
     site.admin("volume", "set", "open", "--path", inner, "--mount", inner)
 
     def seen(user, *options):
-        script = f"cd {top}; cat closed/file homes/alice/file closed/open/file 2>/dev/null; true"
+        script = f"cd {top}; cat plain closed/file homes/*/file closed/open/file 2>&-; true"
         return site.goctl(user, "run", "--mem", "64M", *options, "--wrap", script)
 
-    assert seen("alice") == "closedaliceopen"
-    assert seen("bob") == ""
-    assert seen("bob", "--volume", "open") == "open"
+    assert seen("alice") == "plainclosedaliceopen"
+    assert seen("bob") == "plain"
+    assert seen("bob", "--volume", "open") == "plainopen"
 
 
 def test_shared_analysis_runs_only_with_an_image(site, tmp_path):
@@ -172,6 +192,22 @@ def test_shared_analysis_runs_only_with_an_image(site, tmp_path):
     assert "has no image" in site.goctl("bob", "analysis", "run", "bare", code=5)
     assert "has no image" in site.goctl("bob", "rerun", run, code=5)
     site.goctl("alice", "analysis", "run", "bare", "--wait")
+
+
+def test_keeper_deletes_a_run_as_a_whole(site, tmp_path):
+    steps = "- {name: a, argv: [touch, x]}\n- {name: b, argv: [touch, out], results_of: ['a:x']}\n"
+    (tmp_path / "a.yaml").write_text("form: {title: T, report: out}\njobs:\n" + steps)
+    add_user(site, "joe", 4406)
+    add_user(site, "kim", 4407)
+    offer = ["template", "set", "two", "--batch", "a.yaml", "--image", IMAGE, *SMALL]
+    site.goctl("joe", *offer, cwd=tmp_path)
+    run = site.goctl("joe", "analysis", "run", "two", "-q", "--wait")
+    site.admin("user", "leave", "joe", "--disable", "--give-to", "kim")
+    assert len(site.api("kim", "GET", "/kept")["items"]) == 2
+    assert status(site, "kim", "GET", f"/runs/{run}") == 404
+    assert status(site, "eve", "DELETE", f"/runs/{run}") == 404
+    site.api("kim", "DELETE", f"/runs/{run}")
+    assert site.api("kim", "GET", "/kept")["items"] == []
 
 
 def test_key_without_a_path_opens_what_a_guest_gets(site):
@@ -324,3 +360,17 @@ def test_colleague_gets_the_results_of_a_person_who_leaves(site):
     site.goctl("hal", "keep", "--remove", thesis)
     assert kept("hal")["usage_bytes"] == 0
     assert {status(site, user, "GET", f"/jobs/{thesis}") for user in ("hal", "bob", "eve")} == {404}
+
+
+def test_files_on_a_volume_are_listed_and_not_given_away(site):
+    add_user(site, "ida", 4405)
+    folder = site.data / "ida"
+    folder.mkdir(mode=0o700)
+    os.chown(folder, 4405, 4405)
+    job = finished(site, "ida", "echo private >out", "--keep", "out", "--keep-on", "data/ida")
+    assert f"data/ida/{job}" in site.admin("user", "leave", "ida", "--give-to", "bob")
+    site.goctl("bob", "share", job, "eve")
+    path = f"/jobs/{job}/files/content?path=work/out"
+    assert [status(site, user, "GET", path) == 200 for user in ("bob", "eve")] == [False, False]
+    folder.chmod(0o755)
+    assert [status(site, user, "GET", path) for user in ("bob", "eve")] == [200, 200]

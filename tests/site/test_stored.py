@@ -208,8 +208,8 @@ def test_failed_task_replaces_no_output_unless_it_is_asked_to(study):
     study.run(output, "--wrap", "mkdir out; echo complete > out/r")
     failing = ["--wrap", "mkdir out; : > out/r; echo why > out/log; exit 1"]
     assert "output out/r was not delivered" in study.run(output, *failing, code=1).stderr
-    fetched = study.goctl("files", "get", study.last(), "work/out/r", "-")
-    assert fetched.stdout == "" and "failed, so its files may be incomplete" in fetched.stderr
+    fetched = study.goctl("files", "get", study.last(), "work/out/r", "-", code=1)
+    assert fetched.stdout == "" and "failed, so these files may be incomplete" in fetched.stderr
     study.run(output, "--output=absent:data/absent", "--wrap", "mkdir out; : > out/r", code=125)
     dangling = "mkdir out; : > out/r; ln -s absent best"
     study.run(output, "--output=best:data/best", "--wrap", dangling, code=125)

@@ -61,7 +61,9 @@ test("one dialog adds a person to the lab @short", async ({ page, admin, cluster
   await admin.api("DELETE", `/projects/${lab}`);
 });
 
-test("a person leaves, and a colleague gets the results @short", async ({ page, cluster, context }) => {
+test("a person leaves, and a colleague gets the results @short", async ({
+  page, admin, cluster, context,
+}) => {
   const [leaver, colleague] = [
     await cluster.createUser(uniqueName("leaver")),
     await cluster.createUser(uniqueName("colleague")),
@@ -70,7 +72,7 @@ test("a person leaves, and a colleague gets the results @short", async ({ page, 
   const held = await leaver.submit("true", "--hold", "--name", "later");
   await page.goto(`/admin/users/${leaver.name}`);
   await page.getByRole("link", { name: "Leave" }).click();
-  await expect(page.getByRole("row", { name: `${held} later waiting` })).toBeVisible();
+  await expect(page.getByRole("row", { name: `${held} later held` })).toBeVisible();
   await expect(page.getByRole("row", { name: `${kept} thesis` })).toBeVisible();
   await checkPage(page);
   await page.getByLabel("Disable the account").check();
@@ -90,8 +92,8 @@ test("a person leaves, and a colleague gets the results @short", async ({ page, 
 
   await logIn(context, colleague);
   await page.goto(`/jobs/${kept}`);
-  await submitDialog(page, "Share", { "Add users": "admin" });
-  await expect(page.getByRole("status")).toContainText("under Results for admin");
+  await submitDialog(page, "Share", { "Add users": admin.name });
+  await expect(page.getByRole("status")).toContainText(`under Results for ${admin.name}`);
 });
 
 test("an old page does not enable a disabled account", async ({ page, admin, cluster }) => {

@@ -139,7 +139,7 @@ test("twelve files, one of them truncated, become a kept report @short", async (
   await expect(page.getByRole("heading", { level: 1 })).toHaveText("Mice, first litter");
   const stranger = await cluster.createUser(uniqueName("stranger"));
   await submitDialog(page, "Share", { "Add users": stranger.name });
-  await expect(page.getByText("They find the report under Results")).toBeVisible();
+  await expect(page.getByText(`under Results for ${stranger.name}`)).toBeVisible();
   await page.getByRole("navigation").getByRole("link", { name: "Results" }).click();
   await page.getByLabel("Title, name or sample").fill("MOUSE21");
   await button(page, "Search").click();

@@ -46,11 +46,10 @@ pub fn sections(all: &Belongings) -> [Section; 6] {
         let size = format::size(own.kept.size_bytes);
         of_job(own.kept.job, [own.title.clone(), size])
     });
-    let folders = all.kept.iter().filter_map(|own| {
-        let on_volume = own.kept.on_volume.as_ref()?;
-        let size = format::size(on_volume.size_bytes);
-        Some(of_job(own.kept.job, [on_volume.folder.clone(), size]))
-    });
+    let folders = all
+        .folders
+        .iter()
+        .map(|own| row([own.folder.clone(), format::size(own.size_bytes)]));
     [
         Section {
             count: all.job_count,
@@ -60,7 +59,7 @@ pub fn sections(all: &Belongings) -> [Section; 6] {
         section("Analyses", &["Name", "Projects"], analyses),
         section("Shared jobs", &["Job", "Name", "Guests"], shares),
         section("Kept results", &["Job", "Title", "Size"], kept),
-        section("Folders on volumes", &["Job", "Folder", "Size"], folders),
+        section("Folders on volumes", &["Folder", "Size"], folders),
     ]
 }
 

@@ -141,7 +141,7 @@ impl Results {
         Err(failure.at(format!("volume {volume}")))
     }
 
-    /// As whom a node reads. Only the guests of a job get the permissions of its owner.
+    /// As whom a node reads. Only the guests of a job get the permissions of its holder.
     fn access_to(
         &self,
         published: &Published,
@@ -151,7 +151,8 @@ impl Results {
         let state = self.log.state();
         let job = file.attempt.task.job;
         let reader = if is_guest || state.is_guest(&file.requester, &file.owner, job) {
-            &file.owner
+            // Files on volumes are not given away with the results.
+            state.holder_of(&file.owner, job)
         } else {
             &file.requester
         };

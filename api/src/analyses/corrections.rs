@@ -175,9 +175,17 @@ pub(crate) async fn remove_run_inputs(
 async fn release(caller: &Caller, id: JobRef, change: ResultsChange) -> Result<StatusCode, Error> {
     let snapshot = caller.service.linearizable_snapshot().await?;
     let state = &snapshot.data;
-    let run = Box::pin(RunRecord::read(caller, &snapshot, id)).await?;
-    if !caller.has_role(Role::Admin) {
-        run.require_own(caller)?;
+    let is_admin = caller.has_role(Role::Admin);
+    let is_given = |job| !is_admin && state.keeper_of(job) == Some(caller.name());
+    let newest = state.newest_version_of(id.job);
+    // A keeper may not read the requests that tell which jobs a run has.
+    let reader = match state.kept_job(newest).filter(|_| is_given(newest)) {
+        Some(kept) => &Caller::on_behalf_of(&caller.service, &kept.owner)?,
+        None => caller,
+    };
+    let run = Box::pin(RunRecord::read(reader, &snapshot, id)).await?;
+    if !is_admin {
+        run.require_own(reader)?;
     }
     let mut jobs = BTreeSet::new();
     for step in &run.steps {
@@ -190,6 +198,7 @@ async fn release(caller: &Caller, id: JobRef, change: ResultsChange) -> Result<S
     if jobs.iter().any(|job| state.job(*job).is_some()) {
         return Err(unfinished(run.id));
     }
+    jobs.retain(|job| is_given(*job) || !is_given(newest));
     let owner = run.last().record.owner();
     // The newest go first, so an interruption leaves no job without what it has inherited.
     for job in jobs.into_iter().rev() {

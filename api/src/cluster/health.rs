@@ -11,7 +11,7 @@ use model::projects::DEFAULT;
 use model::users::{Role, Scope, User};
 
 use self::checks::{CHECKS, Observed};
-use super::safety::{UNSAFE_SETTINGS, has_policy, shortened};
+use super::safety::{UNSAFE_ACCOUNTS, UNSAFE_SETTINGS, has_policy, shortened};
 use crate::apps::catalog;
 use crate::files::environments::can_reach_packages;
 use crate::front_end::extract::{Json, PathName};
@@ -58,10 +58,13 @@ fn advice(state: &State) -> Vec<Finding> {
     let confirmed = &state.policy().safety.confirmed;
     let settings = UNSAFE_SETTINGS
         .iter()
-        .filter(|setting| state.meta().version >= 3 && !confirmed.contains(setting.check));
-    let findings = settings.filter_map(|setting| {
+        .filter(|setting| !confirmed.contains(setting.check));
+    let settings = settings.map(|setting| (setting, has_policy(state)));
+    let all = settings.chain(UNSAFE_ACCOUNTS.iter().map(|accounts| (accounts, false)));
+    let all = all.filter(|_| state.meta().version >= 3);
+    let findings = all.filter_map(|(setting, can_be_confirmed)| {
         let mut remedy = setting.remedy.to_owned();
-        if has_policy(state) {
+        if can_be_confirmed {
             let all = confirmed.iter().map(String::as_str).chain([setting.check]);
             let all = Vec::from_iter(all).join(",");
             remedy += &format!("; to keep it, goctl admin policy set --confirm-unsafe {all}");

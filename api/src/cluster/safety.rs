@@ -24,7 +24,7 @@ pub(super) struct UnsafeSetting {
     pub(super) remedy: &'static str,
 }
 
-pub(super) const UNSAFE_SETTINGS: [UnsafeSetting; 8] = [
+pub(super) const UNSAFE_SETTINGS: [UnsafeSetting; 6] = [
     UnsafeSetting {
         check: "job_api",
         describe: |state| {
@@ -57,17 +57,6 @@ pub(super) const UNSAFE_SETTINGS: [UnsafeSetting; 8] = [
                  directory",
     },
     UnsafeSetting {
-        check: "user_ids",
-        describe: shared_user_ids,
-        remedy: "unless they are one person, run goctl admin user set NAME --uid UID --gid GID for \
-                 a local one, or disable one until its provider has given it another ID",
-    },
-    UnsafeSetting {
-        check: "default_uid",
-        describe: accounts_with_default_id,
-        remedy: "goctl admin user set NAME --uid UID --gid GID, and give them their files",
-    },
-    UnsafeSetting {
         check: "new_accounts",
         describe: |state| {
             let text = "a new account can get the user ID of others without a question";
@@ -90,6 +79,21 @@ pub(super) const UNSAFE_SETTINGS: [UnsafeSetting; 8] = [
             (state.policy().safety.allows_analyses_without_image).then(|| text.into())
         },
         remedy: "goctl admin policy set --allow-analyses-without-image no",
+    },
+];
+
+/// These cannot be confirmed, because that would also hide the accounts that follow.
+pub(super) const UNSAFE_ACCOUNTS: [UnsafeSetting; 2] = [
+    UnsafeSetting {
+        check: "user_ids",
+        describe: shared_user_ids,
+        remedy: "unless they are one person, run goctl admin user set NAME --uid UID --gid GID for \
+                 a local one, or disable one until its provider has given it another ID",
+    },
+    UnsafeSetting {
+        check: "default_uid",
+        describe: accounts_with_default_id,
+        remedy: "goctl admin user set NAME --uid UID --gid GID, and give them their files",
     },
 ];
 

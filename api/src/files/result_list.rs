@@ -123,7 +123,9 @@ impl Listing<'_> {
         } else {
             let shares = state
                 .shares()
-                .filter(|(_, _, share)| share.guests.contains(user))
+                .filter(|(_, job, share)| {
+                    share.guests.contains(user) && state.keeper_of(*job) != Some(user)
+                })
                 .filter(|(owner, job, _)| !super::shares::is_superseded(state, owner, *job));
             jobs.extend(shares.map(|(owner, job, share)| (job, owner, &share.name)));
             jobs.sort_unstable_by_key(|(job, ..)| *job);
@@ -257,7 +259,7 @@ impl Listing<'_> {
             run: found.run.map(|run| run.0),
             title: found.title,
             name: found.name,
-            owner: owner.0.clone(),
+            owner: state.holder_of(owner, job).0.clone(),
             state: joint_state,
             sample_count: self.search.sample_count(job, owner).await,
             finished_at: finished_at.map(convert::time),

@@ -4,7 +4,6 @@ use api_types::files::kept::KeptQuery;
 use api_types::files::share::{GuestsRequest, Share, ShareList};
 use model::command::ResultsChange;
 use model::files::share::{self, ALL_VERSIONS, GUESTS_MAX};
-use model::jobs::spec::JobSpec;
 use model::users::{Role, UserName};
 use model::{JobId, State};
 
@@ -45,7 +44,8 @@ pub(crate) fn shares_for(state: &State, user: &UserName) -> Vec<Share> {
 /// Share a job, its repairs and all its versions with users, or take that back.
 ///
 /// Its owner and administrators may. Guests see its state, its logs and the files that it has
-/// written. They see neither its request, nor its script, nor its uploads, and they can change nothing.
+/// written. They see neither its request, nor its script, nor its uploads, and they can change
+/// nothing.
 #[utoipa::path(
     post, path = "/jobs/{id}/guests", tag = "files",
     params(("id" = String, Path, description = "Job (`42`)")),
@@ -86,8 +86,7 @@ pub(crate) async fn change_guests(
         owner = record.owner().clone();
         let spec = record.spec();
         let mut all = records.iter();
-        if let Some((job, _)) = all.find(|(id, job)| !tells_uploads_apart(&state, **id, job.spec()))
-        {
+        if let Some((job, _)) = all.find(|(id, job)| !state.tells_uploads_apart(**id, job.spec())) {
             return Err(Error::conflict(
                 format!(
                     "job {job} is from an earlier release, which did not tell uploads from results"
@@ -165,9 +164,4 @@ fn to_api(user: &UserName, owner: &UserName, job: JobId, share: &share::Share) -
         owner: owner.0.clone(),
         guests: guests.map(|guest| guest.0.clone()).collect(),
     }
-}
-
-/// False for a job with uploads that has run before nodes recorded which files these are.
-pub(crate) fn tells_uploads_apart(state: &State, job: JobId, spec: &JobSpec) -> bool {
-    job.0 > state.meta().last_job_of_version_2 || spec.attachments().files.is_empty()
 }

@@ -22,7 +22,6 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::download::OpenFile;
-use super::shares::tells_uploads_apart;
 use super::{Access, volume_files};
 use crate::front_end::extract::{JobIdPath, Json, PathName, Query};
 use crate::service::Service;
@@ -126,11 +125,11 @@ pub(crate) async fn view_job(
     };
     let given = job.spec().attachments();
     let sources = given.lineage().source_jobs();
-    let mut is_recorded = tells_uploads_apart(&snapshot.data, id.job, job.spec());
+    let mut is_recorded = snapshot.data.tells_uploads_apart(id.job, job.spec());
     for source in &sources {
         let earlier = caller.service.results.finished_job(*source).await?;
         is_recorded &=
-            earlier.is_some_and(|job| tells_uploads_apart(&snapshot.data, job.id, &job.spec));
+            earlier.is_some_and(|job| snapshot.data.tells_uploads_apart(job.id, &job.spec));
     }
     let has_inputs =
         !given.files.is_empty() || !given.lineage().inputs.is_empty() || !sources.is_empty();

@@ -143,13 +143,15 @@ impl Recorder {
         let Some(any) = new.or(old) else {
             return;
         };
+        let users = Vec::from_iter(old.iter().chain(&new).filter_map(|view| view.user.clone()));
         let names = old.iter().chain(&new).flat_map(|view| view.fields.keys());
         for name in BTreeSet::from_iter(names) {
             let [old, new] = [old, new].map(|view| view?.fields.get(name));
-            if old == new {
+            let is_off = |field| matches!(field, None | Some(&Field::Shown(Value::Bool(false))));
+            if old == new || is_off(old) && is_off(new) {
                 continue;
             }
-            self.users.extend(any.user.clone());
+            self.users.extend(users.iter().cloned());
             if USER_FIELDS.contains(&name.rsplit('.').next().unwrap_or_default()) {
                 let [old, new] = [old, new].map(|field| BTreeSet::from_iter(items(field)));
                 self.users.extend(old.symmetric_difference(&new).cloned());

@@ -183,8 +183,7 @@ impl Caller {
         };
         let is_visible = self.can_view_job(state, owner, &spec.project, submitted_at);
         let is_found = is_visible
-            || state.is_guest(self.name(), owner, id)
-                && crate::files::shares::tells_uploads_apart(state, id, spec);
+            || state.is_guest(self.name(), owner, id) && state.tells_uploads_apart(id, spec);
         Ok(is_found.then_some((job, !is_visible)))
     }
 

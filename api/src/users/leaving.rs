@@ -8,7 +8,7 @@ use model::command::{PutUser, ScheduleChange};
 use model::jobs::Job;
 use model::limits::SELECTED_JOBS_MAX;
 use model::users::{Role, Scope, User, UserName};
-use model::{Command, RecordKey, State};
+use model::{Command, JobId, RecordKey, State};
 
 use crate::files::shares::shares_for;
 use crate::front_end::extract::{Json, PathName};
@@ -59,6 +59,10 @@ pub(crate) async fn leave(
     }
     // First, because a mistyped name or a full quota must not leave the request half done.
     if let Some(to) = request.give_to {
+        if state.user(&to).is_some_and(|user| user.disabled) {
+            let hint = "name another user, or enable that account";
+            return Err(Error::invalid("give_to", format!("{to} is disabled"), hint));
+        }
         let give = Command::GiveResults(user.clone(), UserName(to));
         state = caller.apply_and_read(give).await?;
     }
@@ -122,6 +126,7 @@ fn belongings(state: &State, account: &User) -> Belongings {
             id: job.id.0,
             name: job.spec.name.clone(),
             activity: String::from(match job.placed_count {
+                0 if job.held_by.is_some() => "held",
                 0 => "waiting",
                 _ if job.cancel.is_some() => "stopping",
                 _ => "running",
@@ -137,6 +142,9 @@ fn belongings(state: &State, account: &User) -> Belongings {
         title: state.title_of(job).unwrap_or(&kept.request.name).into(),
         kept: kept_status::to_api(state, job, kept),
     });
+    let all = state.kept_jobs_from(JobId(0));
+    let own = all.filter(|(_, kept)| kept.owner == *user && kept.request.on_volume.is_some());
+    let folders = own.filter_map(|(job, kept)| kept_status::to_api(state, job, kept).on_volume);
     let mut shares = shares_for(state, user);
     shares.retain(|share| share.owner == user.0);
     let schedules = state.schedules_of(user);
@@ -148,5 +156,6 @@ fn belongings(state: &State, account: &User) -> Belongings {
         analyses: analyses.collect(),
         shares,
         kept: kept.collect(),
+        folders: folders.collect(),
     }
 }

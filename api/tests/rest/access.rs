@@ -330,7 +330,7 @@ const ROWS: &[Row] = &[
     ),
     ("GET", "/users/{name}/keys", "/users/bob/keys", "", Admins),
     ("DELETE", "/users/{name}/keys", CAROLS_KEYS, "", Admins),
-    ("PUT", "/users/{name}", "/users/carol", "{}", Admins),
+    ("PUT", "/users/{name}", "/users/carol", SHARED_ID, Admins),
     (
         "PUT",
         "/users/{name}/password",
@@ -622,6 +622,7 @@ const KEY: &str = concat!(
     r#"SqtI alice@laptop"}"#
 );
 
+const SHARED_ID: &str = r#"{"shared_uid": true}"#;
 const CAROLS_KEYS: &str = "/users/carol/keys";
 const TIMEOUTS: &str = concat!(
     r#"{"timeouts":{"heartbeat_ms":1000,"suspect_after_ms":15000,"#,

@@ -292,7 +292,7 @@ pub enum User {
         /// User name
         name: String,
     },
-    /// Show the jobs, schedules, analyses, shares and results of a person who leaves, or settle them
+    /// Show or settle the jobs, schedules, analyses, shares and results of a person who leaves
     Leave {
         /// User name
         name: String,

@@ -36,7 +36,7 @@ pub enum Members {
         #[arg(long)]
         manager: bool,
     },
-    /// Remove a member; their jobs continue
+    /// Remove a member; their jobs continue, and if it was their default project, `default` now is
     #[command(visible_alias = "rm")]
     Remove {
         /// Name of the project

@@ -73,6 +73,9 @@ package-indexes    https://pypi.org/simple
 conda-channels     conda-forge, bioconda
 deny-passwords     no
 isolate-cookies    no
+shared-uids        yes
+publish-config     yes
+bare-analyses      no
 ";
     assert_eq!(cluster.ok("admin policy show"), expected);
     assert_eq!(cluster.ok("admin policy"), expected);
@@ -212,7 +215,7 @@ fn audit_log_is_paginated() {
         entry["count"] = json!(3);
     });
     let expected = "\
-INDEX  TIME                  USER   SOURCE     RESULT  COUNT  REQUEST         REASON
+INDEX  TIME                  USER   SOURCE     RESULT  COUNT  REQUEST         REASON    CHANGES
    16  2025-11-24T16:00:00Z  admin  127.0.0.1  done        -  PUT /users/bob
    15  2025-11-24T16:00:00Z  -      127.0.0.1  denied      3  POST /jobs      no token
 ";

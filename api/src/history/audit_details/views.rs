@@ -92,11 +92,16 @@ pub(super) fn of(state: &State, key: &RecordKey) -> Option<View> {
                 "inputs_removed": kept.has_released_inputs,
                 "keeper": kept.keeper,
             });
-            View::owned("job", job, &kept.owner, fields)
+            View::owned("job", job, kept.holder(), fields)
         }
         RecordKey::Share(owner, job) => {
             let guests = &state.share_of(owner, *job)?.guests;
-            View::owned("job", job, owner, json!({"guests": guests}))
+            View::owned(
+                "job",
+                job,
+                state.holder_of(owner, *job),
+                json!({"guests": guests}),
+            )
         }
         RecordKey::Relatives(job) => {
             let title = &state.own_relatives(*job)?.title;

@@ -113,6 +113,15 @@ impl Site {
             .await
     }
 
+    async fn trust_names(&self) {
+        let mut settings = self.settings(Some("site"));
+        settings["verify_accounts"] = false.into();
+        let path = "/identity-providers/campus";
+        self.put(path, json!({"settings": settings}))
+            .await
+            .expect(200);
+    }
+
     async fn post(&self, path: &str, body: Value) -> TestResponse {
         let request = request("POST", path).body(body.to_string().into());
         self.head.send(request.unwrap()).await
@@ -291,8 +300,18 @@ async fn account_that_only_the_directory_has_needs_its_mail_address_or_password(
             .to_string()
             .contains("verify_accounts")
     };
+    assert!(!is_advised().await);
+    site.trust_names().await;
+    assert!(is_advised().await);
+    // Settings without the key, as an earlier release has taken them, change nothing.
+    site.put_provider("campus", Some("site"), SECRET)
+        .await
+        .expect(200);
     assert!(is_advised().await);
     site.verify_accounts(Some("site")).await.expect(200);
+    site.put_provider("campus", Some("site"), SECRET)
+        .await
+        .expect(200);
     assert!(!is_advised().await);
     for claims in [
         json!({"uidNumber": 4002}),
@@ -355,6 +374,7 @@ async fn rebind_gives_an_account_to_one_sign_on() {
 #[tokio::test]
 async fn accounts_of_a_directory_share_a_user_id_only_by_password() {
     let site = Site::new(3, Some("site")).await;
+    site.trust_names().await;
     site.sign_on("one", "ada", 9000).await.expect(200);
     let flow = site.flow_for_password("two", "alias").await;
     site.send_password(&flow, "enigma").await.expect(200);

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::files::kept::KeptJob;
+use crate::files::kept::{KeptJob, KeptOnVolume};
 use crate::files::share::Share;
 use crate::jobs::schedule::Schedule;
 
@@ -22,8 +22,10 @@ pub struct Belongings {
     pub analyses: Vec<OfferedAnalysis>,
     /// The jobs that the user shares.
     pub shares: Vec<Share>,
-    /// The kept results, with their folders on volumes.
+    /// The kept results that count against the user's quota.
     pub kept: Vec<KeptResult>,
+    /// The folders that the user's kept jobs have on volumes. They stay the user's.
+    pub folders: Vec<KeptOnVolume>,
 }
 
 /// See [`Belongings::jobs`].
@@ -33,7 +35,7 @@ pub struct UnfinishedJob {
     pub id: u64,
     /// Its name.
     pub name: String,
-    /// `waiting`, `running`, or `stopping` once it is cancelled.
+    /// `held`, `waiting`, `running`, or `stopping` once it is cancelled.
     pub activity: String,
 }
 
@@ -65,7 +67,7 @@ pub struct LeaveRequest {
     pub cancel: bool,
     /// Give all kept results to this user, who can then read, share and delete them, and bears
     /// their quota. That user sees no script, variables or uploads. Files on volumes stay as they
-    /// are.
+    /// are, and that user needs access to them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub give_to: Option<String>,
 }

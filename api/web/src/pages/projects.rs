@@ -225,7 +225,8 @@ fn member_table(project: &Project, manages: bool, page: Option<usize>) -> Markup
         (table) (pager)
         @if manages && !members.is_empty() {
             p .muted {
-                "If this is the default project of a removed member, that becomes " code { "default" }
+                "If this is the default project of a removed member, that becomes "
+                code { "default" }
                 ". If that is closed to them, they cannot submit until they join another project."
             }
         }

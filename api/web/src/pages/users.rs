@@ -121,8 +121,8 @@ fn edit_fields(user: &User) -> Markup {
         (field::text("Mail", "mail").value(&user.mail))
         (field::checkbox("Disabled: cannot log in", "disabled", "true", user.disabled))
         small {
-            "Disabling ends all logins and API tokens, and pauses the schedules. Running jobs go on: "
-            "see Leave."
+            "Disabling ends all logins and API tokens, and pauses the schedules. Running jobs go "
+            "on: see Leave."
         }
     }
 }
@@ -227,7 +227,15 @@ async fn create(session: Session, Form(form): Form<UserForm>) -> Result<Page> {
     let call = session.api.put(&["users", name]).body(&form.request()?);
     call.send_if_absent(name).await?;
     let page = set_one_time_password(&session, name).await?;
-    let mut page = page.command(["admin", "user", "create", name]);
+    let mut command = Vec::from(["admin", "user", "create", name].map(String::from));
+    for (option, id) in [("--uid", form.uid), ("--gid", form.gid)] {
+        command.extend(
+            id.into_iter()
+                .flat_map(|id| [option.into(), id.to_string()]),
+        );
+    }
+    command.extend(form.shared_uid.then(|| "--shared-uid".into()));
+    let mut page = page.command(command);
     if let Some(project) = &form.project {
         // The account exists, and its password is shown only now, so an error must not hide it.
         let outcome = match join(&session, name, project, form.is_default).await {

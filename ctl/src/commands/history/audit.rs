@@ -24,7 +24,12 @@ pub async fn audit(session: &Session, args: Audit) -> Result<(), CliError> {
     };
     let request = Request::get("/audit").query(&query)?;
     let page: AuditPage = session.client()?.request_json(&request).await?;
-    session.output.list(&page.items, &columns())?;
+    let lines = |event: &AuditEvent| {
+        Vec::from_iter(event.reason.iter().cloned().chain(event.change_lines()))
+    };
+    session
+        .output
+        .list_with_details(&page.items, (columns(), details()), lines)?;
     if let Some(next) = page.next_cursor.filter(|_| !session.output.is_document()) {
         let filters = query
             .filters()
@@ -38,12 +43,12 @@ pub async fn audit(session: &Session, args: Audit) -> Result<(), CliError> {
     Ok(())
 }
 
-fn columns() -> [Column<AuditEvent>; 10] {
-    [
+fn columns() -> Vec<Column<AuditEvent>> {
+    vec![
         Column::right("index", ColumnPriority::Always, |line, _| {
             line.index.to_string()
         }),
-        Column::left("time", ColumnPriority::Normal, |line, view| {
+        Column::left("time", ColumnPriority::Always, |line, view| {
             format::format_time(&line.time, view)
         }),
         Column::left("user", ColumnPriority::Always, |line, _| {
@@ -66,6 +71,11 @@ fn columns() -> [Column<AuditEvent>; 10] {
         Column::left("request", ColumnPriority::Always, |line, _| {
             format::sanitize(&line.request)
         }),
+    ]
+}
+
+fn details() -> Vec<Column<AuditEvent>> {
+    vec![
         Column::left("reason", ColumnPriority::Normal, |line, _| {
             line.reason
                 .as_deref()

@@ -11,6 +11,7 @@ use crate::files::kept::{DEFAULT_QUOTA, KeepStatus, KeptJob};
 use crate::files::share::Share;
 use crate::files::upload::Digest;
 use crate::id::{JobId, LogIndex, NodeId};
+use crate::jobs::spec::JobSpec;
 use crate::nodes::NodeStatus;
 use crate::unit::Bytes;
 use crate::users::UserName;
@@ -188,6 +189,11 @@ impl State {
     pub fn is_guest(&self, user: &UserName, owner: &UserName, job: JobId) -> bool {
         let share = self.share_of(owner, job);
         self.keeper_of(job) == Some(user) || share.is_some_and(|share| share.guests.contains(user))
+    }
+
+    /// False for a job with uploads that has run before nodes recorded which files these are.
+    pub fn tells_uploads_apart(&self, job: JobId, spec: &JobSpec) -> bool {
+        job.0 > self.meta.last_job_of_version_2 || spec.attachments().files.is_empty()
     }
 
     /// The guests of a job of this owner, which are those of its original.

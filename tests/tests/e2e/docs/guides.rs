@@ -174,7 +174,9 @@ fn pipeline_examples_work_as_shown() -> anyhow::Result<()> {
 
 #[test]
 fn analysis_examples_work_as_shown() -> anyhow::Result<()> {
-    let cluster = start(1, 1, "process", &[])?;
+    let engine = shared_engine()?;
+    provide_image(&engine, "busybox:1.37")?;
+    let cluster = start(1, 1, "docker", &["--docker-socket", &engine])?;
     cluster.goctl(&["admin", "project", "set", "lab"])?;
     cluster.goctl(&["project", "members", "add", "lab", "admin"])?;
     run_page(&cluster, ANALYSES)

@@ -116,7 +116,7 @@ impl ApplyContext<'_> {
 fn submission(first: JobId, count: u32) -> AuditChange {
     let object = match count {
         0 | 1 => format!("job {first}"),
-        _ => format!("jobs {first}-{}", first.0 + u64::from(count - 1)),
+        2.. => format!("jobs {first}-{}", first.0 + u64::from(count - 1)),
     };
     AuditChange {
         object,
