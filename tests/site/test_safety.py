@@ -117,10 +117,14 @@ def test_node_without_its_docker_serves_files_and_runs_no_processes(site):
         return site.api("admin", "GET", "/nodes/docker1")
 
     job = finished(site, "alice", "echo kept >file")
+    paused = submit(site, "alice", "sleep 600")
     endless = submit(site, "alice", "sleep 600")
     failing = submit(site, "bob", "until [ -e /data/go ]; do sleep 0.1; done; exit 3", "-v", "data")
     wait_until(lambda: site.job(endless)["state"] == "running", "the job runs")
     wait_until(lambda: site.job(failing)["state"] == "running", "the job runs")
+    wait_until(lambda: site.job(paused)["state"] == "running", "the job runs")
+    site.goctl("alice", "suspend", paused)
+    wait_until(lambda: site.job(paused)["state"] == "suspended", "the job is suspended")
     away = site.socket.rename(site.root / "away")
     wait_until(lambda: "nothing listens" in json.dumps(node()), "the node has missed Docker", 60)
     site.stop("docker1")
@@ -132,6 +136,19 @@ def test_node_without_its_docker_serves_files_and_runs_no_processes(site):
     (site.data / "go").touch()
     wait_until(lambda: site.job(endless)["state"] == "cancelled", "the job is cancelled", 60)
     wait_until(lambda: site.job(failing).get("exit_code") == 3, "the job has failed", 60)
+    assert site.job(paused)["state"] == "suspended"
+    site.goctl("alice", "cancel", paused)
+    wait_until(lambda: site.job(paused)["state"] == "cancelled", "the job is cancelled", 60)
+    (site.data / "served").write_text("served")
+    site.stop("process1")
+    wait_until(
+        lambda: site.api("admin", "GET", "/nodes/process1")["status"] != "ready", "it is away", 60
+    )
+    try:
+        site.goctl("alice", "cp", "data:served", "served")
+    finally:
+        site.start("process1")
+    assert (site.root / "served").read_text() == "served"
     waiting = submit(site, "bob", "true")
     away.rename(site.socket)
     site.goctl("bob", "wait", waiting)
@@ -206,7 +223,7 @@ def test_keeper_deletes_a_run_as_a_whole(site, tmp_path):
     assert len(site.api("kim", "GET", "/kept")["items"]) == 2
     assert status(site, "kim", "GET", f"/runs/{run}") == 404
     assert status(site, "eve", "DELETE", f"/runs/{run}") == 404
-    site.api("kim", "DELETE", f"/runs/{run}")
+    site.api("kim", "DELETE", f"/runs/{int(run) + 1}")
     assert site.api("kim", "GET", "/kept")["items"] == []
 
 

@@ -138,7 +138,7 @@ test("the audit log shows a hostile request as text", async ({ page, admin }) =>
   await page.goto("/admin/audit");
   await page.getByLabel("User").fill(admin.name);
   await page.keyboard.press("Enter");
-  await expect(page).toHaveURL(`/admin/audit?user=${admin.name}`);
+  await expect(page).toHaveURL(`/admin/audit?user=${admin.name}&about=&since=&until=`);
   await expect(async () => {
     await page.reload();
     await expect(page.getByRole("table")).toContainText("<img src=x>", { timeout: 1000 });

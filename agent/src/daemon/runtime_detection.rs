@@ -168,18 +168,22 @@ pub(crate) async fn for_existing_attempts(
         }
         (RuntimeChoice::Auto | RuntimeChoice::Docker, _) => {
             let docker = docker(config, dir, owner, registries).await;
-            docker.or_else(|error| absent(dir, &error)).map(Some)
+            docker.or_else(|error| absent(dir, owner, &error)).map(Some)
         }
         _ => runtime(config, dir, owner, registries).await,
     }
 }
 
-fn absent(dir: &DataDir, error: &AgentError) -> Result<Arc<dyn Runtime>, AgentError> {
+fn absent(
+    dir: &DataDir,
+    owner: NodeIdentity,
+    error: &AgentError,
+) -> Result<Arc<dyn Runtime>, AgentError> {
     tracing::error!(%error, "waiting for the container engine");
     let cause = format!(
         "{error}; start Docker, or set runtime.kind to `process` to run jobs without images"
     );
-    match AbsentEngine::new(cause, &dir.shims()) {
+    match AbsentEngine::new(cause, owner.cluster, &dir.shims()) {
         Ok(absent) => Ok(Arc::new(absent)),
         Err(error) => Err(AgentError::Runtime {
             reason: error.to_string(),

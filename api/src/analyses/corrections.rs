@@ -12,8 +12,8 @@ use model::files::upload::Digest;
 use model::users::Role;
 use model::{JobId, JobRef};
 use notation::rerun;
-use results::analysis::form;
 use results::analysis::given::Earlier;
+use results::analysis::{StepMark, form};
 
 use super::copies::store_table;
 use super::record::{RunRecord, StepRecord};
@@ -179,9 +179,12 @@ async fn release(caller: &Caller, id: JobRef, change: ResultsChange) -> Result<S
     let is_given = |job| !is_admin && state.keeper_of(job) == Some(caller.name());
     let newest = state.newest_version_of(id.job);
     // A keeper may not read the requests that tell which jobs a run has.
-    let reader = match state.kept_job(newest).filter(|_| is_given(newest)) {
-        Some(kept) => &Caller::on_behalf_of(&caller.service, &kept.owner)?,
-        None => caller,
+    let (reader, id) = match state.kept_job(newest).filter(|_| is_given(newest)) {
+        Some(kept) => (
+            &Caller::on_behalf_of(&caller.service, &kept.owner)?,
+            Box::pin(run_of_step(caller, &snapshot, newest)).await?,
+        ),
+        None => (caller, id),
     };
     let run = Box::pin(RunRecord::read(reader, &snapshot, id)).await?;
     if !is_admin {
@@ -214,6 +217,19 @@ async fn release(caller: &Caller, id: JobRef, change: ResultsChange) -> Result<S
         }
     }
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// The run of which a job is a step, in any version. The lists of a keeper show only such jobs.
+async fn run_of_step(caller: &Caller, snapshot: &Snapshot, job: JobId) -> Result<JobRef, Error> {
+    let record = caller.find_results(snapshot, job.into()).await?;
+    let step = StepMark::read(&record.spec().annotations).map_or(0, |mark| mark.step);
+    let first = snapshot
+        .data
+        .versions_of(job)
+        .first()
+        .copied()
+        .unwrap_or(job);
+    Ok(JobId(first.0.saturating_sub(step.into())).into())
 }
 
 async fn earlier_form(

@@ -307,9 +307,12 @@ fn candidates<'a>(
     named: Option<&str>,
 ) -> Result<Vec<&'a Node>, Error> {
     if let Some(named) = named {
-        return Ok(ready_nodes(state)
-            .filter(|node| node.name == named)
-            .collect());
+        // A node that is not ready starts no jobs, but still serves files.
+        let node = state.node_named(named).filter(|node| {
+            matches!(node.status, NodeStatus::Ready | NodeStatus::NotReady)
+                && node.info.capacity.is_some()
+        });
+        return Ok(Vec::from_iter(node));
     }
     let lack = |node: &Node| node.availability.lacks.get(name).copied();
     let nodes = Vec::from_iter(state.nodes_with_volume(name).take(PROBED_NODES_MAX));

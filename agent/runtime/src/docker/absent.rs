@@ -9,22 +9,26 @@ use agent_core::attempt_dir::AttemptDir;
 use agent_core::container::{ContainerState, ContainerStatus, Signal};
 use agent_core::cpu_set::CpuSet;
 use agent_core::runtime_error::RuntimeError;
+use model::ClusterId;
 use model::files::image_pin::ImagePin;
 use model::jobs::assignment::{Assignment, AttemptRef};
 use model::jobs::attempt::{ExitStatus, StartInfo, Usage};
 use model::nodes::RuntimeKind;
 use model::sessions::PortBinding;
 
+use super::groups::find_cgroup;
 use super::status::{TERMINATED, start_info};
 use crate::Runtime;
 use crate::sandbox::Sandboxes;
 use crate::shim::{ShimState, Shims};
+use crate::usage::CgroupPaths;
 
 /// Follows and stops the node's attempts through their shims. Calls that need the engine fail, as
 /// with one that has gone down later, so they are repeated.
 pub struct AbsentEngine {
     cause: String,
     shims: Shims,
+    cluster: ClusterId,
     /// The tasks in warm containers.
     sandboxes: Sandboxes,
     /// The attempts that this node has asked to end.
@@ -36,10 +40,15 @@ impl AbsentEngine {
     ///
     /// # Errors
     /// [`RuntimeError::Io`] if that cannot be created.
-    pub fn new(cause: String, shims: &Path) -> Result<AbsentEngine, RuntimeError> {
+    pub fn new(
+        cause: String,
+        cluster: ClusterId,
+        shims: &Path,
+    ) -> Result<AbsentEngine, RuntimeError> {
         let shims = Shims::open(shims)?;
         Ok(AbsentEngine {
             cause,
+            cluster,
             sandboxes: Sandboxes::new(shims.clone(), None),
             shims,
             signalled: Mutex::default(),
@@ -108,8 +117,16 @@ impl Runtime for AbsentEngine {
         self.fail("start")
     }
 
-    async fn set_frozen(&self, _: &AttemptDir, _: bool) -> Result<(), RuntimeError> {
-        self.fail("freeze")
+    fn cgroup(&self, attempt_dir: &AttemptDir) -> Option<CgroupPaths> {
+        if self.sandboxes.has(attempt_dir) {
+            return self.sandboxes.cgroup(attempt_dir);
+        }
+        let status = self.shims.shim(attempt_dir).launched().ok()??;
+        find_cgroup(
+            self.cluster,
+            attempt_dir.attempt,
+            &start_info(&status).container,
+        )
     }
 
     async fn set_cpus(&self, _: &AttemptDir, _: &CpuSet) -> Result<(), RuntimeError> {

@@ -92,16 +92,11 @@ pub(super) fn of(state: &State, key: &RecordKey) -> Option<View> {
                 "inputs_removed": kept.has_released_inputs,
                 "keeper": kept.keeper,
             });
-            View::owned("job", job, kept.holder(), fields)
+            results(state, &kept.owner, *job, fields)
         }
         RecordKey::Share(owner, job) => {
             let guests = &state.share_of(owner, *job)?.guests;
-            View::owned(
-                "job",
-                job,
-                state.holder_of(owner, *job),
-                json!({"guests": guests}),
-            )
+            results(state, owner, *job, json!({"guests": guests}))
         }
         RecordKey::Relatives(job) => {
             let title = &state.own_relatives(*job)?.title;
@@ -283,6 +278,14 @@ fn job(state: &State, id: JobId) -> Option<View> {
         "tags": job.spec.tags,
     });
     Some(View::owned("job", id, &job.owner, fields))
+}
+
+/// A change of results affects the user to whom they were given.
+fn results(state: &State, owner: &UserName, job: JobId, fields: Value) -> View {
+    View {
+        user: Some(state.holder_of(owner, job).0.clone()),
+        ..View::owned("job", job, owner, fields)
+    }
 }
 
 fn image(state: &State, user: &UserName, id: Digest) -> Option<View> {

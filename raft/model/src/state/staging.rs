@@ -107,16 +107,23 @@ impl State {
             .find(|reached| *reached == written)
     }
 
-    /// The ready workers whose files are those of a volume.
+    /// The ready workers whose files are those of a volume. Without any, those that are not ready:
+    /// they start no jobs, but still serve files.
     pub fn nodes_with_volume<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Node> {
         let is_known = self.volume_views(name).next().is_some()
             || self.nodes_without_view(name).next().is_some();
-        self.nodes().filter(move |node| {
-            node.status == NodeStatus::Ready
-                && node.info.capacity.is_some()
-                && !node.availability.lacks.contains_key(name)
-                && node.availability.volumes.contains_key(name) == is_known
-        })
+        let with_status = move |status| {
+            self.nodes().filter(move |node| {
+                node.status == status
+                    && node.info.capacity.is_some()
+                    && !node.availability.lacks.contains_key(name)
+                    && node.availability.volumes.contains_key(name) == is_known
+            })
+        };
+        match with_status(NodeStatus::Ready).next() {
+            Some(_) => with_status(NodeStatus::Ready),
+            None => with_status(NodeStatus::NotReady),
+        }
     }
 
     pub(crate) fn volume_access(
