@@ -52,8 +52,10 @@ fn lost_upload_fails_its_jobs_and_backups_until_it_is_sent_again() -> anyhow::Re
             fs::write(blob?.path(), "damaged")?;
         }
     }
-    // Either this backup finds the damage, or the check that has followed the first.
-    site.goctl_fails(&save, " of admin")?;
+    // Either this backup finds the damage, or the check that has followed the first. Once that has
+    // recorded the loss, the error only counts the upload.
+    let saved = site.cluster.goctl_output(&words(&save))?;
+    fails(&saved, " of admin").or_else(|_| fails(&saved, "lacks 1 of the uploads"))?;
     site.goctl_fails(&save, "lab.snap.incomplete saved, but incomplete")?;
     site.goctl(&format!("admin snapshot verify {file}"))?;
     site.goctl_fails(
