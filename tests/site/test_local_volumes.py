@@ -191,7 +191,7 @@ def test_accounts_without_a_user_id_get_no_directory(site):
     for ids in (2**32 - 1, 7), (7, 2**32 - 1):
         change = "admin user set bob --uid {} --gid {}".format(*ids).split()
         assert "must be below" in site.goctl("admin", *change, code=2)
-    site.admin("user", "set", "bob", "--uid", UID, "--gid", 7)
+    site.admin("user", "set", "bob", "--uid", UID, "--gid", 7, "--shared-uid")
     assert f"alice and bob both have the user ID {UID}" in advice()
     site.admin("user", "set", "bob", "--uid", 8, "--gid", 8)
     assert "chown -R 8:8" in site.goctl("bob", *write, code=126)
