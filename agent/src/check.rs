@@ -39,9 +39,9 @@ pub async fn run(config: &Config) -> Vec<CheckResult> {
         RuntimeChoice::Exec(program) => plugin::run(config, program, cluster, node).await,
         RuntimeChoice::Process | RuntimeChoice::Mock | RuntimeChoice::None => Vec::new(),
     });
-    results.extend(
-        machine::user_namespaces(Path::new("/proc/sys")).filter(|_| kind == RuntimeChoice::Process),
-    );
+    if kind == RuntimeChoice::Process {
+        results.extend(machine::user_namespaces(Path::new("/proc/sys")));
+    }
     results.extend(gpus::run(config).await);
     results.extend(offer::cpuset(config));
     results.extend(offer::scratch(config));

@@ -178,17 +178,18 @@ async fn release(caller: &Caller, id: JobRef, change: ResultsChange) -> Result<S
     let is_admin = caller.has_role(Role::Admin);
     let is_given = |job| !is_admin && state.keeper_of(job) == Some(caller.name());
     let newest = state.newest_version_of(id.job);
-    // A keeper may not read the requests that tell which jobs a run has.
-    let (reader, id) = match state.kept_job(newest).filter(|_| is_given(newest)) {
-        Some(kept) => (
-            &Caller::on_behalf_of(&caller.service, &kept.owner)?,
-            Box::pin(run_of_step(caller, &snapshot, newest)).await?,
-        ),
-        None => (caller, id),
-    };
-    let run = Box::pin(RunRecord::read(reader, &snapshot, id)).await?;
+    let mut reader = caller.clone();
+    let mut id = id;
+    if is_given(newest)
+        && let Some(kept) = state.kept_job(newest)
+    {
+        // A keeper may not read the requests that tell which jobs a run has.
+        reader = Caller::on_behalf_of(&caller.service, &kept.owner)?;
+        id = Box::pin(run_of_step(caller, &snapshot, newest)).await?;
+    }
+    let run = Box::pin(RunRecord::read(&reader, &snapshot, id)).await?;
     if !is_admin {
-        run.require_own(reader)?;
+        run.require_own(&reader)?;
     }
     let mut jobs = BTreeSet::new();
     for step in &run.steps {
@@ -201,7 +202,9 @@ async fn release(caller: &Caller, id: JobRef, change: ResultsChange) -> Result<S
     if jobs.iter().any(|job| state.job(*job).is_some()) {
         return Err(unfinished(run.id));
     }
-    jobs.retain(|job| is_given(*job) || !is_given(newest));
+    if is_given(newest) {
+        jobs.retain(|job| is_given(*job));
+    }
     let owner = run.last().record.owner();
     // The newest go first, so an interruption leaves no job without what it has inherited.
     for job in jobs.into_iter().rev() {

@@ -55,13 +55,15 @@ pub(crate) async fn show_health(caller: Caller) -> Result<Json<Health>, Error> {
 
 /// The unsafe settings that the cluster can change, and that no administrator has confirmed.
 fn advice(state: &State) -> Vec<Finding> {
+    if state.meta().version < 3 {
+        return Vec::new();
+    }
     let confirmed = &state.policy().safety.confirmed;
     let settings = UNSAFE_SETTINGS
         .iter()
         .filter(|setting| !confirmed.contains(setting.check));
     let settings = settings.map(|setting| (setting, has_policy(state)));
     let all = settings.chain(UNSAFE_ACCOUNTS.iter().map(|accounts| (accounts, false)));
-    let all = all.filter(|_| state.meta().version >= 3);
     let findings = all.filter_map(|(setting, can_be_confirmed)| {
         let mut remedy = setting.remedy.to_owned();
         if can_be_confirmed {
