@@ -167,15 +167,14 @@ pub fn begins_with_header(lines: &[String]) -> bool {
         return false;
     };
     let below = Vec::from_iter(below);
+    // Lines with options or commands may have separators too.
+    let is_command = |cell: &String| cell.contains(['=', '/']) || cell.contains("--");
     let has_names = match &first.cells[..] {
-        [only] => evidence::is_usual_word(only) || evidence::is_sample_name(only),
-        // Lines with options or commands may have separators too.
-        names => !names
-            .iter()
-            .any(|name| name.contains(['=', '/']) || name.contains("--")),
+        [only] => evidence::is_usual_word(only) && evidence::may_be_header(first, &below),
+        names => !names.iter().any(is_command) && evidence::is_header(first, &below),
     };
     let is_table = below.iter().all(|row| row.cells.len() == first.cells.len());
-    has_names && is_table && !below.is_empty() && evidence::is_header(first, &below)
+    has_names && is_table && !below.is_empty()
 }
 
 fn plain_grid(bytes: &[u8]) -> Option<Grid> {

@@ -1,22 +1,25 @@
 //! Decides whether a row has the names of columns, or the values of a task.
 //!
-//! A sample that is taken for a header is lost without a trace. So a header needs evidence: a usual
-//! name, a word above numbers or files, or a variable that the job uses.
+//! A sample that is taken for a header is lost without a trace. Any one word may be a value,
+//! as `ID` is in `Boise,ID`. So a header begins with the name of the sample column, has two signs
+//! of names, or names a variable that the job uses.
 
 use api_types::limits::COLUMNS_MAX;
 use api_types::row::sample_column;
 
 use super::{Row, variable};
 
+/// The signs of names that make a header evident.
+const SIGNS_MIN: usize = 2;
 /// Usual names of columns. Those that are common values too, such as `control`, `input` and
 /// `reference`, are not among them.
 const USUAL_WORDS: &str = "accession algorithm assembly bam barcode batch category chrom \
     chromosome class cohort condition config country cram dataset date description dir directory \
     donor dose experiment fasta fastq file filename filepath folder fq gene genome genotype group \
-    id identifier image index individual isolate key label lane library line method mode model \
-    name optimizer organ organism param parameter participant path patient plate project protein \
-    read region replicate run sample seed sequence sex site species specimen status strain subject \
-    time tissue treatment type uri url value vcf well";
+    id identifier image index individual isolate key kind label lane library line method mode \
+    model name optimizer organ organism param parameter participant path patient plate project \
+    protein read region replicate run sample seed sequence sex site species specimen status strain \
+    subject time tissue treatment type uri url value vcf well";
 /// Words that end a longer name, as in `input_file`. Others also end values, as in `wild_type`.
 const LAST_WORDS: [&str; 8] = [
     "accession",
@@ -36,30 +39,26 @@ const VARIABLE_STARTS: [&str; 5] = ["$", "row.", "env", "environ", "environ.get"
 
 /// True if the row and those below it show that it is a header.
 pub(super) fn is_header(row: &Row, below: &[&Row]) -> bool {
-    // R and pandas leave the name of the first column empty.
+    is_sample_name(row.cell(0)) || count_signs(row, below) >= SIGNS_MIN
+}
+
+/// True if something speaks for a header, and nothing against it.
+pub(super) fn may_be_header(row: &Row, below: &[&Row]) -> bool {
+    is_sample_name(row.cell(0)) || count_signs(row, below) > 0
+}
+
+/// Counts the usual names, and the words above numbers or files. A row with a value has none.
+fn count_signs(row: &Row, below: &[&Row]) -> usize {
+    if first_value(row, below).is_some() {
+        return 0;
+    }
+    let usual = columns(row).filter(|column| has_usual_name(row, *column, below));
+    let above_data = columns(row).filter(|column| is_above_data(row, *column, below));
+    // R and pandas leave the name of the first column empty, and may number the rows in it.
     let has_row_names =
         row.cell(0).is_empty() && below.iter().all(|other| !other.cell(0).is_empty());
-    // Beside such evidence, a number is the name of a column too, such as a year.
-    let is_name =
-        |column| !is_value(row, column, below) || !row.cell(column).contains(char::is_alphabetic);
-    if is_sample_name(row.cell(0)) || has_row_names && columns(row).all(is_name) {
-        return true;
-    }
-    if names_sample(row) && !is_value(row, 0, below) {
-        let is_own =
-            |column| is_sample_name(row.cell(column)) && has_usual_name(row, column, below);
-        if columns(row).any(is_own) {
-            return true;
-        }
-    }
-    // A list may begin with a sample called `control`, above `1001` or `ko.1`.
-    let is_list = columns(row).count() == 1;
-    let has_name = |column: &usize| {
-        has_usual_name(row, *column, below) || !is_list && is_above_data(row, *column, below)
-    };
-    // One later column is not enough: `anna,patient` may be a task, like `wt,untreated`.
-    let has_names = has_name(&0) || columns(row).filter(has_name).nth(1).is_some();
-    has_names && first_value(row, below).is_none()
+    let has_row_numbers = has_row_names && below.iter().all(|it| it.cell(0).parse::<u64>().is_ok());
+    usual.count() + above_data.count() + usize::from(has_row_names) + usize::from(has_row_numbers)
 }
 
 /// The first cell of a row that has the form of a value.

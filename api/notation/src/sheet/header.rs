@@ -312,7 +312,7 @@ fn check_evidence(grid: &Grid, header: &Row, above: Option<&Row>) -> Result<(), 
     if evidence::is_header(header, &below) {
         return Ok(());
     }
-    if let Some(comment) = above.filter(|row| may_be_header(row, header)) {
+    if let Some(comment) = above.filter(|row| names_each_column(row, header)) {
         return Err(ambiguity(grid, comment, header));
     }
     let value = evidence::first_value(header, &below).unwrap_or(header.first_value());
@@ -325,7 +325,7 @@ fn check_evidence(grid: &Grid, header: &Row, above: Option<&Row>) -> Result<(), 
 }
 
 /// True for a skipped comment that has a name for each column of the header below it.
-fn may_be_header(comment: &Row, header: &Row) -> bool {
+fn names_each_column(comment: &Row, header: &Row) -> bool {
     comment.is_comment
         && count(comment) > 1
         && comment.width() == header.width()
@@ -345,12 +345,12 @@ fn may_be_comment(header: &Row, next: &Row, rest: &[&Row]) -> bool {
     if is_sample_name(header.first_value()) {
         return false;
     }
-    if evidence::is_header(next, rest) {
+    if evidence::may_be_header(next, rest) {
         return true;
     }
     let is_sentence = header.values().any(|cell| cell.contains(' '));
     let below = [&[next], rest].concat();
-    let has_names = !is_sentence && evidence::is_header(header, &below);
+    let has_names = !is_sentence && evidence::may_be_header(header, &below);
     !has_names && evidence::first_value(next, rest).is_none()
 }
 

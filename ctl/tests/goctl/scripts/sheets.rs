@@ -64,7 +64,10 @@ const OTHERS: [(&[u8], &str); 37] = [
     (b"1.5,2\n2.5,3\n", "f: line 1 could be the header or a task"),
     (b"<!DOCTYPE html>\n<p>\n", "f: it is a web page"),
     (b"id,x\n\na,\"1\n2\"\n\nb\n", "f: line 6 has 1 value,"),
-    (b"tissue,x\na,1\nb,c,d\ne,f,g\n", "f: line 3 has 3 values"),
+    (
+        b"tissue,site\na,1\nb,c,d\ne,f,g\n",
+        "f: line 3 has 3 values",
+    ),
     (b"person\nSmith, J\nDoe, K\n", "f: line 1 could be a title"),
     (
         b"gene id\nsp|P1|ALBU\ntr|Q2|INS",
@@ -183,7 +186,14 @@ fn hidden_rows_are_named() {
 }
 
 /// Files that may lose a sample or run a header, and the option that their refusal names.
-const DOUBTFUL: [(&str, &str); 32] = [
+const DOUBTFUL: [(&str, &str); 39] = [
+    ("Boise,ID\nSalem,OR", "--header-row 0"),
+    ("patient,left\ncontrol,right", "--header-row 0"),
+    ("liver,sample\nwater,blank", "--header-row 0"),
+    ("run\nwalk\nswim", "--header-row 0"),
+    ("control,a\n101,b\n102,c", "--header-row 0"),
+    (",5,7\nb,6,8", "--header-row 0"),
+    (",liver,left\nb,lung,right", "--header-row 0"),
     (",S1,a.fq\nb2,S2,b.fq", "--header-row 0"),
     ("Mock,NA\nS1,5\nS2,6", "--header-row 0"),
     ("WT,untreated\nKO1,10\nKO2,20", "--header-row 0"),
@@ -228,7 +238,10 @@ const DOUBTFUL: [(&str, &str); 32] = [
         "tissue,n\na,1\n\u{feff}Tissue,N\nb,2",
         "--sheet-keep headers",
     ),
-    ("tissue,n\na,1\nn,tissue\n2,b", "--sheet-keep headers"),
+    (
+        "tissue,n\na,1\nn,tissue\n2,b\nc,3\nd,4",
+        "--sheet-keep headers",
+    ),
     (
         "#SampleID,x,y\na,1,2\n#SampleID,y,x\nb,2,1",
         "--sheet-keep headers",
@@ -238,8 +251,8 @@ const DOUBTFUL: [(&str, &str); 32] = [
 
 /// Files with an evident header, and their number of tasks.
 const EVIDENT: [(&str, usize); 18] = [
-    (",2023,2024\na,1,2\nb,3,4", 2),
-    ("group,sample,0,24\nwt,a,1,2", 1),
+    (",colour\n0,red\n1,blue", 2),
+    ("lr,epochs\n0.1,10\n0.01,20", 2),
     ("#SampleID,control\ns1,control\ns2,treated", 2),
     (
         "#SampleID,tissue\nanna,liver\n#SampleID,tissue\nbert,lung",
@@ -252,11 +265,11 @@ const EVIDENT: [(&str, usize); 18] = [
     ("sample,n\na,1\n#b,2\n# 3,4\n#2026 was dry\nc,3", 2),
     ("Lane,Sample,Index\n1,a,SI-A1", 1),
     ("Run_accession,R1,R2\nSRR1,/a_1.fq.gz,/a_2.fq.gz", 1),
-    ("group,control\nip,control\nmock,", 2),
+    ("group,replicate,control\nip,1,control\nmock,1,", 2),
     ("tumor,normal\nT1.bam,N1.bam\nT2.bam,N2.bam", 2),
     ("patientId,kind\nanna,dna", 1),
     ("Sepal.Length,kind\n5.1,setosa", 1),
-    ("tissue\nliver\nlung", 2),
+    ("seed\n1\n2", 2),
     ("sample,0,24\na,1,2", 1),
     ("type,fq\nsample,a.fq\nblank,b.fq", 2),
 ];
@@ -451,7 +464,8 @@ fn lanes_must_match_the_rows_that_take_them() {
         refused.assert_exit(2, &[cause, "--allow-missing-results"]);
         cluster.submit(&format!("--each-row {options} --allow-missing-results"));
     }
-    let unmatched = cluster.run("submit --each-row one.csv --results-of '1_{task}:out' -- true");
+    let own = "--each-row one.csv --header-row 1 --results-of '1_{task}:out'";
+    let unmatched = cluster.run(&format!("submit {own} -- true"));
     unmatched.assert_exit(2, &["match `p1`"]);
     cluster.submit("--each-row both.csv --results-of '1_{row.patient}:out'");
     cluster.submit("--each-row both.csv --array 1 --results-of '2_{row.patient}:out'");
