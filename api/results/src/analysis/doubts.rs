@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_types::analyses::{Field, FieldKind, SampleTable};
 
 use super::names::{
-    Mate, are_wrong_mates, composed, has_reads, is_accession, is_from_sequencer, name_key,
-    own_name, path_key, stem, words_of_sample,
+    BareName, Mate, are_wrong_mates, composed, has_reads, is_accession, is_from_sequencer,
+    name_key, own_name, path_key, stem,
 };
 use super::{pattern, quoted};
 
@@ -96,7 +96,7 @@ fn shared_file(samples: &[Sample<'_>]) -> Option<String> {
     let by_file = samples
         .iter()
         .map(|sample| (path_key(sample.first), sample));
-    let (one, other) = with_equal_keys(by_file, |sample| sample.is_new)?;
+    let (one, other) = with_equal_keys(by_file, |one, other| one.is_new || other.is_new)?;
     let [one, other, file] = [one.name, other.name, one.first].map(quoted);
     Some(format!("the samples {one} and {other} both have {file}"))
 }
@@ -155,14 +155,25 @@ fn numbered_pair(samples: &[Sample<'_>]) -> Option<String> {
     ))
 }
 
-/// Names with a word in common do not show whether they differ in the sample or in its part.
+/// Names with something in common do not show whether they differ in the sample or in its part.
 fn similar_names(samples: &[Sample<'_>]) -> Option<String> {
-    let mut by_word = Vec::new();
+    let mut by_name = Vec::new();
+    let mut by_piece = Vec::new();
+    let mut counted = BTreeSet::new();
     for sample in samples.iter().filter(|it| is_from_sequencer(it.first)) {
-        let words = BTreeSet::from_iter(words_of_sample(&composed(sample.name)));
-        by_word.extend(words.into_iter().map(|word| (word, sample)));
+        let name = BareName::of(&composed(sample.name));
+        by_piece.extend(name.pieces().into_iter().map(|piece| (piece, sample)));
+        if name.counts_samples() {
+            counted.insert(sample.name);
+        }
+        by_name.push((name, sample));
     }
-    let (one, other) = with_equal_keys(by_word, |sample| sample.is_proposed)?;
+    let is_open = |one: &Sample<'_>, other: &Sample<'_>| one.is_proposed || other.is_proposed;
+    let is_similar = |one: &Sample<'_>, other: &Sample<'_>| {
+        is_open(one, other) && !(counted.contains(one.name) && counted.contains(other.name))
+    };
+    let equal = with_equal_keys(by_name, is_open);
+    let (one, other) = equal.or_else(|| with_equal_keys(by_piece, is_similar))?;
     let [one, other] = [one.name, other.name].map(quoted);
     Some(format!(
         "{one} and {other} are taken for two samples, but lanes, chunks or mates of one sample \
@@ -170,15 +181,15 @@ fn similar_names(samples: &[Sample<'_>]) -> Option<String> {
     ))
 }
 
-/// The first two samples with one key, of which at least one `counts`.
+/// The first two samples with one key that `count` as a pair.
 fn with_equal_keys<'a, 'b, Key: Ord>(
     samples: impl IntoIterator<Item = (Key, &'a Sample<'b>)>,
-    counts: impl Fn(&Sample<'_>) -> bool,
+    count: impl Fn(&Sample<'_>, &Sample<'_>) -> bool,
 ) -> Option<(&'a Sample<'b>, &'a Sample<'b>)> {
     let mut first_by_key = BTreeMap::new();
     for (key, sample) in samples {
         let first = *first_by_key.entry(key).or_insert(sample);
-        if !std::ptr::eq(first, sample) && (counts(first) || counts(sample)) {
+        if !std::ptr::eq(first, sample) && count(first, sample) {
             return Some((first, sample));
         }
     }

@@ -31,14 +31,18 @@ const PAIRED_WORDS: [[&str; 2]; 12] = [
 /// What tools append to the names of reads that they have processed.
 const PROCESSING_WORDS: &str = "clean cleaned cutadapt dedup fastp filt filtered paired qc raw \
     sequence sub subset trim trimmed val";
-/// Words that name a part of a sample. A name that begins with one has no word for the sample.
+/// Words that name a part of a sample. A name with nothing else does not say of which.
 const PART_WORDS: [&str; 8] = [
     "chunk", "l", "lane", "left", "part", "reads", "right", "run",
 ];
-/// With their numbers, these words tell samples of one kind apart, as in `wt_rep1`.
-const REPLICATE_WORDS: [&str; 3] = ["day", "rep", "replicate"];
-/// With a number or a letter, these words name a sample, as in `patient_3`.
-const SAMPLE_WORDS: [&str; 5] = ["donor", "mouse", "patient", "sample", "subject"];
+/// With a number at the end of a name, these words tell samples of one kind apart: `wt_rep1`.
+const REPLICATE_WORDS: [&str; 2] = ["rep", "replicate"];
+/// With a number and nothing else, these words name a sample, as in `patient_3`.
+const SAMPLE_WORDS: [&str; 7] = [
+    "barcode", "day", "donor", "mouse", "patient", "sample", "subject",
+];
+/// Names that begin or end with this many equal characters may belong to one sample.
+const COMMON_CHARS_MIN: usize = 2;
 /// Names of files that say nothing about their sample, apart from digits.
 const GENERIC_NAMES: &str = "aligned all calls data fastq merged pass r read reads sample seq \
     sequence sequences";
@@ -281,52 +285,47 @@ pub(super) fn is_accession(sample: &str) -> bool {
     matches!(letters, "SRR" | "ERR" | "DRR") && !digits.is_empty()
 }
 
-/// The words of a name that another part of the same sample may have too, in lower case.
-///
-/// Only what is known to say nothing about the sample, or to count samples, is treated specially.
-/// So an unknown mark leads to a question, if it is a word of its own.
-pub(super) fn words_of_sample(name: &str) -> Vec<String> {
-    let name = Mate::marked_pair(name).map_or(name.to_owned(), |mate| mate.sample);
-    let name = without_illumina_ending(without_processing(&name));
-    let name = without_attached_mark(name);
-    let name = with_word_breaks(name).to_lowercase();
-    let mut words = Vec::<String>::new();
-    let mut awaits_number = false;
-    for word in name.split(|it: char| !it.is_alphanumeric()) {
-        let (letters, digits) = split_number(word);
-        let is_number = letters.is_empty() || word.len() == 1;
-        let belongs_to_previous = REPLICATE_WORDS.contains(&letters) || awaits_number && is_number;
-        match words.last_mut() {
-            Some(previous) if belongs_to_previous => previous.extend(["_", word]),
-            None if PART_WORDS.contains(&letters) => words.push(String::new()),
-            Some(_) | None => words.push(word.into()),
-        }
-        let is_counting = REPLICATE_WORDS.contains(&letters) || SAMPLE_WORDS.contains(&letters);
-        awaits_number = is_counting && digits.is_empty();
-    }
-    words
-}
+/// The name of a sample without what sequencers and tools add, in lower case.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct BareName(String);
 
-/// `WT` for `WTR1`, `WTF` and `WTL001`, whose last letters may mark a mate or a lane.
-fn without_attached_mark(name: &str) -> &str {
-    if is_accession(name) {
-        return name;
+impl BareName {
+    pub(super) fn of(name: &str) -> BareName {
+        let name = Mate::marked_pair(name).map_or(name.to_owned(), |mate| mate.sample);
+        let name = without_illumina_ending(without_processing(&name));
+        BareName(name.to_lowercase())
     }
-    let mut marks = ["R1", "R2", "F", "R", "L001", "L002"].into_iter();
-    let start = marks.find_map(|mark| name.strip_suffix(mark));
-    start.unwrap_or(name)
-}
 
-/// `liver_L001` for `liverL001`: a capital after a small letter begins a word.
-fn with_word_breaks(name: &str) -> String {
-    let mut broken = String::new();
-    for letter in name.chars() {
-        if letter.is_uppercase() && broken.ends_with(char::is_lowercase) {
-            broken.push('_');
-        }
-        broken.push(letter);
+    /// True if the name says that its number counts samples, and not their lanes, chunks or mates.
+    pub(super) fn counts_samples(&self) -> bool {
+        let name = self.0.strip_suffix("_pass").unwrap_or(&self.0);
+        let (start, digits) = split_number(name);
+        let is_id = matches!(start, "s" | "srr" | "err" | "drr");
+        let start = start.trim_end_matches(SEPARATORS);
+        let is_replicate = REPLICATE_WORDS.iter().any(|word| start.ends_with(word));
+        !digits.is_empty() && (is_id || is_replicate || SAMPLE_WORDS.contains(&start))
     }
-    broken
+
+    /// What the name of another part of the same sample may have too. Both contain the name of that
+    /// sample, whatever marks the part: as a word, at their start, or at their end.
+    pub(super) fn pieces(&self) -> BTreeSet<String> {
+        let name = &self.0;
+        let words = name.split(|it: char| !it.is_alphanumeric());
+        let mut pieces = BTreeSet::from_iter(words.map(String::from));
+        let letters = Vec::from_iter(name.chars());
+        let common = COMMON_CHARS_MIN.min(letters.len());
+        pieces.insert(String::from_iter(&letters[..common]));
+        pieces.insert(String::from_iter(&letters[letters.len() - common..]));
+        // A sample with one character, as in `1F` and `1R`.
+        if let [first, _] = letters[..] {
+            pieces.insert(first.into());
+        }
+        pieces.remove("");
+        if PART_WORDS.contains(&split_number(name).0) {
+            pieces.insert(String::new());
+        }
+        pieces
+    }
 }
 
 /// `liver` for `liver_S1_L001` and `liver_S1`: Illumina adds the place in its sheet and the lane.
