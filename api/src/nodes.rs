@@ -188,12 +188,12 @@ pub(crate) async fn remove_node(
         return Err(Error::conflict(detail, hint));
     }
     // The command of anybody else is denied, and audited.
-    if is_leaving && loss.lose_results != Some(true) && caller.has_role(Role::Admin) {
-        Box::pin(losses::check_results_stay(&caller, node)).await?;
+    if loss.lose_results != Some(true) && caller.has_role(Role::Admin) {
+        Box::pin(losses::remove_without_loss(&caller, node)).await?;
+    } else {
+        let remove = Command::RemoveNode(RemoveNode { node });
+        caller.apply(remove).await?;
     }
-    caller
-        .apply(Command::RemoveNode(RemoveNode { node }))
-        .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

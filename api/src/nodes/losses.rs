@@ -1,23 +1,26 @@
-//! Finds the results that would be lost with a node.
+//! Finds the results that would be lost with a node, and removes a node that has none.
 
 use std::collections::BTreeSet;
 
 use api_types::files::storage::{LossList, NodeLossQuery};
+use model::command::{Command, DrainNode, Rejection, RemoveNode};
 use model::files::need::Need;
 use model::nodes::Node;
 use model::store::FinishedJobQuery;
 use model::users::UserName;
-use model::{JobId, NodeId, State, Timestamp};
+use model::{JobId, NodeId, RecordKey, State, Timestamp};
 
 use super::find_node;
 use crate::convert;
 use crate::files::losses::{LOSSES_MAX, NAMED_LOSSES_MAX, Search, name_of, summary};
 use crate::front_end::extract::{Json, PathName, Query};
 use crate::service::caller::Caller;
-use crate::service::error::Error;
+use crate::service::error::{Code, Error};
 
 /// The finished jobs that are read at once.
 const READ_JOBS_MAX: usize = 512;
+/// The searches for one removal. One of them is followed by the drain of the node.
+const REMOVAL_TRIES_MAX: usize = 4;
 
 /// The search on one node.
 struct NodeSearch<'a> {
@@ -51,18 +54,42 @@ pub(crate) async fn node_losses(
     Ok(Json(Box::pin(search.run(has_unexpired)).await))
 }
 
-/// Refuses to remove a node with the only copy of results that are needed or have not expired.
-pub(super) async fn check_results_stay(caller: &Caller, id: NodeId) -> Result<(), Error> {
-    let state = caller.service.linearizable_snapshot().await?.data;
-    let Some(node) = state.node(id) else {
-        return Ok(());
-    };
-    // Such a job could finish during the search, and `apply` would then accept the removal.
-    if state.tasks_on(id).next().is_some() {
-        let detail = format!("{} has unfinished jobs", node.name);
-        return Err(Error::conflict(detail, "drain it, or mark them as lost"));
+/// Removes a node, unless it has the only copy of results that are needed or have not expired.
+///
+/// A job could run there during the search. So the search counts only if the node has been closed
+/// to jobs, and unchanged, from its start until the removal.
+pub(super) async fn remove_without_loss(caller: &Caller, id: NodeId) -> Result<(), Error> {
+    for _ in 0..REMOVAL_TRIES_MAX {
+        let state = caller.service.linearizable_snapshot().await?.data;
+        let node = state
+            .node(id)
+            .ok_or_else(|| Error::not_found(format!("node {id}")))?;
+        if let Some(what) = state.obstacle_to_removal(node) {
+            return Err(Rejection::Conflict { what }.into());
+        }
+        check_results_stay(caller, &state, node).await?;
+        if node.is_schedulable() {
+            let drain = DrainNode {
+                node: id,
+                reason: Some("drained for its removal".into()),
+                deadline: None,
+            };
+            caller.apply(Command::DrainNode(drain)).await?;
+            continue;
+        }
+        let mut caller = caller.clone();
+        caller.require_as_in(&state, RecordKey::Node(id));
+        let remove = Command::RemoveNode(RemoveNode { node: id });
+        match caller.apply(remove).await {
+            Err(error) if error.code == Code::PreconditionFailed => {}
+            result => return result,
+        }
     }
-    let search = NodeSearch::new(caller, &state, node, NAMED_LOSSES_MAX + 1);
+    Err(Error::changed("the node has changed during each check"))
+}
+
+async fn check_results_stay(caller: &Caller, state: &State, node: &Node) -> Result<(), Error> {
+    let search = NodeSearch::new(caller, state, node, NAMED_LOSSES_MAX + 1);
     let Some(losses) = summary(&search.run(true).await) else {
         return Ok(());
     };

@@ -23,9 +23,35 @@ async fn node_with_the_only_results_needs_an_option() {
     let refused = head.request("admin", "DELETE", "/nodes/n1", "").await;
     let detail = refused.problem(409, "CONFLICT").detail;
     assert!(detail.contains("job 1 of alice"), "{detail}");
+    assert!(head.store.read().nodes().all(|node| node.drained.is_none()));
     let path = "/nodes/n1?lose_results=true";
     let removed = head.request("admin", "DELETE", path, "").await;
     removed.expect_status(204);
+}
+
+#[tokio::test]
+async fn job_that_ends_during_the_check_keeps_its_node() {
+    for is_drained in [false, true] {
+        let head = TestHead::new().await;
+        head.apply(Command::SetClusterVersion(5)).await;
+        let drain = async |method| {
+            let response = head.request("op", method, "/nodes/n1/drain", "").await;
+            response.expect(200);
+        };
+        if is_drained {
+            drain("POST").await;
+        }
+        let job = head.store.overtake(async {
+            if is_drained {
+                drain("DELETE").await;
+            }
+            head.run(head.submit("alice").await, 0).await;
+        });
+        let removal = head.request("admin", "DELETE", "/nodes/n1", "");
+        let (refused, ()) = tokio::join!(removal, job);
+        let detail = refused.problem(409, "CONFLICT").detail;
+        assert!(detail.contains("job 1 of alice"), "{detail}");
+    }
 }
 
 #[tokio::test]

@@ -15,7 +15,7 @@ use model::store::{
     StoreError,
 };
 use model::{EntryMeta, JobId, LogIndex, Millis, NodeId, State, TaskId, Timestamp};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use super::NOW;
 
@@ -40,6 +40,8 @@ struct Inner {
     compacted: u64,
     /// Proposals and read barriers never complete.
     hangs: bool,
+    /// What the next proposal waits for.
+    release: Option<oneshot::Receiver<()>>,
     propose_fails: Option<StoreError>,
     barrier_fails: Option<StoreError>,
     /// The state and index that reads return while this head lags behind.
@@ -67,6 +69,20 @@ impl MemoryStore {
     /// Makes proposals and read barriers hang from now on.
     pub fn hang(&self) {
         self.inner.lock().unwrap().hangs = true;
+    }
+
+    /// Lets `meanwhile` overtake the next proposal.
+    #[allow(dead_code, reason = "the tests of goctl do not use it")]
+    pub fn overtake(&self, meanwhile: impl Future<Output = ()>) -> impl Future<Output = ()> {
+        let (release, released) = oneshot::channel();
+        self.inner.lock().unwrap().release = Some(released);
+        async move {
+            while self.inner.lock().unwrap().release.is_some() {
+                tokio::task::yield_now().await;
+            }
+            meanwhile.await;
+            release.send(()).unwrap();
+        }
     }
 
     /// Makes reads from disk fail from now on.
@@ -196,6 +212,10 @@ impl MemoryStore {
 impl ReplicatedStore for MemoryStore {
     async fn propose(&self, command: Command) -> Result<CommitResult, StoreError> {
         self.inner.lock().unwrap().proposals += 1;
+        let release = self.inner.lock().unwrap().release.take();
+        if let Some(release) = release {
+            release.await.unwrap();
+        }
         self.maybe_hang().await;
         let mut inner = self.inner.lock().unwrap();
         if let Some(error) = &inner.propose_fails {

@@ -320,27 +320,7 @@ impl ApplyContext<'_> {
 
     pub(super) fn remove_node(&mut self, remove: &RemoveNode) -> Result<Reply, Rejection> {
         let node = self.node(remove.node)?;
-        if node.raft_role != DesiredRaftRole::None {
-            let what = format!(
-                "{} is a Raft member: remove it from the Raft cluster first",
-                node.name
-            );
-            return Err(Rejection::Conflict { what });
-        }
-        if self.state.allocations.contains_key(&node.id) {
-            let what = format!(
-                "{} has unfinished jobs: drain it, or mark them as lost",
-                node.name
-            );
-            return Err(Rejection::Conflict { what });
-        }
-        if let Some(volume) = self
-            .state
-            .volumes()
-            .find(|it| it.nodes.home.as_ref() == Some(&node.name))
-        {
-            let (node, volume) = (&node.name, &volume.name);
-            let what = format!("{node} has the files of volume {volume}: change its --node first");
+        if let Some(what) = self.state.obstacle_to_removal(&node) {
             return Err(Rejection::Conflict { what });
         }
         if self.state.node_conditions.remove_mut(&node.id) {

@@ -2,6 +2,7 @@
 //! records in the history asks here whether they are still needed (ADR 64).
 
 use alloc::collections::BTreeSet;
+use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -12,7 +13,7 @@ use crate::files::lineage::ResultTasks;
 use crate::files::need::{Need, may_overlap};
 use crate::id::{JobId, TaskId};
 use crate::jobs::spec::JobSpec;
-use crate::nodes::Node;
+use crate::nodes::{DesiredRaftRole, Node};
 use crate::unit::{Millis, Timestamp};
 
 impl State {
@@ -91,6 +92,28 @@ impl State {
         let is_unexpired = expires_at.is_none_or(|at| at > now);
         self.need_for(job)
             .or(is_unexpired.then_some(Need::Unexpired(expires_at)))
+    }
+
+    /// Why a node cannot be removed, even if its results are given up.
+    pub fn obstacle_to_removal(&self, node: &Node) -> Option<String> {
+        let name = &node.name;
+        if node.raft_role != DesiredRaftRole::None {
+            return Some(format!(
+                "{name} is a Raft member: remove it from the Raft cluster first"
+            ));
+        }
+        if self.allocations.contains_key(&node.id) {
+            return Some(format!(
+                "{name} has unfinished jobs: drain it, or mark them as lost"
+            ));
+        }
+        let mut volumes = self.volumes();
+        let volume = &volumes
+            .find(|it| it.nodes.home.as_ref() == Some(name))?
+            .name;
+        Some(format!(
+            "{name} has the files of volume {volume}: change its --node first"
+        ))
     }
 
     /// False if no task has ended on a node, or if another node can read its job directories.
