@@ -78,11 +78,18 @@ pub(crate) async fn remove_project(
     responses((status = 204)),
 )]
 pub(crate) async fn put_member(
-    caller: Caller,
+    mut caller: Caller,
     PathNames(name, user): PathNames,
     OptionalJson(request): OptionalJson<MemberRequest>,
 ) -> Result<StatusCode, Error> {
-    let project_role = if request.manager {
+    let state = caller.service.linearizable_snapshot().await?.data;
+    let manages = |project: &Project| project.managers.contains(&UserName(user.clone()));
+    let stays_manager =
+        request.manager.is_none() && find(&state, &caller, &name).is_ok_and(manages);
+    if stays_manager {
+        caller.require_as_in(&state, RecordKey::Project(name.clone()));
+    }
+    let project_role = if stays_manager || request.manager == Some(true) {
         ProjectRole::Manager
     } else {
         ProjectRole::Member

@@ -3,6 +3,9 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+/// The project of the jobs of a user who has chosen no other.
+pub const DEFAULT_PROJECT: &str = "default";
+
 /// Who may use an object.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -189,9 +192,9 @@ pub struct ProjectRequest {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MemberRequest {
-    /// Make the user a manager of the project.
-    #[serde(default)]
-    pub manager: bool,
+    /// Whether the user is to manage the project. If absent, a manager stays one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub manager: Option<bool>,
 }
 
 /// A queue.

@@ -113,6 +113,8 @@ pub struct PasswordRequest {
 impl User {
     /// The project of the user's jobs that name none.
     pub fn project(&self) -> &str {
-        self.default_project.as_deref().unwrap_or("default")
+        self.default_project
+            .as_deref()
+            .unwrap_or(crate::projects::DEFAULT_PROJECT)
     }
 }

@@ -35,6 +35,9 @@ pub enum Members {
         /// Make the user a manager of the project
         #[arg(long)]
         manager: bool,
+        /// Make a manager an ordinary member
+        #[arg(long, conflicts_with = "manager")]
+        no_manager: bool,
     },
     /// Remove a member; their jobs continue, and if it was their default project, `default` now is
     #[command(visible_alias = "rm")]
@@ -43,6 +46,9 @@ pub enum Members {
         name: String,
         /// User name
         user: String,
+        /// Do not prompt for confirmation
+        #[arg(short, long)]
+        yes: bool,
     },
 }
 

@@ -5,7 +5,9 @@ pub mod queue;
 pub mod quota;
 pub mod quota_admin;
 
-use api_types::projects::{DefaultProjectRequest, MemberRequest, Project, ProjectList, QuotaUsage};
+use api_types::projects::{
+    DEFAULT_PROJECT, DefaultProjectRequest, MemberRequest, Project, ProjectList, QuotaUsage,
+};
 use api_types::users::User;
 use api_types::users::login::WhoAmI;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -20,7 +22,7 @@ use crate::client::{Client, Request, percent_encode};
 use crate::error::{CliError, ErrorKind};
 use crate::limits::{CONCURRENT_REQUESTS_MAX, PROJECT_QUOTAS_MAX};
 use crate::output::table::{Column, ColumnPriority};
-use crate::output::{fields, format};
+use crate::output::{fields, format, print_stderr};
 use crate::session::Session;
 
 /// A project with its current usage.
@@ -92,21 +94,57 @@ pub async fn run(session: &Session, args: ProjectArgs) -> Result<(), CliError> {
             name,
             user,
             manager,
+            no_manager,
         }) => {
-            let body = MemberRequest { manager };
-            let request = member(Method::PUT, &name, &user).body(&body)?;
-            session.client()?.execute(&request).await?;
-            let role = if manager { "a manager" } else { "a member" };
-            let message = format::sanitize(&format!("{user} is now {role} of project {name}"));
-            session.output.stdout(&format!("{message}\n"))
+            let manager = (manager || no_manager).then_some(manager);
+            add_member(session, &name, &user, manager).await
         }
-        ProjectArgs::Members(Members::Remove { name, user }) => {
-            let request = member(Method::DELETE, &name, &user);
-            session.client()?.execute(&request).await?;
-            let message = format::sanitize(&format!("{user} removed from project {name}"));
-            session.output.stdout(&format!("{message}\n"))
+        ProjectArgs::Members(Members::Remove { name, user, yes }) => {
+            remove_member(session, &name, &user, yes).await
         }
     }
+}
+
+async fn add_member(
+    session: &Session,
+    name: &str,
+    user: &str,
+    manager: Option<bool>,
+) -> Result<(), CliError> {
+    let client = session.client()?;
+    let request = member(Method::PUT, name, user).body(&MemberRequest { manager })?;
+    client.execute(&request).await?;
+    let project = get(client, name).await?;
+    let is_manager = project.managers.iter().any(|other| other == user);
+    let role = if is_manager { "a manager" } else { "a member" };
+    let message = format::sanitize(&format!("{user} is now {role} of project {name}"));
+    session.output.stdout(&format!("{message}\n"))
+}
+
+/// Says first if the user may be left without a project. A manager cannot see their others.
+async fn remove_member(
+    session: &Session,
+    name: &str,
+    user: &str,
+    yes: bool,
+) -> Result<(), CliError> {
+    let client = session.client()?;
+    let fallback = get(client, DEFAULT_PROJECT).await;
+    let takes_user = |project: Project| {
+        let mut users = project.members.iter().chain(&project.managers);
+        let stays_member = name != DEFAULT_PROJECT && users.any(|other| other == user);
+        !project.closed && (project.open_to_all || stays_member)
+    };
+    if !fallback.is_ok_and(takes_user) {
+        print_stderr(&format::sanitize(&format!(
+            "note: the project {DEFAULT_PROJECT} is not open to all, so without another project, \
+             {user} can no longer submit jobs"
+        )));
+        session.confirm("Remove this member?", yes || !session.can_prompt())?;
+    }
+    client.execute(&member(Method::DELETE, name, user)).await?;
+    let message = format::sanitize(&format!("{user} removed from project {name}"));
+    session.output.stdout(&format!("{message}\n"))
 }
 
 async fn default(

@@ -99,6 +99,8 @@ fn members_can_be_added_and_removed() {
     for (line, message) in [
         ("add lab bob", "bob is now a member of"),
         ("add lab alice --manager", "alice is now a manager of"),
+        ("add lab alice", "alice is now a manager of"),
+        ("add lab op --no-manager", "op is now a member of"),
         ("remove lab op", "op removed from"),
     ] {
         let printed = cluster.ok(&format!("project members {line}"));
@@ -107,6 +109,16 @@ fn members_can_be_added_and_removed() {
     let lab = cluster.json("project show lab");
     assert_eq!(lab["members"], json!(["bob"]));
     assert_eq!(lab["managers"], json!(["alice"]));
+}
+
+#[test]
+fn removal_says_that_a_member_may_be_left_without_a_project() {
+    let cluster = configured("admin");
+    let removed = cluster.run("project members remove lab op");
+    assert_eq!(removed.stderr, "");
+    cluster.ok("admin project set default --open-to-all=no");
+    let removed = cluster.run("project members remove lab alice");
+    removed.assert_exit(0, &["alice can no longer submit"]);
 }
 
 #[test]

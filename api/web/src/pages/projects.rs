@@ -293,15 +293,14 @@ async fn change_member(
         return Ok(Redirect::to(next).notice(format!("Removed {user} from {name}.")));
     }
     let manager = match form.role {
-        MemberRole::AtLeastMember => {
-            let project: Project = session.api.get(&["projects", &name]).json().await?;
-            project.managers.iter().any(|other| other == user)
-        }
-        role => matches!(role, MemberRole::Manager),
+        MemberRole::AtLeastMember => None,
+        role => Some(matches!(role, MemberRole::Manager)),
     };
     let call = session.api.put(&path).body(&MemberRequest { manager });
     call.send().await?;
-    let mut notice = format!("User {user} is now a {}.", role_name(manager));
+    let project: Project = session.api.get(&["projects", &name]).json().await?;
+    let is_manager = project.managers.iter().any(|other| other == user);
+    let mut notice = format!("User {user} is now a {}.", role_name(is_manager));
     if form.is_default {
         notice += &match set_default(&session, user, &name).await {
             Ok(()) => format!(" Their default project is {name}."),

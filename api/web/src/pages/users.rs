@@ -256,7 +256,7 @@ async fn create(session: Session, Form(form): Form<UserForm>) -> Result<Page> {
 
 async fn join(session: &Session, name: &str, project: &str, is_default: bool) -> Result<()> {
     let call = session.api.put(&["projects", project, "members", name]);
-    call.body(&MemberRequest { manager: false }).send().await?;
+    call.body(&MemberRequest::default()).send().await?;
     if is_default {
         projects::set_default(session, name, project).await?;
     }

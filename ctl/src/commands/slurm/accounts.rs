@@ -1,6 +1,6 @@
 //! `sacctmgr` and `sshare`, as far as tools ask them for the accounts (projects) of the user.
 
-use api_types::projects::ProjectList;
+use api_types::projects::{DEFAULT_PROJECT, ProjectList};
 
 use super::columns::{Field, Layout, sized};
 use super::context::Context;
@@ -39,8 +39,6 @@ pub(super) const SSHARE: Syntax = Syntax {
 };
 
 const DEFAULT_FORMAT: &str = "Account,User";
-/// The project of jobs that name none.
-const DEFAULT_PROJECT: &str = "default";
 
 /// The fields of a project, by its name.
 const FIELDS: &[Field<String>] = &[
