@@ -57,6 +57,7 @@ pub(super) fn undo_umask_of_directory(parent: BorrowedFd<'_>, name: &[u8], mode:
 }
 
 /// Opens a new directory to the group that may write to its parent, if its user is in that group.
+/// The sticky bit keeps members from renaming and removing what others have put there.
 /// With an ACL, the mode does not tell what the group may do.
 pub(super) fn share_with_group(parent: BorrowedFd<'_>, name: &[u8]) {
     let has_acl = || {
@@ -71,8 +72,7 @@ pub(super) fn share_with_group(parent: BorrowedFd<'_>, name: &[u8]) {
         && (created.st_gid == above.st_gid
             || fchown(&dir, None, Some(Gid::from_raw(above.st_gid))).is_ok())
     {
-        let sticky = Mode::from(above.st_mode) & Mode::SVTX;
-        let _ = fchmod(dir, Mode::from(created.st_mode) | Mode::WGRP | sticky);
+        let _ = fchmod(dir, Mode::from(created.st_mode) | Mode::WGRP | Mode::SVTX);
     }
 }
 
