@@ -192,6 +192,87 @@ def test_job_without_an_image_sees_no_volume_that_its_user_may_not_use(site, req
     assert seen("bob", "--volume", "open") == "plainopen"
 
 
+def test_job_without_an_image_sees_only_its_own_directories_of_a_volume(site, request):
+    top = Path(tempfile.mkdtemp(prefix="godocker-test-", dir="/srv"))
+    request.addfinalizer(lambda: shutil.rmtree(top))
+    top.chmod(0o755)
+    folders = "home/alice home/bob home/bob/closed lab/mice lab/rats lab/flies work/alice work/eve"
+    for name in folders.split():
+        (top / name).mkdir(parents=True)
+        (top / name).chmod(0o777)
+        (top / name / "file").write_text(f"{name}\n")
+    (top / "work/alice/in").mkdir()
+    (top / "work/eve/in").symlink_to(top / "home/alice")
+    os.lchown(top / "work/eve/in", EVE, EVE)
+    for name, members in ("mice", ["alice"]), ("rats", ["alice", "bob"]), ("flies", []):
+        site.api("admin", "PUT", f"/projects/{name}", {"members": members})
+    volumes = {
+        "home": ["home/$USER", "--rw"],
+        "lab": ["lab/$PROJECT"],
+        "work": ["work/$USER/in"],
+        "inner": ["home/bob/closed", "--users", "eve"],
+    }
+    for name, (path, *options) in volumes.items():
+        site.admin("volume", "set", name, "--path", top / path, "--mount", "/mnt", *options)
+
+    def run(user, script, *options):
+        script = f"cd {top}; {script}; true"
+        return site.goctl(user, "run", "--mem", "64M", *options, "--wrap", script).split()
+
+    read = "cat */*/file */*/*/file 2>&-"
+    assert run("alice", read) == ["home/alice", "lab/mice", "lab/rats"]
+    assert run("bob", read) == run("bob", read, "-v", "home") == ["home/bob", "lab/rats"]
+    assert run("eve", read) == ["home/bob/closed"]
+    write = "for dir in home/alice lab/mice; do touch $dir/new 2>&- && echo $dir; done"
+    assert run("alice", write) == ["home/alice"]
+    assert (top / "home/alice/new").exists()
+    # Tasks of an array share their mounts.
+    tasks = ["--mem", "64M", "--array", "1-20", "--wrap", f"touch {top}/home/bob/$GO_TASK_ID"]
+    site.goctl("bob", "wait", site.goctl("bob", "submit", "-q", *tasks))
+    assert len(list(top.glob("home/bob/[0-9]*"))) == 20
+
+
+def test_upgraded_node_keeps_its_processes_only_without_docker(site, tmp_path):
+    # The node gets no program of Docker, and an empty /run instead of its default socket.
+    for directory in os.get_exec_path():
+        for program in Path(directory).glob("*"):
+            link = tmp_path / program.name
+            if "docker" not in program.name and not link.is_symlink():
+                link.symlink_to(program)
+    empty_run = 'mount -t tmpfs tmpfs /run && exec "$0" "$@"'
+    site.launchers["process2"] = ["unshare", "--mount", "sh", "-c", empty_run]
+    site.join(
+        "process2",
+        GODOCKER_RUNTIME__KIND="auto",
+        GODOCKER_RUNTIME__DOCKER_SOCKET="unix:///var/run/docker.sock",
+        PATH=str(tmp_path),
+    )
+
+    def wait_for(status, runtime):
+        def has_it():
+            node = site.api("admin", "GET", "/nodes/process2")
+            return (node["status"], node["runtime"]) == (status, runtime)
+
+        wait_until(has_it, f"the node is {status} with {runtime}", 60)
+
+    def upgrade():
+        site.stop("process2")
+        # Earlier releases have not recorded the runtime.
+        (site.root / "process2/auto-runtime").unlink()
+        site.start("process2")
+
+    wait_for("not_ready", "docker")
+    upgrade()
+    wait_for("ready", "process")
+    assert (
+        site.goctl("bob", "run", "--mem=64M", "--only-nodes=process2", "--", "echo", "ran") == "ran"
+    )
+    (tmp_path / "dockerd").touch()
+    upgrade()
+    wait_for("not_ready", "docker")
+    site.stop("process2")
+
+
 def test_shared_analysis_runs_only_with_an_image(site, tmp_path):
     form = "form: {title: T, report: out}\njobs:\n- {name: step, argv: [touch, out]}\n"
     (tmp_path / "a.yaml").write_text(form)
@@ -272,6 +353,11 @@ def test_each_member_keeps_results_in_the_folder_of_a_group(site, folder_mode):
         job = finished(site, user, f"echo {user} >out", *keep)
         assert [path.read_text() for path in lab.glob(f"study/run/{job}/**/out")] == [f"{user}\n"]
         assert mode(lab / "study/run" / job) & 0o777 == 0o755
+    rename = f"cd /data/{lab.name}/study/run; mv {job} taken"
+    site.api("admin", "PUT", "/users/eve", {"uid": EVE, "gid": EVE, "groups": [GROUP]})
+    assert "not permitted" in site.goctl(
+        "eve", "run", "--image", IMAGE, *SMALL, "-v", "data", "--wrap", rename, code=1
+    )
     source = site.root / f"folder{folder_mode}"
     source.mkdir()
     source.chmod(0o775)

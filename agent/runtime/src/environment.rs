@@ -282,6 +282,7 @@ mod tests {
                 ..JobSpec::default()
             }),
             hidden_paths: Vec::new(),
+            visible_paths: Vec::new(),
             mounts: Vec::new(),
             staging: None,
             gpus: Vec::new(),

@@ -6,6 +6,7 @@
 mod config;
 mod mounts;
 mod spec;
+mod volume_views;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,6 +21,7 @@ use model::nodes::RuntimeKind;
 use shim::sandbox::{Namespaces, READ_ONLY};
 
 use self::mounts::HostPaths;
+use self::volume_views::VolumeViews;
 use crate::sandbox::cgroup::Cgroup;
 use crate::sandbox::{Kind, Sandboxes};
 use crate::shim::{Shims, io_error};
@@ -66,11 +68,11 @@ impl ProcessRuntime {
         }
         let (config, dir) = (self.config.clone(), attempt_dir.clone());
         let (shims, owner) = (self.sandboxes.shims.clone(), assignment.owner.clone());
-        let hidden = assignment.hidden_paths.clone();
+        let volumes = VolumeViews::of(assignment);
         let paths = blocking("create", move || {
             let commands = shims.user_dir(&owner);
             shims.create_mount_source(&commands, Some(&owner))?;
-            HostPaths::resolve(&config, &dir, commands, hidden)
+            HostPaths::resolve(&config, &dir, commands, volumes)
                 .map_err(|error| io_error(&dir.work(), error))
         })
         .await?;

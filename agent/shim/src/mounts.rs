@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
@@ -33,6 +33,9 @@ impl Opened<'_> {
     pub(crate) fn new(mount: &Mount) -> io::Result<Opened<'_>> {
         Ok(match &mount.source {
             MountSource::Host(path) => Opened(mount, Some(clone_mount(path, mount)?)),
+            MountSource::HostWithoutLinks(path) => {
+                Opened(mount, Some(clone_without_links(path, mount)?))
+            }
             MountSource::Sandbox(_) | MountSource::New { .. } => Opened(mount, None),
         })
     }
@@ -117,11 +120,21 @@ fn create_dirs(path: &Path) -> io::Result<usize> {
 
 /// Creates a detached copy of the mounts at `path`.
 fn clone_mount(path: &Path, mount: &Mount) -> io::Result<OwnedFd> {
+    clone_tree(CWD, path, mount).context(path.display())
+}
+
+fn clone_without_links(path: &Path, mount: &Mount) -> io::Result<OwnedFd> {
+    let dir = open_target(path).context(path.display())?;
+    clone_tree(dir.as_fd(), Path::new(""), mount).context(path.display())
+}
+
+fn clone_tree(dir: BorrowedFd<'_>, path: &Path, mount: &Mount) -> io::Result<OwnedFd> {
     let flags = OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC
-        | OpenTreeFlags::AT_RECURSIVE;
-    let tree = open_tree(CWD, path, flags).context(path.display())?;
-    kernel::set_mount_attributes(tree.as_fd(), mount.attributes).context(path.display())?;
+        | OpenTreeFlags::AT_RECURSIVE
+        | OpenTreeFlags::AT_EMPTY_PATH;
+    let tree = open_tree(dir, path, flags)?;
+    kernel::set_mount_attributes(tree.as_fd(), mount.attributes)?;
     Ok(tree)
 }
 
@@ -129,6 +142,7 @@ fn detached_mount(mount: &Mount, host_mount: Option<OwnedFd>) -> io::Result<Owne
     Ok(match (&mount.source, host_mount) {
         (_, Some(detached)) => detached,
         (MountSource::Host(path) | MountSource::Sandbox(path), None) => clone_mount(path, mount)?,
+        (MountSource::HostWithoutLinks(path), None) => clone_without_links(path, mount)?,
         (MountSource::New { kind, options }, None) => {
             let config = fsopen(kind, FsOpenFlags::FSOPEN_CLOEXEC)?;
             fsconfig_set_string(&config, "source", kind)?;

@@ -121,6 +121,8 @@ pub enum MountSource {
         /// Its options and their values.
         options: Vec<(String, String)>,
     },
+    /// Like `Host`, for a path that users may control. It must not contain a symbolic link.
+    HostWithoutLinks(#[serde(with = "versioned::VariantSince::<5>")] PathBuf),
 }
 
 /// A resource limit of getrlimit(2).

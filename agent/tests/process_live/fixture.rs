@@ -201,6 +201,7 @@ fn program(job: u64, program: Program) -> Assignment {
             ..JobSpec::default()
         }),
         hidden_paths: Vec::new(),
+        visible_paths: Vec::new(),
         mounts: Vec::new(),
         staging: None,
         gpus: Vec::new(),

@@ -290,6 +290,7 @@ mod tests {
             ids: None,
             spec: std::sync::Arc::default(),
             hidden_paths: Vec::new(),
+            visible_paths: Vec::new(),
             mounts: Vec::new(),
             staging: None,
             node: "n1".into(),

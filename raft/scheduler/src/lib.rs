@@ -27,6 +27,7 @@ mod quota_tracker;
 pub mod reconcile;
 mod request;
 pub mod simulation;
+mod volume_paths;
 pub mod why;
 
 pub use plan::{Scheduler, plan};

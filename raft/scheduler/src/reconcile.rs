@@ -2,7 +2,6 @@
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use model::jobs::array::ArrayTask;
@@ -14,6 +13,8 @@ use model::jobs::signal::Signal;
 use model::jobs::spec::JobSpec;
 use model::unit::Millis;
 use model::{NodeId, State};
+
+use crate::volume_paths::VolumePaths;
 
 /// Actions that a node must take.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -146,36 +147,6 @@ fn stop_orphan(running: &AttemptRef) -> StopRequest {
     }
 }
 
-/// See [`Assignment::hidden_paths`]. A directory stays visible if it is also that of another
-/// volume, which the owner may use.
-fn hidden_paths(state: &State, job: &Job) -> Vec<String> {
-    if !job.spec.image.is_empty() || state.meta().version < 5 {
-        return Vec::new();
-    }
-    let (usable, closed): (Vec<_>, Vec<_>) = state.volumes().partition(|volume| {
-        let mut projects = volume
-            .access
-            .projects
-            .iter()
-            .filter_map(|name| state.project(name));
-        volume.access.allows(&job.owner, &job.spec.project)
-            || projects.any(|project| project.can_submit(&job.owner))
-    });
-    let is_usable = |path: &str| {
-        let mut paths = usable
-            .iter()
-            .map(|volume| volume.host_path.trim_end_matches('/'));
-        paths.any(|other| other == path)
-    };
-    let closed = closed
-        .iter()
-        .filter(|volume| !is_usable(volume.host_path.trim_end_matches('/')));
-    let tops = closed.map(|volume| volume.top_directory());
-    tops.filter(|top| !top.is_empty())
-        .map(String::from)
-        .collect()
-}
-
 /// Builds the self-contained assignment of one attempt.
 fn assignment(
     state: &State,
@@ -204,6 +175,7 @@ fn assignment(
             writable: volume.writable && !mount.read_only && !job.spec.run_as_root,
         })
     });
+    let paths = VolumePaths::of(state, job);
     Assignment {
         attempt: placed.attempt,
         fencing_token: placed.fencing_token,
@@ -215,7 +187,8 @@ fn assignment(
         ids: owner.and_then(|user| user.ids.clone()),
         spec,
         mounts: mounts.collect(),
-        hidden_paths: hidden_paths(state, job),
+        hidden_paths: paths.hidden,
+        visible_paths: paths.visible,
         staging: state
             .staging_access(job, placed.attempt.task, node)
             .map(Box::new),

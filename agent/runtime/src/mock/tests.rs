@@ -63,6 +63,7 @@ impl Fixture {
             ids: None,
             spec: Arc::new(spec),
             hidden_paths: Vec::new(),
+            visible_paths: Vec::new(),
             mounts: Vec::new(),
             staging: None,
             node: "n1".into(),

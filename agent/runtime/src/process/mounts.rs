@@ -10,11 +10,10 @@ use std::path::{Path, PathBuf};
 use agent_core::attempt_dir::AttemptDir;
 use model::JobId;
 use model::jobs::assignment::Assignment;
-use rustix::io::Errno;
-use safepath::{ConfiguredDir, PathError};
-use shim::sandbox::{Mount, NODEV, NOEXEC, NOSUID, READ_ONLY};
+use shim::sandbox::{Mount, MountSource, NODEV, NOEXEC, NOSUID, READ_ONLY};
 
 use super::config::ProcessConfig;
+use super::volume_views::{View, VolumeViews};
 use crate::SECRETS_DIR;
 use crate::shim::commands::HOST_MOUNT_POINT;
 
@@ -28,6 +27,9 @@ const USER_RUNTIME_DIRS: &str = "/run/user";
 pub(crate) const GANG_DIR: &str = "/run/godocker-work";
 /// Options of the tmpfs that masks a directory. Large enough for the mount points in it.
 const MASK_OPTIONS: [(&str, &str); 3] = [("size", "256k"), ("nr_inodes", "512"), ("mode", "0711")];
+/// The same for a directory with volumes, in which a job can list those that it sees.
+const VOLUME_MASK_OPTIONS: [(&str, &str); 3] =
+    [("size", "256k"), ("nr_inodes", "1024"), ("mode", "0755")];
 
 /// Attributes of all mounts.
 const RESTRICTED: u32 = NOSUID | NODEV;
@@ -38,8 +40,7 @@ pub(super) struct HostPaths {
     /// The parent of the job directories as it is configured, and without links.
     parent: (PathBuf, PathBuf),
     masked: Vec<PathBuf>,
-    /// [`Assignment::hidden_paths`], and those of them that need a mask, without links.
-    hidden: (Vec<String>, Vec<PathBuf>),
+    volumes: VolumeViews,
     /// See [`crate::shim::commands`].
     commands: PathBuf,
     tmp_dirs: BTreeSet<PathBuf>,
@@ -53,7 +54,7 @@ impl HostPaths {
         config: &ProcessConfig,
         attempt_dir: &AttemptDir,
         commands: PathBuf,
-        hidden_paths: Vec<String>,
+        volumes: VolumeViews,
     ) -> io::Result<HostPaths> {
         [HOST_MOUNT_POINT, GANG_DIR]
             .iter()
@@ -61,7 +62,7 @@ impl HostPaths {
         let parent = attempt_dir.dir.parent().ok_or(io::ErrorKind::NotFound)?;
         let system_dir = |dir| Path::new(dir).canonicalize().ok();
         let mut paths = HostPaths {
-            hidden: Default::default(),
+            volumes: VolumeViews::default(),
             commands,
             job: attempt_dir.attempt.task.job,
             parent: (parent.into(), parent.canonicalize()?),
@@ -70,26 +71,22 @@ impl HostPaths {
             shared_memory: system_dir(SHARED_MEMORY),
             user_runtime_dirs: system_dir(USER_RUNTIME_DIRS),
         };
-        let mut dirs = Vec::new();
-        for path in &hidden_paths {
-            dirs.extend(existing_dir(path.as_ref())?.filter(|dir| !paths.is_replaced(dir)));
-        }
-        paths.hidden = (hidden_paths, outermost(dirs));
+        paths.volumes = volumes.resolve(&paths.replaced())?;
         Ok(paths)
     }
 
-    /// True if [`HostPaths::shared_mounts`] put something else at this directory or above it.
-    fn is_replaced(&self, dir: &Path) -> bool {
-        let mut replaced = (self.masked.iter().chain(&self.tmp_dirs))
+    /// The directories at which [`HostPaths::shared_mounts`] put something else.
+    fn replaced(&self) -> Vec<&Path> {
+        let replaced = (self.masked.iter().chain(&self.tmp_dirs))
             .chain(&self.shared_memory)
             .chain(&self.user_runtime_dirs);
-        replaced.any(|top| dir.starts_with(top))
+        replaced.map(PathBuf::as_path).collect()
     }
 
     /// True if they apply to this attempt too.
     pub(super) fn are_valid_for(&self, assignment: &Assignment, attempt_dir: &AttemptDir) -> bool {
         self.job == attempt_dir.attempt.task.job
-            && self.hidden.0 == assignment.hidden_paths
+            && self.volumes.are_for(assignment)
             && attempt_dir.dir.parent() == Some(&self.parent.0)
             && self.masked.iter().any(|dir| self.parent.1.starts_with(dir))
     }
@@ -129,8 +126,14 @@ impl HostPaths {
 
 /// The other mounts of an attempt with the job directory `work`, a canonical path.
 pub(super) fn own_mounts(assignment: &Assignment, paths: &HostPaths, work: &Path) -> Vec<Mount> {
-    let hidden = &paths.hidden.1;
-    let mut mounts = Vec::from_iter(hidden.iter().map(mask));
+    let mut mounts = Vec::new();
+    for (dir, view) in paths.volumes.iter() {
+        let outer = dir.parent().and_then(|dir| paths.volumes.view_of(dir));
+        mounts.push(Mount {
+            create_target: outer == Some(View::Hidden),
+            ..view_mount(dir, view)
+        });
+    }
     mounts.push(Mount {
         create_target: true,
         ..Mount::bind(work, work, RESTRICTED)
@@ -145,7 +148,7 @@ pub(super) fn own_mounts(assignment: &Assignment, paths: &HostPaths, work: &Path
         mounts.push(Mount {
             // The job's own temporary directory is still empty, and so is a mask.
             create_target: TMP_DIRS.iter().any(|dir| target.starts_with(dir))
-                || hidden.iter().any(|dir| target.starts_with(dir)),
+                || paths.volumes.view_of(target) == Some(View::Hidden),
             ..Mount::bind(&volume.host_path, target, RESTRICTED | read_only | noexec)
         });
     }
@@ -175,30 +178,13 @@ fn outermost(mut dirs: Vec<PathBuf>) -> Vec<PathBuf> {
     dirs
 }
 
-/// The directory of a volume, without links; `None` if no job could mount it. A user's link is not
-/// followed, or it could hide anything from others. If a file server fails, or denies root the way
-/// there, this is the last directory on that way.
-fn existing_dir(path: &Path) -> io::Result<Option<PathBuf>> {
-    let error = match ConfiguredDir::open(path) {
-        Ok(dir) => return dir.path().read_link().map(Some),
-        Err(error) => error,
+fn view_mount(dir: &Path, view: View) -> Mount {
+    let attributes = match view {
+        View::Hidden => return Mount::new("tmpfs", &VOLUME_MASK_OPTIONS, dir, RESTRICTED),
+        View::ReadOnly => RESTRICTED | READ_ONLY,
+        View::Writable => RESTRICTED,
     };
-    let is_absent = match error.get_ref().and_then(|cause| cause.downcast_ref()) {
-        Some(PathError::System { source, .. }) => {
-            let errno = Errno::from_io_error(source);
-            matches!(errno, Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP))
-        }
-        Some(_unsuitable) => true,
-        None => false,
-    };
-    match path.parent().filter(|parent| parent.parent().is_some()) {
-        _ if is_absent => Ok(None),
-        Some(parent) => existing_dir(parent),
-        None => Err(io::Error::other(format!(
-            "cannot hide {}: {error}",
-            path.display()
-        ))),
-    }
+    Mount::with_source(MountSource::HostWithoutLinks(dir.into()), dir, attributes)
 }
 
 fn mask(dir: impl Into<PathBuf>) -> Mount {

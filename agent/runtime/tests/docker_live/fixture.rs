@@ -229,6 +229,7 @@ pub(crate) fn assignment(attempt_dir: &AttemptDir, spec: JobSpec) -> Assignment 
         ids: None,
         spec: Arc::new(spec),
         hidden_paths: Vec::new(),
+        visible_paths: Vec::new(),
         mounts: Vec::new(),
         staging: None,
         node: "n1".into(),

@@ -26,6 +26,7 @@ fn assignment(job: u64) -> Assignment {
             ..JobSpec::default()
         }),
         hidden_paths: Vec::new(),
+        visible_paths: Vec::new(),
         mounts: Vec::new(),
         staging: None,
         gpus: Vec::new(),

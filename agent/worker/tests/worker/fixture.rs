@@ -33,6 +33,7 @@ pub(crate) fn script_assignment(
         ids: None,
         spec: Arc::new(spec),
         hidden_paths: Vec::new(),
+        visible_paths: Vec::new(),
         mounts: Vec::new(),
         staging: None,
         node: "n1".into(),

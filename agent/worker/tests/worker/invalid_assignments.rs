@@ -215,6 +215,7 @@ fn valid(job: u64) -> Assignment {
         }),
         spec: Arc::new(spec()),
         hidden_paths: Vec::new(),
+        visible_paths: Vec::new(),
         mounts: vec![Mount {
             host_path: "/srv/data".into(),
             sub_path: "part".into(),

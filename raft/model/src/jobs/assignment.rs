@@ -44,9 +44,12 @@ pub struct Assignment {
     pub spec: Arc<JobSpec>,
     /// The requested volumes, resolved to host directories.
     pub mounts: Vec<Mount>,
-    /// For a job without an image: the directories of the volumes that its owner may not use.
+    /// For a job without an image: the directories with volumes that its owner may not use.
     #[serde(default, with = "versioned::Since::<5>")]
     pub hidden_paths: Vec<String>,
+    /// The volumes inside `hidden_paths` that its owner may use, each with whether it is writable.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub visible_paths: Vec<(String, bool)>,
     /// What inputs and outputs may access; `None` if the job has none.
     pub staging: Option<Box<StagingAccess>>,
     /// The ids of its GPUs.

@@ -521,6 +521,7 @@ pub(crate) fn assignment() -> Assignment {
         ids: Some(ids()),
         spec: Arc::new(spec()),
         hidden_paths: Vec::new(),
+        visible_paths: Vec::new(),
         mounts: vec![Mount {
             host_path: "/srv/genomes".into(),
             sub_path: "hg38".into(),

@@ -38,6 +38,11 @@ fn encoding_of_what_keeps_users_apart_matches_the_golden_file() {
         ..fixtures::assignment()
     };
     samples.put("assignment.hidden_paths", &assignment, &form());
+    let assignment = Assignment {
+        visible_paths: vec![("/srv/patients/ada".into(), true)],
+        ..assignment
+    };
+    samples.put("assignment.visible_paths", &assignment, &form());
     let change = AuditChange {
         object: "user ada".into(),
         field: "role".into(),

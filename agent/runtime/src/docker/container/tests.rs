@@ -83,6 +83,7 @@ fn assignment(program: Program) -> Assignment {
             ..JobSpec::default()
         }),
         hidden_paths: Vec::new(),
+        visible_paths: Vec::new(),
         mounts: vec![Mount {
             host_path: "/srv/data".into(),
             sub_path: String::new(),

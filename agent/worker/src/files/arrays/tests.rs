@@ -35,6 +35,7 @@ fn assignment(index: u32) -> Assignment {
             ..JobSpec::default()
         }),
         hidden_paths: Vec::new(),
+        visible_paths: Vec::new(),
         mounts: Vec::new(),
         staging: None,
         gpus: Vec::new(),
