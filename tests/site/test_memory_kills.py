@@ -100,6 +100,39 @@ def test_open_session_hides_no_kill_of_the_job(site, submit):
     assert ending(site, job) == ("out_of_memory", 137, True)
 
 
+@pytest.mark.parametrize(
+    ("layout", "failure", "code"),
+    [
+        ("each", "exit 3", 3),
+        ("each", HOG, 137),
+        ("each", "rm out", 125),
+        ("first", HOG, 137),
+    ],
+    ids=["exit", "kill", "missing-output", "kill-in-step"],
+)
+def test_rank_replaces_no_output_if_another_fails(site, request, layout, failure, code):
+    folder = site.directory(request.node.callspec.id)
+    site.admin("volume", "set", "ranks", "--path", folder, "--mount", "/mnt", "--rw")
+    options = ["--nodes=2", "--mem=64M", "-v", "ranks", "--output=out:ranks/{task}"]
+    if layout == "first":
+        options.append("--first-node-only")
+
+    def run(content, other_rank, code):
+        mark = f"/mnt/{content}"
+        script = f"echo {content} >out; "
+        if layout == "first":
+            script += f"srun sh -c '[ $GO_RANK = 0 ] || {other_rank}'"
+        else:
+            script += f"[ $GO_RANK != 0 ] || exec touch {mark}; "
+            script += f"until [ -e {mark} ]; do sleep 0.1; done; {other_rank}"
+        job = site.goctl("alice", "submit", "-q", *options, "--wrap", script)
+        site.goctl("alice", "wait", job, code=code)
+        return {path.read_text() for path in folder.glob("[01]")}
+
+    assert run("good", "true", 0) == {"good\n"}
+    assert run("bad", failure, code) == {"good\n"}
+
+
 def test_kill_on_another_rank_fails_the_job(site):
     script = f"srun sh -c '[ $GO_RANK = 0 ] || {HOG}'"
     options = ["-N2", "--mem=64M", "-w", "process1,process2", "-o", "/dev/null", "-D", "/"]

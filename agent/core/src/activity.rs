@@ -56,6 +56,7 @@ pub fn node_request(
         | StreamRequest::Usage { .. }
         | StreamRequest::Images
         | StreamRequest::ImageIds(_)
+        | StreamRequest::OomKill(_)
         | StreamRequest::Session(_)
         | StreamRequest::Secrets(_)
         | StreamRequest::RequestId(_) => return,

@@ -1,4 +1,4 @@
-//! Lets the ranks of a gang start together.
+//! Lets the ranks of a gang start together, and deliver their outputs only if all have succeeded.
 //!
 //! Each rank repeats its call at every head until one has seen all, so a head needs to store
 //! nothing.
@@ -8,12 +8,21 @@ use std::sync::{Mutex, PoisonError};
 
 use model::jobs::Job;
 use model::jobs::assignment::AttemptRef;
-use model::{FencingToken, JobId, State};
+use model::{FencingToken, JobId, NodeId, State};
 use tokio::sync::watch;
 
 /// The barriers of unfinished jobs.
 #[derive(Default)]
-pub struct Barriers(Mutex<BTreeMap<(JobId, FencingToken), Barrier>>);
+pub struct Barriers(Mutex<BTreeMap<(JobId, FencingToken, Point), Barrier>>);
+
+/// Where the ranks wait for each other.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Point {
+    /// They have their containers and inputs.
+    Start,
+    /// Their programs have succeeded. A rank that fails never arrives, and the others are stopped.
+    Exit,
+}
 
 #[derive(Default)]
 struct Barrier {
@@ -22,22 +31,37 @@ struct Barrier {
 }
 
 impl Barriers {
-    /// Records that an attempt is ready. The receiver is true once it may start.
-    pub fn arrive(&self, state: &State, job: &Job, own: AttemptRef) -> watch::Receiver<bool> {
+    /// Records that an attempt has reached a point. The receiver is true once it may go on.
+    pub fn arrive(
+        &self,
+        state: &State,
+        job: &Job,
+        own: AttemptRef,
+        point: Point,
+    ) -> watch::Receiver<bool> {
         let mut barriers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let key = (job.id, own.fencing_token);
+        let key = (job.id, own.fencing_token, point);
         if !barriers.contains_key(&key) {
-            barriers.retain(|(other, _), _| *other != job.id && state.job(*other).is_some());
+            barriers.retain(|(other, ..), _| *other != job.id && state.job(*other).is_some());
         }
         let barrier = barriers.entry(key).or_default();
         barrier.arrived.insert(own.attempt.task.index);
-        let is_ready = |rank| match job.tasks.get(&rank) {
-            Some(task) => task.attempt().is_some_and(|attempt| {
-                barrier.arrived.contains(&rank)
-                    || attempt.started().is_some()
-                    || state.is_down(attempt.node) && job.cancel.is_none()
-            }),
-            None => job.cancel.is_none(),
+        let is_ready = |rank| {
+            // A rank that has finished without success has cancelled its job.
+            let Some(task) = job.tasks.get(&rank) else {
+                return job.cancel.is_none();
+            };
+            let Some(attempt) = task.attempt() else {
+                return false;
+            };
+            let need_not_call = match point {
+                Point::Start => {
+                    attempt.started().is_some()
+                        || state.is_down(attempt.node) && job.cancel.is_none()
+                }
+                Point::Exit => job.spec.only_waits(rank),
+            };
+            need_not_call || barrier.arrived.contains(&rank)
         };
         // Nodes of version 1 do not call.
         if state.meta().version < 2 || (0..job.spec.width()).all(is_ready) {
@@ -45,6 +69,25 @@ impl Barriers {
         }
         barrier.is_open.subscribe()
     }
+}
+
+/// The ranks that only run steps, and so end after the first. Before that one delivers its outputs,
+/// their nodes must confirm that they have lost no process for lack of memory.
+pub fn ranks_to_ask(job: &Job) -> Vec<(NodeId, AttemptRef)> {
+    if !job.spec.fails_on_oom_kill() {
+        return Vec::new();
+    }
+    let tasks = job.tasks.values();
+    let waiting = tasks.filter(|task| job.spec.only_waits(task.id.index));
+    let placed = waiting.filter_map(|task| {
+        let attempt = task.attempt()?;
+        let own = AttemptRef {
+            attempt: task.id.attempt(attempt.number),
+            fencing_token: attempt.fencing_token,
+        };
+        Some((attempt.node, own))
+    });
+    placed.collect()
 }
 
 #[cfg(test)]
@@ -121,11 +164,21 @@ mod tests {
     }
 
     fn arrive(barriers: &Barriers, job: &Job, rank: u32, token: u64) -> watch::Receiver<bool> {
+        reach(barriers, job, rank, token, Point::Start)
+    }
+
+    fn reach(
+        barriers: &Barriers,
+        job: &Job,
+        rank: u32,
+        token: u64,
+        point: Point,
+    ) -> watch::Receiver<bool> {
         let own = AttemptRef {
             attempt: job.id.task_at(rank).attempt(1),
             fencing_token: FencingToken(token),
         };
-        barriers.arrive(&upgraded_state(), job, own)
+        barriers.arrive(&upgraded_state(), job, own, point)
     }
 
     #[test]
@@ -141,6 +194,22 @@ mod tests {
         }
         assert!(*arrive(&barriers, &job, 2, 1).borrow() && *first.borrow());
         assert!(!*arrive(&barriers, &job, 2, 2).borrow());
+    }
+
+    #[test]
+    fn ranks_deliver_only_when_all_have_succeeded() {
+        let barriers = Barriers::default();
+        let mut job = gang(&[0, 1, 2]);
+        let may_deliver = |job: &Job, rank| *reach(&barriers, job, rank, 1, Point::Exit).borrow();
+        for rank in 0..3 {
+            arrive(&barriers, &job, rank, 1);
+        }
+        assert!(!may_deliver(&job, 0) && !may_deliver(&job, 1));
+        job.tasks.remove_mut(&2);
+        job.cancel = Some(Box::default());
+        assert!(!may_deliver(&job, 0), "rank 2 has failed");
+        job.cancel = None;
+        assert!(may_deliver(&job, 0), "rank 2 has delivered its outputs");
     }
 
     #[test]

@@ -58,6 +58,8 @@ pub enum Action {
     RemoveUnstarted(AttemptOutcome),
     /// Remove the container of the init step that has ended, then persist [`InitStepPhase::Next`].
     RemoveInitStep,
+    /// Wait until all ranks of the gang have succeeded. A new stop request interrupts that.
+    WaitForRanks,
     /// Copy the outputs after this outcome. A new stop request interrupts that.
     CopyOutputs(Outcome),
     /// Save the checkpoint after this outcome, within its own time limit.
@@ -131,7 +133,12 @@ fn action_after_exit(persisted: &PersistedAttempt, run: &RunState) -> Option<Act
         result.started.is_some() || persisted.progress.running().is_some() || run.container_missing;
     let has_outputs = run.stages.outputs && !run.container_missing;
     if has_outputs && may_copy_outputs(result.outcome, &persisted.progress, *stop) {
-        (*stop == persisted.stop).then_some(Action::CopyOutputs(result.outcome))
+        let action = if run.stages.exit_barrier && result.outcome == Outcome::Succeeded {
+            Action::WaitForRanks
+        } else {
+            Action::CopyOutputs(result.outcome)
+        };
+        (*stop == persisted.stop).then_some(action)
     } else if run.stages.checkpoint && may_have_run {
         Some(Action::SaveCheckpoint(result.outcome))
     } else if run.epilog {

@@ -58,6 +58,13 @@ impl AttemptOutcome {
         was_success
     }
 
+    /// Exit code 0 does not count after a kill for lack of memory.
+    pub(crate) fn lose_process(&mut self) {
+        self.outcome = Outcome::OutOfMemory;
+        self.exit = ExitStatus::OUT_OF_MEMORY;
+        self.message = SURVIVED_OOM_KILL.into();
+    }
+
     /// Appends a note to the message.
     pub fn add_note(&mut self, note: &str) {
         if !self.message.is_empty() {
@@ -220,7 +227,7 @@ pub(crate) fn exited(
 /// Exit code 0 is no success if a process was killed for lack of memory, or if the program has only
 /// saved its state after the warning signal.
 pub(crate) fn check_success(
-    result: AttemptOutcome,
+    mut result: AttemptOutcome,
     spec: &JobSpec,
     progress: &AttemptProgress,
 ) -> AttemptOutcome {
@@ -228,12 +235,8 @@ pub(crate) fn check_success(
         return result;
     }
     if result.exit.oom_killed && spec.fails_on_oom_kill() {
-        return AttemptOutcome {
-            outcome: Outcome::OutOfMemory,
-            exit: ExitStatus::OUT_OF_MEMORY,
-            message: SURVIVED_OOM_KILL.into(),
-            ..result
-        };
+        result.lose_process();
+        return result;
     }
     let saves = spec.execution().exit_after_signal == Some(ExitAfterSignal::Saved);
     if saves && may_have_been_warned(&result, spec, progress) {

@@ -161,6 +161,15 @@ impl RunState {
         result.unwrap_or_default()
     }
 
+    /// Records that the other ranks have succeeded, or that one has lost a process. In that case
+    /// the stage stays, since a new stop request lets the outcome follow anew.
+    pub fn on_exit_barrier(&mut self, has_oom_kill: bool) {
+        match &mut self.ended {
+            Some((result, _)) if has_oom_kill => result.lose_process(),
+            Some(_) | None => self.stages.exit_barrier = false,
+        }
+    }
+
     /// Records that the outputs are copied, or why they are not.
     pub fn on_outputs(&mut self, copied: Result<(), String>) {
         self.stages.outputs = false;

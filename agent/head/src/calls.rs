@@ -1,5 +1,5 @@
 //! Serves the calls of nodes: the connections of jobs to the API and to their other ranks, the
-//! common start of a gang, results as inputs, drains after a failed hook (ADR 48), and what nodes
+//! barriers of a gang, results as inputs, drains after a failed hook (ADR 48), and what nodes
 //! observe (ADR 62).
 
 mod relay;
@@ -7,11 +7,12 @@ mod relay;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_core::barrier::Barriers;
+use agent_core::barrier::{Barriers, Point, ranks_to_ask};
 use agent_core::limit::{ConcurrencyLimit, Permit};
 use agent_core::publishing::is_accepted;
 use api::{JobConnection, JobPeer};
 use bytes::Bytes;
+use futures_util::{StreamExt, stream};
 use model::command::DrainNode;
 use model::files::checkpoint::Standing;
 use model::files::lineage::{ResultPart, ResultSelection};
@@ -56,6 +57,8 @@ const LISTED_JOBS_MAX: usize = 256;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long one call waits for the other ranks.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The ranks of a gang whose nodes are asked at once.
+const ASKED_RANKS_MAX: usize = 32;
 /// A connection without calls is closed after this time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -83,7 +86,7 @@ enum Target {
     Results(mpsc::Receiver<ResultPart<Bytes>>),
     Jobs(Vec<JobId>),
     Evictable(oneshot::Receiver<Option<JobId>>, Permit),
-    Acceptance(bool),
+    Answer(bool),
     Standing(Standing),
     Volumes,
 }
@@ -155,7 +158,11 @@ impl Calls {
             CallRequest::Step(attempt, rank) => {
                 Box::pin(self.connect_step(node, attempt, rank)).await
             }
-            CallRequest::Barrier(attempt) => self.wait_for_gang(node, attempt).await,
+            CallRequest::Barrier(attempt) => {
+                let opened = self.wait_for_gang(node, attempt, Point::Start).await;
+                opened.map(|()| Target::Nothing)
+            }
+            CallRequest::ExitBarrier(attempt) => Box::pin(self.wait_for_ranks(node, attempt)).await,
             CallRequest::Results(attempt, position) => {
                 self.request_results(node, attempt, position, None)
             }
@@ -186,8 +193,8 @@ impl Calls {
                 stream.sender.send(&found.await.ok()?).await.ok()?;
                 stream.sender.finish().ok()?;
             }
-            Ok(Target::Acceptance(is_accepted)) => {
-                stream.sender.send(&is_accepted).await.ok()?;
+            Ok(Target::Answer(answer)) => {
+                stream.sender.send(&answer).await.ok()?;
                 stream.sender.finish().ok()?;
             }
             Ok(Target::Standing(standing)) => {
@@ -281,7 +288,7 @@ impl Calls {
         };
         let unknown = || CallError::Refused("the cluster has no record of the attempt".into());
         is_accepted(attempt, &attempts)
-            .map(Target::Acceptance)
+            .map(Target::Answer)
             .ok_or_else(unknown)
     }
 
@@ -325,16 +332,47 @@ impl Calls {
         }
     }
 
-    async fn wait_for_gang(&self, node: NodeId, attempt: AttemptRef) -> Result<Target, CallError> {
+    async fn wait_for_gang(
+        &self,
+        node: NodeId,
+        attempt: AttemptRef,
+        point: Point,
+    ) -> Result<(), CallError> {
         let state = self.raft.read();
-        let mut is_open = self
-            .barriers
-            .arrive(&state, job_on(&state, node, attempt)?, attempt);
+        let job = job_on(&state, node, attempt)?;
+        let mut is_open = self.barriers.arrive(&state, job, attempt, point);
         drop(state);
         let opened = timeout(BARRIER_TIMEOUT, is_open.wait_for(|is_open| *is_open));
         matches!(opened.await, Ok(Ok(_)))
-            .then_some(Target::Nothing)
+            .then_some(())
             .ok_or_else(|| CallError::unavailable("other ranks are not ready"))
+    }
+
+    /// See [`CallRequest::ExitBarrier`].
+    async fn wait_for_ranks(&self, node: NodeId, attempt: AttemptRef) -> Result<Target, CallError> {
+        self.wait_for_gang(node, attempt, Point::Exit).await?;
+        let state = self.raft.read();
+        let job = job_on(&state, node, attempt)?;
+        // A rank may have failed since the barrier has opened, and would not be asked.
+        if job.cancel.is_some() || job.pending_count() > 0 {
+            return Err(CallError::unavailable("the job is being stopped"));
+        }
+        let ranks = ranks_to_ask(job);
+        drop(state);
+        let ask = |(node, rank)| {
+            worker_client::call::<Option<bool>>(&self.sessions, node, StreamRequest::OomKill(rank))
+        };
+        let mut responses = stream::iter(ranks)
+            .map(ask)
+            .buffer_unordered(ASKED_RANKS_MAX);
+        while let Some(response) = responses.next().await {
+            match response.map_err(CallError::unavailable)? {
+                (Some(false), _) => {}
+                (Some(true), _) => return Ok(Target::Answer(true)),
+                (None, _) => return Err(CallError::unavailable("a rank does not respond")),
+            }
+        }
+        Ok(Target::Answer(false))
     }
 
     /// A head without a leader may be far behind.

@@ -421,7 +421,8 @@ impl Attempt {
         if has_request && self.stops_all_processes && self.is_in_grace_period()? {
             self.begin_stop();
         }
-        self.sessions.serve(&ready[first_session..])?;
+        self.sessions
+            .serve(&ready[first_session..], &self.oom_kills)?;
         if self.container.is_some() && ready[1] {
             self.container = None;
             self.stopped.get_or_insert(StopReason::ContainerExited);

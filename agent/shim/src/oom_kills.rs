@@ -92,7 +92,7 @@ impl OomKills {
         self.count > 0
     }
 
-    /// True if there were kills, and none of a process of the job. All must have been reaped.
+    /// True if there were kills, and none of a process of the job. Only reaped processes count.
     pub(crate) fn only_of_sessions(&self) -> bool {
         let is_small = |limit: u64| self.job_peak_bytes < limit / 100 * LARGE_PROCESS_PERCENT;
         self.has_any() && !self.has_unexplained && self.limit_bytes.is_some_and(is_small)

@@ -32,6 +32,9 @@ pub enum Request {
     /// Names the attempt for which the following requests are meant, and has no response. The shim
     /// of a slot needs it first, and closes the connection if it runs another attempt.
     Attempt(#[serde(with = "versioned::VariantSince::<4>")] String),
+    /// Fails if a process of the job has been killed for lack of memory so far.
+    #[serde(with = "versioned::UnitVariantSince::<5>")]
+    CheckOomKills,
 }
 
 /// A process to start in a running attempt, with the job's user, environment and limits. If it

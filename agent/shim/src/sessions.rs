@@ -13,6 +13,7 @@ use shim::launch::SlurmJob;
 use shim::message;
 use shim::request::{CONNECTIONS_MAX, CONNECTIONS_RESERVED, Exec, ProcessExit, Request, Response};
 
+use crate::oom_kills::OomKills;
 use crate::processes::process_ids;
 use crate::spawn::Spawner;
 use crate::{kernel, slurm};
@@ -92,9 +93,9 @@ impl Sessions {
     }
 
     /// Handles those of [`Sessions::sources`] that are ready.
-    pub(crate) fn serve(&mut self, ready: &[bool]) -> io::Result<()> {
+    pub(crate) fn serve(&mut self, ready: &[bool], oom_kills: &OomKills) -> io::Result<()> {
         for index in (0..self.connections.len()).filter(|index| ready[index + 1]) {
-            if self.handle(index).is_err() {
+            if self.handle(index, oom_kills).is_err() {
                 let state = &mut self.connections[index].state;
                 if let State::Running(pid) = std::mem::replace(state, State::Closed) {
                     signal_group(pid, libc::SIGHUP);
@@ -201,7 +202,7 @@ impl Sessions {
     }
 
     /// Handles one request. An error closes the connection.
-    fn handle(&mut self, index: usize) -> io::Result<()> {
+    fn handle(&mut self, index: usize, oom_kills: &OomKills) -> io::Result<()> {
         let connection = &self.connections[index];
         let (request, _) = message::receive(&connection.stream)?;
         let result = match (request, connection.state) {
@@ -218,7 +219,7 @@ impl Sessions {
                 self.is_stop_requested |=
                     matches!(request, Request::Kill | Request::Signal(libc::SIGTERM));
                 self.has_started_any |= matches!(request, Request::Exec(_));
-                self.execute(request)
+                self.execute(request, oom_kills)
             }
             (_, _) => return Err(ErrorKind::InvalidData.into()),
         };
@@ -236,12 +237,16 @@ impl Sessions {
     }
 
     /// Returns the new state of the connection, and the descriptors of the response.
-    fn execute(&self, request: Request) -> io::Result<(State, Vec<OwnedFd>)> {
+    fn execute(&self, request: Request, oom_kills: &OomKills) -> io::Result<(State, Vec<OwnedFd>)> {
         let limit = CONNECTIONS_MAX - CONNECTIONS_RESERVED;
         match request {
             Request::Signal(signal) => self.signal_job(signal),
             Request::Kill => kernel::kill_job(),
             Request::Attempt(_) => return Err(ErrorKind::InvalidData.into()),
+            Request::CheckOomKills if oom_kills.has_any() && !oom_kills.only_of_sessions() => {
+                return Err(ErrorKind::OutOfMemory.into());
+            }
+            Request::CheckOomKills => {}
             _ if self.connections.len() > limit => {
                 let reason = format!("the job has {limit} sessions already: close one");
                 return Err(io::Error::other(reason));

@@ -144,8 +144,9 @@ fn messages_match_the_golden_file() {
         Request::Attach,
         Request::Socket { ipv6: true },
         Request::Attempt("1-2-1-5".into()),
+        Request::CheckOomKills,
     ];
-    let all = variants!(Request: Signal, Kill, Exec, Attach, Socket, Attempt);
+    let all = variants!(Request: Signal, Kill, Exec, Attach, Socket, Attempt, CheckOomKills);
     samples.put_all(all, &requests, &framed());
     let responses = [
         Response::Ok,
@@ -161,6 +162,8 @@ fn messages_match_the_golden_file() {
         ..launch().sandbox.unwrap()
     };
     samples.put("sandbox.hostname", &named, &framed());
+    let source = MountSource::HostWithoutLinks("/srv/ada".into());
+    samples.put("mount_source.host_without_links", &source, &framed());
     let mut of_image = launch();
     of_image.paths.as_mut().unwrap().shared = [false, true];
     of_image.image = shim::launch::ImageSettings {

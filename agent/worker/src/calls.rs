@@ -82,16 +82,39 @@ impl CallClient {
     pub(crate) async fn wait_for_gang(&self, attempt: AttemptRef) {
         let request = CallRequest::Barrier(attempt);
         while !self.sessions.has_head_of_version_1() {
-            let calls = self
-                .sessions
-                .head_addrs()
-                .into_iter()
-                .map(|head| Box::pin(self.call_head(head, &request)));
-            if calls.len() > 0 && select_ok(calls).await.is_ok() {
+            if self.call_all_heads(&request).await.is_some() {
                 return;
             }
             sleep(RETRY_INTERVAL).await;
         }
+    }
+
+    /// Waits until all ranks of the attempt's gang have succeeded. Returns true if one of them has
+    /// lost a process for lack of memory.
+    pub(crate) async fn wait_for_ranks(&self, attempt: AttemptRef) -> bool {
+        let request = CallRequest::ExitBarrier(attempt);
+        loop {
+            if let Some(mut stream) = self.call_all_heads(&request).await
+                && let Ok(Ok(Some(has_oom_kill))) =
+                    timeout(RESPONSE_TIMEOUT, stream.receiver.receive()).await
+            {
+                return has_oom_kill;
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Calls all heads at once, and returns the first call that succeeds.
+    async fn call_all_heads(&self, request: &CallRequest) -> Option<Stream> {
+        let heads = self.sessions.head_addrs();
+        if heads.is_empty() {
+            return None;
+        }
+        let calls = heads
+            .into_iter()
+            .map(|head| Box::pin(self.call_head(head, request)));
+        let (stream, _others) = select_ok(calls).await.ok()?;
+        Some(stream)
     }
 
     /// Whether the folder of an ended attempt counts; `None` if the cluster cannot tell. Waits as

@@ -366,6 +366,14 @@ impl Runner {
         last.into_iter().chain(now).reduce(runtime::usage::merge)
     }
 
+    /// See [`transport::message::StreamRequest::OomKill`]. Without shims, only exits show kills.
+    pub(crate) async fn has_oom_kill(&self, attempt: AttemptRef) -> Option<bool> {
+        match self.shared.runtime.shims() {
+            Some(shims) => shims.shim_of(attempt).has_oom_kill().await,
+            None => Some(false),
+        }
+    }
+
     /// The public images of this node; `None` if the runtime cannot list them.
     pub(crate) async fn images(&self) -> Option<transport::message::NodeImages> {
         let images = self.shared.runtime.public_images().await;

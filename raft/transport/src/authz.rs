@@ -132,6 +132,7 @@ impl Authorize for StreamRequest {
             | StreamRequest::Diagnostics
             | StreamRequest::Images
             | StreamRequest::ImageIds(_)
+            | StreamRequest::OomKill(_)
             | StreamRequest::RequestId(_)
             | StreamRequest::Log { .. }
             | StreamRequest::Usage { .. }

@@ -84,6 +84,9 @@ pub enum StreamRequest {
     /// Head to worker: requests the IDs of the images with these references or IDs. The response
     /// is one `Vec<Option<String>>`.
     ImageIds(#[serde(with = "versioned::VariantSince::<3>")] Vec<String>),
+    /// Head to worker: asks whether a running attempt has lost a process for lack of memory. The
+    /// response is one `Option<bool>`, `None` if its shim does not respond.
+    OomKill(#[serde(with = "versioned::VariantSince::<5>")] AttemptRef),
 }
 
 /// What a worker sends when it opens a session.

@@ -50,6 +50,7 @@ pub const FIRST: u8 = 1;
 /// | | corrections and inherited tasks; what consumers have read |
 /// | | who has cancelled tasks of an array |
 /// | 5 | what counts as a success: kills for memory, exits after a signal, outputs of failures |
+/// | | ranks that wait for each other with their outputs |
 /// | | the safety policy; hidden paths; keepers of results; the changes in audit events |
 pub const NEWEST: u8 = 5;
 

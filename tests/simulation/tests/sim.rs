@@ -22,6 +22,7 @@ const COVERAGE_MARKS: &[&str] = &[
     "a prolog failed",
     "an input was missing",
     "a rank passed the barrier",
+    "a rank waited with its outputs",
     "outputs were copied",
     "an output could not be copied",
     "a failed attempt was kept for debugging",

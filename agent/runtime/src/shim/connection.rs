@@ -56,6 +56,15 @@ impl Shim {
         }
     }
 
+    /// Whether its job has lost a process for lack of memory so far; `None` if it does not respond.
+    pub async fn has_oom_kill(&self) -> Option<bool> {
+        match self.request(&Request::CheckOomKills).await {
+            Ok(_) => Some(false),
+            Err(RuntimeError::InvalidRequest { .. }) => Some(true),
+            Err(_) => None,
+        }
+    }
+
     pub(super) async fn connect(&self, slot: Option<&str>) -> io::Result<Connection> {
         UnixStream::connect(self.socket_path(slot))
             .await

@@ -85,6 +85,10 @@ async fn try_handle(
                 .send(&client.runner.image_ids(&names).await)
                 .await?
         }
+        Some(StreamRequest::OomKill(attempt)) => {
+            let has_kill = client.runner.has_oom_kill(attempt).await;
+            stream.sender.send(&has_kill).await?;
+        }
         Some(StreamRequest::Images) => stream.sender.send(&client.runner.images().await).await?,
         Some(StreamRequest::Diagnostics) => stream.sender.send(&(client.diagnostics)()).await?,
         Some(

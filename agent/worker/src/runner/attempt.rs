@@ -280,6 +280,7 @@ impl AttemptRunner {
             Action::Finalize(result) => self.end_step(result).await?,
             Action::RemoveInitStep => Box::pin(self.remove_step()).await?,
             Action::RemoveUnstarted(result) => self.remove_unstarted(result).await?,
+            Action::WaitForRanks => Box::pin(self.wait_for_ranks()).await,
             Action::CopyOutputs(outcome) => Box::pin(self.copy_outputs(outcome)).await,
             Action::SaveCheckpoint(outcome) => Box::pin(self.save_checkpoint(outcome)).await,
             Action::Epilog(result) => self.run_epilog(&result).await,

@@ -41,6 +41,14 @@ pub(crate) struct CopiedOutputs {
     pub(crate) result: Result<(), TransferError>,
 }
 
+/// The outputs of an attempt, and the job directory in which they are searched.
+struct OwnOutputs<'a> {
+    job: &'a Root,
+    names_of_work: &'a [PathBuf],
+    search: &'a Search<'a>,
+    outputs: Vec<Output>,
+}
+
 /// What all outputs have copied and left out so far.
 #[derive(Default)]
 struct Report {
@@ -94,6 +102,22 @@ impl Transfer {
                 result: Err(WITHHELD_FOR_RETRY.into()),
             });
         }
+        self.with_outputs(cache, |found| self.copy_found(outcome, secrets, found))
+    }
+
+    /// True if the working directory has all that the outputs require. Blocks.
+    pub(crate) fn has_all_outputs(
+        &self,
+        cache: Option<&Arc<UploadCache>>,
+    ) -> Result<bool, TransferError> {
+        self.with_outputs(cache, |found| Ok(found.are_complete()))
+    }
+
+    fn with_outputs<T>(
+        &self,
+        cache: Option<&Arc<UploadCache>>,
+        work: impl FnOnce(&OwnOutputs<'_>) -> Result<T, TransferError>,
+    ) -> Result<T, TransferError> {
         let job = Root::open(&self.attempt_dir.dir, self.ids.clone())
             .and_then(|job| job.subtree("".as_ref()))
             .map_err(describe)?;
@@ -104,20 +128,32 @@ impl Transfer {
             resolve: &|path| links.resolve_in_work(path),
             check: &|| self.check_abort(),
         };
-        let outputs = self.own_outputs(search, cache)?;
-        let succeeds =
-            outcome == Outcome::Succeeded && outputs.iter().all(|own| can_be_copied(search, own));
+        work(&OwnOutputs {
+            job: &job,
+            names_of_work: &names_of_work,
+            search,
+            outputs: self.own_outputs(search, cache)?,
+        })
+    }
+
+    fn copy_found(
+        &self,
+        outcome: Outcome,
+        secrets: &[SecretFile],
+        found: &OwnOutputs<'_>,
+    ) -> Result<CopiedOutputs, TransferError> {
+        let succeeds = outcome == Outcome::Succeeded && found.are_complete();
         let replaces = succeeds || !self.assignment.spec.protects_outputs();
         let mut http = self.http()?;
         let total = Default::default();
         let mut report = Report::default();
         let mut result = Ok(());
-        for (index, output) in outputs.iter().enumerate() {
+        for (index, output) in found.outputs.iter().enumerate() {
             let mut copier = Copier {
                 index,
                 output,
-                job: &job,
-                links: Links::new(&job, &names_of_work),
+                job: found.job,
+                links: Links::new(found.job, found.names_of_work),
                 destination: Destination {
                     transfer: self,
                     secrets,
@@ -130,7 +166,7 @@ impl Transfer {
                 top: PathBuf::new(),
                 batch: Vec::new(),
             };
-            let copied = copier.copy_output(search);
+            let copied = copier.copy_output(found.search);
             result = result.and(copied.and(copier.flush()).map_err(|cause| {
                 let (path, destination) = (&output.path, without_query(&output.destination));
                 format!("output {path}:{destination}: {}", cause.message).into()
@@ -158,6 +194,13 @@ impl Transfer {
             outputs.push(search.split_wildcards(&output).unwrap_or(output));
         }
         Ok(outputs)
+    }
+}
+
+impl OwnOutputs<'_> {
+    fn are_complete(&self) -> bool {
+        let mut outputs = self.outputs.iter();
+        outputs.all(|output| can_be_copied(self.search, output))
     }
 }
 

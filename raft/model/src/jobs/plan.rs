@@ -48,6 +48,8 @@ pub struct Stages {
     pub barrier: bool,
     /// Its container is kept if the program fails.
     pub debug_hold: bool,
+    /// After a success, it waits with its outputs until all ranks of its gang have succeeded.
+    pub exit_barrier: bool,
     /// It copies outputs, or stores the environment or the image that it has built.
     pub outputs: bool,
     /// It saves its checkpoint.
@@ -124,6 +126,8 @@ impl AttemptPlan {
             files, build, is_build, lineage, images, entries: _, columns: _, environment: _,
         } = spec.attachments();
         let takes_results = lineage.iter().any(|lineage| !lineage.inputs.is_empty());
+        let has_outputs = *is_build || images.iter().any(|images| images.save_as.is_some())
+            || staging.iter().any(|staging| staging.has_outputs());
         let limits_failures = array.as_deref().is_some_and(|array| {
             let ArraySpec { max_failures, indices: _, only: _, max_running: _, entries: _ } = array;
             max_failures.is_some()
@@ -167,9 +171,9 @@ impl AttemptPlan {
                 inputs: !files.is_empty() || build.is_some() || takes_results || staging.is_some(),
                 barrier: nodes.is_some(),
                 debug_hold: *debug,
+                exit_barrier: has_outputs && nodes.is_some() && spec.protects_outputs(),
                 checkpoint: spec.checkpoint().is_some(),
-                outputs: *is_build || images.iter().any(|images| images.save_as.is_some())
-                    || staging.iter().any(|staging| staging.has_outputs()),
+                outputs: has_outputs,
             },
             ranks: Ranks {
                 first_node_only: *first_node_only,

@@ -53,6 +53,9 @@ pub enum CallRequest {
     /// Asks for the first of these jobs whose directories the node may remove early, because an
     /// intact copy has all their files. An `Option<JobId>` follows once that copy is read back.
     Evictable(#[serde(with = "versioned::VariantSince::<5>")] Vec<model::JobId>),
+    /// The program of the attempt has succeeded. Succeeds once those of all its gang have. A `bool`
+    /// follows: true if a rank that only runs steps has lost a process for lack of memory.
+    ExitBarrier(#[serde(with = "versioned::VariantSince::<5>")] AttemptRef),
 }
 
 /// Why a call has failed, for people.

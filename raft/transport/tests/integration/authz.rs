@@ -93,6 +93,7 @@ impl Message {
                 info: node_info(),
                 instance: 0,
             })),
+            Message::Stream(StreamRequest::OomKill(secrets.attempt)),
             Message::Stream(StreamRequest::Secrets(secrets)),
             Message::Stream(StreamRequest::Files(files)),
             Message::Stream(StreamRequest::Log {
@@ -165,7 +166,7 @@ impl Message {
             Message::Stream(StreamRequest::Secrets(_)) => "secrets",
             Message::Stream(StreamRequest::Files(_)) => "files",
             Message::Stream(StreamRequest::Log { .. }) => "log",
-            Message::Stream(StreamRequest::Usage { .. }) => "usage",
+            Message::Stream(StreamRequest::Usage { .. } | StreamRequest::OomKill(_)) => "usage",
             Message::Stream(StreamRequest::Samples(_)) => "samples",
             Message::Stream(StreamRequest::Diagnostics) => "diagnostics",
             Message::Stream(StreamRequest::Images | StreamRequest::ImageIds(_)) => "node images",

@@ -104,11 +104,12 @@ fn stream_requests(samples: &mut Samples) {
         StreamRequest::RequestId("7f3a".into()),
         StreamRequest::Images,
         StreamRequest::ImageIds(vec!["quay.io/a/b:1".into()]),
+        StreamRequest::OomKill(fixtures::attempt_ref()),
     ];
     samples.put_all(
         variants!(
             StreamRequest: Session, Secrets, Files, Log, Usage, Samples, JobSession, Diagnostics,
-            RequestId, Images, ImageIds
+            RequestId, Images, ImageIds, OomKill
         ),
         &stream_requests,
         &framed(),

@@ -23,10 +23,11 @@ pub(super) fn put(samples: &mut Samples) {
         CallRequest::Acceptance(attempt_ref()),
         CallRequest::Standing(attempt_ref(), "alice".into()),
         CallRequest::Evictable(vec![model::JobId(7)]),
+        CallRequest::ExitBarrier(attempt_ref()),
     ];
     samples.put_all(
         variants!(CallRequest: Api, Step, Barrier, Drain, Results, NeededResults, Observe,
-            Volumes, SelectedResults, Acceptance, Standing, Evictable),
+            Volumes, SelectedResults, Acceptance, Standing, Evictable, ExitBarrier),
         &requests,
         &framed(),
     );

@@ -65,6 +65,7 @@ impl World {
             | Action::Prolog
             | Action::FetchInputs
             | Action::WaitForGang
+            | Action::WaitForRanks
             | Action::CopyOutputs(_)
             | Action::SyncFiles(_)
             | Action::Epilog(_) => self.run_stage(agent, attempt, &action),

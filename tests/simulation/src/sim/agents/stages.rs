@@ -2,12 +2,14 @@
 //!
 //! Checked, from the spec and not from its plan: a program starts only in its turn, after the
 //! prolog, with its inputs, and when its gang is ready; a task that has succeeded has copied its
-//! outputs, and never over those of a later attempt; an epilog follows each prolog and the exit.
+//! outputs, and never over those of a later attempt or before its whole gang has succeeded; an
+//! epilog follows each prolog and the exit.
 //! A program finds each input once, no file of a lost run, and its checkpoint as its own work.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use agent_core::barrier::Point;
 use agent_core::chain::Turn;
 use agent_core::inputs::{InputStep, input_steps};
 use agent_core::next_action::Action;
@@ -53,7 +55,7 @@ impl World {
         let own = assignment.attempt_ref();
         let fails = self.has_fault(if self.users.has_chains { 2 } else { 80 });
         let is_slow = self.has_fault(700);
-        let is_open = *action == Action::WaitForGang && self.call_barrier(agent, own);
+        let is_open = self.meet_gang(agent, &assignment, action)?;
         let runs = self.agents[agent].engine.runs(self.now, attempt);
         let truth = &mut self.ground_truth;
         let done = truth.stages.entry(own).or_default();
@@ -105,10 +107,14 @@ impl World {
                 "an input was missing"
             }
             Action::FetchInputs => return self.fetch_inputs(agent, &assignment),
-            Action::WaitForGang if !is_open => return Ok(()),
+            Action::WaitForGang | Action::WaitForRanks if !is_open => return Ok(()),
             Action::WaitForGang => {
                 run.state.stages.barrier = false;
                 "a rank passed the barrier"
+            }
+            Action::WaitForRanks => {
+                run.state.on_exit_barrier(false);
+                "a rank waited with its outputs"
             }
             Action::CopyOutputs(_) if fails => {
                 run.state.on_outputs(Err("no space left".into()));
@@ -190,8 +196,22 @@ impl World {
         Ok(())
     }
 
+    /// True if the action waits at a barrier that is open.
+    fn meet_gang(&mut self, agent: usize, own: &Assignment, action: &Action) -> Result<bool> {
+        let point = match action {
+            Action::WaitForGang => Point::Start,
+            Action::WaitForRanks => Point::Exit,
+            Action::CopyOutputs(Outcome::Succeeded) => {
+                self.check_ranks_before_outputs(own)?;
+                return Ok(false);
+            }
+            _ => return Ok(false),
+        };
+        Ok(self.call_barrier(agent, own.attempt_ref(), point))
+    }
+
     /// Calls every head that the agent reaches. A response may be lost.
-    fn call_barrier(&mut self, agent: usize, own: AttemptRef) -> bool {
+    fn call_barrier(&mut self, agent: usize, own: AttemptRef, point: Point) -> bool {
         self.ground_truth.stages.entry(own).or_default().is_ready = true;
         let (caller, mut is_open) = (&self.agents[agent], false);
         for (index, head) in self.heads.iter().enumerate() {
@@ -199,11 +219,29 @@ impl World {
                 && caller.up_blocked_until[index] <= self.now
                 && let Some((job, _)) = head.state.placed_attempt(own)
             {
-                let response = *head.barriers.arrive(&head.state, job, own).borrow();
+                let response = *head.barriers.arrive(&head.state, job, own, point).borrow();
                 is_open |= response && caller.down_blocked_until[index] <= self.now;
             }
         }
         is_open
+    }
+
+    fn check_ranks_before_outputs(&mut self, assignment: &Assignment) -> Result<()> {
+        let spec = &assignment.spec;
+        if spec.version < 5 || spec.placement().first_node_only {
+            return Ok(());
+        }
+        let own = assignment.attempt;
+        for rank in 0..spec.placement().nodes.unwrap_or(0) {
+            let other = own.task.job.task_at(rank).attempt(own.number);
+            let mut agents = self.agents.iter_mut();
+            let runs = agents.any(|agent| agent.engine.runs(self.now, other));
+            ensure!(
+                !runs && self.ground_truth.exit_codes.get(&other) == Some(&0),
+                "outputs: {own} copies them although rank {rank} has not succeeded"
+            );
+        }
+        Ok(())
     }
 
     pub(super) fn check_stages_before_start(
