@@ -293,7 +293,7 @@ impl BareName {
     pub(super) fn of(name: &str) -> BareName {
         let name = Mate::marked_pair(name).map_or(name.to_owned(), |mate| mate.sample);
         let name = without_illumina_ending(without_processing(&name));
-        BareName(name.to_lowercase())
+        BareName(name.replace("Rep", "_rep").to_lowercase())
     }
 
     /// True if the name says that its number counts samples, and not their lanes, chunks or mates.
@@ -302,7 +302,8 @@ impl BareName {
         let (start, digits) = split_number(name);
         let is_id = matches!(start, "s" | "srr" | "err" | "drr");
         let start = start.trim_end_matches(SEPARATORS);
-        let is_replicate = REPLICATE_WORDS.iter().any(|word| start.ends_with(word));
+        let last_word = start.rsplit(SEPARATORS).next().unwrap_or_default();
+        let is_replicate = REPLICATE_WORDS.contains(&last_word);
         !digits.is_empty() && (is_id || is_replicate || SAMPLE_WORDS.contains(&start))
     }
 

@@ -284,6 +284,7 @@ fn files_that_may_be_one_sample_are_doubtful() {
         ("liverF.fq liverR.fq", "mates"),
         ("WTR1.fq WTR2.fq", "mates"),
         ("wtr1.fq wtr2.fq", "mates"),
+        ("liver_prep1.fq liver_prep2.fq", "lanes"),
         ("wtfwd.fq wtrev.fq", "mates"),
         ("fwdwt.fq revwt.fq", "mates"),
         ("1f.fq 1r.fq", "mates"),
