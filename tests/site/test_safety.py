@@ -201,6 +201,8 @@ def test_job_without_an_image_sees_only_its_own_directories_of_a_volume(site, re
         (top / name).mkdir(parents=True)
         (top / name).chmod(0o777)
         (top / name / "file").write_text(f"{name}\n")
+    (top / "lab/rats").rename(top / "elsewhere")
+    (top / "lab/rats").symlink_to(top / "elsewhere")
     (top / "work/alice/in").mkdir()
     (top / "work/eve/in").symlink_to(top / "home/alice")
     os.lchown(top / "work/eve/in", EVE, EVE)

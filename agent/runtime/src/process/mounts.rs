@@ -130,7 +130,7 @@ pub(super) fn own_mounts(assignment: &Assignment, paths: &HostPaths, work: &Path
     for (dir, view) in paths.volumes.iter() {
         let outer = dir.parent().and_then(|dir| paths.volumes.view_of(dir));
         mounts.push(Mount {
-            create_target: outer == Some(View::Hidden),
+            create_target: outer == Some(&View::Hidden),
             ..view_mount(dir, view)
         });
     }
@@ -148,7 +148,7 @@ pub(super) fn own_mounts(assignment: &Assignment, paths: &HostPaths, work: &Path
         mounts.push(Mount {
             // The job's own temporary directory is still empty, and so is a mask.
             create_target: TMP_DIRS.iter().any(|dir| target.starts_with(dir))
-                || paths.volumes.view_of(target) == Some(View::Hidden),
+                || paths.volumes.view_of(target) == Some(&View::Hidden),
             ..Mount::bind(&volume.host_path, target, RESTRICTED | read_only | noexec)
         });
     }
@@ -178,13 +178,17 @@ fn outermost(mut dirs: Vec<PathBuf>) -> Vec<PathBuf> {
     dirs
 }
 
-fn view_mount(dir: &Path, view: View) -> Mount {
-    let attributes = match view {
-        View::Hidden => return Mount::new("tmpfs", &VOLUME_MASK_OPTIONS, dir, RESTRICTED),
-        View::ReadOnly => RESTRICTED | READ_ONLY,
-        View::Writable => RESTRICTED,
+fn view_mount(dir: &Path, view: &View) -> Mount {
+    let View::Visible {
+        is_writable,
+        source,
+    } = view
+    else {
+        return Mount::new("tmpfs", &VOLUME_MASK_OPTIONS, dir, RESTRICTED);
     };
-    Mount::with_source(MountSource::HostWithoutLinks(dir.into()), dir, attributes)
+    let read_only = if *is_writable { 0 } else { READ_ONLY };
+    let source = MountSource::HostWithoutLinks(source.clone());
+    Mount::with_source(source, dir, RESTRICTED | read_only)
 }
 
 fn mask(dir: impl Into<PathBuf>) -> Mount {

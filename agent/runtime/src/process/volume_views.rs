@@ -9,12 +9,15 @@ use model::jobs::assignment::Assignment;
 use rustix::io::Errno;
 use safepath::{ConfiguredDir, PathError};
 
-/// What a job sees of a directory. If several paths lead to one, the greatest counts.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+/// What a job sees at a path. If several volumes lead there, the greatest counts.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum View {
     Hidden,
-    ReadOnly,
-    Writable,
+    /// This directory of the host, which is another if the path is a link of root.
+    Visible {
+        is_writable: bool,
+        source: PathBuf,
+    },
 }
 
 /// [`Assignment::hidden_paths`] and [`Assignment::visible_paths`] on this node.
@@ -24,6 +27,16 @@ pub(super) struct VolumeViews {
     visible_paths: Vec<(String, bool)>,
     /// The directories whose view differs from that of their parent, without links.
     changes: BTreeMap<PathBuf, View>,
+}
+
+impl View {
+    /// `None` if it is hidden.
+    fn is_writable(&self) -> Option<bool> {
+        match self {
+            View::Hidden => None,
+            View::Visible { is_writable, .. } => Some(*is_writable),
+        }
+    }
 }
 
 impl VolumeViews {
@@ -39,29 +52,43 @@ impl VolumeViews {
     /// Finds the directories. The job has something else at those in `replaced`, which must stay
     /// so. Blocks.
     pub(super) fn resolve(mut self, replaced: &[&Path]) -> io::Result<VolumeViews> {
-        let mut views = Vec::new();
-        for path in &self.hidden_paths {
-            let dir = existing_dir(path.as_ref())?;
-            views.extend(dir.map(|dir| (dir, View::Hidden)));
+        let mut hidden = BTreeMap::new();
+        for path in self.hidden_paths.iter().map(Path::new) {
+            hidden.extend(existing_dir(path)?.map(|dir| (path, dir)));
         }
+        let mut views = Vec::from_iter(hidden.values().map(|dir| (dir.clone(), View::Hidden)));
         for (path, is_writable) in &self.visible_paths {
-            let view = if *is_writable {
-                View::Writable
-            } else {
-                View::ReadOnly
+            let path = Path::new(path);
+            let Some((top, target)) = path.ancestors().skip(1).find_map(|top| {
+                let below = path.strip_prefix(top).ok()?;
+                Some((top, hidden.get(top)?.join(below)))
+            }) else {
+                continue;
             };
-            if let Ok(dir) = without_links(path.as_ref())
-                && !replaced.iter().any(|inner| inner.starts_with(&dir))
-            {
-                views.push((dir, view));
+            let Ok(source) = without_links(path) else {
+                continue;
+            };
+            let overlaps = |dir: &&Path| dir.starts_with(&source) || source.starts_with(dir);
+            if replaced.iter().any(overlaps) || without_links(top).is_err() {
+                continue;
             }
+            let inner = hidden.values().flat_map(|dir| dir.strip_prefix(&source));
+            views.extend(inner.map(|below| (target.join(below), View::Hidden)));
+            let is_writable = *is_writable;
+            views.push((
+                target,
+                View::Visible {
+                    is_writable,
+                    source,
+                },
+            ));
         }
         views.retain(|(dir, _)| dir.parent().is_some());
         views.retain(|(dir, _)| !replaced.iter().any(|top| dir.starts_with(top)));
         views.sort();
         for (dir, view) in BTreeMap::from_iter(views) {
             let is_change = match self.view_of(&dir) {
-                Some(outer) => outer != view,
+                Some(outer) => outer.is_writable() != view.is_writable(),
                 None => view == View::Hidden,
             };
             if is_change {
@@ -77,15 +104,15 @@ impl VolumeViews {
     }
 
     /// The directories that need a mount, each after those above it.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Path, View)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&Path, &View)> {
         let changes = self.changes.iter();
-        changes.map(|(dir, view)| (dir.as_path(), *view))
+        changes.map(|(dir, view)| (dir.as_path(), view))
     }
 
     /// `None` for a path outside all hidden directories.
-    pub(super) fn view_of(&self, path: &Path) -> Option<View> {
+    pub(super) fn view_of(&self, path: &Path) -> Option<&View> {
         let mut dirs = path.ancestors();
-        dirs.find_map(|dir| self.changes.get(dir).copied())
+        dirs.find_map(|dir| self.changes.get(dir))
     }
 }
 
