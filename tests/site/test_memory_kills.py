@@ -133,6 +133,23 @@ def test_rank_replaces_no_output_if_another_fails(site, request, layout, failure
     assert run("bad", failure, code) == {"good\n"}
 
 
+def test_rank_that_waits_with_its_outputs_is_suspended_with_the_others(site):
+    folder = site.directory("suspended")
+    site.admin("volume", "set", "paused", "--path", folder, "--mount", "/mnt", "--rw")
+    options = ["--nodes=2", "--mem=64M", "-v", "paused", "--output=out:paused/{task}"]
+    script = "echo >out; [ $GO_RANK != 0 ] || exec touch /mnt/ended; "
+    script += "until [ -e /mnt/go ]; do sleep 0.1; done"
+    job = site.goctl("alice", "submit", "-q", *options, "--wrap", script)
+    wait_until((folder / "ended").exists, "the first rank has ended")
+    site.goctl("alice", "suspend", job)
+    wait_until(lambda: site.job(job)["state"] == "suspended", "the job is suspended")
+    (folder / "go").touch()
+    assert not list(folder.glob("[01]"))
+    site.goctl("alice", "resume", job)
+    site.goctl("alice", "wait", job)
+    assert len(list(folder.glob("[01]"))) == 2
+
+
 def test_kill_on_another_rank_fails_the_job(site):
     script = f"srun sh -c '[ $GO_RANK = 0 ] || {HOG}'"
     options = ["-N2", "--mem=64M", "-w", "process1,process2", "-o", "/dev/null", "-D", "/"]

@@ -17,6 +17,7 @@ mod leftovers;
 mod limits;
 mod memory;
 mod published;
+mod ranks;
 mod running;
 mod scratch;
 mod staging;

@@ -30,6 +30,8 @@ pub(super) struct ControlState {
     pub(super) memory_needed: watch::Sender<Option<model::Bytes>>,
     /// The exit code of its program, if it is kept for debugging.
     pub(super) kept_with: watch::Sender<Option<u8>>,
+    /// True while it waits for other ranks, and so has no process to freeze or to signal.
+    pub(super) has_exited: bool,
     /// Locked by whoever uses the freezer. True while the processes must stay frozen.
     pub(super) suspended: Arc<Mutex<bool>>,
     /// What the state database contains.
@@ -50,6 +52,7 @@ impl ControlState {
             idle_for: watch::Sender::new(None),
             memory_needed: watch::Sender::new(None),
             kept_with: watch::Sender::new(None),
+            has_exited: false,
             suspended: Arc::new(Mutex::new(saved.suspended_since.is_some())),
             saved,
         }
@@ -147,6 +150,7 @@ impl AttemptRunner {
 
     async fn execute(&mut self, adjustment: Adjustment) {
         let result = match adjustment {
+            _ if self.control.has_exited => Ok(()),
             Adjustment::Warn(signal) | Adjustment::Signal(signal) => {
                 self.shared.runtime.signal(&self.attempt_dir, signal).await
             }

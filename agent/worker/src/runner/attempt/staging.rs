@@ -232,26 +232,6 @@ impl AttemptRunner {
         self.finalize(result).await
     }
 
-    /// Waits until all ranks have succeeded, or for a new stop request. A rank that lacks an output
-    /// is about to fail, so it does not tell the others that it has succeeded.
-    pub(super) async fn wait_for_ranks(&mut self) {
-        let uploads = self.shared.options.uploads.clone();
-        let check = move |transfer: &Transfer| transfer.has_all_outputs(uploads.as_ref());
-        let has_all_outputs = match self.transfer(self.output_time_limit(), check).await {
-            Some(Ok(has_all_outputs)) => has_all_outputs,
-            Some(Err(error)) => return self.run.on_outputs(Err(error.message)),
-            None => return,
-        };
-        let has_oom_kill = match &self.shared.options.calls {
-            Some(calls) if has_all_outputs => tokio::select! {
-                has_oom_kill = calls.wait_for_ranks(self.attempt_ref) => has_oom_kill,
-                () = self.wait_new_stop() => return,
-            },
-            Some(_) | None => false,
-        };
-        self.run.on_exit_barrier(has_oom_kill);
-    }
-
     /// Copies the outputs, and saves the image. Returns early on a stop request.
     pub(super) async fn copy_outputs(&mut self, outcome: Outcome) {
         let mut copied = self.transfer_outputs(outcome).await;
