@@ -22,6 +22,9 @@ pub enum Point {
     Start,
     /// Their programs have succeeded. A rank that fails never arrives, and the others are stopped.
     Exit,
+    /// They know that all have succeeded. So a node that has failed while its rank waited, and
+    /// cannot deliver, keeps the others from doing so.
+    Delivery,
 }
 
 #[derive(Default)]
@@ -42,7 +45,10 @@ impl Barriers {
         let mut barriers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let key = (job.id, own.fencing_token, point);
         if !barriers.contains_key(&key) {
-            barriers.retain(|(other, ..), _| *other != job.id && state.job(*other).is_some());
+            barriers.retain(|(other, token, _), _| match *other == job.id {
+                true => *token == own.fencing_token,
+                false => state.job(*other).is_some(),
+            });
         }
         let barrier = barriers.entry(key).or_default();
         barrier.arrived.insert(own.attempt.task.index);
@@ -59,7 +65,7 @@ impl Barriers {
                     attempt.started().is_some()
                         || state.is_down(attempt.node) && job.cancel.is_none()
                 }
-                Point::Exit => job.spec.only_waits(rank),
+                Point::Exit | Point::Delivery => job.spec.only_waits(rank),
             };
             need_not_call || barrier.arrived.contains(&rank)
         };
@@ -210,6 +216,16 @@ mod tests {
         assert!(!may_deliver(&job, 0), "rank 2 has failed");
         job.cancel = None;
         assert!(may_deliver(&job, 0), "rank 2 has delivered its outputs");
+    }
+
+    #[test]
+    fn rank_that_is_lost_while_it_waits_lets_no_other_deliver() {
+        let (barriers, job) = (Barriers::default(), gang(&[0, 1, 2]));
+        let passes = |rank, point| *reach(&barriers, &job, rank, 1, point).borrow();
+        assert!(!passes(0, Point::Exit) && !passes(1, Point::Exit) && passes(2, Point::Exit));
+        assert!(!passes(2, Point::Delivery));
+        assert!(passes(1, Point::Exit) && !passes(1, Point::Delivery));
+        assert!(passes(0, Point::Exit) && passes(0, Point::Delivery));
     }
 
     #[test]

@@ -332,16 +332,24 @@ impl Calls {
         }
     }
 
+    fn arrive(
+        &self,
+        node: NodeId,
+        attempt: AttemptRef,
+        point: Point,
+    ) -> Result<tokio::sync::watch::Receiver<bool>, CallError> {
+        let state = self.raft.read();
+        let job = job_on(&state, node, attempt)?;
+        Ok(self.barriers.arrive(&state, job, attempt, point))
+    }
+
     async fn wait_for_gang(
         &self,
         node: NodeId,
         attempt: AttemptRef,
         point: Point,
     ) -> Result<(), CallError> {
-        let state = self.raft.read();
-        let job = job_on(&state, node, attempt)?;
-        let mut is_open = self.barriers.arrive(&state, job, attempt, point);
-        drop(state);
+        let mut is_open = self.arrive(node, attempt, point)?;
         let opened = timeout(BARRIER_TIMEOUT, is_open.wait_for(|is_open| *is_open));
         matches!(opened.await, Ok(Ok(_)))
             .then_some(())
@@ -350,7 +358,13 @@ impl Calls {
 
     /// See [`CallRequest::ExitBarrier`].
     async fn wait_for_ranks(&self, node: NodeId, attempt: AttemptRef) -> Result<Target, CallError> {
-        self.wait_for_gang(node, attempt, Point::Exit).await?;
+        // The node must call again: this call may be all that is left of it.
+        let has_waited = !*self.arrive(node, attempt, Point::Exit)?.borrow();
+        if has_waited {
+            self.wait_for_gang(node, attempt, Point::Exit).await?;
+            return Err(CallError::unavailable("all ranks have succeeded"));
+        }
+        self.wait_for_gang(node, attempt, Point::Delivery).await?;
         let state = self.raft.read();
         let job = job_on(&state, node, attempt)?;
         // A rank may have failed since the barrier has opened, and would not be asked.

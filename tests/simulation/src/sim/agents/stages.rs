@@ -198,16 +198,17 @@ impl World {
 
     /// True if the action waits at a barrier that is open.
     fn meet_gang(&mut self, agent: usize, own: &Assignment, action: &Action) -> Result<bool> {
-        let point = match action {
-            Action::WaitForGang => Point::Start,
-            Action::WaitForRanks => Point::Exit,
+        let points: &[Point] = match action {
+            Action::WaitForGang => &[Point::Start],
+            Action::WaitForRanks => &[Point::Exit, Point::Delivery],
             Action::CopyOutputs(Outcome::Succeeded) => {
                 self.check_ranks_before_outputs(own)?;
                 return Ok(false);
             }
             _ => return Ok(false),
         };
-        Ok(self.call_barrier(agent, own.attempt_ref(), point))
+        let passes = |point: &Point| self.call_barrier(agent, own.attempt_ref(), *point);
+        Ok(points.iter().all(passes))
     }
 
     /// Calls every head that the agent reaches. A response may be lost.
