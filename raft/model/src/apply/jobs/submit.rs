@@ -49,7 +49,9 @@ impl ApplyContext<'_> {
         let mut counts = SubmissionCounts::default();
         let submitter = Submitter::record(self.submitting_job(), self.caller_lacks_read());
         for spec in &mut submit.specs {
-            if let Some(error) = spec.first_error(self.state.meta().version) {
+            let version = self.state.meta().version;
+            let conflict = || spec.output_conflict_of_ranks().filter(|_| version >= 5);
+            if let Some(error) = spec.first_error(version).or_else(conflict) {
                 return Err(invalid(&error.field, error.message));
             }
             self.state.limit_auto_memory(&submit.by, spec);

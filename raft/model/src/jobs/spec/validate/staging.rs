@@ -54,6 +54,21 @@ impl JobSpec {
             .or_else(|| self.checkpoint_error())
     }
 
+    /// The first output that several ranks would copy to one place, so that only the last stays.
+    pub(crate) fn output_conflict_of_ranks(&self) -> Option<FieldError> {
+        if self.width() < 2 || self.placement().first_node_only {
+            return None;
+        }
+        let outputs = &self.staging.as_deref()?.outputs;
+        let index = outputs.iter().position(|it| !it.differs_by_task())?;
+        let message = format!(
+            "all ranks would write to `{}`; put {{task}} into the destination, or use \
+             --first-node-only",
+            excerpt(&outputs[index].destination)
+        );
+        Some(field_error(&format!("outputs[{index}]"), message, ""))
+    }
+
     /// Adds the path of the input to `targets`.
     fn check_input<'a>(
         &self,
