@@ -94,9 +94,15 @@ async fn check_results_stay(caller: &Caller, state: &State, node: &Node) -> Resu
         return Ok(());
     };
     let detail = format!("{} is not removed: {losses}", node.name);
-    let hint = "drain it, and wait until these results are kept (`goctl keep JOB .`) or have \
-                expired; to give them up, add --lose-results (`lose_results=true` in the API)";
-    Err(Error::conflict(detail, hint))
+    let first_step = match node.is_schedulable() {
+        true => "drain it, and wait",
+        false => "it takes no new jobs (`goctl admin node undrain` ends a drain); wait",
+    };
+    let hint = format!(
+        "{first_step} until these results are kept (`goctl keep JOB .`) or have expired; to give \
+         them up, add --lose-results (`lose_results=true` in the API)"
+    );
+    Err(Error::new(Code::Conflict, detail, hint))
 }
 
 impl<'a> NodeSearch<'a> {

@@ -143,6 +143,10 @@ async fn remove_member(
         session.confirm("Remove this member?", yes || !session.can_prompt())?;
     }
     client.execute(&member(Method::DELETE, name, user)).await?;
+    if get(client, name).await.is_ok_and(|it| it.open_to_all) {
+        let note = format!("note: {name} is open to all, so {user} can still submit to it");
+        print_stderr(&format::sanitize(&note));
+    }
     let message = format::sanitize(&format!("{user} removed from project {name}"));
     session.output.stdout(&format!("{message}\n"))
 }
