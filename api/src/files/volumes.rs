@@ -1,5 +1,7 @@
 //! Volumes: directories on the nodes that jobs can mount by name.
 
+use std::path::Path;
+
 use api_types::files::volume::{RescanQuery, Volume, VolumeList, VolumeRequest};
 use axum::http::StatusCode;
 use model::State;
@@ -78,12 +80,48 @@ pub(crate) async fn put_volume(
             None => AccessList::everyone(),
         },
     };
+    if caller.has_role(Role::Admin) {
+        check_nesting(&caller.service.state(), &volume)?;
+    }
     let state = caller
         .apply_and_read(Command::PutVolume(volume.clone()))
         .await?;
     let stored = state.volume(&volume.name).unwrap_or(&volume);
     let object = volume_to_api(&caller, &state, stored, true);
     Ok(Stored { object, is_new })
+}
+
+/// Refuses an access list that would have no effect, since another volume leads around it.
+fn check_nesting(state: &State, new: &policy::Volume) -> Result<(), Error> {
+    let others = state.volumes().filter(|other| other.name != new.name);
+    let mut pairs = others.flat_map(|other| [(new, other), (other, new)]);
+    let Some((outer, inner)) = pairs.find(|(outer, inner)| leads_around(outer, inner)) else {
+        return Ok(());
+    };
+    let detail = format!(
+        "the volume {} contains {}, and would open it to users who have no access to it",
+        outer.name, inner.name
+    );
+    let hint = "give the outer volume a path beside the inner one, or fewer users";
+    Err(Error::invalid("host_path", detail, hint))
+}
+
+/// True if `outer` gives more users all that `inner` gives. Below a read-only volume, a writable
+/// one may still say who writes.
+fn leads_around(outer: &policy::Volume, inner: &policy::Volume) -> bool {
+    let (wide, narrow) = (&outer.access, &inner.access);
+    let is_subset = !wide.everyone
+        && wide.users.is_subset(&narrow.users)
+        && wide.projects.is_subset(&narrow.projects);
+    let is_apart = match (&outer.nodes.home, &inner.nodes.home) {
+        (Some(one), Some(other)) => one != other,
+        _ => false,
+    };
+    let (outer_path, inner_path) = (Path::new(&outer.host_path), Path::new(&inner.host_path));
+    inner_path.starts_with(outer_path)
+        && inner_path != outer_path
+        && (outer.writable || !inner.writable)
+        && !(narrow.everyone || is_subset || is_apart)
 }
 
 /// Forget what the nodes have found of a volume, so that they look again. For administrators.

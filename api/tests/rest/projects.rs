@@ -20,6 +20,30 @@ async fn put_creates_with_201_and_rejects_unknown_fields() {
     assert_eq!(field.as_deref(), Some("time_limit_max_second"));
 }
 
+#[tokio::test]
+async fn volume_for_some_users_is_refused_inside_an_open_one() {
+    let head = TestHead::new().await;
+    let few = json!({"users": ["admin"]});
+    let all = json!({"everyone": true});
+    for (name, path, writable, access, status) in [
+        ("secret", "/a/secret", false, &few, 201),
+        ("outer", "/a", false, &all, 422),
+        ("outer", "/a", false, &few, 201),
+        ("open", "/b", false, &all, 201),
+        ("inner", "/b/inner", false, &few, 422),
+        ("beside", "/bb", false, &few, 201),
+        ("curated", "/b/inner", true, &few, 201),
+        ("open", "/b", true, &all, 422),
+    ] {
+        let mount = format!("/{name}");
+        let body =
+            json!({"host_path": path, "mount_path": mount, "writable": writable, "access": access});
+        let (url, body) = (format!("/volumes/{name}"), body.to_string());
+        let response = head.request("admin", "PUT", &url, &body).await;
+        response.expect(status);
+    }
+}
+
 /// Users see their own jobs of any project, and cannot find out whether another project exists.
 #[tokio::test]
 async fn job_list_does_not_reveal_projects() {
