@@ -264,12 +264,18 @@ pub(super) fn are_wrong_mates(first: &str, second: &str) -> bool {
 
 /// True for a file in the format FASTQ.
 pub(super) fn has_reads(file: &str) -> bool {
-    has_extension(file, &["fq", "fastq"])
+    has_extension(file, &["fq", "fastq", "fastqsanger", "fastqillumina"])
 }
 
-/// True for a file in a format in which sequencers write lanes and chunks.
+/// True for a file in a format in which sequencers write lanes and chunks, or with their marks.
 pub(super) fn is_from_sequencer(file: &str) -> bool {
-    has_reads(file) || has_extension(file, &["bam", "cram", "sam", "fast5", "pod5"])
+    let is_mark = |word: &str| {
+        let is_lane = matches!(split_number(word), ("L", digits) if digits.len() == 3);
+        is_lane || matches!(word, "R1" | "R2" | "sequence")
+    };
+    has_reads(file)
+        || has_extension(file, &["bam", "cram", "sam", "fast5", "pod5"])
+        || own_name(file).split(SEPARATORS).skip(1).any(is_mark)
 }
 
 fn has_extension(file: &str, known: &[&str]) -> bool {
@@ -322,7 +328,8 @@ impl BareName {
             pieces.insert(first.into());
         }
         pieces.remove("");
-        if PART_WORDS.contains(&split_number(name).0) {
+        let (letters, _) = split_number(name);
+        if letters.is_empty() || PART_WORDS.contains(&letters) {
             pieces.insert(String::new());
         }
         pieces

@@ -284,6 +284,7 @@ fn files_that_may_be_one_sample_are_doubtful() {
         ("liverF.fq liverR.fq", "mates"),
         ("WTR1.fq WTR2.fq", "mates"),
         ("wtr1.fq wtr2.fq", "mates"),
+        ("3.fq 4.fq", "chunks"),
         ("liver_prep1.fq liver_prep2.fq", "lanes"),
         ("wtfwd.fq wtrev.fq", "mates"),
         ("fwdwt.fq revwt.fq", "mates"),
@@ -562,4 +563,13 @@ fn analysis_has_no_option_beyond_its_form() {
             "yes, so it can send data elsewhere",
         ]
     );
+}
+
+#[test]
+fn marks_of_a_sequencer_count_in_any_format() {
+    use super::names::is_from_sequencer;
+    for file in ["wtF.fastqsanger", "wt_L001.fa", "s_1_sequence.txt.gz"] {
+        assert!(is_from_sequencer(file), "{file}");
+    }
+    assert!(!is_from_sequencer("plate_L1.tif"));
 }
