@@ -799,6 +799,14 @@ def test_correction_that_would_lose_a_sample_by_its_options_is_refused(study, na
     study.goctl("rerun", "--changed", first, wrong, "names", code=code)
 
 
+def test_python_takes_a_first_row_for_the_header_if_the_job_uses_it(study):
+    (study.folder / "colours").write_text("colour\nred\nblue\n")
+    submit = "print(cluster.submit(script='echo {}', sheet='colours'))"
+    assert "--header-row 0" in study.python(submit.format("x"), code=1).stderr
+    job = study.python(submit.format("$colour")).stdout.strip()
+    assert ran(study, finish(study, job)) == {"red", "blue"}
+
+
 def test_python_records_and_compares_how_a_sheet_is_read(study):
     (study.folder / "names").write_text("a\nb\n")
     sheet = "sheet='names', sheet_options={'header_row': 0}"

@@ -1,8 +1,9 @@
 //! Decides whether a row has the names of columns, or the values of a task.
 //!
 //! A sample that is taken for a header is lost without a trace. Any one word may be a value,
-//! as `ID` is in `Boise,ID`. So a header begins with the name of the sample column, has two signs
-//! of names, or names a variable that the job uses.
+//! as `ID` is in `Boise,ID`, and so may any words above numbers, as in `baseline,auto,auto`. So a
+//! header begins with the name of the sample column, has a usual name and a second sign, or names
+//! a variable that the job uses.
 
 use api_types::limits::COLUMNS_MAX;
 use api_types::row::sample_column;
@@ -13,13 +14,13 @@ use super::{Row, variable};
 const SIGNS_MIN: usize = 2;
 /// Usual names of columns. Those that are common values too, such as `control`, `input` and
 /// `reference`, are not among them.
-const USUAL_WORDS: &str = "accession algorithm assembly bam barcode batch category chrom \
-    chromosome class cohort condition config country cram dataset date description dir directory \
-    donor dose experiment fasta fastq file filename filepath folder fq gene genome genotype group \
-    id identifier image index individual isolate key kind label lane library line method mode \
-    model name optimizer organ organism param parameter participant path patient plate project \
-    protein read region replicate run sample seed sequence sex site species specimen status strain \
-    subject time tissue treatment type uri url value vcf well";
+const USUAL_WORDS: &str = "accession algorithm alpha assembly bam barcode batch category chrom \
+    chromosome class cohort condition config country cram dataset date depth description dir \
+    directory donor dose epoch experiment fasta fastq file filename filepath folder fq gene genome \
+    genotype group id identifier image index individual isolate key kind label lane library line \
+    lr method mode model name optimizer organ organism param parameter participant path patient \
+    plate project protein read region replicate run sample seed sequence sex site species specimen \
+    status strain subject threshold time tissue treatment type uri url value vcf well";
 /// Words that end a longer name, as in `input_file`. Others also end values, as in `wild_type`.
 const LAST_WORDS: [&str; 8] = [
     "accession",
@@ -37,7 +38,12 @@ const MISSING: [&str; 6] = ["na", "n/a", "nan", "none", "null", "nd"];
 /// from brackets and quotes.
 const VARIABLE_STARTS: [&str; 5] = ["$", "row.", "env", "environ", "environ.get"];
 
-/// True if the row and those below it show that it is a header.
+/// True if the row is evidently a header. The values below it do not show that by themselves.
+pub(super) fn has_names(row: &Row, below: &[&Row]) -> bool {
+    is_sample_name(row.cell(0)) || is_header(row, below) && count_names(row, below) > 0
+}
+
+/// True if the row and those below it suggest a header, so that it must not become a task.
 pub(super) fn is_header(row: &Row, below: &[&Row]) -> bool {
     is_sample_name(row.cell(0)) || count_signs(row, below) >= SIGNS_MIN
 }
@@ -47,18 +53,26 @@ pub(super) fn may_be_header(row: &Row, below: &[&Row]) -> bool {
     is_sample_name(row.cell(0)) || count_signs(row, below) > 0
 }
 
-/// Counts the usual names, and the words above numbers or files. A row with a value has none.
+/// Counts the names, and the words above numbers or files. A row with a value has none.
 fn count_signs(row: &Row, below: &[&Row]) -> usize {
     if first_value(row, below).is_some() {
         return 0;
     }
-    let usual = columns(row).filter(|column| has_usual_name(row, *column, below));
     let above_data = columns(row).filter(|column| is_above_data(row, *column, below));
+    count_names(row, below) + above_data.count()
+}
+
+/// Counts the usual names. A row with a value has none.
+fn count_names(row: &Row, below: &[&Row]) -> usize {
+    if first_value(row, below).is_some() {
+        return 0;
+    }
+    let usual = columns(row).filter(|column| has_usual_name(row, *column, below));
     // R and pandas leave the name of the first column empty, and may number the rows in it.
     let has_row_names =
         row.cell(0).is_empty() && below.iter().all(|other| !other.cell(0).is_empty());
     let has_row_numbers = has_row_names && below.iter().all(|it| it.cell(0).parse::<u64>().is_ok());
-    usual.count() + above_data.count() + usize::from(has_row_names) + usize::from(has_row_numbers)
+    usual.count() + usize::from(has_row_names) + usize::from(has_row_numbers)
 }
 
 /// The first cell of a row that has the form of a value.
@@ -67,22 +81,26 @@ pub(super) fn first_value<'a>(row: &'a Row, below: &[&Row]) -> Option<&'a str> {
     Some(row.cell(column))
 }
 
-/// True if the text of a job reads the variable of one of these columns.
+/// True if the text of a job reads the variable of one of these columns. A job that also reads
+/// its row by position may have a variable of its own with such a name.
 pub(super) fn is_used_by(row: &Row, job: &str) -> bool {
-    columns(row).any(|column| {
-        let name = variable::name(row.cell(column), column);
-        job.match_indices(&name).any(|(start, _)| {
-            let continues = |letter: char| letter.is_alphanumeric() || letter == '_';
-            let before = job[..start].trim_end_matches(['{', '[', '(', '"', '\'', '\\']);
-            let is_apart = before.len() < start || before.ends_with(['$', '.']);
-            let ends_with = |word: &&str| {
-                let end = before.get(before.len().saturating_sub(word.len())..);
-                end.is_some_and(|end| end.eq_ignore_ascii_case(word))
-            };
-            is_apart
-                && VARIABLE_STARTS.iter().any(ends_with)
-                && !job[start + name.len()..].starts_with(continues)
-        })
+    let is_read = |column| reads(job, &variable::name(row.cell(column), column));
+    let by_position = ["GO_ENTRY".into(), variable::name("", 0)];
+    columns(row).any(is_read) && !by_position.iter().any(|name| reads(job, name))
+}
+
+fn reads(job: &str, name: &str) -> bool {
+    job.match_indices(name).any(|(start, _)| {
+        let continues = |letter: char| letter.is_alphanumeric() || letter == '_';
+        let before = job[..start].trim_end_matches(['{', '[', '(', '"', '\'', '\\']);
+        let is_apart = before.len() < start || before.ends_with(['$', '.']);
+        let ends_with = |word: &&str| {
+            let end = before.get(before.len().saturating_sub(word.len())..);
+            end.is_some_and(|end| end.eq_ignore_ascii_case(word))
+        };
+        is_apart
+            && VARIABLE_STARTS.iter().any(ends_with)
+            && !job[start + name.len()..].starts_with(continues)
     })
 }
 

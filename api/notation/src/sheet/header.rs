@@ -309,7 +309,7 @@ fn check_evidence(grid: &Grid, header: &Row, above: Option<&Row>) -> Result<(), 
         }
         return Ok(());
     }
-    if evidence::is_header(header, &below) {
+    if evidence::has_names(header, &below) {
         return Ok(());
     }
     if let Some(comment) = above.filter(|row| names_each_column(row, header)) {

@@ -20,6 +20,9 @@ pub struct SheetOptions {
     /// Any of `comments`, `numbered-comments`, `headers`, `row-numbers`, `short-rows`, `total` and
     /// `stored-values`, with commas; or `none`.
     pub keep: Option<String>,
+    /// The body begins with this many bytes of the job's script and paths, and the file follows.
+    /// A first row is the header also if the job uses the variable of one of its cells.
+    pub job_bytes: Option<usize>,
 }
 
 /// How a client has read the file with the rows or entries of a job.

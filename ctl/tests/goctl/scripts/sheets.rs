@@ -60,7 +60,7 @@ const OTHERS: [(&[u8], &str); 37] = [
         "f: line 1 and line 2 could both",
     ),
     (b"id,a b,a b\n1,2,3\n", "id|a_b_B|a_b_C/1|2|3"),
-    (b"a,a,a_B\n1,2,3\n", "f: line 1 gives columns B and C"),
+    (b"id,id,id_B\n1,2,3\n", "f: line 1 gives columns B and C"),
     (b"1.5,2\n2.5,3\n", "f: line 1 could be the header or a task"),
     (b"<!DOCTYPE html>\n<p>\n", "f: it is a web page"),
     (b"id,x\n\na,\"1\n2\"\n\nb\n", "f: line 6 has 1 value,"),
@@ -186,7 +186,19 @@ fn hidden_rows_are_named() {
 }
 
 /// Files that may lose a sample or run a header, and the option that their refusal names.
-const DOUBTFUL: [(&str, &str); 39] = [
+const DOUBTFUL: [(&str, &str); 42] = [
+    (
+        "baseline,default,default\na,0.1,10\nb,0.2,20",
+        "--header-row 0",
+    ),
+    (
+        "main,latest,stable\nold,1.2,1.1\nnew,2.0,1.9",
+        "--header-row 0",
+    ),
+    (
+        "tumor,normal\nT1.bam,N1.bam\nT2.bam,N2.bam",
+        "--header-row 1",
+    ),
     ("Boise,ID\nSalem,OR", "--header-row 0"),
     ("patient,left\ncontrol,right", "--header-row 0"),
     ("liver,sample\nwater,blank", "--header-row 0"),
@@ -250,7 +262,9 @@ const DOUBTFUL: [(&str, &str); 39] = [
 ];
 
 /// Files with an evident header, and their number of tasks.
-const EVIDENT: [(&str, usize); 18] = [
+const EVIDENT: [(&str, usize); 17] = [
+    ("Sepal.Length,kind\n5.1,setosa", 1),
+    ("seed\n1\n2", 2),
     (",colour\n0,red\n1,blue", 2),
     ("lr,epochs\n0.1,10\n0.01,20", 2),
     ("#SampleID,control\ns1,control\ns2,treated", 2),
@@ -266,10 +280,7 @@ const EVIDENT: [(&str, usize); 18] = [
     ("Lane,Sample,Index\n1,a,SI-A1", 1),
     ("Run_accession,R1,R2\nSRR1,/a_1.fq.gz,/a_2.fq.gz", 1),
     ("group,replicate,control\nip,1,control\nmock,1,", 2),
-    ("tumor,normal\nT1.bam,N1.bam\nT2.bam,N2.bam", 2),
     ("patientId,kind\nanna,dna", 1),
-    ("Sepal.Length,kind\n5.1,setosa", 1),
-    ("seed\n1\n2", 2),
     ("sample,0,24\na,1,2", 1),
     ("type,fq\nsample,a.fq\nblank,b.fq", 2),
 ];
@@ -305,6 +316,7 @@ fn variable_that_the_job_uses_shows_the_header() {
         ("echo ${colour}", 0),
         ("os.environ['colour']", 0),
         ("echo colour $colours", 2),
+        ("colour=$GO_ENTRY; echo $colour", 2),
     ] {
         home.write("job.sh", format!("#GO --each-row s.csv\n{script}\n"));
         home.run("submit --dry-run job.sh").assert_exit(code, &[]);

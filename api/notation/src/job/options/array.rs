@@ -61,6 +61,7 @@ fn sheet_options(typed: impl Fn(&str) -> Option<String>) -> SheetOptions {
         header_row: typed("header-row").and_then(|row| row.parse().ok()),
         separator: typed("separator"),
         keep: typed("sheet-keep"),
+        job_bytes: None,
     }
 }
 

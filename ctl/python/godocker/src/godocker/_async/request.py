@@ -45,7 +45,7 @@ async def complete(
     if inputs.rows is not None:
         add_rows(request, inputs.rows)
     if inputs.sheet is not None:
-        await add_sheet(http, request, inputs.sheet, inputs.sheet_options or {})
+        await add_sheet(http, request, inputs.sheet, inputs.sheet_options or {}, earlier)
     paths = await attach(http, request, inputs.uploads, inputs.environment, earlier)
     study: dict[str, Any] = {"folder": folder_key(paths)} if paths else {}
     if inputs.sheet is not None:

@@ -1,6 +1,7 @@
 """Sends what a job request names on this computer, and puts the IDs of uploads in its place."""
 
 import hashlib
+import json
 import logging
 import os
 import tempfile
@@ -21,6 +22,7 @@ from .transport import REPEATABLE
 DIGEST_PREFIX = "sha256:"
 PARTS_MAX = 32_768
 SHEET_BYTES_MAX = 4 << 20
+_FIELDS_WITH_VARIABLES = ("script", "argv", "args", "inputs", "outputs", "results_of")
 # How often the missing parts are sent. Each further round follows the loss of a head.
 ROUNDS_MAX = 5
 # A head responds once a majority has the content on disk.
@@ -79,9 +81,13 @@ async def attach(
 
 
 async def add_sheet(
-    http: httpx.AsyncClient, request: dict[str, Any], file: PathName, options: dict[str, str | int]
+    http: httpx.AsyncClient,
+    request: dict[str, Any],
+    file: PathName,
+    options: dict[str, str | int],
+    earlier: dict[str, Any],
 ) -> None:
-    """Sets `columns` and `rows`. The cluster reads the file."""
+    """Sets `columns` and `rows`. The cluster reads the file, and what the job uses of it."""
     if any(map(request.get, ("rows", "entries", "columns"))):
         raise InputError("sheet excludes rows, entries and columns: use one of them")
     path = Path(file)
@@ -91,10 +97,13 @@ async def add_sheet(
         content = await call_in_thread(path.read_bytes)
     except OSError as error:
         raise InputError(f"cannot read {path}: {error.strerror}") from error
+    texts = [{**earlier, **request}.get(field) for field in _FIELDS_WITH_VARIABLES]
+    texts += [f"${column}" for column in earlier.get("columns") or []]
+    job = json.dumps(texts, default=str).encode()[: SHEET_BYTES_MAX - len(content)]
     response = await http.post(
         "/api/v1/sheets:read",
-        params={"name": path.name, **options},
-        content=content,
+        params={"name": path.name, **options, "job_bytes": len(job)},
+        content=job + content,
         headers={"Content-Type": "application/octet-stream"},
         timeout=TIMEOUT,
         extensions={REPEATABLE: True},
