@@ -45,6 +45,7 @@ mod write_timeout;
 mod legacy;
 mod ssh;
 mod studies;
+mod study;
 mod tes;
 mod v1;
 

@@ -33,6 +33,7 @@ use crate::projects::{self, queues, quota};
 use crate::scheduling::{preview, priority, reservations, why};
 use crate::sessions::websocket;
 use crate::shared_route::shared;
+use crate::study;
 use crate::users::{
     self, device_login, identity_providers, keys, leaving, login, login_code, secrets, sign_on,
     tokens,
@@ -263,6 +264,9 @@ fn account_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(keys::list_user_keys, keys::remove_user_keys))
         .routes(routes!(secrets::list_secrets))
         .routes(routes!(secrets::put_secret, secrets::remove_secret))
+        .routes(routes!(study::list_studies))
+        .routes(routes!(study::show_study, study::remove_study))
+        .routes(routes!(study::run::run_study))
         .routes(routes!(templates::list_templates))
         .routes(routes!(
             templates::show_template,

@@ -17,6 +17,7 @@ pub mod project;
 pub mod schedule;
 pub mod simulate;
 pub mod ssh;
+pub mod study;
 pub mod usage;
 mod usage_error;
 pub mod why;
@@ -159,6 +160,9 @@ pub enum Command {
     Update(jobs::Update),
     /// Submit a job, or some of its tasks, again as a new job
     Rerun(job::Rerun),
+    /// Run a study: after any edit, only what has changed runs again
+    #[command(visible_alias = "studies")]
+    Study(study::Study),
     /// Manage templates: saved jobs, which the web UI offers too
     #[command(visible_alias = "templates")]
     Template(job::Template),
@@ -294,6 +298,10 @@ impl Command {
             Command::Shell(_) | Command::Exec(_) | Command::Attach(_) => true,
             Command::Submit(submit) => submit.wait,
             Command::Rerun(rerun) => rerun.wait,
+            Command::Study(study) => matches!(
+                study.action,
+                Some(study::StudyAction::Run(_) | study::StudyAction::Wait { .. })
+            ),
             _ => false,
         }
     }

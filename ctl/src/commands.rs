@@ -44,6 +44,7 @@ pub async fn run(session: &Session, command: Command) -> Result<u8, CliError> {
         Command::Exec(args) => return Box::pin(sessions::exec::exec(session, &args)).await,
         Command::Attach(args) => return Box::pin(sessions::attach::attach(session, args)).await,
         Command::Analysis(args) => return Box::pin(analyses::run(session, args.action)).await,
+        Command::Study(args) => return Box::pin(jobs::study::run(session, args.action)).await,
         Command::Results(args) => files::result_list::run(session, args).await,
         Command::App(args) => Box::pin(apps::run(session, args)).await,
         Command::PortForward(args) => {

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::num::NonZeroU8;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use jiff::tz::TimeZone;
 use notation::job::{Client, EntriesFormat};
@@ -30,6 +31,8 @@ pub struct Environment {
     pub is_root: bool,
     /// `--quiet`: options do not describe the files that they read.
     pub quiet: bool,
+    /// The files from which options have read rows or entries.
+    pub sheets: Arc<Mutex<Vec<PathBuf>>>,
 }
 
 impl Environment {
@@ -46,7 +49,17 @@ impl Environment {
             width: terminal_size::terminal_size().map(|(width, _)| usize::from(width.0)),
             is_root: is_root(),
             quiet: false,
+            sheets: Arc::default(),
         }
+    }
+
+    /// See [`Environment::sheets`].
+    pub fn read_sheets(&self) -> Vec<PathBuf> {
+        self.lock_sheets().clone()
+    }
+
+    fn lock_sheets(&self) -> MutexGuard<'_, Vec<PathBuf>> {
+        self.sheets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns a variable that is set and not empty, trimmed: values read from files often end with
@@ -84,10 +97,12 @@ impl Client for Environment {
     }
 
     fn entries(&self, path: &Path, format: EntriesFormat) -> Result<Vec<String>, UsageError> {
+        self.lock_sheets().push(path.into());
         entries::read(path, format).map_err(UsageError::from)
     }
 
     fn sheet(&self, path: &Path, options: &SheetOptions, job: &str) -> Result<Sheet, UsageError> {
+        self.lock_sheets().push(path.into());
         Ok(entries::read_sheet(path, options, job, self.quiet)?)
     }
 

@@ -1,6 +1,7 @@
 //! Sends what a job request names on this computer, and replaces it by the IDs of uploads.
 
 pub mod archive;
+pub mod declared;
 pub mod environment;
 pub mod folder;
 pub mod form_files;
@@ -214,14 +215,7 @@ pub fn scan(
         return Ok(None);
     }
     let mut folder = Folder::for_job(&paths, downloads).map_err(|error| error.field("--upload"))?;
-    let converted = from_windows::adapt_scripts(request, &mut folder)?;
-    from_windows::warn_of_backslashes(request, &folder);
-    if request.script.is_some() && folder.contains(Path::new("cmd.sh")) {
-        let message = "the upload has a file cmd.sh, which the script of the job would replace";
-        return Err(CliError::usage(message)
-            .field("--upload")
-            .hint("rename it, or name it in .goignore"));
-    }
+    let converted = prepare(request, &mut folder)?;
     session
         .output
         .status(&format!("upload: {}", folder.summary()));
@@ -229,6 +223,19 @@ pub fn scan(
         session.output.status(&format!("  {line}"));
     }
     Ok(Some(folder))
+}
+
+/// Makes the files fit for a job, and returns a line about each that it has converted.
+fn prepare(request: &JobRequest, folder: &mut Folder) -> Result<Vec<String>, CliError> {
+    let converted = from_windows::adapt_scripts(request, folder)?;
+    from_windows::warn_of_backslashes(request, folder);
+    if request.script.is_some() && folder.contains(Path::new("cmd.sh")) {
+        let message = "the upload has a file cmd.sh, which the script of the job would replace";
+        return Err(CliError::usage(message)
+            .field("--upload")
+            .hint("rename it, or name it in .goignore"));
+    }
+    Ok(Vec::from_iter(converted))
 }
 
 /// The paths on this computer that a request uploads.

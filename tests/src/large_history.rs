@@ -207,6 +207,7 @@ async fn submit(raft: &RaftNode, like: &FinishedJob, specs: Vec<JobSpec>) -> any
         key: None,
         specs,
         finished_parents: Default::default(),
+        study: None,
     };
     match raft.propose(Command::SubmitJobs(submit)).await?.reply {
         Reply::Submitted { first, .. } => Ok(first),

@@ -50,6 +50,7 @@ subjects! {
     rows: rows;
     safety: safety;
     stored: stored;
+    studies: studies;
     setup: certificates, downloads, proxies, setup;
     short_tasks: power_loss, series, short_tasks;
     slurm: beside_slurm, chosen_image, nextflow, site_software, slurm_reports;

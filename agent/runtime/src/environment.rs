@@ -101,7 +101,11 @@ pub(crate) fn variables(
     set("GODOCKER_PWD", work);
     set("GODOCKER_HOME", home_path);
     set("GO_JOB_ID", &task.job.to_string());
-    set("GO_TASK_ID", &task.index.to_string());
+    // The key of such a task does not cover its place in the sheet.
+    let knows_index = attachments.lineage().named_by().is_none();
+    if knows_index {
+        set("GO_TASK_ID", &task.index.to_string());
+    }
     set("GO_ATTEMPT", &number.to_string());
     set("GO_CPUS", &cpus);
     set("GO_CPU_LIMIT", &resources.cpu.to_string());
@@ -123,7 +127,7 @@ pub(crate) fn variables(
             }
         }
     }
-    if let Some(array) = &assignment.array {
+    if let Some(array) = assignment.array.as_ref().filter(|_| knows_index) {
         vars.extend(array_variables(task.index, array));
     }
     vars.extend(memory_variables(&assignment.spec));

@@ -49,6 +49,6 @@ mod tree;
 mod walk;
 pub use error::{InvalidPath, PathError};
 pub use tree::{
-    ArchiveSummary, CopyOptions, Format, MemberHeader, OpenedFile, Page, PendingSyncs, Root,
-    SKIPPED_FILES_NAME, Unwritable, Usage, file_usage, remove_all,
+    ArchiveSummary, CopyOptions, Format, MemberHeader, Metadata, OpenedFile, Page, PendingSyncs,
+    Root, SKIPPED_FILES_NAME, Unwritable, Usage, file_usage, remove_all,
 };

@@ -7,7 +7,12 @@ use api_types::files::record::{FileRecord, FileRecordKind};
 /// The name of the directory of a task of an array.
 pub fn task_label(task: &FileRecord) -> Option<String> {
     let sample = task.entry.as_deref().unwrap_or_default();
-    Some(api_types::row::label(task.task?, sample))
+    let label = |index| api_types::row::label(index, sample);
+    // A name comes from the cluster, and must stay one component of a path.
+    let name = task.name.as_deref();
+    let name = name.map(|name| api_types::row::name(&[], &[], name));
+    name.filter(|name| !name.is_empty())
+        .or(task.task.map(label))
 }
 
 /// The place of a record in two parts: `to` or the folder that replaces it, and the rest. `below`

@@ -62,6 +62,7 @@ pub async fn extract(copy: &StoredCopy, dir: &Path) -> io::Result<Extracted> {
                 let header = FileRecord {
                     task: Some(task.index),
                     entry: sample.clone(),
+                    name: row_of(job, task).and_then(|row| job.spec.attachments().task_name(row)),
                     ..FileRecord::default()
                 };
                 folder = task_label(&header).unwrap_or_default();
@@ -239,8 +240,13 @@ async fn write_file(
         .map(Ok)
 }
 
+/// `None` also if the rows were in an upload.
+fn row_of<'a>(job: &'a FinishedJob, task: &TaskEntry) -> Option<&'a String> {
+    job.spec.array.as_ref()?.entries.get(task.index as usize)
+}
+
 fn sample_of(job: &FinishedJob, task: &TaskEntry) -> Option<String> {
-    let Some(row) = job.spec.array.as_ref()?.entries.get(task.index as usize) else {
+    let Some(row) = row_of(job, task) else {
         return task.sample.clone();
     };
     Some(model::row::sample(&job.spec.attachments().columns, row).into())

@@ -213,6 +213,7 @@ mod tests {
             key: None,
             specs: vec![spec; 2],
             finished_parents: Default::default(),
+            study: None,
         })
     }
 

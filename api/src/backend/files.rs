@@ -85,6 +85,16 @@ pub trait FileBackend: Send + Sync {
     /// # Errors
     /// See [`FileBackend::write`].
     async fn probe(&self, at: FileRef) -> Result<(), BackendError>;
+
+    /// Describes each of these paths of a volume.
+    ///
+    /// # Errors
+    /// If the node does not accept the request.
+    async fn fingerprints(
+        &self,
+        volume: FileRef,
+        paths: Vec<String>,
+    ) -> Result<Vec<model::files::fingerprint::Fingerprint>, BackendError>;
 }
 
 /// The blobs of complete uploads that a head lacks.

@@ -253,6 +253,9 @@ impl<'a> TaskReader<'a> {
         let mut header = FileRecord {
             task: record.array().map(|_| index),
             entry: entry.map(String::from),
+            name: row
+                .as_deref()
+                .and_then(|row| record.spec().attachments().task_name(row)),
             attempt: found.map(|attempt| attempt.id.number),
             job: job.map(Box::new),
             repair,

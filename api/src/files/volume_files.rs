@@ -6,6 +6,7 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
 use futures_util::future::join_all;
+use model::files::fingerprint::Fingerprint;
 use model::files::record::{Position, RecordQuery};
 use model::files::volume_view::VolumeLack;
 use model::nodes::{Node, NodeStatus};
@@ -159,6 +160,30 @@ pub(super) async fn open(
     query: &VolumeFilesQuery,
 ) -> Result<OpenFile, Error> {
     OpenFile::new(caller, find(caller, name, query, Access::Read).await?, None).await
+}
+
+/// The directory of a volume that the caller may read, on a node that has it.
+pub(crate) struct Directory<'a> {
+    caller: &'a Caller,
+    target: FileTarget,
+}
+
+impl<'a> Directory<'a> {
+    pub(crate) async fn find(
+        caller: &'a Caller,
+        name: &str,
+        query: &VolumeFilesQuery,
+    ) -> Result<Directory<'a>, Error> {
+        let target = find(caller, name, query, Access::Read).await?;
+        Ok(Directory { caller, target })
+    }
+
+    /// Describes each of these paths.
+    pub(crate) async fn fingerprints(&self, paths: Vec<String>) -> Result<Vec<Fingerprint>, Error> {
+        let files = self.caller.service.backend().files();
+        let found = files.fingerprints(self.target.file.clone(), paths).await;
+        found.map_err(|error| node_error(error, &self.target.node))
+    }
 }
 
 /// Checks access, and finds a node that has the directory of the volume.

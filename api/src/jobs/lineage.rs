@@ -60,6 +60,7 @@ impl Caller {
         if let Some(id) = query.rerun_of.map(JobId) {
             let snapshot = self.service.linearizable_snapshot().await?;
             let earlier = self.find_job(&snapshot, id.into()).await?;
+            crate::study::checks::refuse_repetition(id, earlier.spec())?;
             if query.exact == Some(true) {
                 spec.images_mut().pins = self.exact_images(&snapshot, (id, &earlier), spec).await?;
             }

@@ -235,23 +235,33 @@ impl Caller {
         specs: Vec<JobSpec>,
         prefix: fn(usize) -> String,
     ) -> Result<BatchSubmitResponse, Error> {
-        self.check_uploads(&specs).await?;
-        Box::pin(self.check_producers(&specs)).await?;
-        let mut warnings = self.check_rows(owner, &specs, prefix).await?;
+        let mut command = self.submission(key, specs);
+        command.by = owner.clone();
+        self.submit_command(command, prefix).await
+    }
+
+    /// Checks the jobs of a command, and proposes it.
+    pub(crate) async fn submit_command(
+        &self,
+        mut command: SubmitJobs,
+        prefix: fn(usize) -> String,
+    ) -> Result<BatchSubmitResponse, Error> {
+        let (owner, specs) = (&command.by, &command.specs);
+        self.check_uploads(specs).await?;
+        Box::pin(self.check_producers(specs)).await?;
+        let mut warnings = self.check_rows(owner, specs, prefix).await?;
         // A repeated request would find the outputs of its own jobs.
-        let is_repeated = key.as_ref().is_some_and(|key| {
+        let is_repeated = command.key.as_ref().is_some_and(|key| {
             let state = self.service.state();
             state.idempotency_record(owner, &key.key).is_some()
         });
         if !is_repeated {
-            warnings.extend(self.check_destinations(owner, &specs, prefix).await?);
-            image_checks::check(&self.service.state(), owner, &specs, prefix)?;
+            warnings.extend(self.check_destinations(owner, specs, prefix).await?);
+            image_checks::check(&self.service.state(), owner, specs, prefix)?;
         }
         let state = self.service.state();
-        let fields = ErrorFields::new(&state, &specs, prefix);
+        let fields = ErrorFields::new(&state, specs, prefix);
         drop(state);
-        let mut command = self.submission(key, specs);
-        command.by = owner.clone();
         for spec in &mut command.specs {
             self.service.encrypt_env(owner, spec)?;
         }
@@ -328,6 +338,7 @@ impl Caller {
             key,
             specs,
             finished_parents: BTreeMap::new(),
+            study: None,
         }
     }
 

@@ -59,6 +59,7 @@ pub(super) async fn submit(
             response.warnings.extend(warnings);
         }
         if let Some(earlier) = stored.get(&repeats) {
+            crate::study::checks::refuse_repetition(repeats, &earlier.spec)?;
             check_uploads(caller, state, repeats, earlier, &spec)?;
         }
         response.jobs.push(PlannedJob {

@@ -450,6 +450,7 @@ const ROWS: &[Row] = &[
         r#"{"samples":[]}"#,
         Users,
     ),
+    ("GET", "/studies", "/studies", "", Users),
     ("GET", "/templates", "/templates", "", Users),
     (
         "PUT",
@@ -630,7 +631,7 @@ const TIMEOUTS: &str = concat!(
 );
 
 /// Operations that succeed only once or need other setup. They are tested elsewhere.
-const ONCE: [(&str, &str); 46] = [
+const ONCE: [(&str, &str); 49] = [
     ("GET", "/analyses/{author}/{name}"),
     ("PUT", "/analyses/{author}/{name}"),
     ("DELETE", "/analyses/{author}/{name}"),
@@ -663,6 +664,9 @@ const ONCE: [(&str, &str); 46] = [
     ("GET", "/uploads/{id}"),
     ("DELETE", "/uploads/{id}"),
     ("PUT", "/upload-parts/{digest}"),
+    ("GET", "/studies/{name}"),
+    ("DELETE", "/studies/{name}"),
+    ("POST", "/studies/{name}/runs"),
     ("GET", "/templates/{name}"),
     ("DELETE", "/templates/{name}"),
     ("POST", "/login:code"),

@@ -49,6 +49,7 @@ async fn submit_many(head: &TestHead, count: usize) -> Vec<JobId> {
         key,
         specs,
         finished_parents: Default::default(),
+        study: None,
     }))
     .await;
     head.store.read().jobs().map(|job| job.id).collect()

@@ -255,6 +255,7 @@ async fn rare_job_is_found_after_empty_pages() {
             key: None,
             specs,
             finished_parents: Default::default(),
+            study: None,
         })
     };
     head.apply(submit(vec![spec("rare")])).await;

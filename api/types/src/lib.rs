@@ -17,6 +17,7 @@ pub mod projects;
 pub mod results;
 pub mod scheduling;
 pub mod sessions;
+pub mod studies;
 pub mod users;
 
 pub mod query;

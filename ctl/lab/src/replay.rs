@@ -136,6 +136,7 @@ impl Replay<'_> {
             key: None,
             specs: vec![self.spec(job)?],
             finished_parents: BTreeMap::new(),
+            study: None,
         };
         let id = match self.simulation.apply(Command::SubmitJobs(submit)).0 {
             Reply::Submitted { first, .. } => first,

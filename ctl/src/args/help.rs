@@ -18,7 +18,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
         &[
             "submit", "run", "ps", "show", "why", "logs", "files", "wait", "watch", "cancel",
             "hold", "release", "suspend", "resume", "requeue", "update", "rerun", "template",
-            "analysis", "schedule", "uploads", "origin", "keep", "results", "share",
+            "study", "analysis", "schedule", "uploads", "origin", "keep", "results", "share",
         ],
     ),
     (

@@ -242,6 +242,9 @@ pub struct Results {
     #[arg(long, requires = "download", conflicts_with = "move_aside")]
     #[arg(help_heading = "Files and packages")]
     pub no_move_aside: bool,
+    /// True for a study, which may have gone back to an older job.
+    #[arg(skip)]
+    pub replaces_newer: bool,
 }
 
 fn download_path(text: &str) -> Result<String, String> {

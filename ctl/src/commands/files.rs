@@ -256,6 +256,7 @@ async fn get_path(
         overwrite,
         others: Others {
             move_aside: MoveAside::of(args.move_aside, args.no_move_aside),
+            replaces_newer: false,
             peers: Vec::new(),
         },
         allows_unsuccessful: args.allow_failed_results || is_outside_work,

@@ -9,6 +9,7 @@ pub mod ps;
 pub mod rerun;
 pub mod schedule;
 pub mod show;
+pub mod study;
 pub mod submit;
 pub mod template;
 pub mod top;

@@ -2,8 +2,9 @@
 
 pub mod census;
 pub mod checkpoint;
-mod digest;
+pub(crate) mod digest;
 pub mod disk_usage;
+pub mod fingerprint;
 pub mod image_pin;
 pub mod kept;
 pub mod lineage;

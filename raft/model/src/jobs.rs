@@ -26,6 +26,7 @@ pub mod signal;
 mod similar;
 pub mod sizing;
 pub mod spec;
+pub mod study;
 pub mod submitter;
 pub mod task;
 pub mod template;

@@ -32,6 +32,7 @@ mod secrets;
 mod set_aside;
 mod staging;
 mod stored_images;
+mod studies;
 mod templates;
 mod uploads;
 mod volume_views;
@@ -53,6 +54,7 @@ use crate::jobs::Job;
 use crate::jobs::dependency::{FinishedParent, Trigger};
 use crate::jobs::schedule::Schedule;
 use crate::jobs::spec::JobSpec;
+use crate::jobs::study::Study;
 use crate::jobs::template::Template;
 use crate::limits;
 use crate::nodes::allocation::NodeAllocation;
@@ -112,6 +114,7 @@ pub struct State {
     pub(crate) associations: Map<UserName, Map<String, Association>>,
     pub(crate) alarms: Map<String, Alarm>,
     pub(crate) templates: Map<(UserName, String), Template>,
+    pub(crate) studies: Map<(UserName, String), Study>,
     pub(crate) schedules: Map<(UserName, String), Schedule>,
     pub(crate) usage_profiles: Map<(UserName, String), crate::jobs::sizing::UsageProfile>,
     pub(crate) authority: Arc<Authority>,

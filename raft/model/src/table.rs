@@ -160,6 +160,9 @@ tables! {
     /// The checkpoints of tasks, by owner.
     Checkpoints(#[serde(with = "versioned::VariantSince::<4>")] owner: UserName, task: TaskId)
         = b'B', "checkpoints";
+    /// Studies by user and name.
+    Study(#[serde(with = "versioned::VariantSince::<5>")] user: UserName, name: String)
+        = b'y', "study";
 }
 
 fn join(parts: &[&dyn KeyPart]) -> Vec<u8> {

@@ -109,6 +109,7 @@ pub(super) fn submit(key: &str, bytes: usize) -> Command {
         }),
         specs: vec![spec],
         finished_parents: Default::default(),
+        study: None,
     })
 }
 

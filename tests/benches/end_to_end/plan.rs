@@ -178,6 +178,7 @@ impl Site {
                 key: None,
                 specs: vec![spec.clone(); *count],
                 finished_parents: BTreeMap::new(),
+                study: None,
             }))?;
         }
         Ok(())

@@ -184,8 +184,10 @@ impl CommandGenerator {
             parents.push((Parent::BatchIndex(position), spec.array.is_some()));
             specs.push(spec);
         }
+        let by = self.user();
         SubmitJobs {
-            by: self.user(),
+            study: self.study_change(state, &by, count),
+            by,
             key,
             specs,
             finished_parents: Default::default(),

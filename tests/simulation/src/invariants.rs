@@ -229,6 +229,7 @@ fn implied_submission(command: &Command) -> Option<Command> {
         key: None,
         specs: vec![(**spec).clone()],
         finished_parents: Default::default(),
+        study: None,
     }))
 }
 

@@ -112,6 +112,7 @@ impl MemoryLog {
             key: None,
             specs: vec![spec],
             finished_parents: Default::default(),
+            study: None,
         }));
         let Reply::Submitted { first, .. } = reply else {
             panic!("{reply:?}");

@@ -413,6 +413,7 @@ fn record(key: &RecordKey) -> String {
         RecordKey::Upload(user, id) => format!("upload {user} {id}"),
         RecordKey::Template(user, name)
         | RecordKey::Schedule(user, name)
+        | RecordKey::Study(user, name)
         | RecordKey::UsageProfile(user, name) => {
             format!("{} {user}/{name}", table.name())
         }

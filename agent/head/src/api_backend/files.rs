@@ -184,6 +184,21 @@ impl FileBackend for WorkerFiles {
         self.request(file, FileOperation::Probe).await.map(drop)
     }
 
+    async fn fingerprints(
+        &self,
+        volume: FileRef,
+        paths: Vec<String>,
+    ) -> Result<Vec<model::files::fingerprint::Fingerprint>, BackendError> {
+        let count = paths.len();
+        match self
+            .request(volume, FileOperation::Fingerprints(paths))
+            .await?
+        {
+            (FilesResponse::Fingerprints(found), _) if found.len() == count => Ok(found),
+            (other, _) => Err(unexpected_response(&other)),
+        }
+    }
+
     async fn remove(&self, file: FileRef) -> Result<(), BackendError> {
         match self.request(file, FileOperation::Remove).await? {
             (FilesResponse::Done { .. }, _) => Ok(()),

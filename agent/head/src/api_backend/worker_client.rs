@@ -16,8 +16,8 @@ use crate::sessions::Sessions;
 
 /// Timeout for the first frame of a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The same for removing a directory, which may have millions of files.
-const REMOVAL_TIMEOUT: Duration = Duration::from_secs(1_800);
+/// The same for removing or describing a directory, which may have millions of files.
+const WALK_TIMEOUT: Duration = Duration::from_secs(1_800);
 
 /// Sends a request to a node and waits for the first frame of the response.
 pub(crate) async fn call<T: serde::de::DeserializeOwned>(
@@ -29,8 +29,13 @@ pub(crate) async fn call<T: serde::de::DeserializeOwned>(
     let not_connected = || BackendError::Unreachable("it is not connected to this head".into());
     let session = session.ok_or_else(not_connected)?;
     let limit = match &request {
-        StreamRequest::Files(files) if files.operation == message::FileOperation::Remove => {
-            REMOVAL_TIMEOUT
+        StreamRequest::Files(files)
+            if matches!(
+                files.operation,
+                message::FileOperation::Remove | message::FileOperation::Fingerprints(_)
+            ) =>
+        {
+            WALK_TIMEOUT
         }
         _ => RESPONSE_TIMEOUT,
     };

@@ -9,6 +9,7 @@ mod attributes;
 mod holes;
 mod link;
 mod member;
+mod metadata;
 mod resume;
 mod single;
 mod small_files;
@@ -32,6 +33,7 @@ use rustix::io::Errno;
 
 use self::attributes::MODE_MASK;
 pub use self::member::MemberHeader;
+pub use self::metadata::Metadata;
 pub use self::single::Unwritable;
 use self::writeback::Writeback;
 use super::Root;

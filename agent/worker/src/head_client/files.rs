@@ -8,6 +8,7 @@
 mod archive;
 mod download;
 mod error;
+mod fingerprints;
 mod records;
 mod target;
 mod write;
@@ -113,9 +114,10 @@ pub(super) async fn serve(
                 let quota = client.runner.quota_reservation(quotas);
                 return write::receive(target, limit, free_space, quota, remeasure, stream).await;
             }
-            FileOperation::Records(_) | FileOperation::Unpack | FileOperation::Probe => {
-                Err(unsupported())
-            }
+            FileOperation::Records(_)
+            | FileOperation::Unpack
+            | FileOperation::Probe
+            | FileOperation::Fingerprints(_) => Err(unsupported()),
             FileOperation::Remove => {
                 let is_running = client.runner.is_running(dir.attempt);
 
@@ -147,6 +149,9 @@ async fn serve_foreign(
             FileOperation::Archive(kind) => return archive::send(target, kind, stream).await,
             FileOperation::Unpack if is_volume => return write::unpack(target, stream).await,
             FileOperation::Probe if is_volume => blocking(move || probe(&target)).await,
+            FileOperation::Fingerprints(paths) if is_volume => {
+                blocking(move || fingerprints::of(&target, &paths)).await
+            }
             _ => Err(unsupported()),
         },
         Err(error) => Err(error),

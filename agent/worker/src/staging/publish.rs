@@ -84,7 +84,8 @@ impl Transfer {
             written: None,
         };
         if self.assignment.array.is_some() {
-            record.label = row::label(self.assignment.attempt.task.index, &record.sample);
+            let with_index = || row::label(self.assignment.attempt.task.index, &record.sample);
+            record.label = given.task_name(&entry).unwrap_or_else(with_index);
         }
         if let Some(id) = given.environment
             && let Ok(upload) = self.uploads(cache)?.describe(id)

@@ -4,6 +4,7 @@ mod analysis;
 mod cost;
 mod keys;
 mod node;
+mod study;
 
 use std::path::Path;
 
@@ -12,6 +13,7 @@ use api_types::jobs::request::{BatchSubmitRequest, JobRequest};
 use serde::de::DeserializeOwned;
 
 use self::node::Node;
+pub use self::study::StudyFile;
 use super::options::LineParser;
 use super::{Client, typography};
 
@@ -127,6 +129,21 @@ impl FileFormat {
         client: &dyn Client,
     ) -> Result<AnalysisRequest, String> {
         self.parse_or(text, |tree| analysis::read(tree, client))
+    }
+
+    /// True if a file has the key `study`.
+    pub fn names_study(self, text: &str) -> bool {
+        let is_safe = self != FileFormat::Yaml || cost::check_depth(text).is_ok();
+        let has_key = |tree| matches!(tree, Node::Map(all) if all.iter().any(|it| it.0 == "study"));
+        is_safe && self.parse(text).is_ok_and(has_key)
+    }
+
+    /// Parses a file with the name of a study and a list of jobs.
+    ///
+    /// # Errors
+    /// Returns what is wrong, and where.
+    pub fn parse_study(self, text: &str, client: &dyn Client) -> Result<StudyFile, String> {
+        self.parse_or(text, |tree| study::read(tree, client))
     }
 
     /// Parses a file in the format of the API, or else converts its tree.

@@ -10,6 +10,7 @@ use api::backend::files::{
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use model::files::disk_usage::RemainingQuota;
+use model::files::fingerprint::Fingerprint;
 use model::files::record::{Record, RecordKind, RecordQuery, Section, log_name};
 use model::files::upload::Blob;
 use model::users::UserName;
@@ -53,6 +54,14 @@ fn missing(path: &str) -> BackendError {
 impl FileBackend for MockFiles {
     async fn probe(&self, _: FileRef) -> Result<(), BackendError> {
         Ok(())
+    }
+
+    async fn fingerprints(
+        &self,
+        _: FileRef,
+        paths: Vec<String>,
+    ) -> Result<Vec<Fingerprint>, BackendError> {
+        Ok(vec![Fingerprint::Missing; paths.len()])
     }
 
     async fn list(

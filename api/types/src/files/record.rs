@@ -105,6 +105,8 @@ pub struct FileRecord {
     pub task: Option<u32>,
     /// For `task`: its `GO_ENTRY`.
     pub entry: Option<String>,
+    /// For `task` in a study: the name of its folder. Others begin with their index.
+    pub name: Option<String>,
     /// For `task`: the number of the attempt that is read, if there is one.
     pub attempt: Option<u32>,
     /// For `task`: the task, if it has finished and did not succeed.

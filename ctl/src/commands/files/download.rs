@@ -144,6 +144,7 @@ async fn results_since(
             others: Others {
                 move_aside: MoveAside::of(wanted.move_aside, wanted.no_move_aside),
                 peers: peers.into(),
+                replaces_newer: wanted.replaces_newer,
             },
             // The command has the exit code of the job.
             allows_unsuccessful: true,
@@ -681,9 +682,9 @@ impl<'a> Writer<'a> {
             let is_edited = |since| !is_same && (since..=SystemTime::now()).contains(&changed_at);
             let is_older_result = || {
                 self.earlier.iter().any(|earlier| {
-                    earlier
-                        .writer_of(&path)
-                        .is_some_and(|old| old.job.id < earlier.task.job.id)
+                    earlier.writer_of(&path).is_some_and(|old| {
+                        old.job.id < earlier.task.job.id || self.download.others.replaces_newer
+                    })
                 })
             };
             match self.download.overwrite {

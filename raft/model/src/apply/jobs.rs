@@ -14,6 +14,7 @@ mod prefetch;
 pub(super) mod retry;
 pub(super) mod schedule;
 mod sizing;
+mod study;
 pub(super) mod submit;
 pub(super) mod template;
 pub(super) mod update;

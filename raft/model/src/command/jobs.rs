@@ -27,6 +27,9 @@ pub struct SubmitJobs {
     /// The parents of `after` and `aftercorr` conditions that have finished. The API reads them
     /// from disk, which `apply` cannot.
     pub finished_parents: BTreeMap<JobId, FinishedParent>,
+    /// The study that gets a new version with these jobs. With it, there may be none.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub study: Option<alloc::boxed::Box<crate::jobs::study::StudyChange>>,
 }
 
 /// An idempotency key with the digest of its request.

@@ -21,6 +21,7 @@ use crate::files::record::Origin;
 use crate::id::{JobId, TaskId};
 use crate::jobs::dependency::Parent;
 use crate::jobs::index_set::IndexSet;
+use crate::jobs::study::StudyStep;
 
 /// Results that one job takes.
 pub const RESULT_INPUTS_MAX: usize = 1_000;
@@ -81,6 +82,9 @@ pub struct Lineage {
     /// The volumes on which it reads results in place. Set by `apply`.
     #[serde(default, with = "versioned::Since::<4>")]
     pub volumes: Vec<String>,
+    /// Set if a study has submitted it. No request can set it.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub step: Option<StudyStep>,
 }
 
 /// The results of a job as an input: `12:out`, `12_3:out`, `12_{task}:out:qc` or
@@ -221,7 +225,13 @@ impl Lineage {
         passes_on: false,
         keep: Vec::new(),
         volumes: Vec::new(),
+        step: None,
     };
+
+    /// The columns that name its tasks in place of their indices.
+    pub fn named_by(&self) -> Option<&[String]> {
+        self.step.as_ref()?.named_by.as_deref()
+    }
 
     /// The jobs whose results it takes, as far as they have ids.
     pub fn producers(&self) -> impl Iterator<Item = JobId> {

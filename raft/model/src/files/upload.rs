@@ -294,6 +294,12 @@ impl Attachments {
         self.lineage.as_deref().unwrap_or(Lineage::NONE)
     }
 
+    /// The name of the task with this row, if that is the name of its folder.
+    pub fn task_name(&self, entry: &str) -> Option<String> {
+        let named_by = self.lineage().named_by()?;
+        Some(crate::row::name(&self.columns, named_by, entry))
+    }
+
     /// Its images.
     pub fn images(&self) -> &JobImages {
         self.images.as_deref().unwrap_or(JobImages::NONE)

@@ -134,7 +134,7 @@ impl State {
 
 impl JobPolicy {
     /// The network of a job that requests none. Published ports require a bridge.
-    pub(crate) fn default_network(&self, spec: &JobSpec) -> Network {
+    pub fn default_network(&self, spec: &JobSpec) -> Network {
         match spec.ports.is_empty() {
             true => self.default_network,
             false => Network::Bridge,

@@ -62,6 +62,7 @@ impl State {
             RecordKey::Association(user, project) => self.association(user, project).map(encode),
             RecordKey::Alarm(name) => self.alarms.get(name).map(encode),
             RecordKey::Template(user, name) => self.template(user, name).map(encode),
+            RecordKey::Study(user, name) => self.study(user, name).map(encode),
             RecordKey::UnneededJobs(word) => self.unneeded_jobs.get(word).map(encode),
             RecordKey::Upload(user, id) => self.uploads.get(user, *id).map(encode),
             RecordKey::Schedule(user, name) => self.schedule(user, name).map(encode),
@@ -138,6 +139,7 @@ impl State {
                 entry(&mut self.associations, &user).insert_mut(project, decode(bytes)?)
             }
             RecordKey::Alarm(name) => self.alarms.insert_mut(name, decode(bytes)?),
+            RecordKey::Study(user, name) => self.studies.insert_mut((user, name), decode(bytes)?),
             RecordKey::Template(user, name) => {
                 self.templates.insert_mut((user, name), decode(bytes)?)
             }
@@ -214,6 +216,7 @@ impl State {
             Table::Template => keys(&self.templates, |(user, name)| {
                 RecordKey::Template(user, name)
             }),
+            Table::Study => keys(&self.studies, |(user, name)| RecordKey::Study(user, name)),
             Table::UnneededJobs => keys(&self.unneeded_jobs, RecordKey::UnneededJobs),
             Table::Upload => Box::new(
                 self.uploads

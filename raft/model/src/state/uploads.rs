@@ -361,7 +361,7 @@ impl State {
         jobs.into_iter().flat_map(|jobs| jobs.iter())
     }
 
-    /// Names an unfinished job, a kept job or a template that needs an upload.
+    /// Names an unfinished job, a kept job, a study or a template that needs an upload.
     pub fn upload_needed_by(&self, user: &UserName, id: Digest) -> Option<String> {
         if let Some(jobs) = self.upload_jobs.get(&(user.clone(), id)) {
             return jobs.first().map(|job| format!("job {job}"));
@@ -369,10 +369,13 @@ impl State {
         self.upload_kept_by(user, id)
     }
 
-    /// Names a kept job or a template that needs an upload.
+    /// Names a kept job, a study or a template that needs an upload.
     pub(super) fn upload_kept_by(&self, user: &UserName, id: Digest) -> Option<String> {
         if let Some(jobs) = self.kept.by_upload.get(&(user.clone(), id)) {
             return jobs.first().map(|job| format!("kept job {job}"));
+        }
+        if let Some((name, _)) = self.studies_of(user).find(|(_, study)| study.needs(id)) {
+            return Some(format!("study {name}"));
         }
         let template = self
             .templates_of(user)

@@ -225,6 +225,7 @@ fn submit() -> SubmitJobs {
         }),
         specs: vec![spec()],
         finished_parents: [(JobId(6), finished_parent())].into(),
+        study: None,
     }
 }
 

@@ -22,6 +22,7 @@ mod schedule_fixtures;
 mod scheduling_fixtures;
 mod sign_on;
 mod sizing_fixtures;
+mod study_fixtures;
 mod success;
 mod upload_fixtures;
 mod web_fixtures;

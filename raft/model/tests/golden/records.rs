@@ -178,6 +178,7 @@ fn record(samples: &mut Samples, table: Table) {
         Table::Schedule => samples.put(name, &crate::schedule_fixtures::schedule(), &form()),
         Table::UsageProfile => crate::sizing_fixtures::records(samples, name),
         Table::Upload => crate::upload_fixtures::records(samples, name),
+        Table::Study => crate::study_fixtures::put(samples, name),
         Table::Checkpoints => crate::checkpoint_fixtures::put(samples, name),
         Table::Kept => crate::result_fixtures::kept(samples, name),
         Table::Share => crate::result_fixtures::share(samples, name),
@@ -358,7 +359,7 @@ pub(crate) fn keys(samples: &mut Samples) {
         IdempotencyKey, NodeCondition, Project, Queue, UsageHistory, IdentityProvider, SshKey,
         Secret, Task, UnsuccessfulJobs, FinishedParent, DiskUsage, Outbox, Reservation, Association,
         Alarm, Template, Authority, UnneededJobs, Upload, Schedule, UsageProfile, Relatives, Kept,
-        Share, SetAsideJob, SetAsideTask, Checkpoints);
+        Share, SetAsideJob, SetAsideTask, Checkpoints, Study);
     let keys = [
         RecordKey::Meta,
         RecordKey::Policy,
@@ -399,6 +400,7 @@ pub(crate) fn keys(samples: &mut Samples) {
         RecordKey::SetAsideJob(model::JobId(7)),
         RecordKey::SetAsideTask(model::JobId(7).task_at(3)),
         RecordKey::Checkpoints("alice".into(), model::JobId(7).task_at(3)),
+        RecordKey::Study("alice".into(), "cohort".into()),
     ];
     let form = Codec {
         encode: |key: &RecordKey| [key.table().name().as_bytes(), b"=", &key.bytes()].concat(),

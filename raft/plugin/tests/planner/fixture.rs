@@ -137,6 +137,7 @@ impl Fixture {
             key: None,
             specs: vec![spec],
             finished_parents: [].into(),
+            study: None,
         }));
     }
 

@@ -9,6 +9,7 @@
 use model::AttemptId;
 pub use model::files::FileEntry;
 use model::files::disk_usage::RemainingQuota;
+use model::files::fingerprint::Fingerprint;
 use model::files::record::RecordQuery;
 use model::users::FileRoot;
 use model::users::UserName;
@@ -64,6 +65,8 @@ pub enum FileOperation {
     /// Fail unless the user could create the path on a volume. Nothing is written.
     #[serde(with = "versioned::UnitVariantSince::<4>")]
     Probe,
+    /// Describe these paths of a volume, in place of the path of the request.
+    Fingerprints(#[serde(with = "versioned::VariantSince::<5>")] Vec<String>),
 }
 
 impl FileOperation {
@@ -111,6 +114,8 @@ pub enum FilesResponse {
         /// The error message. It names paths as the user wrote them.
         message: String,
     },
+    /// One for each path of [`FileOperation::Fingerprints`].
+    Fingerprints(#[serde(with = "versioned::VariantSince::<5>")] Vec<Fingerprint>),
 }
 
 /// A range of bytes in an open file.

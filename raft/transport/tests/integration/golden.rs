@@ -239,9 +239,11 @@ fn files(samples: &mut Samples) {
         FileOperation::Records(uploads::record_query()),
         FileOperation::Unpack,
         FileOperation::Probe,
+        FileOperation::Fingerprints(vec!["reads/a.fq".into()]),
     ];
     samples.put_all(
-        variants!(FileOperation: List, Read, Archive, Write, Remove, Records, Unpack, Probe),
+        variants!(FileOperation: List, Read, Archive, Write, Remove, Records, Unpack, Probe,
+            Fingerprints),
         &operations,
         &framed(),
     );
@@ -261,6 +263,7 @@ fn files(samples: &mut Samples) {
 }
 
 fn file_responses(samples: &mut Samples) {
+    use model::files::fingerprint::Fingerprint;
     let entry = FileEntry {
         name: "out.sam".into(),
         kind: FileKind::Link,
@@ -286,10 +289,18 @@ fn file_responses(samples: &mut Samples) {
             code: FileError::NoSpace,
             message: "full".into(),
         },
+        FilesResponse::Fingerprints(vec![
+            Fingerprint::Missing,
+            Fingerprint::Found {
+                digest: [7; 16],
+                outward_link: Some("b".into()),
+            },
+            Fingerprint::Unreadable("denied".into()),
+        ]),
     ];
     samples.put_all(
         variants!(FilesResponse: Listed, Content, Archive, Ready, WindowUpdate, Done,
-            Error),
+            Error, Fingerprints),
         &responses,
         &framed(),
     );

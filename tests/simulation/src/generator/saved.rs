@@ -1,4 +1,4 @@
-//! Commands about what users save: uploads, templates, schedules and apps.
+//! Commands about what users save: uploads, templates, studies, schedules and apps.
 
 use model::command::{
     AdvanceSchedule, ChangeImage, ChangeResults, ChangeSchedule, ChangeUpload, CopyStep,
@@ -10,7 +10,9 @@ use model::files::kept::{CopySummary, Damage, KeepRequest};
 use model::files::stored_image::full_name;
 use model::files::upload::Digest;
 use model::history::{JobHistory, SetAside};
+use model::jobs::dependency::Parent;
 use model::jobs::schedule::{NextRun, ScheduleSpec};
+use model::jobs::study::{STUDIES_VERSION, StudyChange};
 use model::jobs::task::FinishedTask;
 use model::users::UserName;
 use model::{Bytes, Command, JobId, LogIndex, Millis, State};
@@ -70,6 +72,31 @@ impl CommandGenerator {
                 Command::ChangeSchedule(Box::new(ChangeSchedule { user, name, change }))
             }
         }
+    }
+
+    /// A version of a study for a submission of `count` jobs. It may be stale, or remove the study.
+    pub(super) fn study_change(
+        &mut self,
+        state: &State,
+        user: &UserName,
+        count: u32,
+    ) -> Option<Box<StudyChange>> {
+        if state.meta().version < STUDIES_VERSION || !self.rng.chance(15) {
+            return None;
+        }
+        let old = state.study(user, "cohort").map(|study| study.keys);
+        let job = match self.rng.chance(70) {
+            true => Parent::BatchIndex(count.saturating_sub(1)),
+            false => Parent::Job(self.job(state)),
+        };
+        let keys = Digest([self.rng.choose([1, 1, 2]); 32]);
+        Some(Box::new(StudyChange {
+            name: "cohort".into(),
+            replaces: old.filter(|_| self.rng.chance(90)),
+            keys: self.rng.chance(90).then_some(keys),
+            steps: vec![("align".into(), job)],
+            uploads: Vec::new(),
+        }))
     }
 
     fn image_command(&mut self, state: &State, user: UserName) -> Command {

@@ -292,6 +292,7 @@ impl World {
             key: Some(key),
             specs: vec![spec],
             finished_parents: Default::default(),
+            study: None,
         };
         let cancel = (never_exits && !limited) || self.rng.chance(10);
         self.users.requests.push(Request {

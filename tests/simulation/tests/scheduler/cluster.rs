@@ -222,6 +222,7 @@ impl Cluster {
             key: None,
             specs,
             finished_parents: BTreeMap::new(),
+            study: None,
         }));
         let Reply::Submitted { first, .. } = reply else {
             return Err(Box::new(reply));

@@ -142,6 +142,7 @@ fn submit_as(cluster: &mut Cluster, parent: JobId, child: JobSpec) -> Reply {
             key: None,
             specs: vec![child],
             finished_parents: BTreeMap::new(),
+            study: None,
         })),
         caller: Caller { user, credential },
         source_ip: String::new(),

@@ -136,6 +136,7 @@ fn submit(world: &World, args: &mut Args) -> Result<SubmitJobs> {
         key,
         specs: vec![spec; count],
         finished_parents: Default::default(),
+        study: None,
     };
     world.replica.add_finished_parents(&mut submit);
     Ok(submit)

@@ -20,6 +20,7 @@ const IMAGES: &str = "user/images.md";
 const KEEP: &str = "user/keep.md";
 const KEEP_ON: &str = "user/keep-on.md";
 const MULTI_NODE: &str = "user/multi-node.md";
+const STUDIES: &str = "user/studies.md";
 const TUTORIAL: &str = "tutorial.md";
 
 /// Returns the text of all pages in a directory of the book, in the order of its table of contents.
@@ -28,7 +29,9 @@ fn guide(dir: &str) -> anyhow::Result<String> {
     let links = contents.split("](").skip(1);
     let links = links.filter_map(|link| link.split(')').next());
     let pages = links.filter(|link| {
-        let with_own_cluster = [MULTI_NODE, PIPELINES, ANALYSES, KEEP, KEEP_ON, IMAGES];
+        let with_own_cluster = [
+            MULTI_NODE, PIPELINES, ANALYSES, KEEP, KEEP_ON, IMAGES, STUDIES,
+        ];
         link.starts_with(dir) && !with_own_cluster.contains(link)
     });
     let pages: anyhow::Result<Vec<String>> = pages
@@ -170,6 +173,14 @@ fn multi_node_examples_work_as_shown() -> anyhow::Result<()> {
 #[test]
 fn pipeline_examples_work_as_shown() -> anyhow::Result<()> {
     run_page(&start(1, 2, "process", &[])?, PIPELINES)
+}
+
+#[test]
+fn study_examples_work_as_shown() -> anyhow::Result<()> {
+    let engine = shared_engine()?;
+    provide_image(&engine, "busybox:1.37")?;
+    let cluster = start(1, 1, "docker", &["--docker-socket", &engine])?;
+    run_page(&cluster, STUDIES)
 }
 
 #[test]

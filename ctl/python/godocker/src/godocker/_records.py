@@ -46,6 +46,7 @@ class Record(NamedTuple):
     input: bool = False
     written_by: str | None = None
     special: bool = False
+    name: str | None = None
 
     def state(self) -> str:
         """Returns the state of the task that this record begins."""

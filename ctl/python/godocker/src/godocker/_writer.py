@@ -103,6 +103,10 @@ class Writer:
         if self._labels_tasks and record.task is not None:
             sample = "_".join(re.findall(r"[\w.+-]+", record.entry or ""))
             self._label = f"{record.task:d}_{sample[:SAMPLE_CHARS_MAX]}".rstrip("_.")
+            if record.name:
+                self._label = (
+                    "_".join(re.findall(r"[\w.+-]+", record.name)).strip(".") or self._label
+                )
         if record.attempt is None and not record.job:
             self.missing.append(Missing(record.task, "", "it has not started"))
         if self._earlier:

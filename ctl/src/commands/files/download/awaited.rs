@@ -23,6 +23,8 @@ struct Source {
     job: Job,
     id: JobRef,
     tasks: Option<String>,
+    /// The jobs that now stand for those whose results it has taken.
+    producers: Vec<u64>,
 }
 
 /// Downloads the results of finished jobs with their repairs, and waits until they are kept.
@@ -54,10 +56,24 @@ pub async fn results_of_steps(
     steps: Vec<Job>,
     wanted: &Results,
 ) -> Result<(), CliError> {
-    let sources = steps.into_iter().map(|job| Source {
+    let steps = steps.into_iter().map(|job| (job, Vec::new()));
+    results_of_study(session, steps.collect(), wanted).await
+}
+
+/// The same for the steps of a study, each with the jobs of the steps whose results it takes.
+///
+/// # Errors
+/// As [`results`].
+pub async fn results_of_study(
+    session: &Session,
+    steps: Vec<(Job, Vec<u64>)>,
+    wanted: &Results,
+) -> Result<(), CliError> {
+    let sources = steps.into_iter().map(|(job, producers)| Source {
         id: job.id.into(),
         job,
         tasks: None,
+        producers,
     });
     download(session, &Vec::from_iter(sources), wanted).await
 }
@@ -145,6 +161,7 @@ async fn sources(
             job,
             id: id.into(),
             tasks: None,
+            producers: Vec::new(),
         };
         match &Vec::from_iter(tasks.into_iter().flatten())[..] {
             _ if is_whole => {}
@@ -172,6 +189,7 @@ async fn writers<'a>(
             }
             writers.push(source);
         }
+        earlier_steps.extend(&source.producers);
         let inputs = source
             .job
             .full_request()

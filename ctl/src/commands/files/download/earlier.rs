@@ -22,6 +22,8 @@ pub struct Others {
     /// The jobs that the same command downloads to this folder. Only their own study supersedes
     /// their results.
     pub peers: Vec<u64>,
+    /// True if it also supersedes the results of jobs with higher IDs.
+    pub replaces_newer: bool,
 }
 
 /// The results of other jobs that a download moves aside.

@@ -25,6 +25,11 @@ struct Scripts(BTreeMap<String, Option<String>>);
 
 /// Submits the jobs and prints their IDs. If it waits for them, returns their exit code.
 pub(super) async fn submit(session: &Session, path: &Path, args: &Submit) -> Result<u8, CliError> {
+    let names_study = |format: FileFormat, text: &str| Ok(format.names_study(text));
+    let is_study = || job_request::read_job_file(path, &mut std::io::empty(), names_study);
+    if path.is_file() && is_study().unwrap_or(false) {
+        return Box::pin(crate::commands::jobs::study::submit(session, path, args)).await;
+    }
     let mut batch = read(session, path, args)?;
     let scripts = std::mem::take(&mut batch.scripts);
     if args.dry_run {
@@ -172,7 +177,7 @@ impl Scripts {
 }
 
 /// A `script` of one word names a file, relative to the directory of the batch.
-fn script_file(script: &str, batch: &Path) -> Option<String> {
+pub(in crate::commands::jobs) fn script_file(script: &str, batch: &Path) -> Option<String> {
     let is_word = !script.is_empty() && !script.contains(char::is_whitespace);
     is_word.then(|| batch.with_file_name(script).to_string_lossy().into())
 }

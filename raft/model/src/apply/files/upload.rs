@@ -320,6 +320,7 @@ impl ApplyContext<'_> {
             key: None,
             specs: Vec::from([spec]),
             finished_parents: Default::default(),
+            study: None,
         });
         if reply.is_err() {
             self.state.uploads = before;

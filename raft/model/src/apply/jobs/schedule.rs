@@ -149,6 +149,7 @@ impl ApplyContext<'_> {
             key: None,
             specs: vec![spec],
             finished_parents: Default::default(),
+            study: None,
         });
         if let Err(rejection) = submitted {
             return Ok(RunResult::Skipped(truncated(rejection_message(&rejection))));

@@ -34,8 +34,11 @@ impl ApplyContext<'_> {
         if let Some(replayed) = self.replay(&submit)? {
             return Ok(replayed);
         }
+        self.check_study(&submit)?;
         if submit.specs.is_empty() {
-            return Err(invalid("jobs", "must not be empty"));
+            let change = submit.study.ok_or(invalid("jobs", "must not be empty"))?;
+            self.change_study(&submit.by, *change);
+            return Ok(Reply::Done);
         }
         if submit.specs.len() > limits::SUBMIT_BATCH_MAX {
             return Err(limit_exceeded(
@@ -71,6 +74,9 @@ impl ApplyContext<'_> {
         }
         self.resolve_lineages(&submit.by, &mut submit.specs)?;
         self.resolve_parents(&mut submit)?;
+        if let Some(change) = submit.study.take() {
+            self.change_study(&submit.by, *change);
+        }
         Ok(self.create_jobs(submit))
     }
 
@@ -323,6 +329,7 @@ mod tests {
             key: None,
             specs,
             finished_parents: Default::default(),
+            study: None,
         };
         apply(state, index, Command::SubmitJobs(submit))
     }

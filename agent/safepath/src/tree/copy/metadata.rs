@@ -1,0 +1,91 @@
+//! Lists what a copy from a volume would take, without reading any file.
+
+use std::os::fd::AsFd;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+use rustix::fs::{fstat, readlinkat};
+
+use super::{MOUNT_CROSSING, Method, error_of};
+use crate::entry::size;
+use crate::error::PathError;
+use crate::kind::Kind;
+use crate::name::{RelativePath, truncated};
+use crate::openat::{O_PATH_FLAGS, READ_DIR_FLAGS, link_error, open_beneath, open_with_error};
+use crate::tree::Root;
+use crate::walk::{WalkEntry, WalkEvent, walk};
+
+/// A file, directory or link.
+pub struct Metadata<'a> {
+    /// Its path below the one that was asked for.
+    pub path: &'a [u8],
+    /// The file type.
+    pub kind: Kind,
+    /// Size in bytes.
+    pub size: u64,
+    /// The seconds and nanoseconds of its modification.
+    pub modified: (i128, i128),
+    /// The target of a link.
+    pub target: Vec<u8>,
+}
+
+impl Root {
+    /// Folds each of these paths, and all that is below it, into a value.
+    ///
+    /// # Errors
+    /// If it cannot act as the user. Each path has the errors of [`Root::copy_from_volume`].
+    pub fn fold_metadata<T: Default + Send>(
+        &self,
+        paths: &[String],
+        add: impl Fn(&mut T, &Metadata<'_>) + Sync,
+    ) -> Result<Vec<Result<T, PathError>>, PathError> {
+        let fold = |path: &String| {
+            let mut value = T::default();
+            self.visit(Path::new(path), &mut |found| add(&mut value, &found))?;
+            Ok(value)
+        };
+        self.as_user(|| Ok(paths.iter().map(fold).collect()))
+    }
+
+    fn visit(&self, top: &Path, visitor: &mut dyn FnMut(Metadata<'_>)) -> Result<(), PathError> {
+        let from = RelativePath::parse(top.as_os_str().as_bytes())?;
+        let fd = open_with_error(self.fd(), from, O_PATH_FLAGS, MOUNT_CROSSING)?;
+        let stat = fstat(&fd).map_err(error_of("open", from.bytes()))?;
+        let path = b"";
+        let top = WalkEntry { path, fd, stat };
+        if top.kind() == Kind::Link {
+            return Err(link_error(from.truncated(), &top.fd));
+        }
+        visitor(metadata(&top)?);
+        if top.kind() != Kind::Directory {
+            return Ok(());
+        }
+        let entries = open_beneath(top.fd.as_fd(), b".", READ_DIR_FLAGS, MOUNT_CROSSING);
+        let entries = entries.map_err(error_of("list", from.bytes()))?;
+        let walked = walk(entries, &mut |event| match event {
+            _ if Method::CopyComplete.leaves_out(event) => Ok(()),
+            WalkEvent::Entry(entry) => metadata(entry).map(&mut *visitor),
+            WalkEvent::Skipped(path, reason) => Err(PathError::System {
+                what: "examine",
+                path: truncated(path),
+                source: std::io::Error::other(reason),
+            }),
+        });
+        walked.map(drop)
+    }
+}
+
+fn metadata<'a>(entry: &WalkEntry<'a>) -> Result<Metadata<'a>, PathError> {
+    let mut target = Vec::new();
+    if entry.kind() == Kind::Link {
+        let read = readlinkat(&entry.fd, "", Vec::new());
+        target = read.map_err(error_of("read", entry.path))?.into_bytes();
+    }
+    Ok(Metadata {
+        path: entry.path,
+        kind: entry.kind(),
+        size: size(&entry.stat),
+        modified: (entry.stat.st_mtime.into(), entry.stat.st_mtime_nsec.into()),
+        target,
+    })
+}

@@ -1,0 +1,165 @@
+//! Refuses the studies whose results could differ from those of a fresh run.
+
+use std::collections::BTreeSet;
+
+use api_types::jobs::request::JobRequest;
+use api_types::studies::{StudyRequest, StudyStep};
+use model::State;
+use model::files::staging::Location;
+use model::files::staging::rows::braced_names;
+use model::jobs::spec::{JobSpec, PullPolicy};
+use model::jobs::study::{STEPS_MAX, STUDIES_VERSION, Study};
+use primitives::Network;
+
+use crate::service::error::{Code, Error};
+
+/// The files of its uploads that a step names.
+const FILES_MAX: usize = 2_000;
+/// The bytes of the name of each.
+const FILE_NAME_BYTES_MAX: usize = 8 << 10;
+/// The paths that a step watches.
+const WATCHED_MAX: usize = 1_000;
+
+/// An error in a step.
+pub(super) fn invalid(step: &str, message: impl Into<String>, hint: &str) -> Error {
+    Error::invalid(format!("step {step:.128}"), message.into(), hint)
+}
+
+pub(super) fn refuse_running(state: &State, name: &str, study: &Study) -> Result<(), Error> {
+    let Some(job) = state.active_step(study) else {
+        return Ok(());
+    };
+    let detail = format!("study {name} is running: job {job} has not finished");
+    let hint =
+        format!("use `goctl study wait {name}`, or stop it with `goctl study cancel {name}`");
+    Err(Error::new(Code::Conflict, detail, hint))
+}
+
+/// Checks the names of the steps, and the options that no study can have.
+pub(super) fn check_request(state: &State, request: &StudyRequest) -> Result<(), Error> {
+    if state.meta().version < STUDIES_VERSION {
+        let detail = format!("studies need cluster version {STUDIES_VERSION}");
+        let hint = "ask an administrator to complete the upgrade";
+        return Err(Error::conflict(detail, hint));
+    }
+    if !(1..=STEPS_MAX).contains(&request.steps.len()) {
+        let message = format!("a study has 1 to {STEPS_MAX} steps");
+        return Err(Error::invalid("jobs", message, "give a step a sheet"));
+    }
+    let mut names = BTreeSet::new();
+    for (position, step) in request.steps.iter().enumerate() {
+        let Some(name) = step
+            .request
+            .name
+            .as_ref()
+            .filter(|name| names.insert(*name))
+        else {
+            let message = "a study recognises a step by its name, which no other may have";
+            let field = format!("jobs[{position}].name");
+            return Err(Error::invalid(field, message, "give it a `name`"));
+        };
+        check_options(name, &step.request)?;
+        let mut files = step.files.iter().flatten();
+        if files.clone().count() > FILES_MAX
+            || files.any(|(name, _)| name.len() > FILE_NAME_BYTES_MAX)
+            || step.watch.iter().flatten().count() > WATCHED_MAX
+        {
+            let message = format!("more than {FILES_MAX} `files` or {WATCHED_MAX} watched paths");
+            return Err(invalid(name, message, "name their folders"));
+        }
+    }
+    for (field, named) in [("accept", &request.accept), ("force", &request.force)] {
+        if let Some(name) = named.iter().find(|name| !names.contains(name)) {
+            let message = format!("the study has no step {name:.128}");
+            return Err(Error::invalid(field, message, "use the `name` of a step"));
+        }
+    }
+    match request.force.iter().find(|it| request.accept.contains(it)) {
+        Some(name) => Err(invalid(name, "is both accepted and forced", "choose one")),
+        None => Ok(()),
+    }
+}
+
+fn check_options(step: &str, request: &JobRequest) -> Result<(), Error> {
+    let outside = "do that in a job outside the study";
+    let refused = [
+        (request.dependency.is_some(), "dependency", "use results_of"),
+        (
+            request.only_tasks.is_some(),
+            "only_tasks",
+            "shorten the sheet",
+        ),
+        (request.compat.is_some(), "compat", outside),
+        (request.hold, "hold", outside),
+        (request.terminal.is_some(), "terminal", outside),
+        (request.web_port.is_some(), "web_port", outside),
+        (request.save_image.is_some(), "save_image", outside),
+    ];
+    let Some((_, option, hint)) = refused.into_iter().find(|(is_set, ..)| *is_set) else {
+        return Ok(());
+    };
+    let message = format!("a step of a study cannot have `{option}`");
+    Err(invalid(step, message, hint))
+}
+
+/// Fails if a task of this step could get something that its key does not cover.
+pub(super) fn check_step(step: &StudyStep, spec: &JobSpec, network: Network) -> Result<(), Error> {
+    let name = &spec.name;
+    if spec.pull == PullPolicy::Always && !step.always {
+        let message = "with `pull: always`, finished tasks could have another image than new ones";
+        return Err(invalid(name, message, "use --force STEP for a new image"));
+    }
+    let inputs = spec.staging.iter().flat_map(|staging| &staging.inputs);
+    let mut sources = inputs.filter_map(|input| Location::parse(&input.source).ok());
+    let unseen = [
+        (!spec.volumes.is_empty(), "mounts a volume"),
+        (sources.any(|it| it.volume().is_none()), "fetches a URL"),
+        (network != Network::None, "has a network"),
+        (spec.image.is_empty(), "has no image"),
+    ];
+    if let Some((_, cause)) = unseen.into_iter().find(|(applies, _)| *applies)
+        && step.watch.is_none()
+        && !step.always
+    {
+        let message = format!("it {cause}, so the study cannot see all that it reads");
+        let hint = "list the paths that may change with `watch: [VOLUME/PATH]`, or none with \
+                    `watch: []`; or run it each time with `always: true`";
+        return Err(invalid(name, message, hint));
+    }
+    let has_index = spec.attachments().lineage().named_by().is_none();
+    let is_refused = |it: &&str| matches!(*it, "job" | "number") || *it == "task" && !has_index;
+    let mut placeholders = paths_of(step).into_iter().flat_map(|it| braced_names(it));
+    let Some(placeholder) = placeholders.find(is_refused) else {
+        return Ok(());
+    };
+    let message = format!("a path has {{{placeholder}}}, which changes while the task stays");
+    Err(invalid(name, message, "use {row.COLUMN}, or a fixed name"))
+}
+
+/// The paths in which placeholders are replaced.
+fn paths_of(step: &StudyStep) -> Vec<&String> {
+    let request = &step.request;
+    let streams = [
+        &request.workdir,
+        &request.stdin,
+        &request.stdout,
+        &request.stderr,
+    ];
+    let mut paths = Vec::from_iter(streams.into_iter().flatten());
+    paths.extend(step.watch.iter().flatten());
+    paths.extend(request.inputs.iter().flat_map(|it| [&it.source, &it.path]));
+    for output in &request.outputs {
+        paths.extend([&output.path, &output.destination, &output.pattern]);
+    }
+    paths
+}
+
+/// Refuses a repair or a correction of a step, which the keys of its study would not describe.
+pub(crate) fn refuse_repetition(job: model::JobId, spec: &JobSpec) -> Result<(), Error> {
+    let Some(step) = &spec.attachments().lineage().step else {
+        return Ok(());
+    };
+    let detail = format!("job {job} is a step of study {}", step.study);
+    let hint = "edit its file, and use `goctl study run FILE`, which also repeats what has failed";
+    Err(Error::conflict(detail, hint))
+}

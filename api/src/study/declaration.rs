@@ -1,0 +1,418 @@
+//! Turns the steps of a request into what each of their tasks would get.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use api_types::studies::{StudyMode, StudyRequest, StudyStep};
+use model::files::image_pin::ImagePin;
+use model::files::lineage::{ResultInput, ResultTasks};
+use model::files::staging::rows::TaskRow;
+use model::files::staging::{Input, Location};
+use model::files::stored_image::owner_of;
+use model::jobs::dependency::Parent;
+use model::jobs::index_set::IndexSet;
+use model::jobs::spec::JobSpec;
+use model::jobs::study as stored;
+use model::{JobId, State, row};
+use primitives::Network;
+use results::study::sheet_index::Holder;
+use study::{Declaration, Order, Recipe, Step, Taken, Task};
+
+use super::checks::{check_step, invalid};
+use super::files::{Paths, Use};
+use crate::files::job_rows::Rows;
+use crate::service::caller::Caller;
+use crate::service::error::Error;
+
+/// The tasks of a study, each counted again for each path and result that it has.
+const WORK_MAX: u64 = 4_000_000;
+
+/// The declaration of one study.
+struct Builder<'a> {
+    caller: &'a Caller,
+    specs: &'a [JobSpec],
+    steps: Vec<Step>,
+    paths: Paths,
+    work: u64,
+}
+
+/// Marks the specs as steps of the study `name`, pins their stored images, and declares them.
+pub(super) async fn declare(
+    caller: &Caller,
+    state: &State,
+    name: &str,
+    request: &StudyRequest,
+    specs: &mut [JobSpec],
+) -> Result<Declaration, Error> {
+    for (step, spec) in request.steps.iter().zip(specs.iter_mut()) {
+        let mark = stored::StudyStep {
+            study: name.into(),
+            named_by: named_by(step, spec)?,
+        };
+        let attachments = Arc::make_mut(spec.attachments.get_or_insert_default());
+        attachments.lineage.get_or_insert_default().step = Some(mark);
+        check_step(step, spec, network_of(state, spec))?;
+        pin_stored_images(state, spec);
+    }
+    let mut builder = Builder {
+        caller,
+        specs,
+        steps: Vec::new(),
+        paths: Paths::default(),
+        work: 0,
+    };
+    for (step, spec) in request.steps.iter().zip(builder.specs) {
+        let tasks = builder.tasks(step, spec).await?;
+        let has_outputs = spec
+            .staging
+            .as_ref()
+            .is_some_and(|it| !it.outputs.is_empty());
+        let mut volumes = spec.volumes.iter().filter(|mount| !mount.read_only);
+        let can_write = |name| state.volume(name).is_some_and(|volume| volume.writable);
+        builder.steps.push(Step {
+            name: spec.name.clone(),
+            recipe: recipe(caller, state, step, spec),
+            tasks,
+            is_array: is_array(spec),
+            writes_outside: has_outputs
+                || volumes.any(|mount| can_write(&mount.name))
+                || spec.image.is_empty()
+                || network_of(state, spec) != Network::None,
+            is_kept: !spec.attachments().lineage().keep.is_empty(),
+            last_job: None,
+            order: order(request, step, &spec.name),
+        });
+    }
+    Ok(Declaration {
+        files: Box::pin(builder.paths.examine(caller)).await?,
+        steps: builder.steps,
+    })
+}
+
+fn network_of(state: &State, spec: &JobSpec) -> Network {
+    let default = || state.policy().jobs.default_network(spec);
+    spec.network.unwrap_or_else(default)
+}
+
+/// The ranks of a gang run and fail together, so it counts as one task.
+fn is_array(spec: &JobSpec) -> bool {
+    spec.array.is_some() && spec.placement().nodes.is_none()
+}
+
+fn order(request: &StudyRequest, step: &StudyStep, name: &String) -> Order {
+    if request.force.contains(name) {
+        Order::Force
+    } else if step.always && request.mode != StudyMode::Status {
+        Order::Always
+    } else if request.accept.contains(name) {
+        Order::Accept
+    } else {
+        Order::Update
+    }
+}
+
+/// See [`stored::StudyStep::named_by`].
+fn named_by(step: &StudyStep, spec: &JobSpec) -> Result<Option<Vec<String>>, Error> {
+    let columns = &spec.attachments().columns;
+    if let Some(unknown) = step.named_by.iter().find(|it| !columns.contains(it)) {
+        let message = format!("`named_by` has {unknown:.80}, which is no column of its sheet");
+        return Err(invalid(&spec.name, message, "correct the name"));
+    }
+    let has_entries = spec.array.as_ref().is_some_and(|it| !it.entries.is_empty());
+    if !has_entries && spec.attachments().entries.is_none() {
+        return Ok(None);
+    }
+    let sample = columns.get(row::sample_column(columns));
+    Ok(Some(match step.named_by.is_empty() {
+        true => Vec::from_iter(sample.cloned()),
+        false => step.named_by.clone(),
+    }))
+}
+
+/// So the jobs get the versions that are in their keys, even if an image is pushed meanwhile.
+fn pin_stored_images(state: &State, spec: &mut JobSpec) {
+    let stored = spec.references().filter(|name| owner_of(name).is_some());
+    for name in Vec::from_iter(stored.cloned()) {
+        if let Some((id, _)) = state.stored_image(&name) {
+            let pin = ImagePin {
+                digest: Some(id),
+                ..ImagePin::default()
+            };
+            spec.images_mut().pins.insert(name, pin);
+        }
+    }
+}
+
+/// The request of a step, with what its names stand for now.
+fn recipe(caller: &Caller, state: &State, step: &StudyStep, spec: &JobSpec) -> Recipe {
+    let mut recipe = Recipe::of(&step.request);
+    let given = spec.attachments();
+    let stored = Vec::from_iter(given.images().stored().map(|(_, id)| id.to_string()));
+    recipe.add_program(
+        "the image".into(),
+        &format!("{} {}", spec.image, stored.concat()),
+    );
+    if let Some(id) = given.environment {
+        let upload = state.uploads().get(caller.name(), id);
+        let build = upload.and_then(|it| Some(it.environment()?.build));
+        let value = format!("{id} {}", build.unwrap_or_default());
+        recipe.add_program("the environment".into(), &value);
+    }
+    match &step.files {
+        Some(files) => files.iter().for_each(|(name, digest)| {
+            recipe.add_program(format!("the upload {name}"), digest);
+        }),
+        None => recipe.add_program("the upload".into(), &step.request.uploads.concat()),
+    }
+    let of_urls = spec.staging.iter().flat_map(|it| it.secret_names());
+    for name in spec
+        .secrets
+        .iter()
+        .map(|it| it.name.as_str())
+        .chain(of_urls)
+    {
+        let secret = state.resolve_secret(caller.name(), &spec.project, name);
+        let time = secret.map_or(0, |secret| secret.changed_at.0);
+        recipe.add_option(format!("the secret {name}"), &time.to_string());
+    }
+    for job in given.lineage().producers() {
+        let sources = state.result_sources(job, None).into_iter();
+        let runs = Vec::from_iter(sources.chain(state.edited_before(job)).map(|it| it.0));
+        recipe.add_option(format!("the result of job {job}"), &json(&runs));
+    }
+    recipe.add_option("the project".into(), &spec.project);
+    recipe.add_option("the network".into(), &json(&network_of(state, spec)));
+    let watched = Vec::from_iter(step.watch.iter().flatten());
+    recipe.add_option("the option watch".into(), &json(&watched));
+    if given.lineage().named_by().is_none() {
+        let indices = spec.array.as_ref().map(|array| array.tasks().to_string());
+        recipe.add_option("the option array".into(), &json(&indices));
+    }
+    recipe
+}
+
+fn json(value: &impl serde::Serialize) -> String {
+    serde_json::to_string(value).unwrap_or_default()
+}
+
+impl<'a> Builder<'a> {
+    fn rows(&self, spec: &'a JobSpec) -> Rows<'a> {
+        Rows {
+            service: &self.caller.service,
+            owner: self.caller.name(),
+            job: None,
+            spec,
+        }
+    }
+
+    fn count_work(&mut self, step: &str, work: u64) -> Result<(), Error> {
+        self.work = self.work.saturating_add(work);
+        if self.work <= WORK_MAX {
+            return Ok(());
+        }
+        let message = format!("the study has more than {WORK_MAX} tasks, paths and results");
+        Err(invalid(step, message, "split the study"))
+    }
+
+    async fn tasks(&mut self, step: &StudyStep, spec: &'a JobSpec) -> Result<Vec<Task>, Error> {
+        let (request, results) = (&step.request, &spec.attachments().lineage().inputs);
+        let paths = request.inputs.len() + request.outputs.len();
+        let each = 1 + paths + results.len() + step.watch.iter().flatten().count();
+        self.count_work(&spec.name, spec.task_count().saturating_mul(each as u64))?;
+        let mut tasks = Vec::new();
+        if spec.attachments().lineage().named_by().is_some() {
+            tasks = self.named_tasks(step, spec).await?;
+        } else {
+            let all = spec.array.as_ref().map(|array| array.tasks().clone());
+            for index in all.unwrap_or(IndexSet::from(0)).iter() {
+                let name = index.to_string();
+                tasks.push(task(&mut self.paths, step, spec, (index, name, ""))?);
+                tokio::task::consume_budget().await;
+            }
+        }
+        if !is_array(spec) {
+            tasks = vec![Task {
+                inputs: tasks.iter().flat_map(|it| it.inputs.clone()).collect(),
+                outputs: tasks.iter().flat_map(|it| it.outputs.clone()).collect(),
+                ..Task::default()
+            }];
+        }
+        for input in results {
+            if let Parent::BatchIndex(producer) = input.job {
+                self.add_taken(spec, input, producer as usize, &mut tasks)
+                    .await?;
+            }
+        }
+        Ok(tasks)
+    }
+
+    async fn named_tasks(
+        &mut self,
+        step: &StudyStep,
+        spec: &'a JobSpec,
+    ) -> Result<Vec<Task>, Error> {
+        let mut tasks = Vec::new();
+        let mut rows_by_name = HashMap::new();
+        let mut indices = 0..;
+        let rows = self.rows(spec);
+        let add = |entry: &str| {
+            let index: u32 = indices.next().unwrap_or_default();
+            let name = spec.attachments().task_name(entry).unwrap_or_default();
+            // The disks of many computers do not tell `A` from `a`.
+            let other = rows_by_name.insert(name.to_lowercase(), index + 1);
+            let message = match other {
+                _ if u64::from(index) >= spec.task_count() => return Err(not_all_rows(spec)),
+                _ if name.is_empty() => format!("row {} has no name", index + 1),
+                Some(other) => format!("rows {other} and {} are both named {name}", index + 1),
+                None => {
+                    tasks.push(task(&mut self.paths, step, spec, (index, name, entry))?);
+                    return Ok(());
+                }
+            };
+            let hint = "list the columns that tell rows apart, as in `named_by: [sample, lane]`";
+            Err(invalid(&spec.name, message, hint))
+        };
+        if !rows.visit(add).await? {
+            return Err(invalid(
+                &spec.name,
+                "its sheet has expired",
+                "send it again",
+            ));
+        }
+        let rows = IndexSet::from_iter(tasks.iter().map(|task| task.index));
+        if !is_array(spec) || spec.array.as_ref().is_none_or(|it| *it.tasks() != rows) {
+            return Err(not_all_rows(spec));
+        }
+        Ok(tasks)
+    }
+
+    /// Matches the rows as the head does that delivers the results.
+    async fn add_taken(
+        &mut self,
+        spec: &'a JobSpec,
+        input: &ResultInput,
+        step: usize,
+        tasks: &mut [Task],
+    ) -> Result<(), Error> {
+        let refuse = |cause: &str| {
+            let message = format!("`{:.200}` in results_of {cause}", input.path);
+            invalid(
+                &spec.name,
+                message,
+                "correct the step, or one of the sheets",
+            )
+        };
+        if step >= self.steps.len() {
+            return Err(refuse("names no step before this one"));
+        }
+        let producer = &self.specs[step];
+        if input.tasks == ResultTasks::All || !is_array(producer) || spec.width() > 1 {
+            let all = Taken { step, tasks: None };
+            tasks.iter_mut().for_each(|it| it.takes.push(all.clone()));
+            return Ok(());
+        }
+        let index_of = async |rows: Rows<'_>| match input.column() {
+            Some(column) => rows.index_by(column).await,
+            None => rows.index().await,
+        };
+        let own = index_of(self.rows(spec)).await?;
+        let sheets = own.zip(index_of(self.rows(producer)).await?);
+        let (own, theirs) = sheets.ok_or_else(|| refuse("names a column that a sheet lacks"))?;
+        let all = IndexSet::from_iter(self.steps[step].tasks.iter().map(|task| task.index));
+        let holders = [Holder {
+            rows: &theirs,
+            tasks: &all,
+            succeeded: &all,
+        }];
+        for task in tasks {
+            let indices = match input.tasks {
+                ResultTasks::One(index) => vec![index],
+                ResultTasks::Group(_) => own.group(task.index, &holders).iter().collect(),
+                _ => Vec::from_iter(own.find_among([&*theirs], task.index)),
+            };
+            self.count_work(&spec.name, indices.len() as u64)?;
+            let others = &self.steps[step].tasks;
+            let position = |index: &u32| others.binary_search_by_key(index, |it| it.index).ok();
+            let found = Option::<Vec<_>>::from_iter(indices.iter().map(position));
+            if found.as_ref().is_none_or(Vec::is_empty) {
+                let (name, own) = (&producer.name, &task.name);
+                return Err(refuse(&format!(
+                    "matches no single task of {name} for {own}"
+                )));
+            }
+            task.takes.push(Taken { step, tasks: found });
+            tokio::task::consume_budget().await;
+        }
+        Ok(())
+    }
+}
+
+fn not_all_rows(spec: &JobSpec) -> Error {
+    let message = "in a study, a sheet has one task for each row";
+    invalid(&spec.name, message, "remove `array` or `nodes`")
+}
+
+/// A task with its paths, and without the results that it takes.
+fn task(
+    paths: &mut Paths,
+    step: &StudyStep,
+    spec: &JobSpec,
+    (index, name, entry): (u32, String, &str),
+) -> Result<Task, Error> {
+    let columns = &spec.attachments().columns;
+    let row = TaskRow {
+        task: JobId(0).task_at(index),
+        columns,
+        entry,
+    };
+    let refuse = |cause: String| {
+        let hint = "correct that row, or the path";
+        invalid(&spec.name, format!("{name}: {cause}"), hint)
+    };
+    let (mut inputs, mut outputs) = (Vec::new(), Vec::new());
+    if let Some(staging) = &spec.staging {
+        for input in row.inputs(&staging.inputs).map_err(refuse)? {
+            if let Ok(Location::Volume(_)) = Location::parse(&input.source) {
+                inputs.push(paths.add(spec, &input.source, Use::Input)?);
+            }
+        }
+        let delivered = staging.outputs.iter().filter(|_| !spec.only_waits(index));
+        for output in delivered {
+            let output = row.output(output).map_err(refuse)?;
+            if let Ok(Location::Volume(found)) = output.location() {
+                let path = format!("{}/{}{}", found.volume, found.path, output.appended_name());
+                let file = paths.add(spec, &path, Use::Output)?;
+                outputs.extend((!output.optional && output.pattern.is_empty()).then_some(file));
+            }
+        }
+    }
+    for text in step.watch.iter().flatten() {
+        let watched = Input {
+            source: text.clone(),
+            path: "watched".into(),
+            ..Input::default()
+        };
+        let path = row.input(&watched).map_err(refuse)?.source;
+        if path.contains("://") || path.starts_with('/') || path.contains('{') && path == *text {
+            let message = format!("`watch` has {text:.200}, which is not VOLUME/PATH");
+            return Err(invalid(
+                &spec.name,
+                message,
+                "see `goctl volumes`, and the columns",
+            ));
+        }
+        inputs.push(paths.add(spec, &path, Use::Watched)?);
+    }
+    // The order of the columns matters only for which one is the sample.
+    let mut values = Vec::from_iter(columns.iter().zip(entry.split(row::SEPARATOR)));
+    values.sort_unstable();
+    let values = values.into_iter().flat_map(|(name, value)| [name, value]);
+    Ok(Task {
+        row: study::digest(values.chain([row::sample(columns, entry)])),
+        name,
+        index,
+        inputs,
+        outputs,
+        takes: Vec::new(),
+    })
+}

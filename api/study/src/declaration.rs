@@ -1,0 +1,90 @@
+//! What a study is now: its steps, and what each task would get.
+
+use crate::{Digest, Recipe};
+
+/// A study with the facts about its files.
+#[derive(Clone, Default, Debug)]
+pub struct Declaration {
+    /// Each takes results only from earlier ones.
+    pub steps: Vec<Step>,
+    /// The paths on volumes that tasks read or write.
+    pub files: Vec<File>,
+}
+
+/// A job of a study.
+#[derive(Clone, Default, Debug)]
+pub struct Step {
+    /// Unique in its study.
+    pub name: String,
+    /// What all its tasks get.
+    pub recipe: Recipe,
+    /// In the order of their indices. A single job or a gang has one.
+    pub tasks: Vec<Task>,
+    /// True if a new job of it can inherit single tasks.
+    pub is_array: bool,
+    /// True if it writes to a volume or a server, where a later task may have written since.
+    pub writes_outside: bool,
+    /// True if the cluster keeps its results, so that they must exist even if nothing takes them.
+    pub is_kept: bool,
+    /// Its job in the last version, if that can still stand for it.
+    pub last_job: Option<u64>,
+    /// What the user wants of it.
+    pub order: Order,
+}
+
+/// What the user wants of a step.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub enum Order {
+    /// It runs as far as it has changed.
+    #[default]
+    Update,
+    /// Its finished tasks stay although its program has changed.
+    Accept,
+    /// It runs this time.
+    Force,
+    /// It runs each time.
+    Always,
+}
+
+/// A task of a step.
+#[derive(Clone, Default, Debug)]
+pub struct Task {
+    /// Unique in its step. Empty if that is no array.
+    pub name: String,
+    /// Its index in a new job.
+    pub index: u32,
+    /// Of its row or entry.
+    pub row: Digest,
+    /// What it reads, as positions in [`Declaration::files`].
+    pub inputs: Vec<usize>,
+    /// The same for what it must have written.
+    pub outputs: Vec<usize>,
+    /// The results that it takes.
+    pub takes: Vec<Taken>,
+}
+
+/// Results of an earlier step.
+#[derive(Clone, Debug)]
+pub struct Taken {
+    /// The position of that step.
+    pub step: usize,
+    /// The positions of its tasks; `None` for all.
+    pub tasks: Option<Vec<usize>>,
+}
+
+/// A file or folder on a volume.
+#[derive(Clone, Debug)]
+pub struct File {
+    /// `VOLUME/PATH`.
+    pub path: String,
+    /// `None` if it does not exist.
+    pub fingerprint: Option<Digest>,
+}
+
+impl Declaration {
+    /// True if no step takes the results of this one.
+    pub(crate) fn is_final(&self, step: usize) -> bool {
+        let tasks = self.steps.iter().filter_map(|other| other.tasks.first());
+        tasks.flat_map(|task| &task.takes).all(|it| it.step != step)
+    }
+}

@@ -1,0 +1,35 @@
+//! Plans a run of a study: which tasks run, and why (ADR 73).
+//!
+//! [`plan`] compares what each task would get with what earlier tasks got. It reads nothing itself:
+//! the caller describes the [steps](Step), their [files](File), and what has become of the
+//! [runs](Runs) that the [keys](Keys) name.
+
+mod declaration;
+mod keys;
+mod plan;
+mod reason;
+mod recipe;
+mod summary;
+
+#[cfg(test)]
+mod tests;
+
+pub use declaration::{Declaration, File, Order, Step, Taken, Task};
+pub use keys::{Keys, Place};
+pub use plan::{Outcome, Plan, Runs, StepPlan, Verdict, plan};
+pub use reason::Reason;
+pub use recipe::Recipe;
+pub use summary::summary;
+
+/// Stands for a part of a key.
+pub type Digest = [u8; 16];
+
+/// The digest of several values, in their order.
+pub fn digest<Part: AsRef<[u8]>>(parts: impl IntoIterator<Item = Part>) -> Digest {
+    let mut hash = checksum::Sha256::default();
+    for part in parts {
+        hash.update(&(part.as_ref().len() as u64).to_be_bytes());
+        hash.update(part.as_ref());
+    }
+    hash.finalize().first_chunk().copied().unwrap_or_default()
+}

@@ -1,0 +1,348 @@
+//! Decides for each task whether an earlier run has its result.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use crate::keys::Record;
+use crate::{Declaration, Digest, Keys, Order, Place, Reason, Step, Taken, Task, digest};
+
+/// The versions after which a study forgets a run that none of them has used.
+const VERSIONS_MAX: u32 = 20;
+/// The records of earlier versions that a study has. Those of the oldest are forgotten.
+const EARLIER_RECORDS_MAX: usize = 500_000;
+
+/// What has become of the runs of a study.
+pub trait Runs {
+    /// The state of one run.
+    fn outcome(&self, place: Place) -> Outcome;
+
+    /// A number that changes when somebody edits the results of a job; 0 before that.
+    fn edits(&self, job: u64) -> u64;
+}
+
+/// The state of a run.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Outcome {
+    /// It has not finished.
+    Running,
+    /// It has its results.
+    Succeeded,
+    /// It has succeeded, and its results can no longer be read.
+    Lost,
+    /// It has ended in this state.
+    Unsuccessful(String),
+    /// The cluster no longer knows its job.
+    Forgotten,
+}
+
+/// The next version of a study.
+pub struct Plan {
+    /// One for each step of the declaration.
+    pub steps: Vec<StepPlan>,
+    /// Its keys; `None` if it would equal the last version.
+    pub keys: Option<Keys>,
+}
+
+/// What a plan does with a step.
+pub struct StepPlan {
+    /// One for each task.
+    pub verdicts: Vec<Verdict>,
+    /// The job that has all its results in the right order. Otherwise it needs a new one.
+    pub job: Option<u64>,
+    /// The changes of its program that the user accepts.
+    pub accepted: BTreeSet<String>,
+}
+
+/// What a plan does with a task.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Verdict {
+    /// It has the result of this run.
+    Reuse(Place),
+    /// It runs.
+    Run(Reason),
+}
+
+/// One pass over the steps.
+struct Pass<'a> {
+    study: &'a Declaration,
+    old: &'a Keys,
+    runs: &'a dyn Runs,
+    /// The lost runs that are needed.
+    needed: &'a BTreeSet<u64>,
+    new: Keys,
+    /// For each step so far, what a task gets that takes all its results.
+    wholes: Vec<Digest>,
+}
+
+/// The earlier records of one step.
+struct Earlier<'a> {
+    /// The newest first.
+    by_name: HashMap<&'a str, Vec<&'a Record>>,
+    /// How the recipe of the step differs from each earlier one.
+    changes: BTreeMap<usize, Arc<[String]>>,
+}
+
+/// Plans the next version of a study.
+pub fn plan(study: &Declaration, old: &Keys, runs: &dyn Runs) -> Plan {
+    let mut needed = BTreeSet::new();
+    loop {
+        let mut pass = Pass {
+            study,
+            old,
+            runs,
+            needed: &needed,
+            new: Keys {
+                version: old.version + 1,
+                runs: old.runs,
+                recipes: old.recipes.clone(),
+                steps: BTreeMap::new(),
+            },
+            wholes: Vec::new(),
+        };
+        let steps = Vec::from_iter(study.steps.iter().map(|step| pass.step(step)));
+        let lost = pass.needed_lost_runs(&steps);
+        if lost.is_empty() {
+            let keys = pass.has_changes(&steps).then(|| pass.into_keys());
+            return Plan { steps, keys };
+        }
+        needed.extend(lost);
+    }
+}
+
+impl<'a> Pass<'a> {
+    fn step(&mut self, step: &Step) -> StepPlan {
+        let earlier = self.earlier(step);
+        let recipe = self.new.position_of(&step.recipe);
+        let (mut verdicts, mut records) = (Vec::new(), Vec::new());
+        let mut accepted = BTreeSet::new();
+        for task in &step.tasks {
+            let mut record = self.record(step, task, recipe);
+            match self.find(step, task, &record, &earlier) {
+                Ok(found) => {
+                    if found.recipe != recipe {
+                        accepted.insert(found.recipe);
+                    }
+                    record.inputs.clone_from(&found.inputs);
+                    (record.run, record.place) = (found.run, found.place);
+                    verdicts.push(Verdict::Reuse(found.place));
+                }
+                Err(reason) => {
+                    self.new.runs += 1;
+                    record.run = self.new.runs;
+                    verdicts.push(Verdict::Run(reason));
+                }
+            }
+            records.push(record);
+        }
+        let last_runs = self.old.current(&step.name).iter().map(|it| it.run);
+        let job = match verdicts[..] {
+            [Verdict::Reuse(place)] if !step.is_array => Some(place.job),
+            _ if last_runs.eq(records.iter().map(|it| it.run)) => step.last_job,
+            _ => None,
+        };
+        self.wholes.push(self.identity(records.iter()));
+        self.new.steps.insert(step.name.clone(), records);
+        let accepted = accepted.iter().flat_map(|it| earlier.changes[it].iter());
+        StepPlan {
+            verdicts,
+            job,
+            accepted: accepted.cloned().collect(),
+        }
+    }
+
+    fn earlier(&self, step: &Step) -> Earlier<'a> {
+        let mut earlier = Earlier {
+            by_name: HashMap::new(),
+            changes: BTreeMap::new(),
+        };
+        for record in self.old.steps.get(&step.name).into_iter().flatten() {
+            let records = earlier.by_name.entry(&record.name).or_default();
+            records.push(record);
+            let changes = || step.recipe.changes_since(&self.old.recipes[record.recipe]);
+            let known = earlier.changes.entry(record.recipe);
+            known.or_insert_with(|| changes().into());
+        }
+        earlier
+    }
+
+    /// The record of a task if it runs now, without the number of that run.
+    fn record(&self, step: &Step, task: &Task, recipe: usize) -> Record {
+        let fingerprint = |file: &usize| self.study.files[*file].fingerprint.unwrap_or_default();
+        let identity = |taken: &Taken| match &taken.tasks {
+            None => self.wholes[taken.step],
+            Some(tasks) => {
+                let records = self.records_of(taken.step);
+                self.identity(tasks.iter().map(|task| &records[*task]))
+            }
+        };
+        Record {
+            name: task.name.clone(),
+            recipe,
+            row: task.row,
+            inputs: task.inputs.iter().map(fingerprint).collect(),
+            taken: task.takes.iter().map(identity).collect(),
+            run: 0,
+            place: Place {
+                job: 0,
+                index: task.index,
+            },
+            version: self.new.version,
+            is_transient: step.writes_outside || step.order == Order::Always,
+        }
+    }
+
+    fn records_of(&self, step: usize) -> &[Record] {
+        &self.new.steps[&self.study.steps[step].name]
+    }
+
+    /// Stands for the results of these runs, in any order.
+    fn identity<'b>(&self, records: impl Iterator<Item = &'b Record>) -> Digest {
+        let digests = records.map(|record| {
+            let numbers = [record.run, self.runs.edits(record.place.job)];
+            u128::from_be_bytes(digest(numbers.map(u64::to_be_bytes)))
+        });
+        digests.fold(0, u128::wrapping_add).to_be_bytes()
+    }
+
+    /// The earlier record that has the result of a task, or else what speaks against the newest.
+    fn find(
+        &self,
+        step: &Step,
+        task: &Task,
+        new: &Record,
+        earlier: &Earlier<'a>,
+    ) -> Result<&'a Record, Reason> {
+        let Some(records) = earlier.by_name.get(task.name.as_str()) else {
+            let is_new_step = earlier.by_name.is_empty();
+            return Err(if is_new_step {
+                Reason::NewStep
+            } else {
+                Reason::Added
+            });
+        };
+        match step.order {
+            Order::Force => return Err(Reason::Forced),
+            Order::Always => return Err(Reason::Always),
+            Order::Update | Order::Accept => {}
+        }
+        let newest = records[0];
+        let mut equal = records.iter().filter(|old| old.recipe == new.recipe);
+        if let Some(found) = equal.find(|old| self.obstacle(task, new, old).is_none()) {
+            return Ok(found);
+        }
+        let is_accepted = step.order == Order::Accept
+            && step.recipe.has_options_of(&self.old.recipes[newest.recipe]);
+        if newest.recipe != new.recipe && !is_accepted {
+            return Err(Reason::Recipe(earlier.changes[&newest.recipe].clone()));
+        }
+        self.obstacle(task, new, newest).map_or(Ok(newest), Err)
+    }
+
+    /// Why an earlier run with a fitting recipe does not have the result of a task.
+    fn obstacle(&self, task: &Task, new: &Record, old: &Record) -> Option<Reason> {
+        if old.row != new.row || old.inputs.len() != new.inputs.len() {
+            return Some(Reason::Row);
+        }
+        for (file, known) in task.inputs.iter().zip(&old.inputs) {
+            let file = &self.study.files[*file];
+            // Raw data may be archived. Only the last version tells what it was before that.
+            let is_archived = file.fingerprint.is_none() && old.version == self.old.version;
+            if file.fingerprint != Some(*known) && !is_archived {
+                return Some(Reason::Input(file.path.clone()));
+            }
+        }
+        for (position, taken) in task.takes.iter().enumerate() {
+            if old.taken.get(position) != new.taken.get(position) {
+                return Some(Reason::Taken(self.study.steps[taken.step].name.clone()));
+            }
+        }
+        match self.runs.outcome(old.place) {
+            Outcome::Running => return None,
+            Outcome::Unsuccessful(state) => return Some(Reason::Unsuccessful(state)),
+            Outcome::Forgotten => return Some(Reason::Lost),
+            Outcome::Lost if self.needed.contains(&old.run) => return Some(Reason::Lost),
+            Outcome::Lost | Outcome::Succeeded => {}
+        }
+        let mut outputs = task.outputs.iter().map(|file| &self.study.files[*file]);
+        let gone = outputs.find(|file| file.fingerprint.is_none())?;
+        Some(Reason::Output(gone.path.clone()))
+    }
+
+    /// The lost runs that this pass reuses although they are kept, final, or taken by a new run.
+    fn needed_lost_runs(&self, plans: &[StepPlan]) -> BTreeSet<u64> {
+        let steps = &self.study.steps;
+        let is_wanted = |step: &usize| steps[*step].is_kept || self.study.is_final(*step);
+        let mut wholes = BTreeSet::from_iter((0..steps.len()).filter(is_wanted));
+        let mut wanted = Vec::new();
+        for (step, plan) in steps.iter().zip(plans) {
+            let tasks = step.tasks.iter().zip(&plan.verdicts);
+            let running = tasks.filter(|(_, verdict)| matches!(verdict, Verdict::Run(_)));
+            for taken in running.flat_map(|(task, _)| &task.takes) {
+                match &taken.tasks {
+                    Some(tasks) => {
+                        let records = self.records_of(taken.step);
+                        wanted.extend(tasks.iter().map(|task| &records[*task]));
+                    }
+                    None => wholes.extend([taken.step]),
+                }
+            }
+        }
+        wanted.extend(wholes.into_iter().flat_map(|step| self.records_of(step)));
+        wanted.retain(|it| it.place.job != 0 && self.runs.outcome(it.place) == Outcome::Lost);
+        wanted.into_iter().map(|record| record.run).collect()
+    }
+
+    fn has_changes(&self, plans: &[StepPlan]) -> bool {
+        let has_records = |name: &&String| !self.old.current(name).is_empty();
+        let is_same = |(step, plan): (&Step, &StepPlan)| {
+            let old = self.old.current(&step.name).iter();
+            let new = self.new.steps[&step.name].iter();
+            let identify = |record: &Record| (record.run, record.recipe);
+            plan.job.is_some() && old.map(identify).eq(new.map(identify))
+        };
+        self.old.steps.keys().filter(has_records).count() != plans.len()
+            || !self.study.steps.iter().zip(plans).all(is_same)
+    }
+
+    /// Adds the earlier records to which a later version may go back.
+    fn into_keys(mut self) -> Keys {
+        let mut earlier = Vec::new();
+        for (name, records) in &self.old.steps {
+            let mut steps = self.study.steps.iter();
+            if steps.any(|step| step.name == *name && step.order == Order::Force) {
+                continue;
+            }
+            let current = self.new.steps.get(name).into_iter().flatten();
+            let current = BTreeSet::from_iter(current.map(Record::key));
+            let is_useful = |record: &&Record| {
+                !record.is_transient
+                    && record.version + VERSIONS_MAX > self.old.version
+                    && !current.contains(&record.key())
+                    && matches!(
+                        self.runs.outcome(record.place),
+                        Outcome::Succeeded | Outcome::Lost
+                    )
+            };
+            earlier.extend(records.iter().filter(is_useful).map(|it| (name, it)));
+        }
+        earlier.sort_by_key(|(_, record)| std::cmp::Reverse(record.version));
+        for (name, record) in earlier.into_iter().take(EARLIER_RECORDS_MAX) {
+            let records = self.new.steps.entry(name.clone()).or_default();
+            records.push(record.clone());
+        }
+        self.new.drop_unused_recipes();
+        self.new
+    }
+}
+
+impl Record {
+    fn key(&self) -> (&str, usize, &Digest, &[Digest], &[Digest]) {
+        (
+            &self.name,
+            self.recipe,
+            &self.row,
+            &self.inputs,
+            &self.taken,
+        )
+    }
+}

@@ -1,0 +1,59 @@
+//! Why a task runs.
+
+use std::fmt;
+
+/// The changes of a recipe that a reason names.
+const NAMED_CHANGES_MAX: usize = 3;
+
+/// Why a task runs. Each is the first comparison that fails.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Reason {
+    /// The study has no step of this name.
+    NewStep,
+    /// The step has no task of this name.
+    Added,
+    /// The user has asked for it.
+    Forced,
+    /// The step runs each time.
+    Always,
+    /// These parts of the recipe differ.
+    Recipe(std::sync::Arc<[String]>),
+    /// Its row differs.
+    Row,
+    /// This input differs.
+    Input(String),
+    /// It would take other runs of this step.
+    Taken(String),
+    /// It has ended in this state.
+    Unsuccessful(String),
+    /// Its results have expired or are lost, and are needed.
+    Lost,
+    /// This output no longer exists.
+    Output(String),
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Reason::NewStep => write!(out, "the step is new"),
+            Reason::Added => write!(out, "added"),
+            Reason::Forced => write!(out, "it is forced"),
+            Reason::Always => write!(out, "it always runs"),
+            Reason::Recipe(changes) => write!(out, "{}", listed(changes)),
+            Reason::Row => write!(out, "its row has changed"),
+            Reason::Input(path) => write!(out, "{path} has changed"),
+            Reason::Taken(step) => write!(out, "the results of {step} have changed"),
+            Reason::Unsuccessful(state) => write!(out, "it has ended as {state}"),
+            Reason::Lost => write!(out, "its results are gone"),
+            Reason::Output(path) => write!(out, "its output {path} is gone"),
+        }
+    }
+}
+
+/// The first of these changes, and the number of the others.
+pub(crate) fn listed(changes: &[String]) -> String {
+    match changes.split_at_checked(NAMED_CHANGES_MAX) {
+        Some((first, rest @ [_, ..])) => format!("{}, and {} more", first.join(", "), rest.len()),
+        Some(_) | None => changes.join(", "),
+    }
+}

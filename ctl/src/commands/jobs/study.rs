@@ -1,0 +1,184 @@
+//! `study`: run a declared study, and list, wait for, cancel and forget studies.
+
+mod file;
+mod print;
+
+use std::path::Path;
+
+use api_types::jobs::request::BatchCancelRequest;
+use api_types::studies::{StepState, Study, StudyList, StudyMode, StudyPlan, StudyRequest};
+use reqwest::Method;
+
+use super::wait;
+use crate::args::job::{Results, Submit};
+use crate::args::jobs::Wait;
+use crate::args::study::{StudyAction, StudyRun};
+use crate::client::{Request, percent_encode};
+use crate::commands::files::download;
+use crate::error::CliError;
+use crate::output::format::sanitize;
+use crate::parse::selector::Selector;
+use crate::resolve;
+use crate::session::Session;
+
+/// `goctl study …`.
+///
+/// # Errors
+/// Returns an error if the file is invalid, or the error of the server.
+pub async fn run(session: &Session, action: Option<StudyAction>) -> Result<u8, CliError> {
+    match action.unwrap_or(StudyAction::List) {
+        StudyAction::List => {
+            let request = Request::get("/studies");
+            let list: StudyList = session.client()?.request_json(&request).await?;
+            session.output.list(&list.items, &print::columns())?;
+        }
+        StudyAction::Run(args) => return Box::pin(update(session, &args, true)).await,
+        StudyAction::Status { file } => {
+            let (name, request) = file::read(session, &file, StudyMode::Status).await?;
+            let plan = post(session, &name, &request).await?;
+            session.output.print_one(&plan, |_| print::status(&plan))?;
+            return Ok(u8::from(!is_current(&plan)));
+        }
+        StudyAction::Wait { name } => {
+            return Box::pin(wait_for(session, jobs_of(session, &name).await?)).await;
+        }
+        StudyAction::Cancel { name } => {
+            let cancel = BatchCancelRequest {
+                ids: jobs_of(session, &name).await?,
+                ..BatchCancelRequest::default()
+            };
+            let request = Request::new(Method::POST, "/jobs:cancel").body(&cancel)?;
+            session.client()?.execute(&request).await?;
+            Box::pin(wait_for(session, cancel.ids)).await?;
+            let message = format!("study {} has stopped\n", sanitize(&name));
+            session.output.stdout(&message)?;
+        }
+        StudyAction::Remove { name } => {
+            let request = Request::new(Method::DELETE, path(&name));
+            session.client()?.execute(&request).await?;
+            let message = format!("study {} removed\n", sanitize(&name));
+            session.output.stdout(&message)?;
+        }
+    }
+    Ok(0)
+}
+
+/// `submit --batch` with the file of a study.
+pub(super) async fn submit(session: &Session, file: &Path, args: &Submit) -> Result<u8, CliError> {
+    if !args.job.options.is_empty() || args.job.no_directives || args.job.idempotency_key.is_some()
+    {
+        let error = CliError::usage("a study has all its options in its file").field("--batch");
+        return Err(error.hint("move them there, and use goctl study run FILE"));
+    }
+    let run = StudyRun {
+        file: file.into(),
+        dry_run: args.dry_run,
+        accept: Vec::new(),
+        force: Vec::new(),
+        results: args.results.clone(),
+    };
+    let waits = args.wait || !args.results.download.is_empty();
+    Box::pin(update(session, &run, waits)).await
+}
+
+async fn update(session: &Session, args: &StudyRun, waits: bool) -> Result<u8, CliError> {
+    let mode = if args.dry_run {
+        StudyMode::DryRun
+    } else {
+        StudyMode::Run
+    };
+    let (name, mut request) = file::read(session, &args.file, mode).await?;
+    request.accept.clone_from(&args.accept);
+    request.force.clone_from(&args.force);
+    let plan = post(session, &name, &request).await?;
+    for warning in &plan.warnings {
+        crate::output::warn_once(warning);
+    }
+    session.output.print_one(&plan, |_| print::plan(&plan))?;
+    if args.dry_run || !waits {
+        return Ok(0);
+    }
+    if !is_current(&plan) {
+        let new = plan.steps.iter().filter(|step| step.to_run > 0);
+        let code = Box::pin(wait_for(session, new.filter_map(|it| it.job).collect())).await?;
+        if code != 0 {
+            return Ok(code);
+        }
+        confirm(session, &plan, request).await?;
+    }
+    Box::pin(download(session, &plan, &args.results)).await?;
+    Ok(0)
+}
+
+/// Fails if an input, a result or the study itself has changed while its tasks ran.
+async fn confirm(
+    session: &Session,
+    ran: &StudyPlan,
+    request: StudyRequest,
+) -> Result<(), CliError> {
+    let request = StudyRequest {
+        steps: request.steps,
+        mode: StudyMode::Status,
+        ..StudyRequest::default()
+    };
+    let now = post(session, &ran.name, &request).await?;
+    if is_current(&now) && now.version == ran.version {
+        return Ok(());
+    }
+    let steps = print::status(&now);
+    crate::output::print_stderr(steps.trim_end());
+    let error =
+        CliError::failed("the study has changed while it ran, so its results are not current");
+    Err(error.hint("run it again; a step must not write to a path that the study reads or watches"))
+}
+
+async fn download(session: &Session, plan: &StudyPlan, wanted: &Results) -> Result<(), CliError> {
+    let job_of = |name: &String| plan.steps.iter().find(|step| step.name == *name)?.job;
+    let mut steps = Vec::new();
+    for step in &plan.steps {
+        let id = step.job.unwrap_or_default();
+        let job = resolve::job(session.client()?, id.into()).await?;
+        steps.push((job, step.takes.iter().filter_map(job_of).collect()));
+    }
+    let wanted = Results {
+        replaces_newer: true,
+        ..wanted.clone()
+    };
+    download::awaited::results_of_study(session, steps, &wanted).await
+}
+
+async fn wait_for(session: &Session, jobs: Vec<u64>) -> Result<u8, CliError> {
+    let selectors = Vec::from_iter(jobs.into_iter().map(|id| Selector::Range(id, id)));
+    let args = Wait {
+        jobs: vec![selectors.clone()],
+        any: false,
+        repaired: false,
+        since: None,
+        results: Results::default(),
+    };
+    let finished = wait::wait(session, &args).await?;
+    Ok(wait::exit_code(session, &selectors, &finished, false))
+}
+
+async fn jobs_of(session: &Session, name: &str) -> Result<Vec<u64>, CliError> {
+    let request = Request::get(path(name));
+    let study: Study = session.client()?.request_json(&request).await?;
+    Ok(study.steps.iter().map(|step| step.job).collect())
+}
+
+async fn post(session: &Session, name: &str, body: &StudyRequest) -> Result<StudyPlan, CliError> {
+    let mut request = Request::new(Method::POST, format!("{}/runs", path(name))).slow();
+    if body.mode != StudyMode::Run {
+        request = request.idempotent();
+    }
+    session.client()?.request_json(&request.body(body)?).await
+}
+
+fn is_current(plan: &StudyPlan) -> bool {
+    let mut steps = plan.steps.iter();
+    steps.all(|step| step.state == StepState::Current)
+}
+
+fn path(name: &str) -> String {
+    format!("/studies/{}", percent_encode(name))
+}

@@ -1,0 +1,75 @@
+//! Studies: named batches, whose tasks run again only if what they get has changed (ADR 73).
+//!
+//! The state has the jobs of the newest version. The keys of all tasks are in an upload.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+use super::dependency::Parent;
+use crate::files::digest::Digest;
+use crate::id::JobId;
+use crate::unit::Timestamp;
+
+/// The first cluster version with studies.
+pub const STUDIES_VERSION: u8 = 5;
+/// The steps of one study.
+pub const STEPS_MAX: usize = 200;
+/// The uploads that one study keeps from expiring.
+pub const UPLOADS_MAX: usize = 4 * STEPS_MAX;
+/// The studies of one user.
+pub const STUDIES_PER_USER_MAX: usize = 500;
+/// The steps of all studies.
+pub const ALL_STEPS_MAX: usize = 500_000;
+
+/// The newest version of a study.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Study {
+    /// Its number, from 1.
+    pub version: u32,
+    /// When it was submitted.
+    pub changed_at: Timestamp,
+    /// The name and the job of each step, in their order.
+    pub steps: Vec<(String, JobId)>,
+    /// The upload with the keys of its tasks.
+    pub keys: Digest,
+    /// The sheets and environments without which its results could not be read or used again.
+    pub uploads: Vec<Digest>,
+}
+
+/// What a submission makes of a study.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct StudyChange {
+    /// The name of the study, among those of the submitting user.
+    pub name: String,
+    /// The keys from which the plan was made; `None` for a new study.
+    pub replaces: Option<Digest>,
+    /// The keys of the new version; `None` removes the study.
+    pub keys: Option<Digest>,
+    /// Each step has a job of this submission, or an earlier one.
+    pub steps: Vec<(String, Parent)>,
+    /// See [`Study::uploads`].
+    pub uploads: Vec<Digest>,
+}
+
+/// What a job has because it is a step of a study.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct StudyStep {
+    /// The name of the study.
+    pub study: String,
+    /// The columns that name its tasks, or none for entries. Such tasks do not learn their indices.
+    pub named_by: Option<Vec<String>>,
+}
+
+impl Study {
+    /// The job of a step.
+    pub fn job_of(&self, step: &str) -> Option<JobId> {
+        let (_, job) = self.steps.iter().find(|(name, _)| name == step)?;
+        Some(*job)
+    }
+
+    /// True if it keeps this upload from expiring.
+    pub fn needs(&self, upload: Digest) -> bool {
+        self.keys == upload || self.uploads.contains(&upload)
+    }
+}
