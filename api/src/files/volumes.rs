@@ -107,21 +107,23 @@ fn check_nesting(state: &State, new: &policy::Volume) -> Result<(), Error> {
 }
 
 /// True if `outer` gives more users all that `inner` gives. Below a read-only volume, a writable
-/// one may still say who writes.
+/// one may still say who writes, unless each user or project has a directory of their own there.
 fn leads_around(outer: &policy::Volume, inner: &policy::Volume) -> bool {
-    let (wide, narrow) = (&outer.access, &inner.access);
-    let is_subset = !wide.everyone
-        && wide.users.is_subset(&narrow.users)
-        && wide.projects.is_subset(&narrow.projects);
     let is_apart = match (&outer.nodes.home, &inner.nodes.home) {
         (Some(one), Some(other)) => one != other,
         _ => false,
     };
-    let (outer_path, inner_path) = (Path::new(&outer.host_path), Path::new(&inner.host_path));
-    inner_path.starts_with(outer_path)
-        && inner_path != outer_path
-        && (outer.writable || !inner.writable)
-        && !(narrow.everyone || is_subset || is_apart)
+    let below = Path::new(&inner.host_path).strip_prefix(&outer.host_path);
+    let Some(below) = below.ok().filter(|_| !is_apart) else {
+        return false;
+    };
+    let (wide, narrow) = (&outer.access, &inner.access);
+    let is_subset = !wide.everyone
+        && wide.users.is_subset(&narrow.users)
+        && wide.projects.is_subset(&narrow.projects);
+    let is_wider = !narrow.everyone && !is_subset;
+    let is_private = below.to_string_lossy().contains('$');
+    is_wider && (outer.writable || !inner.writable) || is_private && wide.everyone
 }
 
 /// Forget what the nodes have found of a volume, so that they look again. For administrators.

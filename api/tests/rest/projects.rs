@@ -34,6 +34,10 @@ async fn volume_for_some_users_is_refused_inside_an_open_one() {
         ("beside", "/bb", false, &few, 201),
         ("curated", "/b/inner", true, &few, 201),
         ("open", "/b", true, &all, 422),
+        ("same", "/b", false, &few, 422),
+        ("home", "/c/$USER", true, &all, 201),
+        ("homes", "/c", false, &all, 422),
+        ("homes", "/c", false, &few, 201),
     ] {
         let mount = format!("/{name}");
         let body =
