@@ -40,7 +40,8 @@ const VARIABLE_STARTS: [&str; 5] = ["$", "row.", "env", "environ", "environ.get"
 
 /// True if the row is evidently a header. The values below it do not show that by themselves.
 pub(super) fn has_names(row: &Row, below: &[&Row]) -> bool {
-    is_sample_name(row.cell(0)) || is_header(row, below) && count_names(row, below) > 0
+    let begins_as_header = is_sample_name(row.cell(0)) && first_value(row, below).is_none();
+    begins_as_header || count_signs(row, below) >= SIGNS_MIN && count_names(row, below) > 0
 }
 
 /// True if the row and those below it suggest a header, so that it must not become a task.

@@ -28,6 +28,7 @@ pub(super) fn take(grid: &mut Grid, options: &SheetOptions, job: &str) -> Result
             if let [first, below @ ..] = &rows[..]
                 && names_sample(first)
                 && evidence::is_header(first, below)
+                && evidence::first_value(first, below).is_none()
                 && !options.keeps("headers")
             {
                 let cause = "looks like a header, but would be a task with --header-row 0";
@@ -304,7 +305,7 @@ fn check_evidence(grid: &Grid, header: &Row, above: Option<&Row>) -> Result<(), 
         && !evidence::is_numbered_comment(header.cell(0))
         && let [next, rest @ ..] = &below[..]
     {
-        if may_be_comment(header, next, rest) {
+        if may_be_comment(header, next, rest) || evidence::first_value(header, &below).is_some() {
             return Err(ambiguity(grid, header, next));
         }
         return Ok(());

@@ -186,7 +186,10 @@ fn hidden_rows_are_named() {
 }
 
 /// Files that may lose a sample or run a header, and the option that their refusal names.
-const DOUBTFUL: [(&str, &str); 42] = [
+const DOUBTFUL: [(&str, &str); 45] = [
+    ("sample,0.5,10\ngreedy,0,1\nbeam,0,5", "--header-row 0"),
+    ("sample,a.fq.gz\nblank,b.fq.gz", "--header-row 0"),
+    ("#S1,a.fq\nS2,b.fq\nS3,c.fq", "--header-row 2"),
     (
         "baseline,default,default\na,0.1,10\nb,0.2,20",
         "--header-row 0",
@@ -262,7 +265,7 @@ const DOUBTFUL: [(&str, &str); 42] = [
 ];
 
 /// Files with an evident header, and their number of tasks.
-const EVIDENT: [(&str, usize); 17] = [
+const EVIDENT: [(&str, usize); 16] = [
     ("Sepal.Length,kind\n5.1,setosa", 1),
     ("seed\n1\n2", 2),
     (",colour\n0,red\n1,blue", 2),
@@ -281,7 +284,6 @@ const EVIDENT: [(&str, usize); 17] = [
     ("Run_accession,R1,R2\nSRR1,/a_1.fq.gz,/a_2.fq.gz", 1),
     ("group,replicate,control\nip,1,control\nmock,1,", 2),
     ("patientId,kind\nanna,dna", 1),
-    ("sample,0,24\na,1,2", 1),
     ("type,fq\nsample,a.fq\nblank,b.fq", 2),
 ];
 
