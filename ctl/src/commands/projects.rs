@@ -129,6 +129,9 @@ async fn remove_member(
     yes: bool,
 ) -> Result<(), CliError> {
     let client = session.client()?;
+    let project = get(client, name).await?;
+    let mut users = project.members.iter().chain(&project.managers);
+    let was_member = users.any(|other| other == user);
     let fallback = get(client, DEFAULT_PROJECT).await;
     let takes_user = |project: Project| {
         let mut users = project.members.iter().chain(&project.managers);
@@ -143,11 +146,16 @@ async fn remove_member(
         session.confirm("Remove this member?", yes || !session.can_prompt())?;
     }
     client.execute(&member(Method::DELETE, name, user)).await?;
-    if get(client, name).await.is_ok_and(|it| it.open_to_all) {
+    if project.open_to_all {
         let note = format!("note: {name} is open to all, so {user} can still submit to it");
         print_stderr(&format::sanitize(&note));
     }
-    let message = format::sanitize(&format!("{user} removed from project {name}"));
+    let outcome = if was_member {
+        "removed from"
+    } else {
+        "is no member of"
+    };
+    let message = format::sanitize(&format!("{user} {outcome} project {name}"));
     session.output.stdout(&format!("{message}\n"))
 }
 
