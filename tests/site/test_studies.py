@@ -217,10 +217,13 @@ def test_what_no_key_covers_is_refused(study, old, new, message):
 
 
 def start(study):
-    """Starts a run that waits for the file `go`."""
-    wait = f"until [ -e /raw/{study.name}/go ]; do sleep 0.1; done"
-    study.edit("align.sh", "mkdir", f"{wait}; mkdir")
-    study.edit("study.yaml", "env: {Q: 30}", "volume: [raw]\n    watch: []\n    time: 1m")
+    """Starts a run whose first step waits for the file `go`."""
+    wait = f"until [ -e /raw/{study.name}/go ]; do sleep 0.1; done; touch opened"
+    gate = {"name": "gate", "image": IMAGE, "script": wait, "volume": ["raw"], "time": "1m"}
+    gate["watch"] = [f"raw/{study.name}/watched"]
+    (study.raw / "watched").touch()
+    study.edit("study.yaml", "jobs:\n", f"jobs:\n  - {json.dumps(gate)}\n")
+    study.edit("study.yaml", "upload: [.]", 'upload: [.]\n    results_of: ["gate:opened"]')
     argv = [study.site.programs / "goctl", "study", "run", "study.yaml"]
     options = {"cwd": study.folder, "env": study.site.goctl_env("alice"), "text": True}
     run = subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, **options)
@@ -230,10 +233,9 @@ def start(study):
 
 def test_input_that_changes_during_the_run_fails_it(study):
     run = start(study)
-    (study.raw / "lung1").write_text("later")
+    (study.raw / "watched").write_text("later")
     (study.raw / "go").touch()
     assert "has changed while it ran" in run.communicate(timeout=60)[0] and run.returncode == 125
-    assert study.update() == LUNG
 
 
 def test_second_run_is_refused_until_the_first_is_cancelled(study):
@@ -244,6 +246,57 @@ def test_second_run_is_refused_until_the_first_is_cancelled(study):
     run.communicate(timeout=60)
     assert run.returncode != 0
     (study.raw / "go").touch()
-    assert study.update() == ALL
+    assert study.update() == {"gate": set(), **ALL}
     study.goctl("study", "rm", study.name)
-    assert study.update("--dry-run") == ALL
+    assert study.update("--dry-run") == {"gate": set(), **ALL}
+
+
+def test_new_row_gets_the_image_of_the_other_rows(study):
+    def tag(value):
+        container = docker("create", IMAGE, "true")
+        docker("commit", "-c", f"ENV Q={value}", container, "moving:1")
+        docker("rm", container)
+
+    def docker(*args):
+        return subprocess.check_output(["docker", *args], text=True).strip()
+
+    tag("old")
+    docker("tag", "moving:1", "moving:0")
+    study.edit("study.yaml", IMAGE, "moving:1")
+    study.edit("study.yaml", "    env: {Q: 30}\n", "")
+    study.update()
+    tag("new")
+    study.edit("lanes.csv", "lung,1,1", "lung,1,2")
+    assert study.update() == LUNG and "new" not in study.report()
+    study.update("--force", "align")
+    assert "old" not in study.report()
+
+
+def test_task_refuses_an_input_that_its_key_does_not_name(study):
+    run = start(study)
+    (study.raw / "lung1").rename(study.raw / "saved")
+    (study.raw / "lung1").write_text("other")
+    (study.raw / "go").touch()
+    run.communicate(timeout=60)
+    assert run.returncode == 10
+    (study.raw / "saved").rename(study.raw / "lung1")
+    assert study.update() == LUNG and "other" not in study.report()
+
+
+def test_two_steps_cannot_write_to_one_place(study):
+    output = f'\n    output: ["out:raw/{study.name}/all"]'
+    study.edit("study.yaml", '"call:out:in"]', '"call:out:in"]' + output)
+    study.edit(
+        "study.yaml", "samples.csv", "samples.csv" + output.replace("all", "all/{row.sample}")
+    )
+    assert "writes where step merge does" in study.refusal()
+
+
+def test_input_of_each_rank_counts(study):
+    source = f"raw/{study.name}/part{{task}}"
+    (study.folder / "study.yaml").write_text(
+        f"study: {study.name}\njobs:\n"
+        f"- {{name: gang, image: '{IMAGE}', argv: ['true'], nodes: 2, input: ['{source}']}}"
+    )
+    (study.raw / "part0").touch()
+    assert "part1 does not exist" in study.refusal()

@@ -9,6 +9,7 @@ use model::files::lineage::{ResultInput, ResultTasks};
 use model::files::staging::rows::TaskRow;
 use model::files::staging::{Input, Location};
 use model::files::stored_image::owner_of;
+use model::files::volume_view::Sharing;
 use model::jobs::dependency::Parent;
 use model::jobs::index_set::IndexSet;
 use model::jobs::spec::JobSpec;
@@ -19,13 +20,13 @@ use results::study::sheet_index::Holder;
 use study::{Declaration, Order, Recipe, Step, Taken, Task};
 
 use super::checks::{check_step, invalid};
-use super::files::{Paths, Use};
-use crate::files::job_rows::Rows;
+use super::files::{Changes, Paths, Use};
+use crate::files::job_rows::{self, Rows};
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 
 /// The tasks of a study, each counted again for each path and result that it has.
-const WORK_MAX: u64 = 4_000_000;
+const WORK_MAX: u64 = 6_000_000;
 
 /// The declaration of one study.
 struct Builder<'a> {
@@ -48,6 +49,7 @@ pub(super) async fn declare(
         let mark = stored::StudyStep {
             study: name.into(),
             named_by: named_by(step, spec)?,
+            ..stored::StudyStep::default()
         };
         let attachments = Arc::make_mut(spec.attachments.get_or_insert_default());
         attachments.lineage.get_or_insert_default().step = Some(mark);
@@ -83,10 +85,25 @@ pub(super) async fn declare(
             order: order(request, step, &spec.name),
         });
     }
-    Ok(Declaration {
-        files: Box::pin(builder.paths.examine(caller)).await?,
-        steps: builder.steps,
-    })
+    let steps = builder.steps;
+    let (files, changes) = Box::pin(builder.paths.examine(caller)).await?;
+    for spec in specs {
+        record_changes(state, spec, &changes);
+    }
+    Ok(Declaration { steps, files })
+}
+
+/// The copies of a volume on several nodes were not all made at one time.
+fn record_changes(state: &State, spec: &mut JobSpec, changes: &Changes) {
+    let has_one_copy = |volume: &model::cluster::policy::Volume| {
+        volume.writable || volume.nodes.home.is_some() || volume.nodes.sharing == Sharing::Same
+    };
+    let mut own = changes.clone();
+    own.retain(|name, _| state.volume(name).is_some_and(has_one_copy));
+    let attachments = Arc::make_mut(spec.attachments.get_or_insert_default());
+    if let Some(step) = &mut attachments.lineage.get_or_insert_default().step {
+        step.inputs_as_of = own;
+    }
 }
 
 fn network_of(state: &State, spec: &JobSpec) -> Network {
@@ -218,13 +235,18 @@ impl<'a> Builder<'a> {
         let (request, results) = (&step.request, &spec.attachments().lineage().inputs);
         let paths = request.inputs.len() + request.outputs.len();
         let each = 1 + paths + results.len() + step.watch.iter().flatten().count();
-        self.count_work(&spec.name, spec.task_count().saturating_mul(each as u64))?;
+        // A gang gets its indices only when it is submitted.
+        let ranks = || IndexSet::from_iter(0..spec.width());
+        let indices = spec
+            .array
+            .as_ref()
+            .map_or_else(ranks, |it| it.tasks().clone());
+        self.count_work(&spec.name, indices.len().saturating_mul(each as u64))?;
         let mut tasks = Vec::new();
         if spec.attachments().lineage().named_by().is_some() {
             tasks = self.named_tasks(step, spec).await?;
         } else {
-            let all = spec.array.as_ref().map(|array| array.tasks().clone());
-            for index in all.unwrap_or(IndexSet::from(0)).iter() {
+            for index in indices.iter() {
                 let name = index.to_string();
                 tasks.push(task(&mut self.paths, step, spec, (index, name, ""))?);
                 tokio::task::consume_budget().await;
@@ -238,12 +260,42 @@ impl<'a> Builder<'a> {
             }];
         }
         for input in results {
-            if let Parent::BatchIndex(producer) = input.job {
-                self.add_taken(spec, input, producer as usize, &mut tasks)
-                    .await?;
+            match input.job {
+                Parent::BatchIndex(step) => {
+                    self.add_taken(spec, input, step as usize, &mut tasks)
+                        .await?;
+                }
+                Parent::Job(job) => Box::pin(self.check_outside(spec, input, job)).await?,
             }
         }
         Ok(tasks)
+    }
+
+    /// A row would be matched with a job without rows by its index, which is not in its key.
+    async fn check_outside(
+        &self,
+        spec: &JobSpec,
+        input: &ResultInput,
+        job: JobId,
+    ) -> Result<(), Error> {
+        if input.tasks != ResultTasks::Own || spec.attachments().lineage().named_by().is_none() {
+            return Ok(());
+        }
+        let snapshot = self.caller.service.local_snapshot();
+        if job_rows::sheet(self.caller, &snapshot, job)
+            .await?
+            .row_count()
+            > 0
+        {
+            return Ok(());
+        }
+        let message =
+            format!("job {job} has no sheet, so {{task}} would depend on the order of rows");
+        Err(invalid(
+            &spec.name,
+            message,
+            "make that job a step of the study",
+        ))
     }
 
     async fn named_tasks(
@@ -269,7 +321,8 @@ impl<'a> Builder<'a> {
                     return Ok(());
                 }
             };
-            let hint = "list the columns that tell rows apart, as in `named_by: [sample, lane]`";
+            let hint = "list the columns that tell rows apart, as in `named_by: [sample, lane]`; \
+                        upper case, spaces and most signs do not";
             Err(invalid(&spec.name, message, hint))
         };
         if !rows.visit(add).await? {
@@ -306,11 +359,22 @@ impl<'a> Builder<'a> {
             return Err(refuse("names no step before this one"));
         }
         let producer = &self.specs[step];
-        if input.tasks == ResultTasks::All || !is_array(producer) || spec.width() > 1 {
-            let all = Taken { step, tasks: None };
-            tasks.iter_mut().for_each(|it| it.takes.push(all.clone()));
+        let others = &self.steps[step].tasks;
+        let same_for_all = match input.tasks {
+            ResultTasks::All => Some(None),
+            ResultTasks::One(_) if producer.width() > 1 => Some(None),
+            ResultTasks::One(index) if is_array(producer) => {
+                let found = others.binary_search_by_key(&index, |it| it.index);
+                Some(Some(vec![found.map_err(|_| refuse("names no task"))?]))
+            }
+            _ if is_array(producer) && is_array(spec) => None,
+            _ => return Err(refuse("names single tasks, but a step is no array")),
+        };
+        if let Some(taken) = same_for_all.map(|tasks| Taken { step, tasks }) {
+            tasks.iter_mut().for_each(|it| it.takes.push(taken.clone()));
             return Ok(());
         }
+        self.count_work(&spec.name, others.len() as u64)?;
         let index_of = async |rows: Rows<'_>| match input.column() {
             Some(column) => rows.index_by(column).await,
             None => rows.index().await,
@@ -326,7 +390,6 @@ impl<'a> Builder<'a> {
         }];
         for task in tasks {
             let indices = match input.tasks {
-                ResultTasks::One(index) => vec![index],
                 ResultTasks::Group(_) => own.group(task.index, &holders).iter().collect(),
                 _ => Vec::from_iter(own.find_among([&*theirs], task.index)),
             };
@@ -337,7 +400,7 @@ impl<'a> Builder<'a> {
             if found.as_ref().is_none_or(Vec::is_empty) {
                 let (name, own) = (&producer.name, &task.name);
                 return Err(refuse(&format!(
-                    "matches no single task of {name} for {own}"
+                    "finds no row of {name} for {own}, or several"
                 )));
             }
             task.takes.push(Taken { step, tasks: found });
@@ -371,9 +434,10 @@ fn task(
     };
     let (mut inputs, mut outputs) = (Vec::new(), Vec::new());
     if let Some(staging) = &spec.staging {
-        for input in row.inputs(&staging.inputs).map_err(refuse)? {
+        for input in staging.inputs.iter().filter(|input| !row.omits(input)) {
             if let Ok(Location::Volume(_)) = Location::parse(&input.source) {
-                inputs.push(paths.add(spec, &input.source, Use::Input)?);
+                let source = row.input(input).map_err(refuse)?.source;
+                inputs.push(paths.add(spec, &source, Use::Input)?);
             }
         }
         let delivered = staging.outputs.iter().filter(|_| !spec.only_waits(index));
@@ -382,7 +446,7 @@ fn task(
             if let Ok(Location::Volume(found)) = output.location() {
                 let path = format!("{}/{}{}", found.volume, found.path, output.appended_name());
                 let file = paths.add(spec, &path, Use::Output)?;
-                outputs.extend((!output.optional && output.pattern.is_empty()).then_some(file));
+                outputs.extend((!output.optional).then_some(file));
             }
         }
     }

@@ -19,6 +19,9 @@ const BYTES_MAX: usize = 256 << 20;
 const ASKED_PATHS_MAX: usize = 4_000;
 const ASKED_BYTES_MAX: usize = 1 << 20;
 
+/// See [`model::jobs::study::StudyStep::inputs_as_of`].
+pub(super) type Changes = BTreeMap<String, i64>;
+
 /// What a task does with a path.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Use {
@@ -61,6 +64,10 @@ impl Paths {
             usage,
         };
         if let Some(position) = self.positions.get(&path) {
+            let other = &self.all[*position].1;
+            if usage == Use::Output && *other != step.name {
+                return Err(written_twice(&step.name, other, text));
+            }
             return Ok(*position);
         }
         self.bytes += text.len() + step.name.len();
@@ -86,6 +93,10 @@ impl Paths {
             let others = if is_output { &read } else { &written };
             let text = &path.text;
             let folders = text.match_indices('/').map(|(end, _)| &text[..end]);
+            let mut writers = folders.clone().filter_map(|it| written.get(it));
+            if is_output && let Some(other) = writers.find(|other| **other != step) {
+                return Err(written_twice(step, other, text));
+            }
             if let Some(other) = folders.chain([text.as_str()]).find_map(|it| others.get(it)) {
                 let (writer, reader) = if is_output {
                     (step, *other)
@@ -100,8 +111,9 @@ impl Paths {
         Ok(())
     }
 
-    /// The files as they are now.
-    pub(super) async fn examine(self, caller: &Caller) -> Result<Vec<File>, Error> {
+    /// The files as they are now, and the newest change of an input on each volume.
+    pub(super) async fn examine(self, caller: &Caller) -> Result<(Vec<File>, Changes), Error> {
+        let mut changes = Changes::new();
         self.check_overlap()?;
         let mut by_volume = BTreeMap::<_, Vec<usize>>::new();
         for (position, (path, _)) in self.all.iter().enumerate() {
@@ -122,6 +134,12 @@ impl Paths {
                 let paths = asked.iter().map(|at| below(at).to_owned()).collect();
                 for (at, found) in asked.iter().zip(directory.fingerprints(paths).await?) {
                     let (path, step) = &self.all[*at];
+                    if let (Use::Input, Fingerprint::Found { changed_at, .. }) =
+                        (path.usage, &found)
+                    {
+                        let newest = changes.entry(volume.into()).or_default();
+                        *newest = *changed_at.max(newest);
+                    }
                     fingerprints[*at] = path.judge(step, found)?;
                 }
             }
@@ -131,8 +149,14 @@ impl Paths {
             path: path.text,
             fingerprint,
         });
-        Ok(files.collect())
+        Ok((files.collect(), changes))
     }
+}
+
+/// The last of the two would win, and neither would run again for the other.
+fn written_twice(step: &str, other: &str, path: &str) -> Error {
+    let message = format!("it writes where step {other} does, at {path:.200}");
+    invalid(step, message, "give each step a destination of its own")
 }
 
 impl Path {

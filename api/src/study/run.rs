@@ -9,6 +9,7 @@ use model::command::{Command, UploadChange};
 use model::files::image_pin::ImagePin;
 use model::files::repetition::Planned;
 use model::jobs::dependency::Parent;
+use model::jobs::image::normalize;
 use model::jobs::spec::JobSpec;
 use model::jobs::study::{Study, StudyChange};
 use model::{JobId, State};
@@ -59,9 +60,13 @@ pub(crate) async fn run_study(
         checks::refuse_running(&snapshot.data, &name, old)?;
     }
     let draft = Box::pin(Draft::new(&caller, &snapshot, &name, &request)).await?;
-    let mut response = draft.describe(&name, old);
-    if request.mode == StudyMode::Run {
+    let old = old.cloned();
+    let describe = move || (draft.describe(&name, old.as_ref()), draft);
+    let (mut response, draft) = blocking::run_if(true, describe).await?;
+    if request.mode != StudyMode::Status {
         refuse_missing_inputs(&response)?;
+    }
+    if request.mode == StudyMode::Run {
         Box::pin(draft.submit(&caller, &snapshot.data, &mut response)).await?;
     }
     Ok(Json(response))
@@ -239,7 +244,7 @@ fn pin_images(spec: &mut JobSpec, plan: &StepPlan, outcomes: &Outcomes) {
         .filter_map(|it| outcomes.spec(it))
         .flat_map(|it| &it.images().pins)
     {
-        if spec.references().any(|own| own == name) {
+        if spec.references().any(|own| normalize(own) == *name) {
             let pins = &mut spec.images_mut().pins;
             pins.entry(name.clone()).or_insert(ImagePin {
                 is_earlier_copy: false,

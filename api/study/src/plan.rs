@@ -4,12 +4,15 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use crate::keys::Record;
+use crate::reason::listed;
 use crate::{Declaration, Digest, Keys, Order, Place, Reason, Step, Taken, Task, digest};
 
 /// The versions after which a study forgets a run that none of them has used.
 const VERSIONS_MAX: u32 = 20;
 /// The records of earlier versions that a study has. Those of the oldest are forgotten.
 const EARLIER_RECORDS_MAX: usize = 500_000;
+/// The text that names the changes of a recipe.
+const REASON_CHARS_MAX: usize = 500;
 
 /// What has become of the runs of a study.
 pub trait Runs {
@@ -78,8 +81,8 @@ struct Pass<'a> {
 struct Earlier<'a> {
     /// The newest first.
     by_name: HashMap<&'a str, Vec<&'a Record>>,
-    /// How the recipe of the step differs from each earlier one.
-    changes: BTreeMap<usize, Arc<[String]>>,
+    /// How the recipe of the step differs from each earlier one, in short.
+    changes: BTreeMap<usize, Arc<str>>,
 }
 
 /// Plans the next version of a study.
@@ -142,11 +145,13 @@ impl<'a> Pass<'a> {
         };
         self.wholes.push(self.identity(records.iter()));
         self.new.steps.insert(step.name.clone(), records);
-        let accepted = accepted.iter().flat_map(|it| earlier.changes[it].iter());
+        let accepted = accepted
+            .iter()
+            .flat_map(|it| step.recipe.changes_since(&self.old.recipes[*it]));
         StepPlan {
             verdicts,
             job,
-            accepted: accepted.cloned().collect(),
+            accepted: accepted.collect(),
         }
     }
 
@@ -160,7 +165,7 @@ impl<'a> Pass<'a> {
             records.push(record);
             let changes = || step.recipe.changes_since(&self.old.recipes[record.recipe]);
             let known = earlier.changes.entry(record.recipe);
-            known.or_insert_with(|| changes().into());
+            known.or_insert_with(|| format!("{:.REASON_CHARS_MAX$}", listed(&changes())).into());
         }
         earlier
     }

@@ -16,8 +16,8 @@ pub enum Reason {
     Forced,
     /// The step runs each time.
     Always,
-    /// These parts of the recipe differ.
-    Recipe(std::sync::Arc<[String]>),
+    /// Its recipe differs, as this text says.
+    Recipe(std::sync::Arc<str>),
     /// Its row differs.
     Row,
     /// This input differs.
@@ -39,7 +39,7 @@ impl fmt::Display for Reason {
             Reason::Added => write!(out, "added"),
             Reason::Forced => write!(out, "it is forced"),
             Reason::Always => write!(out, "it always runs"),
-            Reason::Recipe(changes) => write!(out, "{}", listed(changes)),
+            Reason::Recipe(changes) => write!(out, "{changes}"),
             Reason::Row => write!(out, "its row has changed"),
             Reason::Input(path) => write!(out, "{path} has changed"),
             Reason::Taken(step) => write!(out, "the results of {step} have changed"),

@@ -46,6 +46,9 @@ pub async fn files(
     let local = local_paths(request);
     let mut folder = Folder::for_job(&local, &[]).map_err(|error| error.field("upload"))?;
     leave_out(&mut folder, &local, left_out);
+    for line in folder.left_out().into_iter().filter(|_| sends) {
+        session.output.status(&format!("upload: {line}"));
+    }
     super::prepare(request, &mut folder)?;
     files.digests.extend(digests_of(&folder)?);
     if sends {
@@ -67,13 +70,21 @@ fn leave_out(folder: &mut Folder, named: &[&Path], left_out: &BTreeSet<PathBuf>)
             others.insert(path);
         }
     }
+    let mut omitted = Vec::new();
     folder.items.retain(|name, item| {
         let path = match item {
             Item::File(file) => file.path.clone(),
             Item::Directory(_) | Item::Link(_) => here.join(name),
         };
+        if others.contains(&path) {
+            omitted.push(name.clone());
+        }
         !others.contains(&path)
     });
+    let reason = "as files or results of the study";
+    folder
+        .omitted
+        .extend(omitted.into_iter().map(|it| (it, reason)));
 }
 
 /// Sending a file fails if it has changed since it was listed, so these describe what is sent.
@@ -82,7 +93,11 @@ fn digests_of(folder: &Folder) -> Result<BTreeMap<String, String>, CliError> {
     let mut others = Vec::new();
     for (name, item) in &folder.items {
         let digest = match item {
-            Item::File(file) => receipt::sha256_of(&file.path).map_err(unreadable(&file.path))?,
+            Item::File(file) => {
+                let content = receipt::sha256_of(&file.path).map_err(unreadable(&file.path))?;
+                let is_executable = file.mode & 0o100 != 0;
+                format!("{content} {is_executable}")
+            }
             Item::Directory(_) => "folder".into(),
             Item::Link(target) => format!("link {}", receipt::escape(target)),
         };

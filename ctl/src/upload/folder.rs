@@ -43,7 +43,7 @@ pub struct Folder {
     /// When the directories among them were modified, unless that is not sent.
     pub(super) directory_times: BTreeMap<PathBuf, SystemTime>,
     /// The reason for each path that is not sent.
-    omitted: BTreeMap<PathBuf, &'static str>,
+    pub(super) omitted: BTreeMap<PathBuf, &'static str>,
     /// See [`Verdict::KeptByGit`].
     kept_by_git: Vec<PathBuf>,
     /// Copies of the files that kept changing, and of converted scripts.

@@ -50,6 +50,28 @@ impl Transfer {
         Ok(paths)
     }
 
+    /// Fails if an input of a study has changed since the plan. Call it after the copy.
+    fn check_as_planned(
+        &self,
+        volume: &safepath::Root,
+        source: model::files::staging::VolumePath<'_>,
+    ) -> Result<(), TransferError> {
+        let step = self.assignment.spec.attachments().lineage().step.as_ref();
+        let Some(planned) = step.and_then(|step| step.inputs_as_of.get(source.volume)) else {
+            return Ok(());
+        };
+        let paths = [source.path.trim_end_matches('/').to_owned()];
+        let newest = volume.fold_metadata(&paths, |newest: &mut i64, found| {
+            *newest = found.changed_at.max(*newest);
+        });
+        for newest in newest.map_err(describe)? {
+            if newest.map_err(describe)? > *planned {
+                return Err("it has changed since the study was planned: run that again".into());
+            }
+        }
+        Ok(())
+    }
+
     fn fetch(
         &self,
         input: &Input,
@@ -72,6 +94,7 @@ impl Transfer {
                 let volume = self.volume(found.volume, false)?;
                 let copied = work.copy_from_volume(&volume, Path::new(found.path), to, options);
                 copied.map_err(describe)?;
+                self.check_as_planned(&volume, found)?;
                 // The source could change after a check, but the copy cannot.
                 if input.only_file {
                     work.open_file(to).map_err(describe)?;

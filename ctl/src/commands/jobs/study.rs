@@ -142,6 +142,7 @@ async fn download(session: &Session, plan: &StudyPlan, wanted: &Results) -> Resu
     }
     let wanted = Results {
         replaces_newer: true,
+        move_aside: !wanted.no_move_aside,
         ..wanted.clone()
     };
     download::awaited::results_of_study(session, steps, &wanted).await

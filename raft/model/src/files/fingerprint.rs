@@ -12,6 +12,8 @@ pub enum Fingerprint {
     Found {
         /// Of all names, of the size and the time of each file, and of the targets of links.
         digest: [u8; 16],
+        /// The newest change of a file or folder in any way, in nanoseconds of its own clock.
+        changed_at: i64,
         /// A link in the folder that may lead out of it.
         outward_link: Option<String>,
     },

@@ -2,6 +2,7 @@
 //!
 //! The state has the jobs of the newest version. The keys of all tasks are in an upload.
 
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
@@ -59,6 +60,9 @@ pub struct StudyStep {
     pub study: String,
     /// The columns that name its tasks, or none for entries. Such tasks do not learn their indices.
     pub named_by: Option<Vec<String>>,
+    /// For volumes with one copy: the newest change among the inputs that the plan has seen. A task
+    /// fails if it gets a later one, since its key would name other content.
+    pub inputs_as_of: BTreeMap<String, i64>,
 }
 
 impl Study {

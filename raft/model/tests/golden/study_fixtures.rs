@@ -38,6 +38,7 @@ pub(crate) fn put(samples: &mut Samples, name: &str) {
         step: Some(StudyStep {
             study: "cohort".into(),
             named_by: Some(vec!["sample".into()]),
+            inputs_as_of: [("raw".into(), 300)].into(),
         }),
         ..Lineage::default()
     };

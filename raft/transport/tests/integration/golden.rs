@@ -293,6 +293,7 @@ fn file_responses(samples: &mut Samples) {
             Fingerprint::Missing,
             Fingerprint::Found {
                 digest: [7; 16],
+                changed_at: 300,
                 outward_link: Some("b".into()),
             },
             Fingerprint::Unreadable("denied".into()),

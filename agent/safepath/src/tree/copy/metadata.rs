@@ -25,6 +25,8 @@ pub struct Metadata<'a> {
     pub size: u64,
     /// The seconds and nanoseconds of its modification.
     pub modified: (i128, i128),
+    /// When it was last written, renamed or otherwise changed, in nanoseconds. No user can set it.
+    pub changed_at: i64,
     /// The target of a link.
     pub target: Vec<u8>,
 }
@@ -81,7 +83,10 @@ fn metadata<'a>(entry: &WalkEntry<'a>) -> Result<Metadata<'a>, PathError> {
         let read = readlinkat(&entry.fd, "", Vec::new());
         target = read.map_err(error_of("read", entry.path))?.into_bytes();
     }
+    let changed_at =
+        i128::from(entry.stat.st_ctime) * 1_000_000_000 + i128::from(entry.stat.st_ctime_nsec);
     Ok(Metadata {
+        changed_at: changed_at.try_into().unwrap_or(i64::MAX),
         path: entry.path,
         kind: entry.kind(),
         size: size(&entry.stat),

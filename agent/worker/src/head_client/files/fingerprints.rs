@@ -15,6 +15,7 @@ const TEXT_CHARS_MAX: usize = 200;
 struct Sum {
     /// Does not depend on the order in which a directory lists its entries.
     digests: u128,
+    changed_at: i64,
     outward_link: Option<String>,
 }
 
@@ -26,6 +27,7 @@ pub(super) fn of(
     let found = sums.map(|sum| match sum.map_err(FileErrorResponse::from) {
         Ok(sum) => Fingerprint::Found {
             digest: sum.digests.to_be_bytes(),
+            changed_at: sum.changed_at,
             outward_link: sum.outward_link,
         },
         Err(error) if error.code == FileError::NotFound => Fingerprint::Missing,
@@ -53,6 +55,7 @@ impl Sum {
         }
         let digest = hash.finalize().first_chunk().copied().unwrap_or_default();
         self.digests = self.digests.wrapping_add(u128::from_be_bytes(digest));
+        self.changed_at = self.changed_at.max(found.changed_at);
         let mut parts = found.target.split(|byte| *byte == b'/');
         if found.target.starts_with(b"/") || parts.any(|part| part == b"..") {
             let path = safepath::escape(found.path);
