@@ -283,6 +283,14 @@ def test_task_refuses_an_input_that_its_key_does_not_name(study):
     assert study.update() == LUNG and "other" not in study.report()
 
 
+def test_output_with_wildcards_counts_by_its_folder(study):
+    output = f'\n    output: ["o*:raw/{study.name}/all/"]'
+    study.edit("study.yaml", '"call:out:in"]', '"call:out:in"]' + output)
+    study.update()
+    shutil.rmtree(study.raw / "all")
+    assert study.update() == {"merge": set()}
+
+
 def test_two_steps_cannot_write_to_one_place(study):
     output = f'\n    output: ["out:raw/{study.name}/all"]'
     study.edit("study.yaml", '"call:out:in"]', '"call:out:in"]' + output)

@@ -444,7 +444,14 @@ fn task(
         for output in delivered {
             let output = row.output(output).map_err(refuse)?;
             if let Ok(Location::Volume(found)) = output.location() {
-                let path = format!("{}/{}{}", found.volume, found.path, output.appended_name());
+                // The matches of wildcards are not known, so their folder stands for them.
+                let name = Some(output.appended_name()).filter(|it| !it.contains(['*', '?', '[']));
+                let path = format!(
+                    "{}/{}{}",
+                    found.volume,
+                    found.path,
+                    name.unwrap_or_default()
+                );
                 let file = paths.add(spec, &path, Use::Output)?;
                 outputs.extend((!output.optional).then_some(file));
             }
