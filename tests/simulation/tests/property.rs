@@ -75,6 +75,7 @@ fn every_command_is_generated_and_accepted() {
     let unknown = StrDeserializer::<Variants>::new("");
     let mut missing = Command::deserialize(unknown).unwrap_err().0;
     assert!(missing.contains(&"InitCluster"));
+    missing.push("a study");
     for seed in 0..CASES {
         let (mut state, mut stream) = (State::default(), CommandGenerator::new(seed));
         for _ in 0..stream_length(seed) {
@@ -82,6 +83,7 @@ fn every_command_is_generated_and_accepted() {
             let text = format!("{command:?}");
             if !matches!(state.apply(at, command).0, Reply::Rejected(_)) {
                 missing.retain(|name| text.split('(').next() != Some(name));
+                missing.retain(|name| *name != "a study" || !text.contains("StudyChange"));
             }
         }
         if missing.is_empty() {

@@ -81,7 +81,8 @@ impl CommandGenerator {
         user: &UserName,
         count: u32,
     ) -> Option<Box<StudyChange>> {
-        if state.meta().version < STUDIES_VERSION || !self.rng.chance(15) {
+        let has_keys = state.uploads().get(user, Digest([1; 32])).is_some();
+        if state.meta().version < STUDIES_VERSION || !has_keys || !self.rng.chance(70) {
             return None;
         }
         let old = state.study(user, "cohort").map(|study| study.keys);

@@ -16,6 +16,9 @@ use crate::placement_oracle::add_random_placement;
 impl CommandGenerator {
     pub(super) fn scheduling_command(&mut self, state: &State) -> Command {
         match self.rng.below(12) {
+            0..6 if state.reservations().next().is_some() && self.rng.chance(50) => {
+                Command::RemoveReservation("r1".into())
+            }
             0..3 => {
                 let value = self
                     .rng
