@@ -41,6 +41,8 @@ async fn job_that_ends_during_the_check_keeps_its_node() {
         if is_drained {
             drain("POST").await;
         }
+        // The first request of a user proposes a token, which the job must not overtake instead.
+        head.request("admin", "GET", "/nodes", "").await.expect(200);
         let job = head.store.overtake(async {
             if is_drained {
                 drain("DELETE").await;
