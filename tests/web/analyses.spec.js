@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 import { chmodSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { gzipSync } from "node:zlib";
 import { IMAGE } from "./support/cluster.js";
-import { ATTACK, checkPage, expect, logIn, submitDialog, test, uniqueName } from "./support/test.js";
+import { ATTACK, checkPage, expect, logIn, routeNext, submitDialog, test, uniqueName } from "./support/test.js";
 
 const QC = `#!/bin/sh
 # SECRET_OF_THE_SCRIPT
@@ -61,6 +61,7 @@ function fastq(name, seed) {
 }
 
 async function drop(page, files) {
+  await expect(page.locator("#drop-zone")).toBeVisible();
   const listed = files.map(({ name, buffer }) => [name, [...buffer]]);
   const dataTransfer = await page.evaluateHandle((all) => {
     const transfer = new DataTransfer();
@@ -209,7 +210,13 @@ test("a sheet, picked files and pairs are checked by row", async ({ page, user, 
 
 test("wrong mates start nothing until they are confirmed @short", async ({ page, user, cluster }) => {
   const { address } = await offer(cluster, user);
-  await page.goto(address);
+  const requested = new Promise((resolve) => routeNext(page, "**/samples.js", resolve));
+  await page.goto(address, { waitUntil: "commit" });
+  const script = await requested;
+  await expect(page.locator("html")).toHaveClass(/has-script/);
+  await expect(page.locator("#drop-zone")).toBeAttached();
+  await expect(page.locator("#drop-zone")).toBeHidden();
+  await script.continue();
   await drop(page, ["liver_R1", "liver_R2", "lung_R1", "lung_R2"].map(fastq));
   const mate = page.getByLabel("Second reads in row 1", { exact: true });
   await mate.fill("lung_R2.fastq.gz");
