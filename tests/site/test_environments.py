@@ -176,7 +176,7 @@ def test_activation_scripts_run_before_the_job(lab, packages):
 
 
 def test_schedule_waits_for_its_environment(lab):
-    rows = write(lab, "rows.csv", "id\n" + "".join(f"sample{n}\n" for n in range(9_000)))
+    rows = write(lab, "rows.csv", "sample\n" + "".join(f"sample{n}\n" for n in range(9_000)))
     for package, code in [("missing", 1), ("base==1.0", 0)]:
         options = ["--environment", write(lab, "night.txt", package), "--each-row", rows]
         args = ["night", "--cron", "0 0 29 2 *", "--time-zone", "UTC", *SMALL, *options]

@@ -496,7 +496,7 @@ const ROWS: &[Row] = &[
         ENVIRONMENT,
         Users,
     ),
-    ("POST", "/sheets:read", "/sheets:read", "id\na", Users),
+    ("POST", "/sheets:read", "/sheets:read", "sample\na", Users),
     ("GET", "/jobs/{id}/tasks", "/jobs/2/tasks", "", Users),
     ("GET", "/jobs/{id}/tasks", "/jobs/3/tasks", "", Operators),
     (

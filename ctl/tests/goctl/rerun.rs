@@ -148,12 +148,16 @@ fn correct(cluster: &Cluster, option: &str, file: &str) -> Output {
 
 #[test]
 fn failed_task_finds_its_corrected_row() {
-    let cluster = with_failed_row("--each-row", "id,x a,1 b,bad c,3");
+    let cluster = with_failed_row("--each-row", "sample,x a,1 b,bad c,3");
     for (file, sample, warning) in [
-        ("id,x a,1 b,2 c,4", "b", "changed, but not run again: `c`"),
-        ("id,x c,3 a,1 b,2", "b", "under their old indices: `b`"),
-        ("id,x b,2 d,4", "b", "and not run: `d`"),
-        ("id,x a,1 B,2 c,3", "B", "run in place of `b`: `B`"),
+        (
+            "sample,x a,1 b,2 c,4",
+            "b",
+            "changed, but not run again: `c`",
+        ),
+        ("sample,x c,3 a,1 b,2", "b", "under their old indices: `b`"),
+        ("sample,x b,2 d,4", "b", "and not run: `d`"),
+        ("sample,x a,1 B,2 c,3", "B", "run in place of `b`: `B`"),
     ] {
         let output = correct(&cluster, "--each-row", file);
         output.assert_exit(0, &[warning]);
@@ -161,23 +165,23 @@ fn failed_task_finds_its_corrected_row() {
         assert_eq!(output.body()["rows"][1], json!([sample, "2"]), "{file}");
     }
     for (file, cause) in [
-        ("id,x a,1 c,3", "lacks `b` of task 1"),
-        ("id,x a,1 c,3 d,4", "lacks `b` of task 1"),
-        ("id,x a,1 b,2 b,3", "not certain which row with `b`"),
+        ("sample,x a,1 c,3", "lacks `b` of task 1"),
+        ("sample,x a,1 c,3 d,4", "lacks `b` of task 1"),
+        ("sample,x a,1 b,2 b,3", "not certain which row with `b`"),
     ] {
         correct(&cluster, "--each-row", file).assert_exit(2, &[cause]);
     }
-    let sent = correct(&cluster, "--each-row", "y,id 2,b").accepted();
+    let sent = correct(&cluster, "--each-row", "seed,sample 2,b").accepted();
     assert_eq!(sent["array"], "1");
     assert_eq!(sent["rows"][1], json!(["2", "b"]));
 }
 
 #[test]
 fn repair_with_other_code_warns_of_the_remaining_results() {
-    let cluster = with_failed_row("--each-row", "id,x a,1 b,bad");
+    let cluster = with_failed_row("--each-row", "sample,x a,1 b,bad");
     let warning = "keep their results from the earlier script";
     assert!(
-        !correct(&cluster, "--each-row", "id,x a,1 b,2")
+        !correct(&cluster, "--each-row", "sample,x a,1 b,2")
             .stderr
             .contains("earlier script")
     );
@@ -189,10 +193,10 @@ fn repair_with_other_code_warns_of_the_remaining_results() {
 
 #[test]
 fn repeated_samples_and_lines_are_corrected_only_in_place() {
-    let cluster = with_failed_row("--each-row", "id,lane a,1 a,bad");
-    let sent = correct(&cluster, "--each-row", "id,lane a,1 a,2").accepted();
+    let cluster = with_failed_row("--each-row", "sample,lane a,1 a,bad");
+    let sent = correct(&cluster, "--each-row", "sample,lane a,1 a,2").accepted();
     assert_eq!(sent["rows"][1], json!(["a", "2"]));
-    for file in ["id,lane a,2 a,1", "id,lane a,1"] {
+    for file in ["sample,lane a,2 a,1", "sample,lane a,1"] {
         correct(&cluster, "--each-row", file).assert_exit(2, &["not certain"]);
     }
     let cluster = with_failed_row("--each-line", "liver lnug");
@@ -204,9 +208,12 @@ fn repeated_samples_and_lines_are_corrected_only_in_place() {
 #[test]
 fn rows_in_an_upload_are_matched_by_sample() {
     let rows = (0..40).map(|index| format!(" s{index},{}", "x".repeat(60_000)));
-    let cluster = with_failed_row("--each-row", &format!("id,text{}", String::from_iter(rows)));
+    let cluster = with_failed_row(
+        "--each-row",
+        &format!("sample,text{}", String::from_iter(rows)),
+    );
     assert!(cluster.json("show 1")["request"]["entries_upload"].is_string());
-    let sent = correct(&cluster, "--each-row", "id,text s1,new s0,other").accepted();
+    let sent = correct(&cluster, "--each-row", "sample,text s1,new s0,other").accepted();
     assert_eq!(sent["array"], "1");
     assert_eq!(sent["rows"][1], json!(["s1", "new"]));
     assert_eq!(sent["entries_upload"], Value::Null);

@@ -1,9 +1,8 @@
 //! Decides whether a row has the names of columns, or the values of a task.
 //!
-//! A sample that is taken for a header is lost without a trace. Any one word may be a value,
-//! as `ID` is in `Boise,ID`, and so may any words above numbers, as in `baseline,auto,auto`. So a
-//! header begins with the name of the sample column, has a usual name and a second sign, or names
-//! a variable that the job uses.
+//! A sample that is taken for a header is lost without a trace. Any one word may be a value, as
+//! `ID` is in `ID,Boise`, and so may any word above numbers, as `auto` is in `model,auto`. So only
+//! names count for a header: `sample`, usual ones, and those that the job uses.
 
 use api_types::limits::COLUMNS_MAX;
 use api_types::row::sample_column;
@@ -19,8 +18,8 @@ const USUAL_WORDS: &str = "accession algorithm alpha assembly bam barcode batch 
     directory donor dose epoch experiment fasta fastq file filename filepath folder fq gene genome \
     genotype group id identifier image index individual isolate key kind label lane library line \
     lr method mode model name optimizer organ organism param parameter participant path patient \
-    plate project protein read region replicate run sample seed sequence sex site species specimen \
-    status strain subject threshold time tissue treatment type uri url value vcf well";
+    plate project protein r1 r2 read region replicate run sample seed sequence sex site species \
+    specimen status strain subject threshold time tissue treatment type uri url value vcf well";
 /// Words that end a longer name, as in `input_file`. Others also end values, as in `wild_type`.
 const LAST_WORDS: [&str; 8] = [
     "accession",
@@ -38,10 +37,17 @@ const MISSING: [&str; 6] = ["na", "n/a", "nan", "none", "null", "nd"];
 /// from brackets and quotes.
 const VARIABLE_STARTS: [&str; 5] = ["$", "row.", "env", "environ", "environ.get"];
 
-/// True if the row is evidently a header. The values below it do not show that by themselves.
+/// True if the row is evidently a header. A usual name counts twice above numbers or files.
 pub(super) fn has_names(row: &Row, below: &[&Row]) -> bool {
-    let begins_as_header = is_sample_name(row.cell(0)) && first_value(row, below).is_none();
-    begins_as_header || count_signs(row, below) >= SIGNS_MIN && count_names(row, below) > 0
+    if first_value(row, below).is_some() {
+        return false;
+    }
+    let first = row.cell(0);
+    let begins_with_sample = is_sample_name(first) && first.to_lowercase().contains("sample");
+    let is_confirmed =
+        |column: &usize| has_usual_name(row, *column, below) && is_above_data(row, *column, below);
+    let signs = count_names(row, below) + columns(row).filter(is_confirmed).count();
+    begins_with_sample || signs >= SIGNS_MIN
 }
 
 /// True if the row and those below it suggest a header, so that it must not become a task.

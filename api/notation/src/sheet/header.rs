@@ -27,8 +27,7 @@ pub(super) fn take(grid: &mut Grid, options: &SheetOptions, job: &str) -> Result
             let rows = probe(&grid.rows);
             if let [first, below @ ..] = &rows[..]
                 && names_sample(first)
-                && evidence::is_header(first, below)
-                && evidence::first_value(first, below).is_none()
+                && evidence::has_names(first, below)
                 && !options.keeps("headers")
             {
                 let cause = "looks like a header, but would be a task with --header-row 0";

@@ -81,7 +81,9 @@ impl<'a> Filling<'a> {
     }
 
     fn read_sheet(&mut self, file: &Path, args: &FormArgs) -> Result<(), CliError> {
-        let sheet = entries::read_sheet(file, &args.sheet_options(), "", true)?;
+        let fields = self.form.form.samples.iter();
+        let variables = String::from_iter(fields.map(|field| format!("${} ", field.name)));
+        let sheet = entries::read_sheet(file, &args.sheet_options(), &variables, true)?;
         for note in &sheet.notes {
             self.session.output.status(&sanitize(note));
         }

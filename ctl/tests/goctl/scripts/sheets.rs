@@ -124,7 +124,7 @@ const WORKBOOKS: [(&str, &str); 11] = [
 
 fn check(file: &[u8], expected: &str) {
     let start = file[..file.len().min(100)].escape_ascii();
-    match notation::sheet::read("f", file, BYTES_MAX, &Default::default()) {
+    match notation::sheet::read_for_job("f", file, BYTES_MAX, &Default::default(), "$id $tissue") {
         Ok(sheet) => {
             let rows = [sheet.columns].into_iter().chain(sheet.rows);
             assert_eq!(
@@ -186,7 +186,7 @@ fn hidden_rows_are_named() {
 }
 
 /// Files that may lose a sample or run a header, and the option that their refusal names.
-const DOUBTFUL: [(&str, &str); 45] = [
+const DOUBTFUL: [(&str, &str); 49] = [
     ("sample,0.5,10\ngreedy,0,1\nbeam,0,5", "--header-row 0"),
     ("sample,a.fq.gz\nblank,b.fq.gz", "--header-row 0"),
     ("#S1,a.fq\nS2,b.fq\nS3,c.fq", "--header-row 2"),
@@ -203,6 +203,10 @@ const DOUBTFUL: [(&str, &str); 45] = [
         "--header-row 1",
     ),
     ("Boise,ID\nSalem,OR", "--header-row 0"),
+    ("ID,Boise\nOR,Salem", "--header-row 0"),
+    ("name\nage\nheight", "--header-row 0"),
+    ("model,auto\nbaseline,5", "--header-row 0"),
+    ("batch,auto,auto\nonline,1,2", "--header-row 0"),
     ("patient,left\ncontrol,right", "--header-row 0"),
     ("liver,sample\nwater,blank", "--header-row 0"),
     ("run\nwalk\nswim", "--header-row 0"),
@@ -250,11 +254,11 @@ const DOUBTFUL: [(&str, &str); 45] = [
     ("sample\nA1\n#2 left", "--sheet-keep numbered-comments"),
     ("sample,n\na,1\nsample,n\nb,2", "--sheet-keep headers"),
     (
-        "tissue,n\na,1\n\u{feff}Tissue,N\nb,2",
+        "tissue,dose\na,1\n\u{feff}Tissue,Dose\nb,2",
         "--sheet-keep headers",
     ),
     (
-        "tissue,n\na,1\nn,tissue\n2,b\nc,3\nd,4",
+        "tissue,dose\na,1\ndose,tissue\n2,b\nc,3\nd,4",
         "--sheet-keep headers",
     ),
     (
@@ -266,7 +270,7 @@ const DOUBTFUL: [(&str, &str); 45] = [
 
 /// Files with an evident header, and their number of tasks.
 const EVIDENT: [(&str, usize); 16] = [
-    ("Sepal.Length,kind\n5.1,setosa", 1),
+    ("id,Sepal.Length\n1,5.1", 1),
     ("seed\n1\n2", 2),
     (",colour\n0,red\n1,blue", 2),
     ("lr,epochs\n0.1,10\n0.01,20", 2),
@@ -385,7 +389,7 @@ fn sheet_is_described_and_submitted() {
     let cluster = Cluster::new();
     cluster.apply(model::Command::SetClusterVersion(2));
     cluster.write("s.csv", "March;\nUID;sample\n1;liver\n;\n2;lung\n");
-    let output = cluster.run("submit --each-row s.csv -- true");
+    let output = cluster.run("submit --each-row s.csv --wrap $sample");
     output.assert_exit(
         0,
         &[
@@ -404,7 +408,7 @@ fn sheet_is_described_and_submitted() {
 #[test]
 fn each_kind_of_list_replaces_the_others() {
     let home = Home::offline();
-    home.write("s.csv", "id\na\n");
+    home.write("s.csv", "sample\na\n");
     home.write("s.txt", "a \nb\n");
     home.write("s.json", "[1]");
     home.write(
@@ -415,7 +419,7 @@ fn each_kind_of_list_replaces_the_others() {
         |option| -> Value { home.json(&format!("submit --dry-run -f job.yaml {option}")) };
     assert_eq!(
         request("--each-row s.csv"),
-        json!({"columns": ["id"], "rows": [["a"]]})
+        json!({"columns": ["sample"], "rows": [["a"]]})
     );
     assert_eq!(request("--each-line s.txt"), json!({"entries": ["a", "b"]}));
     assert_eq!(request("--from-json s.json"), json!({"entries": ["1"]}));

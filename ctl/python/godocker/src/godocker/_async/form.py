@@ -64,7 +64,8 @@ class Filling:
             await self._arrange([_text(path) for path in paths])
         elif sheet is not None:
             table: dict[str, Any] = {}
-            await add_sheet(self._http, table, sheet, {}, {})
+            columns = [field["name"] for field in self._form.get("samples") or []]
+            await add_sheet(self._http, table, sheet, {}, {"columns": columns})
             self._set_table(table["columns"], table["rows"], Path(sheet).parent)
         elif samples is not None:
             rows = list(samples)
