@@ -506,6 +506,7 @@ impl<'a> Target<'a> {
                 Err(errno) => return Err(errno),
             }
         }
+        attributes::check_replacement(dir.as_fd(), temporary, name)?;
         renameat(dir, temporary, dir, name)
     }
 

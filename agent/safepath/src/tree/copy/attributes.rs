@@ -6,8 +6,9 @@
 
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 
-use rustix::fs::{Mode, XattrFlags, fsetxattr, lgetxattr};
+use rustix::fs::{AtFlags, Mode, XattrFlags, fsetxattr, lgetxattr, statat};
 use rustix::fs::{Stat, Timespec, Timestamps, UTIME_OMIT, fchmod, fchown, fstat, getxattr};
+use rustix::io::Errno;
 use rustix::process::Gid;
 
 use super::{MOUNT_CROSSING, READ_DIR_FLAGS, open_beneath};
@@ -73,6 +74,20 @@ pub(super) fn share_with_group(parent: BorrowedFd<'_>, name: &[u8]) {
             || fchown(&dir, None, Some(Gid::from_raw(above.st_gid))).is_ok())
     {
         let _ = fchmod(dir, Mode::from(created.st_mode) | Mode::WGRP | Mode::SVTX);
+    }
+}
+
+/// Fails if a copy would replace the file of another user in a directory with the sticky bit.
+/// The kernel allows that to the owner of the directory, who may just have been the first in it.
+pub(super) fn check_replacement(dir: BorrowedFd<'_>, copy: &str, name: &[u8]) -> Result<(), Errno> {
+    if !Mode::from(fstat(dir)?.st_mode).contains(Mode::SVTX) {
+        return Ok(());
+    }
+    let own = statat(dir, copy, AtFlags::SYMLINK_NOFOLLOW)?;
+    match statat(dir, name, AtFlags::SYMLINK_NOFOLLOW) {
+        Ok(replaced) if replaced.st_uid != own.st_uid => Err(Errno::PERM),
+        Ok(_) | Err(Errno::NOENT) => Ok(()),
+        Err(errno) => Err(errno),
     }
 }
 

@@ -8,9 +8,7 @@ use std::io::{self, Read};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use rustix::fs::{
-    AtFlags, Dir, Mode, OFlags, Stat, fstat, ftruncate, openat, renameat, statat, unlinkat,
-};
+use rustix::fs::{AtFlags, Dir, Mode, OFlags, Stat, fstat, ftruncate, openat, statat, unlinkat};
 use tar::Header;
 
 use super::{CopyOptions, MOUNT_CROSSING, READ_FLAGS, Target, TemporaryName, allowed_by, error_of};
@@ -159,8 +157,7 @@ impl Target<'_> {
         if !self.has_name(&file, &name) {
             return Err(self.changed());
         }
-        let renamed = finished
-            .and_then(|()| renameat(&self.dir, &name, &self.dir, self.name).map_err(failed));
+        let renamed = finished.and_then(|()| self.take_name(&name).map_err(failed));
         if renamed.is_err() {
             // It must not keep a disk full.
             let _ = unlinkat(&self.dir, &name, AtFlags::empty());

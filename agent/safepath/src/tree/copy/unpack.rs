@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use packer::NANOSECONDS_PREFIX;
-use rustix::fs::{Mode, mkdirat, renameat, symlinkat};
+use rustix::fs::{Mode, mkdirat, symlinkat};
 use tar::{Archive, Entry, EntryType, Header};
 
 use super::attributes::MODE_MASK;
@@ -210,11 +210,11 @@ impl Root {
                 options.reserve(ENTRY_BYTES)?;
                 let failed = error_of("write", path.bytes());
                 let link = entry.link_name_bytes().unwrap_or_default();
-                let Target { dir, name, .. } = Target::create_parents(self.fd(), path, options)?;
-                let temporary = TemporaryName::new(&dir, options.temporary_name);
-                symlinkat(&*link, &dir, temporary.name).map_err(failed)?;
-                renameat(&dir, temporary.name, &dir, name).map_err(failed)?;
-                options.sync_directory(dir.as_fd(), path.bytes())
+                let target = Target::create_parents(self.fd(), path, options)?;
+                let temporary = TemporaryName::new(&target.dir, options.temporary_name);
+                symlinkat(&*link, &target.dir, temporary.name).map_err(failed)?;
+                target.take_name(temporary.name).map_err(failed)?;
+                options.sync_directory(target.dir.as_fd(), path.bytes())
             }
             EntryType::XGlobalHeader => Ok(()),
             _ => Err(PathError::NotFile {
