@@ -372,6 +372,43 @@ def test_each_member_keeps_results_in_the_folder_of_a_group(site, folder_mode):
     assert modes == [0o775, 0o664, 0o600, 0o664]
 
 
+def test_first_member_in_a_folder_replaces_no_file_of_another(site):
+    lab = site.data / "first"
+    lab.mkdir()
+    os.chown(lab, 0, GROUP)
+    lab.chmod(0o3770)
+    finished(site, "alice", "echo alice >a", "--output", "a:data/first/study/a")
+    finished(site, "bob", "echo bob >b", "--output", "b:data/first/study/b")
+    assert (lab / "study").stat().st_uid == UID
+    job = submit(site, "alice", "echo alice >b", "--output", "b:data/first/study/b")
+    site.goctl("alice", "wait", job, code=125)
+    (site.root / "b").write_text("alice")
+    site.goctl("alice", "cp", site.root / "b", "data:first/study/b", code=5)
+    assert (lab / "study/b").read_text() == "bob\n"
+    site.goctl("alice", "cp", site.root / "b", "data:first/study/a")
+    assert (lab / "study/a").read_text() == "alice"
+
+
+def test_link_does_not_open_a_volume_for_some_users(site):
+    outer = site.root / "outer"
+    (outer / "inner").mkdir(parents=True)
+    (outer / "inner/secret").write_text("of bob")
+    (site.root / "link").symlink_to(outer)
+    inner = {"host_path": f"{site.root}/link/inner", "mount_path": "/inner"}
+    site.api("admin", "PUT", "/volumes/inner", {**inner, "access": {"users": ["bob"]}})
+    site.api("admin", "PUT", "/volumes/outer", {"host_path": str(outer), "mount_path": "/outer"})
+    wait_until(lambda: "outer opens inner" in advice(site).get("nested_volumes", ""), "advice")
+    copy = ["cp", "outer:inner/secret", site.root / "secret"]
+    for options in [], ["--node", "process1"]:
+        assert "through a link" in site.goctl("eve", *copy, *options, code=9)
+    job = submit(site, "eve", "cat /outer/inner/secret", "-v", "outer")
+    wait_until(lambda: "through a link" in site.goctl("eve", "why", job), "the reason")
+    site.api("admin", "DELETE", "/volumes/inner")
+    site.goctl("eve", "wait", job)
+    assert "nested_volumes" not in advice(site)
+    site.api("admin", "DELETE", "/volumes/outer")
+
+
 def test_new_results_get_the_group_that_their_folder_has_now(site):
     study = site.directory("regrouped")
     for group in GROUP, GROUP + 1:

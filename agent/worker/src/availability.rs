@@ -28,6 +28,8 @@ use transport::message::CallRequest;
 pub(crate) use self::owner::Owner;
 use crate::calls::CallClient;
 
+/// The cluster version from which the heads accept observations.
+const REPORTS_VERSION: u8 = 3;
 /// How long an attempt waits for the heads before it is given back.
 const START_DELAY_MAX: Duration = Duration::from_secs(10);
 /// What was withheld stays so for this long, which bridges the pauses between someone's runs.
@@ -55,8 +57,8 @@ pub struct Watcher {
     config: WatchConfig,
     runtime: Arc<dyn Runtime>,
     calls: Arc<CallClient>,
-    /// Whether the version of the cluster accepts observations; `None` until a head has named it.
-    pub(crate) may_report: watch::Sender<Option<bool>>,
+    /// It decides which observations the heads accept; `None` until a head has named it.
+    pub(crate) cluster_version: watch::Sender<Option<u8>>,
     started: Mutex<BTreeMap<AttemptId, Started>>,
     withheld: watch::Sender<Withheld>,
     /// What a head has confirmed last.
@@ -100,7 +102,7 @@ impl Watcher {
             config,
             runtime,
             calls,
-            may_report: Default::default(),
+            cluster_version: Default::default(),
             started: Default::default(),
             withheld: Default::default(),
             reported: Default::default(),
@@ -116,9 +118,9 @@ impl Watcher {
         let reports = async {
             // The sender is a field of this watcher.
             let _ = self
-                .may_report
+                .cluster_version
                 .subscribe()
-                .wait_for(|may| *may == Some(true))
+                .wait_for(|version| *version >= Some(REPORTS_VERSION))
                 .await;
             tokio::join!(self.report_withheld(), self.watch_volumes());
         };
@@ -204,11 +206,11 @@ impl Watcher {
     }
 
     async fn may_report(&self) -> bool {
-        self.may_report
+        self.cluster_version
             .subscribe()
             .wait_for(Option::is_some)
             .await
-            .is_ok_and(|may| *may == Some(true))
+            .is_ok_and(|version| *version >= Some(REPORTS_VERSION))
     }
 
     async fn report_withheld(&self) {

@@ -457,7 +457,7 @@ impl Runner {
         storage.arrays.set_cluster_version(version);
         storage.layers.set_cluster_version(version);
         if let Some(watcher) = &self.shared.options.watcher {
-            watcher.may_report.send_replace(Some(version >= 3));
+            watcher.cluster_version.send_replace(Some(version));
         }
         if let Some(shims) = self.shared.runtime.shims() {
             shims.set_cluster_version(version);

@@ -1,10 +1,11 @@
 //! The safety policy, and the settings that are unsafe.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use api_types::cluster::safety as api;
 use model::cluster::policy::JobApi;
 use model::cluster::safety::SafetyPolicy;
+use model::files::volume_view::VolumeLack;
 use model::users::{Role, User};
 use model::{Command, State};
 
@@ -24,7 +25,7 @@ pub(super) struct UnsafeSetting {
     pub(super) remedy: &'static str,
 }
 
-pub(super) const UNSAFE_SETTINGS: [UnsafeSetting; 6] = [
+pub(super) const UNSAFE_SETTINGS: [UnsafeSetting; 7] = [
     UnsafeSetting {
         check: "job_api",
         describe: |state| {
@@ -79,6 +80,11 @@ pub(super) const UNSAFE_SETTINGS: [UnsafeSetting; 6] = [
             (state.policy().safety.allows_analyses_without_image).then(|| text.into())
         },
         remedy: "goctl admin policy set --allow-analyses-without-image no",
+    },
+    UnsafeSetting {
+        check: "nested_volumes",
+        describe: nested_volumes,
+        remedy: "give the outer volume a path beside the inner one, or fewer users",
     },
 ];
 
@@ -171,6 +177,24 @@ fn accounts_with_default_id(state: &State) -> Option<String> {
         let names = shortened(users.iter().map(|user| user.name.to_string())).join(", ");
         format!("these accounts have no user ID, and can change each other's files: {names}")
     })
+}
+
+/// Names the volumes that give more users the files of another.
+fn nested_volumes(state: &State) -> Option<String> {
+    let mut pairs = BTreeSet::new();
+    for outer in state.volumes() {
+        let opened = state.volumes().filter(|inner| outer.opens(inner));
+        pairs.extend(opened.map(|inner| (&outer.name, &inner.name)));
+    }
+    let is_closed = |lack: &VolumeLack| *lack == VolumeLack::OpensOther;
+    let mut nodes = state.nodes();
+    if let Some(node) = nodes.find(|node| node.availability.lacks.values().any(is_closed)) {
+        let linked = state.volumes_opened_by_links(node).into_iter();
+        pairs.extend(linked.map(|(outer, inner)| (&outer.name, &inner.name)));
+    }
+    let describe = |(outer, inner)| format!("the volume {outer} opens {inner} to further users");
+    let texts = shortened(pairs.into_iter().map(describe));
+    (!texts.is_empty()).then(|| texts.join("; "))
 }
 
 fn enabled_users(state: &State) -> impl Iterator<Item = &User> {

@@ -331,15 +331,19 @@ fn candidates<'a>(
     name: &'a str,
     named: Option<&str>,
 ) -> Result<Vec<&'a Node>, Error> {
+    let lack = |node: &Node| node.availability.lacks.get(name).copied();
     if let Some(named) = named {
         // A node that is not ready starts no jobs, but still serves files.
         let node = state.node_named(named).filter(|node| {
             matches!(node.status, NodeStatus::Ready | NodeStatus::NotReady)
                 && node.info.capacity.is_some()
         });
+        if node.and_then(lack) == Some(VolumeLack::OpensOther) {
+            let cause = VolumeLack::OpensOther.describe(name);
+            return Err(Error::conflict(cause, "ask an administrator"));
+        }
         return Ok(Vec::from_iter(node));
     }
-    let lack = |node: &Node| node.availability.lacks.get(name).copied();
     let nodes = Vec::from_iter(state.nodes_with_volume(name).take(PROBED_NODES_MAX));
     match ready_nodes(state)
         .filter_map(lack)
@@ -355,6 +359,9 @@ fn candidates<'a>(
                 format!("the files of volume {name} are on {home}, which cannot provide them now"),
                 "`goctl nodes` and `goctl volumes` show its state",
             ))
+        }
+        Some(lack @ VolumeLack::OpensOther) => {
+            Err(Error::conflict(lack.describe(name), "ask an administrator"))
         }
         Some(lack) => Err(Error::conflict(
             lack.describe(name),

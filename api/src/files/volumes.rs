@@ -1,7 +1,5 @@
 //! Volumes: directories on the nodes that jobs can mount by name.
 
-use std::path::Path;
-
 use api_types::files::volume::{RescanQuery, Volume, VolumeList, VolumeRequest};
 use axum::http::StatusCode;
 use model::State;
@@ -95,35 +93,15 @@ pub(crate) async fn put_volume(
 fn check_nesting(state: &State, new: &policy::Volume) -> Result<(), Error> {
     let others = state.volumes().filter(|other| other.name != new.name);
     let mut pairs = others.flat_map(|other| [(new, other), (other, new)]);
-    let Some((outer, inner)) = pairs.find(|(outer, inner)| leads_around(outer, inner)) else {
+    let Some((outer, inner)) = pairs.find(|(outer, inner)| outer.opens(inner)) else {
         return Ok(());
     };
     let detail = format!(
-        "the volume {} contains {}, and would open it to users who have no access to it",
+        "the volume {} would open the files of {} to users who have no access to them",
         outer.name, inner.name
     );
     let hint = "give the outer volume a path beside the inner one, or fewer users";
     Err(Error::invalid("host_path", detail, hint))
-}
-
-/// True if `outer` gives more users all that `inner` gives. Below a read-only volume, a writable
-/// one may still say who writes, unless each user or project has a directory of their own there.
-fn leads_around(outer: &policy::Volume, inner: &policy::Volume) -> bool {
-    let is_apart = match (&outer.nodes.home, &inner.nodes.home) {
-        (Some(one), Some(other)) => one != other,
-        _ => false,
-    };
-    let below = Path::new(&inner.host_path).strip_prefix(&outer.host_path);
-    let Some(below) = below.ok().filter(|_| !is_apart) else {
-        return false;
-    };
-    let (wide, narrow) = (&outer.access, &inner.access);
-    let is_subset = !wide.everyone
-        && wide.users.is_subset(&narrow.users)
-        && wide.projects.is_subset(&narrow.projects);
-    let is_wider = !narrow.everyone && !is_subset;
-    let is_private = below.to_string_lossy().contains('$');
-    is_wider && (outer.writable || !inner.writable) || is_private && wide.everyone
 }
 
 /// Forget what the nodes have found of a volume, so that they look again. For administrators.

@@ -19,6 +19,7 @@ pub mod staging;
 pub mod stored_image;
 pub mod tree_summary;
 pub mod upload;
+mod volume_nesting;
 pub(crate) mod volume_nodes;
 pub mod volume_view;
 

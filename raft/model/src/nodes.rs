@@ -265,7 +265,7 @@ impl Node {
         matches!(
             self.mismatch(spec, requested),
             None | Some(Mismatch::Volume(
-                VolumeLack::Missing | VolumeLack::NotCompared,
+                VolumeLack::Missing | VolumeLack::NotCompared | VolumeLack::OpensOther,
                 _
             ))
         )

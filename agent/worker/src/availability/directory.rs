@@ -89,6 +89,7 @@ pub(super) fn look(order: &VolumeOrder, seen: &MountPoints) -> Result<Directory,
         identity,
         is_local,
         mount_point,
+        target: (path != fixed).then(|| model::text::truncated(path.to_string_lossy().into())),
     }
     .following(known)
     .map_err(Absence::Hidden)

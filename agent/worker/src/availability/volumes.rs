@@ -415,7 +415,12 @@ impl Watcher {
 
     /// Like [`Known::look`], and reports the file systems that are new.
     async fn look_at(&self, known: &Known) -> VolumeView {
-        let view = known.look().await;
+        let mut view = known.look().await;
+        if let Some(directory) = &mut view.directory
+            && *self.cluster_version.borrow() < Some(Directory::TARGET_VERSION)
+        {
+            directory.target = None;
+        }
         if view.missing.is_some() {
             return view;
         }

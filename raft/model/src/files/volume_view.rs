@@ -58,6 +58,9 @@ pub struct Directory {
     pub is_local: bool,
     /// The mount point of its file system.
     pub mount_point: String,
+    /// Where the fixed path of the volume leads, if it goes through a link.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub target: Option<String>,
 }
 
 /// Why a node cannot use a volume. The greatest among the nodes is named as the cause.
@@ -71,6 +74,9 @@ pub enum VolumeLack {
     NotCompared,
     /// Nodes have different files, and the volume names none of them.
     NoHome,
+    /// Through a link, it contains the directory of a volume with fewer users.
+    #[serde(with = "versioned::UnitVariantSince::<5>")]
+    OpensOther,
 }
 
 /// What a head tells a node about one volume.
@@ -138,6 +144,9 @@ impl Unmounted {
 }
 
 impl Directory {
+    /// The cluster version from which nodes report [`Directory::target`].
+    pub const TARGET_VERSION: u8 = 5;
+
     /// What a node has found, given what it had found before.
     ///
     /// # Errors
@@ -162,7 +171,7 @@ impl Directory {
 impl VolumeLack {
     /// Mounts may use a copy; inputs, outputs and `cp` may not.
     pub fn prevents(self, is_transfer: bool) -> bool {
-        is_transfer || self == VolumeLack::Missing
+        is_transfer || matches!(self, VolumeLack::Missing | VolumeLack::OpensOther)
     }
 
     /// For people, with the remedy.
@@ -174,6 +183,10 @@ impl VolumeLack {
             ),
             VolumeLack::OtherFiles => format!(
                 "inputs and outputs of volume {name} need the node that goctl volumes names"
+            ),
+            VolumeLack::OpensOther => format!(
+                "volume {name} is closed, because through a link it contains a volume with fewer \
+                 users; goctl health names both to an administrator"
             ),
             VolumeLack::Missing => format!("the directory of volume {name} is missing"),
             VolumeLack::NotCompared => format!(

@@ -39,6 +39,28 @@ impl State {
                 .any(|(_, view)| view.is_hidden && view.directory.is_none())
     }
 
+    /// The pairs of volumes of which the first opens the second on a node, but only through a link.
+    pub fn volumes_opened_by_links<'a>(&'a self, node: &Node) -> Vec<(&'a Volume, &'a Volume)> {
+        let target = |volume: &Volume| {
+            let view = node.availability.volumes.get(&volume.name)?;
+            view.directory.as_ref()?.target.as_deref()
+        };
+        let mut pairs = Vec::new();
+        if self.volumes().all(|volume| target(volume).is_none()) {
+            return pairs;
+        }
+        let paths = Vec::from_iter(self.volumes().map(|it| (it, it.path_through(target(it)))));
+        for (outer, path) in &paths {
+            for (inner, inner_path) in &paths {
+                let has_link = target(outer).is_some() || target(inner).is_some();
+                if has_link && outer.opens_at(path, inner, inner_path) && !outer.opens(inner) {
+                    pairs.push((*outer, *inner));
+                }
+            }
+        }
+        pairs
+    }
+
     pub(crate) fn storage_groups(&self, name: &str) -> StorageGroups {
         StorageGroups::new(self.volume_views(name).map(|(_, view)| view))
     }

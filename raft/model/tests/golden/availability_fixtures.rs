@@ -30,6 +30,7 @@ fn view() -> VolumeView {
             identity: 5,
             is_local: true,
             mount_point: "/srv".into(),
+            target: None,
         }),
         probe: Some(6),
         compared: [(7, true)].into(),

@@ -4,6 +4,7 @@ use model::cluster::policy::Policy;
 use model::cluster::safety::SafetyPolicy;
 use model::command::AuditedCommand;
 use model::files::kept::KeptJob;
+use model::files::volume_view::{Directory, VolumeLack};
 use model::history::accounting::{AuditChange, AuditDetails, AuditEvent, AuditResult};
 use model::jobs::assignment::Assignment;
 use model::{Caller, Command, Credential, Timestamp};
@@ -33,6 +34,12 @@ fn encoding_of_what_keeps_users_apart_matches_the_golden_file() {
         ..Policy::default()
     };
     samples.put("policy.safety", &whole, &form());
+    let directory = Directory {
+        target: Some("/mnt/data".into()),
+        ..Directory::default()
+    };
+    samples.put("directory.target", &directory, &form());
+    samples.put("lack.opens_other", &VolumeLack::OpensOther, &form());
     let assignment = Assignment {
         hidden_paths: vec!["/srv/patients".into()],
         ..fixtures::assignment()

@@ -143,6 +143,7 @@ impl CommandGenerator {
             _ => {
                 let directory = Some(Directory {
                     storage,
+                    target: (storage % 2 == 1).then(|| "/".into()),
                     ..Directory::default()
                 });
                 let view = VolumeView {

@@ -256,6 +256,7 @@ fn transfers_use_exactly_the_nodes_that_see_the_files_of_the_volume() {
                 identity: files,
                 is_local,
                 mount_point: "/".into(),
+                target: None,
             };
             let view = VolumeView {
                 directory: Some(directory),

@@ -199,6 +199,7 @@ impl ApplyContext<'_> {
         self.mark_dirty(RecordKey::Volume(name.clone()));
         self.state.volumes.insert_mut(name.clone(), volume);
         self.settle_volume(&name);
+        self.settle_all_links();
         Ok(Reply::Done)
     }
 
@@ -214,6 +215,7 @@ impl ApplyContext<'_> {
         }
         self.state.volumes.remove_mut(name);
         self.forget_volume_views(name);
+        self.settle_all_links();
         self.mark_dirty(RecordKey::Volume(name.into()));
         Ok(Reply::Done)
     }

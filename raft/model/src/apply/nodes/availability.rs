@@ -1,5 +1,6 @@
 //! Records what nodes observe, drains GPUs, and derives which nodes may use each volume.
 
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -77,6 +78,7 @@ impl ApplyContext<'_> {
         if let Some(view) = view {
             self.change_availability(id, |own| drop(own.volumes.insert(name.clone(), view)));
             self.settle_volume(&name);
+            self.settle_links(id);
         }
         Ok(Reply::Done)
     }
@@ -272,6 +274,33 @@ impl ApplyContext<'_> {
         }
     }
 
+    /// Closes the volumes that open others through links, on all nodes, and reopens the rest.
+    pub(in crate::apply) fn settle_all_links(&mut self) {
+        for id in Vec::from_iter(self.state.nodes().map(|node| node.id)) {
+            self.settle_links(id);
+        }
+    }
+
+    fn settle_links(&mut self, id: NodeId) {
+        let Some(node) = self.state.node(id) else {
+            return;
+        };
+        let pairs = self.state.volumes_opened_by_links(node);
+        let now = BTreeSet::from_iter(pairs.iter().map(|(outer, _)| outer.name.clone()));
+        let lacks = node.availability.lacks.iter();
+        let closed = lacks.filter(|(_, lack)| **lack == VolumeLack::OpensOther);
+        let before = BTreeSet::from_iter(closed.map(|(name, _)| name.clone()));
+        for name in now.symmetric_difference(&before) {
+            self.change_availability(id, |own| {
+                own.lacks.remove(name);
+                if now.contains(name) {
+                    own.lacks.insert(name.clone(), VolumeLack::OpensOther);
+                }
+            });
+            self.settle_volume(name);
+        }
+    }
+
     fn change_availability(&mut self, id: NodeId, change: impl FnOnce(&mut Availability)) {
         let Some(node) = self.state.node(id) else {
             return;
@@ -293,6 +322,10 @@ fn lack_of(
     home: Option<&Node>,
     groups: &StorageGroups,
 ) -> Option<VolumeLack> {
+    // Only `settle_links` ends this.
+    if node.availability.lacks.get(&volume.name) == Some(&VolumeLack::OpensOther) {
+        return Some(VolumeLack::OpensOther);
+    }
     let [own, at_home] =
         [Some(node), home].map(|node| node?.availability.volumes.get(&volume.name));
     if own.is_some_and(|view| view.missing.is_some()) {
@@ -335,6 +368,7 @@ fn replacing(old: Option<&VolumeView>, new: VolumeView) -> VolumeView {
     match found.and_then(|found| found.following(known).map_err(|reason| (reason, true))) {
         Ok(mut found) => {
             found.mount_point = truncated(found.mount_point);
+            found.target = found.target.map(truncated);
             if view
                 .directory
                 .is_some_and(|known| known.storage != found.storage)
