@@ -2,19 +2,23 @@
 //! permissions of the caller, and submits the plan.
 
 pub(crate) mod checks;
-mod declaration;
-mod files;
+pub(crate) mod declaration;
+pub(crate) mod files;
+mod images;
 mod keys;
 mod outcomes;
 pub(crate) mod run;
+mod submission;
+mod tasks;
 
-use api_types::studies::{StepJob, Study, StudyList};
+use api_types::studies::{StepJob, Study, StudyList, StudyQuery};
 use axum::http::StatusCode;
-use model::State;
 use model::jobs::study::{self as stored, StudyChange};
+use model::{State, Timestamp};
 
+pub(crate) use self::submission::create;
 use crate::convert;
-use crate::front_end::extract::{Json, PathName};
+use crate::front_end::extract::{Json, PathName, Query};
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 
@@ -32,19 +36,37 @@ pub(crate) async fn list_studies(caller: Caller) -> Result<Json<StudyList>, Erro
     }))
 }
 
-/// Show the newest version of a study of the caller.
+/// Show a version of a study of the caller.
 #[utoipa::path(
     get, path = "/studies/{name}", tag = "jobs",
-    params(("name" = String, Path, description = "Study name")),
+    params(("name" = String, Path, description = "Study name"), StudyQuery),
     responses((status = 200, body = Study)),
 )]
 pub(crate) async fn show_study(
     caller: Caller,
     PathName(name): PathName,
+    Query(query): Query<StudyQuery>,
 ) -> Result<Json<Study>, Error> {
     caller.require_reading()?;
     let state = caller.service.linearizable_snapshot().await?.data;
-    Ok(Json(to_api(&state, &name, find(&caller, &state, &name)?)))
+    let study = find(&caller, &state, &name)?;
+    let Some(number) = query.version.filter(|number| *number != study.version) else {
+        return Ok(Json(to_api(&state, &name, study)));
+    };
+    let _permit = caller.permit(&caller.service.admission.task_reads)?;
+    let keys = keys::read(&caller, &state, &name, study).await?;
+    let version = keys.earlier_version(number).ok_or_else(|| {
+        let hint = format!("the newest is {}, and the last 20 are known", study.version);
+        Error::unknown("version", &number.to_string()).with_hint(hint)
+    })?;
+    let steps = version.steps.iter().cloned();
+    Ok(Json(Study {
+        name,
+        version: number,
+        changed_at: convert::time(Timestamp(version.changed_at)),
+        is_running: false,
+        steps: steps.map(|(name, job)| StepJob { name, job }).collect(),
+    }))
 }
 
 /// Forget a study that is not running. Its jobs and their results stay.
@@ -66,8 +88,9 @@ pub(crate) async fn remove_study(
         keys: None,
         steps: Vec::new(),
         uploads: Vec::new(),
+        sources: Vec::new(),
     };
-    Box::pin(run::submit(&caller, Vec::new(), change)).await?;
+    Box::pin(submission::commit(&caller, Vec::new(), change)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

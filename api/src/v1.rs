@@ -267,6 +267,8 @@ fn account_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(study::list_studies))
         .routes(routes!(study::show_study, study::remove_study))
         .routes(routes!(study::run::run_study))
+        .routes(routes!(crate::studies::adoption::recorded_steps))
+        .routes(routes!(crate::studies::adoption::adopt))
         .routes(routes!(templates::list_templates))
         .routes(routes!(
             templates::show_template,

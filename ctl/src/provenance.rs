@@ -44,3 +44,22 @@ pub(crate) async fn of(
         },
     }
 }
+
+/// Fails if the results of a job, or of its task `id`, are known to be outdated.
+pub(crate) async fn require_current(
+    client: &Client,
+    id: JobRef,
+    tasks: Option<String>,
+) -> Result<(), CliError> {
+    let job = crate::resolve::job(client, id.job.into()).await?;
+    refuse_outdated(&of(client, &job, id, tasks).await, id)
+}
+
+pub(crate) fn refuse_outdated(found: &Provenance, id: JobRef) -> Result<(), CliError> {
+    let Some(cause) = found.warnings.first().filter(|_| found.is_outdated) else {
+        return Ok(());
+    };
+    let hint =
+        format!("to get them anyway, use goctl files get --allow-outdated-results {id} PATH");
+    Err(CliError::failed(crate::output::format::sanitize(cause)).hint(hint))
+}

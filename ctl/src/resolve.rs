@@ -3,17 +3,19 @@
 mod arrays;
 mod batch;
 mod last;
+mod steps;
 
 use std::collections::HashSet;
 use std::io::Read;
 
+use api_types::jobs::request::JobRequest;
 use api_types::jobs::{Job, JobPage, JobRef, JobState};
 use api_types::query::JobQuery;
 
 use crate::client::{Client, Request};
 use crate::error::{CliError, ErrorKind};
 use crate::limits::{PAGE_SIZE, SELECTED_JOBS_MAX};
-use crate::parse::selector::{Selector, literal, matches, parse_reference};
+use crate::parse::selector::{Selector, StepName, literal, matches, parse_reference};
 pub use arrays::{each_finished_task, jobs_and_tasks, states, tasks, with_finished_tasks};
 pub use batch::{BATCH_MIN, Detail, Reading, read_each};
 
@@ -154,18 +156,19 @@ pub async fn one(client: &Client, selector: &Selector) -> Result<JobRef, CliErro
     }
 }
 
-/// Replaces `last` and `name:NAME` in the values of `--results-of` by IDs. The `names` of the jobs
-/// of a batch take precedence.
+/// Replaces `last`, `name:NAME` and `STUDY/STEP` in the values of `--results-of` by IDs. The
+/// `names` of the jobs of a batch take precedence.
 ///
 /// # Errors
 /// As [`one`].
 pub async fn producers(
     client: &Client,
-    inputs: &mut [String],
+    request: &mut JobRequest,
     names: &[String],
 ) -> Result<(), CliError> {
-    for input in inputs {
+    for input in &mut request.results_of {
         if let Some((selector, rest)) = split_producer(input, names) {
+            request.allow_outdated_results |= selector.names_version();
             let id = one(client, &selector)
                 .await
                 .map_err(|error| error.field("--results-of"))?;
@@ -178,6 +181,14 @@ pub async fn producers(
 /// The selector with which a value of `--results-of` begins, and its task and paths.
 fn split_producer<'a>(input: &'a str, names: &[String]) -> Option<(Selector, &'a str)> {
     let (source, after) = input.split_once(':')?;
+    let step = source.rsplit_once("_{").map_or(source, |(step, _)| step);
+    if let Some(name) = StepName::parse(step)
+        && !names
+            .iter()
+            .any(|name| source.starts_with(name) && name.contains('/'))
+    {
+        return Some((Selector::Step(name), &input[step.len()..]));
+    }
     let is_task = |task: &str| task.starts_with('{') || task == "*" || task.parse::<u32>().is_ok();
     let word = match source.split_once('_') {
         Some((word, task)) if is_task(task) => word,
@@ -205,7 +216,8 @@ async fn find(
     selector: &Selector,
     scope: &Scope,
 ) -> Result<(Vec<ResolvedJob>, Option<u64>), CliError> {
-    let by_number = selector.is_single_id() || *selector == Selector::Stdin;
+    let by_number =
+        selector.is_single_id() || matches!(selector, Selector::Stdin | Selector::Step(_));
     let numbers = match selector {
         Selector::Range(first, last) if last - first >= SELECTED_JOBS_MAX as u64 => {
             return Err(too_many());
@@ -217,6 +229,7 @@ async fn find(
         }],
         Selector::Tasks(job, indices) => tasks(client, *job, indices).await?,
         Selector::Stdin => numbers(&mut std::io::stdin().lock())?,
+        Selector::Step(name) => vec![steps::job(client, name).await?.into()],
         Selector::Last(count) => last::jobs(client, *count).await?,
         Selector::Name(_) | Selector::Tag(_) | Selector::All => {
             return matching(client, selector, scope).await;

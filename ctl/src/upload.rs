@@ -2,6 +2,7 @@
 
 pub mod archive;
 pub mod declared;
+pub mod earlier;
 pub mod environment;
 pub mod folder;
 pub mod form_files;
@@ -72,12 +73,7 @@ pub async fn attach(
     downloads: &[String],
 ) -> Result<(), CliError> {
     if !request.results_of.is_empty() {
-        Box::pin(crate::resolve::producers(
-            session.client()?,
-            &mut request.results_of,
-            &[],
-        ))
-        .await?;
+        Box::pin(crate::resolve::producers(session.client()?, request, &[])).await?;
     }
     Box::pin(image::attach(session, request, false)).await?;
     attach_with_limit(session, request, downloads, INLINE_ENTRIES_BYTES_MAX).await

@@ -268,8 +268,10 @@ def test_new_row_gets_the_image_of_the_other_rows(study):
     tag("new")
     study.edit("lanes.csv", "lung,1,1", "lung,1,2")
     assert study.update() == LUNG and "new" not in study.report()
-    study.update("--force", "align")
-    assert "old" not in study.report()
+    assert study.update("--force", "align") == ALL and "new" not in study.report()
+    study.edit("study.yaml", "image: moving:1", "image: moving:1\n    pull: never")
+    assert study.update("--update") == ALL and "old" not in study.report()
+    assert study.update("--update") == {}
 
 
 def test_task_refuses_an_input_that_its_key_does_not_name(study):
@@ -308,3 +310,30 @@ def test_input_of_each_rank_counts(study):
     )
     (study.raw / "part0").touch()
     assert "part1 does not exist" in study.refusal()
+
+
+def test_plan_names_the_work_that_it_repeats_and_can_wait_for_a_confirmation(study):
+    step = {"request": {"name": "slow", "image": IMAGE, "script": "sleep 2", "array": "1-2"}}
+    route = f"/studies/{study.name}/runs"
+    study.site.api("alice", "POST", route, {"steps": [step]})
+    study.goctl("study", "wait", study.name)
+    again = {"steps": [step], "force": ["slow"], "repeated_seconds_max": 3}
+    plan = study.site.api("alice", "POST", route, again)
+    assert plan["repeated_seconds"] >= 4 and plan["needs_confirmation"] and plan["version"] == 1
+
+
+def test_newest_version_survives_a_purge(study):
+    site = study.site
+    study.update()
+    study.edit("lanes.csv", "lung,1,1", "lung,1,2")
+    study.update()
+    report = study.report()
+    marker = study.submit("--wait", "--image", IMAGE, "--", "true")
+    site.admin("policy", "set", "--history-segment-size", "1K", "--history-max-size", "8K")
+    study.submit("--wait", "--image", IMAGE, "--array", "1-80", "--", "true")
+    wait_until(
+        lambda: "purged" in str(site.request("head1", "alice", "GET", f"/jobs/{marker}")), "a purge"
+    )
+    assert study.update() == {} and study.report() == report
+    study.edit("lanes.csv", "lung,1,2", "lung,1,3")
+    assert study.update() == LUNG

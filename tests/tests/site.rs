@@ -36,6 +36,7 @@ subjects! {
     corrections: corrections;
     deletion: deletion;
     environments: environments;
+    examples: examples;
     images: images, registry;
     jobs: jobs, schedules, sizing;
     kept: kept;

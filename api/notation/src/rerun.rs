@@ -215,15 +215,6 @@ pub fn lacks_repair(job: u64, repair: u64) -> String {
     )
 }
 
-/// The warning for the rerun of a job that has been corrected.
-pub fn lacks_correction(job: u64, correction: u64) -> String {
-    format!(
-        "job {correction} has corrected job {job}; this rerun has the uncorrected sheet and files, \
-         and does not count for that job: rerun job {correction} or its tasks instead, with \
-         --with-consumers"
-    )
-}
-
 /// The warning for a repair whose results join those of tasks that had other code.
 pub fn older_results(old: &JobRequest, new: &JobRequest, original: u64) -> Option<String> {
     let changes = [
@@ -286,10 +277,9 @@ pub fn resize(request: &mut JobRequest, memory_bytes: Option<u64>, seconds: Opti
 
 /// False if a client need not ask whether the results of a job are outdated.
 pub fn may_be_outdated(job: &Job) -> bool {
-    let has_later_jobs = job
-        .lineage
-        .iter()
-        .any(|own| own.corrected_by.is_some() || !own.repaired_by.is_empty());
+    let has_later_jobs = job.lineage.iter().any(|own| {
+        own.corrected_by.is_some() || !own.repaired_by.is_empty() || own.study.is_some()
+    });
     // A task does not list the repairs, and a guest does not see the inputs.
     has_later_jobs || job.task.is_some() || job.is_for_guest() || !job.producers.is_empty()
 }

@@ -90,6 +90,7 @@ impl Results {
     /// Sets aside the records that are still needed, before the history drops them.
     pub async fn set_aside(&self, records: Vec<JobHistory>) -> Result<(), ReadError> {
         let state = self.log.state();
+        let of_studies = state.jobs_of_studies();
         let mut owners = BTreeMap::new();
         let mut batch = Batch::default();
         for record in records {
@@ -98,7 +99,7 @@ impl Results {
                 JobHistory::Job(_) => state.set_aside_job(id).is_some(),
                 JobHistory::Task(task) => state.set_aside_task(task.id).is_some(),
             };
-            if is_aside || state.need_for(id).is_none() {
+            if is_aside || state.need_for(id).is_none() && !of_studies.contains(&id) {
                 continue;
             }
             let owner = match (owners.remove(&id), state.job(id), state.kept_job(id)) {

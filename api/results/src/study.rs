@@ -3,11 +3,11 @@
 //!
 //! A *step* is a job with its repairs, named by that job. A correction makes a new step.
 
+pub mod adoption;
 mod options;
 pub mod plan;
 mod provenance;
 mod reads;
-mod samples;
 mod scope;
 mod sheet;
 pub mod sheet_index;
@@ -24,6 +24,7 @@ use model::jobs::index_set::IndexSet;
 use model::{JobId, TaskId, Timestamp};
 
 pub use self::options::{Changes, patched};
+pub use self::provenance::Findings;
 pub use self::sheet::Sheet;
 
 /// What the cluster has recorded about some related jobs.
@@ -31,16 +32,14 @@ pub use self::sheet::Sheet;
 pub struct Study {
     /// The jobs that the caller may read.
     pub jobs: BTreeMap<JobId, Arc<StudyJob>>,
-    /// The first and the newest version of each run of the named job, and their consumers.
+    /// The newest version of each later run of the steps that a plan may cover.
     pub other_runs: BTreeMap<JobId, Arc<StudyJob>>,
-    /// Earlier versions of the steps that lack samples of a producer, and their producers.
-    pub history: BTreeMap<JobId, Arc<StudyJob>>,
-    /// By family, the last version that `history` may lack, because it is gone or beyond a limit.
-    pub last_unread: BTreeMap<JobId, JobId>,
     /// The relatives of `jobs`, of the jobs that they name, and of all corrections in between.
     pub relatives: BTreeMap<JobId, Relatives>,
     /// The tasks of steps whose results cannot be read.
     pub missing: BTreeSet<TaskId>,
+    /// The tasks of steps whose inputs on a volume have changed since they have run.
+    pub changed_inputs: BTreeSet<TaskId>,
     /// The jobs whose tag now names another image than they have run with.
     pub moved_images: BTreeSet<JobId>,
 }
@@ -66,14 +65,23 @@ pub struct StudyJob {
     pub cancelled: IndexSet,
     /// True if somebody has cancelled it as a whole.
     pub is_cancelled: bool,
-    /// True if it has ended because an input or its program was not found.
-    pub could_not_run: bool,
+    /// Set if it is, or has been, a step of a declared study.
+    pub membership: Option<Membership>,
     /// When it was submitted.
     pub submitted_at: Timestamp,
     /// When it has finished.
     pub finished_at: Option<Timestamp>,
     /// The paths that are kept of it.
     pub kept_paths: Vec<String>,
+}
+
+/// What a job is to its declared study.
+#[derive(Clone)]
+pub struct Membership {
+    /// The name of that study.
+    pub study: String,
+    /// False if the newest version has another job for its step, or none.
+    pub is_current: bool,
 }
 
 /// A task of a step.
@@ -112,17 +120,6 @@ impl Study {
         runs
     }
 
-    /// The jobs that take the results of a step, or of one of its corrections.
-    pub fn consumers_of_versions(&self, step: JobId) -> Vec<JobId> {
-        let mut consumers = Vec::new();
-        let mut version = self.relatives.get(&step);
-        while let Some(own) = version {
-            consumers.extend(&own.consumers);
-            version = own.corrected_by.and_then(|next| self.relatives.get(&next));
-        }
-        consumers
-    }
-
     /// A step and its repairs, the newest first.
     pub fn members(&self, step: JobId) -> impl Iterator<Item = JobId> {
         let repairs = self
@@ -145,7 +142,8 @@ impl Study {
         let is_unchanged = self.relatives.values().all(|own| {
             own.repairs.is_empty() && own.corrected_by.is_none() && own.readings.is_empty()
         });
-        is_unchanged && !self.has_reruns_with_other_rows()
+        let mut memberships = self.jobs.values().flat_map(|job| &job.membership);
+        is_unchanged && memberships.all(|own| own.is_current)
     }
 
     /// The tasks of a step that have failed in all its jobs, or whose results cannot be read.
@@ -165,6 +163,20 @@ impl Study {
         let runs = Vec::from_iter(tasks.iter().filter_map(run));
         let lacking = tasks.len() - runs.len();
         (runs, lacking)
+    }
+
+    /// For each task of a step, the job that has its result, and when that was asked for.
+    pub fn holders(&self, step: JobId) -> BTreeMap<u32, (JobId, Timestamp)> {
+        let holder = |task: Task<'_>| {
+            let job = task.result?;
+            let behind = self.request_behind(job, task.index)?;
+            Some((task.index, (job.id, behind.submitted_at)))
+        };
+        self.tasks(step)
+            .into_iter()
+            .flatten()
+            .filter_map(holder)
+            .collect()
     }
 
     fn job(&self, id: JobId) -> Option<&StudyJob> {
@@ -192,6 +204,20 @@ impl Study {
             })
         };
         self.job(step)?.tasks.iter().map(task).collect()
+    }
+
+    /// True if a job is the step `root`, or a repair or an earlier version of it.
+    fn is_version_of(&self, job: JobId, root: JobId) -> bool {
+        self.newest(job) == self.newest(root)
+    }
+
+    /// The request that the result of a task stands for: that of its job, unless that has inherited
+    /// it from a job with another request, and nobody has accepted that.
+    fn request_behind<'a>(&'a self, job: &'a StudyJob, index: u32) -> Option<&'a StudyJob> {
+        match &job.lineage.planned {
+            Some(planned) if planned.accepts => Some(job),
+            Some(_) | None => self.job(job.run_of(index).job),
+        }
     }
 
     /// The first job of the reruns and corrections to which a job belongs.
@@ -234,18 +260,6 @@ impl StudyJob {
     /// True if it has no task for some rows of its sheet.
     fn has_selected_rows(&self) -> bool {
         self.tasks.len() < self.sheet.row_count()
-    }
-
-    fn is_correction(&self) -> bool {
-        let planned = self.lineage.planned.as_ref();
-        planned.is_some_and(|own| own.corrects.is_some())
-    }
-
-    /// True if the sheets of both jobs have the same file name and columns.
-    fn has_sheet_name_of(&self, other: &StudyJob) -> bool {
-        self.lineage.sheet.is_some()
-            && self.lineage.sheet == other.lineage.sheet
-            && self.sheet.has_columns_of(&other.sheet)
     }
 
     /// True if one plan has submitted both jobs.

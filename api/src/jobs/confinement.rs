@@ -127,7 +127,7 @@ const OPTIONS: &str = "
     checkpoint checkpoint_time_seconds exit_after_signal allow_oom_kills output_on_failure
     volumes secrets network ports run_as_root inputs outputs notify mail_user webhook
     uploads entries_upload environment results_of allow_missing_results keep \
-    allow_failed_results allow_empty_results pass_on_results keep_on";
+    allow_failed_results allow_empty_results allow_outdated_results pass_on_results keep_on";
 
 /// Middleware of all routes of all front ends: denies a confined job what is not listed.
 pub(crate) async fn check_operation(

@@ -60,7 +60,12 @@ impl Caller {
         if let Some(id) = query.rerun_of.map(JobId) {
             let snapshot = self.service.linearizable_snapshot().await?;
             let earlier = self.find_job(&snapshot, id.into()).await?;
-            crate::study::checks::refuse_repetition(id, earlier.spec())?;
+            crate::study::checks::refuse_repetition(
+                &snapshot.data,
+                self.name(),
+                id,
+                earlier.spec(),
+            )?;
             if query.exact == Some(true) {
                 spec.images_mut().pins = self.exact_images(&snapshot, (id, &earlier), spec).await?;
             }
@@ -80,6 +85,7 @@ impl Caller {
                 }
                 own.script_digest = digest_after(earlier.spec(), spec, &own);
                 own.script = own.script.or(old.script.clone());
+                own.batch_file.clone_from(&old.batch_file);
                 if earlier.spec().attachments().files == spec.attachments().files {
                     own.folder = own.folder.or(old.folder.clone());
                 }

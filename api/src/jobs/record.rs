@@ -441,6 +441,7 @@ impl JobRecord<'_> {
                 .and_then(|index| Some(own.source_of(index)?.to_string())),
             counts: None,
             consumers: relatives.consumers.iter().map(|job| job.0).collect(),
+            study: own.step.as_ref().map(|step| step.study.clone()),
             edited_before: state.edited_before(id).map(|job| job.0),
             pinned_image: pin.digest.or(pin.id).map(|digest| digest.to_string()),
             image_is_earlier_copy: pin.is_earlier_copy,

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api_types::jobs::request::BatchScript;
+use api_types::jobs::request::{BatchFile, BatchScript};
 use model::files::lineage::Lineage;
 use model::files::upload::Digest;
 use model::jobs::spec::{JobSpec, Program};
 use model::limits::PATH_BYTES_MAX;
-use results::study::plan::scripts::{LocalFiles, ScriptChange};
+use results::study::plan::local_files::{LocalFiles, ScriptChange};
 
 use crate::service::error::Error;
 
@@ -34,8 +34,8 @@ pub(crate) fn digest_after(earlier: &JobSpec, new: &JobSpec, given: &Lineage) ->
     let name = given.script.clone().or(old.script.clone());
     let local = LocalFiles {
         scripts: name.zip(given.script_digest).into_iter().collect(),
-        has_searched: true,
         folder: given.folder.clone(),
+        ..LocalFiles::default()
     };
     let has_new_uploads = earlier.attachments().files != new.attachments().files;
     let change = ScriptChange::between(text_of(earlier), text_of(new), has_new_uploads);
@@ -49,17 +49,31 @@ fn text_of(spec: &JobSpec) -> Option<&str> {
     }
 }
 
-/// Gives the jobs of a batch the names and digests of their scripts. Returns a warning if the batch
-/// has no room for them.
+/// Gives the jobs of a batch the names and digests of their scripts and of its file. Returns a
+/// warning if the batch has no room for them.
 pub(crate) fn record(
     specs: &mut Vec<JobSpec>,
     scripts: Vec<BatchScript>,
+    file: Option<BatchFile>,
     has_room: impl Fn(&[JobSpec]) -> bool,
 ) -> Result<Option<String>, Error> {
-    if scripts.is_empty() {
+    // Only a job with a sheet, or one that takes results, is corrected with others.
+    let can_be_corrected =
+        |spec: &JobSpec| spec.array.is_some() || !spec.attachments().lineage().inputs.is_empty();
+    let file = file.filter(|file| file.name.len() <= PATH_BYTES_MAX);
+    let file = file.filter(|_| specs.iter().any(can_be_corrected));
+    if scripts.is_empty() && file.is_none() {
         return Ok(None);
     }
     let mut named = specs.clone();
+    if let Some(file) = file {
+        let digest = parse_digest("file", &file.sha256)?;
+        for spec in &mut named {
+            let attachments = Arc::make_mut(spec.attachments.get_or_insert_default());
+            let lineage = attachments.lineage.get_or_insert_default();
+            lineage.batch_file = Some((file.name.clone(), digest));
+        }
+    }
     let mut is_named = vec![false; specs.len()];
     for script in scripts {
         let digest = parse_digest("scripts", &script.sha256)?;

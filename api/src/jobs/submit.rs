@@ -19,6 +19,7 @@ use model::command::{Command, IdempotencyKey, ObjectKind, Rejection, Reply, Subm
 use model::jobs::dependency::{After, FinishedParent};
 use model::jobs::index_set::IndexSet;
 use model::jobs::spec::JobSpec;
+use model::jobs::study::STUDIES_VERSION;
 use model::limits::{
     CONDITIONS_MAX, NAME_BYTES_MAX, PURGED_RANGES_MAX, SUBMIT_BATCH_MAX, SUBMIT_CONDITIONS_MAX,
 };
@@ -38,7 +39,6 @@ use crate::limits::{BATCH_BYTES_MAX, FIELD_ERRORS_MAX, SPEC_BYTES_MAX, SUBMISSIO
 use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
 use crate::service::{Service, Snapshot, blocking};
-use crate::studies::provenance::{Producers, warnings_of_other_runs};
 
 /// Minimum number of jobs in a batch that is converted on a blocking thread.
 const LARGE_BATCH_JOBS: usize = 100;
@@ -129,20 +129,24 @@ pub(crate) async fn submit_batch(
         let mut requests = batch.jobs.iter();
         requests.try_for_each(|request| submitter.check_options(request))?;
         let files = std::mem::take(&mut batch.scripts);
+        let file = batch
+            .file
+            .take()
+            .filter(|_| state.meta().version >= STUDIES_VERSION);
         let (key, mut specs) = prepare(submitter.name(), key, batch, &state, now)?;
         let mut warning = None;
         if state.meta().version >= model::files::repetition::PLANS_VERSION {
             let has_room = |specs: &[JobSpec]| check_sizes(specs, no_prefix).is_ok();
-            warning = super::script_digests::record(&mut specs, files, has_room)?;
+            warning = super::script_digests::record(&mut specs, files, file, has_room)?;
         }
         Ok::<_, Error>((key, specs, warning))
     };
     let (key, specs, warning) = blocking::run_if(large, convert).await??;
-    let producers = Producers::of(&specs);
+    let of_results = Box::pin(caller.check_new_currency(key.as_ref(), &specs)).await?;
     let mut submitted = caller
         .submit_specs(caller.name(), key, specs, prefix)
         .await?;
-    submitted.warnings.extend(producers.warnings(&caller).await);
+    submitted.warnings.extend(of_results);
     submitted.warnings.extend(warning);
     let first = submitted.first;
     let replayed = submitted.replayed;
@@ -201,6 +205,7 @@ impl Caller {
         let mut spec = self.service.single_spec(owner, request)?;
         let mut warnings = Vec::new();
         let earlier = query.rerun_of.map(model::JobId);
+        let is_exact = query.exact == Some(true);
         if query.resume == Some(true) {
             warnings = Box::pin(self.resume(&mut spec, earlier)).await?;
         }
@@ -208,23 +213,16 @@ impl Caller {
         let name = spec.name.clone();
         let auto_memory = spec.reruns_for_memory();
         let specs = vec![spec];
-        let producers = Producers::of(&specs);
-        let submission = self.submit_specs(owner, key, specs, no_prefix).await?;
-        if let Some(earlier) = earlier {
-            let new = model::JobId(submission.first);
-            warnings.extend(warnings_of_other_runs(self, earlier, new).await);
+        if !is_exact {
+            warnings.extend(Box::pin(self.check_new_currency(key.as_ref(), &specs)).await?);
         }
+        let submission = self.submit_specs(owner, key, specs, no_prefix).await?;
         Ok(SubmitResponse {
             id: submission.first,
             name,
             replayed: submission.replayed,
             auto_memory,
-            warnings: [
-                warnings,
-                submission.warnings,
-                producers.warnings(self).await,
-            ]
-            .concat(),
+            warnings: [warnings, submission.warnings].concat(),
         })
     }
 

@@ -5,11 +5,12 @@ use std::path::PathBuf;
 
 use api_types::jobs::rerun::{Provenance, ProvenanceQuery};
 use model::JobId;
+use model::command::IdempotencyKey;
 use model::files::lineage::ResultTasks;
 use model::jobs::index_set::IndexSet;
 use model::jobs::spec::JobSpec;
 use results::paths::record_path;
-use results::study::Study;
+use results::study::{Findings, Study};
 
 use super::records::Records;
 use crate::front_end::extract::{JobIdPath, Json, Query};
@@ -22,7 +23,7 @@ use crate::service::error::Error;
 const SMALL_STUDY_TASKS: u64 = 1_000;
 
 /// The producers of new jobs, each with the tasks that are taken, or else with all.
-pub(crate) struct Producers {
+struct Producers {
     tasks: BTreeMap<JobId, Option<IndexSet>>,
     /// The taken paths in their working directories.
     paths: BTreeMap<JobId, BTreeSet<String>>,
@@ -74,9 +75,10 @@ pub(crate) async fn job_provenance(
     }
     // A guest learns nothing about the other jobs.
     let warning = format!(
-        "the results of job {id} are outdated, or may be: {} has corrected the study since",
+        "the results of job {id} are outdated or partial, or may be: ask {} for the newest",
         reader.name()
     );
+    let is_outdated = found.is_outdated;
     let warnings = if found.warnings.is_empty() {
         Vec::new()
     } else {
@@ -84,13 +86,14 @@ pub(crate) async fn job_provenance(
     };
     Ok(Json(Provenance {
         warnings,
+        is_outdated,
         newer,
         ..Provenance::default()
     }))
 }
 
 impl Producers {
-    pub(crate) fn of(specs: &[JobSpec]) -> Producers {
+    fn of(specs: &[&JobSpec]) -> Producers {
         let mut all = BTreeMap::new();
         let mut paths = BTreeMap::<_, BTreeSet<_>>::new();
         for input in specs
@@ -136,13 +139,12 @@ impl Producers {
         !self.takes_failed && holders.into_iter().all(has_published)
     }
 
-    /// Names their outdated results. The jobs that take them are submitted in any case.
-    pub(crate) async fn warnings(self, caller: &Caller) -> Vec<String> {
+    async fn findings(self, caller: &Caller) -> Findings {
         if self.tasks.is_empty() {
-            return Vec::new();
+            return Findings::default();
         }
-        let snapshot = caller.service.local_snapshot();
         let judged = async {
+            let snapshot = caller.service.linearizable_snapshot().await?;
             let mut records = Records::new(caller, &snapshot);
             records
                 .add_with_producers(self.tasks.keys().copied().collect())
@@ -150,45 +152,47 @@ impl Producers {
             let mut editable = Vec::from_iter(self.tasks.keys().copied());
             editable.retain(|job| !self.takes_only_published(&snapshot.data, *job));
             judge(caller, records, move |study| {
-                study.warnings_for(&self.tasks, &editable)
+                study.findings_for(&self.tasks, &editable)
             })
             .await
         };
-        Box::pin(judged).await.unwrap_or_else(|error| {
-            vec![format!(
+        Box::pin(judged).await.unwrap_or_else(|error| Findings {
+            certain: Vec::new(),
+            others: vec![format!(
                 "the results that it takes may be outdated: {}",
                 error.detail
-            )]
+            )],
         })
     }
 }
 
-/// Names what other runs of the job `named` have changed, and its submitted rerun `new` lacks.
-pub(crate) async fn warnings_of_other_runs(
-    caller: &Caller,
-    named: JobId,
-    new: JobId,
-) -> Vec<String> {
-    let judged = async {
-        // This head may not have applied the submission yet.
-        let snapshot = caller.service.linearizable_snapshot().await?;
-        let mut records = Records::new(caller, &snapshot);
-        records.add(new).await?;
-        let Some(new) = records.study.jobs.get(&new).cloned() else {
-            return Ok(Vec::new());
-        };
-        if new.lineage.repairs.is_some() && new.sheet.indices.is_some() {
+impl Caller {
+    /// Refuses new jobs that take outdated results without asking for that. Returns warnings.
+    pub(crate) async fn check_currency(&self, specs: &[JobSpec]) -> Result<Vec<String>, Error> {
+        let (lenient, strict): (Vec<_>, Vec<_>) = specs
+            .iter()
+            .partition(|spec| spec.attachments().lineage().allows_outdated);
+        let found = Producers::of(&strict).findings(self).await;
+        if let Some(cause) = found.certain.into_iter().next() {
+            let hint = "name the newer job, or add --allow-outdated-results";
+            return Err(Error::conflict(cause, hint).with_field("results_of"));
+        }
+        let allowed = Producers::of(&lenient).findings(self).await;
+        Ok([found.others, allowed.certain, allowed.others].concat())
+    }
+
+    /// The same, unless a request with this key was accepted before.
+    pub(crate) async fn check_new_currency(
+        &self,
+        key: Option<&IdempotencyKey>,
+        specs: &[JobSpec],
+    ) -> Result<Vec<String>, Error> {
+        let state = self.service.state();
+        if key.is_some_and(|key| state.idempotency_record(self.name(), &key.key).is_some()) {
             return Ok(Vec::new());
         }
-        records.add_other_runs(named).await?;
-        Ok(records.study.warnings_of_other_runs(named, &new))
-    };
-    Box::pin(judged).await.unwrap_or_else(|error: Error| {
-        let cause = &error.detail;
-        vec![format!(
-            "it may lack changes of other runs of job {named}: {cause}"
-        )]
-    })
+        self.check_currency(specs).await
+    }
 }
 
 /// See [`Study::changed_inputs`].
@@ -223,16 +227,11 @@ async fn judge<T: Send + 'static>(
     let is_small = size <= SMALL_STUDY_TASKS;
     if is_small {
         records.add_sheets().await?;
-        if records.study.steps_in_need_of_history().is_empty() {
-            return Ok(work(records.study));
-        }
+        return Ok(work(records.study));
     }
     let turn = caller.simulation_turn().await?;
     let timer = turn.timer();
-    if !is_small {
-        records.add_sheets().await?;
-    }
-    Box::pin(records.add_history()).await?;
+    records.add_sheets().await?;
     drop(timer);
     let study = records.study;
     turn.run(move || work(study)).await

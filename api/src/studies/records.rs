@@ -1,20 +1,18 @@
 //! Reads the jobs of a study, as far as the caller may, and within the limits of one request.
 
-mod history;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api_types::jobs::JobState;
-use model::JobId;
 use model::files::lineage::{Relatives, ResultInput, ResultTasks};
 use model::files::repetition::PLANNED_TASKS_MAX;
 use model::jobs::index_set::IndexSet;
 use model::jobs::spec::JobSpec;
 use model::users::UserName;
+use model::{JobId, State};
 use notation::sheet::formats;
 use results::study::sheet_index::{SheetIndex, SheetKey};
-use results::study::{Sheet, Study, StudyJob};
+use results::study::{Membership, Sheet, Study, StudyJob};
 
 use crate::files::job_rows::Rows;
 use crate::jobs::record::{JobRecord, StoredJob};
@@ -25,10 +23,6 @@ use crate::service::error::{Code, Error};
 /// The jobs of a study, and the size of their specs.
 const JOBS_MAX: usize = 5_000;
 const BYTES_MAX: usize = 64 << 20;
-/// The consumers of its other runs that are read. Older ones are not named in warnings.
-const OTHER_CONSUMERS_MAX: usize = 200;
-/// The corrected versions of a step with which its reruns are compared.
-const EARLIER_VERSIONS_MAX: usize = 10;
 /// The rows of its different sheets.
 const ROWS_MAX: u64 = 4_000_000;
 /// Its tasks, each counted once for each of its inputs, and for each job that may deliver that.
@@ -119,21 +113,10 @@ impl<'a> Records<'a> {
                 continue;
             }
             self.add(step).await?;
-            let Some(job) = self.study.jobs.get(&step).filter(|job| job.is_own) else {
+            if !self.study.jobs.get(&step).is_some_and(|job| job.is_own) {
                 continue;
-            };
-            let first = job.lineage.rerun_of.unwrap_or(step);
-            self.add(first).await?;
-            if let Some(rerun) = state.own_relatives(first).and_then(|own| own.reruns.last()) {
-                self.add(*rerun).await?;
-                // It may repeat an earlier version.
-                if *rerun > step {
-                    self.add_earlier_versions(step).await?;
-                }
             }
-            // Its repairs may be later than the correction.
-            let earlier = state.own_relatives(step).and_then(|own| own.corrects);
-            self.add_relatives(earlier.unwrap_or(step))?;
+            Box::pin(self.add_later_runs(step)).await?;
             self.add_with_producers(vec![step]).await?;
             let mut version = state.relatives_of(step);
             while let Some(own) = version {
@@ -144,53 +127,22 @@ impl<'a> Records<'a> {
         Ok(())
     }
 
-    /// Reads the last jobs that a step has corrected.
-    async fn add_earlier_versions(&mut self, step: JobId) -> Result<(), Error> {
-        let state = &self.snapshot.data;
-        let corrected = |job: &JobId| state.own_relatives(*job)?.corrects;
-        let versions = std::iter::successors(corrected(&step), corrected);
-        for version in Vec::from_iter(versions.take(EARLIER_VERSIONS_MAX)) {
-            self.add(version).await?;
-        }
-        Ok(())
-    }
-
-    /// Reads a job and the first and newest version of each of its runs. These stay apart from the
-    /// jobs of the study, since no plan covers them.
-    pub(super) async fn add_other_runs(&mut self, job: JobId) -> Result<(), Error> {
-        self.add(job).await?;
-        self.add(self.study.step_of(job)).await?;
-        let own = self.study.jobs.get(&job);
-        self.add_relatives(own.and_then(|own| own.lineage.rerun_of).unwrap_or(job))?;
-        let mut versions = Vec::new();
-        for run in self.study.runs_of_family(job) {
+    /// Reads the first job of a step, and the newest version of each of its later runs. These stay
+    /// apart from the jobs of the study, since no plan covers them.
+    async fn add_later_runs(&mut self, step: JobId) -> Result<(), Error> {
+        let first = self.study.jobs.get(&step).map_or(step, |job| job.family());
+        self.add_relatives(first)?;
+        let mut others = Records::new(&self.caller, self.snapshot);
+        for run in self.study.runs_of_family(step) {
             self.add_relatives(run)?;
-            versions.extend([run, self.study.newest(run)]);
-        }
-        self.add_apart(versions).await
-    }
-
-    /// The same for the newest consumers of these runs.
-    pub(super) async fn add_consumers_of_other_runs(&mut self, job: JobId) -> Result<(), Error> {
-        let mut consumers = BTreeSet::new();
-        for run in self.study.runs_of_family(job) {
-            if self.study.newest(run) != self.study.newest(job) {
-                consumers.extend(self.study.consumers_of_versions(run));
+            let newest = self.study.newest(run);
+            if newest > step {
+                others.add(first).await?;
+                others.add(newest).await?;
             }
         }
-        let mut versions = Vec::new();
-        for consumer in consumers.into_iter().rev().take(OTHER_CONSUMERS_MAX) {
-            self.add_relatives(consumer)?;
-            versions.push(self.study.newest(consumer));
-        }
-        self.add_apart(versions).await
-    }
-
-    async fn add_apart(&mut self, jobs: Vec<JobId>) -> Result<(), Error> {
-        let mut others = Records::new(&self.caller, self.snapshot);
-        for job in jobs {
-            others.add(job).await?;
-        }
+        self.bytes += others.bytes;
+        check("bytes of requests", self.bytes as u64, BYTES_MAX as u64)?;
         self.study.other_runs.extend(others.study.jobs);
         Ok(())
     }
@@ -352,8 +304,7 @@ impl<'a> Records<'a> {
             cancelled: in_state(JobState::Cancelled).unwrap_or_default(),
             is_cancelled: cancel.is_some_and(|cancel| cancel.by.is_some())
                 || in_state(JobState::Cancelled).is_some_and(|own| own.len() == tasks.len()),
-            could_not_run: groups.contains_key(&JobState::InputFailed)
-                || matches!(shown.exit_code, Some(126 | 127)),
+            membership: membership(state, record.owner(), id, spec),
             tasks,
             submitted_at: record.submitted_at(),
             finished_at: finished.map(|job| job.finished_at),
@@ -368,6 +319,17 @@ impl<'a> Records<'a> {
         };
         self.stored.insert(id, stored);
     }
+}
+
+/// `None` also once its study is removed.
+fn membership(state: &State, owner: &UserName, id: JobId, spec: &JobSpec) -> Option<Membership> {
+    let current = state.study_with_step(owner, id);
+    let marked = spec.attachments().lineage().step.as_ref();
+    let marked = marked.filter(|step| state.study(owner, &step.study).is_some());
+    Some(Membership {
+        study: current.or(marked.map(|step| step.study.as_str()))?.into(),
+        is_current: current.is_some(),
+    })
 }
 
 /// The caller as a client that gets all fields of a request, whatever its revision is.

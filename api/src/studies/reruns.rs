@@ -13,11 +13,11 @@ use model::files::repetition::{PLANNED_TASKS_MAX, PLANS_VERSION};
 use model::jobs::index_set::IndexSet;
 use model::limits::PATH_BYTES_MAX;
 use model::users::{Role, Scope};
-use model::{JobId, JobRef};
+use model::{JobId, JobRef, Timestamp};
 use notation::rerun::rows::{self, Rows};
 use notation::rerun::{self, Selection};
-use results::study::plan::scripts::LocalFiles;
-use results::study::plan::{Kind, Order, StudyFiles};
+use results::study::plan::local_files::LocalFiles;
+use results::study::plan::{Kind, Order, Refusal, StudyFiles};
 use results::study::{Changes, Sheet, Study, StudyJob, patched};
 
 use super::records::{Records, check, row_count, with_whole_requests};
@@ -75,6 +75,10 @@ pub(crate) async fn rerun_job(
     let local = LocalFiles {
         has_searched: request.scripts.is_some(),
         scripts: parse_digests(request.scripts.take().unwrap_or_default())?,
+        folders: std::mem::take(&mut request.folders)
+            .into_iter()
+            .map(|(folder, millis)| (folder, Timestamp(millis)))
+            .collect(),
         folder: request.folder.clone(),
     };
     let key = idempotency_key(
@@ -113,24 +117,31 @@ pub(crate) async fn rerun_job(
     if request.changed {
         let scope = order_of(id.job, &request);
         order.kind = Box::pin(planning.correction(request)).await?;
-        Box::pin(planning.find_missing(move |study| study.steps_of(&scope))).await?;
+        let study = planning.records.study.clone();
+        let steps = blocking::run_if(true, move || study.steps_of(&scope)).await?;
+        if !order.accepts {
+            Box::pin(planning.records.find_changed_inputs(&caller, &steps)).await?;
+        }
+        Box::pin(planning.find_missing(move |_| steps)).await?;
+        Box::pin(planning.find_moved_images()).await;
     } else {
         order.kind = Box::pin(planning.rerun(request)).await?;
     }
-    Box::pin(planning.find_moved_images()).await;
     let Records { study, stored, .. } = planning.records;
     let planned = turn.run(move || study.plan(&order)).await?;
-    let mut plan = planned.map_err(|refusal| {
-        let error = Error::new(Code::Conflict, refusal.message, refusal.hint);
-        if refusal.is_limit {
-            error.with_field(NO_PLAN)
-        } else {
-            error
-        }
-    })?;
+    let mut plan = planned.map_err(refused)?;
     plan.warnings.extend(planning.warnings);
     let submitted = submission::submit(&caller, &snapshot, &stored, plan, key, is_dry_run, resumes);
     Box::pin(submitted).await.map(Json)
+}
+
+pub(super) fn refused(refusal: Refusal) -> Error {
+    let error = Error::new(Code::Conflict, refusal.message, refusal.hint);
+    if refusal.is_limit {
+        error.with_field(NO_PLAN)
+    } else {
+        error
+    }
 }
 
 impl<'a> Planning<'a> {
@@ -173,8 +184,6 @@ impl<'a> Planning<'a> {
     async fn read(&mut self, request: &RerunRequest) -> Result<(), Error> {
         let id = JobId(self.job.id);
         self.records.add_with_consumers(id).await?;
-        Box::pin(self.records.add_other_runs(id)).await?;
-        Box::pin(self.records.add_consumers_of_other_runs(id)).await?;
         let changed = request
             .changes
             .as_ref()
@@ -192,8 +201,7 @@ impl<'a> Planning<'a> {
             }
         }
         self.records.add_with_producers(producers).await?;
-        self.records.add_sheets().await?;
-        Box::pin(self.records.add_history()).await
+        self.records.add_sheets().await
     }
 
     async fn correction(&self, request: RerunRequest) -> Result<Kind, Error> {
@@ -252,7 +260,7 @@ impl<'a> Planning<'a> {
             }
             let mut new = patched(&old, &changes).map_err(invalid_changes)?;
             if let Some(sheet) = sheet {
-                self.warnings = align(&mut new, sheet)?;
+                self.warnings = align(&mut new, sheet, request.accept)?;
             }
             new
         };
@@ -326,7 +334,7 @@ impl<'a> Planning<'a> {
 
     /// Compares the images of the caller's jobs with what their tags name now. Those of a
     /// registry need a request to the nodes, which only the newest jobs get.
-    async fn find_moved_images(&mut self) {
+    pub(super) async fn find_moved_images(&mut self) {
         let state = &self.snapshot.data;
         let study = &mut self.records.study;
         let mut asked = Vec::new();
@@ -456,12 +464,13 @@ fn order_of(job: JobId, request: &RerunRequest) -> Order {
             sheet: None,
         },
         with_consumers: request.with_consumers,
+        accepts: request.accept,
         without: request.without.iter().copied().map(JobId).collect(),
         files: StudyFiles {
             sheet: name(&request.sheet),
             script: name(&request.script),
-            script_digest: None,
             folder: name(&request.folder),
+            ..StudyFiles::default()
         },
         local: LocalFiles::default(),
     }
@@ -484,7 +493,7 @@ fn take_sheet(changes: &mut Changes) -> Result<Option<JobRequest>, Error> {
 }
 
 /// Gives the tasks of a rerun their corrected rows, and returns warnings.
-fn align(request: &mut JobRequest, sheet: JobRequest) -> Result<Vec<String>, Error> {
+fn align(request: &mut JobRequest, sheet: JobRequest, accepts: bool) -> Result<Vec<String>, Error> {
     if sheet.entries_upload.is_some() || request.rows.is_empty() && request.entries.is_empty() {
         let message = "the job has no rows, or one of the sheets is an upload";
         return Err(Error::invalid("changes", message, "use `changed`"));
@@ -493,7 +502,7 @@ fn align(request: &mut JobRequest, sheet: JobRequest) -> Result<Vec<String>, Err
     request.columns = sheet.columns;
     request.rows = sheet.rows;
     request.entries = sheet.entries;
-    rows::align(&old, request)
+    rows::align(&old, request, accepts)
         .map_err(|error| Error::invalid("changes", error.message, "use `changed`"))
 }
 

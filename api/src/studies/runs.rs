@@ -40,7 +40,6 @@ pub(crate) async fn correct(
     let timer = turn.timer();
     planning.records.add_with_producers(ids.clone()).await?;
     planning.records.add_sheets().await?;
-    Box::pin(planning.records.add_history()).await?;
     let mut corrections = Vec::new();
     for change in steps {
         let mut sheet = None;

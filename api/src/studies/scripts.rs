@@ -9,8 +9,8 @@ use crate::service::error::Error;
 
 /// List the local scripts of one of your jobs, of its producers and of its consumers.
 ///
-/// Send the digests of those that you have as `scripts` of `POST /jobs/{id}/reruns`. Its plan then
-/// names the ones that you have edited.
+/// Send the digests of those that you have as `scripts` of `POST /jobs/{id}/reruns`. Its plan is then
+/// refused if you have edited one that it would not get.
 #[utoipa::path(
     get, path = "/jobs/{id}/scripts", tag = "jobs",
     params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)")),
@@ -27,6 +27,13 @@ pub(crate) async fn study_scripts(
     let mut records = Records::new(&caller, &snapshot);
     Box::pin(records.add_with_consumers(id.job)).await?;
     let own = records.study.jobs.values().filter(|job| job.is_own);
-    let names = own.filter_map(|job| job.lineage.script.clone()).collect();
-    Ok(Json(StudyScripts { names }))
+    let mut found = StudyScripts::default();
+    for lineage in own.map(|job| &job.lineage) {
+        let batch_file = lineage.batch_file.iter().map(|(name, _)| name);
+        found
+            .names
+            .extend(lineage.script.iter().chain(batch_file).cloned());
+        found.folders.extend(lineage.folder.clone());
+    }
+    Ok(Json(found))
 }

@@ -36,7 +36,6 @@ pub(super) async fn submit(
         warnings: plan.warnings,
         ..RerunPlan::default()
     };
-    let old_scripts = |first| plan.old_scripts.iter().map(move |one| one.warning(first));
     let mut specs: Vec<JobSpec> = Vec::new();
     for job in plan.jobs {
         let repeats = job.repeats;
@@ -59,7 +58,7 @@ pub(super) async fn submit(
             response.warnings.extend(warnings);
         }
         if let Some(earlier) = stored.get(&repeats) {
-            crate::study::checks::refuse_repetition(repeats, &earlier.spec)?;
+            crate::study::checks::refuse_repetition(state, caller.name(), repeats, &earlier.spec)?;
             check_uploads(caller, state, repeats, earlier, &spec)?;
         }
         response.jobs.push(PlannedJob {
@@ -69,9 +68,6 @@ pub(super) async fn submit(
         });
         specs.push(spec);
         tokio::task::consume_budget().await;
-    }
-    if specs.is_empty() || is_dry_run {
-        response.warnings.extend(old_scripts(None));
     }
     if specs.is_empty() {
         if !is_dry_run {
@@ -122,7 +118,6 @@ pub(super) async fn submit(
         job.id = Some(id);
     }
     name_steps(&mut response, &plan.steps, submitted.first);
-    response.warnings.extend(old_scripts(Some(submitted.first)));
     response.replayed = submitted.replayed;
     response.warnings.extend(submitted.warnings);
     Ok(response)
@@ -182,6 +177,7 @@ fn to_spec(caller: &Caller, state: &State, mut job: NewJob) -> Result<JobSpec, E
     lineage.script = job.files.script;
     lineage.script_digest = job.files.script_digest;
     lineage.folder = job.files.folder;
+    lineage.batch_file = job.files.batch_file;
     Ok(spec)
 }
 

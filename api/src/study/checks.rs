@@ -4,13 +4,16 @@ use std::collections::BTreeSet;
 
 use api_types::jobs::request::JobRequest;
 use api_types::studies::{StudyRequest, StudyStep};
-use model::State;
 use model::files::staging::Location;
 use model::files::staging::rows::braced_names;
+use model::jobs::dependency::{After, Condition, Parent};
 use model::jobs::spec::{JobSpec, PullPolicy};
 use model::jobs::study::{STEPS_MAX, STUDIES_VERSION, Study};
+use model::users::UserName;
+use model::{JobId, State};
 use primitives::Network;
 
+use crate::jobs::submit::prefix;
 use crate::service::error::{Code, Error};
 
 /// The files of its uploads that a step names.
@@ -36,7 +39,15 @@ pub(super) fn refuse_running(state: &State, name: &str, study: &Study) -> Result
 }
 
 /// Checks the names of the steps, and the options that no study can have.
-pub(super) fn check_request(state: &State, request: &StudyRequest) -> Result<(), Error> {
+pub(crate) fn check_request(
+    state: &State,
+    name: &str,
+    request: &StudyRequest,
+) -> Result<(), Error> {
+    if !model::name::is_valid_name(name) {
+        let message = "the name of a study has only letters, digits, `.`, `_` and `-`";
+        return Err(Error::invalid("study", message, "choose another"));
+    }
     if state.meta().version < STUDIES_VERSION {
         let detail = format!("studies need cluster version {STUDIES_VERSION}");
         let hint = "ask an administrator to complete the upgrade";
@@ -68,7 +79,12 @@ pub(super) fn check_request(state: &State, request: &StudyRequest) -> Result<(),
             return Err(invalid(name, message, "name their folders"));
         }
     }
-    for (field, named) in [("accept", &request.accept), ("force", &request.force)] {
+    let orders = [
+        ("accept", &request.accept),
+        ("accept_inputs", &request.accept_inputs),
+        ("force", &request.force),
+    ];
+    for (field, named) in orders {
         if let Some(name) = named.iter().find(|name| !names.contains(name)) {
             let message = format!("the study has no step {name:.128}");
             return Err(Error::invalid(field, message, "use the `name` of a step"));
@@ -83,7 +99,6 @@ pub(super) fn check_request(state: &State, request: &StudyRequest) -> Result<(),
 fn check_options(step: &str, request: &JobRequest) -> Result<(), Error> {
     let outside = "do that in a job outside the study";
     let refused = [
-        (request.dependency.is_some(), "dependency", "use results_of"),
         (
             request.only_tasks.is_some(),
             "only_tasks",
@@ -103,27 +118,28 @@ fn check_options(step: &str, request: &JobRequest) -> Result<(), Error> {
 }
 
 /// Fails if a task of this step could get something that its key does not cover.
-pub(super) fn check_step(step: &StudyStep, spec: &JobSpec, network: Network) -> Result<(), Error> {
+pub(super) fn check_step(state: &State, step: &StudyStep, spec: &JobSpec) -> Result<(), Error> {
     let name = &spec.name;
     if spec.pull == PullPolicy::Always && !step.always {
         let message = "with `pull: always`, finished tasks could have another image than new ones";
-        return Err(invalid(name, message, "use --force STEP for a new image"));
+        return Err(invalid(
+            name,
+            message,
+            "remove it, and use --update for a new image",
+        ));
     }
-    let inputs = spec.staging.iter().flat_map(|staging| &staging.inputs);
-    let mut sources = inputs.filter_map(|input| Location::parse(&input.source).ok());
-    let unseen = [
-        (!spec.volumes.is_empty(), "mounts a volume"),
-        (sources.any(|it| it.volume().is_none()), "fetches a URL"),
-        (network != Network::None, "has a network"),
-        (spec.image.is_empty(), "has no image"),
-    ];
-    if let Some((_, cause)) = unseen.into_iter().find(|(applies, _)| *applies)
+    if step.indexed && !step.named_by.is_empty() {
+        let message = "its folders have either indices or the names of `named_by`";
+        return Err(invalid(name, message, "remove `indexed`"));
+    }
+    if let Some(cause) = unseen_reads(state, spec)
         && step.watch.is_none()
         && !step.always
     {
         let message = format!("it {cause}, so the study cannot see all that it reads");
         let hint = "list the paths that may change with `watch: [VOLUME/PATH]`, or none with \
-                    `watch: []`; or run it each time with `always: true`";
+                    `watch: []`; or run it each time with `always: true`. goctl run has \
+                    --watch VOLUME/PATH and --watch none";
         return Err(invalid(name, message, hint));
     }
     let has_index = spec.attachments().lineage().named_by().is_none();
@@ -134,6 +150,50 @@ pub(super) fn check_step(step: &StudyStep, spec: &JobSpec, network: Network) -> 
     };
     let message = format!("a path has {{{placeholder}}}, which changes while the task stays");
     Err(invalid(name, message, "use {row.COLUMN}, or a fixed name"))
+}
+
+/// Why a study cannot see all that a job reads, if it cannot.
+pub(crate) fn unseen_reads(state: &State, spec: &JobSpec) -> Option<&'static str> {
+    let inputs = spec.staging.iter().flat_map(|staging| &staging.inputs);
+    let mut sources = inputs.filter_map(|input| Location::parse(&input.source).ok());
+    let unseen = [
+        (!spec.volumes.is_empty(), "mounts a volume"),
+        (sources.any(|it| it.volume().is_none()), "fetches a URL"),
+        (network_of(state, spec) != Network::None, "has a network"),
+        (spec.image.is_empty(), "has no image"),
+    ];
+    let (_, cause) = unseen.into_iter().find(|(applies, _)| *applies)?;
+    Some(cause)
+}
+
+pub(super) fn network_of(state: &State, spec: &JobSpec) -> Network {
+    let default = || state.policy().jobs.default_network(spec);
+    spec.network.unwrap_or_else(default)
+}
+
+/// The positions of the steps for which the one at `position` waits.
+pub(super) fn awaited_steps(position: usize, spec: &JobSpec) -> Result<Vec<usize>, Error> {
+    let Some(dependency) = &spec.dependency else {
+        return Ok(Vec::new());
+    };
+    let step_of = |condition: &Condition| match *condition {
+        Condition::After(Parent::BatchIndex(step), After::Ok | After::Corresponding)
+            if !dependency.any && (step as usize) < position =>
+        {
+            Ok(step as usize)
+        }
+        Condition::After(..) | Condition::Singleton => {
+            let message = "a step can wait only for the success of earlier steps";
+            Err(invalid(&spec.name, message, "use for example afterok:@0"))
+        }
+    };
+    dependency.conditions.iter().map(step_of).collect()
+}
+
+/// True if a path of a step depends on the index of a task.
+pub(super) fn has_index_in_paths(step: &StudyStep) -> bool {
+    let mut placeholders = paths_of(step).into_iter().flat_map(|it| braced_names(it));
+    placeholders.any(|name| name == "task")
 }
 
 /// The paths in which placeholders are replaced.
@@ -155,11 +215,30 @@ fn paths_of(step: &StudyStep) -> Vec<&String> {
 }
 
 /// Refuses a repair or a correction of a step, which the keys of its study would not describe.
-pub(crate) fn refuse_repetition(job: model::JobId, spec: &JobSpec) -> Result<(), Error> {
-    let Some(step) = &spec.attachments().lineage().step else {
+pub(crate) fn refuse_repetition(
+    state: &State,
+    user: &UserName,
+    job: JobId,
+    spec: &JobSpec,
+) -> Result<(), Error> {
+    let marked = spec.attachments().lineage().step.as_ref();
+    let marked = marked.map(|step| step.study.as_str());
+    let Some(study) = marked.or_else(|| state.study_with_step(user, job)) else {
         return Ok(());
     };
-    let detail = format!("job {job} is a step of study {}", step.study);
+    let detail = format!("job {job} is a step of study {study}");
     let hint = "edit its file, and use `goctl study run FILE`, which also repeats what has failed";
     Err(Error::conflict(detail, hint))
+}
+
+/// Names the step of an error in place of its position among these.
+pub(super) fn in_step(error: Error, names: &[String]) -> Error {
+    let rename = |(position, name)| {
+        let field = error.field.as_ref()?.strip_prefix(&prefix(position))?;
+        Some(format!("step {name}: {field}"))
+    };
+    match names.iter().enumerate().find_map(rename) {
+        Some(field) => error.with_field(field),
+        None => error,
+    }
 }

@@ -1,27 +1,29 @@
 //! Turns the steps of a request into what each of their tasks would get.
 
-use std::collections::HashMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use api_types::jobs::request::BatchSubmitRequest;
 use api_types::studies::{StudyMode, StudyRequest, StudyStep};
 use model::files::image_pin::ImagePin;
 use model::files::lineage::{ResultInput, ResultTasks};
-use model::files::staging::rows::TaskRow;
-use model::files::staging::{Input, Location};
 use model::files::stored_image::owner_of;
 use model::files::volume_view::Sharing;
 use model::jobs::dependency::Parent;
 use model::jobs::index_set::IndexSet;
 use model::jobs::spec::JobSpec;
 use model::jobs::study as stored;
-use model::{JobId, State, row};
+use model::{JobId, State, Timestamp, row};
 use primitives::Network;
 use results::study::sheet_index::Holder;
-use study::{Declaration, Order, Recipe, Step, Taken, Task};
+use study::{Declaration, Form, Order, Recipe, Step, Taken, Task};
 
-use super::checks::{check_step, invalid};
-use super::files::{Changes, Paths, Use};
+use super::checks::{self, check_step, in_step, invalid, network_of};
+use super::files::{Changes, Paths};
+use super::tasks;
 use crate::files::job_rows::{self, Rows};
+use crate::jobs::submit::prepare;
+use crate::service::blocking;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 
@@ -37,78 +39,110 @@ struct Builder<'a> {
     work: u64,
 }
 
-/// Marks the specs as steps of the study `name`, pins their stored images, and declares them.
-pub(super) async fn declare(
+/// Returns the declaration of the study `name`, and the spec of each step. An output that is
+/// modified after `written_until` counts as edited.
+pub(crate) async fn declare(
     caller: &Caller,
-    state: &State,
+    state: &Arc<State>,
     name: &str,
     request: &StudyRequest,
-    specs: &mut [JobSpec],
-) -> Result<Declaration, Error> {
-    for (step, spec) in request.steps.iter().zip(specs.iter_mut()) {
-        let mark = stored::StudyStep {
+    written_until: Option<Timestamp>,
+) -> Result<(Declaration, Vec<JobSpec>), Error> {
+    let mut specs = specs_of(caller, state, request).await?;
+    for (step, spec) in request.steps.iter().zip(&mut specs) {
+        *mark_of(spec) = stored::StudyStep {
             study: name.into(),
             named_by: named_by(step, spec)?,
             ..stored::StudyStep::default()
         };
-        let attachments = Arc::make_mut(spec.attachments.get_or_insert_default());
-        attachments.lineage.get_or_insert_default().step = Some(mark);
-        check_step(step, spec, network_of(state, spec))?;
+        check_step(state, step, spec)?;
         pin_stored_images(state, spec);
     }
     let mut builder = Builder {
         caller,
-        specs,
+        specs: &specs,
         steps: Vec::new(),
         paths: Paths::default(),
         work: 0,
     };
-    for (step, spec) in request.steps.iter().zip(builder.specs) {
+    for (step, spec) in request.steps.iter().zip(&specs) {
         let tasks = builder.tasks(step, spec).await?;
-        let has_outputs = spec
-            .staging
-            .as_ref()
-            .is_some_and(|it| !it.outputs.is_empty());
-        let mut volumes = spec.volumes.iter().filter(|mount| !mount.read_only);
-        let can_write = |name| state.volume(name).is_some_and(|volume| volume.writable);
+        let taken = tasks.first().into_iter().flat_map(|task| &task.takes);
+        let takes_partial = taken.clone().any(|it| builder.steps[it.step].is_partial);
+        let wholes = taken.filter(|it| it.tasks.is_none()).map(|it| it.step);
+        builder.paths.end_step(spec, BTreeSet::from_iter(wholes));
         builder.steps.push(Step {
             name: spec.name.clone(),
             recipe: recipe(caller, state, step, spec),
             tasks,
             is_array: is_array(spec),
-            writes_outside: has_outputs
-                || volumes.any(|mount| can_write(&mount.name))
-                || spec.image.is_empty()
-                || network_of(state, spec) != Network::None,
+            is_indexed: step.indexed && is_array(spec),
+            is_partial: step.is_partial || takes_partial,
+            writes_outside: writes_outside(state, spec),
             is_kept: !spec.attachments().lineage().keep.is_empty(),
             last_job: None,
             order: order(request, step, &spec.name),
+            accepts_files: request.accept_inputs.contains(&spec.name),
         });
     }
     let steps = builder.steps;
-    let (files, changes) = Box::pin(builder.paths.examine(caller)).await?;
-    for spec in specs {
-        record_changes(state, spec, &changes);
+    let (files, changes) = Box::pin(builder.paths.examine(caller, written_until)).await?;
+    for ((spec, step), changes) in specs.iter_mut().zip(&steps).zip(changes) {
+        mark_of(spec).is_partial = step.is_partial;
+        mark_of(spec).inputs_as_of = of_single_copies(state, changes);
     }
-    Ok(Declaration { steps, files })
+    Ok((Declaration { steps, files }, specs))
+}
+
+async fn specs_of(
+    caller: &Caller,
+    state: &Arc<State>,
+    request: &StudyRequest,
+) -> Result<Vec<JobSpec>, Error> {
+    let batch = BatchSubmitRequest {
+        jobs: request.steps.iter().map(|it| it.request.clone()).collect(),
+        ..BatchSubmitRequest::default()
+    };
+    let names = Vec::from_iter(batch.jobs.iter().filter_map(|job| job.name.clone()));
+    let caller = caller.clone();
+    let state = state.clone();
+    let convert = move || {
+        let mut jobs = batch.jobs.iter();
+        jobs.try_for_each(|job| caller.check_options(job))?;
+        prepare(caller.name(), None, batch, &state, caller.service.now())
+    };
+    let prepared = blocking::run_if(true, convert).await?;
+    Ok(prepared.map_err(|error| in_step(error, &names))?.1)
+}
+
+fn mark_of(spec: &mut JobSpec) -> &mut stored::StudyStep {
+    let attachments = Arc::make_mut(spec.attachments.get_or_insert_default());
+    let lineage = attachments.lineage.get_or_insert_default();
+    lineage.step.get_or_insert_default()
 }
 
 /// The copies of a volume on several nodes were not all made at one time.
-fn record_changes(state: &State, spec: &mut JobSpec, changes: &Changes) {
+fn of_single_copies(state: &State, mut changes: Changes) -> Changes {
     let has_one_copy = |volume: &model::cluster::policy::Volume| {
         volume.writable || volume.nodes.home.is_some() || volume.nodes.sharing == Sharing::Same
     };
-    let mut own = changes.clone();
-    own.retain(|name, _| state.volume(name).is_some_and(has_one_copy));
-    let attachments = Arc::make_mut(spec.attachments.get_or_insert_default());
-    if let Some(step) = &mut attachments.lineage.get_or_insert_default().step {
-        step.inputs_as_of = own;
-    }
+    changes.retain(|name, _| state.volume(name).is_some_and(has_one_copy));
+    changes
 }
 
-fn network_of(state: &State, spec: &JobSpec) -> Network {
-    let default = || state.policy().jobs.default_network(spec);
-    spec.network.unwrap_or_else(default)
+fn writes_outside(state: &State, spec: &JobSpec) -> bool {
+    let has_outputs = spec.staging.iter().any(|it| !it.outputs.is_empty());
+    let mut volumes = spec.volumes.iter().filter(|mount| !mount.read_only);
+    let can_write = |name| state.volume(name).is_some_and(|volume| volume.writable);
+    has_outputs
+        || volumes.any(|mount| can_write(&mount.name))
+        || spec.image.is_empty()
+        || network_of(state, spec) != Network::None
+}
+
+fn has_rows(spec: &JobSpec) -> bool {
+    let has_entries = spec.array.as_ref().is_some_and(|it| !it.entries.is_empty());
+    has_entries || spec.attachments().entries.is_some()
 }
 
 /// The ranks of a gang run and fail together, so it counts as one task.
@@ -135,8 +169,7 @@ fn named_by(step: &StudyStep, spec: &JobSpec) -> Result<Option<Vec<String>>, Err
         let message = format!("`named_by` has {unknown:.80}, which is no column of its sheet");
         return Err(invalid(&spec.name, message, "correct the name"));
     }
-    let has_entries = spec.array.as_ref().is_some_and(|it| !it.entries.is_empty());
-    if !has_entries && spec.attachments().entries.is_none() {
+    if step.indexed || !has_rows(spec) {
         return Ok(None);
     }
     let sample = columns.get(row::sample_column(columns));
@@ -201,7 +234,10 @@ fn recipe(caller: &Caller, state: &State, step: &StudyStep, spec: &JobSpec) -> R
     recipe.add_option("the network".into(), &json(&network_of(state, spec)));
     let watched = Vec::from_iter(step.watch.iter().flatten());
     recipe.add_option("the option watch".into(), &json(&watched));
-    if given.lineage().named_by().is_none() {
+    if step.indexed {
+        recipe.add_option("the option indexed".into(), "");
+    }
+    if !has_rows(spec) {
         let indices = spec.array.as_ref().map(|array| array.tasks().to_string());
         recipe.add_option("the option array".into(), &json(&indices));
     }
@@ -243,12 +279,13 @@ impl<'a> Builder<'a> {
             .map_or_else(ranks, |it| it.tasks().clone());
         self.count_work(&spec.name, indices.len().saturating_mul(each as u64))?;
         let mut tasks = Vec::new();
-        if spec.attachments().lineage().named_by().is_some() {
-            tasks = self.named_tasks(step, spec).await?;
+        if has_rows(spec) {
+            tasks = self.tasks_of_rows(step, spec).await?;
         } else {
             for index in indices.iter() {
-                let name = index.to_string();
-                tasks.push(task(&mut self.paths, step, spec, (index, name, ""))?);
+                let mut task = tasks::describe(&mut self.paths, step, spec, index, "")?;
+                task.name = index.to_string();
+                tasks.push(task);
                 tokio::task::consume_budget().await;
             }
         }
@@ -268,6 +305,15 @@ impl<'a> Builder<'a> {
                 Parent::Job(job) => Box::pin(self.check_outside(spec, input, job)).await?,
             }
         }
+        for step in checks::awaited_steps(self.steps.len(), spec)? {
+            self.count_work(&spec.name, tasks.len() as u64)?;
+            let taken = Taken {
+                step,
+                tasks: None,
+                form: Form::Awaited,
+            };
+            tasks.iter_mut().for_each(|it| it.takes.push(taken.clone()));
+        }
         Ok(tasks)
     }
 
@@ -278,7 +324,7 @@ impl<'a> Builder<'a> {
         input: &ResultInput,
         job: JobId,
     ) -> Result<(), Error> {
-        if input.tasks != ResultTasks::Own || spec.attachments().lineage().named_by().is_none() {
+        if input.tasks != ResultTasks::Own || !has_rows(spec) {
             return Ok(());
         }
         let snapshot = self.caller.service.local_snapshot();
@@ -298,32 +344,24 @@ impl<'a> Builder<'a> {
         ))
     }
 
-    async fn named_tasks(
+    async fn tasks_of_rows(
         &mut self,
         step: &StudyStep,
         spec: &'a JobSpec,
     ) -> Result<Vec<Task>, Error> {
         let mut tasks = Vec::new();
-        let mut rows_by_name = HashMap::new();
+        let mut names = tasks::Names::new(step, spec);
         let mut indices = 0..;
         let rows = self.rows(spec);
         let add = |entry: &str| {
             let index: u32 = indices.next().unwrap_or_default();
-            let name = spec.attachments().task_name(entry).unwrap_or_default();
-            // The disks of many computers do not tell `A` from `a`.
-            let other = rows_by_name.insert(name.to_lowercase(), index + 1);
-            let message = match other {
-                _ if u64::from(index) >= spec.task_count() => return Err(not_all_rows(spec)),
-                _ if name.is_empty() => format!("row {} has no name", index + 1),
-                Some(other) => format!("rows {other} and {} are both named {name}", index + 1),
-                None => {
-                    tasks.push(task(&mut self.paths, step, spec, (index, name, entry))?);
-                    return Ok(());
-                }
-            };
-            let hint = "list the columns that tell rows apart, as in `named_by: [sample, lane]`; \
-                        upper case, spaces and most signs do not";
-            Err(invalid(&spec.name, message, hint))
+            if u64::from(index) >= spec.task_count() {
+                return Err(not_all_rows(spec));
+            }
+            let mut task = tasks::describe(&mut self.paths, step, spec, index, entry)?;
+            names.assign(&mut task, entry)?;
+            tasks.push(task);
+            Ok(())
         };
         if !rows.visit(add).await? {
             return Err(invalid(
@@ -370,7 +408,11 @@ impl<'a> Builder<'a> {
             _ if is_array(producer) && is_array(spec) => None,
             _ => return Err(refuse("names single tasks, but a step is no array")),
         };
-        if let Some(taken) = same_for_all.map(|tasks| Taken { step, tasks }) {
+        let form = match input.tasks {
+            ResultTasks::All | ResultTasks::Group(_) => Form::Folders,
+            ResultTasks::One(_) | ResultTasks::Own => Form::Single,
+        };
+        if let Some(taken) = same_for_all.map(|tasks| Taken { step, tasks, form }) {
             tasks.iter_mut().for_each(|it| it.takes.push(taken.clone()));
             return Ok(());
         }
@@ -403,7 +445,11 @@ impl<'a> Builder<'a> {
                     "finds no row of {name} for {own}, or several"
                 )));
             }
-            task.takes.push(Taken { step, tasks: found });
+            task.takes.push(Taken {
+                step,
+                tasks: found,
+                form,
+            });
             tokio::task::consume_budget().await;
         }
         Ok(())
@@ -413,77 +459,4 @@ impl<'a> Builder<'a> {
 fn not_all_rows(spec: &JobSpec) -> Error {
     let message = "in a study, a sheet has one task for each row";
     invalid(&spec.name, message, "remove `array` or `nodes`")
-}
-
-/// A task with its paths, and without the results that it takes.
-fn task(
-    paths: &mut Paths,
-    step: &StudyStep,
-    spec: &JobSpec,
-    (index, name, entry): (u32, String, &str),
-) -> Result<Task, Error> {
-    let columns = &spec.attachments().columns;
-    let row = TaskRow {
-        task: JobId(0).task_at(index),
-        columns,
-        entry,
-    };
-    let refuse = |cause: String| {
-        let hint = "correct that row, or the path";
-        invalid(&spec.name, format!("{name}: {cause}"), hint)
-    };
-    let (mut inputs, mut outputs) = (Vec::new(), Vec::new());
-    if let Some(staging) = &spec.staging {
-        for input in staging.inputs.iter().filter(|input| !row.omits(input)) {
-            if let Ok(Location::Volume(_)) = Location::parse(&input.source) {
-                let source = row.input(input).map_err(refuse)?.source;
-                inputs.push(paths.add(spec, &source, Use::Input)?);
-            }
-        }
-        let delivered = staging.outputs.iter().filter(|_| !spec.only_waits(index));
-        for output in delivered {
-            let output = row.output(output).map_err(refuse)?;
-            if let Ok(Location::Volume(found)) = output.location() {
-                // The matches of wildcards are not known, so their folder stands for them.
-                let name = Some(output.appended_name()).filter(|it| !it.contains(['*', '?', '[']));
-                let path = format!(
-                    "{}/{}{}",
-                    found.volume,
-                    found.path,
-                    name.unwrap_or_default()
-                );
-                let file = paths.add(spec, &path, Use::Output)?;
-                outputs.extend((!output.optional).then_some(file));
-            }
-        }
-    }
-    for text in step.watch.iter().flatten() {
-        let watched = Input {
-            source: text.clone(),
-            path: "watched".into(),
-            ..Input::default()
-        };
-        let path = row.input(&watched).map_err(refuse)?.source;
-        if path.contains("://") || path.starts_with('/') || path.contains('{') && path == *text {
-            let message = format!("`watch` has {text:.200}, which is not VOLUME/PATH");
-            return Err(invalid(
-                &spec.name,
-                message,
-                "see `goctl volumes`, and the columns",
-            ));
-        }
-        inputs.push(paths.add(spec, &path, Use::Watched)?);
-    }
-    // The order of the columns matters only for which one is the sample.
-    let mut values = Vec::from_iter(columns.iter().zip(entry.split(row::SEPARATOR)));
-    values.sort_unstable();
-    let values = values.into_iter().flat_map(|(name, value)| [name, value]);
-    Ok(Task {
-        row: study::digest(values.chain([row::sample(columns, entry)])),
-        name,
-        index,
-        inputs,
-        outputs,
-        takes: Vec::new(),
-    })
 }

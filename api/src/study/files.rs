@@ -1,10 +1,13 @@
 //! Collects the paths that the tasks of a study read and write, and asks the nodes about them.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use api_types::files::record::VolumeFilesQuery;
+use model::Timestamp;
 use model::files::fingerprint::Fingerprint;
-use model::files::staging::VolumePath;
+use model::files::staging::rows::TaskRow;
+use model::files::staging::{Location, VolumePath};
+use model::jobs::spec::JobSpec;
 use study::File;
 
 use super::checks::invalid;
@@ -18,6 +21,8 @@ const BYTES_MAX: usize = 256 << 20;
 /// The same for one request to a node.
 const ASKED_PATHS_MAX: usize = 4_000;
 const ASKED_BYTES_MAX: usize = 1 << 20;
+/// The fingerprint of a path that a step of the study writes.
+const WRITTEN: study::Digest = [1; 16];
 
 /// See [`model::jobs::study::StudyStep::inputs_as_of`].
 pub(super) type Changes = BTreeMap<String, i64>;
@@ -30,127 +35,219 @@ pub(super) enum Use {
     /// It may read it in place, and then follows its links.
     Watched,
     Output,
+    /// It writes some of the files in this folder.
+    OutputFolder,
 }
 
 /// The paths of a study.
 #[derive(Default)]
 pub(super) struct Paths {
-    /// Each with the first step that has it.
-    all: Vec<(Path, String)>,
-    positions: HashMap<Path, usize>,
+    all: Vec<Path>,
+    /// The positions of those of the current step.
+    positions: HashMap<(String, Use), usize>,
+    /// The steps before the current one.
+    steps: Vec<StepFacts>,
     bytes: usize,
 }
 
-#[derive(Clone, PartialEq, Eq, Hash)]
+struct StepFacts {
+    name: String,
+    /// It may decide which directory a volume is.
+    project: String,
+    /// The steps whose tasks all precede its own.
+    after: BTreeSet<usize>,
+}
+
 struct Path {
     /// `VOLUME/PATH`.
     text: String,
-    /// It may decide which directory the volume is.
-    project: String,
     usage: Use,
+    /// The position of its step.
+    step: usize,
+}
+
+/// The paths on volumes that a task fetches.
+pub(crate) fn volume_inputs(spec: &JobSpec, row: &TaskRow<'_>) -> Result<Vec<String>, String> {
+    let inputs = spec.staging.iter().flat_map(|staging| &staging.inputs);
+    let mut sources = Vec::new();
+    for input in inputs.filter(|input| !row.omits(input)) {
+        if let Ok(Location::Volume(_)) = Location::parse(&input.source) {
+            sources.push(row.input(input)?.source);
+        }
+    }
+    Ok(sources)
+}
+
+/// Asks the nodes about these `VOLUME/PATH`, as the caller sees them in a project.
+pub(crate) async fn fingerprints(
+    caller: &Caller,
+    project: &str,
+    paths: &[&str],
+) -> Result<Vec<Fingerprint>, Error> {
+    let mut by_volume = BTreeMap::<_, Vec<usize>>::new();
+    for (position, path) in paths.iter().enumerate() {
+        let volume = VolumePath::split(path).volume;
+        by_volume.entry(volume).or_default().push(position);
+    }
+    let query = VolumeFilesQuery {
+        project: Some(project.into()),
+        ..VolumeFilesQuery::default()
+    };
+    let mut all = vec![Fingerprint::Missing; paths.len()];
+    for (volume, positions) in by_volume {
+        let directory = volume_files::Directory::find(caller, volume, &query).await?;
+        let below = |at: &usize| VolumePath::split(paths[*at]).path.trim_end_matches('/');
+        let longest = positions.iter().map(|at| below(at).len()).max();
+        let count = ASKED_BYTES_MAX / longest.unwrap_or_default().max(1);
+        for asked in positions.chunks(count.clamp(1, ASKED_PATHS_MAX)) {
+            let names = asked.iter().map(|at| below(at).to_owned()).collect();
+            for (at, found) in asked.iter().zip(directory.fingerprints(names).await?) {
+                all[*at] = found;
+            }
+        }
+    }
+    Ok(all)
+}
+
+impl Use {
+    fn is_output(self) -> bool {
+        matches!(self, Use::Output | Use::OutputFolder)
+    }
 }
 
 impl Paths {
-    /// Returns the position of a path among the files of the study.
-    pub(super) fn add(
-        &mut self,
-        step: &model::jobs::spec::JobSpec,
-        text: &str,
-        usage: Use,
-    ) -> Result<usize, Error> {
-        let path = Path {
-            text: text.trim_end_matches('/').into(),
-            project: step.project.clone(),
-            usage,
-        };
-        if let Some(position) = self.positions.get(&path) {
-            let other = &self.all[*position].1;
-            if usage == Use::Output && *other != step.name {
-                return Err(written_twice(&step.name, other, text));
-            }
+    /// Returns the position of a path of the current step among the files of the study.
+    pub(super) fn add(&mut self, step: &JobSpec, text: &str, usage: Use) -> Result<usize, Error> {
+        let key = (text.trim_end_matches('/').to_owned(), usage);
+        if let Some(position) = self.positions.get(&key) {
             return Ok(*position);
         }
-        self.bytes += text.len() + step.name.len();
+        self.bytes += text.len();
         if self.all.len() == PATHS_MAX || self.bytes > BYTES_MAX {
             let message = format!("the study has more than {PATHS_MAX} paths, or too long ones");
             return Err(invalid(&step.name, message, "split the study"));
         }
-        self.positions.insert(path.clone(), self.all.len());
-        self.all.push((path, step.name.clone()));
+        self.all.push(Path {
+            text: key.0.clone(),
+            usage,
+            step: self.steps.len(),
+        });
+        self.positions.insert(key, self.all.len() - 1);
         Ok(self.all.len() - 1)
     }
 
-    /// Refuses a path that the study both writes and reads. Nothing would order the two tasks.
-    fn check_overlap(&self) -> Result<(), Error> {
-        let by_text = |is_output| {
-            let own = self.all.iter();
-            let own = own.filter(|(path, _)| (path.usage == Use::Output) == is_output);
-            HashMap::<_, _>::from_iter(own.map(|(path, step)| (path.text.as_str(), step)))
-        };
-        let (read, written) = (by_text(false), by_text(true));
-        for (path, step) in &self.all {
-            let is_output = path.usage == Use::Output;
-            let others = if is_output { &read } else { &written };
-            let text = &path.text;
-            let folders = text.match_indices('/').map(|(end, _)| &text[..end]);
-            let mut writers = folders.clone().filter_map(|it| written.get(it));
-            if is_output && let Some(other) = writers.find(|other| **other != step) {
-                return Err(written_twice(step, other, text));
-            }
-            if let Some(other) = folders.chain([text.as_str()]).find_map(|it| others.get(it)) {
-                let (writer, reader) = if is_output {
-                    (step, *other)
-                } else {
-                    (*other, step)
-                };
-                let message = format!("it reads what step {writer} writes, at {text:.200}");
-                let hint = "take that with results_of, or write to another folder";
-                return Err(invalid(reader, message, hint));
-            }
+    /// Ends the current step, which takes or awaits all tasks of the steps `after`.
+    pub(super) fn end_step(&mut self, step: &JobSpec, mut after: BTreeSet<usize>) {
+        for earlier in after.clone() {
+            after.extend(&self.steps[earlier].after);
         }
-        Ok(())
+        self.steps.push(StepFacts {
+            name: step.name.clone(),
+            project: step.project.clone(),
+            after,
+        });
+        self.positions.clear();
     }
 
-    /// The files as they are now, and the newest change of an input on each volume.
-    pub(super) async fn examine(self, caller: &Caller) -> Result<(Vec<File>, Changes), Error> {
-        let mut changes = Changes::new();
-        self.check_overlap()?;
-        let mut by_volume = BTreeMap::<_, Vec<usize>>::new();
-        for (position, (path, _)) in self.all.iter().enumerate() {
-            let key = (VolumePath::split(&path.text).volume, &path.project);
-            by_volume.entry(key).or_default().push(position);
+    /// Returns the positions of the paths that a step reads after another has written them. Refuses
+    /// any other overlap with an output, since nothing would order the two tasks.
+    fn written_inputs(&self) -> Result<BTreeSet<usize>, Error> {
+        let name = |step: usize| self.steps[step].name.as_str();
+        let mut writers = HashMap::new();
+        for path in self.all.iter().filter(|path| path.usage.is_output()) {
+            writers.insert(path.text.as_str(), path.step);
         }
-        let mut fingerprints = vec![None; self.all.len()];
-        for ((volume, project), positions) in by_volume {
-            let query = VolumeFilesQuery {
-                project: Some(project.clone()),
-                ..VolumeFilesQuery::default()
-            };
-            let directory = volume_files::Directory::find(caller, volume, &query).await?;
-            let below = |at: &usize| VolumePath::split(&self.all[*at].0.text).path;
-            let longest = positions.iter().map(|at| below(at).len()).max();
-            let count = ASKED_BYTES_MAX / longest.unwrap_or_default().max(1);
-            for asked in positions.chunks(count.clamp(1, ASKED_PATHS_MAX)) {
-                let paths = asked.iter().map(|at| below(at).to_owned()).collect();
-                for (at, found) in asked.iter().zip(directory.fingerprints(paths).await?) {
-                    let (path, step) = &self.all[*at];
-                    if let (Use::Input, Fingerprint::Found { changed_at, .. }) =
-                        (path.usage, &found)
-                    {
-                        let newest = changes.entry(volume.into()).or_default();
-                        *newest = *changed_at.max(newest);
-                    }
-                    fingerprints[*at] = path.judge(step, found)?;
+        let mut written = BTreeSet::new();
+        if writers.is_empty() {
+            return Ok(written);
+        }
+        let inputs = self.all.iter().filter(|path| !path.usage.is_output());
+        let readers = HashMap::<_, _>::from_iter(inputs.map(|path| (&*path.text, path.step)));
+        for (position, path) in self.all.iter().enumerate() {
+            let text = path.text.as_str();
+            let mut folders = text.match_indices('/').map(|(end, _)| &text[..end]);
+            for &writer in folders
+                .clone()
+                .chain([text])
+                .filter_map(|it| writers.get(it))
+            {
+                if path.usage.is_output() && writer != path.step {
+                    return Err(written_twice(name(path.step), name(writer), text));
+                } else if self.steps[path.step].after.contains(&writer) {
+                    written.insert(position);
+                } else if !path.usage.is_output() {
+                    let message =
+                        format!("it reads what step {} writes, at {text:.200}", name(writer));
+                    let hint = "take that with results_of, or wait for it with a dependency";
+                    return Err(invalid(name(path.step), message, hint));
                 }
             }
+            if path.usage.is_output()
+                && let Some(reader) = folders.find_map(|it| readers.get(it))
+            {
+                let writer = name(path.step);
+                let message =
+                    format!("it reads a folder in which step {writer} writes {text:.200}");
+                let hint = "take that with results_of, or write to another folder";
+                return Err(invalid(name(*reader), message, hint));
+            }
         }
-        let files = self.all.into_iter().zip(fingerprints);
-        let files = files.map(|((path, _), fingerprint)| File {
-            path: path.text,
-            fingerprint,
-        });
-        Ok((files.collect(), changes))
+        Ok(written)
     }
+
+    /// The files as they are now, and for each step the newest change of its inputs on each volume.
+    pub(super) async fn examine(
+        self,
+        caller: &Caller,
+        written_until: Option<Timestamp>,
+    ) -> Result<(Vec<File>, Vec<Changes>), Error> {
+        let written = self.written_inputs()?;
+        let mut found = Vec::new();
+        for paths in self.all.chunk_by(|one, next| one.step == next.step) {
+            let texts = Vec::from_iter(paths.iter().map(|path| path.text.as_str()));
+            found.extend(fingerprints(caller, &self.steps[paths[0].step].project, &texts).await?);
+        }
+        let mut changes = vec![Changes::new(); self.steps.len()];
+        let mut files = Vec::new();
+        for (position, (path, mut found)) in self.all.into_iter().zip(found).enumerate() {
+            let is_written = written.contains(&position);
+            if is_written {
+                // The run that writes it is in the key, so it may change until the task starts.
+                found = Fingerprint::Found {
+                    digest: WRITTEN,
+                    changed_at: i64::MAX,
+                    modified_at: 0,
+                    outward_link: None,
+                };
+            }
+            let mut is_edited = false;
+            if let Fingerprint::Found {
+                changed_at,
+                modified_at,
+                ..
+            } = found
+            {
+                if path.usage == Use::Input {
+                    let volume = VolumePath::split(&path.text).volume;
+                    let newest = changes[path.step].entry(volume.into()).or_default();
+                    *newest = changed_at.max(*newest);
+                }
+                let is_later = |time| is_after(modified_at, time);
+                is_edited = path.usage == Use::Output && written_until.is_some_and(is_later);
+            }
+            files.push(File {
+                fingerprint: path.judge(&self.steps[path.step].name, found)?,
+                path: path.text,
+                is_edited,
+            });
+        }
+        Ok((files, changes))
+    }
+}
+
+/// True if the time of a file, in nanoseconds, is after one of the cluster.
+pub(crate) fn is_after(nanos: i64, time: Timestamp) -> bool {
+    u64::try_from(nanos / 1_000_000).is_ok_and(|millis| millis > time.0)
 }
 
 /// The last of the two would win, and neither would run again for the other.
@@ -165,7 +262,7 @@ impl Path {
         match found {
             Fingerprint::Missing => Ok(None),
             // It only has to exist, and its user may not be allowed to read it.
-            _ if self.usage == Use::Output => Ok(Some(study::Digest::default())),
+            _ if self.usage.is_output() => Ok(Some(WRITTEN)),
             Fingerprint::Found {
                 outward_link: Some(link),
                 ..

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api_types::jobs::JobState;
-use model::JobId;
+use model::jobs::attempt::AttemptResult;
 use model::jobs::dependency::Parent;
 use model::jobs::index_set::IndexSet;
 use model::jobs::spec::JobSpec;
+use model::{JobId, Timestamp};
 use study::{Outcome, Place, Plan, Runs, Verdict};
 
 use crate::files::availability::{Needs, unavailable_tasks};
@@ -15,6 +16,9 @@ use crate::jobs::record::StoredJob;
 use crate::service::Snapshot;
 use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
+
+/// The tasks of a step whose durations stand for all that it repeats.
+const TIMED_TASKS_MAX: usize = 64;
 
 /// The jobs of a study that the cluster still knows.
 #[derive(Clone, Default)]
@@ -27,7 +31,9 @@ pub(super) struct Outcomes {
 
 struct Known {
     spec: Arc<JobSpec>,
-    is_finished: bool,
+    finished_at: Option<Timestamp>,
+    /// How long it has run, unless it is an array.
+    millis: u64,
     tasks: BTreeMap<JobState, IndexSet>,
     edits: u64,
 }
@@ -48,9 +54,9 @@ impl Outcomes {
                 }
                 Ok(_) | Err(_) => continue,
             };
-            let (spec, is_finished) = match &record.job {
-                StoredJob::Active(job) => (job.spec.clone(), false),
-                StoredJob::Finished(job) => (job.spec.clone(), true),
+            let (spec, finished) = match &record.job {
+                StoredJob::Active(job) => (job.spec.clone(), None),
+                StoredJob::Finished(job) => (job.spec.clone(), Some(job)),
             };
             let mut tasks = record.tasks_by_state(state);
             if spec.placement().nodes.is_some() {
@@ -62,7 +68,8 @@ impl Outcomes {
                 .and_then(|it| it.edited_before);
             let known = Known {
                 spec,
-                is_finished,
+                finished_at: finished.map(|job| job.finished_at),
+                millis: finished.map_or(0, |job| millis_of(&job.attempts)),
                 tasks,
                 edits: edited.map_or(0, |job| job.0),
             };
@@ -73,6 +80,41 @@ impl Outcomes {
 
     pub(super) fn spec(&self, job: u64) -> Option<&JobSpec> {
         Some(&self.jobs.get(&job)?.spec)
+    }
+
+    /// When the last job has finished; `None` while one runs.
+    pub(super) fn last_end(&self) -> Option<Timestamp> {
+        let mut ends = self.jobs.values().map(|job| job.finished_at);
+        ends.try_fold(Timestamp(0), |last, end| Some(last.max(end?)))
+    }
+
+    /// See [`api_types::studies::StudyPlan::repeated_seconds`].
+    pub(super) async fn repeated_seconds(
+        &self,
+        caller: &Caller,
+        plan: &Plan,
+    ) -> Result<u64, Error> {
+        let mut all = 0_u64;
+        for places in plan.steps.iter().map(|step| &step.repeated) {
+            let stride = places.len().div_ceil(TIMED_TASKS_MAX).max(1);
+            let timed = Vec::from_iter(places.iter().step_by(stride));
+            let mut millis = 0;
+            let mut tasks = Vec::new();
+            for place in &timed {
+                match self.jobs.get(&place.job) {
+                    Some(job) if job.spec.array.is_none() => millis += job.millis,
+                    Some(_) | None => tasks.push(JobId(place.job).task_at(place.index)),
+                }
+            }
+            if !tasks.is_empty() {
+                let records = caller.service.results.finished_tasks(&tasks).await?;
+                let records = records.iter().flatten();
+                millis += records.map(|task| millis_of(&task.attempts)).sum::<u64>();
+            }
+            let mean = millis / timed.len().max(1) as u64;
+            all = all.saturating_add(mean.saturating_mul(places.len() as u64));
+        }
+        Ok(all / 1_000)
     }
 
     /// Looks for the results that a plan reuses. Returns true if it has found new losses.
@@ -88,7 +130,10 @@ impl Outcomes {
             let mut by_job = BTreeMap::<u64, Vec<u32>>::new();
             for verdict in &step.verdicts {
                 if let Verdict::Reuse(place) = *verdict
-                    && self.jobs.get(&place.job).is_some_and(|job| job.is_finished)
+                    && self
+                        .jobs
+                        .get(&place.job)
+                        .is_some_and(|job| job.finished_at.is_some())
                     && self.examined.insert(place)
                 {
                     by_job.entry(place.job).or_default().push(place.index);
@@ -113,6 +158,13 @@ impl Outcomes {
         }
         Ok(self.lost.len() > known)
     }
+}
+
+/// All attempts count, since a task may have gone on from a checkpoint.
+fn millis_of(attempts: &[AttemptResult]) -> u64 {
+    let millis =
+        |attempt: &AttemptResult| attempt.finished_at.0.saturating_sub(attempt.placed_at.0);
+    attempts.iter().map(millis).sum()
 }
 
 /// What is kept or taken of a step, each with whether every task must have written it.

@@ -91,6 +91,7 @@ pub(super) fn defaults(template: JobRequest) -> JobRequest {
         allow_missing_results: none.allow_missing_results,
         allow_failed_results: none.allow_failed_results,
         allow_empty_results: none.allow_empty_results,
+        allow_outdated_results: none.allow_outdated_results,
         pass_on_results: none.pass_on_results,
         keep: none.keep,
         keep_on: none.keep_on,

@@ -264,6 +264,8 @@ pub const PERMISSIONS: &[Permission] = &[
     row("GET", "/studies/{name}", Read, User, Own),
     row("DELETE", "/studies/{name}", Jobs, User, Own),
     row("POST", "/studies/{name}/runs", Jobs, User, Own),
+    row("POST", "/studies/{name}/adoption", Jobs, User, Own),
+    row("GET", "/jobs/{id}/steps", Read, User, Own),
     row("GET", "/templates", Read, User, Own),
     row("GET", "/templates/{name}", Read, User, Own),
     row("PUT", "/templates/{name}", Jobs, User, Own),

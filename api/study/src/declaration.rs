@@ -22,6 +22,10 @@ pub struct Step {
     pub tasks: Vec<Task>,
     /// True if a new job of it can inherit single tasks.
     pub is_array: bool,
+    /// True if the folders of its rows have indices. Its rows then need no unique names.
+    pub is_indexed: bool,
+    /// True if it has only the samples of a pilot, or takes results that have.
+    pub is_partial: bool,
     /// True if it writes to a volume or a server, where a later task may have written since.
     pub writes_outside: bool,
     /// True if the cluster keeps its results, so that they must exist even if nothing takes them.
@@ -30,6 +34,8 @@ pub struct Step {
     pub last_job: Option<u64>,
     /// What the user wants of it.
     pub order: Order,
+    /// True if its finished tasks stay although the files on volumes seem changed.
+    pub accepts_files: bool,
 }
 
 /// What the user wants of a step.
@@ -70,6 +76,19 @@ pub struct Taken {
     pub step: usize,
     /// The positions of its tasks; `None` for all.
     pub tasks: Option<Vec<usize>>,
+    /// How the task gets them.
+    pub form: Form,
+}
+
+/// How a task gets the results of another step.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Form {
+    /// Those of one task, under a name that does not depend on that task.
+    Single,
+    /// A folder for each task.
+    Folders,
+    /// It only waits for them, and may read what they have written elsewhere.
+    Awaited,
 }
 
 /// A file or folder on a volume.
@@ -79,12 +98,15 @@ pub struct File {
     pub path: String,
     /// `None` if it does not exist.
     pub fingerprint: Option<Digest>,
+    /// For an output: true if it was modified after the last job of the study.
+    pub is_edited: bool,
 }
 
 impl Declaration {
     /// True if no step takes the results of this one.
     pub(crate) fn is_final(&self, step: usize) -> bool {
         let tasks = self.steps.iter().filter_map(|other| other.tasks.first());
-        tasks.flat_map(|task| &task.takes).all(|it| it.step != step)
+        let mut taken = tasks.flat_map(|task| &task.takes);
+        taken.all(|it| it.step != step || it.form == Form::Awaited)
     }
 }

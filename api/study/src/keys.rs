@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Digest, Recipe};
 
+/// The versions after which a study forgets a run that none of them has used.
+pub(crate) const VERSIONS_MAX: u32 = 20;
+
 /// The keys of a study.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub struct Keys {
@@ -16,6 +19,19 @@ pub struct Keys {
     pub(crate) recipes: Vec<Recipe>,
     /// By the name of the step, the newest version first, and within that in the order of tasks.
     pub(crate) steps: BTreeMap<String, Vec<Record>>,
+    /// By reference, the images that an update has replaced: the digests that identify the new one.
+    pub images: BTreeMap<String, [Option<[u8; 32]>; 3]>,
+    /// The versions before the newest, by their numbers.
+    pub(crate) earlier: BTreeMap<u32, Version>,
+}
+
+/// An earlier version of a study.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+pub struct Version {
+    /// When it was submitted, in milliseconds.
+    pub changed_at: u64,
+    /// The name and the job of each step.
+    pub steps: Vec<(String, u64)>,
 }
 
 /// The key of a task, and the run that has its result.
@@ -75,6 +91,25 @@ impl Keys {
     pub fn jobs(&self) -> BTreeSet<u64> {
         let records = self.steps.values().flatten();
         records.map(|record| record.place.job).collect()
+    }
+
+    /// The jobs that have run the tasks of its newest version.
+    pub fn current_jobs(&self) -> BTreeSet<u64> {
+        let records = self.steps.keys().flat_map(|step| self.current(step));
+        let jobs = records.map(|record| record.place.job);
+        jobs.filter(|job| *job != 0).collect()
+    }
+
+    /// A version before the newest, unless it is forgotten.
+    pub fn earlier_version(&self, number: u32) -> Option<&Version> {
+        self.earlier.get(&number)
+    }
+
+    /// Records the jobs of the version that these keys replace.
+    pub fn remember(&mut self, replaced: Version) {
+        self.earlier.insert(self.version - 1, replaced);
+        self.earlier
+            .retain(|number, _| number + VERSIONS_MAX >= self.version);
     }
 
     /// The records of a step in the newest version.

@@ -4,6 +4,7 @@
 //! the caller describes the [steps](Step), their [files](File), and what has become of the
 //! [runs](Runs) that the [keys](Keys) name.
 
+mod adoption;
 mod declaration;
 mod keys;
 mod plan;
@@ -14,11 +15,12 @@ mod summary;
 #[cfg(test)]
 mod tests;
 
-pub use declaration::{Declaration, File, Order, Step, Taken, Task};
-pub use keys::{Keys, Place};
+pub use adoption::{Adopted, adopt};
+pub use declaration::{Declaration, File, Form, Order, Step, Taken, Task};
+pub use keys::{Keys, Place, Version};
 pub use plan::{Outcome, Plan, Runs, StepPlan, Verdict, plan};
 pub use reason::Reason;
-pub use recipe::Recipe;
+pub use recipe::{Recipe, are_harmless};
 pub use summary::summary;
 
 /// Stands for a part of a key.

@@ -3,12 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use crate::keys::Record;
+use crate::keys::{Record, VERSIONS_MAX};
 use crate::reason::listed;
-use crate::{Declaration, Digest, Keys, Order, Place, Reason, Step, Taken, Task, digest};
+use crate::{Declaration, Digest, Form, Keys, Order, Place, Reason, Step, Taken, Task, digest};
 
-/// The versions after which a study forgets a run that none of them has used.
-const VERSIONS_MAX: u32 = 20;
 /// The records of earlier versions that a study has. Those of the oldest are forgotten.
 const EARLIER_RECORDS_MAX: usize = 500_000;
 /// The text that names the changes of a recipe.
@@ -54,6 +52,10 @@ pub struct StepPlan {
     pub job: Option<u64>,
     /// The changes of its program that the user accepts.
     pub accepted: BTreeSet<String>,
+    /// The successful runs whose place its new tasks take.
+    pub repeated: Vec<Place>,
+    /// The unsuccessful runs with the key of a new task, each with the index of that task.
+    pub resumed: Vec<(Place, u32)>,
 }
 
 /// What a plan does with a task.
@@ -79,8 +81,10 @@ struct Pass<'a> {
 
 /// The earlier records of one step.
 struct Earlier<'a> {
-    /// The newest first.
-    by_name: HashMap<&'a str, Vec<&'a Record>>,
+    /// The newest record of each name.
+    by_name: HashMap<&'a str, &'a Record>,
+    /// All records of each name and row, the newest first.
+    by_row: HashMap<(&'a str, &'a Digest), Vec<&'a Record>>,
     /// How the recipe of the step differs from each earlier one, in short.
     changes: BTreeMap<usize, Arc<str>>,
 }
@@ -99,6 +103,8 @@ pub fn plan(study: &Declaration, old: &Keys, runs: &dyn Runs) -> Plan {
                 runs: old.runs,
                 recipes: old.recipes.clone(),
                 steps: BTreeMap::new(),
+                images: old.images.clone(),
+                earlier: old.earlier.clone(),
             },
             wholes: Vec::new(),
         };
@@ -116,8 +122,11 @@ impl<'a> Pass<'a> {
     fn step(&mut self, step: &Step) -> StepPlan {
         let earlier = self.earlier(step);
         let recipe = self.new.position_of(&step.recipe);
-        let (mut verdicts, mut records) = (Vec::new(), Vec::new());
+        let mut verdicts = Vec::new();
+        let mut records = Vec::new();
         let mut accepted = BTreeSet::new();
+        let mut repeated = Vec::new();
+        let mut resumed = Vec::new();
         for task in &step.tasks {
             let mut record = self.record(step, task, recipe);
             match self.find(step, task, &record, &earlier) {
@@ -125,11 +134,23 @@ impl<'a> Pass<'a> {
                     if found.recipe != recipe {
                         accepted.insert(found.recipe);
                     }
-                    record.inputs.clone_from(&found.inputs);
-                    (record.run, record.place) = (found.run, found.place);
+                    // An input that is gone keeps the fingerprint that it had.
+                    for (own, known) in record.inputs.iter_mut().zip(&found.inputs) {
+                        if *own == Digest::default() {
+                            *own = *known;
+                        }
+                    }
+                    record.run = found.run;
+                    record.place = found.place;
                     verdicts.push(Verdict::Reuse(found.place));
                 }
                 Err(reason) => {
+                    let place = earlier.newest(task).map(|old| old.place);
+                    if matches!(reason, Reason::Unsuccessful(_)) {
+                        resumed.extend(place.map(|place| (place, task.index)));
+                    } else if reason != Reason::Always {
+                        repeated.extend(place.filter(|place| self.has_succeeded(*place)));
+                    }
                     self.new.runs += 1;
                     record.run = self.new.runs;
                     verdicts.push(Verdict::Run(reason));
@@ -143,7 +164,9 @@ impl<'a> Pass<'a> {
             _ if last_runs.eq(records.iter().map(|it| it.run)) => step.last_job,
             _ => None,
         };
-        self.wholes.push(self.identity(records.iter()));
+        let positions = 0..records.len();
+        self.wholes
+            .push(self.identity(step, &records, positions, Form::Folders));
         self.new.steps.insert(step.name.clone(), records);
         let accepted = accepted
             .iter()
@@ -152,17 +175,25 @@ impl<'a> Pass<'a> {
             verdicts,
             job,
             accepted: accepted.collect(),
+            repeated,
+            resumed,
         }
+    }
+
+    fn has_succeeded(&self, place: Place) -> bool {
+        matches!(self.runs.outcome(place), Outcome::Succeeded | Outcome::Lost)
     }
 
     fn earlier(&self, step: &Step) -> Earlier<'a> {
         let mut earlier = Earlier {
             by_name: HashMap::new(),
+            by_row: HashMap::new(),
             changes: BTreeMap::new(),
         };
         for record in self.old.steps.get(&step.name).into_iter().flatten() {
-            let records = earlier.by_name.entry(&record.name).or_default();
-            records.push(record);
+            earlier.by_name.entry(&record.name).or_insert(record);
+            let records = earlier.by_row.entry((&record.name, &record.row));
+            records.or_default().push(record);
             let changes = || step.recipe.changes_since(&self.old.recipes[record.recipe]);
             let known = earlier.changes.entry(record.recipe);
             known.or_insert_with(|| format!("{:.REASON_CHARS_MAX$}", listed(&changes())).into());
@@ -176,8 +207,9 @@ impl<'a> Pass<'a> {
         let identity = |taken: &Taken| match &taken.tasks {
             None => self.wholes[taken.step],
             Some(tasks) => {
+                let producer = &self.study.steps[taken.step];
                 let records = self.records_of(taken.step);
-                self.identity(tasks.iter().map(|task| &records[*task]))
+                self.identity(producer, records, tasks.iter().copied(), taken.form)
             }
         };
         Record {
@@ -200,11 +232,22 @@ impl<'a> Pass<'a> {
         &self.new.steps[&self.study.steps[step].name]
     }
 
-    /// Stands for the results of these runs, in any order.
-    fn identity<'b>(&self, records: impl Iterator<Item = &'b Record>) -> Digest {
-        let digests = records.map(|record| {
-            let numbers = [record.run, self.runs.edits(record.place.job)];
-            u128::from_be_bytes(digest(numbers.map(u64::to_be_bytes)))
+    /// Stands for the results of the tasks at these positions of a step, in any order.
+    fn identity(
+        &self,
+        step: &Step,
+        records: &[Record],
+        positions: impl Iterator<Item = usize>,
+        form: Form,
+    ) -> Digest {
+        let digests = positions.map(|position| {
+            let record = &records[position];
+            let index = match step.is_indexed && form == Form::Folders {
+                true => step.tasks[position].index.into(),
+                false => u64::MAX,
+            };
+            let numbers = [record.run, self.runs.edits(record.place.job), index];
+            u128::from_be_bytes(digest([numbers.map(u64::to_be_bytes).as_flattened()]))
         });
         digests.fold(0, u128::wrapping_add).to_be_bytes()
     }
@@ -217,7 +260,7 @@ impl<'a> Pass<'a> {
         new: &Record,
         earlier: &Earlier<'a>,
     ) -> Result<&'a Record, Reason> {
-        let Some(records) = earlier.by_name.get(task.name.as_str()) else {
+        let Some(newest) = earlier.newest(task) else {
             let is_new_step = earlier.by_name.is_empty();
             return Err(if is_new_step {
                 Reason::NewStep
@@ -230,9 +273,9 @@ impl<'a> Pass<'a> {
             Order::Always => return Err(Reason::Always),
             Order::Update | Order::Accept => {}
         }
-        let newest = records[0];
-        let mut equal = records.iter().filter(|old| old.recipe == new.recipe);
-        if let Some(found) = equal.find(|old| self.obstacle(task, new, old).is_none()) {
+        let records = earlier.with_row(task).iter();
+        let mut equal = records.filter(|old| old.recipe == new.recipe);
+        if let Some(found) = equal.find(|old| self.obstacle(step, task, new, old).is_none()) {
             return Ok(found);
         }
         let is_accepted = step.order == Order::Accept
@@ -240,19 +283,22 @@ impl<'a> Pass<'a> {
         if newest.recipe != new.recipe && !is_accepted {
             return Err(Reason::Recipe(earlier.changes[&newest.recipe].clone()));
         }
-        self.obstacle(task, new, newest).map_or(Ok(newest), Err)
+        self.obstacle(step, task, new, newest)
+            .map_or(Ok(newest), Err)
     }
 
     /// Why an earlier run with a fitting recipe does not have the result of a task.
-    fn obstacle(&self, task: &Task, new: &Record, old: &Record) -> Option<Reason> {
+    fn obstacle(&self, step: &Step, task: &Task, new: &Record, old: &Record) -> Option<Reason> {
         if old.row != new.row || old.inputs.len() != new.inputs.len() {
             return Some(Reason::Row);
         }
+        // Only the last version tells what a file was before it was archived or restored.
+        let is_last = old.version == self.old.version;
+        let is_accepted = is_last && step.accepts_files;
         for (file, known) in task.inputs.iter().zip(&old.inputs) {
             let file = &self.study.files[*file];
-            // Raw data may be archived. Only the last version tells what it was before that.
-            let is_archived = file.fingerprint.is_none() && old.version == self.old.version;
-            if file.fingerprint != Some(*known) && !is_archived {
+            let is_archived = is_last && file.fingerprint.is_none();
+            if file.fingerprint != Some(*known) && !is_archived && !is_accepted {
                 return Some(Reason::Input(file.path.clone()));
             }
         }
@@ -269,8 +315,11 @@ impl<'a> Pass<'a> {
             Outcome::Lost | Outcome::Succeeded => {}
         }
         let mut outputs = task.outputs.iter().map(|file| &self.study.files[*file]);
-        let gone = outputs.find(|file| file.fingerprint.is_none())?;
-        Some(Reason::Output(gone.path.clone()))
+        outputs.find_map(|file| match file.fingerprint {
+            None => Some(Reason::Output(file.path.clone())),
+            Some(_) if file.is_edited && !is_accepted => Some(Reason::Edited(file.path.clone())),
+            Some(_) => None,
+        })
     }
 
     /// The lost runs that this pass reuses although they are kept, final, or taken by a new run.
@@ -282,7 +331,8 @@ impl<'a> Pass<'a> {
         for (step, plan) in steps.iter().zip(plans) {
             let tasks = step.tasks.iter().zip(&plan.verdicts);
             let running = tasks.filter(|(_, verdict)| matches!(verdict, Verdict::Run(_)));
-            for taken in running.flat_map(|(task, _)| &task.takes) {
+            let taken = running.flat_map(|(task, _)| &task.takes);
+            for taken in taken.filter(|taken| taken.form != Form::Awaited) {
                 match &taken.tasks {
                     Some(tasks) => {
                         let records = self.records_of(taken.step);
@@ -302,8 +352,14 @@ impl<'a> Pass<'a> {
         let is_same = |(step, plan): (&Step, &StepPlan)| {
             let old = self.old.current(&step.name).iter();
             let new = self.new.steps[&step.name].iter();
-            let identify = |record: &Record| (record.run, record.recipe);
-            plan.job.is_some() && old.map(identify).eq(new.map(identify))
+            let is_equal = |(old, new): (&Record, &Record)| {
+                old.run == new.run && old.recipe == new.recipe && old.inputs == new.inputs
+            };
+            let mut outputs = step.tasks.iter().flat_map(|task| &task.outputs);
+            // The time of the new version records that such an edit is accepted.
+            let has_edits = outputs.any(|file| self.study.files[*file].is_edited);
+            let has_same_records = old.len() == new.len() && old.zip(new).all(is_equal);
+            plan.job.is_some() && has_same_records && !has_edits
         };
         self.old.steps.keys().filter(has_records).count() != plans.len()
             || !self.study.steps.iter().zip(plans).all(is_same)
@@ -323,10 +379,7 @@ impl<'a> Pass<'a> {
                 !record.is_transient
                     && record.version + VERSIONS_MAX > self.old.version
                     && !current.contains(&record.key())
-                    && matches!(
-                        self.runs.outcome(record.place),
-                        Outcome::Succeeded | Outcome::Lost
-                    )
+                    && self.has_succeeded(record.place)
             };
             earlier.extend(records.iter().filter(is_useful).map(|it| (name, it)));
         }
@@ -337,6 +390,22 @@ impl<'a> Pass<'a> {
         }
         self.new.drop_unused_recipes();
         self.new
+    }
+}
+
+impl<'a> Earlier<'a> {
+    fn with_row<'b>(&'b self, task: &'b Task) -> &'b [&'a Record] {
+        let by_row: &HashMap<(&'b str, &'b Digest), _> = &self.by_row;
+        let records = by_row.get(&(task.name.as_str(), &task.row));
+        records.map_or(&[], Vec::as_slice)
+    }
+
+    /// The newest record with the name of a task. Among several, that with its row.
+    fn newest(&self, task: &Task) -> Option<&'a Record> {
+        let newest = *self.by_name.get(task.name.as_str())?;
+        let own = self.with_row(task).first().copied();
+        own.filter(|own| own.version == newest.version)
+            .or(Some(newest))
     }
 }
 

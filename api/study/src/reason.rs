@@ -30,6 +30,8 @@ pub enum Reason {
     Lost,
     /// This output no longer exists.
     Output(String),
+    /// Somebody else has written to this output.
+    Edited(String),
 }
 
 impl fmt::Display for Reason {
@@ -46,6 +48,7 @@ impl fmt::Display for Reason {
             Reason::Unsuccessful(state) => write!(out, "it has ended as {state}"),
             Reason::Lost => write!(out, "its results are gone"),
             Reason::Output(path) => write!(out, "its output {path} is gone"),
+            Reason::Edited(path) => write!(out, "its output {path} was edited"),
         }
     }
 }

@@ -36,9 +36,9 @@ impl Recipe {
             // The caller adds these.
             image: _, uploads: _, environment: _, project: _, network: _,
             // These are in the key of each task.
-            array: _, entries: _, columns: _, rows: _, entries_upload: _,
+            dependency: _, array: _, entries: _, columns: _, rows: _, entries_upload: _,
             // A study cannot have these.
-            only_tasks: _, dependency: _, hold: _, terminal: _, web_port: _, save_image: _,
+            only_tasks: _, hold: _, terminal: _, web_port: _, save_image: _,
             // These decide where, when and whether a task runs, and not what it computes.
             name: _, tags: _, annotations: _, pull: _, cpu: _, memory_bytes: _, auto_memory: _,
             auto_time: _, debug: _, gpu_memory_bytes: _, scratch_bytes: _, resources: _,
@@ -47,7 +47,7 @@ impl Recipe {
             retry_memory_factor: _, retry_memory_max_bytes: _, queue: _, container_reuse: _,
             output_limit_bytes: _, disk_limit_bytes: _, nice: _, notify: _, mail_user: _,
             webhook: _, max_running: _, max_failures: _, begin_at: _, begin_delay_seconds: _,
-            checkpoint_time_seconds: _,
+            checkpoint_time_seconds: _, allow_outdated_results: _,
         } = request;
         let mut recipe = Recipe::default();
         let program = json!({
@@ -83,6 +83,47 @@ impl Recipe {
         recipe
     }
 
+    /// The same with the image, uploads, packages, project and network as the request names them,
+    /// and without the results that it takes. That compares requests outside a study.
+    pub fn as_written(request: &JobRequest) -> Recipe {
+        let mut recipe = Recipe::of(request);
+        recipe.options.remove("the option results_of");
+        recipe.options.remove("the option keep");
+        let program = json!({
+            "the image": request.image, "the upload": request.uploads,
+            "the environment": request.environment,
+        });
+        for (name, value) in parts(program) {
+            recipe.add_program(name, &value);
+        }
+        let options = json!({"the project": request.project, "the network": request.network});
+        for (name, value) in parts(options) {
+            recipe.add_option(name, &value);
+        }
+        recipe
+    }
+
+    /// The names of the parts in which another one differs.
+    pub fn differences(&self, other: &Recipe) -> Vec<String> {
+        let program = differing(&self.program, &other.program);
+        let options = differing(&self.options, &other.options);
+        program.chain(options).cloned().collect()
+    }
+
+    /// Takes over each part in which `old` differs from `new`, as `old` has it.
+    pub fn revert(&mut self, old: &Recipe, new: &Recipe) {
+        let groups = [
+            (&mut self.program, &old.program, &new.program),
+            (&mut self.options, &old.options, &new.options),
+        ];
+        for (own, old, new) in groups {
+            for name in differing(old, new) {
+                own.remove(name);
+                own.extend(old.get(name).map(|value| (name.clone(), *value)));
+            }
+        }
+    }
+
     /// Adds a part whose change a user can accept.
     pub fn add_program(&mut self, name: String, value: &str) {
         self.program.insert(name, digest([value]));
@@ -100,20 +141,35 @@ impl Recipe {
 
     /// How it differs from an earlier one, such as `the script has changed`.
     pub(crate) fn changes_since(&self, old: &Recipe) -> Vec<String> {
-        let mut changes = Vec::new();
-        for (old, new) in [(&old.program, &self.program), (&old.options, &self.options)] {
-            for name in BTreeSet::from_iter(old.keys().chain(new.keys())) {
-                let change = match (old.get(name), new.get(name)) {
-                    (None, _) => "was added",
-                    (_, None) => "was removed",
-                    (old, new) if old != new => "has changed",
-                    _ => continue,
-                };
-                changes.push(format!("{name} {change}"));
-            }
-        }
-        changes
+        let describe = |name: String| match (old.has(&name), self.has(&name)) {
+            (false, _) => format!("{name} was added"),
+            (_, false) => format!("{name} was removed"),
+            _ => format!("{name} has changed"),
+        };
+        self.differences(old).into_iter().map(describe).collect()
     }
+
+    fn has(&self, name: &str) -> bool {
+        self.program.contains_key(name) || self.options.contains_key(name)
+    }
+}
+
+/// True if these options decide only where, when and whether tasks run.
+pub fn are_harmless(options: &JobRequest) -> bool {
+    let describes_step = options.name.is_some()
+        || options.is_array()
+        || options.dependency.is_some()
+        || !options.results_of.is_empty()
+        || !options.keep.is_empty();
+    !describes_step && Recipe::as_written(options) == Recipe::as_written(&JobRequest::default())
+}
+
+fn differing<'a>(
+    one: &'a BTreeMap<String, Digest>,
+    other: &'a BTreeMap<String, Digest>,
+) -> impl Iterator<Item = &'a String> {
+    let names = BTreeSet::from_iter(one.keys().chain(other.keys())).into_iter();
+    names.filter(|name| one.get(*name) != other.get(*name))
 }
 
 /// The fields that are set, as text. So a later release can add one without changing any key.

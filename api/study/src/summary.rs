@@ -50,6 +50,9 @@ pub fn summary(study: &Declaration, step: &Step, plan: &StepPlan, runs: &dyn Run
             "tasks whose results are gone, and not needed: {lost}"
         ));
     }
+    if step.is_partial {
+        notes.push("partial: only the samples of the pilot".into());
+    }
     let has = |wanted: fn(&Reason) -> bool| reasons.keys().any(|reason| wanted(reason));
     let state = if has(|it| matches!(it, Reason::Unsuccessful(_))) {
         StepState::Failed

@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::jobs::request::JobRequest;
 
-use crate::{Declaration, File, Keys, Order, Outcome, Place, Recipe, Runs, Step, Taken, Task};
+use crate::{
+    Declaration, File, Form, Keys, Order, Outcome, Place, Recipe, Runs, Step, Taken, Task,
+};
 use crate::{Verdict, digest, plan};
 
 const SAMPLES: [&str; 4] = ["liver", "lung", "heart", "skin"];
@@ -23,6 +25,7 @@ struct Source {
     reads_input: bool,
     writes_outside: bool,
     is_random: bool,
+    is_indexed: bool,
     /// Earlier steps, each with whether a task takes only its own sample.
     takes: Vec<(usize, bool)>,
 }
@@ -73,6 +76,7 @@ impl World {
             reads_input: rng.bool(),
             writes_outside: rng.u8(..5) == 0,
             is_random: rng.u8(..4) == 0,
+            is_indexed: rng.u8(..4) == 0,
             takes: Vec::from_iter(
                 (0..position)
                     .map(|it| (it, rng.u8(..4)))
@@ -112,7 +116,8 @@ impl World {
     fn declare(&self, jobs: &BTreeMap<String, u64>) -> Declaration {
         let file = |(path, content): (&str, u8)| File {
             path: path.into(),
-            fingerprint: Some([content; 16]),
+            fingerprint: Some([content + 1; 16]),
+            is_edited: false,
         };
         let steps = self.present().into_iter().map(|it| self.step(it, jobs));
         Declaration {
@@ -131,10 +136,13 @@ impl World {
             ..JobRequest::default()
         };
         let task = |(index, (name, value)): (u32, (&str, u8))| {
-            let taken = |(step, is_own): &(usize, bool)| Taken {
-                step: present.binary_search(step).unwrap(),
-                tasks: (*is_own && source.is_array && self.sources[*step].is_array)
-                    .then(|| vec![index as usize]),
+            let taken = |(step, is_own): &(usize, bool)| {
+                let is_own = *is_own && source.is_array && self.sources[*step].is_array;
+                Taken {
+                    step: present.binary_search(step).unwrap(),
+                    tasks: is_own.then(|| vec![index as usize]),
+                    form: if is_own { Form::Single } else { Form::Folders },
+                }
             };
             let input = SAMPLES.iter().position(|it| *it == name).unwrap_or(0);
             Task {
@@ -157,9 +165,10 @@ impl World {
             tasks: (0..).zip(rows).map(task).collect(),
             is_array: source.is_array,
             writes_outside: source.writes_outside,
-            is_kept: false,
+            is_indexed: source.is_indexed,
             last_job: jobs.get(&number.to_string()).copied(),
             order: Order::Update,
+            ..Step::default()
         }
     }
 }
@@ -173,7 +182,13 @@ fn describe(
     let script = world.sources[step.name.parse::<usize>().unwrap()].script;
     let inputs = Vec::from_iter(task.inputs.iter().map(|it| study.files[*it].fingerprint));
     let taken = Vec::from_iter(taken_runs(task, earlier).map(text).collect::<BTreeSet<_>>());
-    let own = format!("{script} {:?} {inputs:?} {taken:?}", task.row);
+    let with_folders = task.takes.iter().filter(|it| it.form == Form::Folders);
+    let producers = with_folders.map(|it| &study.steps[it.step]);
+    let tasks = producers
+        .filter(|it| it.is_indexed)
+        .flat_map(|it| &it.tasks);
+    let folders = Vec::from_iter(tasks.map(|it| format!("{}_{}", it.index, it.name)));
+    let own = format!("{script} {:?} {inputs:?} {taken:?} {folders:?}", task.row);
     format!("{} {} {:?}", step.name, task.name, digest([own]))
 }
 
@@ -306,6 +321,7 @@ fn stored_keys_stay_as_they_are() {
         reads_input: true,
         writes_outside: false,
         is_random: false,
+        is_indexed: false,
         takes: Vec::new(),
     };
     let consumer = Source {

@@ -631,7 +631,7 @@ const TIMEOUTS: &str = concat!(
 );
 
 /// Operations that succeed only once or need other setup. They are tested elsewhere.
-const ONCE: [(&str, &str); 49] = [
+const ONCE: [(&str, &str); 51] = [
     ("GET", "/analyses/{author}/{name}"),
     ("PUT", "/analyses/{author}/{name}"),
     ("DELETE", "/analyses/{author}/{name}"),
@@ -667,6 +667,8 @@ const ONCE: [(&str, &str); 49] = [
     ("GET", "/studies/{name}"),
     ("DELETE", "/studies/{name}"),
     ("POST", "/studies/{name}/runs"),
+    ("POST", "/studies/{name}/adoption"),
+    ("GET", "/jobs/{id}/steps"),
     ("GET", "/templates/{name}"),
     ("DELETE", "/templates/{name}"),
     ("POST", "/login:code"),

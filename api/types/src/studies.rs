@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use crate::jobs::request::JobRequest;
 
@@ -23,6 +23,27 @@ pub struct StudyRequest {
     /// Steps whose tasks all run again.
     #[serde(default)]
     pub force: Vec<String>,
+    /// Steps whose finished tasks stay although the files of their inputs or outputs seem changed,
+    /// because these were only moved or restored.
+    #[serde(default)]
+    pub accept_inputs: Vec<String>,
+    /// Jobs of the caller that have just pulled `images` of the plan. The study takes their
+    /// versions of these from now on.
+    #[serde(default)]
+    pub images_of: Vec<u64>,
+    /// Submits nothing if the plan repeats more than this of finished work.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repeated_seconds_max: Option<u64>,
+}
+
+/// Request body of `POST /studies/{name}/adoption`.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Adoption {
+    /// All steps of the new study.
+    pub steps: Vec<StudyStep>,
+    /// By the name of a step, the job whose results it takes over.
+    pub jobs: BTreeMap<String, u64>,
 }
 
 /// What to do with the plan of a study.
@@ -48,6 +69,12 @@ pub struct StudyStep {
     /// The columns whose values name a row and its folder. Default: the one with the sample.
     #[serde(default)]
     pub named_by: Vec<String>,
+    /// Its rows have indices, as outside a study: in the names of folders, and in `GO_TASK_ID`.
+    #[serde(default)]
+    pub indexed: bool,
+    /// True if its sheet has only the samples of a pilot.
+    #[serde(default)]
+    pub is_partial: bool,
     /// `VOLUME/PATH` of what it reads besides its inputs. A step with a mounted volume, a URL, a
     /// network or no image needs this, or `always`. It may be empty.
     pub watch: Option<Vec<String>>,
@@ -70,6 +97,13 @@ pub struct StudyPlan {
     pub is_new_version: bool,
     /// Its steps, in their order.
     pub steps: Vec<PlannedStep>,
+    /// The computing time that its tasks have taken before, as far as they had succeeded. It is
+    /// estimated from some of them.
+    pub repeated_seconds: u64,
+    /// True if nothing was submitted because of `repeated_seconds_max`.
+    pub needs_confirmation: bool,
+    /// The images of its steps that come from a registry.
+    pub images: Vec<String>,
     /// The steps that it had before, and no longer has.
     pub removed_steps: Vec<String>,
     /// What may go wrong with its jobs.
@@ -95,7 +129,7 @@ pub struct PlannedStep {
     pub missing_inputs: Vec<String>,
     /// What else there is to know of the tasks that do not run.
     pub notes: Vec<String>,
-    /// The steps whose results it takes.
+    /// The steps whose results it takes, or for which it waits.
     pub takes: Vec<String>,
 }
 
@@ -126,7 +160,52 @@ pub struct TaskReason {
     pub tasks: Vec<String>,
 }
 
-/// The newest version of a study.
+/// Query parameters of `GET /studies/{name}`.
+#[serde_with_macros::skip_serializing_none]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct StudyQuery {
+    /// One of its last 20 versions. Default: the newest.
+    pub version: Option<u32>,
+}
+
+/// Query parameters of `GET /jobs/{id}/steps`.
+#[serde_with_macros::skip_serializing_none]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct StepsQuery {
+    /// The consumers that stay out, separated by commas.
+    pub without: Option<String>,
+}
+
+/// Response of `GET /jobs/{id}/steps`: the jobs that a study can adopt.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct RecordedSteps {
+    /// Each comes after those whose results it takes.
+    pub items: Vec<RecordedStep>,
+}
+
+/// A job as a step of a study.
+#[serde_with_macros::skip_serializing_none]
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct RecordedStep {
+    /// The job.
+    pub job: u64,
+    /// Its request, with a name of its own. It names the other steps.
+    pub request: JobRequest,
+    /// True if it reads what a study cannot see, so that it needs `watch` or `always`.
+    pub needs_watch: bool,
+    /// The file of its script, as it was named at submission.
+    pub script: Option<String>,
+    /// The same for its sheet.
+    pub sheet: Option<String>,
+    /// How that file was read.
+    pub sheet_format: Option<crate::files::sheet::SheetFormat>,
+    /// The parameter `folder` of its submission.
+    pub folder: Option<String>,
+}
+
+/// A version of a study.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Study {
     /// Its name.

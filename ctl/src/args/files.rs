@@ -80,6 +80,9 @@ pub struct Get {
     /// Exit with 0 although tasks whose results are downloaded have failed or not finished
     #[arg(long)]
     pub allow_failed_results: bool,
+    /// Download results although newer ones have replaced them
+    #[arg(long)]
+    pub allow_outdated_results: bool,
 }
 
 /// `goctl files archive`.
@@ -97,6 +100,9 @@ pub struct Archive {
     /// Overwrite an existing file
     #[arg(short, long)]
     pub force: bool,
+    /// Download results although newer ones have replaced them
+    #[arg(long)]
+    pub allow_outdated_results: bool,
 }
 
 /// `goctl files put`.

@@ -66,6 +66,10 @@ pub struct Run {
     #[command(flatten)]
     pub results: Results,
 
+    /// Whether it is a study.
+    #[command(flatten)]
+    pub study: super::study::OneStep,
+
     /// Program to run and job options.
     #[command(flatten)]
     pub job: JobArgs,
@@ -102,10 +106,14 @@ pub struct Rerun {
     /// Run the cancelled tasks; can be combined with --failed or --missing
     #[arg(long)]
     pub cancelled: bool,
-    /// Correct a study: a new job runs the rows that are added, edited, failed, outdated or without
-    /// their result, inherits the results of the others, and omits removed rows
+    /// Correct a study: a new job runs the rows that are added, failed or without their result,
+    /// or would get something else now; inherits the results of the others, and omits removed rows
     #[arg(long, conflicts_with_all = ["failed", "missing", "cancelled", "exact"])]
     pub changed: bool,
+    /// Keep the results of the other rows although script, files, options or inputs have changed,
+    /// and leave all that you do not name as it is
+    #[arg(long)]
+    pub accept: bool,
     /// Also repeat your jobs that take its results, and theirs. --wait and --download then apply to
     /// the last of them
     #[arg(long)]
@@ -245,6 +253,9 @@ pub struct Results {
     /// True for a study, which may have gone back to an older job.
     #[arg(skip)]
     pub replaces_newer: bool,
+    /// True if the user has asked for results that may be outdated.
+    #[arg(skip)]
+    pub allows_outdated: bool,
 }
 
 fn download_path(text: &str) -> Result<String, String> {

@@ -4,7 +4,10 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
+use notation::job::options::JobOptions;
+
 use super::job::Results;
+use crate::parse::selector::{Selector, parse_single};
 
 /// `goctl study`.
 #[derive(Args, Debug)]
@@ -21,7 +24,12 @@ pub enum StudyAction {
     #[command(visible_alias = "ls")]
     List,
     /// Run what has changed or failed, and wait. Ctrl-C leaves it running
-    Run(StudyRun),
+    ///
+    /// It also takes the options of a job that change no result, such as --cpus, --mem, --time and
+    /// --queue, and gives them to all steps.
+    Run(Box<StudyRun>),
+    /// Make a study of a job and its consumers, which keeps their results
+    Adopt(StudyAdopt),
     /// Compare a study with its file; exit with 1 unless all steps are current
     Status {
         /// The file of the study
@@ -46,7 +54,8 @@ pub enum StudyAction {
 }
 
 /// `goctl study run`.
-#[derive(Args, Debug)]
+#[derive(Args, Debug, Default)]
+#[command(mut_args = hide_job_option)]
 pub struct StudyRun {
     /// A batch file with a line `study: NAME`. Its paths are relative to its folder
     pub file: PathBuf,
@@ -57,10 +66,78 @@ pub struct StudyRun {
     /// image have changed. Repeatable
     #[arg(long, value_name = "STEP")]
     pub accept: Vec<String>,
+    /// Keep the finished tasks of this step, because the files that it reads or has written on
+    /// volumes were only moved or restored. Repeatable
+    #[arg(long, value_name = "STEP")]
+    pub accept_inputs: Vec<String>,
+    /// Ask the registries for the images again, and repeat the steps whose image has changed
+    #[arg(long)]
+    pub update: bool,
+    /// Run a pilot with only these samples
+    #[arg(long, value_name = "SAMPLES", value_delimiter = ',')]
+    pub only: Vec<String>,
+    /// Do not ask before over an hour of finished work is repeated
+    #[arg(short, long)]
+    pub yes: bool,
     /// Run all tasks of this step again. Repeatable
     #[arg(long, value_name = "STEP")]
     pub force: Vec<String>,
     /// What to download at the end.
     #[command(flatten)]
     pub results: Results,
+    /// Options that change no result.
+    #[command(flatten)]
+    pub options: JobOptions,
+}
+
+/// `goctl study adopt`.
+#[derive(Args, Debug)]
+pub struct StudyAdopt {
+    /// The first job: 42, last or name:NAME
+    #[arg(value_parser = parse_single)]
+    pub job: Selector,
+    /// The file of the study. It is written if it does not exist; otherwise its steps take over the
+    /// jobs with their names
+    #[arg(default_value = "study.yaml")]
+    pub file: PathBuf,
+    /// The name of the study in a new file [default: that of the job]
+    #[arg(long)]
+    pub name: Option<String>,
+    /// Leave out these consumers, and the jobs that take their results
+    #[arg(long, value_name = "JOB", value_delimiter = ',')]
+    pub without: Vec<u64>,
+}
+
+/// The options with which `goctl run` is a study of one step.
+#[derive(Args, Debug, Default)]
+#[command(next_help_heading = "Study")]
+pub struct OneStep {
+    /// Run it as the study with this name: only what has changed or failed since its last run
+    #[arg(long, value_name = "NAME")]
+    pub study: Option<String>,
+    /// What it reads on a volume besides its inputs, or `none`. Repeatable
+    #[arg(long, value_name = "VOLUME/PATH", requires = "study")]
+    pub watch: Vec<String>,
+    /// The columns that name a row and its folder [default: the one with the sample]
+    #[arg(
+        long,
+        value_name = "COLUMNS",
+        value_delimiter = ',',
+        requires = "study"
+    )]
+    pub named_by: Vec<String>,
+    /// Keep its finished tasks, although script, uploads, variables, packages or image have changed
+    #[arg(long, requires = "study")]
+    pub accept: bool,
+    /// Run all its tasks again
+    #[arg(long, requires = "study", conflicts_with = "accept")]
+    pub force: bool,
+}
+
+/// Most of them belong into the file.
+fn hide_job_option(option: clap::Arg) -> clap::Arg {
+    let own = "file dry_run accept accept_inputs update only yes force download move_aside \
+               no_move_aside";
+    let is_own = own.split(' ').any(|id| option.get_id() == id);
+    option.hide(!is_own)
 }

@@ -174,6 +174,15 @@ async fn get(session: &Session, mut args: Get) -> Result<(), CliError> {
     };
     let is_result = args.path.starts_with("work");
     let allows_unsuccessful = args.allow_failed_results;
+    let allows_outdated = args.allow_outdated_results || args.attempt_args.job.names_version();
+    if (is_result || args.path.is_empty()) && !allows_outdated {
+        Box::pin(crate::provenance::require_current(
+            client,
+            job,
+            tasks.clone(),
+        ))
+        .await?;
+    }
     Box::pin(get_path(session, job, tasks, args)).await?;
     if is_result
         && let Some(doubt) = Box::pin(check_single_task(client, job)).await?
@@ -260,6 +269,8 @@ async fn get_path(
             peers: Vec::new(),
         },
         allows_unsuccessful: args.allow_failed_results || is_outside_work,
+        // That is checked before.
+        allows_outdated: true,
     }
     .of_tasks(session, job, query)
     .await
@@ -373,6 +384,13 @@ async fn get_file(session: &Session, job: JobRef, args: &Get) -> Result<(), CliE
 async fn archive(session: &Session, args: Archive) -> Result<(), CliError> {
     let client = session.client()?;
     let job = resolve::one(client, &args.attempt_args.job).await?;
+    let has_results = args
+        .path
+        .as_ref()
+        .is_none_or(|path| path.starts_with("work"));
+    if has_results && !args.allow_outdated_results && !args.attempt_args.job.names_version() {
+        Box::pin(crate::provenance::require_current(client, job, None)).await?;
+    }
     let target = Target::choose(args.to, &format!("job-{job}.tar.gz"), args.force)?;
     let query = ArchiveQuery {
         path: args.path.map(|path| trimmed(&path)),

@@ -161,6 +161,7 @@ async fn submit_batches(client: &HeadClient) -> anyhow::Result<()> {
     for batch in 0..BATCHED_JOBS / BATCH {
         let jobs = (batch * BATCH..(batch + 1) * BATCH).map(distinct_job);
         let request = BatchSubmitRequest {
+            file: None,
             scripts: Vec::new(),
             jobs: jobs.collect(),
         };

@@ -127,6 +127,7 @@ impl HeadClient {
     /// Submits `count` copies of a job in one request.
     pub(crate) async fn submit_batch(&self, job: &JobRequest, count: usize) -> anyhow::Result<()> {
         let batch = BatchSubmitRequest {
+            file: None,
             scripts: Vec::new(),
             jobs: vec![job.clone(); count],
         };

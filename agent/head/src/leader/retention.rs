@@ -72,7 +72,8 @@ async fn set_aside(ctx: &LeaderContext, points: PurgePoints) -> Result<(), ReadE
     let mut done = std::collections::BTreeSet::new();
     let mut result = Ok(());
     for _ in 0..SET_ASIDE_PASSES_MAX {
-        let needed = ctx.raft.read().needed_results();
+        let mut needed = ctx.raft.read().needed_results();
+        needed.extend(ctx.raft.read().jobs_of_studies());
         if needed.is_subset(&done) || !ctx.results.has_attributes() {
             break;
         }

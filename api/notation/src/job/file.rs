@@ -113,6 +113,7 @@ impl FileFormat {
                 request.map_err(|invalid| format!("jobs[{index}]: {}", invalid.message))
             });
             Ok(BatchSubmitRequest {
+                file: None,
                 jobs: jobs.collect::<Result<_, _>>()?,
                 scripts: Vec::new(),
             })

@@ -495,6 +495,9 @@ const OPTIONS: &[Declaration] = &[
     option("allow-empty-results", "allow_empty_results", Flag)
         .help("Start although succeeded tasks of --results-of have no file at the path")
         .field(FILES, 10, "Accept succeeded tasks without a file"),
+    option("allow-outdated-results", "allow_outdated_results", Flag)
+        .help("Take the results of --results-of although newer ones have replaced them")
+        .field(FILES, 10, "Accept outdated results"),
     option("pass-on-results", "pass_on_results", Flag)
         .help("Count the files of --results-of that this job leaves in place among its results")
         .field(FILES, 11, "Pass on the files that this job leaves in place"),

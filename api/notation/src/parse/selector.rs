@@ -1,5 +1,5 @@
 //! Job selectors: `42`, `40-50`, `42_7`, `42_[1-5,9]`, `42_*`, `last`, `last:3`, `name:align*`,
-//! `tag:nightly`, `all`, and `@-` for IDs on standard input.
+//! `tag:nightly`, `cohort/align`, `cohort@3/align`, `all`, and `@-` for IDs on standard input.
 
 use std::str::FromStr;
 
@@ -28,13 +28,49 @@ pub enum Selector {
     Name(String),
     /// Jobs with this tag.
     Tag(String),
+    /// The job of a step of a study.
+    Step(StepName),
     /// All jobs of the user.
     All,
     /// Job IDs on standard input.
     Stdin,
 }
 
+/// `STUDY/STEP`, or `STUDY@VERSION/STEP`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StepName {
+    /// The name of the study.
+    pub study: String,
+    /// `None` for its newest version.
+    pub version: Option<u32>,
+    /// The name of the step.
+    pub step: String,
+}
+
+impl StepName {
+    /// `None` for any other text.
+    pub fn parse(text: &str) -> Option<StepName> {
+        let (study, step) = text.split_once('/')?;
+        let (study, version) = match study.split_once('@') {
+            Some((study, version)) => (study, Some(version.parse().ok()?)),
+            None => (study, None),
+        };
+        let is_letter = |letter: char| letter.is_alphanumeric() || "._-".contains(letter);
+        let is_name = study.starts_with(|first| first != '.') && study.chars().all(is_letter);
+        (is_name && !step.is_empty()).then(|| StepName {
+            study: study.into(),
+            version,
+            step: step.into(),
+        })
+    }
+}
+
 impl Selector {
+    /// True if it names a version of a study, whose results are wanted even if they are outdated.
+    pub fn names_version(&self) -> bool {
+        matches!(self, Selector::Step(name) if name.version.is_some())
+    }
+
     /// True if the selector is the ID of one job or task.
     pub fn is_single_id(&self) -> bool {
         matches!(self, Selector::Task(..))
@@ -63,7 +99,7 @@ impl FromStr for Selector {
         let invalid = || {
             format!(
                 "`{text}` selects no jobs: use 42, 40-50, 42_7, 42_[1-5,9], last, last:3, \
-                 name:align*, tag:T, all"
+                 name:align*, tag:T, STUDY/STEP, all"
             )
         };
         match text {
@@ -71,6 +107,9 @@ impl FromStr for Selector {
             "last" => return Ok(Selector::Last(1)),
             "@-" => return Ok(Selector::Stdin),
             _ => {}
+        }
+        if let Some(name) = StepName::parse(text) {
+            return Ok(Selector::Step(name));
         }
         // A colon after a bracket is the step of a range of tasks.
         if let Some((kind, what)) = text.split_once(':').filter(|(kind, _)| !kind.contains('[')) {
@@ -140,7 +179,11 @@ pub fn parse_list(text: &str) -> Result<Selectors, String> {
 /// Parses a selector for a single job or some of its tasks: an ID, an age, a name or a tag.
 pub fn parse_single(text: &str) -> Result<Selector, String> {
     if let Ok(
-        selector @ (Selector::Last(_) | Selector::Name(_) | Selector::Tag(_) | Selector::Tasks(..)),
+        selector @ (Selector::Last(_)
+        | Selector::Name(_)
+        | Selector::Tag(_)
+        | Selector::Tasks(..)
+        | Selector::Step(_)),
     ) = text.parse()
     {
         return Ok(selector);
@@ -152,7 +195,7 @@ pub fn parse_single(text: &str) -> Result<Selector, String> {
             task: Some(index),
         }) => Ok(Selector::Task(job, index)),
         Err(invalid) => Err(format!(
-            "{invalid}: use 42, 42_7, last, name:align or tag:T"
+            "{invalid}: use 42, 42_7, last, name:align, tag:T or STUDY/STEP"
         )),
     }
 }

@@ -119,8 +119,13 @@ impl Rows {
 /// Puts the corrected rows in `request` at the indices that they have in `old`. Returns warnings.
 ///
 /// # Errors
-/// Returns an error if the row of a task that runs again is missing, or not certain.
-pub fn align(old: &Rows, request: &mut JobRequest) -> Result<Vec<String>, UsageError> {
+/// Returns an error if the row of a task that runs again is missing, or not certain; and unless
+/// `accepts` is set, if the sheet has changes that would not run.
+pub fn align(
+    old: &Rows,
+    request: &mut JobRequest,
+    accepts: bool,
+) -> Result<Vec<String>, UsageError> {
     let mut new = Rows::take(request);
     let key_name = old.columns.get(sample_column(&old.columns));
     new.key = new
@@ -130,7 +135,12 @@ pub fn align(old: &Rows, request: &mut JobRequest) -> Result<Vec<String>, UsageE
         .unwrap_or(new.key);
     let selected = selected(request);
     let sources = Comparison::new(old, &new).sources(&selected)?;
-    let warnings = warnings(old, &new, &sources, &selected);
+    let (mut warnings, ignored) = compare(old, &new, &sources, &selected);
+    if let Some(message) = ignored.first().filter(|_| !accepts) {
+        let hint = "use --changed, which runs all added and edited rows; --accept ignores them";
+        return Err(UsageError::new(message.clone()).hint(hint));
+    }
+    warnings.extend(ignored);
     let mut rows = Vec::with_capacity(sources.len());
     for (index, source) in sources.into_iter().enumerate() {
         let is_usable =
@@ -269,16 +279,15 @@ impl<'a> Comparison<'a> {
     }
 }
 
-fn warnings(
+/// Describes the tasks that get rows from other places, and the changes that would be ignored.
+fn compare(
     old: &Rows,
     new: &Rows,
     sources: &[Option<usize>],
     selected: &BTreeSet<usize>,
-) -> Vec<String> {
-    let mut warnings = Vec::new();
-    let mut warn = |what: &str, names: String| {
-        warnings.extend((!names.is_empty()).then(|| format!("{what}: {names}")));
-    };
+) -> (Vec<String>, Vec<String>) {
+    let describe =
+        |what: &str, names: String| (!names.is_empty()).then(|| format!("{what}: {names}"));
     let (mut renamed, mut moved, mut changed) = (Vec::new(), Vec::new(), Vec::new());
     let mut unmatched = BTreeSet::from_iter(0..new.rows.len());
     let is_comparable = old.columns == new.columns && !old.has_samples_only;
@@ -294,26 +303,27 @@ fn warnings(
             moved.push(source);
         }
     }
-    warn(
-        &format!("run in place of {}", old.names(renamed.clone())),
-        new.names(renamed),
-    );
-    warn(
-        "moved in the file, and run under their old indices",
-        new.names(moved),
-    );
-    warn("changed, but not run again", new.names(changed));
-    warn(
-        "not among the tasks of the old job, and not run",
-        new.names(unmatched),
-    );
+    let in_place = format!("run in place of {}", old.names(renamed.clone()));
+    let warnings = [
+        describe(&in_place, new.names(renamed)),
+        describe(
+            "moved in the file, and run under their old indices",
+            new.names(moved),
+        ),
+    ];
     let missing = old
         .columns
         .iter()
         .filter(|name| !new.columns.contains(name));
-    warn(
-        "columns that the file no longer has",
-        Vec::from_iter(missing.cloned()).join(", "),
-    );
-    warnings
+    let missing = Vec::from_iter(missing.cloned()).join(", ");
+    let ignored = [
+        describe("changed, but not run again", new.names(changed)),
+        describe(
+            "not among the tasks of the old job, and not run",
+            new.names(unmatched),
+        ),
+        describe("columns that the file no longer has", missing),
+    ];
+    let warnings = warnings.into_iter().flatten().collect();
+    (warnings, ignored.into_iter().flatten().collect())
 }

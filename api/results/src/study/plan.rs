@@ -4,14 +4,12 @@
 //! by the same rules as with a job that has run.
 
 mod correction;
-mod draft;
-mod other_runs;
-mod outdated;
+mod doubts;
+pub(super) mod draft;
+pub mod local_files;
 mod rerun;
-mod rows;
-pub mod scripts;
-mod shared_inputs;
-mod uncorrected;
+pub(super) mod rows;
+mod sharing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,15 +17,13 @@ use std::sync::Arc;
 use api_types::files::sheet::SheetFormat;
 use api_types::jobs::request::JobRequest;
 use model::JobId;
-use model::files::lineage::ResultInput;
+use model::files::lineage::CONSUMERS_MAX;
 use model::files::repetition::Planned;
 use model::files::upload::Digest;
 use model::jobs::dependency::Parent;
-use serde_json::Value;
 
 pub use self::correction::run::StepCorrection;
-use self::scripts::{LocalFiles, OldScript};
-use super::options::{INPUTS, changes_between};
+use self::local_files::LocalFiles;
 use super::{Changes, Sheet, Study, StudyJob, Task};
 
 /// The id of the first planned job while it is planned. No cluster reaches it.
@@ -45,6 +41,8 @@ pub struct Order {
     pub kind: Kind,
     /// True if its consumers are planned too.
     pub with_consumers: bool,
+    /// See [`api_types::jobs::rerun::RerunRequest::accept`].
+    pub accepts: bool,
     /// The consumers that stay out, and other runs of the job whose results do not count.
     pub without: BTreeSet<JobId>,
     /// The names of the corrected files.
@@ -81,6 +79,7 @@ pub struct StudyFiles {
     pub script: Option<String>,
     pub script_digest: Option<Digest>,
     pub folder: Option<String>,
+    pub batch_file: Option<(String, Digest)>,
 }
 
 /// The jobs to submit together.
@@ -92,10 +91,8 @@ pub struct Plan {
     pub steps: Vec<Parent>,
     /// What was decided.
     pub notes: Vec<String>,
-    /// Where the results may differ from those of a fresh run.
+    /// What the cluster cannot know.
     pub warnings: Vec<String>,
-    /// Further warnings, which name the new jobs.
-    pub old_scripts: Vec<OldScript>,
 }
 
 /// A job of a plan.
@@ -134,13 +131,11 @@ struct Planner {
     study: Study,
     /// The new jobs of each step that is repeated.
     successors: BTreeMap<JobId, Vec<JobId>>,
-    /// The jobs of the consumers whose place a rerun has taken, if the plan covers that rerun.
-    replaced: BTreeSet<JobId>,
     is_correction: bool,
+    accepts: bool,
     local: LocalFiles,
-    /// The first edited script in or before each step.
-    edited_scripts: BTreeMap<JobId, String>,
-    unseen_scripts: BTreeSet<String>,
+    /// The local files that cannot be compared.
+    unseen_files: BTreeSet<String>,
     plan: Plan,
     /// What counts against the limits so far.
     bytes: usize,
@@ -153,12 +148,9 @@ impl Study {
         let root = self.root_of(order);
         let mut steps = vec![root];
         if order.with_consumers {
-            let (study, _) = self.with_reruns(order);
-            steps.extend(
-                study
-                    .scope(root, &order.without, order.is_correction())
-                    .steps,
-            );
+            let scope = self.scope(root, &order.without, order.is_correction());
+            // The plan refuses it.
+            steps.extend(scope.unwrap_or_default().steps);
         }
         steps
     }
@@ -166,80 +158,29 @@ impl Study {
     /// Decides what runs.
     ///
     /// # Errors
-    /// If a job that it covers has not finished, or cannot be read or changed.
+    /// If a job that it covers has not finished, or cannot be read or changed; or if the order has
+    /// two readings.
     pub fn plan(&self, order: &Order) -> Result<Plan, Refusal> {
-        let (study, reruns) = self.with_reruns(order);
-        let mut replaced = BTreeSet::from_iter(study.relatives.keys().copied());
-        replaced.retain(|job| reruns.contains_key(&self.newest(*job)));
-        let mut plan = study.plan_steps(order, replaced)?;
-        for (step, rerun) in reruns {
-            let title = self.known(step)?.title();
-            let mut text = format!("{title} stays out: a later run, job {rerun}, takes its place");
-            let changes = self
-                .changes_of_rerun(step, self.known(rerun)?)
-                .join(" and ");
-            if !changes.is_empty() {
-                text += &format!(", and differs in its {changes:.200}");
-            }
-            if order.is_correction() || !changes.is_empty() {
-                plan.warnings.push(text);
-            } else {
-                plan.notes.push(text);
-            }
-        }
-        Ok(plan)
-    }
-
-    /// What a rerun does not have of a step and its repairs, apart from the inputs.
-    fn changes_of_rerun(&self, step: JobId, rerun: &StudyJob) -> Vec<String> {
-        let mut subjects = BTreeSet::new();
-        for job in self.members(step).filter_map(|id| self.job(id)) {
-            subjects.extend(changes_between(job, rerun));
-        }
-        subjects.remove(INPUTS);
-        Vec::from_iter(subjects)
-    }
-
-    /// Returns a study in which each consumer that was rerun as a whole counts as corrected by its
-    /// rerun, and these reruns by step. Only an order with consumers has any.
-    fn with_reruns(&self, order: &Order) -> (Study, BTreeMap<JobId, JobId>) {
-        let mut study = self.clone();
-        let mut reruns = BTreeMap::new();
-        if order.with_consumers {
-            let scope = self.scope(self.root_of(order), &order.without, order.is_correction());
-            reruns = scope.reruns;
-        }
-        for (step, rerun) in &reruns {
-            study.relatives.entry(*step).or_default().corrected_by = Some(*rerun);
-        }
-        (study, reruns)
-    }
-
-    fn plan_steps(&self, order: &Order, mut replaced: BTreeSet<JobId>) -> Result<Plan, Refusal> {
         let root = self.root_of(order);
-        let mut scope = self.scope(root, &order.without, order.is_correction());
-        let mut planner = Planner::new(self, order.is_correction(), order.local.clone());
-        self.require_choice_of_run(root, order)?;
-        let is_left_out = |job: JobId| {
-            self.is_other_run(job, root) || scope.abandoned.contains_key(&self.newest(job))
+        let scope = match self.scope(root, &order.without, order.is_correction()) {
+            Err(_) if !order.with_consumers => Default::default(),
+            scope => scope?,
         };
-        if let Some(job) = order.without.iter().find(|job| !is_left_out(**job)) {
-            return Err(Refusal::new(
-                format!("job {job} is none of your jobs that take results of job {root}"),
-                "a dry run lists these",
-            ));
+        let mut steps = vec![root];
+        if order.with_consumers {
+            steps.extend(&scope.steps);
         }
-        let mut unplanned = Vec::new();
-        if !order.with_consumers {
-            unplanned = std::mem::take(&mut scope).steps;
+        self.check_without(order, root, &scope)?;
+        self.require_newest_runs(order, &steps)?;
+        if !order.accepts {
+            self.require_no_rivals(&steps[1..])?;
         }
-        let covered = [&[root], &scope.steps[..]].concat();
-        replaced.retain(|job| covered.contains(&self.newest(*job)));
-        planner.replaced = replaced;
+        let mut planner = Planner::new(self, order.is_correction());
+        planner.accepts = order.accepts;
+        planner.local = order.local.clone();
         match &order.kind {
             Kind::Correction { changes, sheet } => {
-                planner.compare_scripts_before(self, &covered, producers_in(changes).as_deref());
-                planner.correct(self, order, changes, sheet.as_ref(), &scope.steps)?;
+                planner.correct(self, order, changes, sheet.as_ref(), &steps)?;
             }
             Kind::Rerun {
                 job,
@@ -247,33 +188,26 @@ impl Study {
                 only_adds,
             } => {
                 planner.rerun_named(self, order, job, *is_repair)?;
-                planner.rerun_consumers(self, order.job, job, *only_adds, &scope.steps)?;
+                if *is_repair || order.with_consumers {
+                    planner.check_consumers(self, order, job, &scope.steps)?;
+                }
+                planner.rerun_consumers(self, order.job, job, *only_adds, &steps[1..])?;
             }
         }
-        for (step, reason) in &scope.abandoned {
-            let job = self.known(*step)?;
-            if scope.dismissed.contains_key(step) {
-                // No command is offered: its correction would replace the run that counts.
-                planner.warn(format!("{} stays out: {reason}", job.title()));
-            } else {
-                planner.name_abandoned(job, reason, root, scope.steps.contains(step));
+        planner.warn_of_unseen_files();
+        if order.with_consumers {
+            planner.warn_of_forgotten_consumers(self, &steps);
+            for (step, reason) in &scope.left_out {
+                let title = self.known(*step)?.title();
+                planner.note(format!("{title} stays out: {reason}"));
             }
-        }
-        if let Some(last) = unplanned.last() {
-            planner.warn(format!(
-                "{} is not repeated, and may then be outdated; --with-consumers would repeat it",
-                self.known(*last)?.title()
+        } else if let Some(last) = scope.steps.last() {
+            let title = self.known(*last)?.title();
+            planner.note(format!(
+                "{title} is not repeated; --with-consumers would repeat it"
             ));
         }
-        planner.warn_of_outdated_inputs(self, &scope.steps, root);
-        if order.with_consumers {
-            planner.warn_of_forgotten_consumers(self, &covered);
-            planner.warn_of_consumers_of_other_runs(self, root, &scope);
-        }
-        planner.warn_of_unseen_scripts();
-        let mut steps = scope.steps;
         steps.retain(|step| order.is_correction() || planner.successors.contains_key(step));
-        steps.insert(0, root);
         Ok(planner.finish(&steps))
     }
 
@@ -285,7 +219,7 @@ impl Study {
         }
     }
 
-    fn known(&self, id: JobId) -> Result<&StudyJob, Refusal> {
+    pub(super) fn known(&self, id: JobId) -> Result<&StudyJob, Refusal> {
         self.job(id).ok_or_else(|| {
             Refusal::new(
                 format!("job {id} has been purged from the history, or you may not read it"),
@@ -295,7 +229,7 @@ impl Study {
     }
 
     /// Fails unless all jobs of the step have finished.
-    fn finished_tasks(&self, step: JobId) -> Result<Vec<Task<'_>>, Refusal> {
+    pub(super) fn finished_tasks(&self, step: JobId) -> Result<Vec<Task<'_>>, Refusal> {
         self.require_finished(step)?;
         Ok(self.tasks(step).unwrap_or_default())
     }
@@ -314,49 +248,35 @@ impl Study {
 }
 
 impl Planner {
-    fn new(study: &Study, is_correction: bool, local: LocalFiles) -> Planner {
+    fn new(study: &Study, is_correction: bool) -> Planner {
         Planner {
             study: study.clone(),
             successors: BTreeMap::new(),
-            replaced: BTreeSet::new(),
             is_correction,
-            local,
-            edited_scripts: BTreeMap::new(),
-            unseen_scripts: BTreeSet::new(),
+            accepts: false,
+            local: LocalFiles::default(),
+            unseen_files: BTreeSet::new(),
             plan: Plan::default(),
             bytes: 0,
             comparisons: 0,
         }
     }
 
-    fn warn(&mut self, warning: String) {
-        if !self.plan.warnings.contains(&warning) {
-            self.plan.warnings.push(warning);
+    fn note(&mut self, note: String) {
+        if !self.plan.notes.contains(&note) {
+            self.plan.notes.push(note);
         }
     }
 
-    fn name_abandoned(&mut self, job: &StudyJob, reason: &str, root: JobId, is_covered: bool) {
-        let title = job.title();
-        if self.successors.contains_key(&job.id) {
-            self.warn(format!(
-                "{title} runs again although {reason}; --without {} leaves it out, and so does \
-                 goctl rerun --changed {root} --with-consumers",
-                job.id
-            ));
-        } else if self.is_correction {
-            let mut options = String::new();
-            if job.sheet.has_rows() {
-                options += &format!(" {}", job.sheet.option());
+    /// The state forgets the oldest consumers of a job.
+    fn warn_of_forgotten_consumers(&mut self, study: &Study, steps: &[JobId]) {
+        for (job, own) in &study.relatives {
+            if own.consumers.len() >= CONSUMERS_MAX && steps.contains(&study.newest(*job)) {
+                self.plan.warnings.push(format!(
+                    "the cluster knows only the last {CONSUMERS_MAX} jobs that take results of job \
+                     {job}; repeat any earlier ones with goctl rerun --changed"
+                ));
             }
-            if !job.options.uploads.is_empty() {
-                options += " --upload PATH";
-            }
-            self.warn(format!(
-                "{title} stays out: {reason}; goctl rerun --changed {}{options} would correct it",
-                job.id
-            ));
-        } else if !is_covered {
-            self.warn(format!("{title} stays out: {reason}"));
         }
     }
 
@@ -377,7 +297,7 @@ impl Order {
 }
 
 impl Refusal {
-    fn new(message: String, hint: impl Into<String>) -> Refusal {
+    pub(super) fn new(message: String, hint: impl Into<String>) -> Refusal {
         Refusal {
             message,
             hint: hint.into(),
@@ -394,13 +314,6 @@ impl Refusal {
             )
         }
     }
-}
-
-/// The producers that replace those of the corrected job, if the changes name any.
-fn producers_in(changes: &Changes) -> Option<Vec<JobId>> {
-    let texts = changes.get("results_of")?.as_array()?;
-    let producer = |text: &Value| text.as_str()?.parse::<ResultInput>().ok()?.producer();
-    Some(texts.iter().filter_map(producer).collect())
 }
 
 /// The position of a planned job.

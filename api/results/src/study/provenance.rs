@@ -1,16 +1,14 @@
 //! Finds the results that were computed from inputs which have been replaced since.
 
-use std::collections::BTreeMap;
-use std::fmt::Display;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::jobs::rerun::{Provenance, TaskReads};
 use model::JobId;
-use model::files::lineage::ResultInput;
+use model::files::lineage::{ResultInput, ResultTasks};
 use model::jobs::index_set::IndexSet;
 
 use super::options::differences;
 use super::reads::{Reads, Taken};
-use super::samples::{FollowedInput, Samples};
 use super::sheet::Names;
 use super::{Study, StudyJob};
 
@@ -24,14 +22,23 @@ const CAUSES_MAX: usize = 5;
 enum Cause {
     /// It is not known which results of this step it has read.
     Unknown(JobId),
-    /// A step lacks samples of a producer, and it is not known whether that is its own selection.
-    MayBeIncomplete { step: JobId, producer: JobId },
     /// Its own row or code has been corrected in this repair, which has not succeeded.
     Unrepaired(JobId),
-    /// A step lacks samples of a producer, and a correction of the producer does not add them.
+    /// A step had all samples of a producer, which has got further ones.
     Incomplete { step: JobId, producer: JobId },
     /// This step has other results now.
     Replaced(JobId),
+    /// The study of this job has a newer version.
+    Superseded(JobId),
+}
+
+/// Why results are outdated, or may be. Each text has its remedy.
+#[derive(Default)]
+pub struct Findings {
+    /// They are.
+    pub certain: Vec<String>,
+    /// What the cluster cannot tell, and what else a user must know.
+    pub others: Vec<String>,
 }
 
 /// The outdated tasks of all jobs. A failed one counts for the consumers that have done without it.
@@ -51,8 +58,11 @@ impl Study {
         let mut found = Provenance::default();
         if !self.is_first_run() {
             found = self.describe_reads(job, selected);
-            found.warnings = Outdated::new(self).warnings(self.step_of(id), selected);
+            let findings = Outdated::new(self).findings(self.step_of(id), selected);
+            found.is_outdated = !findings.certain.is_empty() && !job.lineage.allows_outdated;
+            found.warnings = [findings.certain, findings.others].concat();
         }
+        found.warnings.extend(partial(job));
         let repairs = self.members(self.step_of(id)).filter(|repair| *repair > id);
         for repair in repairs.filter_map(|repair| self.job(repair)) {
             if repair.finished_at.is_none()
@@ -109,31 +119,36 @@ impl Study {
         })
     }
 
-    /// The warnings for jobs that are about to take the results of `producers`. Changes by hand
+    /// The findings for jobs that are about to take the results of `producers`. Changes by hand
     /// matter only for the jobs in `editable`.
-    pub fn warnings_for(
+    pub fn findings_for(
         &self,
         producers: &BTreeMap<JobId, Option<IndexSet>>,
         editable: &[JobId],
-    ) -> Vec<String> {
-        let mut warnings = Vec::new();
+    ) -> Findings {
+        let mut all = Findings::default();
         if !self.is_first_run() {
             let outdated = Outdated::new(self);
             for (job, selected) in producers {
-                warnings.extend(outdated.warnings(self.step_of(*job), selected.as_ref()));
+                let own = outdated.findings(self.step_of(*job), selected.as_ref());
+                all.certain.extend(own.certain);
+                all.others.extend(own.others);
             }
         }
+        let jobs = producers.keys().filter_map(|job| self.job(*job));
+        all.others.extend(jobs.filter_map(partial));
         for job in editable {
             let own = self.relatives.get(&self.step_of(*job));
             if own.is_some_and(|own| own.edited_before.is_some()) {
-                warnings.push(format!(
+                all.others.push(format!(
                     "files of job {job} were changed or removed by hand, and are taken as they are \
                      now"
                 ));
             }
         }
-        warnings.truncate(CAUSES_MAX);
-        warnings
+        all.certain.truncate(CAUSES_MAX);
+        all.others.truncate(CAUSES_MAX);
+        all
     }
 
     fn describe_reads(&self, job: &StudyJob, selected: Option<&IndexSet>) -> Provenance {
@@ -185,30 +200,19 @@ impl Study {
 
 impl<'a> Outdated<'a> {
     pub(super) fn new(study: &'a Study) -> Outdated<'a> {
-        Outdated::with_samples_for(study, &[])
-    }
-
-    /// The same if the steps in `completed` had all samples.
-    pub(super) fn with_samples_for(study: &'a Study, completed: &[JobId]) -> Outdated<'a> {
         let mut outdated = Outdated {
             study,
             causes: BTreeMap::new(),
             incomplete: BTreeMap::new(),
         };
         let mut reads = Reads::new(study);
-        let mut followed = study.followed_inputs();
-        followed.retain(|input| !completed.contains(&input.step));
         for _ in 0..PASSES_MAX {
             let before = outdated.count();
-            for input in &followed {
-                if let Some(cause) = outdated.added_samples(input) {
-                    let known = outdated.incomplete.entry(input.step).or_insert(cause);
-                    if matches!(known, Cause::MayBeIncomplete { .. }) {
-                        *known = cause.max(*known);
-                    }
+            // A declared study knows by itself which of its jobs are current.
+            for job in study.jobs.values().filter(|job| job.membership.is_none()) {
+                if let Some(cause) = outdated.added_samples(job) {
+                    outdated.incomplete.insert(job.id, cause);
                 }
-            }
-            for job in study.jobs.values() {
                 let causes = outdated.causes_of(job, &mut reads);
                 outdated.causes.insert(job.id, causes);
             }
@@ -220,13 +224,23 @@ impl<'a> Outdated<'a> {
     }
 
     /// Names the outdated results of a step.
-    pub(super) fn warnings(&self, step: JobId, selected: Option<&IndexSet>) -> Vec<String> {
+    pub(super) fn findings(&self, step: JobId, selected: Option<&IndexSet>) -> Findings {
         let study = self.study;
+        let certain = |text| Findings {
+            certain: vec![text],
+            others: Vec::new(),
+        };
+        let subject = format!("the results of job {step}");
+        match study.job(step).and_then(|job| job.membership.as_ref()) {
+            Some(membership) if membership.is_current => return Findings::default(),
+            Some(_) => return certain(Cause::Superseded(step).message(study, step, &subject)),
+            None => {}
+        }
         let newest = study.newest(step);
         if newest != step {
-            return vec![format!(
-                "the results of job {step} are outdated: job {newest} has corrected it"
-            )];
+            return certain(format!(
+                "{subject} are outdated: job {newest} has corrected it"
+            ));
         }
         let mut by_cause = BTreeMap::<_, Names>::new();
         for task in study.tasks(step).unwrap_or_default() {
@@ -244,19 +258,29 @@ impl<'a> Outdated<'a> {
             && selected.is_none()
             && let Some(cause) = self.incomplete.get(&step)
         {
-            return vec![cause.message(study, step, &format!("the results of job {step}"))];
+            return certain(cause.message(study, step, &subject));
         }
         let is_array = study
             .job(step)
             .is_some_and(|job| job.sheet.indices.is_some());
-        let warnings = by_cause.into_iter().rev().map(|(cause, names)| {
-            let mut subject = format!("the results of job {step}");
+        let mut findings = Findings::default();
+        for (cause, names) in by_cause.into_iter().rev().take(CAUSES_MAX) {
+            let mut subject = subject.clone();
             if is_array {
                 subject += &format!(" for {names}");
             }
-            cause.message(study, step, &subject)
-        });
-        warnings.take(CAUSES_MAX).collect()
+            let texts = match cause {
+                Cause::Unknown(_) => &mut findings.others,
+                _ => &mut findings.certain,
+            };
+            texts.push(cause.message(study, step, &subject));
+        }
+        findings
+    }
+
+    /// True if nothing speaks against the result of a task.
+    pub(super) fn is_current(&self, task: model::TaskId) -> bool {
+        self.cause_of(task).is_none()
     }
 
     fn count(&self) -> usize {
@@ -313,15 +337,24 @@ impl<'a> Outdated<'a> {
         causes
     }
 
-    /// Why a step lacks samples that were added to its producer, or to a step before that.
-    fn added_samples(&self, input: &FollowedInput) -> Option<Cause> {
-        let FollowedInput { step, producer, .. } = *input;
-        match input.samples {
-            Samples::Complete => self.incomplete.get(&producer).copied(),
-            Samples::Doubtful => Some(Cause::MayBeIncomplete { step, producer }),
-            Samples::Lacking if input.shares_sheet => Some(Cause::Replaced(producer)),
-            Samples::Lacking => Some(Cause::Incomplete { step, producer }),
-        }
+    /// Why a job lacks samples that were added to its producer, or to a step before that.
+    fn added_samples(&self, job: &StudyJob) -> Option<Cause> {
+        let study = self.study;
+        job.lineage.inputs.iter().find_map(|input| {
+            let named = study.job(input.producer()?)?;
+            let newest = study.job(study.newest(named.id))?;
+            let is_unchanged = newest.id == named.id && !self.incomplete.contains_key(&named.id);
+            if is_unchanged || !has_all_samples(job, input, named) {
+                return None;
+            }
+            if has_all_samples(job, input, newest) {
+                return self.incomplete.get(&newest.id).copied();
+            }
+            Some(Cause::Incomplete {
+                step: job.id,
+                producer: newest.id,
+            })
+        })
     }
 
     /// The results that count only because a repair with another row or code has failed.
@@ -352,6 +385,10 @@ impl<'a> Outdated<'a> {
     }
 
     fn cause_of(&self, task: model::TaskId) -> Option<Cause> {
+        let membership = self.study.job(task.job)?.membership.as_ref();
+        if membership.is_some_and(|own| !own.is_current) {
+            return Some(Cause::Superseded(task.job));
+        }
         self.causes.get(&task.job)?.get(&task.index).copied()
     }
 }
@@ -367,20 +404,27 @@ impl Cause {
                 --with-consumers for your job that takes them, once you may read them"
                     .into()
             }
-            Cause::Incomplete { step, .. } | Cause::MayBeIncomplete { step, .. }
-                if is_of_other_user(step) =>
-            {
+            Cause::Incomplete { step, .. } if is_of_other_user(step) => {
                 format!("only the owner of job {step} can add them")
             }
             Cause::Unknown(job) | Cause::Unrepaired(job) | Cause::Replaced(job) => {
                 format!("use goctl rerun --changed {job} --with-consumers")
             }
-            Cause::Incomplete { step, .. } => remedy_for_samples(study, step, step),
-            Cause::MayBeIncomplete { step, .. } => {
-                format!(
-                    "if they belong to it, {}",
-                    remedy_for_samples(study, step, step)
-                )
+            Cause::Incomplete { step, .. } => match study.job(step) {
+                Some(job) if job.sheet.has_rows() => {
+                    let option = job.sheet.option();
+                    format!("use goctl rerun --changed {step} {option} --with-consumers")
+                }
+                Some(_) | None => {
+                    format!("submit job {step} with more indices, and then its consumers")
+                }
+            },
+            Cause::Superseded(job) => {
+                let job = study.job(job);
+                let membership = job.and_then(|job| job.membership.as_ref());
+                let name = membership.map_or("STUDY", |own| &own.study);
+                let step = job.map_or("STEP", StudyJob::name);
+                format!("the current ones are those of {name}/{step:.80}")
             }
         }
     }
@@ -390,10 +434,9 @@ impl Cause {
             Cause::Unknown(job) => format!(
                 "may be outdated: the cluster cannot tell which results of job {job} they come from"
             ),
-            Cause::MayBeIncomplete { step, producer } => format!(
-                "may be outdated: job {step} may lack samples of job {producer}, and the cluster \
-                 cannot compare all their earlier versions"
-            ),
+            Cause::Superseded(job) => {
+                format!("are outdated: job {job} is of an earlier version of its study")
+            }
             Cause::Unrepaired(job) => {
                 format!("are outdated: they come from tasks whose repair, job {job}, has failed")
             }
@@ -408,15 +451,31 @@ impl Cause {
     }
 }
 
-/// What gives further samples to a step, which the command calls `name`.
-pub(super) fn remedy_for_samples(study: &Study, step: JobId, name: impl Display) -> String {
-    match study.job(step) {
-        Some(job) if job.sheet.has_rows() => {
-            let option = job.sheet.option();
-            format!("use goctl rerun --changed {name} {option} --with-consumers")
+/// True if a job has a task for each sample or group of a producer, and takes them one by one.
+fn has_all_samples(job: &StudyJob, input: &ResultInput, producer: &StudyJob) -> bool {
+    let sheets = [job, producer].map(|it| match &input.tasks {
+        ResultTasks::Group(column) => it.sheet.by_column.get(column),
+        _ => it.sheet.index.as_ref().filter(|rows| rows.row_count() > 0),
+    });
+    match (&input.tasks, sheets) {
+        (ResultTasks::All | ResultTasks::One(_), _) => false,
+        (ResultTasks::Own, _) if job.tasks.len() < producer.tasks.len() => false,
+        (_, [Some(own), Some(other)]) => {
+            let samples = BTreeSet::from_iter(job.tasks.iter().map(|index| own.sample(index)));
+            let mut tasks = producer.tasks.iter();
+            tasks.all(|index| samples.contains(&other.sample(index)))
         }
-        Some(_) | None => format!("submit job {step} with more indices, and then its consumers"),
+        // Without rows, a task takes the result with its index.
+        (tasks, _) => *tasks == ResultTasks::Own,
     }
+}
+
+fn partial(job: &StudyJob) -> Option<String> {
+    let step = job.lineage.step.as_ref().filter(|step| step.is_partial)?;
+    Some(format!(
+        "the results of job {} are partial: they have only the samples of a pilot of study {}",
+        job.id, step.study
+    ))
 }
 
 fn is_selected(selected: Option<&IndexSet>, index: u32) -> bool {

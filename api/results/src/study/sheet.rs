@@ -92,23 +92,12 @@ impl Sheet {
         lacking.map(String::as_str).collect()
     }
 
-    pub(super) fn has_columns_of(&self, other: &Sheet) -> bool {
-        self.columns == other.columns
-    }
-
     /// A sheet without rows, with the indices of another.
     pub(super) fn with_indices_of(&self, other: &Sheet) -> Sheet {
         Sheet {
             indices: other.indices.clone(),
             ..self.clone()
         }
-    }
-
-    /// The same with only these indices.
-    pub(super) fn with_indices(&self, indices: IndexSet) -> Sheet {
-        let mut sheet = self.clone();
-        sheet.indices = Some(indices);
-        sheet
     }
 
     /// These tasks, with the step of its indices.
@@ -159,12 +148,10 @@ impl Sheet {
         }
     }
 
-    /// True if more than half of the rows of the longer one are in the other.
-    pub(super) fn shares_most_rows_with(&self, other: &Sheet) -> bool {
-        let (Some(own), Some(other)) = (&self.index, &other.index) else {
-            return false;
-        };
-        2 * own.count_rows_in(other) > own.row_count().max(other.row_count())
+    /// True if another has its rows at the same indices.
+    pub(super) fn equals(&self, other: &Sheet) -> bool {
+        let mut indices = self.indices.iter().flat_map(IndexSet::iter);
+        self.indices == other.indices && indices.all(|index| self.agrees(other, index))
     }
 
     /// The sample of a task, or its index.

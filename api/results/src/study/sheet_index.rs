@@ -24,8 +24,6 @@ pub struct SheetIndex {
     exact: Vec<Digest>,
     /// The sum of these, which does not depend on their order.
     content: u128,
-    /// The same for the different samples.
-    sum_of_samples: u128,
     rows: Column,
     samples: Column,
     /// The beginnings of the samples, one after the other, and where each ends.
@@ -115,7 +113,7 @@ impl SheetBuilder {
     /// The index of all rows.
     pub fn finish(mut self) -> Arc<SheetIndex> {
         self.sheet.rows.sort();
-        self.sheet.sort_samples();
+        self.sheet.samples.sort();
         Arc::new(self.sheet)
     }
 }
@@ -193,45 +191,8 @@ impl SheetIndex {
         self.samples.digests.get(index as usize).copied()
     }
 
-    /// The number of the rows with this sample.
-    pub(super) fn count_of(&self, sample: &Digest) -> usize {
-        self.samples.with(sample).len()
-    }
-
-    /// Equal for sheets with the same samples, in any order and with any number of rows.
-    pub(super) fn sum_of_samples(&self) -> u128 {
-        self.sum_of_samples
-    }
-
-    /// A copy in which some rows have other samples.
-    pub(super) fn with_samples(&self, samples: &[(u32, Digest)]) -> SheetIndex {
-        let mut copy = self.clone();
-        for (index, sample) in samples {
-            if let Some(own) = copy.samples.digests.get_mut(*index as usize) {
-                *own = *sample;
-            }
-        }
-        copy.sort_samples();
-        copy
-    }
-
-    fn sort_samples(&mut self) {
-        self.samples.sort();
-        let Column { digests, order } = &self.samples;
-        let mut samples = Vec::from_iter(order.iter().map(|row| digests[*row as usize]));
-        samples.dedup();
-        let numbers = samples.into_iter().map(as_number);
-        self.sum_of_samples = numbers.fold(0, u128::wrapping_add);
-    }
-
     pub(super) fn has_rows_of(&self, other: &SheetIndex) -> bool {
         self.columns == other.columns && self.content == other.content
-    }
-
-    /// The number of its rows that another sheet has too.
-    pub(super) fn count_rows_in(&self, other: &SheetIndex) -> usize {
-        let rows = self.rows.digests.iter();
-        rows.filter(|row| !other.rows.with(row).is_empty()).count()
     }
 
     fn find_in(&self, other: &SheetIndex, index: u32) -> Result<u32, usize> {

@@ -1,8 +1,7 @@
-//! Random pipelines fail, and are edited, repaired and corrected. The oracle is a fresh run of the
-//! corrected study. `SEED=N` replays one case, and `CASES=N` runs more.
+//! Random pipelines fail, and are edited, repaired and corrected. An order is refused, or it
+//! gives the results of a fresh run; no warning excuses a difference. `SEED=N` replays one case, and `CASES=N` runs more.
 
 mod cluster;
-mod reruns;
 mod runs;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,8 +14,8 @@ use notation::rerun::rows::{Rows, align};
 
 use self::cluster::{BROKEN, Cluster, describe, donor};
 use super::Changes;
-use super::plan::scripts::LocalFiles;
-use super::plan::{Kind, Order, Plan, StudyFiles};
+use super::plan::local_files::LocalFiles;
+use super::plan::{Kind, Order, Plan, Refusal, StudyFiles};
 
 const CASES: u64 = 3_000;
 const ACTIONS: usize = 8;
@@ -65,8 +64,10 @@ struct Case {
     /// The variable of the index, and those that repairs have given to single samples.
     genome: u32,
     qualities: BTreeMap<String, String>,
-    /// The variable that a rerun has given to a whole step.
-    variables: BTreeMap<String, String>,
+    /// The variable of the step `align`, which the user types with each correction.
+    threshold: u32,
+    /// The reruns of consumers that were only trials.
+    trials: BTreeSet<JobId>,
     /// The job that the user knows for each step.
     jobs: BTreeMap<String, JobId>,
     reached: BTreeSet<&'static str>,
@@ -82,11 +83,12 @@ fn corrected_study_equals_a_fresh_run() {
     }
     let all = [
         "cancelled",
+        "changed input",
+        "compared",
         "delegated",
         "inherited",
-        "named",
-        "other rows",
         "outdated",
+        "refused",
         "without result",
     ];
     assert!(seeds.count() == 1 || reached == all.into(), "{reached:?}");
@@ -104,10 +106,10 @@ fn added_group_makes_the_steps_after_it_outdated() {
     case.jobs = case.submit_study(&mut cluster);
     case.cluster = cluster;
     case.rows.push(row("b"));
-    case.correct("align", false);
+    case.correct("align", false).unwrap();
     for name in ["pool", "merge"] {
         let found = case.cluster.study.provenance(case.jobs[name], None);
-        assert!(!found.warnings.is_empty(), "{name} is outdated");
+        assert!(found.is_outdated, "{name} is outdated");
     }
 }
 
@@ -127,7 +129,8 @@ impl Case {
             rows: Vec::new(),
             genome: 0,
             qualities: BTreeMap::new(),
-            variables: BTreeMap::new(),
+            threshold: 0,
+            trials: BTreeSet::new(),
             jobs: BTreeMap::new(),
             reached: BTreeSet::new(),
         };
@@ -141,15 +144,22 @@ impl Case {
         self.start();
         for _ in 0..ACTIONS {
             self.choose_faults();
-            match self.rng.u8(..10) {
+            match self.rng.u8(..13) {
                 0..3 => self.edit_sheet(),
                 3..6 => self.repair(),
                 6 => self.lose_result(),
                 7 => self.rebuild_index(),
+                8 => self.threshold += 1,
+                9 => self.replace_input(),
+                10 => self.try_consumer(),
                 _ => {
                     let with_consumers = self.rng.u8(..4) > 0;
-                    self.correct("align", with_consumers);
-                    self.check_added_samples();
+                    if let Ok(plan) = self.correct("align", with_consumers) {
+                        self.check_added_samples();
+                        if with_consumers {
+                            self.compare_with_fresh_run(&plan);
+                        }
+                    }
                 }
             }
             self.check_outdated();
@@ -172,41 +182,27 @@ impl Case {
         for row in self.rows.iter_mut().filter(|row| row[1] == BROKEN) {
             row[1] = "mended".into();
         }
-        if self.jobs.contains_key("index") {
-            self.correct("index", false);
-        }
         let mut plan = self.correct("align", true);
-        let fresh = self.fresh_results();
-        for (name, ..) in self.steps {
-            let stays_out = format!("\"{name}\" stays out");
-            let is_named =
-                |text: &String| text.contains(&format!("job {} {stays_out}", self.jobs[*name]));
-            if plan.warnings.iter().any(is_named) {
-                assert!(
-                    plan.warnings.iter().any(|text| text.contains("cancelled")),
-                    "{:?}",
-                    plan.warnings
-                );
-                self.reached.insert("cancelled");
-                self.correct(name, false);
-                plan = self.correct("align", true);
+        if plan.is_err() || self.jobs.contains_key("index") {
+            // The remedy of each refusal: the steps in turn.
+            for (name, ..) in self.steps {
+                self.correct(name, false).unwrap();
             }
-            // Most of its rows differ, so it could be the sheet of another folder.
-            let has_other_rows = format!("\"{name}\" has other rows of a sheet with this name");
-            if (plan.warnings.iter()).any(|text| text.contains(&has_other_rows)) {
-                self.reached.insert("other rows");
-                self.correct(name, true);
-                plan = self.correct("align", true);
+            plan = self.correct("align", true);
+        }
+        let notes = plan.unwrap().notes;
+        if notes.iter().any(|text| text.contains("it was cancelled")) {
+            self.reached.insert("cancelled");
+            for (name, ..) in self.steps {
+                self.correct(name, false).unwrap();
             }
-            let results = texts(&self.cluster, self.jobs[*name]);
-            assert_eq!(results, fresh[*name], "{name} differs from a fresh run");
+        }
+        for (name, fresh) in self.fresh_results() {
+            let results = texts(&self.cluster, self.jobs[&name]);
+            assert_eq!(results, fresh, "{name} differs from a fresh run");
             assert!(results.iter().all(Option::is_some));
-            let warnings = self
-                .cluster
-                .study
-                .provenance(self.jobs[*name], None)
-                .warnings;
-            assert_eq!(warnings, [""; 0], "{name} is current");
+            let found = self.cluster.study.provenance(self.jobs[&name], None);
+            assert_eq!(found.warnings, [""; 0], "{name} is current");
         }
         self.cluster.survey();
         let mut missing = self.cluster.study.missing.iter();
@@ -229,8 +225,8 @@ impl Case {
             if *name == "index" {
                 request.env.insert("G".into(), self.genome.to_string());
             }
-            if let Some(value) = self.variables.get(*name) {
-                request.env.insert("V".into(), value.clone());
+            if *name == "align" {
+                request.env.insert("T".into(), self.threshold.to_string());
             }
             for input in *inputs {
                 let producer = input.split('_').next().unwrap();
@@ -265,6 +261,7 @@ impl Case {
 
     fn fresh_results(&self) -> BTreeMap<String, Vec<Option<String>>> {
         let mut fresh = Cluster::default();
+        fresh.files.clone_from(&self.cluster.files);
         let jobs = self.submit_study(&mut fresh);
         jobs.into_iter()
             .map(|(name, id)| (name, texts(&fresh, id)))
@@ -272,7 +269,7 @@ impl Case {
     }
 
     /// `goctl rerun --changed`. No task may compute again what its step has from the same inputs.
-    fn correct(&mut self, name: &str, with_consumers: bool) -> Plan {
+    fn correct(&mut self, name: &str, with_consumers: bool) -> Result<Plan, Refusal> {
         let has_sheet = self
             .steps
             .iter()
@@ -284,14 +281,18 @@ impl Case {
                 serde_json::json!({"G": self.genome.to_string()}),
             );
         }
+        if name == "align" {
+            let variables = serde_json::json!({"T": self.threshold.to_string()});
+            changes.insert("env".into(), variables);
+        }
         let sheet = has_sheet.then(|| describe(&self.sheet()).sheet);
         let before = self.jobs.clone();
         let first = self.cluster.next_id();
-        let plan = self.submit(name, Kind::Correction { changes, sheet }, with_consumers);
+        let plan = self.submit(name, Kind::Correction { changes, sheet }, with_consumers)?;
         let mut new = self.cluster.study.jobs.range(first..);
         // The plan cannot know that the sample for which a merge runs will fail again.
         if self.allows_missing && new.any(|(_, job)| job.succeeded != job.tasks) {
-            return plan;
+            return Ok(plan);
         }
         for (name, step) in &self.jobs {
             let earlier = self.cluster.results(before[name]);
@@ -309,7 +310,56 @@ impl Case {
                 );
             }
         }
-        plan
+        Ok(plan)
+    }
+
+    /// If all its jobs have succeeded, the steps of a plan have the results of a fresh run.
+    fn compare_with_fresh_run(&mut self, plan: &Plan) {
+        let fresh = self.fresh_results();
+        let own = |name: &String| texts(&self.cluster, self.jobs[name]);
+        let lacks_index = fresh
+            .get("index")
+            .is_some_and(|it| *it != own(&"index".into()));
+        let mut new = self.cluster.study.jobs.values().rev().take(plan.jobs.len());
+        let is_whole = plan.steps.len() + usize::from(fresh.contains_key("index")) == fresh.len();
+        if lacks_index || !is_whole || new.any(|job| job.succeeded != job.tasks) {
+            return;
+        }
+        for (name, fresh) in &fresh {
+            assert_eq!(own(name), *fresh, "{name} differs from a fresh run");
+        }
+        self.reached.insert("compared");
+    }
+
+    fn replace_input(&mut self) {
+        let sample = self.rng.choice(&self.rows).unwrap()[0].clone();
+        let now = self.cluster.next_id();
+        self.cluster.files.insert(sample, now);
+    }
+
+    /// `goctl rerun -e V=1 JOB`. The next plan must not take that for the study, nor repeat both.
+    fn try_consumer(&mut self) {
+        let (name, ..) = self.steps[self.steps.len() - 1];
+        if name == "align" {
+            return;
+        }
+        let mut request = self.cluster.requests[&self.jobs[name]].clone();
+        request.env.insert("V".into(), "1".into());
+        let lineage = Lineage {
+            rerun_of: Some(self.cluster.study.family(self.jobs[name])),
+            ..Lineage::default()
+        };
+        let trial = self.cluster.run(&request, lineage, JobId(0));
+        let kind = || Kind::Correction {
+            changes: Changes::new(),
+            sheet: None,
+        };
+        let study = &self.cluster.study;
+        let order = self.order("align", kind(), true);
+        if study.steps_of(&order).contains(&self.jobs[name]) && !study.jobs[&trial].is_cancelled {
+            assert!(study.plan(&order).is_err(), "job {trial} is no rival");
+        }
+        self.trials.insert(trial);
     }
 
     /// True if the last run of a task has failed.
@@ -333,7 +383,8 @@ impl Case {
         let Some(at) = self.rows.iter().position(|row| row[0] == sample) else {
             return;
         };
-        let was_current = self.differences().is_empty();
+        let was_current = self.is_current();
+        let qualities = self.qualities.clone();
         self.rows[at][1] = self.value();
         request.only_tasks = Some(index.to_string());
         request
@@ -346,9 +397,12 @@ impl Case {
         } else {
             vec![self.rows[at].clone()]
         };
-        align(&old, &mut request).unwrap();
+        if align(&old, &mut request, false).is_err() {
+            self.reached.insert("refused");
+            return;
+        }
         self.qualities.remove(&sample);
-        request.env.clear();
+        request.env.remove("Q");
         // The first sample keeps the request of the study, which added rows get.
         if sample != "first" && self.rng.bool() {
             request.env.insert("Q".into(), self.rng.u8(..3).to_string());
@@ -361,9 +415,10 @@ impl Case {
             is_repair: true,
             only_adds,
         };
-        let plan = self.submit("align", kind, with_consumers);
-        if was_current {
-            self.check_named(&plan);
+        match self.submit("align", kind, with_consumers) {
+            Ok(plan) if was_current => self.check_named(&plan),
+            Ok(_) => {}
+            Err(_) => self.qualities = qualities,
         }
     }
 
@@ -372,10 +427,11 @@ impl Case {
         let Some(&step) = self.jobs.get("index") else {
             return;
         };
-        let was_current = self.differences().is_empty();
+        let was_current = self.is_current();
         self.genome += 1;
         if self.rng.bool() {
-            self.correct("index", true);
+            // A refusal leaves the new genome for a later correction.
+            drop(self.correct("index", true));
             return;
         }
         let mut request = self.cluster.requests[&step].clone();
@@ -385,23 +441,41 @@ impl Case {
             is_repair: false,
             only_adds: false,
         };
-        let plan = self.submit("index", kind, true);
-        if was_current {
+        if let Ok(plan) = self.submit("index", kind, true)
+            && was_current
+        {
             self.check_named(&plan);
         }
     }
 
-    fn submit(&mut self, name: &str, kind: Kind, with_consumers: bool) -> Plan {
-        self.cluster.survey();
-        let order = Order {
+    fn order(&self, name: &str, kind: Kind, with_consumers: bool) -> Order {
+        let mut order = Order {
             job: self.jobs[name],
             kind,
             with_consumers,
+            accepts: false,
             without: BTreeSet::new(),
             files: StudyFiles::default(),
             local: LocalFiles::default(),
         };
-        let plan = self.cluster.study.plan(&order).unwrap();
+        let study = &self.cluster.study;
+        let steps = study.steps_of(&order);
+        let is_rival = |trial: &&JobId| {
+            steps
+                .iter()
+                .any(|it| study.family(*it) == study.family(**trial))
+        };
+        order.without = self.trials.iter().filter(is_rival).copied().collect();
+        order
+    }
+
+    fn submit(&mut self, name: &str, kind: Kind, with_consumers: bool) -> Result<Plan, Refusal> {
+        self.cluster.survey();
+        let plan = self
+            .cluster
+            .study
+            .plan(&self.order(name, kind, with_consumers));
+        let plan = plan.inspect_err(|_| self.reached.extend(["refused"]))?;
         for (id, job) in self.cluster.run_plan(&plan).into_iter().zip(&plan.jobs) {
             if job.repairs.is_none() && job.planned.part_number.is_none() {
                 self.jobs.insert(job.request.name.clone().unwrap(), id);
@@ -410,13 +484,17 @@ impl Case {
                 .extend((!job.planned.delegated.is_empty()).then_some("delegated"));
             self.reached
                 .extend((!job.planned.inherited.is_empty()).then_some("inherited"));
-            self.reached.extend(
-                job.summary
-                    .contains("without result")
-                    .then_some("without result"),
-            );
+            let reasons = ["without result", "changed input"].into_iter();
+            self.reached
+                .extend(reasons.filter(|reason| job.summary.contains(reason)));
         }
-        plan
+        Ok(plan)
+    }
+
+    /// False also if a failure hides that the user has not typed the new threshold yet.
+    fn is_current(&self) -> bool {
+        let typed = &self.cluster.requests[&self.jobs["align"]].env["T"];
+        *typed == self.threshold.to_string() && self.differences().is_empty()
     }
 
     /// The steps that differ from a fresh run.
@@ -426,25 +504,17 @@ impl Case {
         fresh.into_keys().collect()
     }
 
-    /// After a rerun of a current study, each difference is a failure or has a warning.
-    fn check_named(&mut self, plan: &Plan) {
+    /// After a rerun of a current study, each difference is a failure or is known to be outdated.
+    fn check_named(&self, plan: &Plan) {
         let study = &self.cluster.study;
         let mut new = study.jobs.values().rev().take(plan.jobs.len());
         if new.any(|job| job.succeeded != job.tasks) {
             return;
         }
-        let is_warned = plan
-            .warnings
-            .iter()
-            .any(|text| text.contains("uncorrected sheet"));
         for name in self.differences() {
             let has_failed = texts(&self.cluster, self.jobs[&name]).contains(&None);
-            let is_outdated = !study.provenance(self.jobs[&name], None).warnings.is_empty();
-            assert!(
-                has_failed || is_outdated || is_warned,
-                "no message names {name}"
-            );
-            self.reached.insert("named");
+            let is_outdated = study.provenance(self.jobs[&name], None).is_outdated;
+            assert!(has_failed || is_outdated, "{name} passes for current");
         }
     }
 
@@ -464,7 +534,7 @@ impl Case {
             }
             if is_outdated {
                 assert!(
-                    !study.provenance(step, None).warnings.is_empty(),
+                    study.provenance(step, None).is_outdated,
                     "{name} is outdated"
                 );
                 self.reached.insert("outdated");
@@ -478,8 +548,8 @@ impl Case {
             let texts: Option<String> = texts(&self.cluster, *step).into_iter().collect();
             let lacks = texts.is_some_and(|all| self.rows.iter().any(|row| !all.contains(&row[0])));
             if lacks && name != "index" && !self.allows_missing {
-                let warnings = self.cluster.study.provenance(*step, None).warnings;
-                assert!(!warnings.is_empty(), "{name} is outdated");
+                let found = self.cluster.study.provenance(*step, None);
+                assert!(found.is_outdated, "{name} is outdated");
             }
         }
     }

@@ -60,6 +60,7 @@ pub(super) fn take(request: &mut JobRequest) -> Result<Option<Arc<Attachments>>,
         allows_missing: request.allow_missing_results,
         allows_failed: request.allow_failed_results,
         allows_empty: request.allow_empty_results,
+        allows_outdated: request.allow_outdated_results,
         passes_on: request.pass_on_results,
         keep: request
             .keep
@@ -121,6 +122,7 @@ pub(super) fn add_to(mut request: JobRequest, spec: &JobSpec) -> JobRequest {
     request.allow_missing_results = lineage.allows_missing;
     request.allow_failed_results = lineage.allows_failed;
     request.allow_empty_results = lineage.allows_empty;
+    request.allow_outdated_results = lineage.allows_outdated;
     request.pass_on_results = lineage.passes_on;
     request.keep.clone_from(&lineage.keep);
     request.keep_on = spec.keep_on().map(|keep_on| keep_on.destination());

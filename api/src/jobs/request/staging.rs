@@ -62,6 +62,7 @@ pub(super) fn take(
             path: plain_path(&request.checkpoint.take().unwrap_or_default()),
             copy_time: copy_time.unwrap_or(DEFAULT_COPY_TIME),
             resumes: None,
+            resumed_tasks: Default::default(),
         });
     }
     (staging != Staging::default()).then(|| Arc::new(staging))

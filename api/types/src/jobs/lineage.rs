@@ -61,6 +61,8 @@ pub struct Lineage {
     pub sheet_format: Option<crate::files::sheet::SheetFormat>,
     /// The name of the file with its script.
     pub script: Option<String>,
+    /// The study of which it is a step.
+    pub study: Option<String>,
     /// Set if its owner has changed files of finished tasks: the first job ID after that.
     pub edited_before: Option<u64>,
     /// The digest or else the ID of the image that all its attempts run.

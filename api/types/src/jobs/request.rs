@@ -296,6 +296,10 @@ pub struct JobRequest {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[schema(write_only)]
     pub allow_empty_results: bool,
+    /// Take the results of `results_of` although they are outdated.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[schema(write_only)]
+    pub allow_outdated_results: bool,
     /// The files of `results_of` that the job leaves in place count as its results too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[schema(write_only)]
@@ -377,6 +381,7 @@ impl JobRequest {
             let flags = [
                 ("allow_failed_results", &mut self.allow_failed_results),
                 ("allow_empty_results", &mut self.allow_empty_results),
+                ("allow_outdated_results", &mut self.allow_outdated_results),
                 ("pass_on_results", &mut self.pass_on_results),
             ];
             for (name, flag) in flags {
@@ -513,6 +518,19 @@ pub struct BatchSubmitRequest {
     /// The local files of their scripts. Heads before release 0.4 refuse this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub scripts: Vec<BatchScript>,
+    /// The local file of the batch itself, so that a correction notices its edit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<BatchFile>,
+}
+
+/// A local batch file.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BatchFile {
+    /// Its path, relative to the current directory if it is in there.
+    pub name: String,
+    /// The SHA-256 of its content.
+    pub sha256: String,
 }
 
 /// A local file with the script of some jobs of a batch.

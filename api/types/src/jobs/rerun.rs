@@ -29,6 +29,10 @@ pub struct RerunRequest {
     pub missing: bool,
     /// The selected tasks take over their checkpoints, and go on from them. Excludes `changed`.
     pub resume: bool,
+    /// Keeps the finished tasks of an array although its request or inputs have changed. Also
+    /// leaves all that the request does not name as it is, where that would be refused.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub accept: bool,
     /// Also plans the caller's jobs that take its results, and theirs.
     pub with_consumers: bool,
     /// The consumers that stay out, with the jobs that take their results. Also a later run of
@@ -51,6 +55,10 @@ pub struct RerunRequest {
     /// The SHA-256 that local scripts have now, by their names: `script`, and those of
     /// `GET /jobs/{id}/scripts`.
     pub scripts: Option<BTreeMap<String, String>>,
+    /// When a file has last changed in the `folders` of `GET /jobs/{id}/scripts`, in milliseconds
+    /// since 1970.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub folders: BTreeMap<String, u64>,
     /// Checks and returns the plan, and submits nothing.
     pub dry_run: bool,
 }
@@ -58,8 +66,11 @@ pub struct RerunRequest {
 /// Response of `GET /jobs/{id}/scripts`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct StudyScripts {
-    /// The files, as they were named at submission.
+    /// The scripts and batch files, as they were named at submission.
     pub names: BTreeSet<String>,
+    /// The parameters `folder` of these jobs.
+    #[serde(default)]
+    pub folders: BTreeSet<String>,
 }
 
 /// Response of `POST /jobs/{id}/reruns`.
@@ -118,6 +129,9 @@ pub struct ProvenanceQuery {
 pub struct Provenance {
     /// Why its results are outdated, or may be. Clients show these wherever they deliver results.
     pub warnings: Vec<String>,
+    /// True if they are known to be outdated. Clients then deliver them only on request.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_outdated: bool,
     /// What its tasks have read. The other tasks have read just what its `results_of` names.
     pub reads: Vec<TaskReads>,
     /// For a single job or task: the later repair that has its result, such as `45_7`.

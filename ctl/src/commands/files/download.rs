@@ -36,6 +36,7 @@ use crate::error::{CliError, ErrorKind};
 use crate::local_files::{self, is_file_name, partial, stays_inside};
 use crate::output::progress::Progress;
 use crate::output::{format, print_stderr};
+use crate::provenance;
 use crate::receipt::{self, FileEntry, TaskEntry};
 use crate::session::Session;
 use crate::upload::results::{Target, has_files};
@@ -65,6 +66,8 @@ pub struct Download {
     pub others: Others,
     /// False if it fails after it has delivered files of tasks that have not succeeded.
     pub allows_unsuccessful: bool,
+    /// False if it refuses results that are outdated.
+    pub allows_outdated: bool,
 }
 
 struct Writer<'a> {
@@ -148,6 +151,7 @@ async fn results_since(
             },
             // The command has the exit code of the job.
             allows_unsuccessful: true,
+            allows_outdated: wanted.allows_outdated,
             overwrite: Overwrite::UnlessEdited(
                 UNIX_EPOCH + submitted_at.as_duration().unsigned_abs(),
             ),
@@ -218,7 +222,8 @@ pub(super) async fn add_receipt(
         .next()
         .filter(|record| record.kind == FileRecordKind::File && record.size_bytes == size)?;
     let job = crate::resolve::job(client, id.job.into()).await.ok()?;
-    let task = Jobs::new(client, &job, id, None, &file.path)
+    let found = provenance::of(client, &job, id, None).await;
+    let task = Jobs::new(client, &job, found, &file.path)
         .await
         .task(client, &task)
         .await
@@ -257,14 +262,12 @@ impl Download {
         query.repaired =
             (is_repaired && takes_repairs && query.attempt.is_none() && self.is_in_work())
                 .then_some(true);
-        let jobs = Box::pin(Jobs::new(
-            session.client()?,
-            &whole,
-            job,
-            query.tasks.clone(),
-            &self.from,
-        ))
-        .await;
+        let client = session.client()?;
+        let found = Box::pin(provenance::of(client, &whole, job, query.tasks.clone())).await;
+        if !self.allows_outdated {
+            provenance::refuse_outdated(&found, job)?;
+        }
+        let jobs = Box::pin(Jobs::new(client, &whole, found, &self.from)).await;
         let stream = Box::pin(RecordStream::open(
             session.client()?,
             format!("/jobs/{job}/tasks/files"),

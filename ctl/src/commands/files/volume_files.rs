@@ -100,6 +100,7 @@ pub(crate) async fn download(
         None => to.into(),
     };
     let download = Download {
+        allows_outdated: true,
         from: from.path.clone(),
         to,
         overwrite: Overwrite::Always,

@@ -226,10 +226,11 @@ async fn of_array(client: &Client, job: &Job, view: View) -> Vec<Field> {
     } else {
         ""
     };
-    let rerun = job
-        .state
-        .is_finished()
-        .then(|| format!("goctl rerun {resume}{only_failed}{options}{id}"));
+    let is_step = job.lineage.iter().any(|own| own.study.is_some());
+    let rerun = job.state.is_finished().then(|| match is_step {
+        true => format!("goctl study run {options}FILE"),
+        false => format!("goctl rerun {resume}{only_failed}{options}{id}"),
+    });
     let mut correction = None;
     // A task that has reached a limit needs the options of the rerun, not another row.
     if rerun.is_some()

@@ -1,11 +1,9 @@
 //! `rerun`: submit a job, or some of its tasks, again as a new job.
 
-mod consumers;
 mod exact;
 mod missing;
 mod plan;
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use api_types::files::upload::Upload;
@@ -19,7 +17,7 @@ use notation::rerun::{self, Refusal, Selection};
 use notation::sheet::formats;
 
 use super::{outcome, submit, wait};
-use crate::args::job::{JobArgs, Rerun};
+use crate::args::job::{JobArgs, Rerun, Results};
 use crate::client::{Client, Request};
 use crate::commands::files::keep;
 use crate::error::{CliError, ErrorKind};
@@ -107,7 +105,7 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     };
     apply_options(session, &args, &mut request)?;
     let warnings = match old_rows {
-        Some(old) => rows::align(&old, &mut request)?,
+        Some(old) => rows::align(&old, &mut request, args.accept)?,
         None => Vec::new(),
     };
     apply_script(session, &args, &mut request)?;
@@ -183,7 +181,7 @@ fn apply_options(
 fn apply_script(session: &Session, args: &Rerun, request: &mut JobRequest) -> Result<(), CliError> {
     let mut warnings = Vec::new();
     if let [path, script_args @ ..] = &args.script[..] {
-        replace_script(request, path, script_args, &mut warnings)?;
+        replace_script(request, path, script_args, args.accept, &mut warnings)?;
     } else if args.options.has("upload") {
         check_script(session, request)?;
     }
@@ -213,7 +211,9 @@ async fn submit_all(
         let name = job.lineage.as_ref().and_then(|own| own.script.as_deref());
         files.script_sha256 = name.and_then(submit::script_digest);
     }
-    let is_planned = args.with_consumers || args.dry_run;
+    let needs_plan = args.with_consumers || args.dry_run || !args.without.is_empty();
+    // Only a plan knows the consumers that would keep the old rows.
+    let is_planned = needs_plan || body.sheet_format.is_some();
     if is_planned {
         plan::add_scripts(session, job.id, &mut body).await?;
     }
@@ -241,8 +241,7 @@ async fn submit_all(
                 }
                 return Ok(code);
             }
-            Err(error)
-                if plan::is_unplanned(&error) && !args.dry_run && args.without.is_empty() => {}
+            Err(error) if plan::is_unplanned(&error) && !needs_plan => {}
             Err(error) => return Err(error),
         }
     }
@@ -252,13 +251,13 @@ async fn submit_all(
     .await
 }
 
-/// Submits a rerun without consumers. Until the cluster has version 4, it finds those too.
+/// Submits a rerun without consumers.
 async fn submit_unplanned(
     session: &Session,
     args: &Rerun,
     job: &Job,
     selection: &Selection,
-    mut request: JobRequest,
+    request: JobRequest,
     files: SubmitQuery,
 ) -> Result<u8, CliError> {
     let client = session.client()?;
@@ -277,50 +276,26 @@ async fn submit_unplanned(
         resume: args.resume.then_some(true),
         ..files
     };
-    let consumers = Box::pin(plan_consumers(session, args, job)).await?;
-    let with_key = |suffix: &str| JobArgs {
-        idempotency_key: args
-            .idempotency_key
-            .as_ref()
-            .map(|key| format!("{key}{suffix}")),
+    check_later_jobs(session, job, is_repair && !args.exact)?;
+    let key = JobArgs {
+        idempotency_key: args.idempotency_key.clone(),
         ..JobArgs::default()
     };
     let waits = args.wait || !args.results.download.is_empty();
     if is_repair {
         warn_of_older_results(job, &request);
     }
-    let mut submitted = submit::send_linked(client, &with_key(""), &request, &link, waits).await?;
+    let submitted = submit::send_linked(client, &key, &request, &link, waits).await?;
     let own = submitted.id;
     if is_repair {
         keep_original(client, args, own, &request).await?;
     }
-    let mut successors = BTreeMap::from([(consumers::original(job), submitted.id)]);
-    for consumer in consumers {
-        submit::print_submitted(session, &submitted, None)?;
-        request = consumer.request_after(&successors);
-        submitted = submit::send_linked(
-            client,
-            &with_key(&format!("-{}", consumer.original)),
-            &request,
-            &consumer.link,
-            waits,
-        )
-        .await?;
-        successors.insert(consumer.original, submitted.id);
-    }
-    let others = Vec::from_iter(successors.into_values().filter(|id| *id != submitted.id));
-    if waits && let Some(failed) = wait_for_earlier(session, &others, submitted.id).await? {
-        submit::print_submitted(session, &submitted, None)?;
-        return Ok(report_failure(session, &failed));
-    }
-    let code = Box::pin(submit::after_submission(
-        session,
-        &request,
-        &submitted,
-        waits,
-        &args.results,
-    ))
-    .await?;
+    let wanted = Results {
+        allows_outdated: args.exact,
+        ..args.results.clone()
+    };
+    let followed = submit::after_submission(session, &request, &submitted, waits, &wanted);
+    let code = Box::pin(followed).await?;
     if waits && !args.options.has("image") {
         Box::pin(exact::compare_after_run(client, job, own)).await;
     }
@@ -367,7 +342,8 @@ async fn keep_original(
 
 /// The results of a repair join those of the other tasks, which may have had other code.
 fn warn_of_older_results(job: &Job, new: &JobRequest) {
-    let first = consumers::original(job);
+    let repaired = job.lineage.as_ref().and_then(|lineage| lineage.repairs);
+    let first = repaired.unwrap_or(job.id);
     let has_others = first != job.id || rerun::has_tasks(job, JobState::Succeeded, ALL_INDICES);
     if has_others
         && new.only_tasks.is_some()
@@ -386,42 +362,28 @@ fn warn_of_no_consumers(job: &Job) {
     ));
 }
 
-/// The consumers that run again too. Warns of the repairs and consumers that are left out.
-async fn plan_consumers(
-    session: &Session,
-    args: &Rerun,
-    job: &Job,
-) -> Result<Vec<consumers::Consumer>, CliError> {
-    let client = session.client()?;
-    if let Some(repair) = job
-        .lineage
-        .as_ref()
-        .and_then(|lineage| lineage.repaired_by.last())
-    {
+/// Refuses the repair of a job that is corrected, and names the later jobs that a rerun leaves out.
+fn check_later_jobs(session: &Session, job: &Job, is_repair: bool) -> Result<(), CliError> {
+    let lineage = job.lineage.clone().unwrap_or_default();
+    if let Some(correction) = lineage.corrected_by {
+        let message = format!("job {correction} has corrected job {}", job.id);
+        if is_repair {
+            let error = CliError::new(ErrorKind::Conflict, message);
+            return Err(error.hint(format!("name job {correction} instead")));
+        }
+        session
+            .output
+            .status(&format!("{message}; this rerun has the earlier request"));
+    }
+    if let Some(repair) = lineage.repaired_by.last() {
         warn_once(&rerun::lacks_repair(job.id, *repair));
     }
-    if let Some(correction) = job.lineage.as_ref().and_then(|own| own.corrected_by) {
-        warn_once(&rerun::lacks_correction(job.id, correction));
-    }
-    let mut consumers = Vec::new();
-    if args.with_consumers {
-        let only_adds = args.failed || args.missing || args.cancelled;
-        consumers = consumers::plan(client, job, only_adds).await?;
-        if consumers.is_empty() {
-            warn_of_no_consumers(job);
-        }
-    }
-    if let Some(lineage) = job
-        .lineage
-        .as_ref()
-        .filter(|lineage| !args.with_consumers && !lineage.consumers.is_empty())
-    {
-        let last = lineage.consumers[lineage.consumers.len() - 1];
+    if let Some(last) = lineage.consumers.last() {
         session.output.status(&format!(
             "job {last} takes its results; --with-consumers would repeat that too"
         ));
     }
-    Ok(consumers)
+    Ok(())
 }
 
 /// Moves the rows out of the request of a job, or lists their samples if they are in an upload.
@@ -458,6 +420,7 @@ fn replace_script(
     request: &mut JobRequest,
     path: &str,
     args: &[String],
+    accepts: bool,
     warnings: &mut Vec<String>,
 ) -> Result<(), CliError> {
     let program = job_request::load_script(path, args, false, &mut std::io::stdin(), warnings)
@@ -471,10 +434,10 @@ fn replace_script(
         Vec::from_iter(lines.into_iter().flat_map(|line| line.words))
     };
     // They would undo what was typed for the old job.
-    if options(&text) != options(&old) {
-        warnings.push(format!(
-            "a rerun ignores the #GO lines of {path}: type changed options before it"
-        ));
+    if options(&text) != options(&old) && !rerun::runs_in_place(&old) && !accepts {
+        let message = format!("the #GO lines of {path} have changed, and a rerun ignores them");
+        let hint = "submit it anew; or type the changed options before it, and add --accept";
+        return Err(CliError::usage(message).field("SCRIPT").hint(hint));
     }
     let was_in_folder = rerun::name_in_place(&old).is_some_and(|name| name.contains('/'));
     if was_in_folder && upload::local_paths(request).is_empty() {

@@ -1,6 +1,10 @@
 //! `study`: run a declared study, and list, wait for, cancel and forget studies.
 
+mod adopt;
 mod file;
+mod images;
+pub(super) mod one_step;
+mod pilot;
 mod print;
 
 use std::path::Path;
@@ -21,6 +25,9 @@ use crate::parse::selector::Selector;
 use crate::resolve;
 use crate::session::Session;
 
+/// At a terminal, a plan that repeats more finished work than this needs a confirmation.
+const REPEATED_SECONDS_MAX: u64 = 3_600;
+
 /// `goctl study …`.
 ///
 /// # Errors
@@ -33,8 +40,13 @@ pub async fn run(session: &Session, action: Option<StudyAction>) -> Result<u8, C
             session.output.list(&list.items, &print::columns())?;
         }
         StudyAction::Run(args) => return Box::pin(update(session, &args, true)).await,
+        StudyAction::Adopt(args) => Box::pin(adopt::adopt(session, &args)).await?,
         StudyAction::Status { file } => {
-            let (name, request) = file::read(session, &file, StudyMode::Status).await?;
+            let args = StudyRun {
+                file,
+                ..StudyRun::default()
+            };
+            let (name, request) = file::read(session, &args, StudyMode::Status).await?;
             let plan = post(session, &name, &request).await?;
             session.output.print_one(&plan, |_| print::status(&plan))?;
             return Ok(u8::from(!is_current(&plan)));
@@ -65,17 +77,16 @@ pub async fn run(session: &Session, action: Option<StudyAction>) -> Result<u8, C
 
 /// `submit --batch` with the file of a study.
 pub(super) async fn submit(session: &Session, file: &Path, args: &Submit) -> Result<u8, CliError> {
-    if !args.job.options.is_empty() || args.job.no_directives || args.job.idempotency_key.is_some()
-    {
-        let error = CliError::usage("a study has all its options in its file").field("--batch");
-        return Err(error.hint("move them there, and use goctl study run FILE"));
+    if args.job.no_directives || args.job.idempotency_key.is_some() {
+        let message = "a study takes neither --no-directives nor --idempotency-key";
+        return Err(CliError::usage(message).field("--batch").hint("omit it"));
     }
     let run = StudyRun {
         file: file.into(),
         dry_run: args.dry_run,
-        accept: Vec::new(),
-        force: Vec::new(),
         results: args.results.clone(),
+        options: args.job.options.clone(),
+        ..StudyRun::default()
     };
     let waits = args.wait || !args.results.download.is_empty();
     Box::pin(update(session, &run, waits)).await
@@ -87,27 +98,65 @@ async fn update(session: &Session, args: &StudyRun, waits: bool) -> Result<u8, C
     } else {
         StudyMode::Run
     };
-    let (name, mut request) = file::read(session, &args.file, mode).await?;
+    let (name, mut request) = file::read(session, args, mode).await?;
     request.accept.clone_from(&args.accept);
+    request.accept_inputs.clone_from(&args.accept_inputs);
     request.force.clone_from(&args.force);
-    let plan = post(session, &name, &request).await?;
-    for warning in &plan.warnings {
-        crate::output::warn_once(warning);
+    if args.update {
+        request.images_of = Box::pin(images::pull(session, &name, &request)).await?;
     }
+    let plan = start(session, &name, &mut request, args.yes).await?;
     session.output.print_one(&plan, |_| print::plan(&plan))?;
     if args.dry_run || !waits {
         return Ok(0);
     }
-    if !is_current(&plan) {
-        let new = plan.steps.iter().filter(|step| step.to_run > 0);
-        let code = Box::pin(wait_for(session, new.filter_map(|it| it.job).collect())).await?;
-        if code != 0 {
-            return Ok(code);
-        }
-        confirm(session, &plan, request).await?;
+    let code = Box::pin(finish(session, &plan, request)).await?;
+    if code == 0 {
+        Box::pin(download(session, &plan, &args.results)).await?;
     }
-    Box::pin(download(session, &plan, &args.results)).await?;
-    Ok(0)
+    Ok(code)
+}
+
+/// Sends the request. At a terminal, asks before it repeats much finished work.
+async fn start(
+    session: &Session,
+    name: &str,
+    request: &mut StudyRequest,
+    is_confirmed: bool,
+) -> Result<StudyPlan, CliError> {
+    let asks = request.mode == StudyMode::Run && !is_confirmed && session.can_prompt();
+    request.repeated_seconds_max = asks.then_some(REPEATED_SECONDS_MAX);
+    let mut plan = post(session, name, request).await?;
+    if plan.needs_confirmation {
+        crate::output::print_stderr(print::plan(&plan).trim_end());
+        session.confirm(
+            "Run it? --accept STEP would keep the results of a step.",
+            false,
+        )?;
+        request.repeated_seconds_max = None;
+        plan = post(session, name, request).await?;
+    }
+    for warning in &plan.warnings {
+        crate::output::warn_once(warning);
+    }
+    Ok(plan)
+}
+
+/// Waits for the jobs of a plan, and returns their exit code.
+async fn finish(
+    session: &Session,
+    plan: &StudyPlan,
+    request: StudyRequest,
+) -> Result<u8, CliError> {
+    if is_current(plan) {
+        return Ok(0);
+    }
+    let new = plan.steps.iter().filter(|step| step.to_run > 0);
+    let code = Box::pin(wait_for(session, new.filter_map(|it| it.job).collect())).await?;
+    if code == 0 {
+        confirm(session, plan, request).await?;
+    }
+    Ok(code)
 }
 
 /// Fails if an input, a result or the study itself has changed while its tasks ran.

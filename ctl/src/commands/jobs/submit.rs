@@ -57,7 +57,7 @@ pub async fn submit(session: &Session, args: Submit) -> Result<u8, CliError> {
         upload::omit_local(&mut request)?;
         Box::pin(crate::resolve::producers(
             session.client()?,
-            &mut request.results_of,
+            &mut request,
             &[],
         ))
         .await?;
@@ -148,7 +148,11 @@ pub async fn wait_and_download(session: &Session, args: &Wait) -> Result<u8, Cli
     if args.results.download.is_empty() {
         return Ok(exit_code);
     }
-    let download = download::awaited::results(session, &selectors, &finished, &args.results);
+    let wanted = Results {
+        allows_outdated: selectors.iter().all(Selector::names_version),
+        ..args.results.clone()
+    };
+    let download = download::awaited::results(session, &selectors, &finished, &wanted);
     with_download(exit_code, Box::pin(download).await)
 }
 
@@ -173,6 +177,9 @@ pub(super) fn with_download(
 /// Returns an error if the arguments are invalid, the job is rejected, or following it fails.
 pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
     let (mut request, format) = build_with_format(session, &args.job)?;
+    if let Some(name) = &args.study.study {
+        return Box::pin(super::study::one_step::run(session, name, request, &args)).await;
+    }
     let downloads = &args.results.download;
     let link = link_of(&args.job, &request, format.as_ref());
     upload::attach(session, &mut request, downloads).await?;
@@ -219,7 +226,7 @@ pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
 }
 
 /// Shows how far an array is until it has finished, and then prints the output of its tasks.
-async fn follow_array(session: &Session, id: JobRef) -> Result<Job, CliError> {
+pub(super) async fn follow_array(session: &Session, id: JobRef) -> Result<Job, CliError> {
     let mut reported = None;
     let finished = loop {
         let job = wait::poll_job(session.client()?, id, ARRAY_REPORT_SECONDS).await?;

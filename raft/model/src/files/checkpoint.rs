@@ -3,6 +3,7 @@
 //! [`TaskCheckpoints::record`] decides which two stay, and [`TaskCheckpoints::handover`] what the
 //! next attempt gets and is told.
 
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -35,6 +36,9 @@ pub struct CheckpointSpec {
     /// The job whose checkpoints this one has taken over. No job request has it, so no copy of the
     /// job inherits it.
     pub resumes: Option<JobId>,
+    /// If only some tasks resume: the index of each in that job, and its own.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub resumed_tasks: BTreeMap<u32, u32>,
 }
 
 /// The tar archive of a checkpoint.

@@ -85,6 +85,12 @@ pub struct Lineage {
     /// Set if a study has submitted it. No request can set it.
     #[serde(default, with = "versioned::Since::<5>")]
     pub step: Option<StudyStep>,
+    /// True if it may take results that are outdated.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub allows_outdated: bool,
+    /// The batch file that has described it, as its user has named it, and the digest of that.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub batch_file: Option<(String, Digest)>,
 }
 
 /// The results of a job as an input: `12:out`, `12_3:out`, `12_{task}:out:qc` or
@@ -226,6 +232,8 @@ impl Lineage {
         keep: Vec::new(),
         volumes: Vec::new(),
         step: None,
+        allows_outdated: false,
+        batch_file: None,
     };
 
     /// The columns that name its tasks in place of their indices.

@@ -30,6 +30,9 @@ pub struct Planned {
     pub delegated: Vec<IndexSet>,
     /// The tasks that succeed without running, in ascending order.
     pub inherited: Vec<Inherited>,
+    /// True if some of these have run with another request, and its user has accepted that.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub accepts: bool,
 }
 
 /// Consecutive tasks that have the results of consecutive earlier ones.

@@ -18,9 +18,11 @@ pub const STUDIES_VERSION: u8 = 5;
 pub const STEPS_MAX: usize = 200;
 /// The uploads that one study keeps from expiring.
 pub const UPLOADS_MAX: usize = 4 * STEPS_MAX;
+/// The [`Study::sources`] of one study.
+pub const SOURCES_MAX: usize = 2_000;
 /// The studies of one user.
 pub const STUDIES_PER_USER_MAX: usize = 500;
-/// The steps of all studies.
+/// The steps and sources of all studies.
 pub const ALL_STEPS_MAX: usize = 500_000;
 
 /// The newest version of a study.
@@ -34,8 +36,10 @@ pub struct Study {
     pub steps: Vec<(String, JobId)>,
     /// The upload with the keys of its tasks.
     pub keys: Digest,
-    /// The sheets and environments without which its results could not be read or used again.
+    /// The uploads without which its results could not be read or computed again.
     pub uploads: Vec<Digest>,
+    /// The other jobs whose records its keys need.
+    pub sources: Vec<JobId>,
 }
 
 /// What a submission makes of a study.
@@ -51,6 +55,8 @@ pub struct StudyChange {
     pub steps: Vec<(String, Parent)>,
     /// See [`Study::uploads`].
     pub uploads: Vec<Digest>,
+    /// See [`Study::sources`].
+    pub sources: Vec<JobId>,
 }
 
 /// What a job has because it is a step of a study.
@@ -63,6 +69,8 @@ pub struct StudyStep {
     /// For volumes with one copy: the newest change among the inputs that the plan has seen. A task
     /// fails if it gets a later one, since its key would name other content.
     pub inputs_as_of: BTreeMap<String, i64>,
+    /// True if it has only the samples of a pilot, or takes results that have.
+    pub is_partial: bool,
 }
 
 impl Study {
@@ -70,6 +78,12 @@ impl Study {
     pub fn job_of(&self, step: &str) -> Option<JobId> {
         let (_, job) = self.steps.iter().find(|(name, _)| name == step)?;
         Some(*job)
+    }
+
+    /// The jobs of its steps, and its sources.
+    pub fn jobs(&self) -> impl Iterator<Item = JobId> {
+        let steps = self.steps.iter().map(|(_, job)| *job);
+        steps.chain(self.sources.iter().copied())
     }
 
     /// True if it keeps this upload from expiring.

@@ -61,6 +61,7 @@ impl State {
         let mut handover = self.stored_checkpoints(&job.owner, &self.checkpoints_or_new(job, task));
         if let Some(earlier) = spec.resumes
             && handover.current.is_none()
+            && spec.resumed_tasks.is_empty()
         {
             handover
                 .loss

@@ -102,6 +102,10 @@ impl State {
     /// The jobs whose records were set aside, and are no longer needed.
     pub fn unneeded_set_aside(&self) -> impl Iterator<Item = JobId> {
         let jobs = self.set_aside.counts.keys().copied();
-        jobs.filter(|job| self.need_for(*job).is_none())
+        let mut of_studies = None;
+        jobs.filter(move |job| {
+            let of_studies = of_studies.get_or_insert_with(|| self.jobs_of_studies());
+            self.need_for(*job).is_none() && !of_studies.contains(job)
+        })
     }
 }

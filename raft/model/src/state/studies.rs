@@ -1,5 +1,6 @@
 //! Finds the studies of a user.
 
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 
 use super::State;
@@ -19,6 +20,18 @@ impl State {
         (self.studies.range((user.clone(), String::new())..))
             .take_while(move |((owner, _), _)| *owner == user)
             .map(|((_, name), study)| (name.as_str(), study))
+    }
+
+    /// The study of a user in whose newest version a job is a step.
+    pub fn study_with_step(&self, user: &UserName, job: JobId) -> Option<&str> {
+        let has_step = |study: &Study| study.steps.iter().any(|(_, own)| *own == job);
+        let (name, _) = self.studies_of(user).find(|(_, study)| has_step(study))?;
+        Some(name)
+    }
+
+    /// The jobs whose records survive a purge of the history, because a study has them.
+    pub fn jobs_of_studies(&self) -> BTreeSet<JobId> {
+        self.studies.values().flat_map(Study::jobs).collect()
     }
 
     /// An unfinished job of a study.

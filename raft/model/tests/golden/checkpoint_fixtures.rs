@@ -37,6 +37,7 @@ pub(crate) fn put(samples: &mut Samples, name: &str) {
 
     let mut staging = Staging::default();
     staging.checkpoint = Some(CheckpointSpec {
+        resumed_tasks: Default::default(),
         path: "state".into(),
         copy_time: Millis(300),
         resumes: Some(JobId(6)),

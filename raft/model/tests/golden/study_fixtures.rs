@@ -2,7 +2,9 @@
 
 use model::JobId;
 use model::command::SubmitJobs;
+use model::files::checkpoint::CheckpointSpec;
 use model::files::lineage::Lineage;
+use model::files::repetition::Planned;
 use model::files::upload::Digest;
 use model::jobs::dependency::Parent;
 use model::jobs::study::{Study, StudyChange, StudyStep};
@@ -17,6 +19,7 @@ pub(crate) fn put(samples: &mut Samples, name: &str) {
         steps: vec![("align".into(), JobId(7))],
         keys: Digest([5; 32]),
         uploads: vec![Digest([6; 32])],
+        sources: vec![JobId(3)],
     };
     samples.put(name, &study, &form());
     let change = StudyChange {
@@ -25,6 +28,7 @@ pub(crate) fn put(samples: &mut Samples, name: &str) {
         keys: Some(Digest([4; 32])),
         steps: vec![("align".into(), Parent::Job(JobId(7)))],
         uploads: study.uploads,
+        sources: study.sources,
     };
     let submit = SubmitJobs {
         by: "alice".into(),
@@ -39,8 +43,23 @@ pub(crate) fn put(samples: &mut Samples, name: &str) {
             study: "cohort".into(),
             named_by: Some(vec!["sample".into()]),
             inputs_as_of: [("raw".into(), 300)].into(),
+            is_partial: true,
         }),
+        allows_outdated: true,
+        batch_file: Some(("study.yaml".into(), Digest([3; 32]))),
         ..Lineage::default()
     };
     samples.put("study.step", &lineage, &form());
+    let planned = Planned {
+        accepts: true,
+        ..Planned::default()
+    };
+    samples.put("study.accepts", &planned, &form());
+    let checkpoint = CheckpointSpec {
+        path: "state".into(),
+        copy_time: model::Millis(1_000),
+        resumes: Some(JobId(7)),
+        resumed_tasks: [(1, 2)].into(),
+    };
+    samples.put("study.resumed_tasks", &checkpoint, &form());
 }

@@ -200,6 +200,7 @@ fn corrections(samples: &mut Samples) {
     };
     samples.put("relatives.corrected", &relatives, &form());
     let mut planned = model::files::repetition::Planned {
+        accepts: false,
         horizon: JobId(9),
         corrects: Some(JobId(5)),
         part_number: Some(1),

@@ -92,6 +92,7 @@ impl CommandGenerator {
         };
         let keys = Digest([self.rng.choose([1, 1, 2]); 32]);
         Some(Box::new(StudyChange {
+            sources: vec![model::JobId(1)],
             name: "cohort".into(),
             replaces: old.filter(|_| self.rng.chance(90)),
             keys: self.rng.chance(90).then_some(keys),

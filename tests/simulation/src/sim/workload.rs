@@ -325,6 +325,7 @@ impl World {
         let is_possible = self.is_upgraded() && spec.placement().nodes.is_none();
         if is_possible && (self.users.has_saved || number % 3 == 1) {
             Arc::make_mut(spec.staging.get_or_insert_default()).checkpoint = Some(CheckpointSpec {
+                resumed_tasks: Default::default(),
                 path: "state".into(),
                 copy_time: DEFAULT_COPY_TIME,
                 resumes: None,

@@ -56,13 +56,17 @@ fn read_step(
     let mut step = StudyStep::default();
     if let Node::Map(entries) = &mut job {
         let is_own = |(key, _): &mut (String, Node)| {
-            matches!(key.as_str(), "watch" | "always" | "named_by" | "named-by")
+            matches!(
+                key.as_str(),
+                "watch" | "always" | "indexed" | "named_by" | "named-by"
+            )
         };
         for (key, value) in entries.extract_if(.., is_own) {
             let list = || texts(&value).ok_or_else(|| format!("{key}: use a list, or []"));
             match (key.as_str(), keys::flag(&value)) {
                 ("always", Some(Node::Scalar(Value::Bool(is_set), _))) => step.always = is_set,
-                ("always", _) => return Err(format!("{key}: use true or false")),
+                ("indexed", Some(Node::Scalar(Value::Bool(is_set), _))) => step.indexed = is_set,
+                ("always" | "indexed", _) => return Err(format!("{key}: use true or false")),
                 ("watch", _) => step.watch.get_or_insert_default().extend(list()?),
                 _ => step.named_by.extend(list()?),
             }

@@ -1,46 +1,43 @@
 //! Plans a correction: each step runs the tasks whose results a fresh run would not have, and
 //! inherits the others.
 
-mod consumers;
 pub(super) mod run;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api_types::files::staging::Output;
+use api_types::jobs::request::JobRequest;
 use model::JobId;
 use model::files::lineage::ResultTasks;
+use model::files::staging::Location;
 use model::files::staging::rows::{ROW_PREFIX, braced_names};
-use notation::sheet::formats;
 
 use super::draft::{Draft, Fate, NewTask, Relation, Variant, holders, usual_first};
-use super::shared_inputs::Versions;
+use super::sharing::{Corrected, Versions};
 use super::{COMPARISONS_MAX, Order, Planner, Refusal, StudyFiles, position_of, rows};
 use crate::study::options::differences;
 use crate::study::reads::Reads;
-use crate::study::sheet::Names;
 use crate::study::{Changes, Sheet, Study, StudyJob, Task, patched};
 
 /// What changes for one step.
 #[derive(Default)]
-struct Edit {
-    changes: Changes,
+pub(super) struct Edit {
+    pub(super) changes: Changes,
     /// Unpacked over the uploads that each job has.
-    added_uploads: Vec<String>,
-    sheet: Option<Arc<Sheet>>,
-    files: StudyFiles,
-    /// True if the tasks of an array run again too when their request has changed.
-    repeats_changed: bool,
+    pub(super) added_uploads: Vec<String>,
+    pub(super) sheet: Option<Arc<Sheet>>,
+    pub(super) files: StudyFiles,
 }
 
-/// What the consumers get of the first step.
-struct Corrected<'a> {
-    versions: Versions<'a>,
-    /// The sheets that its tasks have now, and their uploads.
-    sheets: Vec<Arc<Sheet>>,
-    uploads: BTreeSet<Vec<String>>,
-    /// The changes that the user has given. They also replace those of the repairs of consumers.
-    edit: Edit,
+/// Decides which earlier results the tasks of one step can have.
+struct Judge<'a> {
+    study: &'a Study,
+    reads: Reads<'a>,
+    /// True if another request repeats nothing.
+    accepts: bool,
+    /// Whether the request of a job differs from that of a variant.
+    differing: BTreeMap<(JobId, usize), bool>,
 }
 
 impl Planner {
@@ -50,106 +47,65 @@ impl Planner {
         order: &Order,
         changes: &Changes,
         sheet: Option<&Arc<Sheet>>,
-        consumers: &[JobId],
+        steps: &[JobId],
     ) -> Result<(), Refusal> {
-        let root = study.newest(order.job);
-        if root != study.step_of(order.job) {
-            let note = format!(
-                "continuing from job {root}, the newest correction of job {}",
-                order.job
-            );
-            self.plan.notes.push(note);
+        let root = study.known(steps[0])?;
+        if root.id != study.step_of(order.job) {
+            self.note(format!(
+                "continuing from job {}, the newest correction of job {}",
+                root.id, order.job
+            ));
         }
         if let Some(sheet) = sheet {
-            self.check_sheet(study.known(root)?, sheet)?;
+            if !root.sheet.has_rows() {
+                let message = format!("job {} has no rows or entries to correct", root.id);
+                let hint = "name the first job that has the sheet";
+                return Err(Refusal::new(message, hint));
+            }
+            self.check_sheet(root, sheet)?;
         }
         let mut changes = changes.clone();
+        let has_new_producers = changes.contains_key("results_of");
         let edit = Edit {
-            added_uploads: take_added_uploads(&mut changes, &study.known(root)?.options.uploads),
+            added_uploads: take_added_uploads(&mut changes, &root.options.uploads),
             changes,
             sheet: sheet.cloned(),
             files: order.files.clone(),
-            repeats_changed: false,
         };
-        let draft = self.correct_step(study, root, &edit, true)?;
-        require_task_for_script(study.known(root)?, &draft)?;
-        self.warn_of_later_runs(study, root);
+        let draft = self.correct_step(study, root.id, &edit, true)?;
+        let usual = &draft.variants[0];
+        self.check_files(usual, &edit.files)?;
         if !edit.added_uploads.is_empty() {
-            self.warn(
-                "the new files are added to the earlier ones, so any that you have deleted or \
-                 renamed are still there; to replace all, remove the earlier upload"
-                    .into(),
-            );
+            self.note("the new files are added to the earlier ones".into());
         }
-        if sheet.is_none() {
-            self.warn_of_earlier_sheet(study, study.known(root)?);
-        }
-        if !draft.variants.iter().any(Variant::has_new_uploads) {
-            self.warn_of_earlier_files(study, study.known(root)?);
-        }
-        if sheet.is_none() && draft.variants.iter().any(Variant::has_new_uploads) {
-            self.warn_of_old_rows(study, [root].iter().chain(consumers));
-        }
+        let uploads = draft.variants.iter().map(|one| one.options.uploads.clone());
         let corrected = Corrected {
-            versions: Versions::of(study, root),
-            uploads: draft
-                .variants
-                .iter()
-                .map(|one| one.options.uploads.clone())
-                .collect(),
-            sheets: draft.sheets,
+            versions: Versions::of(study, root.id),
+            uploads: uploads.collect(),
+            sheets: draft.sheets.clone(),
             edit,
         };
-        let mut producers = producers_of(&draft.variants);
-        for &step in consumers {
+        for &step in &steps[1..] {
+            let main = study.known(step)?;
+            self.check_variables(&usual.job.options, &usual.options, main)?;
             let jobs = holders(&study.finished_tasks(step)?);
-            let mut edit = Edit::default();
-            self.pass_sheet(&corrected, &jobs, &mut edit)?;
-            self.pass_files(&corrected, &jobs, &mut edit);
-            self.warn_of_uploaded_sheet(study.known(root)?, &corrected.edit, &jobs);
-            if let (Some(changed), Some(job)) = (draft.variants.first(), jobs.first()) {
-                self.warn_of_old_options(changed, job);
-            }
+            let edit = self.edit_of_consumer(&corrected, main, &jobs)?;
             let draft = self.correct_step(study, step, &edit, false)?;
-            producers.extend(producers_of(&draft.variants));
+            self.check_files(&draft.variants[0], &edit.files)?;
         }
-        producers.retain(|step| *step != root && !consumers.contains(step));
-        for job in producers.iter().filter_map(|step| study.job(*step)) {
-            self.warn_of_producer(&corrected, job);
+        if !has_new_producers {
+            for job in study.steps_before(steps) {
+                self.check_step_before(study, &corrected, root, job)?;
+                self.check_files_before(study.known(study.job_with_results(job.id))?)?;
+            }
+            self.check_producers(study, steps)?;
         }
-        let mut steps = consumers
-            .iter()
-            .chain([&root])
-            .filter_map(|step| study.job(*step));
-        if steps.any(|job| !job.options.inputs.is_empty() || !job.options.volumes.is_empty()) {
-            let note = "the files of --input and --volume are not compared; if one has changed, \
-                        repeat its task with goctl rerun --with-consumers";
-            self.plan.notes.push(note.into());
+        let mut jobs = steps.iter().filter_map(|step| study.job(*step));
+        if jobs.any(|job| reads_unseen_files(&job.options)) {
+            self.note("the files of --volume and of URLs are not compared".into());
         }
         if self.plan.jobs.is_empty() {
-            self.plan
-                .notes
-                .push("this correction changes no task, so nothing runs".into());
-        }
-        Ok(())
-    }
-
-    /// Fails unless `sheet` can replace that of `job`, and names the columns that it lacks.
-    fn check_sheet(&mut self, job: &StudyJob, sheet: &Sheet) -> Result<(), Refusal> {
-        if !job.sheet.has_rows() {
-            let message = format!("job {} has no rows or entries to correct", job.id);
-            let hint = "name the first job that has the sheet";
-            return Err(Refusal::new(message, hint));
-        }
-        if let Some(mismatch) = formats::mismatch(job.id.0, job.sheet.file(), sheet.file()) {
-            return Err(Refusal::new(mismatch.cause, mismatch.remedy));
-        }
-        let lacking = job.sheet.columns_not_in(sheet).join(", $");
-        if !lacking.is_empty() {
-            self.warn(format!(
-                "the corrected sheet lacks columns of {}, so its tasks run without ${lacking:.200}",
-                job.title()
-            ));
+            self.note("this correction changes no task, so nothing runs".into());
         }
         Ok(())
     }
@@ -171,7 +127,7 @@ impl Planner {
         };
         for job in usual_first(main, &tasks) {
             if job.sheet.index.is_none() {
-                self.warn(format!(
+                self.note(format!(
                     "the sheet of job {} has expired, so all its rows run",
                     job.id
                 ));
@@ -193,24 +149,21 @@ impl Planner {
         }
         let earlier = place_tasks(&mut draft, main, &tasks, edit.sheet.as_ref());
         self.count_comparisons(&draft)?;
-        let mut reads = Reads::new(&self.study);
         let mut is_changed = !draft.omitted.is_empty();
         let mut has_moved = false;
         let is_array = main.sheet.indices.is_some();
-        // The user has named the image again, and its tag may have moved.
-        let has_new_image = !is_array && edit.changes.contains_key("image");
+        let mut judge = Judge {
+            study,
+            reads: Reads::new(&self.study),
+            accepts: self.accepts && is_array,
+            differing: BTreeMap::new(),
+        };
         for (task, earlier) in draft.tasks.iter_mut().zip(earlier) {
             if let Some(earlier) = earlier {
                 let variant = &draft.variants[task.variant];
-                let sheet = &draft.sheets[task.sheet];
-                task.fate = fate(study, &mut reads, earlier, variant, sheet, task.index);
+                task.fate = judge.fate(earlier, task, variant, &draft.sheets[task.sheet]);
                 if let Fate::Inherit(run) = task.fate {
-                    let has_old_image = has_new_image && study.moved_images.contains(&run.job);
-                    if has_old_image
-                        || (edit.repeats_changed && has_other_request(study, run.job, variant))
-                    {
-                        task.fate = Fate::Run("changed");
-                    }
+                    draft.accepts |= judge.differs(run.job, task.variant, variant);
                 }
                 has_moved |= earlier.index != task.index;
                 // A row that is restored after a failed repair must become the newest request.
@@ -219,7 +172,7 @@ impl Planner {
             is_changed |= has_moved || matches!(task.fate, Fate::Run(_));
         }
         draft.run_gang_together();
-        self.warn_of_inherited(study, main, &draft, has_moved);
+        self.note_of_outputs(main, &draft, has_moved);
         let has_new_request = draft
             .variants
             .iter()
@@ -236,13 +189,12 @@ impl Planner {
             let message = format!("job {step} is current, so no new job would keep its results");
             return Err(Refusal::new(message, format!("use goctl keep {step}")));
         } else if has_new_options {
-            self.warn(format!(
+            self.note(format!(
                 "{} does not run again, since these options change no result; goctl rerun {step} \
                  runs it with them",
                 main.title()
             ));
         }
-        self.compare_script(study, step, &draft);
         Ok(draft)
     }
 
@@ -276,58 +228,9 @@ impl Planner {
         Ok(())
     }
 
-    /// Names the samples whose results are not those of the request of the step.
-    fn warn_of_inherited(
-        &mut self,
-        study: &Study,
-        main: &StudyJob,
-        draft: &Draft<'_>,
-        has_moved: bool,
-    ) {
-        let Some(usual) = draft.variants.first() else {
-            return;
-        };
-        let title = main.title();
-        let mut inherited = BTreeMap::<_, Names>::new();
-        let mut running = BTreeMap::<_, Names>::new();
-        for task in &draft.tasks {
-            let names = match task.fate {
-                Fate::Inherit(source) => inherited.entry(source.job),
-                Fate::Run(_) => running.entry(draft.variants[task.variant].job.id),
-            };
-            names
-                .or_default()
-                .add(&draft.sheets[task.sheet], task.index);
-        }
-        for (job, names) in inherited
-            .iter()
-            .filter_map(|(id, names)| Some((study.job(*id)?, names)))
-        {
-            let mut what = differences(&job.options, &usual.options);
-            if study.moved_images.contains(&job.id) && !what.contains(&"image") {
-                what.push("earlier image");
-            }
-            let what = what.join(" and ");
-            if !what.is_empty() {
-                self.warn(format!(
-                    "{title}: the results for {names} stay those of the {what} of job {}; if the \
-                     difference affects them, use goctl rerun --with-consumers NEW_JOB",
-                    job.id
-                ));
-            }
-        }
-        for variant in &draft.variants {
-            let what = differences(&variant.options, &usual.options).join(" and ");
-            if let Some(names) = running.get(&variant.job.id)
-                && !what.is_empty()
-            {
-                let repair = variant.job.id;
-                self.warn(format!(
-                    "{title}: the tasks for {names} run with the {what} of job {repair}"
-                ));
-            }
-        }
-        let options = &usual.options;
+    /// A task that is inherited does not write again.
+    fn note_of_outputs(&mut self, main: &StudyJob, draft: &Draft<'_>, has_moved: bool) {
+        let options = &draft.variants[0].options;
         let writes_elsewhere =
             !options.outputs.is_empty() || options.volumes.iter().any(|one| !one.read_only);
         let is_edited = |task: &NewTask| matches!(task.fate, Fate::Run("edited"));
@@ -338,51 +241,21 @@ impl Planner {
             options.outputs.iter().any(names_row) && draft.tasks.iter().any(is_edited);
         let has_moved_or_omitted = has_moved || !draft.omitted.is_empty();
         if has_new_paths || (writes_elsewhere && has_moved_or_omitted) {
-            self.warn(format!(
-                "{title}: what it has written to volumes or with --output stays under the earlier \
-                 names, also for rows that are now moved, edited or omitted; remove that yourself"
+            self.plan.warnings.push(format!(
+                "{}: what it has written to volumes or with --output stays under the earlier \
+                 names, also for rows that are now moved, edited or omitted; remove that yourself",
+                main.title()
             ));
-        }
-        for producer in producers_of(&draft.variants)
-            .into_iter()
-            .chain(main.lineage.producers())
-            .chain([main.id])
-        {
-            let edited = study
-                .relatives
-                .get(&producer)
-                .and_then(|own| own.edited_before);
-            if edited.is_some_and(|before| inherited.keys().any(|job| *job < before)) {
-                self.warn(format!(
-                    "{title}: files of job {producer} were changed by hand, which repeats nothing"
-                ));
-            }
         }
     }
 }
 
-/// Fails if the user has given an array another script, with which no task would run.
-fn require_task_for_script(job: &StudyJob, draft: &Draft<'_>) -> Result<(), Refusal> {
-    let has_new_script = draft
-        .variants
+fn reads_unseen_files(options: &JobRequest) -> bool {
+    let mut sources = options
+        .inputs
         .iter()
-        .any(|own| own.job.id == job.id && own.options.script != job.options.script);
-    let runs = |task: &NewTask| matches!(task.fate, Fate::Run(_));
-    if !has_new_script || draft.tasks.iter().any(runs) {
-        return Ok(());
-    }
-    let id = job.id;
-    let hint = if draft.omitted.is_empty() {
-        format!("to run all rows with it, use goctl rerun --with-consumers {id} SCRIPT")
-    } else {
-        "to remove rows, correct the sheet without the script; then run the other rows with it by \
-         goctl rerun --with-consumers NEW_JOB SCRIPT"
-            .to_owned()
-    };
-    let message = format!(
-        "no row of job {id} is new, edited or failed, so no task would run with the new script"
-    );
-    Err(Refusal::new(message, hint))
+        .map(|input| Location::parse(&input.source));
+    !options.volumes.is_empty() || sources.any(|it| it.is_ok_and(|it| it.volume().is_none()))
 }
 
 /// If the new list of uploads only extends the old one, removes it from `changes` and returns the
@@ -435,63 +308,95 @@ fn place_tasks<'a>(
     earlier
 }
 
-/// Decides whether the task at `index` of a sheet can have the result of an earlier one.
-fn fate(
-    study: &Study,
-    reads: &mut Reads<'_>,
-    earlier: Task<'_>,
-    variant: &Variant<'_>,
-    sheet: &Sheet,
-    index: u32,
-) -> Fate {
-    let has_row = |job: &StudyJob| match (&job.sheet.index, &sheet.index) {
-        (Some(old), Some(new)) => old.exact_row(earlier.index) == new.exact_row(index),
-        _ => false,
-    };
-    let has_failed = !earlier.newest.succeeded.contains(earlier.index);
-    if has_failed && has_row(earlier.newest) {
-        return Fate::Run("failed");
-    }
-    let Some(job) = earlier.result.filter(|job| has_row(job)) else {
-        return Fate::Run("edited");
-    };
-    if has_failed && !differences(&job.options, &earlier.newest.options).is_empty() {
-        return Fate::Run("failed");
-    }
-    let run = job.run_of(earlier.index);
-    let task = study.step_of(job.id).task_at(earlier.index);
-    if study.missing.contains(&task) || study.job(run.job).is_none() {
-        return Fate::Run("without result");
-    }
-    if sheet.indices.is_none() && !differences(&job.options, &variant.options).is_empty() {
-        return Fate::Run("changed");
-    }
-    if job.lineage.inputs.len() != variant.inputs.len() {
-        return Fate::Run("outdated");
-    }
-    for (position, (old, new)) in job.lineage.inputs.iter().zip(&variant.inputs).enumerate() {
-        let producer = new.producer().unwrap_or_default();
-        let continues_own_run = study.newest(producer) == task.job;
-        let is_hidden_and_unchanged =
-            study.job(producer).is_none() && study.members(producer).all(|id| id < job.id);
-        if old == new && (continues_own_run || is_hidden_and_unchanged) {
-            continue;
+impl Judge<'_> {
+    /// Decides whether a task with a row of `sheet` can have the result of an earlier one.
+    fn fate(
+        &mut self,
+        earlier: Task<'_>,
+        new: &NewTask,
+        variant: &Variant<'_>,
+        sheet: &Sheet,
+    ) -> Fate {
+        let study = self.study;
+        let has_row = |job: &StudyJob| match (&job.sheet.index, &sheet.index) {
+            (Some(old), Some(rows)) => old.exact_row(earlier.index) == rows.exact_row(new.index),
+            _ => false,
+        };
+        let has_failed = !earlier.newest.succeeded.contains(earlier.index);
+        if has_failed && has_row(earlier.newest) {
+            return Fate::Run("failed");
         }
-        let past = reads.past(job, position, earlier.index);
-        let current = reads.current(new, variant.options.allow_failed_results, sheet, index);
-        let is_equal = past
-            .zip(current)
-            .is_some_and(|(past, current)| past.equals(&current));
-        if !is_equal || old.path != new.path || old.to != new.to {
+        let Some(job) = earlier.result.filter(|job| has_row(job)) else {
+            return Fate::Run("edited");
+        };
+        if has_failed && !differences(&job.options, &earlier.newest.options).is_empty() {
+            return Fate::Run("failed");
+        }
+        let run = job.run_of(earlier.index);
+        let task = study.step_of(job.id).task_at(earlier.index);
+        if study.missing.contains(&task) || study.job(run.job).is_none() {
+            return Fate::Run("without result");
+        }
+        if !self.accepts {
+            let behind = study.request_behind(job, earlier.index).unwrap_or(job);
+            if self.differs(behind.id, new.variant, variant) {
+                return Fate::Run("changed");
+            }
+            if study.changed_inputs.contains(&task) {
+                return Fate::Run("changed input");
+            }
+        }
+        if !self.has_same_results(job, earlier.index, new, variant, sheet) {
             return Fate::Run("outdated");
         }
+        Fate::Inherit(run)
     }
-    Fate::Inherit(run)
-}
 
-fn has_other_request(study: &Study, job: JobId, variant: &Variant<'_>) -> bool {
-    let job = study.job(job);
-    job.is_none_or(|job| !differences(&job.options, &variant.options).is_empty())
+    /// True if a job had another request or image than the variant at this position has.
+    fn differs(&mut self, job: JobId, position: usize, variant: &Variant<'_>) -> bool {
+        let study = self.study;
+        *self.differing.entry((job, position)).or_insert_with(|| {
+            let is_other = |job: &StudyJob| !differences(&job.options, &variant.options).is_empty();
+            study.moved_images.contains(&job) || study.job(job).is_none_or(is_other)
+        })
+    }
+
+    /// True if the task of a job at `index` has read the results that the new one would take.
+    fn has_same_results(
+        &mut self,
+        job: &StudyJob,
+        index: u32,
+        task: &NewTask,
+        variant: &Variant<'_>,
+        sheet: &Sheet,
+    ) -> bool {
+        let study = self.study;
+        if job.lineage.inputs.len() != variant.inputs.len() {
+            return false;
+        }
+        let inputs = job.lineage.inputs.iter().zip(&variant.inputs);
+        inputs.enumerate().all(|(position, (old, new))| {
+            let producer = new.producer().unwrap_or_default();
+            let continues_own_run = study.newest(producer) == study.step_of(job.id);
+            let is_hidden_and_unchanged =
+                study.job(producer).is_none() && study.members(producer).all(|id| id < job.id);
+            if old == new && (continues_own_run || is_hidden_and_unchanged) {
+                return true;
+            }
+            let named = old.producer().and_then(|id| study.relatives.get(&id));
+            let edited_before = named.and_then(|own| own.edited_before);
+            if !self.accepts && edited_before > Some(job.run_of(index).job) {
+                return false;
+            }
+            let past = self.reads.past(job, position, index);
+            let with_failed = variant.options.allow_failed_results;
+            let current = self.reads.current(new, with_failed, sheet, task.index);
+            let is_equal = past
+                .zip(current)
+                .is_some_and(|(past, now)| past.equals(&now));
+            is_equal && old.path == new.path && old.to == new.to
+        })
+    }
 }
 
 /// The steps before the plan that these requests name.

@@ -31,6 +31,8 @@ pub(super) struct Draft<'a> {
     /// The rows that the step no longer has.
     pub(super) omitted: Names,
     pub(super) files: StudyFiles,
+    /// See [`Planned::accepts`].
+    pub(super) accepts: bool,
 }
 
 /// A request without its sheet, which names the planned jobs.
@@ -281,6 +283,7 @@ impl Planner {
         for task in tasks {
             if let Fate::Inherit(source) = task.fate {
                 planned.inherit(task.index, source);
+                planned.accepts = draft.accepts;
             }
         }
         let tasks = sheet.subset(tasks.iter().map(|task| task.index));
@@ -313,33 +316,35 @@ impl Planner {
             let message = format!("{old} is not the result of an earlier job");
             return Err(Refusal::new(message, "use for example 12:out"));
         };
-        let mut step = self.study.step_of(named);
-        let is_own = self.study.newest(step) == self.study.newest(job.id);
-        let mut input = old.clone();
-        let is_rerun =
-            self.successors.contains_key(&self.study.newest(step)) || self.replaced.contains(&step);
-        if !is_own && (self.is_correction || is_rerun) {
-            input = self.study.corrected_input(old).ok_or_else(|| {
-                Refusal::new(
-                    format!(
-                        "{} takes {old}, and the corrected sheet lacks that sample",
-                        job.title()
-                    ),
-                    format!("leave it out with --without {}", job.id),
-                )
-            })?;
-            if self.is_correction {
-                return Ok(input);
-            }
-            step = self.study.newest(step);
+        let step = self.study.step_of(named);
+        let is_own = self.study.is_version_of(step, job.id);
+        let repeated = self.repeated_version(step);
+        if is_own || !self.is_correction && repeated.is_none() {
+            return Ok(ResultInput {
+                job: Parent::Job(step),
+                ..old.clone()
+            });
         }
-        if let Some(new) = self.successors.get(&step).and_then(|jobs| jobs.first()) {
-            step = self.study.step_of(*new);
+        let mut input = self.study.corrected_input(old).ok_or_else(|| {
+            Refusal::new(
+                format!(
+                    "{} takes {old}, and the corrected sheet lacks that sample",
+                    job.title()
+                ),
+                format!("leave it out with --without {}", job.id),
+            )
+        })?;
+        if let Some(new) = repeated.and_then(|jobs| jobs.first()) {
+            input.job = Parent::Job(self.study.step_of(*new));
         }
-        Ok(ResultInput {
-            job: Parent::Job(step),
-            ..input
-        })
+        Ok(input)
+    }
+
+    /// The planned jobs that repeat a job, or one of its corrections.
+    fn repeated_version(&self, job: JobId) -> Option<&Vec<JobId>> {
+        let correction = |job: &JobId| self.study.relatives.get(job)?.corrected_by;
+        let mut versions = std::iter::successors(Some(self.study.step_of(job)), correction);
+        versions.find_map(|version| self.successors.get(&version))
     }
 
     fn connect_condition(&self, condition: Condition, producers: &[JobId]) -> Vec<Condition> {
@@ -351,18 +356,7 @@ impl Planner {
         if after == After::Corresponding {
             after = After::Ok;
         }
-        let mut step = self.study.step_of(id);
-        if self.is_correction {
-            step = self
-                .study
-                .relatives
-                .get(&newest)
-                .and_then(|own| own.corrects)
-                .unwrap_or(step);
-        } else if self.replaced.contains(&step) {
-            step = newest;
-        }
-        if let Some(jobs) = self.successors.get(&step) {
+        if let Some(jobs) = self.repeated_version(id) {
             return jobs
                 .iter()
                 .map(|id| Condition::After(parent(*id), after))
@@ -370,8 +364,7 @@ impl Planner {
         }
         // A job that takes the results of a producer already waits for it, and requires a success,
         // which a repair may have had.
-        let takes_newest = self.is_correction || self.replaced.contains(&id);
-        let is_implied = after == After::Any || (after == After::Ok && takes_newest);
+        let is_implied = after == After::Any || (after == After::Ok && self.is_correction);
         if is_implied && producers.contains(&newest) {
             return Vec::new();
         }
@@ -424,7 +417,7 @@ pub(super) fn holders<'a>(tasks: &[Task<'a>]) -> Vec<&'a StudyJob> {
 }
 
 /// The [`holders`] of these tasks, those first whose options differ least from those of `main`.
-pub(super) fn usual_first<'a>(main: &StudyJob, tasks: &[Task<'a>]) -> Vec<&'a StudyJob> {
+pub(in crate::study) fn usual_first<'a>(main: &StudyJob, tasks: &[Task<'a>]) -> Vec<&'a StudyJob> {
     let mut jobs = holders(tasks);
     jobs.sort_by_cached_key(|job| differences(&main.options, &job.options).len());
     jobs

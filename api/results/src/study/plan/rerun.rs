@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use model::JobId;
 use model::files::lineage::ResultInput;
-use notation::sheet::formats;
 
 use super::draft::{Draft, Fate, NewTask, Relation, holders, usual_first};
-use super::shared_inputs::Versions;
+use super::sharing::Versions;
 use super::{Order, Planner, Refusal};
 use crate::study::{Study, StudyJob};
 
@@ -41,42 +40,58 @@ impl Planner {
             files: order.files.clone(),
             ..Draft::default()
         };
+        if named.sheet.has_rows() && new.sheet.format.is_some() {
+            self.check_sheet(named, &new.sheet)?;
+        }
+        if order.with_consumers {
+            self.check_files(&draft.variants[0], &order.files)?;
+        }
+        if order.with_consumers && new.options.results_of == named.options.results_of {
+            self.check_producers(study, &study.steps_of(order))?;
+        }
         if let Some(repair) = study.members(step).next().filter(|id| *id > named.id) {
-            self.warn(notation::rerun::lacks_repair(named.id.0, repair.0));
-        }
-        if study.newest(step) != step {
-            self.warn(notation::rerun::lacks_correction(
-                step.0,
-                study.newest(step).0,
-            ));
-        }
-        let mismatch = formats::mismatch(named.id.0, named.sheet.file(), new.sheet.file());
-        if named.sheet.has_rows()
-            && let Some(mismatch) = mismatch
-        {
-            self.warn(mismatch.to_string());
-        }
-        if !is_repair || new.sheet.indices.is_none() {
-            let warnings = study.warnings_of_other_runs(named.id, new);
-            self.plan.warnings.extend(warnings);
+            self.note(notation::rerun::lacks_repair(named.id.0, repair.0));
         }
         let has_others = step != named.id || !named.succeeded.difference(&new.tasks).is_empty();
         if is_repair && has_others && new.sheet.indices.is_some() {
-            let warning = notation::rerun::older_results(&named.options, &new.options, step.0);
-            self.plan.warnings.extend(warning);
-            if study.moved_images.contains(&step) && new.options.image == named.options.image {
-                self.warn(format!(
-                    "the other results of job {step} stay those of its earlier image"
-                ));
-            }
+            let accepted = notation::rerun::older_results(&named.options, &new.options, step.0);
+            self.plan.warnings.extend(accepted);
         }
         let relation = if is_repair {
             Relation::Repair
         } else {
             Relation::Rerun
         };
-        self.add(step, &draft, relation)?;
-        self.compare_script(study, step, &draft);
+        self.add(step, &draft, relation)
+    }
+
+    /// Refuses a rerun whose corrected rows or variables would not reach its consumers.
+    pub(super) fn check_consumers(
+        &self,
+        study: &Study,
+        order: &Order,
+        new: &StudyJob,
+        consumers: &[JobId],
+    ) -> Result<(), Refusal> {
+        let named = study.known(order.job)?;
+        let versions = Versions::of(study, named.id);
+        let is_repair = self.plan.jobs[0].repairs.is_some();
+        for job in consumers.iter().filter_map(|step| study.job(*step)) {
+            if !is_repair {
+                self.check_variables(&named.options, &new.options, job)?;
+            }
+            if versions.may_lack_rows(job, &new.sheet) {
+                let message = format!("{} would keep the old rows", job.title());
+                let remedy = format!(
+                    "use goctl rerun --changed {} {} --with-consumers",
+                    study.step_of(named.id),
+                    named.sheet.option()
+                );
+                self.doubt(message, &remedy)?;
+            } else if !named.sheet.equals(&new.sheet) {
+                self.check_groups(&versions, job, &new.sheet)?;
+            }
+        }
         Ok(())
     }
 
@@ -112,15 +127,12 @@ impl Planner {
         let takes_other_groups = |input: &ResultInput| {
             has_other_rows && input.column().is_some() && input.producer() == Some(root)
         };
+        // After a whole rerun, the earlier consumers still have the results of the earlier run.
+        let is_repair = self.plan.jobs[0].repairs.is_some();
         for &step in steps {
             let mut tasks = study.finished_tasks(step)?;
             let jobs = holders(&tasks);
-            self.warn_of_uncorrected(study, named, new, &jobs);
-            let has_changed = |id| {
-                changed.contains(&id)
-                    || changed.contains(&study.newest(id))
-                    || self.replaced.contains(&id)
-            };
+            let has_changed = |id| changed.contains(&study.newest(id));
             let is_outdated = jobs.iter().any(|job| {
                 job.lineage.allows_missing
                     || job.lineage.allows_failed
@@ -132,7 +144,11 @@ impl Planner {
             if is_outdated {
                 changed.insert(step);
                 fate = Fate::Run("outdated");
-                relation = Relation::Rerun;
+                relation = if is_repair {
+                    Relation::Correction
+                } else {
+                    Relation::Rerun
+                };
             } else {
                 tasks.retain(|task| task.result.is_none());
             }
@@ -143,61 +159,11 @@ impl Planner {
             draft.choose_sheet(study.known(step)?, &tasks);
             draft.tasks = tasks.iter().map(|task| draft.repeat(*task, fate)).collect();
             draft.run_gang_together();
+            if let Some(usual) = draft.variants.first() {
+                self.check_files(usual, &draft.files)?;
+            }
             self.add(step, &draft, relation)?;
-            self.compare_script(study, step, &draft);
         }
         Ok(())
-    }
-
-    /// Names a consumer that keeps the sheet or the files which this or an earlier repair corrects.
-    fn warn_of_uncorrected(
-        &mut self,
-        study: &Study,
-        named: &StudyJob,
-        new: &StudyJob,
-        consumers: &[&StudyJob],
-    ) {
-        let root = study.step_of(named.id);
-        let versions = Versions::of(study, root);
-        let first = study.job(root).unwrap_or(named);
-        // After a rerun as a whole, it is the new job that has to be corrected.
-        let is_repair = self
-            .plan
-            .jobs
-            .first()
-            .is_some_and(|job| job.repairs.is_some());
-        let corrected = if is_repair {
-            root.to_string()
-        } else {
-            "NEW_JOB".into()
-        };
-        for job in consumers {
-            let mut warn = |what: &str, option: &str, effect: &str| {
-                self.warn(format!(
-                    "{} keeps the uncorrected {what}; use goctl rerun --changed {corrected} \
-                     {option} --with-consumers{effect}",
-                    job.title()
-                ));
-            };
-            let may_share = versions.share_sheet_with(job) || versions.have_sheet_name_of(job);
-            if may_share && !job.sheet.has_rows_of(&new.sheet) {
-                let sheet = if new.sheet.format.is_some() {
-                    &new.sheet
-                } else {
-                    &named.sheet
-                };
-                let effect = if first.has_selected_rows() {
-                    ", which runs all rows"
-                } else {
-                    ""
-                };
-                warn("sheet", &sheet.option(), effect);
-            }
-            let uploads = &new.options.uploads;
-            let is_corrected = *uploads != first.options.uploads;
-            if is_corrected && !job.options.uploads.is_empty() && job.options.uploads != *uploads {
-                warn("files", "--upload PATH", "");
-            }
-        }
     }
 }

@@ -1,25 +1,22 @@
 //! Finds the earlier task of each row of a corrected sheet.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::hash::Hash;
 
-use model::jobs::index_set::IndexSet;
-
-use crate::study::sheet::Names;
 use crate::study::sheet_index::SheetIndex;
-use crate::study::{Sheet, StudyJob, Task};
+use crate::study::{StudyJob, Task};
 
 /// The pairs so far. No task has two rows, so equal rows stay separate runs.
-pub(super) struct Pairs {
+pub(in crate::study) struct Pairs {
     /// For each new row, the position of its earlier task.
-    pub(super) earlier: Vec<Option<usize>>,
+    pub(in crate::study) earlier: Vec<Option<usize>>,
     /// For each earlier task, whether it has a row.
-    pub(super) is_paired: Vec<bool>,
+    pub(in crate::study) is_paired: Vec<bool>,
 }
 
 /// Pairs rows with the tasks that have a result for them, then with those that have run them last,
 /// and then with the remaining tasks of their sample.
-pub(super) fn pair(tasks: &[Task<'_>], new: &SheetIndex, indices: &[u32]) -> Pairs {
+pub(in crate::study) fn pair(tasks: &[Task<'_>], new: &SheetIndex, indices: &[u32]) -> Pairs {
     let mut pairs = Pairs {
         earlier: vec![None; indices.len()],
         is_paired: vec![false; tasks.len()],
@@ -48,40 +45,6 @@ pub(super) fn pair(tasks: &[Task<'_>], new: &SheetIndex, indices: &[u32]) -> Pai
         |at| new.sample(indices[at]),
     );
     pairs
-}
-
-/// The rows of a corrected sheet that stand for the selected rows of a job, and the samples for
-/// which it has none. A new row in the place of one that is gone counts as renamed.
-pub(super) fn selection(job: &StudyJob, sheet: &Sheet) -> (IndexSet, Names) {
-    let mut lost = Names::default();
-    let Some((old, new)) = job.sheet.index.as_ref().zip(sheet.index.as_ref()) else {
-        return (IndexSet::default(), lost);
-    };
-    let all_tasks = (0..).take(old.row_count()).map(|index| Task {
-        index,
-        newest: job,
-        result: Some(job),
-    });
-    let indices = Vec::from_iter((0..).take(new.row_count()));
-    let pairs = pair(&Vec::from_iter(all_tasks), new, &indices);
-    let mut later = HashMap::new();
-    for (index, earlier) in indices.into_iter().zip(pairs.earlier) {
-        let at = index as usize;
-        if let Some(earlier) = earlier {
-            later.insert(earlier, index);
-        } else if pairs.is_paired.get(at) == Some(&false) {
-            later.insert(at, index);
-        }
-    }
-    let mut selected = BTreeSet::new();
-    for index in job.tasks.iter() {
-        let found = later.get(&(index as usize)).copied();
-        match found.filter(|new| sheet.indices.iter().all(|all| all.contains(*new))) {
-            Some(new) => selected.extend([new]),
-            None => lost.add(&job.sheet, index),
-        }
-    }
-    (selected.into_iter().collect(), lost)
 }
 
 impl Pairs {

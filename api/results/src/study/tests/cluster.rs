@@ -28,6 +28,8 @@ pub(super) struct Cluster {
     pub(super) failing: BTreeSet<(String, String)>,
     /// The jobs with these names are cancelled before they start.
     pub(super) cancelling: BTreeSet<String>,
+    /// The input of each sample of the step `align`: the first job after its last change.
+    pub(super) files: BTreeMap<String, JobId>,
 }
 
 #[derive(Clone, Debug)]
@@ -135,14 +137,24 @@ impl Cluster {
     /// What the API learns from the nodes before it plans.
     pub(super) fn survey(&mut self) {
         let mut missing = BTreeSet::new();
+        let mut changed_inputs = BTreeSet::new();
         for step in self.study.jobs.keys() {
             for (index, output) in self.results(*step) {
                 if output.is_some_and(|output| self.lost.contains(&output.run)) {
                     missing.insert(step.task_at(index));
                 }
+                let is_changed = |output: &Output| {
+                    let has_input = output.text.starts_with("align");
+                    has_input && self.files.get(&output.sample) > Some(&output.run.job)
+                };
+                if output.is_some_and(is_changed) {
+                    changed_inputs.insert(step.task_at(index));
+                }
             }
         }
         self.study.missing = missing;
+        self.study.changed_inputs = changed_inputs;
+        self.study.other_runs = self.study.jobs.clone();
     }
 
     pub(super) fn next_id(&self) -> JobId {
@@ -157,6 +169,12 @@ impl Cluster {
         own.corrects = corrects;
         if let Some(original) = job.lineage.repairs {
             all.entry(original).or_default().repairs.push(job.id);
+        }
+        if let Some(first) = job.lineage.rerun_of
+            && job.lineage.repairs.is_none()
+            && corrects.is_none()
+        {
+            all.entry(first).or_default().reruns.push(job.id);
         }
         if let Some(earlier) = corrects {
             let before = all.entry(earlier).or_default().corrected_by.replace(job.id);
@@ -180,6 +198,9 @@ impl Cluster {
             row.join(" "),
             Vec::from_iter(request.env.values())
         );
+        if name == "align" {
+            text += &format!("{:?}", self.files.get(&sample));
+        }
         let mut sources = Vec::new();
         for input in inputs {
             let mut taken = self.results(input.producer()?);

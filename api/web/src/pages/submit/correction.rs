@@ -57,6 +57,10 @@ pub(super) async fn show(session: Session, Path(id): Path<u64>) -> Result<Page> 
                     input type="checkbox" name="consumers" value="true" checked;
                     span { "Also correct the jobs that take its results" }
                 }
+                label .checkbox {
+                    input type="checkbox" name="accept" value="true";
+                    span { "Accept the results of the other rows, although script or files change" }
+                }
             }
             div .stack { section .card.stack aria-label="Plan" {
                 div #plan aria-live="polite" hx-post={ (action) "/plan" }
@@ -162,6 +166,7 @@ async fn send(session: &Session, id: u64, draft: &Draft, dry_run: bool) -> Resul
     }
     let request = RerunRequest {
         changed: true,
+        accept: typed("accept").is_some(),
         with_consumers: typed("consumers").is_some(),
         changes: Some(changes::between(&json!(old), &json!(new), &Value::Null)),
         sheet: sheet.map(|sheet| sheet.name.clone()),

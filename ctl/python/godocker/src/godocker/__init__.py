@@ -19,6 +19,7 @@ from .errors import (
     InputError,
     JobFailedError,
     Missing,
+    OutdatedError,
     UnavailableError,
 )
 from .rest.models import Job as JobStatus
@@ -40,6 +41,7 @@ __all__ = [
     "JobStatus",
     "LogPart",
     "Missing",
+    "OutdatedError",
     "Plan",
     "Run",
     "UnavailableError",

@@ -33,6 +33,10 @@ class Missing(NamedTuple):
     reason: str
 
 
+class OutdatedError(Error):
+    """Newer results have replaced those that were asked for."""
+
+
 class IncompleteError(Error):
     """Logs or files were delivered, except for those in `missing`."""
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use api_types::files::record::FileRecord;
 use api_types::files::upload::Upload;
 use api_types::jobs::rerun::{Provenance, TaskReads};
-use api_types::jobs::{Job, JobRef, JobState};
+use api_types::jobs::{Job, JobState};
 
 use crate::client::{Client, Request};
 use crate::error::{CliError, ErrorKind};
@@ -35,15 +35,8 @@ struct Described {
 }
 
 impl Jobs {
-    /// Warns if the results of the job, or of the tasks in `id` and `tasks`, are outdated.
-    pub(super) async fn new(
-        client: &Client,
-        job: &Job,
-        id: JobRef,
-        tasks: Option<String>,
-        path: &str,
-    ) -> Jobs {
-        let mut found = provenance::of(client, job, id, tasks).await;
+    /// Prints the warnings that were `found` about the results of the job.
+    pub(super) async fn new(client: &Client, job: &Job, mut found: Provenance, path: &str) -> Jobs {
         if !path.is_empty() && !path.starts_with("work") {
             found.warnings.clear();
         }

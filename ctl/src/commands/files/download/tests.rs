@@ -11,6 +11,7 @@ fn nothing_is_written_or_linked_outside_the_folder() {
     fs::create_dir(&to).unwrap();
     std::os::unix::fs::symlink(home.path(), to.join("home")).unwrap();
     let download = Download {
+        allows_outdated: true,
         from: "work/r".into(),
         to: to.clone(),
         overwrite: Overwrite::Always,

@@ -69,6 +69,7 @@ pub(super) fn request_for(args: &Rerun, job: &JobRequest) -> RerunRequest {
         cancelled: args.cancelled,
         missing: args.missing,
         resume: args.resume,
+        accept: args.accept,
         with_consumers: args.with_consumers,
         without: args.without.clone(),
         sheet: files.sheet,
@@ -90,13 +91,17 @@ pub(super) async fn add_scripts(
     let digest = |name: String| Some((name.clone(), submit::script_digest(&name)?));
     let named = body.script.clone().and_then(digest);
     let request = Request::get(format!("/jobs/{job}/scripts")).slow();
-    let others = match session.client()?.request_json(&request).await {
-        Ok(StudyScripts { names }) => names,
+    let StudyScripts { names, folders } = match session.client()?.request_json(&request).await {
+        Ok(found) => found,
         // The request for the plan tells why.
         Err(error) if is_unplanned(&error) => Default::default(),
         Err(error) => return Err(error),
     };
-    body.scripts = Some(others.into_iter().filter_map(digest).chain(named).collect());
+    body.scripts = Some(names.into_iter().filter_map(digest).chain(named).collect());
+    for (key, path) in upload::earlier::find(&folders) {
+        let changed_at = upload::earlier::last_change(&path);
+        body.folders.extend(changed_at.map(|millis| (key, millis)));
+    }
     Ok(())
 }
 
@@ -169,8 +174,8 @@ pub(super) async fn follow(
     for job in plan.jobs.iter().filter(|job| !job.summary.is_empty()) {
         steps += usize::from(!job.is_part);
         let has_new_image = steps == 1 && args.options.has("image");
-        // The plan names the samples that keep the results of an earlier image.
-        if job.inherited == 0
+        // A correction counts another image as a change.
+        if !args.changed
             && !has_new_image
             && let Ok(earlier) = resolve::job(client, job.repeats.into()).await
         {

@@ -8,14 +8,21 @@ use crate::output::table::{Column, ColumnPriority};
 /// The reasons of one step, and the tasks of one reason, that the text has. JSON has more.
 const REASONS_MAX: usize = 20;
 const TASKS_MAX: usize = 5;
+/// A plan that repeats less does not mention it.
+const SHOWN_SECONDS_MIN: u64 = 60;
 
 /// What runs, and why.
 pub(super) fn plan(plan: &StudyPlan) -> String {
-    lines(plan, |step| match (step.to_run, step.tasks) {
+    let mut text = lines(plan, |step| match (step.to_run, step.tasks) {
         (0, _) => step.state.as_str().into(),
         (_, 1) => "runs".into(),
         (count, all) => format!("{count} of {all} run"),
-    })
+    });
+    if plan.repeated_seconds >= SHOWN_SECONDS_MIN {
+        let time = notation::format::span(plan.repeated_seconds / 60 * 60);
+        text += &format!("this repeats about {time} of finished work\n");
+    }
+    text
 }
 
 /// The state of each step, and why it has that.

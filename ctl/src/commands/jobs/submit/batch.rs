@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use api_types::jobs::request::{BatchScript, BatchSubmitRequest, BatchSubmitResponse, JobRequest};
+use api_types::jobs::request::{
+    BatchFile, BatchScript, BatchSubmitRequest, BatchSubmitResponse, JobRequest,
+};
 use notation::job::file::FileFormat;
 use notation::job::options::JobOptions;
 use notation::job::{Program, build_request};
@@ -36,19 +38,17 @@ pub(super) async fn submit(session: &Session, path: &Path, args: &Submit) -> Res
         return session.output.print_document(&batch).map(|()| 0);
     }
     batch.scripts = scripts;
+    let link = super::study_files(&JobOptions::default(), Some(&path.to_string_lossy().into()));
+    let file = link.script.zip(link.script_sha256);
+    batch.file = file.map(|(name, sha256)| BatchFile { name, sha256 });
     // Jobs with the same paths share one upload, for which the files are read once.
     let mut sent = BTreeMap::new();
     let mut pushed = BTreeMap::new();
     let names = Vec::from_iter(batch.jobs.iter().filter_map(|job| job.name.clone()));
     for job in &mut batch.jobs {
+        Box::pin(crate::resolve::producers(session.client()?, job, &names)).await?;
         // `attach` does not know the names of the batch.
-        let mut inputs = std::mem::take(&mut job.results_of);
-        Box::pin(crate::resolve::producers(
-            session.client()?,
-            &mut inputs,
-            &names,
-        ))
-        .await?;
+        let inputs = std::mem::take(&mut job.results_of);
         let image = job.image.clone();
         job.image.clone_from(pushed.get(&image).unwrap_or(&image));
         let paths = job.uploads.clone();
@@ -83,9 +83,9 @@ async fn send(
 ) -> Result<BatchSubmitResponse, CliError> {
     let request = || Request::new(reqwest::Method::POST, "/jobs:batch");
     match super::post(session.client()?, request(), &args.job, &batch).await {
-        // Heads before release 0.4.0 refuse that field. Any other error comes again.
-        Err(error) if error.kind == ErrorKind::Usage && !batch.scripts.is_empty() => {
-            batch.scripts.clear();
+        // Heads of release 0.4.0 refuse that field. Any other error comes again.
+        Err(error) if error.kind == ErrorKind::Usage && batch.file.is_some() => {
+            batch.file = None;
             super::post(session.client()?, request(), &args.job, &batch).await
         }
         result => result,
@@ -153,7 +153,11 @@ pub(in crate::commands::jobs) fn with_scripts(
         })
     });
     let scripts = scripts.collect();
-    Ok(BatchSubmitRequest { jobs, scripts })
+    Ok(BatchSubmitRequest {
+        jobs,
+        scripts,
+        file: None,
+    })
 }
 
 impl Scripts {

@@ -43,13 +43,14 @@ impl ApplyContext<'_> {
             return Ok(());
         };
         let mut has_any = false;
-        for (task, record) in self.resumed(by, spec) {
+        for (task, _, record) in self.resumed(by, spec) {
             if self.state.job(earlier).is_some() && !self.has_finished(task) {
                 return Err(invalid("resume", format!("task {task} has not finished")));
             }
             has_any |= self.state.stored_checkpoints(by, record).current.is_some();
         }
-        if !has_any {
+        // A study goes on without those that have expired since its plan.
+        if !has_any && checkpoint.resumed_tasks.is_empty() {
             let message = format!(
                 "job {earlier} has no checkpoint for these tasks: none was saved, it has ended, or \
                  an earlier --resume has taken it over"
@@ -66,11 +67,12 @@ impl ApplyContext<'_> {
         job: JobId,
         spec: &JobSpec,
     ) {
-        for task in Vec::from_iter(self.resumed(owner, spec).map(|(task, _)| task)) {
+        let resumed = self.resumed(owner, spec);
+        for (task, index) in Vec::from_iter(resumed.map(|(task, index, _)| (task, index))) {
             if let Some(mut record) = self.state.take_checkpoints(owner, task) {
                 self.mark_dirty(RecordKey::Checkpoints(owner.clone(), task));
                 record.unused_since = None;
-                self.set_checkpoints(owner, job.task_at(task.index), Some(record));
+                self.set_checkpoints(owner, job.task_at(index), Some(record));
             }
         }
     }
@@ -204,15 +206,21 @@ impl ApplyContext<'_> {
         expired.len()
     }
 
+    /// The earlier tasks that a job resumes, each with its new index.
     fn resumed(
         &self,
         owner: &UserName,
         spec: &JobSpec,
-    ) -> impl Iterator<Item = (TaskId, &TaskCheckpoints)> {
+    ) -> impl Iterator<Item = (TaskId, u32, &TaskCheckpoints)> {
+        let new_index = |task: TaskId| match &spec.checkpoint()?.resumed_tasks {
+            all if all.is_empty() => Some(task.index),
+            some => some.get(&task.index).copied(),
+        };
         let earlier = spec.checkpoint().and_then(|own| own.resumes).into_iter();
         earlier
             .flat_map(|job| self.state.job_checkpoints(owner, job))
-            .filter(|(task, _)| spec.has_task(task.index))
+            .filter_map(move |(task, record)| Some((task, new_index(task)?, record)))
+            .filter(|(_, index, _)| spec.has_task(*index))
     }
 
     /// For a task of an unfinished job. One with a checkpoint has not succeeded.

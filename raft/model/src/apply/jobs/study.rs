@@ -9,7 +9,7 @@ use crate::command::{Rejection, SubmitJobs};
 use crate::id::JobId;
 use crate::jobs::dependency::Parent;
 use crate::jobs::study::{
-    ALL_STEPS_MAX, STEPS_MAX, STUDIES_PER_USER_MAX, Study, StudyChange, UPLOADS_MAX,
+    ALL_STEPS_MAX, SOURCES_MAX, STEPS_MAX, STUDIES_PER_USER_MAX, Study, StudyChange, UPLOADS_MAX,
 };
 use crate::limits::NAME_BYTES_MAX;
 use crate::table::RecordKey;
@@ -47,8 +47,11 @@ impl ApplyContext<'_> {
         if change.steps.len() > STEPS_MAX || change.uploads.len() > UPLOADS_MAX {
             return Err(limit_exceeded("steps of a study", STEPS_MAX));
         }
-        let all = self.state.studies.values().map(|study| study.steps.len());
-        if all.sum::<usize>() + change.steps.len() > ALL_STEPS_MAX {
+        if change.sources.len() > SOURCES_MAX {
+            return Err(limit_exceeded("earlier jobs of a study", SOURCES_MAX));
+        }
+        let all = self.state.studies.values().flat_map(Study::jobs).count();
+        if all + change.steps.len() + change.sources.len() > ALL_STEPS_MAX {
             return Err(limit_exceeded("steps of all studies", ALL_STEPS_MAX));
         }
         let is_valid = |(name, job): &(String, Parent)| {
@@ -84,6 +87,7 @@ impl ApplyContext<'_> {
             steps: Vec::from_iter(steps),
             keys,
             uploads: change.uploads,
+            sources: change.sources,
         };
         self.state.studies.insert_mut(key, study);
     }

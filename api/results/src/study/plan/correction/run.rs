@@ -6,7 +6,6 @@ use api_types::files::staging::Input;
 use model::JobId;
 
 use super::Edit;
-use crate::study::plan::scripts::LocalFiles;
 use crate::study::plan::{Plan, Planner, Refusal};
 use crate::study::{Changes, Sheet, Study};
 
@@ -45,12 +44,11 @@ impl Study {
             }
         }
         let ids = Vec::from_iter(steps.iter().map(|correction| correction.step));
-        let mut planner = Planner::new(&self, true, LocalFiles::default());
+        let mut planner = Planner::new(&self, true);
         for correction in steps {
             let edit = Edit {
                 changes: correction.changes,
                 sheet: correction.sheet,
-                repeats_changed: true,
                 ..Edit::default()
             };
             planner.correct_step(&self, correction.step, &edit, false)?;

@@ -15,7 +15,7 @@ from .._receipt import DIRECTORY, BusyError, FileEntry, Receipt, sha256_of
 from .._records import Record
 from .._write_errors import check_writes
 from .._writer import Writer, append_sparse
-from ..errors import ApiError, Error, IncompleteError, InputError, Missing
+from ..errors import ApiError, Error, IncompleteError, InputError, Missing, OutdatedError
 from .origin import UNCHECKED, Origin, get_job
 from .streams import FileStream, read_records
 
@@ -40,6 +40,7 @@ class Source:
     path: str
     indices: str | None = None
     state: str | None = None
+    allow_outdated: bool = False
 
     def __post_init__(self) -> None:
         self.path = "/".join(part for part in self.path.split("/") if part not in ("", "."))
@@ -51,9 +52,11 @@ class Source:
 
 async def save(source: Source, target: Path, moves: MoveAside, *, force: bool) -> None:
     """Downloads a file, a folder, or either of them from each task of an array."""
+    origin = await check_file(source)
     if source.has_selection or not source.path or not await _save_file(source, target):
-        await _save_records(source, target, moves, force=force)
-    elif origin := await check_file(source):
+        origin = origin or await _checked_origin(source)
+        await _save_records(source, origin, target, moves, force=force)
+    elif origin:
         try:
             await _record_file(source, origin, target)
         except (Error, OSError) as error:
@@ -63,10 +66,12 @@ async def save(source: Source, target: Path, moves: MoveAside, *, force: bool) -
 
 
 async def check_file(source: Source) -> Origin | None:
-    """Warns if a file that was read is an outdated result. Returns the origin of a result."""
+    """Refuses an outdated result. Returns the origin of a result."""
     if source.is_in_work:
         try:
             return await _checked_origin(source)
+        except OutdatedError:
+            raise
         except Error as error:
             log.warning(UNCHECKED, source.job, error)
     return None
@@ -75,7 +80,7 @@ async def check_file(source: Source) -> Origin | None:
 async def _checked_origin(source: Source) -> Origin:
     origin = Origin(source.http, await get_job(source.http, source.id), source.path)
     if source.is_in_work or not source.path:
-        await origin.warn_if_outdated(source.task, source.indices)
+        await origin.check(source.task, source.indices, allow_outdated=source.allow_outdated)
     return origin
 
 
@@ -122,8 +127,9 @@ async def _record_file(source: Source, origin: Origin, target: Path) -> None:
             receipt.add(target, entry)
 
 
-async def _save_records(source: Source, target: Path, moves: MoveAside, *, force: bool) -> None:
-    origin = await _checked_origin(source)
+async def _save_records(
+    source: Source, origin: Origin, target: Path, moves: MoveAside, *, force: bool
+) -> None:
     records = read_records(
         source.http,
         source.url,

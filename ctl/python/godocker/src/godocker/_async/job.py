@@ -103,6 +103,7 @@ class AsyncJob:
         missing: bool = False,
         indices: str | None = None,
         resume: bool = False,
+        accept: bool = False,
         with_consumers: bool = False,
         without: Iterable[int | Self] = (),
         dry_run: bool = False,
@@ -121,13 +122,15 @@ class AsyncJob:
         except that dictionaries such as `env` are merged.
 
         Args:
-            changed: run the rows that are added, edited, failed, outdated or without their result,
-                and inherit the others; excludes the other selections
+            changed: run the rows that are added, failed or without their result, or would get
+                something else now, and inherit the others; excludes the other selections
             failed: select the finished tasks that neither succeeded nor were cancelled
             cancelled: select the cancelled tasks
             missing: select the tasks that no repair has mended, or whose output is unavailable
             indices: select these tasks, such as `1-5,9`
             resume: go on from the checkpoints of the tasks, which the new job takes over
+            accept: keep the results of the other rows although the request or inputs have changed,
+                and leave all that you do not name as it is
             with_consumers: also run your jobs that take its results, and theirs
             without: the consumers that stay out, with the jobs that take their results; also a
                 later run of this job whose results must not count
@@ -158,6 +161,8 @@ class AsyncJob:
             without=[job.id if isinstance(job, AsyncJob) else job for job in without],
             dry_run=dry_run,
         )
+        if accept:
+            body["accept"] = True
         plan = await request_plan(self._http, self.id, body, idempotency_key)
         return AsyncPlan(plan, lambda id: AsyncJob(self._http, self._rest, id, None))
 
@@ -339,10 +344,15 @@ class AsyncJob:
                 return
             cursor = page.next_cursor
 
-    async def read_file(self, path: str) -> bytes:
-        """Returns the content of a file, such as `work/result.txt`. Warns if it is outdated."""
+    async def read_file(self, path: str, *, allow_outdated: bool = False) -> bytes:
+        """Returns the content of a file, such as `work/result.txt`.
+
+        Raises:
+            OutdatedError: if it is an outdated result, unless `allow_outdated` is set
+        """
         response = await self._http.get(f"{self._url}/files/content", params={"path": path})
-        await check_file(Source(self._http, self.id, self.task, path))
+        source = Source(self._http, self.id, self.task, path, allow_outdated=allow_outdated)
+        await check_file(source)
         return response.content
 
     async def write_file(self, path: str, content: bytes) -> None:
@@ -364,6 +374,7 @@ class AsyncJob:
         force: bool = False,
         supersede: bool = True,
         move_aside: bool | None = None,
+        allow_outdated: bool = False,
     ) -> None:
         """Saves a file or folder as `target`, and resumes if interrupted.
 
@@ -379,9 +390,10 @@ class AsyncJob:
         Raises:
             IncompleteError: after all else was saved, if something of a folder or array is
                 missing, or if tasks have not succeeded and `states` has not selected them
+            OutdatedError: if the results are outdated, unless `allow_outdated` is set
         """
         state = ",".join(states) or None
-        source = Source(self._http, self.id, self.task, path, indices, state)
+        source = Source(self._http, self.id, self.task, path, indices, state, allow_outdated)
         moves = MoveAside.of(supersede=supersede, move_aside=move_aside)
         await save(source, Path(target), moves, force=force)
 

@@ -16,7 +16,7 @@ import httpx
 from .._receipt import JobEntry, TaskEntry
 from .._records import Record
 from .._study import name_in_place
-from ..errors import ApiError, Error
+from ..errors import ApiError, Error, OutdatedError
 from .transport import REVISION_HEADERS
 
 # The statuses for a job that is gone, or that the user may not see.
@@ -66,10 +66,12 @@ class Origin:
         self._described: dict[int, Described] = {}
         self._invisible: set[int] = set()
 
-    async def warn_if_outdated(self, task: int | None, indices: str | None) -> None:
-        """Logs why the results of the job, or of these tasks, are not the newest."""
+    async def check(self, task: int | None, indices: str | None, *, allow_outdated: bool) -> None:
+        """Raises or logs why the results of the job, or of these tasks, are not the newest."""
         provenance = await self._provenance(self._job, indices if task is None else str(task))
         self._warnings = (provenance or {}).get("warnings", [])
+        if provenance and provenance.get("is_outdated") and not allow_outdated:
+            raise OutdatedError(f"{self._warnings[0]}; allow_outdated=True gets them anyway")
         for warning in self._warnings:
             log.warning("%s", warning)
         # The download of an array takes the repairs itself.
