@@ -9,7 +9,7 @@ mkdir -p aligned
 bowtie2-build --quiet genome.fa /tmp/genome
 # Short seeds with one mismatch find more reads, but take twice as long.
 bowtie2 --very-sensitive -N 1 -L 16 --threads 1 --rg-id "$sample" --rg SM:lambda \
-    -x /tmp/genome -1 "$fastq_1" -2 "$fastq_2" -S /tmp/reads.sam
+    --trim3 "${trim:-0}" -x /tmp/genome -1 "$fastq_1" -2 "$fastq_2" -S /tmp/reads.sam
 samtools sort -o aligned/reads.bam /tmp/reads.sam
 {
     samtools flagstat -O tsv aligned/reads.bam

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# The demo's jobs: submits them, kills the leader while they run, and verifies the results. Sourced
-# by run.sh. Talks to the cluster only through goctl, as a user would.
+# The demo's study: runs it, kills the leader meanwhile, verifies the results, and runs it again
+# after an edit. Sourced by run.sh. Talks to the cluster only through goctl, as a user would.
 # shellcheck disable=SC2154 # `here`, `RUN` and others are set by run.sh
 #
 # Verification compares the acknowledged job ids, the job table, the lines that the jobs wrote when
@@ -22,7 +22,7 @@ show() {
     goctl "$@" 2>&1 | sed -u 's/^./     &/'
 }
 
-# Makes RUN/data the folder of a user: a genome, reads by lane, a sample sheet and two scripts.
+# Makes RUN/data the folder of a user: a genome, reads by lane, a sample sheet, and the study.
 prepare() {
     local mate lane
     cd "$RUN/data" || fail "the input data is missing"
@@ -32,15 +32,18 @@ prepare() {
             { print > ("lanes/L" (int((NR - 1) / 4) % lanes + 1) "_" mate ".fq") }
         ' "reads_$mate.fq"
     done
-    echo sample,fastq_1,fastq_2 >samples.csv
+    echo sample,fastq_1,fastq_2,trim >samples.csv
     for ((lane = 1; lane <= LANES; lane++)); do
-        echo "L$lane,lanes/L${lane}_1.fq,lanes/L${lane}_2.fq" >>samples.csv
+        echo "L$lane,lanes/L${lane}_1.fq,lanes/L${lane}_2.fq,0" >>samples.csv
     done
-    echo 'reads_*.fq' >.gitignore
-    cp "$here/align.sh" "$here/merge.sh" .
+    cp "$here/align.sh" "$here/merge.sh" "$here/study.yaml" .
     log "\$ ls" "  $(echo *)" "\$ head -3 samples.csv"
     head -3 samples.csv | sed 's/^/     /'
+    log "\$ cat study.yaml"
+    sed 's/^/     /' study.yaml
 }
+
+run_study() { show study run --timeout "${JOB_SECONDS}s" study.yaml --download all.bam; }
 
 # True if enough tasks are running. Writes the output of `goctl ps` to RUN/running.
 enough_running() {
@@ -50,9 +53,8 @@ enough_running() {
 
 align_and_kill() {
     local leader pid next seen_at
-    show submit --timeout "${JOB_SECONDS}s" --upload . --each-row samples.csv --download aligned \
-        align.sh &
-    aligning=$!
+    run_study &
+    running=$!
     leader=$(leader_except none)
     pid=$(pid_of "$leader")
     wait_until "$JOB_SECONDS" enough_running ||
@@ -69,10 +71,8 @@ align_and_kill() {
     killed=$leader
 }
 
-merge_lanes() {
-    wait "$aligning" || fail "the alignment did not succeed"
-    show submit --timeout "${JOB_SECONDS}s" --results-of "$ALIGN_JOB:aligned" --download all.bam \
-        --keep all.bam merge.sh || fail "the merge did not succeed"
+wait_for_study() {
+    wait "$running" || fail "the study did not succeed"
     show origin all.bam
 }
 
@@ -121,7 +121,7 @@ print_results() {
     for ((lane = 1; lane <= LANES; lane++)); do
         id=${ALIGN_JOB}_$((lane - 1))
         file=$(printf '%02d' "$lane"),L$lane,$id,$(field "$id" .node)
-        cp aligned/*_"L$lane/statistics.tsv" "$RUN/printed/$file"
+        goctl files get --quiet "$id" work/aligned/statistics.tsv - >"$RUN/printed/$file"
     done
     goctl logs --stdout "$MERGE_JOB" >"$RUN/printed/99,all,$MERGE_JOB,$(field "$MERGE_JOB" .node)"
     log "$(cat "$RUN/data/SOURCE")"
@@ -133,6 +133,26 @@ print_results() {
     [ "$input_reads" = "$output_reads" ] ||
         fail "$input_reads reads in the input, but $output_reads in all.bam"
     log "$input_reads reads in the input, $output_reads in all.bam"
+}
+
+# --- A correction ---
+
+# Edits the row of one lane, and verifies that only this lane and the merge run again.
+edit_and_run_again() {
+    local edit='/^L3,/s/,0$/,10/' before job lane repeated=()
+    before=$(cksum all.bam)
+    log "\$ sed -i '$edit' samples.csv     # trim 10 bases from each read of lane L3"
+    sed -i "$edit" samples.csv
+    run_study || fail "the second run of the study did not succeed"
+    job=$(field lambda/align .id)
+    for ((lane = 1; lane <= LANES; lane++)); do
+        # A task that did not run again has the attempt of the first job.
+        [[ $(field "${job}_$((lane - 1))" .attempt) == "${ALIGN_JOB}_"* ]] || repeated+=("L$lane")
+    done
+    [ "${repeated[*]}" = L3 ] || fail "only L3 was edited, but these lanes ran: ${repeated[*]}"
+    [ "$(cksum all.bam)" != "$before" ] || fail "all.bam has not changed"
+    log "only L3 and the merge ran again, and all.bam is new"
+    show study status study.yaml || fail "the study is not current"
 }
 
 # --- The same pipeline as an analysis ---

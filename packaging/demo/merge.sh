@@ -1,5 +1,5 @@
 #!/bin/sh
-#GO --name merge --tag lambda
+#GO --tag lambda
 #GO --image godocker/bowtie2:1 --pull never --cpu 0.75 --mem 512M --time 10m
 # Merges the aligned lanes and prints statistics: `flagstat` counts reads, `coverage` prints one
 # line per reference sequence.

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # The demo: starts a cluster on this machine, aligns the DNA reads of a phage in containers, kills
-# the leader meanwhile, and verifies that no job was lost or ran twice.
+# the leader meanwhile, and verifies that no job was lost or ran twice. Then it edits a sample, and
+# verifies that only this sample and the merge run again.
 #
 #   packaging/demo/run.sh [--keep]      --keep: keep the cluster running at the end until Ctrl-C
 #
@@ -14,7 +15,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 cd "$here/../.."
 export PATH=$PATH:/usr/sbin:/sbin
 
-STEPS=10
+STEPS=11
 
 step=0
 start_step() {
@@ -135,8 +136,8 @@ print_next_steps() {
     fi
     printf '   %s\n' "goctl open                   # the web UI" \
         "  # there, choose Analyses, and drop the files of $lanes onto the form" \
-        "goctl nodes" "goctl ps --finished" "goctl show $MERGE_JOB" \
-        "goctl logs $ALIGN_JOB" \
+        "goctl nodes" "goctl ps --finished" "goctl study" "goctl show lambda/merge" \
+        "goctl logs lambda/align" \
         "goctl run --image godocker/bowtie2:1 --pull never -- samtools --version" "" \
         "goctl help                   # all commands" \
         "make test                    # all tests, including those with containers"
@@ -167,17 +168,19 @@ main() {
     start_step "start the cluster: three heads and two workers, one process each"
     start_cluster
     show nodes
-    start_step "a folder with reads, a sample sheet and scripts"
+    start_step "a folder with reads, a sample sheet, scripts, and the file of the study"
     prepare
-    start_step "upload it, align each row, and kill the leader meanwhile"
+    start_step "run the study, which aligns each row, and kill the leader meanwhile"
     align_and_kill
-    start_step "merge the results in the cluster, under the new leader"
-    merge_lanes
+    start_step "wait for the study, which merges the lanes under the new leader"
+    wait_for_study
     start_step "verify that no job was lost or ran twice"
     check_jobs
     restart_killed_head
     start_step "results"
     print_results
+    start_step "edit a sample, and run the study again"
+    edit_and_run_again
     start_step "offer the pipeline to the lab, as an analysis with a form"
     offer_analysis
     start_step "try next"
