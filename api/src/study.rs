@@ -3,6 +3,7 @@
 
 pub(crate) mod checks;
 pub(crate) mod declaration;
+mod draft;
 pub(crate) mod files;
 mod images;
 mod keys;

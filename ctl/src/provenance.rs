@@ -46,13 +46,9 @@ pub(crate) async fn of(
 }
 
 /// Fails if the results of a job, or of its task `id`, are known to be outdated.
-pub(crate) async fn require_current(
-    client: &Client,
-    id: JobRef,
-    tasks: Option<String>,
-) -> Result<(), CliError> {
+pub(crate) async fn require_current(client: &Client, id: JobRef) -> Result<(), CliError> {
     let job = crate::resolve::job(client, id.job.into()).await?;
-    refuse_outdated(&of(client, &job, id, tasks).await, id)
+    refuse_outdated(&of(client, &job, id, None).await, id)
 }
 
 pub(crate) fn refuse_outdated(found: &Provenance, id: JobRef) -> Result<(), CliError> {

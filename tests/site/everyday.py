@@ -22,7 +22,7 @@ def type_page(docs, folder, env=None, has_r=False):
         assert done.returncode == int("lnug" in shown)
         for line in shown.splitlines():
             assert re.search(f"^{re.escape(line).replace('…', '.*')}$", output, re.M), line
-    results = [(folder / "results" / task / "gc.txt").read_text() for task in ("0_liver", "1_lung")]
+    results = [(folder / "results" / task / "gc.txt").read_text() for task in ("liver", "lung")]
     assert [len(text.split()) for text in results] == [12, 14]
 
 

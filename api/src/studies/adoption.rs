@@ -1,6 +1,6 @@
 //! Lets a declared study take over a job and its consumers (ADR 73).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::jobs::request::JobRequest;
 use api_types::studies::{
@@ -11,14 +11,16 @@ use model::JobId;
 use model::files::lineage::ResultInput;
 use model::jobs::dependency::Parent;
 use model::jobs::spec::JobSpec;
+use model::jobs::study::STEPS_MAX;
 use results::study::adoption::Results;
 use study::{Adopted, Place, Recipe, Step};
 
-use super::records::Records;
+use super::records::{Records, check};
 use super::reruns::{Planning, refused};
 use crate::front_end::extract::{JobIdPath, Json, PathName, Query};
 use crate::jobs::request::spec_to_api;
 use crate::limits::BATCH_BYTES_MAX;
+use crate::service::Snapshot;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 use crate::study::{checks, declaration};
@@ -97,8 +99,10 @@ pub(crate) async fn adopt(
         let hint = "choose another name, or use `goctl study run`";
         return Err(Error::conflict(format!("study {name} exists"), hint));
     }
-    let (study, specs) =
-        Box::pin(declaration::declare(&caller, state, &name, &request, None)).await?;
+    Box::pin(check_jobs(&caller, &snapshot, &adoption.jobs)).await?;
+    let no_ends = BTreeMap::new();
+    let declared = declaration::declare(&caller, state, &name, &request, &no_ends);
+    let (study, specs) = Box::pin(declared).await?;
     let job_of =
         |spec: &JobSpec| Some(state.newest_version_of(JobId(*adoption.jobs.get(&spec.name)?)));
     let jobs = Vec::from_iter(specs.iter().map(job_of));
@@ -163,6 +167,30 @@ pub(crate) async fn adopt(
     let keys = keys.await?.map_err(refused)?;
     Box::pin(crate::study::create(&caller, &name, keys, steps)).await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// Refuses the jobs of other users or studies, and a job for two steps.
+async fn check_jobs(
+    caller: &Caller,
+    snapshot: &Snapshot,
+    jobs: &BTreeMap<String, u64>,
+) -> Result<(), Error> {
+    check("steps", jobs.len() as u64, STEPS_MAX as u64)?;
+    let mut newest = BTreeSet::new();
+    for id in jobs.values().map(|id| JobId(*id)) {
+        let record = caller.find_job(snapshot, id.into()).await?;
+        if record.owner() != caller.name() {
+            let message = format!("only its owner can adopt job {id}");
+            return Err(Error::forbidden(message, "submit a copy of it"));
+        }
+        let job = snapshot.data.newest_version_of(id);
+        checks::refuse_repetition(&snapshot.data, caller.name(), job, record.spec())?;
+        if !newest.insert(job) {
+            let message = format!("two steps have job {id}");
+            return Err(Error::invalid("jobs", message, "give it to one of them"));
+        }
+    }
+    Ok(())
 }
 
 /// A step of the new study, and the job that it takes over.

@@ -12,15 +12,16 @@ use model::jobs::spec::JobSpec;
 
 use super::records::{Records, check};
 use crate::files::job_rows::Rows;
+use crate::service::blocking;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 use crate::study::files::{fingerprints, is_after, volume_inputs};
 
-/// The inputs of all tasks of one job, and their bytes.
+/// The inputs of all tasks, and their bytes.
 const INPUTS_MAX: u64 = 2_000_000;
 const BYTES_MAX: u64 = 256 << 20;
 
-/// The different paths of a job, each with the tasks that fetch it.
+/// The different paths of a job, each with the tasks that fetch it, and the size of all jobs.
 #[derive(Default)]
 struct Inputs {
     readers: HashMap<String, Vec<u32>>,
@@ -35,8 +36,10 @@ impl Records<'_> {
         caller: &Caller,
         steps: &[JobId],
     ) -> Result<(), Error> {
+        let mut all = Inputs::default();
         for &step in steps {
-            let holders = self.study.holders(step);
+            let study = self.study.clone();
+            let holders = blocking::run_if(true, move || study.holders(step)).await?;
             for job in Vec::from_iter(self.study.members(step)) {
                 let Some(stored) = self.stored.get(&job) else {
                     continue;
@@ -45,7 +48,8 @@ impl Records<'_> {
                     let (holder, at) = holders.get(&index)?;
                     (*holder == job).then_some(*at)
                 };
-                let inputs = Inputs::of(caller, job, &stored.spec).await?.readers;
+                all.add_job(caller, job, &stored.spec).await?;
+                let inputs = std::mem::take(&mut all.readers);
                 let paths = Vec::from_iter(inputs.keys().map(String::as_str));
                 let found = fingerprints(caller, &stored.spec.project, &paths).await?;
                 for (readers, found) in inputs.values().zip(found) {
@@ -68,10 +72,9 @@ impl Records<'_> {
 }
 
 impl Inputs {
-    async fn of(caller: &Caller, job: JobId, spec: &JobSpec) -> Result<Inputs, Error> {
-        let mut inputs = Inputs::default();
+    async fn add_job(&mut self, caller: &Caller, job: JobId, spec: &JobSpec) -> Result<(), Error> {
         if spec.staging.iter().all(|staging| staging.inputs.is_empty()) {
-            return Ok(inputs);
+            return Ok(());
         }
         let rows = Rows {
             service: &caller.service,
@@ -82,17 +85,17 @@ impl Inputs {
         let mut count = 0;
         let add = |entry: &str| {
             count += 1;
-            inputs.add(job, spec, count - 1, entry)
+            self.add(job, spec, count - 1, entry)
         };
         rows.visit(add).await?;
         if count == 0 {
             let tasks = spec.array.as_ref().map(|array| array.tasks().clone());
             for index in tasks.unwrap_or(0.into()).iter() {
-                inputs.add(job, spec, index, "")?;
+                self.add(job, spec, index, "")?;
                 tokio::task::consume_budget().await;
             }
         }
-        Ok(inputs)
+        Ok(())
     }
 
     fn add(&mut self, job: JobId, spec: &JobSpec, index: u32, entry: &str) -> Result<(), Error> {
@@ -107,7 +110,7 @@ impl Inputs {
             self.bytes += path.len() as u64;
             self.readers.entry(path).or_default().push(index);
         }
-        check("inputs in one job", self.count, INPUTS_MAX)?;
-        check("bytes of paths in one job", self.bytes, BYTES_MAX)
+        check("inputs", self.count, INPUTS_MAX)?;
+        check("bytes of paths", self.bytes, BYTES_MAX)
     }
 }

@@ -9,6 +9,7 @@ use model::command::IdempotencyKey;
 use model::files::lineage::ResultTasks;
 use model::jobs::index_set::IndexSet;
 use model::jobs::spec::JobSpec;
+use model::jobs::study::STUDIES_VERSION;
 use results::paths::record_path;
 use results::study::{Findings, Study};
 
@@ -17,7 +18,7 @@ use crate::front_end::extract::{JobIdPath, Json, Query};
 use crate::jobs::request::INDICES_HINT;
 use crate::service::Snapshot;
 use crate::service::caller::Caller;
-use crate::service::error::Error;
+use crate::service::error::{Code, Error};
 
 /// A study with at most this many tasks and inputs is judged without waiting for a turn.
 const SMALL_STUDY_TASKS: u64 = 1_000;
@@ -139,9 +140,9 @@ impl Producers {
         !self.takes_failed && holders.into_iter().all(has_published)
     }
 
-    async fn findings(self, caller: &Caller) -> Findings {
+    async fn findings(self, caller: &Caller) -> Result<Findings, Error> {
         if self.tasks.is_empty() {
-            return Findings::default();
+            return Ok(Findings::default());
         }
         let judged = async {
             let snapshot = caller.service.linearizable_snapshot().await?;
@@ -156,29 +157,37 @@ impl Producers {
             })
             .await
         };
-        Box::pin(judged).await.unwrap_or_else(|error| Findings {
-            certain: Vec::new(),
-            others: vec![format!(
-                "the results that it takes may be outdated: {}",
-                error.detail
-            )],
-        })
+        Box::pin(judged).await
     }
 }
 
 impl Caller {
     /// Refuses new jobs that take outdated results without asking for that. Returns warnings.
     pub(crate) async fn check_currency(&self, specs: &[JobSpec]) -> Result<Vec<String>, Error> {
+        let can_refuse = self.service.state().meta().version >= STUDIES_VERSION;
         let (lenient, strict): (Vec<_>, Vec<_>) = specs
             .iter()
-            .partition(|spec| spec.attachments().lineage().allows_outdated);
-        let found = Producers::of(&strict).findings(self).await;
-        if let Some(cause) = found.certain.into_iter().next() {
+            .partition(|spec| spec.attachments().lineage().allows_outdated || !can_refuse);
+        let refusal = |cause| {
             let hint = "name the newer job, or add --allow-outdated-results";
-            return Err(Error::conflict(cause, hint).with_field("results_of"));
+            Error::conflict(cause, hint).with_field("results_of")
+        };
+        let doubt = |error: Error| {
+            let cause = &error.detail;
+            format!("the results that it takes may be outdated: {cause}")
+        };
+        let found = match Producers::of(&strict).findings(self).await {
+            Err(error) if error.code == Code::Conflict => return Err(refusal(doubt(error))),
+            found => found?,
+        };
+        if let Some(cause) = found.certain.into_iter().next() {
+            return Err(refusal(cause));
         }
-        let allowed = Producers::of(&lenient).findings(self).await;
-        Ok([found.others, allowed.certain, allowed.others].concat())
+        let allowed = match Producers::of(&lenient).findings(self).await {
+            Ok(allowed) => [allowed.certain, allowed.others].concat(),
+            Err(error) => vec![doubt(error)],
+        };
+        Ok([found.others, allowed].concat())
     }
 
     /// The same, unless a request with this key was accepted before.

@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use model::files::lineage::{ResultInput, ResultTasks};
 use model::files::repetition::{PLANNED_TASKS_MAX, PLANS_VERSION};
 use model::jobs::index_set::IndexSet;
+use model::jobs::study::STUDIES_VERSION;
 use model::limits::PATH_BYTES_MAX;
 use model::users::{Role, Scope};
 use model::{JobId, JobRef, Timestamp};
@@ -118,9 +119,17 @@ pub(crate) async fn rerun_job(
         let scope = order_of(id.job, &request);
         order.kind = Box::pin(planning.correction(request)).await?;
         let study = planning.records.study.clone();
-        let steps = blocking::run_if(true, move || study.steps_of(&scope)).await?;
-        if !order.accepts {
-            Box::pin(planning.records.find_changed_inputs(&caller, &steps)).await?;
+        let steps = blocking::run_if(true, move || {
+            let steps = study.steps_of(&scope);
+            (study.steps_with_raw_inputs(&steps), steps)
+        });
+        let (before, steps) = steps.await?;
+        if snapshot.data.meta().version >= STUDIES_VERSION {
+            let all = [before, steps.clone()].concat();
+            Box::pin(planning.records.find_changed_inputs(&caller, &all)).await?;
+        } else {
+            let warning = "until the cluster is upgraded, changes of --input files are not noticed";
+            planning.warnings.push(warning.into());
         }
         Box::pin(planning.find_missing(move |_| steps)).await?;
         Box::pin(planning.find_moved_images()).await;

@@ -9,8 +9,8 @@ use crate::service::error::Error;
 
 /// List the local scripts of one of your jobs, of its producers and of its consumers.
 ///
-/// Send the digests of those that you have as `scripts` of `POST /jobs/{id}/reruns`. Its plan is then
-/// refused if you have edited one that it would not get.
+/// Send the digests of those that you have as `scripts` of `POST /jobs/{id}/reruns`. Its plan is
+/// then refused if you have edited one that it would not get.
 #[utoipa::path(
     get, path = "/jobs/{id}/scripts", tag = "jobs",
     params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)")),

@@ -168,6 +168,7 @@ fn to_spec(caller: &Caller, state: &State, mut job: NewJob) -> Result<JobSpec, E
     let mut spec = caller.single_spec(job.request)?;
     let attachments = Arc::make_mut(spec.attachments.get_or_insert_default());
     let lineage = attachments.lineage.get_or_insert_default();
+    job.planned.accepts &= state.meta().version >= model::jobs::study::STUDIES_VERSION;
     job.planned.horizon = JobId(state.meta().next_job);
     lineage.planned = Some(job.planned.into());
     lineage.rerun_of = Some(job.family);

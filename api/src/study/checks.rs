@@ -13,7 +13,6 @@ use model::users::UserName;
 use model::{JobId, State};
 use primitives::Network;
 
-use crate::jobs::submit::prefix;
 use crate::service::error::{Code, Error};
 
 /// The files of its uploads that a step names.
@@ -229,16 +228,4 @@ pub(crate) fn refuse_repetition(
     let detail = format!("job {job} is a step of study {study}");
     let hint = "edit its file, and use `goctl study run FILE`, which also repeats what has failed";
     Err(Error::conflict(detail, hint))
-}
-
-/// Names the step of an error in place of its position among these.
-pub(super) fn in_step(error: Error, names: &[String]) -> Error {
-    let rename = |(position, name)| {
-        let field = error.field.as_ref()?.strip_prefix(&prefix(position))?;
-        Some(format!("step {name}: {field}"))
-    };
-    match names.iter().enumerate().find_map(rename) {
-        Some(field) => error.with_field(field),
-        None => error,
-    }
 }

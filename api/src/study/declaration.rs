@@ -18,7 +18,7 @@ use primitives::Network;
 use results::study::sheet_index::Holder;
 use study::{Declaration, Form, Order, Recipe, Step, Taken, Task};
 
-use super::checks::{self, check_step, in_step, invalid, network_of};
+use super::checks::{self, check_step, invalid, network_of};
 use super::files::{Changes, Paths};
 use super::tasks;
 use crate::files::job_rows::{self, Rows};
@@ -40,13 +40,13 @@ struct Builder<'a> {
 }
 
 /// Returns the declaration of the study `name`, and the spec of each step. An output that is
-/// modified after `written_until` counts as edited.
+/// modified after the time of its step in `written_until` counts as edited.
 pub(crate) async fn declare(
     caller: &Caller,
     state: &Arc<State>,
     name: &str,
     request: &StudyRequest,
-    written_until: Option<Timestamp>,
+    written_until: &std::collections::BTreeMap<String, Timestamp>,
 ) -> Result<(Declaration, Vec<JobSpec>), Error> {
     let mut specs = specs_of(caller, state, request).await?;
     for (step, spec) in request.steps.iter().zip(&mut specs) {
@@ -459,4 +459,19 @@ impl<'a> Builder<'a> {
 fn not_all_rows(spec: &JobSpec) -> Error {
     let message = "in a study, a sheet has one task for each row";
     invalid(&spec.name, message, "remove `array` or `nodes`")
+}
+
+/// Names the step of an error in place of its position among these.
+pub(super) fn in_step(error: Error, names: &[String]) -> Error {
+    let rename = |(position, name)| {
+        let field = error
+            .field
+            .as_ref()?
+            .strip_prefix(&crate::jobs::submit::prefix(position))?;
+        Some(format!("step {name}: {field}"))
+    };
+    match names.iter().enumerate().find_map(rename) {
+        Some(field) => error.with_field(field),
+        None => error,
+    }
 }

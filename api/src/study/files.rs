@@ -21,6 +21,8 @@ const BYTES_MAX: usize = 256 << 20;
 /// The same for one request to a node.
 const ASKED_PATHS_MAX: usize = 4_000;
 const ASKED_BYTES_MAX: usize = 1 << 20;
+/// The wildcards for one folder. With more, any file in it counts as a match.
+const WILDCARDS_MAX: usize = 16;
 /// The fingerprint of a path that a step of the study writes.
 const WRITTEN: study::Digest = [1; 16];
 
@@ -47,6 +49,8 @@ pub(super) struct Paths {
     positions: HashMap<(String, Use), usize>,
     /// The steps before the current one.
     steps: Vec<StepFacts>,
+    /// The wildcards of each [`Use::OutputFolder`].
+    wildcards: HashMap<String, BTreeSet<String>>,
     bytes: usize,
 }
 
@@ -136,6 +140,42 @@ impl Paths {
         Ok(self.all.len() - 1)
     }
 
+    /// The same for the folder to which the matches of a name with wildcards are written.
+    pub(super) fn add_matches(
+        &mut self,
+        step: &JobSpec,
+        folder: &str,
+        name: &str,
+    ) -> Result<usize, Error> {
+        let folder = folder.trim_end_matches('/');
+        let names = self.wildcards.entry(folder.into()).or_default();
+        if names.len() < WILDCARDS_MAX {
+            self.bytes += name.len();
+            names.insert(name.into());
+        } else {
+            names.insert("*".into());
+        }
+        self.add(step, folder, Use::OutputFolder)
+    }
+
+    /// Refuses to read what may be a match of an output. Nothing tells whether a task has written
+    /// it or its user, and the matches of rows that are gone stay there.
+    fn refuse_match(&self, path: &Path, folder: &str) -> Result<(), Error> {
+        let name = path.text[folder.len()..].split('/').nth(1);
+        let mut wildcards = self.wildcards.get(folder).into_iter().flatten();
+        let fits = |wildcard: &&String| {
+            let both = name.zip(glob::Pattern::new(wildcard).ok());
+            both.is_none_or(|(name, pattern)| pattern.matches(name))
+        };
+        let Some(wildcard) = wildcards.find(fits) else {
+            return Ok(());
+        };
+        let text = &path.text;
+        let message = format!("it reads {text:.200}, where the study writes {wildcard:.200}");
+        let hint = "take that with results_of, or name the output without wildcards";
+        Err(invalid(&self.steps[path.step].name, message, hint))
+    }
+
     /// Ends the current step, which takes or awaits all tasks of the steps `after`.
     pub(super) fn end_step(&mut self, step: &JobSpec, mut after: BTreeSet<usize>) {
         for earlier in after.clone() {
@@ -155,7 +195,10 @@ impl Paths {
         let name = |step: usize| self.steps[step].name.as_str();
         let mut writers = HashMap::new();
         for path in self.all.iter().filter(|path| path.usage.is_output()) {
-            writers.insert(path.text.as_str(), path.step);
+            let writer = writers.entry(path.text.as_str()).or_insert(path);
+            if path.usage == Use::Output {
+                *writer = path;
+            }
         }
         let mut written = BTreeSet::new();
         if writers.is_empty() {
@@ -166,13 +209,16 @@ impl Paths {
         for (position, path) in self.all.iter().enumerate() {
             let text = path.text.as_str();
             let mut folders = text.match_indices('/').map(|(end, _)| &text[..end]);
-            for &writer in folders
+            for output in folders
                 .clone()
                 .chain([text])
                 .filter_map(|it| writers.get(it))
             {
+                let writer = output.step;
                 if path.usage.is_output() && writer != path.step {
                     return Err(written_twice(name(path.step), name(writer), text));
+                } else if !path.usage.is_output() && output.usage == Use::OutputFolder {
+                    self.refuse_match(path, &output.text)?;
                 } else if self.steps[path.step].after.contains(&writer) {
                     written.insert(position);
                 } else if !path.usage.is_output() {
@@ -199,7 +245,7 @@ impl Paths {
     pub(super) async fn examine(
         self,
         caller: &Caller,
-        written_until: Option<Timestamp>,
+        written_until: &BTreeMap<String, Timestamp>,
     ) -> Result<(Vec<File>, Vec<Changes>), Error> {
         let written = self.written_inputs()?;
         let mut found = Vec::new();
@@ -232,8 +278,9 @@ impl Paths {
                     let newest = changes[path.step].entry(volume.into()).or_default();
                     *newest = changed_at.max(*newest);
                 }
-                let is_later = |time| is_after(modified_at, time);
-                is_edited = path.usage == Use::Output && written_until.is_some_and(is_later);
+                let end = written_until.get(&self.steps[path.step].name);
+                is_edited =
+                    path.usage == Use::Output && end.is_some_and(|end| is_after(modified_at, *end));
             }
             files.push(File {
                 fingerprint: path.judge(&self.steps[path.step].name, found)?,

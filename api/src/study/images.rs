@@ -24,7 +24,7 @@ const PULLS_MAX: usize = 1_000;
 pub(super) struct Images {
     /// What new tasks get.
     pins: BTreeMap<String, ImagePin>,
-    /// Those that an update has replaced. Any other is not in a key, because the first node finds it.
+    /// Those that an update has replaced. Others are in no key, because the first node finds them.
     replaced: BTreeMap<String, ImagePin>,
 }
 
@@ -45,7 +45,8 @@ impl Images {
                 "name one for each image",
             ));
         }
-        let jobs = keys.current_jobs().into_iter();
+        // The study can go back to any of its runs. Those of the newest version take precedence.
+        let jobs = keys.jobs().into_iter().chain(keys.current_jobs());
         let specs = jobs.filter_map(|job| outcomes.spec(job));
         let used = Vec::from_iter(specs.flat_map(|spec| &spec.images().pins));
         let mut images = Images::default();

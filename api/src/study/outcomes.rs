@@ -82,10 +82,9 @@ impl Outcomes {
         Some(&self.jobs.get(&job)?.spec)
     }
 
-    /// When the last job has finished; `None` while one runs.
-    pub(super) fn last_end(&self) -> Option<Timestamp> {
-        let mut ends = self.jobs.values().map(|job| job.finished_at);
-        ends.try_fold(Timestamp(0), |last, end| Some(last.max(end?)))
+    /// When a job has finished; `None` while it runs.
+    pub(super) fn end(&self, job: u64) -> Option<Timestamp> {
+        self.jobs.get(&job)?.finished_at
     }
 
     /// See [`api_types::studies::StudyPlan::repeated_seconds`].

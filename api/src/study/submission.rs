@@ -14,9 +14,9 @@ use model::users::UserName;
 use model::{JobId, State};
 use study::{Keys, Step, StepPlan, Verdict, Version};
 
-use super::checks::in_step;
+use super::declaration::in_step;
+use super::draft::Draft;
 use super::keys;
-use super::run::Draft;
 use crate::jobs::submit::{check_sizes, prefix};
 use crate::service::blocking;
 use crate::service::caller::Caller;

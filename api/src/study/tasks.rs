@@ -100,15 +100,12 @@ pub(super) fn describe(
         let output = row.output(output).map_err(refuse)?;
         if let Ok(Location::Volume(found)) = output.location() {
             // The matches of wildcards are not known, so their folder stands for them.
-            let name = Some(output.appended_name()).filter(|it| !it.contains(['*', '?', '[']));
-            let path = format!(
-                "{}/{}{}",
-                found.volume,
-                found.path,
-                name.unwrap_or_default()
-            );
-            let usage = name.map_or(Use::OutputFolder, |_| Use::Output);
-            let file = paths.add(spec, &path, usage)?;
+            let name = output.appended_name();
+            let folder = format!("{}/{}", found.volume, found.path);
+            let file = match name.contains(['*', '?', '[']) {
+                true => paths.add_matches(spec, &folder, name)?,
+                false => paths.add(spec, &(folder + name), Use::Output)?,
+            };
             task.outputs.extend((!output.optional).then_some(file));
         }
     }

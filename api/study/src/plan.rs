@@ -158,6 +158,9 @@ impl<'a> Pass<'a> {
             }
             records.push(record);
         }
+        if step.is_partial {
+            repeated.extend(self.forgotten_by_pilot(step));
+        }
         let last_runs = self.old.current(&step.name).iter().map(|it| it.run);
         let job = match verdicts[..] {
             [Verdict::Reuse(place)] if !step.is_array => Some(place.job),
@@ -178,6 +181,15 @@ impl<'a> Pass<'a> {
             repeated,
             resumed,
         }
+    }
+
+    /// The finished runs of other samples that the next full run would repeat.
+    fn forgotten_by_pilot(&self, step: &Step) -> Vec<Place> {
+        let names = BTreeSet::from_iter(step.tasks.iter().map(|task| &task.name));
+        let records = self.old.current(&step.name).iter();
+        let others = records.filter(|old| old.is_transient && !names.contains(&old.name));
+        let places = others.map(|old| old.place);
+        places.filter(|place| self.has_succeeded(*place)).collect()
     }
 
     fn has_succeeded(&self, place: Place) -> bool {

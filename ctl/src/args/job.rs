@@ -68,7 +68,7 @@ pub struct Run {
 
     /// Whether it is a study.
     #[command(flatten)]
-    pub study: super::study::OneStep,
+    pub study: OneStep,
 
     /// Program to run and job options.
     #[command(flatten)]
@@ -93,7 +93,7 @@ pub struct Rerun {
     /// Job or tasks: 42, 42_7, '42_[1-5,9]', last, name:NAME or tag:TAG
     #[arg(value_parser = parse_single)]
     pub job: Selector,
-    /// Corrected script, and its arguments if they change; its #GO lines are ignored
+    /// Corrected script, and its arguments if they change; its #GO lines must not
     #[arg(value_name = "SCRIPT", trailing_var_arg = true)]
     pub script: Vec<String>,
     /// Run the finished tasks that neither succeeded nor were cancelled
@@ -277,4 +277,30 @@ fn download_path(text: &str) -> Result<String, String> {
     }
     let path = super::files::without_dots(text);
     Ok(if path.is_empty() { ".".into() } else { path })
+}
+
+/// The options with which `goctl run` is a study of one step.
+#[derive(Args, Debug, Default)]
+#[command(next_help_heading = "Study")]
+pub struct OneStep {
+    /// Run it as the study with this name: only what has changed or failed since its last run
+    #[arg(long, value_name = "NAME")]
+    pub study: Option<String>,
+    /// What it reads on a volume besides its inputs, or `none`. Repeatable
+    #[arg(long, value_name = "VOLUME/PATH", requires = "study")]
+    pub watch: Vec<String>,
+    /// The columns that name a row and its folder [default: the one with the sample]
+    #[arg(
+        long,
+        value_name = "COLUMNS",
+        value_delimiter = ',',
+        requires = "study"
+    )]
+    pub named_by: Vec<String>,
+    /// Keep its finished tasks, although script, uploads, variables, packages or image have changed
+    #[arg(long, requires = "study")]
+    pub accept: bool,
+    /// Run all its tasks again
+    #[arg(long, requires = "study", conflicts_with = "accept")]
+    pub force: bool,
 }

@@ -108,32 +108,6 @@ pub struct StudyAdopt {
     pub without: Vec<u64>,
 }
 
-/// The options with which `goctl run` is a study of one step.
-#[derive(Args, Debug, Default)]
-#[command(next_help_heading = "Study")]
-pub struct OneStep {
-    /// Run it as the study with this name: only what has changed or failed since its last run
-    #[arg(long, value_name = "NAME")]
-    pub study: Option<String>,
-    /// What it reads on a volume besides its inputs, or `none`. Repeatable
-    #[arg(long, value_name = "VOLUME/PATH", requires = "study")]
-    pub watch: Vec<String>,
-    /// The columns that name a row and its folder [default: the one with the sample]
-    #[arg(
-        long,
-        value_name = "COLUMNS",
-        value_delimiter = ',',
-        requires = "study"
-    )]
-    pub named_by: Vec<String>,
-    /// Keep its finished tasks, although script, uploads, variables, packages or image have changed
-    #[arg(long, requires = "study")]
-    pub accept: bool,
-    /// Run all its tasks again
-    #[arg(long, requires = "study", conflicts_with = "accept")]
-    pub force: bool,
-}
-
 /// Most of them belong into the file.
 fn hide_job_option(option: clap::Arg) -> clap::Arg {
     let own = "file dry_run accept accept_inputs update only yes force download move_aside \

@@ -174,15 +174,7 @@ async fn get(session: &Session, mut args: Get) -> Result<(), CliError> {
     };
     let is_result = args.path.starts_with("work");
     let allows_unsuccessful = args.allow_failed_results;
-    let allows_outdated = args.allow_outdated_results || args.attempt_args.job.names_version();
-    if (is_result || args.path.is_empty()) && !allows_outdated {
-        Box::pin(crate::provenance::require_current(
-            client,
-            job,
-            tasks.clone(),
-        ))
-        .await?;
-    }
+    args.allow_outdated_results |= args.attempt_args.job.names_version();
     Box::pin(get_path(session, job, tasks, args)).await?;
     if is_result
         && let Some(doubt) = Box::pin(check_single_task(client, job)).await?
@@ -249,6 +241,7 @@ async fn get_path(
         Some(_) | None => to,
     };
     let is_outside_work = !args.path.starts_with("work");
+    let allows_outdated = args.allow_outdated_results || is_outside_work && !args.path.is_empty();
     let overwrite = if args.force {
         Overwrite::Always
     } else {
@@ -269,8 +262,7 @@ async fn get_path(
             peers: Vec::new(),
         },
         allows_unsuccessful: args.allow_failed_results || is_outside_work,
-        // That is checked before.
-        allows_outdated: true,
+        allows_outdated,
     }
     .of_tasks(session, job, query)
     .await
@@ -335,6 +327,9 @@ async fn get_file(session: &Session, job: JobRef, args: &Get) -> Result<(), CliE
     let client = session.client()?;
     let name = args.path.rsplit('/').next().unwrap_or_default();
     let target = Target::choose(args.to.clone(), name, args.force)?;
+    if args.path.starts_with("work") && !args.allow_outdated_results {
+        Box::pin(crate::provenance::require_current(client, job)).await?;
+    }
     let query = FileQuery {
         path: args.path.clone(),
         attempt: args.attempt_args.attempt,
@@ -389,7 +384,7 @@ async fn archive(session: &Session, args: Archive) -> Result<(), CliError> {
         .as_ref()
         .is_none_or(|path| path.starts_with("work"));
     if has_results && !args.allow_outdated_results && !args.attempt_args.job.names_version() {
-        Box::pin(crate::provenance::require_current(client, job, None)).await?;
+        Box::pin(crate::provenance::require_current(client, job)).await?;
     }
     let target = Target::choose(args.to, &format!("job-{job}.tar.gz"), args.force)?;
     let query = ArchiveQuery {

@@ -3,6 +3,7 @@
 pub mod cancel;
 pub mod eff;
 pub mod failures;
+mod follow;
 pub mod outcome;
 pub mod overview;
 pub mod ps;

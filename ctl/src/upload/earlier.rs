@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::time::UNIX_EPOCH;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use api_types::jobs::request::JobRequest;
 
-use super::folder::Folder;
+use super::folder::{File, Folder};
 use super::folder_id;
 
 /// The entries of the current directory that are tried.
@@ -31,14 +31,36 @@ pub fn find(ids: &BTreeSet<String>) -> BTreeMap<String, String> {
     paths.filter_map(with_id).collect()
 }
 
-/// The newest time of the files that an upload of this path would have, in milliseconds.
+/// When a file that an upload of this path would have was last changed, added or removed, in
+/// milliseconds.
 pub fn last_change(path: &str) -> Option<u64> {
     let folder = Folder::for_job(&[Path::new(path)], &[]).ok()?;
-    let newest = folder.files().map(|(_, file)| file.modified).max()?;
+    let files = folder.files().map(|(_, file)| changed_at(file));
+    let newest = files
+        .chain(folder.directory_times.values().copied())
+        .max()?;
     newest
         .duration_since(UNIX_EPOCH)
         .ok()?
         .as_millis()
         .try_into()
         .ok()
+}
+
+/// A copy can have an old time of modification.
+#[cfg(unix)]
+fn changed_at(file: &File) -> SystemTime {
+    use std::os::unix::fs::MetadataExt;
+
+    let since_epoch = |found: std::fs::Metadata| {
+        let seconds = found.ctime().try_into().unwrap_or_default();
+        std::time::Duration::new(seconds, found.ctime_nsec().try_into().unwrap_or_default())
+    };
+    std::fs::metadata(&file.path).map_or(file.modified, |found| UNIX_EPOCH + since_epoch(found))
+}
+
+#[cfg(not(unix))]
+fn changed_at(file: &File) -> SystemTime {
+    let created = std::fs::metadata(&file.path).and_then(|found| found.created());
+    created.map_or(file.modified, |created| created.max(file.modified))
 }

@@ -32,20 +32,20 @@ fn options_override_fields_and_fields_override_directives() {
     assert_eq!(output.body()["jobs"], expected);
 }
 
-/// The response of release 0.3.0 to a batch with the field `scripts`.
-fn refusal_of_scripts() -> Fault {
-    let message = "unknown field `scripts`, expected `jobs`";
+/// The response of release 0.4.0 to a batch with the field `file`.
+fn refusal_of_file() -> Fault {
+    let message = "unknown field `file`, expected `jobs` or `scripts`";
     let hint = "see the schema in /api/v1/openapi.json";
     let problem = json!({
         "type": "urn:godocker:problem:invalid",
         "title": "Invalid request",
         "status": 422,
         "code": "INVALID",
-        "detail": format!("scripts: {message}"),
-        "field": "scripts",
+        "detail": format!("file: {message}"),
+        "field": "file",
         "hint": hint,
         "request_id": "1",
-        "errors": [{"field": "scripts", "message": message, "hint": hint}],
+        "errors": [{"field": "file", "message": message, "hint": hint}],
     });
     Fault::Foreign(StatusCode::UNPROCESSABLE_ENTITY, problem.to_string().into())
 }
@@ -55,12 +55,15 @@ fn batch_is_repeated_without_the_digests_that_an_older_head_refuses() {
     let cluster = Cluster::new();
     cluster.write("step.sh", "true\n");
     cluster.write("all.yaml", "jobs: [{script: step.sh}, {script: step.sh}]");
-    let output = cluster.run_with_faults("submit --batch=all.yaml", [refusal_of_scripts()]);
+    let output = cluster.run_with_faults("submit --batch=all.yaml", [refusal_of_file()]);
     output.assert_output("jobs 1-2 submitted\n", "");
     assert_eq!(output.routes(), ["POST /jobs:batch"; 2]);
     let refused: Value = serde_json::from_slice(&output.requests[0].body).unwrap();
-    assert!(refused["scripts"][0].is_object(), "{refused}");
-    assert_eq!(output.body(), json!({"jobs": refused["jobs"]}));
+    assert!(refused["file"].is_object(), "{refused}");
+    assert_eq!(
+        output.body(),
+        json!({"jobs": refused["jobs"], "scripts": refused["scripts"]})
+    );
 }
 
 #[test]

@@ -11,7 +11,8 @@ use crate::cluster::Cluster;
 use crate::home::{Home, UNREACHABLE};
 use crate::proxy::Fault;
 
-const GET: &str = "files get 1 work/out";
+/// Without the option, it would first ask for the job.
+const GET: &str = "files get --allow-outdated-results 1 work/out";
 const CUT: Fault = Fault::CutAfter("01234");
 
 /// Files that goctl itself creates in a home directory.
@@ -245,7 +246,8 @@ fn archive_is_complete_or_absent() {
     let output = cluster.run("files archive 1");
     let unchecked = "warning: cannot check the archive";
     output.assert_exit(0, &["job-1.tar.gz: 5 bytes\n", unchecked]);
-    let archive = |to| cluster.run(&format!("files archive 1 work/ --to {to}"));
+    let command = "files archive --allow-outdated-results 1 work/";
+    let archive = |to| cluster.run(&format!("{command} --to {to}"));
     for (to, format) in [("a.tar", "Tar"), ("a.TGZ", "TarGz"), ("a.zip", "Zip")] {
         assert_eq!(archive(to).requests[0].query["path"], "work");
         assert_eq!(cluster.read(to), format);
@@ -253,7 +255,7 @@ fn archive_is_complete_or_absent() {
     assert_eq!(archive("-").success(), "TarGz");
     archive("a.rar").assert_rejected(&["unknown archive format", ".tar.gz, .tar or .zip"]);
 
-    let line = "files archive 1 --to a.zip --force";
+    let line = "files archive --allow-outdated-results 1 --to a.zip --force";
     let output = cluster.run_with_faults(line, [Fault::CutAfter("Z")]);
     output.assert_exit(7, &["response interrupted", "archives cannot be resumed"]);
     let output = cluster.run_with_faults(line, [Fault::Interrupt]);

@@ -159,7 +159,10 @@ fn failed_task_finds_its_corrected_row() {
         ("sample,x b,2 d,4", "b", "and not run: `d`"),
         ("sample,x a,1 B,2 c,3", "B", "run in place of `b`: `B`"),
     ] {
-        let output = correct(&cluster, "--each-row", file);
+        if warning.contains("not run") {
+            correct(&cluster, "--each-row", file).assert_exit(2, &["--accept"]);
+        }
+        let output = correct(&cluster, "--accept --each-row", file);
         output.assert_exit(0, &[warning]);
         assert_eq!(output.body()["only_tasks"], "1");
         assert_eq!(output.body()["rows"][1], json!([sample, "2"]), "{file}");
@@ -241,7 +244,7 @@ fn corrected_script_runs_with_and_without_a_new_upload() {
     }
     cluster.write("b.sh", "#GO --mem 9G\n");
     for (words, code, message) in [
-        ("b.sh", 0, "ignores the #GO lines"),
+        ("b.sh", 2, "a rerun ignores them"),
         ("--upload b.sh", 2, "which the new upload lacks"),
         ("a.py --failed", 2, "follows the script"),
         ("--each-line a.py", 2, "no rows or entries"),

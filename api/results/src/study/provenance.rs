@@ -59,7 +59,10 @@ impl Study {
         if !self.is_first_run() {
             found = self.describe_reads(job, selected);
             let findings = Outdated::new(self).findings(self.step_of(id), selected);
-            found.is_outdated = !findings.certain.is_empty() && !job.lineage.allows_outdated;
+            let is_superseded = job.membership.as_ref().is_some_and(|own| !own.is_current);
+            let is_newest = self.newest(id) == self.step_of(id) && !is_superseded;
+            let is_allowed = job.lineage.allows_outdated && is_newest;
+            found.is_outdated = !findings.certain.is_empty() && !is_allowed;
             found.warnings = [findings.certain, findings.others].concat();
         }
         found.warnings.extend(partial(job));

@@ -92,6 +92,14 @@ impl Study {
         earlier
     }
 
+    /// The newest versions of those of [`Study::steps_before`] that wait for no job, which may have
+    /// written their inputs.
+    pub fn steps_with_raw_inputs(&self, steps: &[JobId]) -> Vec<JobId> {
+        let before = self.steps_before(steps).into_iter();
+        let own = before.filter(|job| job.options.dependency.is_none());
+        own.map(|job| self.newest(job.id)).collect()
+    }
+
     fn consumer(&self, step: JobId) -> Option<Consumer<'_>> {
         let main = self.job(step).filter(|job| job.is_own)?;
         let tasks = self.tasks(step).unwrap_or_default();

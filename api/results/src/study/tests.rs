@@ -1,5 +1,6 @@
 //! Random pipelines fail, and are edited, repaired and corrected. An order is refused, or it
-//! gives the results of a fresh run; no warning excuses a difference. `SEED=N` replays one case, and `CASES=N` runs more.
+//! gives the results of a fresh run; no warning excuses a difference. `SEED=N` replays one case,
+//! and `CASES=N` runs more.
 
 mod cluster;
 mod runs;

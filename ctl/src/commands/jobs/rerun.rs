@@ -434,7 +434,11 @@ fn replace_script(
         Vec::from_iter(lines.into_iter().flat_map(|line| line.words))
     };
     // They would undo what was typed for the old job.
-    if options(&text) != options(&old) && !rerun::runs_in_place(&old) && !accepts {
+    let differ = options(&text) != options(&old) && !accepts;
+    // The job has no copy of a script that runs in place, so its earlier lines are not known.
+    if differ && rerun::name_in_place(&old).is_some_and(|name| path.ends_with(&*name)) {
+        warnings.push(format!("a rerun ignores the #GO lines of {path}"));
+    } else if differ {
         let message = format!("the #GO lines of {path} have changed, and a rerun ignores them");
         let hint = "submit it anew; or type the changed options before it, and add --accept";
         return Err(CliError::usage(message).field("SCRIPT").hint(hint));

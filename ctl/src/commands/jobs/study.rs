@@ -47,7 +47,8 @@ pub async fn run(session: &Session, action: Option<StudyAction>) -> Result<u8, C
                 ..StudyRun::default()
             };
             let (name, request) = file::read(session, &args, StudyMode::Status).await?;
-            let plan = post(session, &name, &request).await?;
+            let mut plan = post(session, &name, &request).await?;
+            Box::pin(add_causes(session, &mut plan)).await?;
             session.output.print_one(&plan, |_| print::status(&plan))?;
             return Ok(u8::from(!is_current(&plan)));
         }
@@ -155,8 +156,29 @@ async fn finish(
     let code = Box::pin(wait_for(session, new.filter_map(|it| it.job).collect())).await?;
     if code == 0 {
         confirm(session, plan, request).await?;
+    } else if session.output.quiet {
+        let name = sanitize(&plan.name);
+        crate::output::print_stderr(&format!("study {name} has not succeeded"));
     }
     Ok(code)
+}
+
+/// Adds to each failed step how its job has ended.
+async fn add_causes(session: &Session, plan: &mut StudyPlan) -> Result<(), CliError> {
+    let client = session.client()?;
+    let steps = plan.steps.iter_mut();
+    for step in steps.filter(|step| step.state == StepState::Failed) {
+        let study: Study = client.request_json(&Request::get(path(&plan.name))).await?;
+        if let Some(last) = study.steps.iter().find(|last| last.name == step.name) {
+            let job = resolve::job(client, last.job.into()).await?;
+            let outcome = super::outcome::describe(&job);
+            step.notes.extend(outcome.lines().map(str::to_owned));
+            let name = &plan.name;
+            step.notes
+                .push(format!("see goctl why {name}/{}", step.name));
+        }
+    }
+    Ok(())
 }
 
 /// Fails if an input, a result or the study itself has changed while its tasks ran.

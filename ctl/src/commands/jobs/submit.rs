@@ -18,9 +18,10 @@ use reqwest::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::follow::follow_array;
 use super::{outcome, wait};
 use crate::args::job::{JobArgs, Results, Run, Submit};
-use crate::args::jobs::{Logs, Wait};
+use crate::args::jobs::Wait;
 use crate::client::{Client, Request, new_idempotency_key};
 use crate::commands::files::download;
 use crate::commands::files::{keep, logs};
@@ -29,12 +30,9 @@ use crate::error::{CliError, ErrorKind};
 use crate::job_request;
 use crate::limits::{SCRIPT_BYTES_MAX, SECOND_INTERRUPT_WINDOW};
 use crate::output::{Format, format};
-use crate::parse::selector::{ALL_INDICES, Selector};
+use crate::parse::selector::Selector;
 use crate::session::Session;
 use crate::upload;
-
-/// Interval at which `run` says how far an array is.
-const ARRAY_REPORT_SECONDS: u32 = 5;
 
 /// `goctl submit`.
 ///
@@ -223,47 +221,6 @@ pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
         session.output.status(&outcome::describe(&finished));
     }
     finish(session, &finished, &args.results, true).await
-}
-
-/// Shows how far an array is until it has finished, and then prints the output of its tasks.
-pub(super) async fn follow_array(session: &Session, id: JobRef) -> Result<Job, CliError> {
-    let mut reported = None;
-    let finished = loop {
-        let job = wait::poll_job(session.client()?, id, ARRAY_REPORT_SECONDS).await?;
-        if job.state.is_finished() {
-            break job;
-        }
-        let counts = outcome::task_counts(&job, |_| String::new());
-        if let Some(text) = counts
-            .as_ref()
-            .filter(|_| counts != reported && session.environment.stderr_tty)
-        {
-            session.output.status(&format!("job {id}: {text}"));
-        }
-        reported = counts;
-    };
-    if finished.started_at.is_none()
-        && finished.state == api_types::jobs::JobState::DependencyFailed
-    {
-        return Ok(finished);
-    }
-    let all = Logs {
-        job: Selector::Tasks(id.job, ALL_INDICES.into()),
-        follow: false,
-        stdout: false,
-        stderr: false,
-        tail: None,
-        offset: None,
-        attempt: None,
-    };
-    match logs::logs(session, &all).await {
-        // The results of the other tasks are still wanted.
-        Err(error) if error.kind != ErrorKind::BrokenPipe => {
-            crate::output::print_stderr(&error.to_string())
-        }
-        printed => printed?,
-    }
-    Ok(finished)
 }
 
 /// Waits for Ctrl-C, which detaches from the job; a second one within

@@ -14,21 +14,11 @@ use model::files::staging::Location;
 use model::files::staging::rows::{ROW_PREFIX, braced_names};
 
 use super::draft::{Draft, Fate, NewTask, Relation, Variant, holders, usual_first};
-use super::sharing::{Corrected, Versions};
-use super::{COMPARISONS_MAX, Order, Planner, Refusal, StudyFiles, position_of, rows};
+use super::sharing::{Corrected, Edit, Versions};
+use super::{COMPARISONS_MAX, Order, Planner, Refusal, position_of, rows};
 use crate::study::options::differences;
 use crate::study::reads::Reads;
 use crate::study::{Changes, Sheet, Study, StudyJob, Task, patched};
-
-/// What changes for one step.
-#[derive(Default)]
-pub(super) struct Edit {
-    pub(super) changes: Changes,
-    /// Unpacked over the uploads that each job has.
-    pub(super) added_uploads: Vec<String>,
-    pub(super) sheet: Option<Arc<Sheet>>,
-    pub(super) files: StudyFiles,
-}
 
 /// Decides which earlier results the tasks of one step can have.
 struct Judge<'a> {
@@ -99,6 +89,7 @@ impl Planner {
                 self.check_files_before(study.known(study.job_with_results(job.id))?)?;
             }
             self.check_producers(study, steps)?;
+            self.check_inputs_before(study, steps)?;
         }
         let mut jobs = steps.iter().filter_map(|step| study.job(*step));
         if jobs.any(|job| reads_unseen_files(&job.options)) {

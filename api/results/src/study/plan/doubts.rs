@@ -62,12 +62,13 @@ impl Study {
             if let Some(later) = runs.find(|job| is_rival(job) && lacks_changes(job)) {
                 let later = later.id;
                 let message = format!(
-                    "{} has run again as job {later}, and this plan would go back to the earlier run",
+                    "{} has run again as job {later}, and this plan would go back to the earlier \
+                     run",
                     step.title()
                 );
                 let hint = format!(
-                    "go on from job {later} or its producers, or add --without {later}; goctl study \
-                     adopt ends such questions"
+                    "go on from job {later} or its producers, or add --without {later}; goctl \
+                     study adopt ends such questions"
                 );
                 return Err(Refusal::new(message, hint));
             }
@@ -111,7 +112,8 @@ impl Study {
             if let Some(other) = by_family.insert(job.family(), job).or(namesake) {
                 let message = format!("{} and {} may be the same step", other.title(), job.title());
                 let hint = format!(
-                    "leave one out with --without {} or --without {}, or add --accept to have both",
+                    "leave one out with --without {} or --without {}; --accept has both, but then \
+                     another script or option repeats no finished row",
                     other.id, job.id
                 );
                 return Err(Refusal::new(message, hint));
@@ -126,7 +128,7 @@ impl Planner {
         if self.accepts {
             return Ok(());
         }
-        let hint = format!("{remedy}; --accept leaves it as it is");
+        let hint = format!("{remedy}; --accept leaves it, and all finished rows, as they are");
         Err(Refusal::new(message, hint))
     }
 
@@ -163,6 +165,21 @@ impl Planner {
         let remedy =
             "give it to each step in turn without --with-consumers, or use goctl study adopt";
         self.doubt(message, remedy)
+    }
+
+    /// Refuses a plan that does not repeat an earlier step whose input has changed.
+    pub(super) fn check_inputs_before(
+        &self,
+        study: &Study,
+        steps: &[JobId],
+    ) -> Result<(), Refusal> {
+        let mut jobs = study.changed_inputs.iter().map(|task| task.job);
+        let Some(job) = jobs.find(|job| !steps.contains(job)) else {
+            return Ok(());
+        };
+        let message = format!("an input of job {job}, which comes before, has changed");
+        let remedy = format!("use goctl rerun --changed --with-consumers {job}");
+        self.doubt(message, &remedy)
     }
 
     /// Refuses a plan that takes outdated results of steps which it does not repeat.

@@ -12,7 +12,7 @@ use notation::rerun::{as_argument, runs_in_place};
 
 use super::draft::Variant;
 use super::{Planner, Refusal, StudyFiles};
-use crate::study::StudyJob;
+use crate::study::{Study, StudyJob};
 
 /// The files on the computer of a user at the time of an order.
 #[derive(Clone, Default)]
@@ -98,6 +98,16 @@ impl Variant<'_> {
     }
 }
 
+impl Study {
+    /// When the first known job with the uploads of this one was submitted.
+    fn uploaded_at(&self, job: &StudyJob) -> Timestamp {
+        let jobs = self.jobs.values().chain(self.other_runs.values());
+        let equal = jobs.filter(|it| it.is_own && it.options.uploads == job.options.uploads);
+        let times = equal.map(|it| it.submitted_at).filter(|time| time.0 > 0);
+        times.fold(job.submitted_at, Timestamp::min)
+    }
+}
+
 impl Planner {
     /// Refuses a step whose user has edited a file that the order does not name.
     pub(super) fn check_files(
@@ -129,7 +139,8 @@ impl Planner {
         if self.local.has_searched && !self.unseen_files.is_empty() {
             let names = Vec::from_iter(std::mem::take(&mut self.unseen_files));
             self.plan.warnings.push(format!(
-                "the cluster cannot tell whether you have edited {:.400}; a study would notice that",
+                "the cluster cannot tell whether you have edited {:.400}; a study would notice \
+                 that",
                 names.join(", ")
             ));
         }
@@ -155,7 +166,7 @@ impl Planner {
             return Ok(());
         };
         match self.local.folders.get(folder) {
-            Some(changed_at) if *changed_at > job.submitted_at => {
+            Some(changed_at) if *changed_at > self.study.uploaded_at(job) => {
                 let message = format!("the files that {} has uploaded have changed", job.title());
                 self.doubt(message, &correction_of(job, "--upload PATH"))
             }

@@ -6,9 +6,18 @@ use std::sync::Arc;
 use model::JobId;
 use model::files::lineage::ResultTasks;
 
-use super::correction::Edit;
-use super::{Planner, Refusal};
-use crate::study::{Sheet, Study, StudyJob};
+use super::{Planner, Refusal, StudyFiles};
+use crate::study::{Changes, Sheet, Study, StudyJob};
+
+/// What changes for one step.
+#[derive(Default)]
+pub(super) struct Edit {
+    pub(super) changes: Changes,
+    /// Unpacked over the uploads that each job has.
+    pub(super) added_uploads: Vec<String>,
+    pub(super) sheet: Option<Arc<Sheet>>,
+    pub(super) files: StudyFiles,
+}
 
 /// The known jobs of a step and of its earlier versions.
 pub(super) struct Versions<'a> {

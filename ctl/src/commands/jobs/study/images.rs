@@ -52,7 +52,12 @@ pub(super) async fn pull(
 fn job_for(image: &str, study: &StudyRequest) -> JobRequest {
     let steps = study.steps.iter().map(|step| &step.request);
     let names_image = |step: &&JobRequest| step.image.as_deref().is_none_or(|own| own == image);
-    let step = steps.clone().find(names_image).or(steps.clone().next());
+    // A step may spell the name otherwise. The registry is then asked, unless no step allows that.
+    let may_pull = |step: &&JobRequest| step.pull != Some(PullPolicy::Never);
+    let step = steps.clone().find(names_image);
+    let step = step
+        .or(steps.clone().find(may_pull))
+        .or(steps.clone().next());
     let step = step.cloned().unwrap_or_default();
     let is_local = step.pull == Some(PullPolicy::Never);
     JobRequest {

@@ -11,7 +11,7 @@ use super::print;
 use crate::args::job::Run;
 use crate::client::Request;
 use crate::commands::files::logs;
-use crate::commands::jobs::submit::follow_array;
+use crate::commands::jobs::follow::follow_array;
 use crate::error::{CliError, ErrorKind};
 use crate::session::Session;
 

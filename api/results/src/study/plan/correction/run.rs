@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api_types::files::staging::Input;
 use model::JobId;
 
-use super::Edit;
+use crate::study::plan::sharing::Edit;
 use crate::study::plan::{Plan, Planner, Refusal};
 use crate::study::{Changes, Sheet, Study};
 
