@@ -88,12 +88,29 @@ pub(super) fn first_value<'a>(row: &'a Row, below: &[&Row]) -> Option<&'a str> {
     Some(row.cell(column))
 }
 
-/// True if the text of a job reads the variable of one of these columns. A job that also reads
-/// its row by position may have a variable of its own with such a name.
+/// True if the text of a job reads the variable of one of these columns, and does not set it. A job
+/// that also reads its row by position may have a variable of its own with such a name.
 pub(super) fn is_used_by(row: &Row, job: &str) -> bool {
-    let is_read = |column| reads(job, &variable::name(row.cell(column), column));
-    let by_position = ["GO_ENTRY".into(), variable::name("", 0)];
-    columns(row).any(is_read) && !by_position.iter().any(|name| reads(job, name))
+    let is_read = |column| {
+        let name = variable::name(row.cell(column), column);
+        reads(job, &name) && !sets(job, &name)
+    };
+    let by_position = columns(row).chain([0]).map(|it| variable::name("", it));
+    let mut by_position = by_position.chain(["GO_ENTRY".into()]);
+    columns(row).any(is_read) && !by_position.any(|name| reads(job, &name))
+}
+
+/// True if a command of a shell begins with an assignment or a loop for this variable.
+fn sets(job: &str, name: &str) -> bool {
+    job.split(['\n', ';', '&', '|']).any(|command| {
+        let mut words = command.split_whitespace();
+        let word = words.find(|word| !["do", "then", "export", "local"].contains(word));
+        match word.unwrap_or_default() {
+            "for" => words.next() == Some(name),
+            "read" => words.any(|word| word == name),
+            word => word.split_once('=').is_some_and(|(left, _)| left == name),
+        }
+    })
 }
 
 fn reads(job: &str, name: &str) -> bool {

@@ -323,6 +323,9 @@ fn variable_that_the_job_uses_shows_the_header() {
         ("os.environ['colour']", 0),
         ("echo colour $colours", 2),
         ("colour=$GO_ENTRY; echo $colour", 2),
+        ("colour=red; python3 run.py > $colour.txt", 2),
+        ("for colour in *; do echo $colour; done", 2),
+        ("echo colour=$colour", 0),
     ] {
         home.write("job.sh", format!("#GO --each-row s.csv\n{script}\n"));
         home.run("submit --dry-run job.sh").assert_exit(code, &[]);

@@ -48,7 +48,8 @@ pub(super) fn merge_rows(merge: &mut Merge<'_>) -> Merged {
 /// The parts of a job that can use the variables of a sheet, and the variables of its old sheet.
 fn text_of_job(job: &Value) -> String {
     let fields = ["script", "argv", "args", "inputs", "outputs", "results_of"];
-    let mut parts = Vec::from_iter(fields.map(|field| job[field].to_string()));
+    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), Into::into);
+    let mut parts = Vec::from_iter(fields.map(|field| text(&job[field])));
     let columns = job["columns"].as_array().into_iter().flatten();
     parts.extend(columns.map(|column| format!("${column}")));
     parts.join(" ")
