@@ -387,6 +387,13 @@ def test_first_member_in_a_folder_replaces_no_file_of_another(site):
     assert (lab / "study/b").read_text() == "bob\n"
     site.goctl("alice", "cp", site.root / "b", "data:first/study/a")
     assert (lab / "study/a").read_text() == "alice"
+    (site.root / "tree").mkdir()
+    (site.root / "tree").chmod(0o775)
+    site.goctl("alice", "cp", site.root / "tree", "data:first/")
+    assert mode(lab / "tree") == 0o3775
+    site.goctl("bob", "cp", site.root / "b", "data:first/tree/b")
+    (site.root / "b").write_text("other")
+    site.goctl("alice", "cp", site.root / "b", "data:first/tree/b", code=5)
 
 
 def test_link_does_not_open_a_volume_for_some_users(site):

@@ -19,8 +19,8 @@ impl Volume {
         format!("{}/{rest}", target.unwrap_or(fixed))
     }
 
-    /// [`Volume::opens`] with these host paths. Below a read-only volume, a writable one may still
-    /// say who writes, unless each user or project has a directory of their own there.
+    /// [`Volume::opens`] with these host paths. A writable volume with the very directory of a
+    /// read-only one only says who writes.
     pub(crate) fn opens_at(&self, path: &str, inner: &Volume, inner_path: &str) -> bool {
         let homes = self.nodes.home.as_ref().zip(inner.nodes.home.as_ref());
         let is_apart = homes.is_some_and(|(one, other)| one != other);
@@ -35,7 +35,8 @@ impl Volume {
             && wide.projects.is_subset(&narrow.projects);
         let is_wider = !narrow.everyone && !is_subset;
         let is_private = below.iter().any(|name| name.contains('$'));
-        !is_apart && (is_wider && (self.writable || !inner.writable) || is_private && wide.everyone)
+        let adds_writers = below.is_empty() && inner.writable && !self.writable;
+        !is_apart && (is_wider && !adds_writers || is_private && wide.everyone)
     }
 }
 

@@ -186,7 +186,7 @@ impl VolumeLack {
             ),
             VolumeLack::OpensOther => format!(
                 "volume {name} is closed, because through a link it contains a volume with fewer \
-                 users; goctl health names both to an administrator"
+                 users; goctl admin health names both"
             ),
             VolumeLack::Missing => format!("the directory of volume {name} is missing"),
             VolumeLack::NotCompared => format!(

@@ -6,7 +6,7 @@
 
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 
-use rustix::fs::{AtFlags, Mode, XattrFlags, fsetxattr, lgetxattr, statat};
+use rustix::fs::{AtFlags, FileType, Mode, XattrFlags, fsetxattr, lgetxattr, statat};
 use rustix::fs::{Stat, Timespec, Timestamps, UTIME_OMIT, fchmod, fchown, fstat, getxattr};
 use rustix::io::Errno;
 use rustix::process::Gid;
@@ -44,7 +44,14 @@ pub(super) fn undo_umask(copy: impl AsFd, mode: u32, dir: BorrowedFd<'_>) {
         && !passes_on_acl(dir)
         && let Ok(created) = fstat(&copy)
     {
-        let _ = fchmod(copy, (created.st_mode | mode & UMASK).into());
+        let mut mode = Mode::from(created.st_mode | mode & UMASK);
+        // As in `share_with_group`. The directories below that of a group inherit its set-id bit.
+        if FileType::from_raw_mode(created.st_mode).is_dir()
+            && mode.contains(Mode::WGRP | Mode::SGID)
+        {
+            mode |= Mode::SVTX;
+        }
+        let _ = fchmod(copy, mode);
     }
 }
 
