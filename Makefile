@@ -62,7 +62,7 @@ bench: ## measure throughput, failover and memory; writes target/bench/report.js
 	engine=$$(packaging/docker.sh start); eval "$$engine"; \
 	export DOCKER_HOST GODOCKER_TEST_DOCKER=$$DOCKER_HOST; packaging/images.sh godocker/busybox:1; \
 	export GODOCKER_BIN_DIR=$$CARGO_TARGET_DIR/$(PROFILE_DIR) TMPDIR=$$GODOCKER_CACHE; \
-	HYPERQUEUE_PYTHON=$$GODOCKER_CACHE/hyperqueue/bin/python \
+	HYPERQUEUE_PYTHON=$$GODOCKER_CACHE/hyperqueue/bin/python SNAKEMAKE=$$GODOCKER_CACHE/snakemake/bin/snakemake \
 	IDLE_HOST=1 $$GODOCKER_BIN_DIR/end_to_end
 
 compare-policies: ## replay traces under each scheduling policy; writes the plots of the docs

@@ -21,6 +21,7 @@ export PATH=$PATH:/usr/sbin:/sbin
 
 NEXTEST_VERSION=0.9.143
 HYPERQUEUE_VERSION=0.27.0
+SNAKEMAKE_VERSION=9.27.2
 
 log() { printf 'setup: %s\n' "$*"; }
 fail() { printf 'setup: %s\n' "$@" >&2; exit 1; }
@@ -313,12 +314,12 @@ install_browser_tests() {
         fail "npm ci failed in tests/web: check the network, then run this again"
 }
 
-# The benchmarks compare with HyperQueue. Does nothing if this version is installed.
-install_hyperqueue() {
-    local venv=$GODOCKER_CACHE/hyperqueue
+# Installs version $2 of the package $1, with which the benchmarks compare, unless it is there.
+install_peer() {
+    local venv=$GODOCKER_CACHE/$1
     [ -x "$venv/bin/pip" ] || /usr/bin/python3 -m venv "$venv"
-    "$venv/bin/pip" install --quiet --disable-pip-version-check "hyperqueue==$HYPERQUEUE_VERSION" ||
-        fail "cannot install HyperQueue from PyPI: check the network, then run this again"
+    "$venv/bin/pip" install --quiet --disable-pip-version-check "$1==$2" ||
+        fail "cannot install $1 from PyPI: check the network, then run this again"
 }
 
 main() {
@@ -346,7 +347,10 @@ main() {
         packaging/current-engine.sh install
         for package in minio-server uv micromamba pixi; do packaging/conda.sh "$package"; done
     fi
-    [ "${1:-all}" != bench ] || install_hyperqueue
+    if [ "${1:-all}" = bench ]; then
+        install_peer hyperqueue "$HYPERQUEUE_VERSION"
+        install_peer snakemake "$SNAKEMAKE_VERSION"
+    fi
     packaging/rocksdb.sh
 }
 

@@ -9,7 +9,7 @@
 //!     BENCH=submit,failover make bench        only these benchmarks, without a report
 //!     HISTORY_TASKS=100000 make bench         a smaller history than 5,000,000 tasks
 //!     KEPT_JOBS=2000 make bench               search fewer kept jobs than 20,000
-//!     PLAN_SAMPLES=10000 make bench           correct a smaller study than one of 100,000
+//!     PLAN_SAMPLES=10000 make bench           run a smaller study than one of 100,000
 //!     READ_TASKS=500 make bench               arrays of 500 and 5,000 tasks, not ten times that
 //!     SAMPLES=300 make bench                  no study of 3,000 samples
 //!     WORKERS=1000 make bench                 fewer simulated workers than 10,000
@@ -42,6 +42,7 @@ mod rest;
 mod results;
 mod short_tasks;
 mod start_latency;
+mod studies;
 mod submissions;
 mod transfers;
 mod volume_study;
@@ -53,7 +54,7 @@ use tests::cluster::{Cluster, Layout};
 use tokio::runtime::Runtime;
 
 /// The benchmarks, in order.
-const PARTS: [&str; 24] = [
+const PARTS: [&str; 25] = [
     "plan",
     "start",
     "throughput",
@@ -72,6 +73,7 @@ const PARTS: [&str; 24] = [
     "reads",
     "results",
     "corrections",
+    "studies",
     "analyses",
     "volume",
     "images",
@@ -160,6 +162,9 @@ fn main() -> anyhow::Result<()> {
     }
     if is_selected("corrections") {
         corrections::measure(&mut bench.report)?;
+    }
+    if is_selected("studies") {
+        studies::measure(&mut bench.report)?;
     }
     if is_selected("analyses") {
         analyses::measure(&mut bench)?;

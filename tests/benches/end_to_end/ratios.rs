@@ -65,6 +65,11 @@ pub(crate) fn limit(metric: &str) -> Option<Limit> {
         "volume_study_memory_tenfold" => AtMost(1.5),
         "correction_time_tenfold" => AtMost(11.0),
         "correction_to_one_second" => AtMost(1.0),
+        "first_study_to_snakemake" => AtLeast(3.7),
+        "unchanged_study_to_snakemake" => AtLeast(10.0),
+        "edited_study_to_snakemake" => AtLeast(2.0),
+        "unchanged_study_time_tenfold" => AtMost(11.0),
+        "unchanged_study_to_3_seconds" => AtMost(1.0),
         "run_page_to_200_ms" | "result_search_to_200_ms" => AtMost(1.0),
 
         // A processor without SHA instructions reaches about half of the measured speeds.
