@@ -308,7 +308,8 @@ def test_edited_script_of_any_step_is_refused(study, way):
         upload = ["--upload", "."] if way == "upload" else []
         last = study.submit(*upload, "--results-of", taken, "sum.sh")
     finish(study, last)
-    os.utime(script, (1, 1))
+    if way not in ("upload", "batch"):
+        os.utime(script, (1, 1))
     assert not any("sum.sh" in said for said in outputs(is_refused=False))
     edit_unnoticed_by_time(script, "sort out/*/n.txt")
     assert all(f"sum.sh has changed since job {last}" in said for said in outputs(is_refused=True))

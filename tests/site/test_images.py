@@ -120,7 +120,7 @@ def test_push_survives_a_head_and_sends_only_a_changed_layer(site, tmp_path):
     assert site.goctl("alice", "logs", "-f", held) == "first"
     site.goctl("alice", "wait", held)
     plan = site.api("alice", "POST", f"/jobs/{held}/reruns", {"changed": True, "dry_run": True})
-    assert "those of the earlier image" in plan["warnings"][0]
+    assert plan["jobs"][0]["summary"] == "runs again: changed"
     again = ["rerun", "--changed", held, "--image", f"{OWN}/tool", "--dry-run"]
     assert "runs again: changed" in site.goctl("alice", *again)
     for options, version in ([], "second"), (["--exact"], "first"):

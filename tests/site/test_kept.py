@@ -409,7 +409,7 @@ def test_purge_strands_no_result(study):
     assert "its only record" in study.goctl("keep", "--remove", blocked).stderr
 
 
-def test_step_may_be_outdated_if_its_earlier_versions_are_purged(study):
+def test_step_can_be_corrected_after_its_earlier_versions_are_purged(study):
     site = study.site
     site.admin("policy", "set", "--history-segment-size", "1K")
     sheet = study.sheet("a,1 b,2")
@@ -419,7 +419,8 @@ def test_step_may_be_outdated_if_its_earlier_versions_are_purged(study):
     repeat = ["rerun", "-q", "--wait", "--changed"]
     longer = study.sheet("a,3 b,4 c,5", "all.csv")
     first = study.goctl(*repeat, first, *longer, "--keep", "out").stdout.strip()
-    pool = study.goctl(*repeat, old_pool, "--keep", "part").stdout.strip()
+    assert "another version of the sheet" in study.goctl(*repeat, old_pool, code=125).stderr
+    pool = study.goctl(*repeat, old_pool, "--accept", "--keep", "part").stdout.strip()
     for job in first, pool:
         wait_kept(site, job)
     site.admin("policy", "set", "--history-max-size", "8K")
@@ -432,7 +433,6 @@ def test_step_may_be_outdated_if_its_earlier_versions_are_purged(study):
         return site.api("alice", "GET", f"/jobs/{job}/provenance")["warnings"]
 
     wait_until(is_purged, "a purge", 60)
-    assert f"may be outdated: job {pool} may lack samples of job {first}" in warnings(pool)[0]
     assert warnings(study.goctl(*repeat, pool, *longer).stdout.strip()) == []
 
 

@@ -198,6 +198,8 @@ def test_one_command_repairs_a_sample_and_what_follows_it(study):
     study.goctl(*repair, "--failed", *study.sheet("liver,1 lung,2"), first)
     lines = [f"lung lung 2 {study.last() - 1}", f"liver liver 1 {second}"]
     assert (study.folder / "all").read_text().splitlines() == lines
+    said = study.goctl(*repair, *study.sheet("liver,5 lung,0"), f"{first}_0", code=9).stderr
+    assert "task 1 has another row" in said
     study.goctl(*repair, *study.sheet("liver,5 lung,2"), f"{first}_0")
     assert (study.folder / "all").read_text().split()[2::4] == ["2", "5"]
     study.goctl(*repair, *study.sheet("liver,0 lung,2"), f"{first}_0", code=1)

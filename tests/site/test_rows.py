@@ -112,10 +112,13 @@ def test_task_takes_the_lanes_of_its_sample_also_after_a_correction(study):
     assert "runs 1 of 2 tasks; outdated: lung" in said.stderr
     assert study.files("all") == {"0_liver": "a c", "1_lung": "x y"}
 
+    assert "are outdated" in submit(study, *samples, *takes, code=9)
+    takes.append("--allow-outdated-results")
     assert "has `skin`" in submit(study, *study.sheet("skin,0"), *takes, code=2)
     assert "for `lung`" in submit(study, *study.sheet("liver,0"), *takes, code=2)
     study.goctl("share", lanes, "bob")
-    hidden = [*study.sheet("liver,a"), "--results-of", f"{lanes}_{{row.n}}:n", "--", "true"]
+    hidden = [*study.sheet("liver,a"), "--results-of", f"{lanes}_{{row.n}}:n"]
+    hidden += ["--allow-outdated-results", "--", "true"]
     said = study.site.run_goctl("bob", "submit", *hidden, code=9, cwd=study.folder).stderr
     assert "no column n that you can see" in said
 
@@ -126,7 +129,9 @@ def test_added_lane_adds_no_row_to_a_merge_that_had_equal_rows(study):
     takes = ["--results-of", f"{lanes}_{{row.sample}}:n", "--wrap", "echo $(cat n/*) > m"]
     study.run(*sheet(study, rows, "p.csv"), *takes)
     more = sheet(study, rows + "b,2\n", "l.csv")
-    study.goctl("rerun", "--changed", lanes, *more, "--with-consumers", "--download", "m")
+    correct = ["rerun", "--changed", lanes, *more, "--with-consumers", "--download", "m"]
+    assert "has this sheet too" in study.goctl(*correct, code=9).stderr
+    study.goctl(*correct, "--accept")
     assert study.files("m") == {"0_a": "1", "1_b": "1 2"}
 
 
@@ -146,11 +151,11 @@ def test_correction_names_the_rows_and_files_that_it_leaves_out(study):
     study.run(*samples, f"--results-of={first}_{{row.sample}}:n", "--", "true")
     plan = ["rerun", "--changed", first, "--with-consumers", "--dry-run"]
     said = study.goctl(*plan).stderr
-    assert "the rows stay as they were" in said and "--input and --volume are not compared" in said
+    assert "the rows stay as they were" in said
     sheet(study, LANES + "lung,2,d\n", "lanes.csv")
     assert "own sheet" not in study.goctl(*plan, *lanes).stderr
     sheet(study, LANES + "skin,1,d\n", "lanes.csv")
-    assert "no task for `skin`" in study.goctl(*plan, *lanes).stderr
+    assert "no task for `skin`" in study.goctl(*plan, *lanes, code=9).stderr
 
 
 @pytest.mark.parametrize(

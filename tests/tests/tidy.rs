@@ -76,7 +76,7 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 31] = [
     ),
     (&["lettre", "mail-builder"], &["head"]),
     (&["plotters"], &["lab"]),
-    (&["glob"], &["worker"]),
+    (&["glob"], &["worker", "api"]),
     (&["rusty-s3"], &["worker", "head"]),
     (
         &["rustls"],

@@ -27,8 +27,9 @@ test("a study is corrected with a sheet and a file @short", async ({ page, user,
   await page.getByRole("link", { name: "Correct and run again" }).click();
   await attach(page, "sheet", "samples.csv", csv("skin,4 lung,2 liver,1"));
   await attach(page, "files", "lung.txt", "whole");
+  await expect(page.locator("#plan")).toContainText("runs 3 of 3 tasks; added: skin; changed: liver; edited: lung");
+  await page.locator("[name=accept]").check();
   await expect(page.locator("#plan")).toContainText("runs 2 of 3 tasks; added: skin; edited: lung; omitted: brain");
-  await expect(page.locator("#plan .warn")).toContainText("the results for liver stay those of the files");
   await checkPage(page);
   await page.getByRole("button", { name: "Run again" }).click();
   await page.getByRole("link", { name: "Open the last step" }).click();
@@ -85,23 +86,4 @@ test("the row of a job selects its unfinished repair @short", async ({ page, use
   await user.goctl("cancel", repair);
   await page.reload();
   await expect(page.locator(`#select-${array}`)).toHaveValue(`${array}`);
-});
-
-test("the rerun of an earlier run shows all that it lacks @short", async ({ page, user, cluster }) => {
-  const { array, merge, sheet } = await study(cluster, user, "liver,1 lung,2");
-  const rerun = async (...args) => (await user.goctl("rerun", "-q", "--wait", ...args)).trim();
-  const second = await rerun("-e", "V=2", array);
-  const third = await rerun(...sheet("liver,1 lung,5"), second);
-  await page.goto(`/jobs/${array}`);
-  await page.locator("#actions").getByRole("button", { name: "Rerun", exact: true }).click();
-  await page.getByRole("dialog").getByRole("button", { name: "Submit" }).click();
-  await expect(page.locator("#notice .warn")).toContainText([
-    `lacks the newer variable V of job ${second}`,
-    `lacks the newer rows of job ${third}`,
-    `job ${merge}, which takes its results, is not connected`,
-  ]);
-  await checkPage(page);
-  const [id] = (await page.locator("#notice .good").innerText()).match(/\d+/);
-  await page.getByRole("link", { name: "Continue" }).click();
-  await page.waitForURL(`**/jobs/${id}`);
 });

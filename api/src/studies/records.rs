@@ -326,8 +326,11 @@ fn membership(state: &State, owner: &UserName, id: JobId, spec: &JobSpec) -> Opt
     let current = state.study_with_step(owner, id);
     let marked = spec.attachments().lineage().step.as_ref();
     let marked = marked.filter(|step| state.study(owner, &step.study).is_some());
+    let study = current.or(marked.map(|step| step.study.as_str()));
     Some(Membership {
-        study: current.or(marked.map(|step| step.study.as_str()))?.into(),
+        study: study
+            .or_else(|| state.study_that_adopted(owner, id))?
+            .into(),
         is_current: current.is_some(),
     })
 }

@@ -33,6 +33,7 @@ use crate::jobs::submit::{idempotency_key, key_in_headers};
 use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
 use crate::service::{Snapshot, blocking};
+use crate::study::checks::refuse_repetition;
 
 /// The jobs of a study for which the nodes are asked about an image.
 const COMPARED_IMAGES_MAX: usize = 16;
@@ -116,25 +117,20 @@ pub(crate) async fn rerun_job(
     let is_dry_run = request.dry_run;
     let resumes = request.resume.then_some(id.job);
     if request.changed {
+        if let Some(named) = planning.records.stored.get(&id.job) {
+            refuse_repetition(&snapshot.data, caller.name(), id.job, &named.spec)?;
+        }
         let scope = order_of(id.job, &request);
         order.kind = Box::pin(planning.correction(request)).await?;
-        let study = planning.records.study.clone();
-        let steps = blocking::run_if(true, move || {
-            let steps = study.steps_of(&scope);
-            (study.steps_with_raw_inputs(&steps), steps)
-        });
-        let (before, steps) = steps.await?;
-        if snapshot.data.meta().version >= STUDIES_VERSION {
-            let all = [before, steps.clone()].concat();
-            Box::pin(planning.records.find_changed_inputs(&caller, &all)).await?;
-        } else {
-            let warning = "until the cluster is upgraded, changes of --input files are not noticed";
-            planning.warnings.push(warning.into());
-        }
+        let steps = Box::pin(planning.find_changed_inputs(scope, true)).await?;
         Box::pin(planning.find_missing(move |_| steps)).await?;
         Box::pin(planning.find_moved_images()).await;
     } else {
+        let scope = order_of(id.job, &request);
         order.kind = Box::pin(planning.rerun(request)).await?;
+        if order.with_consumers {
+            Box::pin(planning.find_changed_inputs(scope, false)).await?;
+        }
     }
     let Records { study, stored, .. } = planning.records;
     let planned = turn.run(move || study.plan(&order)).await?;
@@ -269,7 +265,7 @@ impl<'a> Planning<'a> {
             }
             let mut new = patched(&old, &changes).map_err(invalid_changes)?;
             if let Some(sheet) = sheet {
-                self.warnings = align(&mut new, sheet, request.accept)?;
+                self.warnings = align(&self.job, &mut new, sheet, request.accept)?;
             }
             new
         };
@@ -339,6 +335,30 @@ impl<'a> Planning<'a> {
             sheet: Arc::new(sheet),
             ..StudyJob::default()
         })
+    }
+
+    /// Returns the steps of an order. Only a correction compares the inputs of its consumers.
+    async fn find_changed_inputs(
+        &mut self,
+        scope: Order,
+        is_correction: bool,
+    ) -> Result<Vec<JobId>, Error> {
+        let study = self.records.study.clone();
+        let found = blocking::run_if(true, move || {
+            let steps = study.steps_of(&scope);
+            (study.steps_with_raw_inputs(&steps), steps)
+        });
+        let (mut compared, steps) = found.await?;
+        compared.extend(steps.iter().filter(|_| is_correction));
+        compared.sort_unstable();
+        compared.dedup();
+        if self.snapshot.data.meta().version >= STUDIES_VERSION {
+            Box::pin(self.records.find_changed_inputs(self.caller, &compared)).await?;
+        } else {
+            let warning = "until the cluster is upgraded, changes of --input files are not noticed";
+            self.warnings.push(warning.into());
+        }
+        Ok(steps)
     }
 
     /// Compares the images of the caller's jobs with what their tags name now. Those of a
@@ -502,12 +522,17 @@ fn take_sheet(changes: &mut Changes) -> Result<Option<JobRequest>, Error> {
 }
 
 /// Gives the tasks of a rerun their corrected rows, and returns warnings.
-fn align(request: &mut JobRequest, sheet: JobRequest, accepts: bool) -> Result<Vec<String>, Error> {
+fn align(
+    job: &Job,
+    request: &mut JobRequest,
+    sheet: JobRequest,
+    accepts: bool,
+) -> Result<Vec<String>, Error> {
     if sheet.entries_upload.is_some() || request.rows.is_empty() && request.entries.is_empty() {
         let message = "the job has no rows, or one of the sheets is an upload";
         return Err(Error::invalid("changes", message, "use `changed`"));
     }
-    let old = Rows::take(request);
+    let old = Rows::take(request).of(job);
     request.columns = sheet.columns;
     request.rows = sheet.rows;
     request.entries = sheet.entries;

@@ -34,6 +34,7 @@ pub(crate) async fn study_scripts(
             .names
             .extend(lineage.script.iter().chain(batch_file).cloned());
         found.folders.extend(lineage.folder.clone());
+        found.sheets.extend(lineage.sheet.clone());
     }
     Ok(Json(found))
 }

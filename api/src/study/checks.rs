@@ -45,7 +45,8 @@ pub(crate) fn check_request(
 ) -> Result<(), Error> {
     if !model::name::is_valid_name(name) {
         let message = "the name of a study has only letters, digits, `.`, `_` and `-`";
-        return Err(Error::invalid("study", message, "choose another"));
+        let hint = "choose a short one that begins with a letter";
+        return Err(Error::invalid("study", message, hint));
     }
     if state.meta().version < STUDIES_VERSION {
         let detail = format!("studies need cluster version {STUDIES_VERSION}");
@@ -54,7 +55,8 @@ pub(crate) fn check_request(
     }
     if !(1..=STEPS_MAX).contains(&request.steps.len()) {
         let message = format!("a study has 1 to {STEPS_MAX} steps");
-        return Err(Error::invalid("jobs", message, "give a step a sheet"));
+        let hint = "list one step for each program, and put the samples into its sheet";
+        return Err(Error::invalid("jobs", message, hint));
     }
     let mut names = BTreeSet::new();
     for (position, step) in request.steps.iter().enumerate() {
@@ -96,6 +98,10 @@ pub(crate) fn check_request(
 }
 
 fn check_options(step: &str, request: &JobRequest) -> Result<(), Error> {
+    if step.split('_').all(|part| part.parse::<u64>().is_ok()) {
+        let message = "`results_of` would take its name for the number of a job";
+        return Err(invalid(step, message, "begin the name with a letter"));
+    }
     let outside = "do that in a job outside the study";
     let refused = [
         (
@@ -222,7 +228,7 @@ pub(crate) fn refuse_repetition(
 ) -> Result<(), Error> {
     let marked = spec.attachments().lineage().step.as_ref();
     let marked = marked.map(|step| step.study.as_str());
-    let Some(study) = marked.or_else(|| state.study_with_step(user, job)) else {
+    let Some(study) = marked.or_else(|| state.study_that_adopted(user, job)) else {
         return Ok(());
     };
     let detail = format!("job {job} is a step of study {study}");

@@ -40,7 +40,7 @@ struct Builder<'a> {
 }
 
 /// Returns the declaration of the study `name`, and the spec of each step. An output that is
-/// modified after the time of its step in `written_until` counts as edited.
+/// changed after the time of its step in `written_until` counts as edited.
 pub(crate) async fn declare(
     caller: &Caller,
     state: &Arc<State>,

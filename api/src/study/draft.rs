@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api_types::studies::{StudyPlan, StudyRequest};
+use api_types::studies::{StepState, StudyMode, StudyPlan, StudyRequest};
 use model::jobs::image::familiar;
 use model::jobs::spec::JobSpec;
 use model::jobs::study::Study;
-use study::{Declaration, Keys, Plan};
+use study::{Declaration, Keys, Plan, StepPlan};
 
 use super::images::{self, Images};
 use super::outcomes::Outcomes;
@@ -79,9 +79,19 @@ impl Draft {
         }
     }
 
-    pub(super) fn describe(&self, name: &str, old: Option<&Study>) -> StudyPlan {
+    pub(super) fn describe(&self, name: &str, old: Option<&Study>, mode: StudyMode) -> StudyPlan {
         let steps = self.study.steps.iter().zip(&self.plan.steps);
-        let summary = |(step, plan)| study::summary(&self.study, step, plan, &self.outcomes);
+        let summary = |(step, plan): (_, &StepPlan)| {
+            let mut summary = study::summary(&self.study, step, plan, &self.outcomes);
+            // Other commands take the results of the last version.
+            if mode == StudyMode::Status && summary.state == StepState::Current && !plan.is_recorded
+            {
+                summary.state = StepState::Outdated;
+                let note = "the last run had other results; the next one computes nothing for it";
+                summary.notes.push(note.into());
+            }
+            summary
+        };
         let old_names = old.iter().flat_map(|it| &it.steps).map(|(name, _)| name);
         let is_removed = |name: &&String| self.specs.iter().all(|spec| spec.name != **name);
         let references = self.specs.iter().flat_map(images::references);

@@ -262,17 +262,11 @@ impl Paths {
                 found = Fingerprint::Found {
                     digest: WRITTEN,
                     changed_at: i64::MAX,
-                    modified_at: 0,
                     outward_link: None,
                 };
             }
             let mut is_edited = false;
-            if let Fingerprint::Found {
-                changed_at,
-                modified_at,
-                ..
-            } = found
-            {
+            if let Fingerprint::Found { changed_at, .. } = found {
                 if path.usage == Use::Input {
                     let volume = VolumePath::split(&path.text).volume;
                     let newest = changes[path.step].entry(volume.into()).or_default();
@@ -280,7 +274,7 @@ impl Paths {
                 }
                 let end = written_until.get(&self.steps[path.step].name);
                 is_edited =
-                    path.usage == Use::Output && end.is_some_and(|end| is_after(modified_at, *end));
+                    path.usage == Use::Output && end.is_some_and(|end| is_after(changed_at, *end));
             }
             files.push(File {
                 fingerprint: path.judge(&self.steps[path.step].name, found)?,

@@ -35,7 +35,8 @@ pub(crate) async fn run_study(
     }
     let draft = Box::pin(Draft::new(&caller, &snapshot, &name, &request)).await?;
     let old = old.cloned();
-    let describe = move || (draft.describe(&name, old.as_ref()), draft);
+    let mode = request.mode;
+    let describe = move || (draft.describe(&name, old.as_ref(), mode), draft);
     let (mut response, draft) = blocking::run_if(true, describe).await?;
     if request.mode != StudyMode::Status {
         refuse_missing_inputs(&response)?;

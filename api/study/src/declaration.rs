@@ -98,7 +98,7 @@ pub struct File {
     pub path: String,
     /// `None` if it does not exist.
     pub fingerprint: Option<Digest>,
-    /// For an output: true if it was modified after the last job of the study.
+    /// For an output: true if it has changed in any way since its step has ended.
     pub is_edited: bool,
 }
 

@@ -1,6 +1,6 @@
 //! Decides for each task whether an earlier run has its result.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use crate::keys::{Record, VERSIONS_MAX};
@@ -50,6 +50,10 @@ pub struct StepPlan {
     pub verdicts: Vec<Verdict>,
     /// The job that has all its results in the right order. Otherwise it needs a new one.
     pub job: Option<u64>,
+    /// True if the last version has just these results.
+    pub is_recorded: bool,
+    /// The tasks of the last version that it no longer has.
+    pub dropped: Vec<String>,
     /// The changes of its program that the user accepts.
     pub accepted: BTreeSet<String>,
     /// The successful runs whose place its new tasks take.
@@ -159,7 +163,9 @@ impl<'a> Pass<'a> {
             records.push(record);
         }
         if step.is_partial {
-            repeated.extend(self.forgotten_by_pilot(step));
+            // The next full run repeats these.
+            let forgotten = self.dropped(step).filter(|old| old.is_transient);
+            repeated.extend(forgotten.map(|old| old.place));
         }
         let last_runs = self.old.current(&step.name).iter().map(|it| it.run);
         let job = match verdicts[..] {
@@ -167,6 +173,9 @@ impl<'a> Pass<'a> {
             _ if last_runs.eq(records.iter().map(|it| it.run)) => step.last_job,
             _ => None,
         };
+        let is_recorded = self.is_recorded(step, &records);
+        let dropped = self.dropped(step).filter(|_| !step.is_partial);
+        let dropped = dropped.map(|old| old.name.clone()).collect();
         let positions = 0..records.len();
         self.wholes
             .push(self.identity(step, &records, positions, Form::Folders));
@@ -177,19 +186,30 @@ impl<'a> Pass<'a> {
         StepPlan {
             verdicts,
             job,
+            is_recorded,
+            dropped,
             accepted: accepted.collect(),
             repeated,
             resumed,
         }
     }
 
-    /// The finished runs of other samples that the next full run would repeat.
-    fn forgotten_by_pilot(&self, step: &Step) -> Vec<Place> {
-        let names = BTreeSet::from_iter(step.tasks.iter().map(|task| &task.name));
-        let records = self.old.current(&step.name).iter();
-        let others = records.filter(|old| old.is_transient && !names.contains(&old.name));
-        let places = others.map(|old| old.place);
-        places.filter(|place| self.has_succeeded(*place)).collect()
+    fn is_recorded(&self, step: &Step, records: &[Record]) -> bool {
+        let runs = |records: &[Record]| {
+            let mut runs = Vec::from_iter(records.iter().map(|record| record.run));
+            if !step.is_indexed {
+                runs.sort_unstable();
+            }
+            runs
+        };
+        runs(self.old.current(&step.name)) == runs(records)
+    }
+
+    /// The named tasks of the last version that a step no longer has.
+    fn dropped(&self, step: &Step) -> impl Iterator<Item = &'a Record> {
+        let names = HashSet::<&str>::from_iter(step.tasks.iter().map(|task| &*task.name));
+        let last = self.old.current(&step.name).iter();
+        last.filter(move |old| !old.name.is_empty() && !names.contains(&*old.name))
     }
 
     fn has_succeeded(&self, place: Place) -> bool {

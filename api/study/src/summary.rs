@@ -50,6 +50,9 @@ pub fn summary(study: &Declaration, step: &Step, plan: &StepPlan, runs: &dyn Run
             "tasks whose results are gone, and not needed: {lost}"
         ));
     }
+    if !plan.dropped.is_empty() {
+        notes.push(format!("dropped: {}", listed(&plan.dropped)));
+    }
     if step.is_partial {
         notes.push("partial: only the samples of the pilot".into());
     }

@@ -174,7 +174,7 @@ fn failed_task_finds_its_corrected_row() {
     ] {
         correct(&cluster, "--each-row", file).assert_exit(2, &[cause]);
     }
-    let sent = correct(&cluster, "--each-row", "seed,sample 2,b").accepted();
+    let sent = correct(&cluster, "--accept --each-row", "seed,sample 2,b").accepted();
     assert_eq!(sent["array"], "1");
     assert_eq!(sent["rows"][1], json!(["2", "b"]));
 }

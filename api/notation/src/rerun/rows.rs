@@ -6,6 +6,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::mem::take;
 
+use api_types::jobs::Job;
 use api_types::jobs::request::JobRequest;
 use api_types::row::sample_column;
 
@@ -26,6 +27,8 @@ pub struct Rows {
     key: usize,
     /// Of rows in an upload, the cluster returns only the samples.
     has_samples_only: bool,
+    /// Other jobs may have newer rows. Only the cluster's plan can tell what has changed.
+    has_repairs: bool,
 }
 
 /// Compares the rows of a job with those of a file.
@@ -72,7 +75,16 @@ impl Rows {
             rows,
             key,
             has_samples_only,
+            has_repairs: false,
         }
+    }
+
+    /// Says whose rows these are.
+    #[must_use]
+    pub fn of(mut self, job: &Job) -> Rows {
+        let mut lineage = job.lineage.iter();
+        self.has_repairs = lineage.any(|own| own.repairs.is_some() || !own.repaired_by.is_empty());
+        self
     }
 
     /// Records the sample of a task.
@@ -290,7 +302,7 @@ fn compare(
         |what: &str, names: String| (!names.is_empty()).then(|| format!("{what}: {names}"));
     let (mut renamed, mut moved, mut changed) = (Vec::new(), Vec::new(), Vec::new());
     let mut unmatched = BTreeSet::from_iter(0..new.rows.len());
-    let is_comparable = old.columns == new.columns && !old.has_samples_only;
+    let is_comparable = old.columns == new.columns && !old.has_samples_only && !old.has_repairs;
     for (index, source) in sources.iter().enumerate() {
         let Some(source) = *source else { continue };
         unmatched.remove(&source);

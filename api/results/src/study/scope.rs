@@ -92,11 +92,14 @@ impl Study {
         earlier
     }
 
-    /// The newest versions of those of [`Study::steps_before`] that wait for no job, which may have
-    /// written their inputs.
+    /// The newest versions of the first step and of [`Study::steps_before`], unless they wait for a
+    /// job, which may have written their inputs.
     pub fn steps_with_raw_inputs(&self, steps: &[JobId]) -> Vec<JobId> {
         let before = self.steps_before(steps).into_iter();
-        let own = before.filter(|job| job.options.dependency.is_none());
+        let first = steps.first().and_then(|step| self.job(*step));
+        let own = before
+            .chain(first)
+            .filter(|job| job.options.dependency.is_none());
         own.map(|job| self.newest(job.id)).collect()
     }
 

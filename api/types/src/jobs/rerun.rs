@@ -55,8 +55,8 @@ pub struct RerunRequest {
     /// The SHA-256 that local scripts have now, by their names: `script`, and those of
     /// `GET /jobs/{id}/scripts`.
     pub scripts: Option<BTreeMap<String, String>>,
-    /// When a file has last changed in the `folders` of `GET /jobs/{id}/scripts`, in milliseconds
-    /// since 1970.
+    /// When a file has last changed in the `folders` and `sheets` of `GET /jobs/{id}/scripts`, in
+    /// milliseconds since 1970.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub folders: BTreeMap<String, u64>,
     /// Checks and returns the plan, and submits nothing.
@@ -71,6 +71,9 @@ pub struct StudyScripts {
     /// The parameters `folder` of these jobs.
     #[serde(default)]
     pub folders: BTreeSet<String>,
+    /// The sheets, as they were named at submission.
+    #[serde(default)]
+    pub sheets: BTreeSet<String>,
 }
 
 /// Response of `POST /jobs/{id}/reruns`.

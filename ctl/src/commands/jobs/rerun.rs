@@ -105,7 +105,7 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     };
     apply_options(session, &args, &mut request)?;
     let warnings = match old_rows {
-        Some(old) => rows::align(&old, &mut request, args.accept)?,
+        Some(old) => rows::align(&old.of(&job), &mut request, args.accept)?,
         None => Vec::new(),
     };
     apply_script(session, &args, &mut request)?;

@@ -14,8 +14,6 @@ pub enum Fingerprint {
         digest: [u8; 16],
         /// The newest change of a file or folder in any way, in nanoseconds of its own clock.
         changed_at: i64,
-        /// The newest modification time of a file, in nanoseconds.
-        modified_at: i64,
         /// A link in the folder that may lead out of it.
         outward_link: Option<String>,
     },

@@ -40,6 +40,8 @@ pub struct Study {
     pub uploads: Vec<Digest>,
     /// The other jobs whose records its keys need.
     pub sources: Vec<JobId>,
+    /// The jobs that it has taken over, which have no [`StudyStep`].
+    pub adopted: Vec<JobId>,
 }
 
 /// What a submission makes of a study.

@@ -29,6 +29,13 @@ impl State {
         Some(name)
     }
 
+    /// The study of a user that has taken over a job, in any version.
+    pub fn study_that_adopted(&self, user: &UserName, job: JobId) -> Option<&str> {
+        let mut studies = self.studies_of(user);
+        let (name, _) = studies.find(|(_, study)| study.adopted.contains(&job))?;
+        Some(name)
+    }
+
     /// The jobs whose records survive a purge of the history, because a study has them.
     pub fn jobs_of_studies(&self) -> BTreeSet<JobId> {
         self.studies.values().flat_map(Study::jobs).collect()

@@ -20,6 +20,7 @@ pub(crate) fn put(samples: &mut Samples, name: &str) {
         keys: Digest([5; 32]),
         uploads: vec![Digest([6; 32])],
         sources: vec![JobId(3)],
+        adopted: vec![JobId(2)],
     };
     samples.put(name, &study, &form());
     let change = StudyChange {

@@ -292,7 +292,6 @@ fn file_responses(samples: &mut Samples) {
         FilesResponse::Fingerprints(vec![
             Fingerprint::Missing,
             Fingerprint::Found {
-                modified_at: 200,
                 digest: [7; 16],
                 changed_at: 300,
                 outward_link: Some("b".into()),

@@ -16,7 +16,6 @@ struct Sum {
     /// Does not depend on the order in which a directory lists its entries.
     digests: u128,
     changed_at: i64,
-    modified_at: i64,
     outward_link: Option<String>,
 }
 
@@ -29,7 +28,6 @@ pub(super) fn of(
         Ok(sum) => Fingerprint::Found {
             digest: sum.digests.to_be_bytes(),
             changed_at: sum.changed_at,
-            modified_at: sum.modified_at,
             outward_link: sum.outward_link,
         },
         Err(error) if error.code == FileError::NotFound => Fingerprint::Missing,
@@ -48,8 +46,6 @@ impl Sum {
                 hash.update(&found.size.to_be_bytes());
                 hash.update(&found.modified.0.to_be_bytes());
                 hash.update(&found.modified.1.to_be_bytes());
-                let time = found.modified.0 * 1_000_000_000 + found.modified.1;
-                self.modified_at = self.modified_at.max(time.try_into().unwrap_or(0));
             }
             Kind::Link => {
                 hash.update(b"\0link");

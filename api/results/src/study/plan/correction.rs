@@ -53,6 +53,8 @@ impl Planner {
                 return Err(Refusal::new(message, hint));
             }
             self.check_sheet(root, sheet)?;
+        } else {
+            self.check_sheet_file(root)?;
         }
         let mut changes = changes.clone();
         let has_new_producers = changes.contains_key("results_of");
@@ -89,7 +91,7 @@ impl Planner {
                 self.check_files_before(study.known(study.job_with_results(job.id))?)?;
             }
             self.check_producers(study, steps)?;
-            self.check_inputs_before(study, steps)?;
+            self.check_inputs(study, steps, |task| steps.contains(&task.job))?;
         }
         let mut jobs = steps.iter().filter_map(|step| study.job(*step));
         if jobs.any(|job| reads_unseen_files(&job.options)) {

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::jobs::request::JobRequest;
-use model::JobId;
+use model::{JobId, TaskId};
 use notation::sheet::formats;
 
 use super::{Kind, Order, Planner, Refusal};
@@ -167,17 +167,20 @@ impl Planner {
         self.doubt(message, remedy)
     }
 
-    /// Refuses a plan that does not repeat an earlier step whose input has changed.
-    pub(super) fn check_inputs_before(
+    /// Refuses a plan unless it repeats each task whose input has changed.
+    pub(super) fn check_inputs(
         &self,
         study: &Study,
         steps: &[JobId],
+        is_repeated: impl Fn(&TaskId) -> bool,
     ) -> Result<(), Refusal> {
-        let mut jobs = study.changed_inputs.iter().map(|task| task.job);
-        let Some(job) = jobs.find(|job| !steps.contains(job)) else {
+        let compared = study.steps_with_raw_inputs(steps);
+        let is_left = |task: &&TaskId| compared.contains(&task.job) && !is_repeated(task);
+        let Some(task) = study.changed_inputs.iter().find(is_left) else {
             return Ok(());
         };
-        let message = format!("an input of job {job}, which comes before, has changed");
+        let job = task.job;
+        let message = format!("an input of job {job} has changed, and its task would not run");
         let remedy = format!("use goctl rerun --changed --with-consumers {job}");
         self.doubt(message, &remedy)
     }

@@ -19,7 +19,7 @@ use crate::study::{Study, StudyJob};
 pub struct LocalFiles {
     /// The digest of each script and batch file, by its name.
     pub scripts: BTreeMap<String, Digest>,
-    /// The last change in each folder that jobs have uploaded.
+    /// The last change in each folder that jobs have uploaded, and of each sheet.
     pub folders: BTreeMap<String, Timestamp>,
     /// False for a client that cannot look for files, such as a browser.
     pub has_searched: bool,
@@ -132,6 +132,16 @@ impl Planner {
         self.check_script(job)?;
         self.check_folder(job)?;
         self.check_batch_file(job)
+    }
+
+    /// Refuses a correction that names no sheet, although its user has saved that again.
+    pub(super) fn check_sheet_file(&self, job: &StudyJob) -> Result<(), Refusal> {
+        let is_newer = |name: &&String| self.local.folders.get(*name) > Some(&job.submitted_at);
+        let Some(name) = job.lineage.sheet.as_ref().filter(is_newer) else {
+            return Ok(());
+        };
+        let message = format!("{name:.200} is newer than {}", job.title());
+        self.doubt(message, &format!("add {}", job.sheet.option()))
     }
 
     /// Names the files that a client has searched in vain.

@@ -43,11 +43,18 @@ impl Planner {
         if named.sheet.has_rows() && new.sheet.format.is_some() {
             self.check_sheet(named, &new.sheet)?;
         }
+        if is_repair && (new.sheet.format.is_some() || !new.sheet.is_copy_of(&named.sheet)) {
+            self.check_repaired_rows(study, step, new)?;
+        }
         if order.with_consumers {
             self.check_files(&draft.variants[0], &order.files)?;
         }
         if order.with_consumers && new.options.results_of == named.options.results_of {
-            self.check_producers(study, &study.steps_of(order))?;
+            let steps = study.steps_of(order);
+            self.check_producers(study, &steps)?;
+            self.check_inputs(study, &steps, |task| {
+                task.job == step && new.tasks.contains(task.index)
+            })?;
         }
         if let Some(repair) = study.members(step).next().filter(|id| *id > named.id) {
             self.note(notation::rerun::lacks_repair(named.id.0, repair.0));
@@ -63,6 +70,30 @@ impl Planner {
             Relation::Rerun
         };
         self.add(step, &draft, relation)
+    }
+
+    /// Refuses a sheet that changes other rows than those that run. Clients know the rows of a job,
+    /// and so find that themselves unless it has repairs.
+    fn check_repaired_rows(
+        &self,
+        study: &Study,
+        step: JobId,
+        new: &StudyJob,
+    ) -> Result<(), Refusal> {
+        if study.members(step).count() < 2 {
+            return Ok(());
+        }
+        let row = |job: &StudyJob, index| job.sheet.index.as_ref()?.exact_row(index);
+        for task in study.tasks(step).unwrap_or_default() {
+            let rows = row(task.newest, task.index).zip(row(new, task.index));
+            if !new.tasks.contains(task.index) && rows.is_some_and(|(old, new)| old != new) {
+                let (index, job) = (task.index, task.newest.id);
+                let message =
+                    format!("task {index} has another row in job {job}, and would not run");
+                return self.doubt(message, "use --changed, which runs all edited rows");
+            }
+        }
+        Ok(())
     }
 
     /// Refuses a rerun whose corrected rows or variables would not reach its consumers.

@@ -1,5 +1,7 @@
 //! Lets the cluster plan and submit a repetition, and shows and follows that plan.
 
+use std::path::Path;
+
 use api_types::jobs::request::{JobRequest, SubmitResponse};
 use api_types::jobs::rerun::{NO_PLAN, RerunPlan, RerunRequest, StudyScripts};
 use api_types::jobs::{Job, JobRef, JobState};
@@ -91,14 +93,26 @@ pub(super) async fn add_scripts(
     let digest = |name: String| Some((name.clone(), submit::script_digest(&name)?));
     let named = body.script.clone().and_then(digest);
     let request = Request::get(format!("/jobs/{job}/scripts")).slow();
-    let StudyScripts { names, folders } = match session.client()?.request_json(&request).await {
+    let found: StudyScripts = match session.client()?.request_json(&request).await {
         Ok(found) => found,
         // The request for the plan tells why.
         Err(error) if is_unplanned(&error) => Default::default(),
         Err(error) => return Err(error),
     };
-    body.scripts = Some(names.into_iter().filter_map(digest).chain(named).collect());
-    for (key, path) in upload::earlier::find(&folders) {
+    body.scripts = Some(
+        found
+            .names
+            .into_iter()
+            .filter_map(digest)
+            .chain(named)
+            .collect(),
+    );
+    let sheets = found
+        .sheets
+        .into_iter()
+        .filter(|name| Path::new(name).is_file());
+    let sheets = sheets.map(|name| (name.clone(), name));
+    for (key, path) in sheets.chain(upload::earlier::find(&found.folders)) {
         let changed_at = upload::earlier::last_change(&path);
         body.folders.extend(changed_at.map(|millis| (key, millis)));
     }

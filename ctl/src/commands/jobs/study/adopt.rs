@@ -77,6 +77,10 @@ pub(super) async fn adopt(session: &Session, args: &StudyAdopt) -> Result<(), Cl
 fn unverified(step: &RecordedStep) -> Option<String> {
     let subjects = [
         (!step.request.uploads.is_empty(), "its uploaded files"),
+        (
+            !step.request.inputs.is_empty(),
+            "the folders above its inputs",
+        ),
         (step.needs_watch, "what it reads besides its inputs"),
     ];
     let subjects = subjects.into_iter().filter(|(applies, _)| *applies);

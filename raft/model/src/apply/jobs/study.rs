@@ -80,11 +80,17 @@ impl ApplyContext<'_> {
             Parent::Job(id) => (name, id),
             Parent::BatchIndex(position) => (name, JobId(first + u64::from(position))),
         });
+        let steps = Vec::from_iter(steps);
         let old = self.state.studies.get(&key);
+        let earlier = steps
+            .iter()
+            .map(|(_, job)| *job)
+            .filter(|job| job.0 < first);
         let study = Study {
             version: old.map_or(1, |old| old.version.saturating_add(1)),
             changed_at: self.now(),
-            steps: Vec::from_iter(steps),
+            adopted: old.map_or_else(|| earlier.collect(), |old| old.adopted.clone()),
+            steps,
             keys,
             uploads: change.uploads,
             sources: change.sources,

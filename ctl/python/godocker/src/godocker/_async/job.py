@@ -256,7 +256,8 @@ class AsyncJob:
 
     async def _warn_if_outdated(self, indices: str | None) -> None:
         origin = Origin(self._http, await get_job(self._http, self.id), "")
-        await origin.warn_if_outdated(None, indices if self.task is None else str(self.task))
+        selected = indices if self.task is None else str(self.task)
+        await origin.check(None, selected, allow_outdated=True)
 
     async def task_logs(
         self,
