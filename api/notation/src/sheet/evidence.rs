@@ -108,7 +108,9 @@ fn sets(job: &str, name: &str) -> bool {
         match word.unwrap_or_default() {
             "for" => words.next() == Some(name),
             "read" => words.any(|word| word == name),
-            word => word.split_once('=').is_some_and(|(left, _)| left == name),
+            word => word
+                .split_once('=')
+                .is_some_and(|(left, value)| left == name && !reads(value, name)),
         }
     })
 }

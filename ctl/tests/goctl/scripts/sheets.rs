@@ -326,6 +326,7 @@ fn variable_that_the_job_uses_shows_the_header() {
         ("colour=red; python3 run.py > $colour.txt", 2),
         ("for colour in *; do echo $colour; done", 2),
         ("echo colour=$colour", 0),
+        ("colour=$colour python3 run.py", 0),
     ] {
         home.write("job.sh", format!("#GO --each-row s.csv\n{script}\n"));
         home.run("submit --dry-run job.sh").assert_exit(code, &[]);

@@ -134,7 +134,7 @@ impl Planner {
         self.check_batch_file(job)
     }
 
-    /// Refuses a correction that names no sheet, although its user has saved that again.
+    /// Refuses an order that names no sheet, although its user has saved that again.
     pub(super) fn check_sheet_file(&self, job: &StudyJob) -> Result<(), Refusal> {
         let is_newer = |name: &&String| self.local.folders.get(*name) > Some(&job.submitted_at);
         let Some(name) = job.lineage.sheet.as_ref().filter(is_newer) else {

@@ -43,8 +43,12 @@ impl Planner {
         if named.sheet.has_rows() && new.sheet.format.is_some() {
             self.check_sheet(named, &new.sheet)?;
         }
-        if is_repair && (new.sheet.format.is_some() || !new.sheet.is_copy_of(&named.sheet)) {
+        let names_sheet = new.sheet.format.is_some() || !new.sheet.is_copy_of(&named.sheet);
+        if is_repair && names_sheet {
             self.check_repaired_rows(study, step, new)?;
+        } else if order.with_consumers && !names_sheet {
+            let newest = study.members(step).find_map(|id| study.job(id));
+            self.check_sheet_file(newest.unwrap_or(named))?;
         }
         if order.with_consumers {
             self.check_files(&draft.variants[0], &order.files)?;
