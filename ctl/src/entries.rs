@@ -47,21 +47,15 @@ pub fn read(path: &Path, format: EntriesFormat) -> Result<Vec<String>, CliError>
 ///
 /// # Errors
 /// Returns a usage error if the file cannot be read, or is no valid sheet.
-pub fn read_sheet(
-    path: &Path,
-    options: &SheetOptions,
-    job: &str,
-    quiet: bool,
-) -> Result<Sheet, CliError> {
+pub fn read_sheet(path: &Path, options: &SheetOptions, quiet: bool) -> Result<Sheet, CliError> {
     let bytes = text::read_bytes(path, ENTRIES_BYTES_MAX, SIZE_HINT, &mut std::io::stdin());
     let bytes = bytes.map_err(|error| error.field("--each-row"))?;
     let name = format::sanitize(&text::display_name(path));
-    let sheet = sheet::read_for_job(
+    let sheet = sheet::read(
         &name,
         &bytes,
         ENTRIES_BYTES_MAX.try_into().unwrap_or(usize::MAX),
         options,
-        job,
     )?;
     if !quiet {
         let count = notation::format::grouped(sheet.rows.len() as u64);

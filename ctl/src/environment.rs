@@ -101,9 +101,9 @@ impl Client for Environment {
         entries::read(path, format).map_err(UsageError::from)
     }
 
-    fn sheet(&self, path: &Path, options: &SheetOptions, job: &str) -> Result<Sheet, UsageError> {
+    fn sheet(&self, path: &Path, options: &SheetOptions) -> Result<Sheet, UsageError> {
         self.lock_sheets().push(path.into());
-        Ok(entries::read_sheet(path, options, job, self.quiet)?)
+        Ok(entries::read_sheet(path, options, self.quiet)?)
     }
 
     fn read(&self, path: &Path, hint: &str) -> Result<String, UsageError> {

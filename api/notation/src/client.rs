@@ -21,16 +21,11 @@ pub trait Client {
     /// Returns an error if the file is not available or has no entries.
     fn entries(&self, path: &Path, format: EntriesFormat) -> Result<Vec<String>, UsageError>;
 
-    /// The sample sheet in a file. `job` is the text in which the job may use its variables.
+    /// The sample sheet in a file.
     ///
     /// # Errors
     /// Returns an error if the file is not available or not a valid sheet.
-    fn sheet(
-        &self,
-        _path: &Path,
-        _options: &SheetOptions,
-        _job: &str,
-    ) -> Result<Sheet, UsageError> {
+    fn sheet(&self, _path: &Path, _options: &SheetOptions) -> Result<Sheet, UsageError> {
         let message = "--each-row: only goctl can read a file of your computer";
         let hint = "remove the option, and attach the sheet to the form";
         Err(UsageError::new(message).field("--each-row").hint(hint))

@@ -92,20 +92,6 @@ pub fn read(
     bytes_max: usize,
     options: &SheetOptions,
 ) -> Result<Sheet, UsageError> {
-    read_for_job(name, bytes, bytes_max, options, "")
-}
-
-/// Like [`read`]. A first row is the header also if the text `job` uses one of its variables.
-///
-/// # Errors
-/// As for [`read`].
-pub fn read_for_job(
-    name: &str,
-    bytes: &[u8],
-    bytes_max: usize,
-    options: &SheetOptions,
-    job: &str,
-) -> Result<Sheet, UsageError> {
     check_rules(options.kept())?;
     let mut budget = Budget {
         bytes_max,
@@ -121,7 +107,7 @@ pub fn read_for_job(
     } else {
         delimited::read(bytes, options, &mut budget)
     };
-    grid.and_then(|grid| table::from_grid(grid, options, job, &mut budget))
+    grid.and_then(|grid| table::from_grid(grid, options, &mut budget))
         .map_err(|mut error| {
             error.message = format::sanitize(&format!("{name}: {}", error.message));
             error.field("--each-row")

@@ -34,9 +34,7 @@ pub(crate) async fn read_sheet(
     .await?;
     let read = move || {
         let name = format!("{:.255}", options.name.as_deref().unwrap_or("the file"));
-        let (job, file) = bytes.split_at(options.job_bytes.unwrap_or(0).min(bytes.len()));
-        let job = String::from_utf8_lossy(job);
-        notation::sheet::read_for_job(&name, file, PART_BYTES_MAX, &options, &job)
+        notation::sheet::read(&name, &bytes, PART_BYTES_MAX, &options)
     };
     let sheet = caller.simulation_turn().await?.run(read).await?;
     sheet

@@ -150,7 +150,7 @@ impl FormArgs {
             header_row: self.header_row,
             separator: self.separator.clone(),
             keep: self.sheet_keep.clone(),
-            job_bytes: None,
+            expected: None,
         }
     }
 }

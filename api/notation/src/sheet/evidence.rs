@@ -2,7 +2,7 @@
 //!
 //! A sample that is taken for a header is lost without a trace. Any one word may be a value, as
 //! `ID` is in `ID,Boise`, and so may any word above numbers, as `auto` is in `model,auto`. So only
-//! names count for a header: `sample`, usual ones, and those that the job uses.
+//! names count for a header: `sample`, usual ones, and those that the job declares.
 
 use api_types::limits::COLUMNS_MAX;
 use api_types::row::sample_column;
@@ -33,9 +33,6 @@ const LAST_WORDS: [&str; 8] = [
 ];
 /// What stands for a missing number or file.
 const MISSING: [&str; 6] = ["na", "n/a", "nan", "none", "null", "nd"];
-/// What precedes the name of a variable in shells, placeholders, Python, R, Perl and Julia, apart
-/// from brackets and quotes.
-const VARIABLE_STARTS: [&str; 5] = ["$", "row.", "env", "environ", "environ.get"];
 
 /// True if the row is evidently a header. A usual name counts twice above numbers or files.
 pub(super) fn has_names(row: &Row, below: &[&Row]) -> bool {
@@ -88,46 +85,15 @@ pub(super) fn first_value<'a>(row: &'a Row, below: &[&Row]) -> Option<&'a str> {
     Some(row.cell(column))
 }
 
-/// True if the text of a job reads the variable of one of these columns, and does not set it. A job
-/// that also reads its row by position may have a variable of its own with such a name.
-pub(super) fn is_used_by(row: &Row, job: &str) -> bool {
-    let is_read = |column| {
-        let name = variable::name(row.cell(column), column);
-        reads(job, &name) && !sets(job, &name)
-    };
-    let by_position = columns(row).chain([0]).map(|it| variable::name("", it));
-    let mut by_position = by_position.chain(["GO_ENTRY".into()]);
-    columns(row).any(is_read) && !by_position.any(|name| reads(job, &name))
-}
-
-/// True if a command of a shell begins with an assignment or a loop for this variable.
-fn sets(job: &str, name: &str) -> bool {
-    job.split(['\n', ';', '&', '|']).any(|command| {
-        let mut words = command.split_whitespace();
-        let word = words.find(|word| !["do", "then", "export", "local"].contains(word));
-        match word.unwrap_or_default() {
-            "for" => words.next() == Some(name),
-            "read" => words.any(|word| word == name),
-            word => word
-                .split_once('=')
-                .is_some_and(|(left, value)| left == name && !reads(value, name)),
-        }
-    })
-}
-
-fn reads(job: &str, name: &str) -> bool {
-    job.match_indices(name).any(|(start, _)| {
-        let continues = |letter: char| letter.is_alphanumeric() || letter == '_';
-        let before = job[..start].trim_end_matches(['{', '[', '(', '"', '\'', '\\']);
-        let is_apart = before.len() < start || before.ends_with(['$', '.']);
-        let ends_with = |word: &&str| {
-            let end = before.get(before.len().saturating_sub(word.len())..);
-            end.is_some_and(|end| end.eq_ignore_ascii_case(word))
-        };
-        is_apart
-            && VARIABLE_STARTS.iter().any(ends_with)
-            && !job[start + name.len()..].starts_with(continues)
-    })
+/// True if the row has all of the expected columns, or no others.
+pub(super) fn is_expected(row: &Row, expected: &[&str]) -> bool {
+    let name = |column| variable::name(row.cell(column), column);
+    let names = Vec::from_iter(columns(row).map(name));
+    let has_all = expected
+        .iter()
+        .all(|column| names.iter().any(|name| name == column));
+    let has_no_others = names.iter().all(|name| expected.contains(&name.as_str()));
+    !expected.is_empty() && (has_all || has_no_others)
 }
 
 pub(super) fn names_sample(row: &Row) -> bool {

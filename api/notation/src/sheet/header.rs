@@ -13,7 +13,7 @@ const DATA_SECTIONS: [&str; 2] = ["[Data]", "[BCLConvert_Data]"];
 const NAME_WORDS_MAX: usize = 3;
 
 /// Removes the header and all above it, and returns the header.
-pub(super) fn take(grid: &mut Grid, options: &SheetOptions, job: &str) -> Result<Row, UsageError> {
+pub(super) fn take(grid: &mut Grid, options: &SheetOptions) -> Result<Row, UsageError> {
     if options.header_row.is_none() {
         keep_data_section(grid)?;
     }
@@ -81,7 +81,7 @@ pub(super) fn take(grid: &mut Grid, options: &SheetOptions, job: &str) -> Result
     }
     if options.header_row.is_none() && !grid.rows.is_empty() {
         check_other_headers(grid, &header, options)?;
-        if !evidence::is_used_by(&header, job) {
+        if !evidence::is_expected(&header, &options.expected_columns()) {
             check_evidence(grid, &header, above.last())?;
         }
     }

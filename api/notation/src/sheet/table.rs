@@ -15,10 +15,9 @@ const NAMES_PER_UNNAMED_MIN: usize = 10;
 pub(super) fn from_grid(
     mut grid: Grid,
     options: &SheetOptions,
-    job: &str,
     budget: &mut Budget,
 ) -> Result<Sheet, UsageError> {
-    let mut header = header::take(&mut grid, options, job)?;
+    let mut header = header::take(&mut grid, options)?;
     if !options.keeps("headers") {
         rows::check_repeated_header(&grid, &header)?;
     }

@@ -20,9 +20,9 @@ pub struct SheetOptions {
     /// Any of `comments`, `numbered-comments`, `headers`, `row-numbers`, `short-rows`, `total` and
     /// `stored-values`, with commas; or `none`.
     pub keep: Option<String>,
-    /// The body begins with this many bytes of the job's script and paths, and the file follows.
-    /// A first row is the header also if the job uses the variable of one of its cells.
-    pub job_bytes: Option<usize>,
+    /// Names of columns, with commas. A first row is the header if it has all of them, or no
+    /// others.
+    pub expected: Option<String>,
 }
 
 /// How a client has read the file with the rows or entries of a job.
@@ -87,6 +87,12 @@ impl SheetFormat {
 }
 
 impl SheetOptions {
+    /// The names in `expected`.
+    pub fn expected_columns(&self) -> Vec<&str> {
+        let names = self.expected.as_deref().unwrap_or_default().split(',');
+        names.filter(|name| !name.is_empty()).collect()
+    }
+
     /// The items of `keep`.
     pub fn kept(&self) -> impl Iterator<Item = &str> {
         items(self.keep.as_deref())

@@ -97,11 +97,9 @@ async function addFiles(base, entries, isSheet) {
 }
 
 async function attachSheet(file, others = []) {
-  // A row that names a field of the form is the header.
-  const variables = new Blob(shown.samples.map(({ name }) => `$${name} `));
-  const query = new URLSearchParams({ name: file.name, job_bytes: variables.size });
-  const body = new Blob([variables, file]);
-  const { columns, rows, notes, warnings } = await post(`/samples/sheet?${query}`, body);
+  const expected = shown.samples.map(({ name }) => name).join(",");
+  const query = new URLSearchParams({ name: file.name, expected });
+  const { columns, rows, notes, warnings } = await post(`/samples/sheet?${query}`, file);
   const earlier = new Set(table.fileNames);
   const arranged = await addFiles({ columns, rows }, others, true);
   const used = new Set(table.fileNames);

@@ -54,12 +54,8 @@ async function attachFile(kind, [file], bytesMax, signal) {
   for (const { dataset, value } of document.querySelectorAll("#sheet-options input")) {
     if (kind === "sheet" && value) query.set(dataset.key, value);
   }
-  // A row that names a variable of the script is the header.
-  const script = kind === "sheet" && document.querySelector("textarea[name=script]")?.value;
-  const job = new Blob([script || ""]).slice(0, bytesMax - file.size);
-  if (job.size > 0) query.set("job_bytes", job.size);
   const path = `/submit/attach/${kind}?${query}`;
-  const item = await parse(await send("POST", path, new Blob([job, file]), signal));
+  const item = await parse(await send("POST", path, file, signal));
   for (const old of items(kind)) old.remove();
   return item;
 }

@@ -7,6 +7,7 @@ use api_types::analyses::run::{
     CONFIRMED_FIELD, RunForm, RunResponse, UploadedFile, field_file, volume_path,
 };
 use api_types::analyses::{ArrangeRequest, Arrangement, FieldKind, SampleTable};
+use api_types::files::sheet::SheetOptions;
 use reqwest::Method;
 
 use crate::args::analysis::FormArgs;
@@ -82,8 +83,12 @@ impl<'a> Filling<'a> {
 
     fn read_sheet(&mut self, file: &Path, args: &FormArgs) -> Result<(), CliError> {
         let fields = self.form.form.samples.iter();
-        let variables = String::from_iter(fields.map(|field| format!("${} ", field.name)));
-        let sheet = entries::read_sheet(file, &args.sheet_options(), &variables, true)?;
+        let names = Vec::from_iter(fields.map(|field| field.name.as_str()));
+        let options = SheetOptions {
+            expected: Some(names.join(",")),
+            ..args.sheet_options()
+        };
+        let sheet = entries::read_sheet(file, &options, true)?;
         for note in &sheet.notes {
             self.session.output.status(&sanitize(note));
         }

@@ -124,7 +124,11 @@ const WORKBOOKS: [(&str, &str); 11] = [
 
 fn check(file: &[u8], expected: &str) {
     let start = file[..file.len().min(100)].escape_ascii();
-    match notation::sheet::read_for_job("f", file, BYTES_MAX, &Default::default(), "$id $tissue") {
+    let options = api_types::files::sheet::SheetOptions {
+        expected: file.starts_with(b"id").then(|| "id".into()),
+        ..Default::default()
+    };
+    match notation::sheet::read("f", file, BYTES_MAX, &options) {
         Ok(sheet) => {
             let rows = [sheet.columns].into_iter().chain(sheet.rows);
             assert_eq!(
@@ -315,18 +319,14 @@ fn sheet_with_an_evident_header_is_read() {
 }
 
 #[test]
-fn variable_that_the_job_uses_shows_the_header() {
+fn only_a_declared_column_shows_the_header() {
     let home = Home::offline();
-    home.write("s.csv", "colour\nred\nblue\n");
+    home.write("s.csv", "ID,Boise\nTX,Austin\n");
     for (script, code) in [
-        ("echo ${colour}", 0),
-        ("os.environ['colour']", 0),
-        ("echo colour $colours", 2),
-        ("colour=$GO_ENTRY; echo $colour", 2),
-        ("colour=red; python3 run.py > $colour.txt", 2),
-        ("for colour in *; do echo $colour; done", 2),
-        ("echo colour=$colour", 0),
-        ("colour=$colour python3 run.py", 0),
+        ("#GO --input nas/{row.ID}.fq\ntrue", 0),
+        ("#GO --input nas/{row.ID}/{row.city}.fq\ntrue", 2),
+        ("echo $ID $Boise", 2),
+        ("# {row.ID}\ntrue", 2),
     ] {
         home.write("job.sh", format!("#GO --each-row s.csv\n{script}\n"));
         home.run("submit --dry-run job.sh").assert_exit(code, &[]);
@@ -393,7 +393,7 @@ fn sheet_is_described_and_submitted() {
     let cluster = Cluster::new();
     cluster.apply(model::Command::SetClusterVersion(2));
     cluster.write("s.csv", "March;\nUID;sample\n1;liver\n;\n2;lung\n");
-    let output = cluster.run("submit --each-row s.csv --wrap $sample");
+    let output = cluster.run("submit --each-row s.csv --header-row 2 --wrap $sample");
     output.assert_exit(
         0,
         &[

@@ -6,7 +6,10 @@ use serde_json::Value;
 use super::JobOptions;
 use crate::client::EntriesFormat;
 use crate::declaration::{Declaration, Merge, Merged, option};
+use crate::job::directive;
 use crate::usage_error::UsageError;
+
+const FIELDS_WITH_PATHS: [&str; 4] = ["inputs", "outputs", "results_of", "uploads"];
 
 pub(super) fn merge_array(merge: &mut Merge<'_>) -> Merged {
     let mut indices = merge.typed.to_string_lossy().into_owned();
@@ -37,22 +40,28 @@ pub(super) const fn sheet_option(
 }
 
 pub(super) fn merge_rows(merge: &mut Merge<'_>) -> Merged {
-    let job = text_of_job(merge.object);
+    let options = SheetOptions {
+        expected: Some(declared_columns(merge.object).join(",")),
+        ..sheet_options(|name| merge.typed_for(name))
+    };
     remove_entries(merge);
-    let options = sheet_options(|name| merge.typed_for(name));
-    let sheet = merge.client.sheet(&merge.file(), &options, &job)?;
+    let sheet = merge.client.sheet(&merge.file(), &options)?;
     merge.object["columns"] = sheet.columns.into();
     merge.set(sheet.rows)
 }
 
-/// The parts of a job that can use the variables of a sheet, and the variables of its old sheet.
-fn text_of_job(job: &Value) -> String {
-    let fields = ["script", "argv", "args", "inputs", "outputs", "results_of"];
-    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), Into::into);
-    let mut parts = Vec::from_iter(fields.map(|field| text(&job[field])));
-    let columns = job["columns"].as_array().into_iter().flatten();
-    parts.extend(columns.map(|column| format!("${column}")));
-    parts.join(" ")
+/// The columns of a job's old sheet, and those that its paths name as `{row.COLUMN}`.
+fn declared_columns(job: &Value) -> Vec<String> {
+    let old = job["columns"].as_array().into_iter().flatten();
+    let mut columns = Vec::from_iter(old.filter_map(Value::as_str).map(String::from));
+    let mut options = Vec::from(FIELDS_WITH_PATHS.map(|it| job[it].to_string()));
+    // Later `#GO` lines are not merged yet.
+    let lines = directive::parse(job["script"].as_str().unwrap_or_default());
+    options.extend(lines.into_iter().flatten().flat_map(|line| line.words));
+    for rest in options.iter().flat_map(|text| text.split("{row.").skip(1)) {
+        columns.extend(rest.split_once('}').map(|(column, _)| column.to_owned()));
+    }
+    columns
 }
 
 fn sheet_options(typed: impl Fn(&str) -> Option<String>) -> SheetOptions {
@@ -62,7 +71,7 @@ fn sheet_options(typed: impl Fn(&str) -> Option<String>) -> SheetOptions {
         header_row: typed("header-row").and_then(|row| row.parse().ok()),
         separator: typed("separator"),
         keep: typed("sheet-keep"),
-        job_bytes: None,
+        expected: None,
     }
 }
 

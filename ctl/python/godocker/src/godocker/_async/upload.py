@@ -1,8 +1,8 @@
 """Sends what a job request names on this computer, and puts the IDs of uploads in its place."""
 
 import hashlib
-import json
 import logging
+import re
 import os
 import tempfile
 from collections.abc import Iterable
@@ -22,7 +22,7 @@ from .transport import REPEATABLE
 DIGEST_PREFIX = "sha256:"
 PARTS_MAX = 32_768
 SHEET_BYTES_MAX = 4 << 20
-_FIELDS_WITH_VARIABLES = ("script", "argv", "args", "inputs", "outputs", "results_of")
+_FIELDS_WITH_PATHS = ("inputs", "outputs", "results_of")
 # How often the missing parts are sent. Each further round follows the loss of a head.
 ROUNDS_MAX = 5
 # A head responds once a majority has the content on disk.
@@ -87,7 +87,7 @@ async def add_sheet(
     options: dict[str, str | int],
     earlier: dict[str, Any],
 ) -> None:
-    """Sets `columns` and `rows`. The cluster reads the file, and what the job uses of it."""
+    """Sets `columns` and `rows`. The cluster reads the file."""
     if any(map(request.get, ("rows", "entries", "columns"))):
         raise InputError("sheet excludes rows, entries and columns: use one of them")
     path = Path(file)
@@ -97,13 +97,12 @@ async def add_sheet(
         content = await call_in_thread(path.read_bytes)
     except OSError as error:
         raise InputError(f"cannot read {path}: {error.strerror}") from error
-    texts = [{**earlier, **request}.get(field) for field in _FIELDS_WITH_VARIABLES]
-    texts += [f"${column}" for column in earlier.get("columns") or []]
-    job = json.dumps(texts, default=str).encode()[: SHEET_BYTES_MAX - len(content)]
+    paths = str([{**earlier, **request}.get(field) for field in _FIELDS_WITH_PATHS])
+    expected = [*(earlier.get("columns") or []), *re.findall(r"\{row\.(\w+)\}", paths)]
     response = await http.post(
         "/api/v1/sheets:read",
-        params={"name": path.name, **options, "job_bytes": len(job)},
-        content=job + content,
+        params={"name": path.name, **options, "expected": ",".join(expected)},
+        content=content,
         headers={"Content-Type": "application/octet-stream"},
         timeout=TIMEOUT,
         extensions={REPEATABLE: True},
