@@ -1,5 +1,6 @@
 """A cluster whose administrator has changed nothing, with the users alice, bob and eve."""
 
+import contextlib
 import json
 import os
 import shutil
@@ -414,6 +415,31 @@ def test_link_does_not_open_a_volume_for_some_users(site):
     site.goctl("eve", "wait", job)
     assert "nested_volumes" not in advice(site)
     site.api("admin", "DELETE", "/volumes/outer")
+
+
+@pytest.mark.parametrize("way", ["link of one user", "mount of one user", "mount of all"])
+def test_second_path_does_not_open_a_private_directory(site, way):
+    top = site.root / way.replace(" ", "-")
+    for folder in "open/bob", "homes":
+        (top / folder).mkdir(parents=True)
+    source, point = (top / "open/bob", top / "homes/bob")
+    if way == "mount of all":
+        source, point = (top / "homes", top / "open/bob")
+    with contextlib.ExitStack() as undo:
+        if way == "link of one user":
+            point.symlink_to(source)
+        else:
+            point.mkdir(exist_ok=True)
+            subprocess.run(["mount", "--bind", source, point], check=True)
+            undo.callback(subprocess.run, ["umount", "--lazy", point], check=True)
+        (source / "secret").write_text("of bob")
+        for name, path in ("open", "open"), ("homes", "homes/$USER"):
+            volume = {"host_path": f"{top}/{path}", "mount_path": f"/{name}"}
+            site.api("admin", "PUT", f"/volumes/{name}", volume)
+            undo.callback(site.api, "admin", "DELETE", f"/volumes/{name}")
+        wait_until(lambda: "open opens homes" in advice(site).get("nested_volumes", ""), "advice")
+        copy = ["cp", "open:bob/secret", top / "secret"]
+        assert "through a link or a mount" in site.goctl("eve", *copy, code=9)
 
 
 def test_new_results_get_the_group_that_their_folder_has_now(site):

@@ -16,6 +16,8 @@ use crate::limits::MOUNTINFO_BYTES_MAX;
 pub struct FileSystem {
     /// Where it is mounted.
     pub point: PathBuf,
+    /// Its major and minor number, which all its mounts share.
+    pub device: String,
     /// Its directory that is seen there.
     pub root: PathBuf,
     /// Its type, such as `ext4`.
@@ -36,7 +38,8 @@ impl FileSystem {
     pub fn mounted() -> Result<Vec<FileSystem>, PathError> {
         read_lines(|line| {
             let mut fields = line.split(|byte| *byte == b' ');
-            let (root, point) = (to_path(fields.nth(3)?), to_path(fields.next()?));
+            let device = String::from_utf8_lossy(fields.nth(2)?).into();
+            let (root, point) = (to_path(fields.next()?), to_path(fields.next()?));
             let mut rest = fields
                 .skip_while(|field| *field != b"-")
                 .map(String::from_utf8_lossy);
@@ -45,6 +48,7 @@ impl FileSystem {
             let options = rest.next()?;
             Some(FileSystem {
                 point,
+                device,
                 root,
                 is_indirect_map: kind == "autofs"
                     && options.split(',').any(|option| option == "indirect"),

@@ -1,6 +1,7 @@
 //! Watches what jobs cannot have of this node, tells the heads, and checks again before each start
 //! (ADR 62). It only reads of other processes.
 
+mod aliases;
 mod automounts;
 mod directory;
 mod gpu_probe;

@@ -136,16 +136,18 @@ fn is_lasting(system: &FileSystem, top: &Path, mounted: &[FileSystem]) -> bool {
         .ancestors()
         .skip(1)
         .take_while(|dir| dir.starts_with(top));
-    let is_closed = |dir: &Path| {
-        dir.metadata().is_ok_and(|found| {
-            found.uid() == 0 && found.mode() & if found.gid() == 0 { 0o045 } else { 0o055 } == 0
-        })
-    };
     !(system.is_of_user || is_snapshot || TRANSIENT.contains(&&*system.kind))
         && parents.all(|dir| {
             !containing(mounted, dir).is_some_and(|parent| mounts_on_demand(parent, system))
                 && (dir == top || !is_closed(dir))
         })
+}
+
+/// True for a directory that only root can enter.
+pub(super) fn is_closed(dir: &Path) -> bool {
+    dir.metadata().is_ok_and(|found| {
+        found.uid() == 0 && found.mode() & if found.gid() == 0 { 0o045 } else { 0o055 } == 0
+    })
 }
 
 /// The kernel mounts the exports below an export at their first use, as an automounter does.

@@ -5,8 +5,8 @@
 
 mod warnings;
 
-use std::collections::BTreeMap;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 use self::warnings::Warnings;
 use super::directory::{self, Absence};
 use super::owner::Owner;
-use super::{RETRY_INTERVAL, START_DELAY_MAX, Watcher, mounts};
+use super::{RETRY_INTERVAL, START_DELAY_MAX, Watcher, aliases, mounts};
 
 /// How often a directory is examined that is there and needs no comparison.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
@@ -71,6 +71,12 @@ struct Progress {
 impl Known {
     fn directory(&self) -> Option<&Directory> {
         self.order.view.as_ref()?.directory.as_ref()
+    }
+
+    /// Where its fixed path leads.
+    fn resolved_path(&self) -> PathBuf {
+        let target = self.directory().and_then(|known| known.target.as_deref());
+        target.unwrap_or(self.order.volume.fixed_path()).into()
     }
 
     /// False if its path stands for another directory, whatever its variables are.
@@ -434,6 +440,18 @@ impl Watcher {
         }
     }
 
+    /// `None` if the cluster is too old for them, or the volume does not answer.
+    async fn aliases_of(&self, known: &Known) -> Option<BTreeSet<String>> {
+        if *self.cluster_version.borrow() < Some(Directory::TARGET_VERSION) {
+            return None;
+        }
+        let mut others = self.volumes.list.borrow().1.clone();
+        others.remove(&known.order.volume.name);
+        let others = Vec::from_iter(others.values().map(Known::resolved_path));
+        let found = known.blocking(move |own| aliases::of(&own.order.volume, &others));
+        found.await?
+    }
+
     /// Fails if one cannot be remembered, since its loss would then go unnoticed.
     async fn report_mounts(
         &self,
@@ -500,6 +518,7 @@ impl Watcher {
         let mut view = self.look_at(&known).await;
         if view.missing.is_none() {
             known.look_for_trouble().await;
+            view.aliases = self.aliases_of(&known).await.unwrap_or(view.aliases);
         }
         let is_unchanged = Some(&view) == recorded.as_ref();
         // After a restart, only the heads know of its file.

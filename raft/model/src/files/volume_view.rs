@@ -45,6 +45,10 @@ pub struct VolumeView {
     pub probe: Option<u64>,
     /// By [`Directory::storage`]: whether it has seen the probe file of that one.
     pub compared: BTreeMap<u64, bool>,
+    /// The paths inside other volumes at which links and mounts show its files too. They have the
+    /// variables of its own path.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub aliases: BTreeSet<String>,
 }
 
 /// The directory of a volume on one node.
@@ -143,8 +147,14 @@ impl Unmounted {
     }
 }
 
+impl VolumeView {
+    /// One inside each volume that contains it would suffice.
+    pub const ALIASES_MAX: usize = 16;
+}
+
 impl Directory {
-    /// The cluster version from which nodes report [`Directory::target`].
+    /// The cluster version from which nodes report [`Directory::target`] and
+    /// [`VolumeView::aliases`].
     pub const TARGET_VERSION: u8 = 5;
 
     /// What a node has found, given what it had found before.
@@ -185,8 +195,8 @@ impl VolumeLack {
                 "inputs and outputs of volume {name} need the node that goctl volumes names"
             ),
             VolumeLack::OpensOther => format!(
-                "volume {name} is closed, because through a link it contains a volume with fewer \
-                 users; goctl admin health names both"
+                "volume {name} is closed, because through a link or a mount it contains a volume \
+                 with fewer users; goctl admin health names both"
             ),
             VolumeLack::Missing => format!("the directory of volume {name} is missing"),
             VolumeLack::NotCompared => format!(

@@ -39,21 +39,32 @@ impl State {
                 .any(|(_, view)| view.is_hidden && view.directory.is_none())
     }
 
-    /// The pairs of volumes of which the first opens the second on a node, but only through a link.
+    /// The pairs of volumes of which the first opens the second on a node, but only through a link
+    /// or a mount.
     pub fn volumes_opened_by_links<'a>(&'a self, node: &Node) -> Vec<(&'a Volume, &'a Volume)> {
-        let target = |volume: &Volume| {
-            let view = node.availability.volumes.get(&volume.name)?;
-            view.directory.as_ref()?.target.as_deref()
+        let views = &node.availability.volumes;
+        let resolved = |volume: &Volume| {
+            let directory = views.get(&volume.name).and_then(|it| it.directory.as_ref());
+            volume.path_through(directory.and_then(|it| it.target.as_deref()))
+        };
+        let has_other_path = |view: &VolumeView| {
+            let is_linked = view.directory.iter().any(|it| it.target.is_some());
+            is_linked || !view.aliases.is_empty()
         };
         let mut pairs = Vec::new();
-        if self.volumes().all(|volume| target(volume).is_none()) {
+        if !views.values().any(has_other_path) {
             return pairs;
         }
-        let paths = Vec::from_iter(self.volumes().map(|it| (it, it.path_through(target(it)))));
+        let paths = Vec::from_iter(self.volumes().map(|volume| (volume, resolved(volume))));
         for (outer, path) in &paths {
             for (inner, inner_path) in &paths {
-                let has_link = target(outer).is_some() || target(inner).is_some();
-                if has_link && outer.opens_at(path, inner, inner_path) && !outer.opens(inner) {
+                let aliases = views
+                    .get(&inner.name)
+                    .into_iter()
+                    .flat_map(|it| &it.aliases);
+                let mut inner_paths = aliases.chain([inner_path]);
+                let is_opened = inner_paths.any(|other| outer.opens_at(path, inner, other));
+                if is_opened && !outer.opens(inner) {
                     pairs.push((*outer, *inner));
                 }
             }

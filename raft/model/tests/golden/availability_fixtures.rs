@@ -23,6 +23,7 @@ fn mount_points() -> MountPoints {
 
 fn view() -> VolumeView {
     VolumeView {
+        aliases: Default::default(),
         missing: Some("gone".into()),
         is_hidden: true,
         directory: Some(Directory {

@@ -4,7 +4,7 @@ use model::cluster::policy::Policy;
 use model::cluster::safety::SafetyPolicy;
 use model::command::AuditedCommand;
 use model::files::kept::KeptJob;
-use model::files::volume_view::{Directory, VolumeLack};
+use model::files::volume_view::{Directory, VolumeLack, VolumeView};
 use model::history::accounting::{AuditChange, AuditDetails, AuditEvent, AuditResult};
 use model::jobs::assignment::Assignment;
 use model::{Caller, Command, Credential, Timestamp};
@@ -39,6 +39,11 @@ fn encoding_of_what_keeps_users_apart_matches_the_golden_file() {
         ..Directory::default()
     };
     samples.put("directory.target", &directory, &form());
+    let view = VolumeView {
+        aliases: ["/srv/open/$USER".into()].into(),
+        ..VolumeView::default()
+    };
+    samples.put("view.aliases", &view, &form());
     samples.put("lack.opens_other", &VolumeLack::OpensOther, &form());
     let assignment = Assignment {
         hidden_paths: vec!["/srv/patients".into()],

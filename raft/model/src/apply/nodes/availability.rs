@@ -376,6 +376,8 @@ fn replacing(old: Option<&VolumeView>, new: VolumeView) -> VolumeView {
                 view.compared.clear();
             }
             view.directory = Some(found);
+            let aliases = new.aliases.into_iter().take(VolumeView::ALIASES_MAX);
+            view.aliases = aliases.map(truncated).collect();
         }
         Err((reason, is_hidden)) => {
             (view.missing, view.is_hidden) = (Some(truncated(reason)), is_hidden);

@@ -1,0 +1,124 @@
+//! Finds the paths inside other volumes at which links and mounts show the files of a volume. All
+//! functions block.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use model::cluster::policy::Volume;
+use model::files::volume_view::VolumeView;
+use safepath::FileSystem;
+
+use super::mounts::{containing, is_closed, is_remote};
+
+/// The aliases of a volume inside `others`, which are the resolved directories of other volumes.
+pub(super) fn of(volume: &Volume, others: &[PathBuf]) -> Option<BTreeSet<String>> {
+    let fixed = Path::new(volume.fixed_path()).canonicalize().ok()?;
+    let mounted = FileSystem::mounted().ok()?;
+    let rest = volume.host_path[volume.fixed_path().len()..].trim_start_matches('/');
+    let mut found = paths_of(&fixed, &mounted);
+    if !rest.is_empty() {
+        for entry in entries_elsewhere(&fixed, &mounted) {
+            let paths = paths_of(&entry, &mounted);
+            // The variable takes the place of the entry's name, so that all users give one alias.
+            found.extend(paths.iter().filter_map(|it| it.parent()).map(Into::into));
+        }
+    }
+    found.remove(&fixed);
+    let mut by_volume = BTreeMap::new();
+    for alias in &found {
+        for other in others.iter().filter(|other| leads_to(other, alias)) {
+            by_volume.entry(other).or_insert(alias.join(rest));
+        }
+    }
+    let aliases = by_volume.into_values().take(VolumeView::ALIASES_MAX);
+    let text = |alias: PathBuf| model::text::truncated(alias.to_string_lossy().into());
+    Some(aliases.map(text).collect())
+}
+
+/// The entries of a directory that are mount points, and the targets of those that are links of
+/// root. No target is accessed, since an automounter would mount each.
+fn entries_elsewhere(dir: &Path, mounted: &[FileSystem]) -> Vec<PathBuf> {
+    let points = mounted.iter().map(|system| system.point.clone());
+    let mut found = Vec::from_iter(points.filter(|point| point.parent() == Some(dir)));
+    let mut parents = BTreeMap::new();
+    for entry in dir.read_dir().into_iter().flatten().flatten() {
+        if entry.file_type().is_ok_and(|kind| kind.is_symlink())
+            && entry.metadata().is_ok_and(|link| link.uid() == 0)
+            && let Ok(target) = entry.path().read_link().map(|target| dir.join(target))
+            && let Some((parent, name)) = target.parent().zip(target.file_name())
+        {
+            let resolved = parents.entry(parent.to_owned());
+            let resolved = resolved.or_insert_with(|| parent.canonicalize().ok());
+            found.extend(resolved.as_ref().map(|parent| parent.join(name)));
+        }
+    }
+    found
+}
+
+/// All paths at which the mounts of its file system show a resolved path.
+fn paths_of(path: &Path, mounted: &[FileSystem]) -> BTreeSet<PathBuf> {
+    let place = |path: &Path| {
+        let system = containing(mounted, path)?;
+        Some(top_of(system).join(path.strip_prefix(&system.point).ok()?))
+    };
+    let Some(own) = place(path) else {
+        return BTreeSet::new();
+    };
+    let paths = mounted.iter().filter_map(|system| {
+        let below = own.strip_prefix(top_of(system)).ok()?;
+        Some(PathBuf::from_iter(system.point.iter().chain(below)))
+    });
+    // A later mount may cover one.
+    let visible = paths.filter(|other| place(other).as_ref() == Some(&own));
+    visible.collect()
+}
+
+/// Names the directory that a mount shows, by its export or its device.
+fn top_of(system: &FileSystem) -> PathBuf {
+    let origin = if is_remote(system) {
+        &system.source
+    } else {
+        &system.device
+    };
+    Path::new(origin).join(system.root.strip_prefix("/").unwrap_or(&system.root))
+}
+
+/// True if users can get from `top` to `path`. This daemon mounts volumes where they cannot.
+fn leads_to(top: &Path, path: &Path) -> bool {
+    let mut between = path.ancestors().skip(1).take_while(|dir| *dir != top);
+    path.starts_with(top) && (path == top || !between.any(is_closed))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn path_is_found_in_each_mount_that_shows_it() {
+        let system = |point: &str, kind: &str, origin: &str, root: &str| FileSystem {
+            point: point.into(),
+            kind: kind.into(),
+            device: origin.into(),
+            source: origin.into(),
+            root: root.into(),
+            ..FileSystem::default()
+        };
+        let mounted = [
+            system("/", "ext4", "8:1", "/"),
+            system("/open/bound", "ext4", "8:1", "/srv"),
+            system("/covered", "ext4", "8:1", "/srv"),
+            system("/covered", "tmpfs", "0:9", "/"),
+            system("/lab", "nfs4", "a:/lab", "/"),
+            system("/patients", "nfs4", "a:/lab/patients", "/"),
+            system("/other", "nfs4", "b:/lab", "/"),
+        ];
+        for (path, expected) in [
+            ("/srv/secret", ["/open/bound/secret", "/srv/secret"]),
+            ("/patients", ["/lab/patients", "/patients"]),
+        ] {
+            let expected = BTreeSet::from(expected.map(PathBuf::from));
+            assert_eq!(paths_of(path.as_ref(), &mounted), expected);
+        }
+    }
+}
