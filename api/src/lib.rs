@@ -42,9 +42,9 @@ mod server;
 mod shared_route;
 mod write_timeout;
 
+mod corrections;
 mod legacy;
 mod ssh;
-mod studies;
 mod study;
 mod tes;
 mod v1;

@@ -160,9 +160,9 @@ fn job_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(counts::count_jobs))
         .routes(routes!(overview::show_overview))
         .routes(routes!(submit::submit_batch))
-        .routes(routes!(crate::studies::reruns::rerun_job))
-        .routes(routes!(crate::studies::scripts::study_scripts))
-        .routes(routes!(crate::studies::provenance::job_provenance))
+        .routes(routes!(crate::corrections::reruns::rerun_job))
+        .routes(routes!(crate::corrections::scripts::study_scripts))
+        .routes(routes!(crate::corrections::provenance::job_provenance))
         .routes(routes!(import::import_jobs))
         .routes(routes!(control::cancel_jobs))
         .routes(routes!(control::update_jobs))
@@ -267,8 +267,8 @@ fn account_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(study::list_studies))
         .routes(routes!(study::show_study, study::remove_study))
         .routes(routes!(study::run::run_study))
-        .routes(routes!(crate::studies::adoption::recorded_steps))
-        .routes(routes!(crate::studies::adoption::adopt))
+        .routes(routes!(crate::corrections::adoption::recorded_steps))
+        .routes(routes!(crate::corrections::adoption::adopt))
         .routes(routes!(templates::list_templates))
         .routes(routes!(
             templates::show_template,

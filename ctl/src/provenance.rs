@@ -52,7 +52,7 @@ pub(crate) async fn require_current(client: &Client, id: JobRef) -> Result<(), C
 }
 
 pub(crate) fn refuse_outdated(found: &Provenance, id: JobRef) -> Result<(), CliError> {
-    let Some(cause) = found.warnings.first().filter(|_| found.is_outdated) else {
+    let (true, Some(cause)) = (found.is_outdated, found.warnings.first()) else {
         return Ok(());
     };
     let hint =

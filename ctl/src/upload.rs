@@ -13,6 +13,7 @@ mod local_engine;
 mod messages;
 pub mod results;
 mod resumption;
+pub mod rows;
 mod rules;
 pub mod volume;
 

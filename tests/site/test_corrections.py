@@ -143,7 +143,8 @@ def test_outdated_results_need_an_option(study):
     assert cause in study.run(*taken, "--allow-outdated-results", "--", "true").stderr
     assert "are outdated" in study.goctl("files", "archive", merge, code=1).stderr
     assert "are outdated" in study.goctl("wait", merge, "--download", "table", code=125).stderr
-    for call in "read_file('work/table'{})", "download('work/table', 'table'{})":
+    calls = ["table(sort=None{})", "read_file('work/table'{})", "download('work/table', 'table'{})"]
+    for call in calls:
         program = f"cluster.job({merge}).{call}"
         assert "OutdatedError" in study.python(program.format(""), code=1).stderr
         assert not (study.folder / "table").exists()
@@ -396,12 +397,24 @@ def test_correction_that_would_lose_a_sample_by_its_options_is_refused(study, na
     study.goctl("rerun", "--changed", first, wrong, "names", code=code)
 
 
-def test_python_takes_a_first_row_for_the_header_if_the_job_uses_it(study):
+def test_python_takes_a_first_row_for_the_header_if_a_path_names_it(study):
     (study.folder / "colours").write_text("colour\nred\nblue\n")
-    submit = "print(cluster.submit(script='echo {}', sheet='colours'))"
-    assert "--header-row 0" in study.python(submit.format("x"), code=1).stderr
-    job = study.python(submit.format("$colour")).stdout.strip()
+    submit = "print(cluster.submit(script='echo $colour > out', sheet='colours'{}))"
+    assert "--header-row 0" in study.python(submit.format(""), code=1).stderr
+    outputs = ", outputs=[{'path': 'out', 'destination': 'data/colours/{row.colour}'}]"
+    job = study.python(submit.format(outputs)).stdout.strip()
     assert ran(study, finish(study, job)) == {"red", "blue"}
+
+
+def test_python_refuses_an_edited_sheet_or_upload_that_it_does_not_name(study):
+    (study.folder / "lib").write_text("1")
+    job = step(study, "first", "true", *study.sheet("a,1 b,2"), "--upload", "lib")
+    correct = f"cluster.job({job}).rerun(changed=True)"
+    study.python(correct)
+    (study.folder / "lib").write_text("2")
+    assert "has uploaded have changed" in study.python(correct, code=1).stderr
+    study.sheet("a,1 b,3")
+    assert "is newer than" in study.python(correct, code=1).stderr
 
 
 def test_python_records_and_compares_how_a_sheet_is_read(study):
@@ -469,7 +482,7 @@ def test_json_array_that_is_read_as_lines_names_the_other_option(study):
 
 def lanes(study, rows):
     (study.folder / "lanes.csv").write_text("n,sample\n" + rows.replace(" ", "\n"))
-    return ["--each-row", "lanes.csv"]
+    return ["--each-row", "lanes.csv", "--header-row", "1"]
 
 
 @pytest.mark.parametrize("fails_again", [False, True])

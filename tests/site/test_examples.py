@@ -27,6 +27,8 @@ study() { goctl study run -q --cpu 1 --mem 64M study.yaml "$@" 2>&1 | sed '/^mov
 @pytest.fixture(scope="module")
 def site():
     with small_site() as site:
+        # A job without an image needs a mount point that exists.
+        site.admin("volume", "set", "data", "--path", site.data, "--mount", site.data, "--rw")
         yield site
 
 

@@ -235,7 +235,8 @@ def test_input_that_changes_during_the_run_fails_it(study):
     run = start(study)
     (study.raw / "watched").write_text("later")
     (study.raw / "go").touch()
-    assert "has changed while it ran" in run.communicate(timeout=60)[0] and run.returncode == 125
+    printed = run.communicate(timeout=60)[0]
+    assert "has changed since the study" in printed and run.returncode == 10, printed
 
 
 def test_second_run_is_refused_until_the_first_is_cancelled(study):

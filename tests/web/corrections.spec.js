@@ -69,6 +69,10 @@ test("a job and its repair are one row, and a copy runs the sheet that it shows 
   await checkPage(page);
   await page.goto(`/jobs/${merge}/files`);
   await expect(page.locator(".outdated")).toContainText("are outdated");
+  await page.goto(`/jobs/${merge}/files/archive?path=work`);
+  const download = page.waitForEvent("download");
+  await page.getByRole("link", { name: "Download anyway" }).click();
+  expect(await (await download).failure()).toBeNull();
 
   await page.goto(`/submit?from=${repair}`);
   await expect(page.locator("#verdict")).toContainText("1 of 3 rows will run: lung");

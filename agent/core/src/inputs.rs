@@ -15,7 +15,7 @@ pub enum InputStep {
     Results,
     /// Record all that the directory has as given, and mount the results that are on volumes.
     RecordGiven,
-    /// Fetch the files that the job names on volumes and servers.
+    /// Fetch the files that the job names on volumes and servers, and the uploads of its row.
     NamedInputs,
     /// Restore the checkpoint, in place of any input at its path.
     Checkpoint,
@@ -25,7 +25,8 @@ pub enum InputStep {
 pub fn input_steps(spec: &JobSpec) -> Vec<InputStep> {
     let has_uploads = !spec.attachments().files.is_empty();
     let takes_results = !spec.attachments().lineage().inputs.is_empty();
-    let names_inputs = spec.staging.iter().any(|own| !own.inputs.is_empty());
+    let names_inputs = spec.staging.iter().any(|own| !own.inputs.is_empty())
+        || spec.attachments().lineage().row_upload().is_some();
     let steps = [
         (InputStep::Uploads, has_uploads),
         (InputStep::Results, takes_results),

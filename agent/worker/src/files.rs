@@ -13,6 +13,7 @@ pub(crate) mod disk_space;
 pub(crate) mod disk_usage;
 mod durability;
 mod extra_files;
+pub(crate) mod fingerprint;
 pub(crate) mod given;
 pub(crate) mod layers;
 mod leftovers;

@@ -4,6 +4,7 @@
 //! need, and there are no more such threads than attempts.
 
 mod address;
+mod as_planned;
 mod checkpoint;
 mod destinations;
 mod failure;
@@ -25,6 +26,7 @@ use agent_core::attempt_dir::AttemptDir;
 use agent_core::error_chain::error_chain;
 use agent_core::inputs::{InputStep, input_steps};
 use model::Bytes;
+use model::files::fingerprint::InputsDigest;
 use model::files::staging::StagingAccess;
 use model::files::staging::rows::TaskRow;
 use model::jobs::assignment::Assignment;
@@ -134,13 +136,13 @@ pub(crate) async fn run<T: Send + 'static>(
 
 impl Transfer {
     /// Fetches the uploads and the inputs into an empty directory; stops at the first error.
-    /// Returns notes for the user. Blocks.
+    /// Returns notes for the user, and what it has read on volumes. Blocks.
     pub(crate) fn fetch_inputs(
         &self,
         secrets: &[SecretFile],
         node: &InputStorage<'_>,
         quota: &mut QuotaReservation,
-    ) -> Result<Vec<String>, TransferError> {
+    ) -> Result<(Vec<String>, InputsDigest), TransferError> {
         let storage = node.storage;
         storage.evict_inputs();
         if storage.is_low_on_space() {
@@ -169,6 +171,7 @@ impl Transfer {
         let spec = &self.assignment.spec;
         let takes_results = !spec.attachments().lineage().inputs.is_empty();
         let mut taken = results::Taken::default();
+        let mut read = InputsDigest::default();
         for step in input_steps(spec) {
             match step {
                 InputStep::Uploads => {
@@ -190,7 +193,9 @@ impl Transfer {
                     self.mount_results(node, std::mem::take(&mut taken.mounts))?;
                 }
                 InputStep::NamedInputs => {
-                    let paths = self.fetch_named_inputs(secrets, node.cache, &mut options)?;
+                    self.uploads_of_row(node.cache, &mut options)?;
+                    let paths =
+                        self.fetch_named_inputs(secrets, node.cache, &mut read, &mut options)?;
                     self.record_fetched(storage, &paths)?;
                 }
                 InputStep::Checkpoint => {
@@ -199,7 +204,20 @@ impl Transfer {
                 }
             }
         }
-        Ok(taken.notes)
+        Ok((taken.notes, read))
+    }
+
+    /// Unpacks the files that only the row of this task has, if there are any.
+    fn uploads_of_row(
+        &self,
+        cache: Option<&Arc<UploadCache>>,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), TransferError> {
+        let Some(id) = self.assignment.spec.attachments().lineage().row_upload() else {
+            return Ok(());
+        };
+        let unpacked = self.uploads(cache)?.unpack_row(id, &self.work()?, options);
+        unpacked.map_err(about("upload"))
     }
 
     /// Fails if somebody has changed a result that the attempt reads in place. Blocks.

@@ -5,6 +5,7 @@ mod environment;
 mod image_source;
 mod layer;
 mod manifest;
+mod row;
 mod saved_image;
 mod spool;
 

@@ -1,6 +1,7 @@
 //! The records of finished jobs and tasks: in the history, set aside, or in a kept copy.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use model::history::{JobHistory, SetAside};
 use model::jobs::FinishedJob;
@@ -27,6 +28,28 @@ impl Results {
         }
         let copy = self.open_copy(id).await?;
         Ok(copy.map(|copy| copy.manifest.job.clone()))
+    }
+
+    /// The last attempt of each of these finished tasks, also of jobs that are no arrays.
+    pub async fn final_attempts(
+        &self,
+        ids: &[TaskId],
+    ) -> Result<Vec<Option<AttemptResult>>, ReadError> {
+        let mut attempts = Vec::new();
+        let mut of_jobs = BTreeMap::new();
+        for (id, task) in ids.iter().zip(self.finished_tasks(ids).await?) {
+            if let Some(mut task) = task {
+                attempts.push(task.attempts.pop());
+                continue;
+            }
+            if let Entry::Vacant(unknown) = of_jobs.entry(id.job) {
+                let job = self.finished_job(id.job).await?;
+                let single = job.filter(|job| job.spec.array.is_none());
+                unknown.insert(single.and_then(|job| job.attempts.last().cloned()));
+            }
+            attempts.push(of_jobs[&id.job].clone());
+        }
+        Ok(attempts)
     }
 
     /// The records of finished tasks of arrays; `None` for those that are purged or never ran.

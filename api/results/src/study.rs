@@ -84,6 +84,16 @@ pub struct Membership {
     pub is_current: bool,
 }
 
+/// Where a task of a step has its result from.
+pub struct Origin {
+    /// The job that has it.
+    pub holder: JobId,
+    /// When it was asked for, or accepted.
+    pub requested_at: Timestamp,
+    /// The task that has computed it, unless somebody has accepted a change since.
+    pub run: Option<TaskId>,
+}
+
 /// A task of a step.
 #[derive(Clone, Copy)]
 struct Task<'a> {
@@ -165,18 +175,21 @@ impl Study {
         (runs, lacking)
     }
 
-    /// For each task of a step, the job that has its result, and when that was asked for.
-    pub fn holders(&self, step: JobId) -> BTreeMap<u32, (JobId, Timestamp)> {
-        let holder = |task: Task<'_>| {
+    /// Where each task of a step has its result from.
+    pub fn origins(&self, step: JobId) -> BTreeMap<u32, Origin> {
+        let origin = |task: Task<'_>| {
             let job = task.result?;
             let behind = self.request_behind(job, task.index)?;
-            Some((task.index, (job.id, behind.submitted_at)))
+            let run = job.run_of(task.index);
+            let origin = Origin {
+                holder: job.id,
+                requested_at: behind.submitted_at,
+                run: (run.job == behind.id).then_some(run),
+            };
+            Some((task.index, origin))
         };
-        self.tasks(step)
-            .into_iter()
-            .flatten()
-            .filter_map(holder)
-            .collect()
+        let tasks = self.tasks(step).into_iter().flatten();
+        tasks.filter_map(origin).collect()
     }
 
     fn job(&self, id: JobId) -> Option<&StudyJob> {

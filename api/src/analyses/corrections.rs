@@ -18,6 +18,7 @@ use results::analysis::{StepMark, form};
 use super::copies::store_table;
 use super::record::{RunRecord, StepRecord};
 use super::runs::{check_upload_count, keep_steps, read_form};
+use crate::corrections::runs::{self as plans, StepChange};
 use crate::files::kept;
 use crate::front_end::extract::{JobIdPath, Json};
 use crate::jobs::joint_tasks::JointTasks;
@@ -26,7 +27,6 @@ use crate::limits::BATCH_BYTES_MAX;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 use crate::service::{Snapshot, blocking};
-use crate::studies::runs::{self as plans, StepChange};
 
 /// Show the form of one of your runs, as it was last filled in.
 #[utoipa::path(

@@ -14,6 +14,7 @@ use model::{JobId, JobRef};
 
 use super::record::RunRecord;
 use crate::convert;
+use crate::corrections::provenance::job_provenance;
 use crate::files::tasks::list_tasks;
 use crate::front_end::extract::{JobIdPath, Json, Query};
 use crate::jobs::joint_tasks::{JointTasks, state_of};
@@ -21,7 +22,6 @@ use crate::jobs::kept_status;
 use crate::service::Snapshot;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
-use crate::studies::provenance::job_provenance;
 
 const DEFAULT_LIMIT: u32 = 100;
 const LIMIT_MAX: u32 = 1_000;

@@ -40,6 +40,8 @@ pub(crate) struct Needs {
     pub(crate) runs: Vec<(u32, TaskId)>,
     /// True if all tasks have succeeded, and yet a consumer has not.
     pub(crate) is_suspect: bool,
+    /// True if only later tasks use them, which would fail without a file.
+    pub(crate) is_intermediate: bool,
 }
 
 pub(crate) async fn unavailable_tasks(
@@ -53,7 +55,8 @@ pub(crate) async fn unavailable_tasks(
     let mut holders = sources.clone();
     holders.extend(sources.iter().flat_map(|job| state.inherited_jobs(*job)));
     let is_edited = state.edited_before(job).is_some();
-    let is_thorough = needs.runs.len() <= LISTED_TASKS_MAX || is_edited || needs.is_suspect;
+    let is_listed = !needs.is_intermediate && needs.runs.len() <= LISTED_TASKS_MAX;
+    let is_thorough = is_listed || is_edited || needs.is_suspect;
     let mut paths = Vec::new();
     for (path, is_required) in &needs.paths {
         let path = record_path(path);

@@ -16,6 +16,7 @@ use futures_util::{Stream, StreamExt, stream};
 use model::command::{ChangeResults, ResultsChange};
 use model::files::disk_usage::RemainingQuota;
 use model::files::repetition::PLANS_VERSION;
+use model::jobs::study::STUDIES_VERSION;
 use model::projects::quota::QuotaSubject;
 use model::{Command, JobRef};
 use results::keep::Consent;
@@ -103,15 +104,21 @@ impl Caller {
         let is_known = state
             .relatives_of(job)
             .is_some_and(|own| own.edited_before.as_ref() > own.consumers.last());
+        // A study tells the tasks apart, and may have no new consumer between two edits.
+        let names_task = state.meta().version >= STUDIES_VERSION;
         if target.is_finished
             && target.file.path.starts_with("work")
-            && (!is_known || state.heirs_of(job).next().is_some())
+            && (names_task || !is_known || state.heirs_of(job).next().is_some())
             && state.meta().version >= 3
         {
             let change = ChangeResults {
                 user: self.name().clone(),
                 job,
-                change: ResultsChange::Edit,
+                change: if names_task {
+                    ResultsChange::EditTask(target.file.attempt.task.index)
+                } else {
+                    ResultsChange::Edit
+                },
             };
             self.service
                 .propose_internal(Command::ChangeResults(change.into()))

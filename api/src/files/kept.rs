@@ -275,6 +275,7 @@ pub(crate) async fn change(
         | ResultsChange::RemoveCheckpoints
         | ResultsChange::SetTitle(_)
         | ResultsChange::Edit
+        | ResultsChange::EditTask(_)
         | ResultsChange::Read(_)
         | ResultsChange::Trim(_) => format!("job {job}"),
     };

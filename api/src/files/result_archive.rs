@@ -199,7 +199,7 @@ impl ResultRequest {
         if lineage.allows_failed {
             Box::pin(reader.accept_failures(selection)).await?;
         } else if !lineage.allows_missing {
-            require_success(&mut reader, producer).await?;
+            require_success(&mut reader, producer, lineage.step.is_some()).await?;
         }
         let record = caller.find_results(snapshot, producer.into()).await?;
         let reads_in_place = !lineage.volumes.is_empty() && !record.is_for_guest;
@@ -283,7 +283,11 @@ async fn sources_for(
     Ok(sources)
 }
 
-async fn require_success(reader: &mut TaskReader<'_>, job: JobId) -> Result<(), Error> {
+async fn require_success(
+    reader: &mut TaskReader<'_>,
+    job: JobId,
+    is_step: bool,
+) -> Result<(), Error> {
     let (count, first) = reader.unsuccessful(NAMED_MAX).await;
     if count == 0 {
         return Ok(());
@@ -295,11 +299,16 @@ async fn require_success(reader: &mut TaskReader<'_>, job: JobId) -> Result<(), 
     if count > NAMED_MAX {
         names += &format!(" and {} more", count - NAMED_MAX);
     }
-    let hint = format!(
-        "use goctl rerun --failed --with-consumers {job}, or --allow-missing-results to do without \
-         these files, or --allow-failed-results to take them as they are; if job {job} has failed \
-         to fetch an input, goctl why {job} names the earlier job that you must repair instead"
-    );
+    let hint = if is_step {
+        format!("goctl why {job} has the cause; mend it, and run the study again")
+    } else {
+        format!(
+            "use goctl rerun --failed --with-consumers {job}, or --allow-missing-results to do \
+             without these files, or --allow-failed-results to take them as they are; if job \
+             {job} has failed to fetch an input, goctl why {job} names the earlier job that you \
+             must repair instead"
+        )
+    };
     Err(Error::new(
         Code::Conflict,
         format!("{names} did not succeed"),

@@ -70,7 +70,10 @@ impl Caller {
             // These are frequent, and change no setting.
             Command::SubmitJobs(_) | Command::ImportJobs(_) | Command::ChangeUpload(_) => {}
             Command::ChangeResults(results)
-                if matches!(results.change, ResultsChange::Read(_) | ResultsChange::Edit) => {}
+                if matches!(
+                    results.change,
+                    ResultsChange::Read(_) | ResultsChange::Edit | ResultsChange::EditTask(_)
+                ) => {}
             Command::CancelJobs(cancel) => {
                 recorder.name(changeable(&cancel.jobs), "cancel requested")
             }

@@ -326,9 +326,7 @@ impl Caller {
 }
 
 fn uploads_of(spec: &JobSpec) -> Vec<Digest> {
-    let attachments = spec.attachments();
-    let files = attachments.files.iter().copied().chain(attachments.entries);
-    files.chain(attachments.environment).collect()
+    spec.attachments().ids().collect()
 }
 
 fn is_listed(option: &str) -> bool {

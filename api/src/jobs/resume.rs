@@ -5,10 +5,10 @@ use std::sync::Arc;
 use model::JobId;
 use model::jobs::spec::JobSpec;
 
+use crate::corrections::provenance::changed_inputs;
 use crate::files::job_rows::Rows;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
-use crate::studies::provenance::changed_inputs;
 
 impl Caller {
     /// Lets a new job resume an earlier one. Returns warnings. Only `apply` refuses a job for the

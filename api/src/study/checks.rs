@@ -147,6 +147,12 @@ pub(super) fn check_step(state: &State, step: &StudyStep, spec: &JobSpec) -> Res
                     --watch VOLUME/PATH and --watch none";
         return Err(invalid(name, message, hint));
     }
+    let mut outputs = spec.staging.iter().flat_map(|staging| &staging.outputs);
+    if outputs.any(|it| it.optional && matches!(it.location(), Ok(Location::Volume(_)))) {
+        let message = "an optional output on a volume could be deleted, or left by an earlier run";
+        let hint = "write it into a folder that is an output, or use `keep`";
+        return Err(invalid(name, message, hint));
+    }
     let has_index = spec.attachments().lineage().named_by().is_none();
     let is_refused = |it: &&str| matches!(*it, "job" | "number") || *it == "task" && !has_index;
     let mut placeholders = paths_of(step).into_iter().flat_map(|it| braced_names(it));

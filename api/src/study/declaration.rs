@@ -8,6 +8,7 @@ use api_types::studies::{StudyMode, StudyRequest, StudyStep};
 use model::files::image_pin::ImagePin;
 use model::files::lineage::{ResultInput, ResultTasks};
 use model::files::stored_image::owner_of;
+use model::files::upload::Digest;
 use model::files::volume_view::Sharing;
 use model::jobs::dependency::Parent;
 use model::jobs::index_set::IndexSet;
@@ -16,7 +17,7 @@ use model::jobs::study as stored;
 use model::{JobId, State, Timestamp, row};
 use primitives::Network;
 use results::study::sheet_index::Holder;
-use study::{Declaration, Form, Order, Recipe, Step, Taken, Task};
+use study::{Declaration, File, Form, Order, Recipe, Step, Taken, Task};
 
 use super::checks::{self, check_step, invalid, network_of};
 use super::files::{Changes, Paths};
@@ -39,20 +40,33 @@ struct Builder<'a> {
     work: u64,
 }
 
-/// Returns the declaration of the study `name`, and the spec of each step. An output that is
-/// changed after the time of its step in `written_until` counts as edited.
+/// A study as it is now.
+pub(crate) struct Declared {
+    pub(crate) study: Declaration,
+    /// That of each step.
+    pub(crate) specs: Vec<JobSpec>,
+    /// How many of its files are on volumes. The uploads of rows follow them.
+    pub(super) files_on_volumes: usize,
+    /// The newest change of a folder above any input, in nanoseconds.
+    pub(super) folders_changed_at: i64,
+}
+
+/// Describes the study `name`. An output that is changed after the time of its step in
+/// `written_until` counts as edited.
 pub(crate) async fn declare(
     caller: &Caller,
     state: &Arc<State>,
     name: &str,
     request: &StudyRequest,
     written_until: &std::collections::BTreeMap<String, Timestamp>,
-) -> Result<(Declaration, Vec<JobSpec>), Error> {
+) -> Result<Declared, Error> {
     let mut specs = specs_of(caller, state, request).await?;
     for (step, spec) in request.steps.iter().zip(&mut specs) {
         *mark_of(spec) = stored::StudyStep {
             study: name.into(),
             named_by: named_by(step, spec)?,
+            watch: step.watch.clone().unwrap_or_default(),
+            row_upload: row_upload(step, request.mode)?,
             ..stored::StudyStep::default()
         };
         check_step(state, step, spec)?;
@@ -85,13 +99,61 @@ pub(crate) async fn declare(
             accepts_files: request.accept_inputs.contains(&spec.name),
         });
     }
-    let steps = builder.steps;
-    let (files, changes) = Box::pin(builder.paths.examine(caller, written_until)).await?;
-    for ((spec, step), changes) in specs.iter_mut().zip(&steps).zip(changes) {
+    let mut steps = builder.steps;
+    let examined = Box::pin(builder.paths.examine(caller, written_until)).await?;
+    for ((spec, step), changes) in specs.iter_mut().zip(&steps).zip(examined.changes) {
         mark_of(spec).is_partial = step.is_partial;
-        mark_of(spec).inputs_as_of = of_single_copies(state, changes);
+        mark_of(spec).inputs_as_of = for_all_copies(state, changes, caller.service.now());
     }
-    Ok((Declaration { steps, files }, specs))
+    let mut files = examined.files;
+    let files_on_volumes = files.len();
+    for (given, step) in request.steps.iter().zip(&mut steps) {
+        add_row_files(given, step, &mut files)?;
+    }
+    Ok(Declared {
+        study: Declaration { steps, files },
+        specs,
+        files_on_volumes,
+        folders_changed_at: examined.folders_changed_at,
+    })
+}
+
+fn row_upload(step: &StudyStep, mode: StudyMode) -> Result<Option<Digest>, Error> {
+    let hex = step
+        .row_upload
+        .as_ref()
+        .and_then(|id| id.strip_prefix("sha256:"));
+    let id = hex.and_then(Digest::from_hex);
+    if mode == StudyMode::Run && id.is_some() == step.row_files.is_empty() {
+        let name = step.request.name.as_deref().unwrap_or_default();
+        let message = "`row_files` and the ID in `row_upload` need each other";
+        return Err(invalid(name, message, "send both"));
+    }
+    Ok(id)
+}
+
+/// The uploads of a row count like its inputs.
+fn add_row_files(given: &StudyStep, step: &mut Step, files: &mut Vec<File>) -> Result<(), Error> {
+    if !given.row_files.is_empty() && (!step.is_array || given.row_files.len() != step.tasks.len())
+    {
+        let message = "`row_files` needs one item for each row";
+        return Err(invalid(
+            &step.name,
+            message,
+            "send them in the order of the sheet",
+        ));
+    }
+    for (task, own) in step.tasks.iter_mut().zip(&given.row_files) {
+        for (path, content) in own {
+            task.inputs.push(files.len());
+            files.push(File {
+                path: format!("the upload {path:.200}"),
+                fingerprint: Some(study::digest([path, content])),
+                ..File::default()
+            });
+        }
+    }
+    Ok(())
 }
 
 async fn specs_of(
@@ -121,12 +183,17 @@ fn mark_of(spec: &mut JobSpec) -> &mut stored::StudyStep {
     lineage.step.get_or_insert_default()
 }
 
-/// The copies of a volume on several nodes were not all made at one time.
-fn of_single_copies(state: &State, mut changes: Changes) -> Changes {
+/// The copies of a volume on several nodes were not all made at one time, but all before now.
+fn for_all_copies(state: &State, mut changes: Changes, now: Timestamp) -> Changes {
     let has_one_copy = |volume: &model::cluster::policy::Volume| {
         volume.writable || volume.nodes.home.is_some() || volume.nodes.sharing == Sharing::Same
     };
-    changes.retain(|name, _| state.volume(name).is_some_and(has_one_copy));
+    let now = i64::try_from(now.0).map_or(i64::MAX, |millis| millis.saturating_mul(1_000_000));
+    for (name, newest) in &mut changes {
+        if !state.volume(name).is_some_and(has_one_copy) {
+            *newest = now.max(*newest);
+        }
+    }
     changes
 }
 

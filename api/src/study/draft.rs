@@ -10,7 +10,7 @@ use model::jobs::study::Study;
 use study::{Declaration, Keys, Plan, StepPlan};
 
 use super::images::{self, Images};
-use super::outcomes::Outcomes;
+use super::outcomes::{OnVolumes, Outcomes};
 use super::{declaration, keys};
 use crate::service::caller::Caller;
 use crate::service::error::Error;
@@ -46,12 +46,20 @@ impl Draft {
         if let Some(old) = old {
             for (step, job) in &old.steps {
                 // A version is made only if each earlier edit is accepted, or undone by a task.
-                let end = outcomes.end(job.0).map(|end| end.max(old.changed_at));
+                let end = outcomes
+                    .finished_at(job.0)
+                    .map(|end| end.max(old.changed_at));
                 written_until.extend(end.map(|end| (step.clone(), end)));
             }
         }
         let declared = declaration::declare(caller, state, name, request, &written_until);
-        let (mut study, specs) = Box::pin(declared).await?;
+        let declared = Box::pin(declared).await?;
+        let inputs = OnVolumes {
+            files: declared.files_on_volumes,
+            folders_changed_at: declared.folders_changed_at,
+            planned_at: old.map(|old| old.changed_at).unwrap_or_default(),
+        };
+        let (mut study, specs) = (declared.study, declared.specs);
         for (step, spec) in study.steps.iter_mut().zip(&specs) {
             images.add_to_recipe(spec, &mut step.recipe);
             let last = old.and_then(|old| old.job_of(&step.name)).map(|job| job.0);
@@ -67,7 +75,10 @@ impl Draft {
             let given = (study.clone(), keys.clone(), outcomes.clone());
             let plan = move || study::plan(&given.0, &given.1, &given.2);
             let plan = blocking::run_if(true, plan).await?;
-            if !Box::pin(outcomes.find_losses(caller, snapshot, &specs, &plan)).await? {
+            let has_misread =
+                Box::pin(outcomes.find_misread(caller, &study, &keys, &inputs, &plan)).await?;
+            let has_lost = Box::pin(outcomes.find_losses(caller, snapshot, &specs, &plan)).await?;
+            if !has_misread && !has_lost {
                 return Ok(Draft {
                     specs,
                     study,

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use api_types::files::record::VolumeFilesQuery;
-use model::Timestamp;
-use model::files::fingerprint::Fingerprint;
+use model::files::fingerprint::{Fingerprint, InputsDigest};
 use model::files::staging::rows::TaskRow;
 use model::files::staging::{Location, VolumePath};
 use model::jobs::spec::JobSpec;
+use model::{TaskId, Timestamp};
 use study::File;
 
 use super::checks::invalid;
@@ -21,10 +21,8 @@ const BYTES_MAX: usize = 256 << 20;
 /// The same for one request to a node.
 const ASKED_PATHS_MAX: usize = 4_000;
 const ASKED_BYTES_MAX: usize = 1 << 20;
-/// The wildcards for one folder. With more, any file in it counts as a match.
-const WILDCARDS_MAX: usize = 16;
 /// The fingerprint of a path that a step of the study writes.
-const WRITTEN: study::Digest = [1; 16];
+pub(super) const WRITTEN: study::Digest = [1; 16];
 
 /// See [`model::jobs::study::StudyStep::inputs_as_of`].
 pub(super) type Changes = BTreeMap<String, i64>;
@@ -37,7 +35,7 @@ pub(super) enum Use {
     /// It may read it in place, and then follows its links.
     Watched,
     Output,
-    /// It writes some of the files in this folder.
+    /// It writes the matches of wildcards into this folder, which stands for them.
     OutputFolder,
 }
 
@@ -49,8 +47,6 @@ pub(super) struct Paths {
     positions: HashMap<(String, Use), usize>,
     /// The steps before the current one.
     steps: Vec<StepFacts>,
-    /// The wildcards of each [`Use::OutputFolder`].
-    wildcards: HashMap<String, BTreeSet<String>>,
     bytes: usize,
 }
 
@@ -60,6 +56,24 @@ struct StepFacts {
     project: String,
     /// The steps whose tasks all precede its own.
     after: BTreeSet<usize>,
+}
+
+#[derive(Default)]
+struct Overlaps {
+    /// The positions of the paths that a step reads after another has written them.
+    written: BTreeSet<usize>,
+    /// The outputs that have these.
+    read: BTreeSet<String>,
+}
+
+/// What the nodes say about the paths of a study.
+pub(super) struct Examined {
+    /// In the order of their positions.
+    pub(super) files: Vec<File>,
+    /// For each step, the newest change of its inputs on each volume.
+    pub(super) changes: Vec<Changes>,
+    /// The newest change of a folder above any input, in nanoseconds.
+    pub(super) folders_changed_at: i64,
 }
 
 struct Path {
@@ -72,13 +86,9 @@ struct Path {
 
 /// The paths on volumes that a task fetches.
 pub(crate) fn volume_inputs(spec: &JobSpec, row: &TaskRow<'_>) -> Result<Vec<String>, String> {
-    let inputs = spec.staging.iter().flat_map(|staging| &staging.inputs);
-    let mut sources = Vec::new();
-    for input in inputs.filter(|input| !row.omits(input)) {
-        if let Ok(Location::Volume(_)) = Location::parse(&input.source) {
-            sources.push(row.input(input)?.source);
-        }
-    }
+    let inputs = spec.staging.as_ref().map_or(&[][..], |own| &own.inputs);
+    let mut sources = Vec::from_iter(row.inputs(inputs)?.into_iter().map(|it| it.source));
+    sources.retain(|source| matches!(Location::parse(source), Ok(Location::Volume(_))));
     Ok(sources)
 }
 
@@ -113,6 +123,25 @@ pub(crate) async fn fingerprints(
     Ok(all)
 }
 
+/// The finished tasks among these that have recorded other inputs than the given ones.
+pub(crate) async fn with_other_inputs(
+    caller: &Caller,
+    expected: &[(TaskId, InputsDigest)],
+) -> Result<Vec<TaskId>, Error> {
+    let mut found = Vec::new();
+    for part in expected.chunks(ASKED_PATHS_MAX) {
+        let tasks = Vec::from_iter(part.iter().map(|(task, _)| *task));
+        let attempts = caller.service.results.final_attempts(&tasks).await?;
+        for ((task, digest), attempt) in part.iter().zip(attempts) {
+            let recorded = attempt.and_then(|attempt| attempt.results?.inputs);
+            if recorded.is_some_and(|recorded| recorded != *digest) {
+                found.push(*task);
+            }
+        }
+    }
+    Ok(found)
+}
+
 impl Use {
     fn is_output(self) -> bool {
         matches!(self, Use::Output | Use::OutputFolder)
@@ -140,42 +169,6 @@ impl Paths {
         Ok(self.all.len() - 1)
     }
 
-    /// The same for the folder to which the matches of a name with wildcards are written.
-    pub(super) fn add_matches(
-        &mut self,
-        step: &JobSpec,
-        folder: &str,
-        name: &str,
-    ) -> Result<usize, Error> {
-        let folder = folder.trim_end_matches('/');
-        let names = self.wildcards.entry(folder.into()).or_default();
-        if names.len() < WILDCARDS_MAX {
-            self.bytes += name.len();
-            names.insert(name.into());
-        } else {
-            names.insert("*".into());
-        }
-        self.add(step, folder, Use::OutputFolder)
-    }
-
-    /// Refuses to read what may be a match of an output. Nothing tells whether a task has written
-    /// it or its user, and the matches of rows that are gone stay there.
-    fn refuse_match(&self, path: &Path, folder: &str) -> Result<(), Error> {
-        let name = path.text[folder.len()..].split('/').nth(1);
-        let mut wildcards = self.wildcards.get(folder).into_iter().flatten();
-        let fits = |wildcard: &&String| {
-            let both = name.zip(glob::Pattern::new(wildcard).ok());
-            both.is_none_or(|(name, pattern)| pattern.matches(name))
-        };
-        let Some(wildcard) = wildcards.find(fits) else {
-            return Ok(());
-        };
-        let text = &path.text;
-        let message = format!("it reads {text:.200}, where the study writes {wildcard:.200}");
-        let hint = "take that with results_of, or name the output without wildcards";
-        Err(invalid(&self.steps[path.step].name, message, hint))
-    }
-
     /// Ends the current step, which takes or awaits all tasks of the steps `after`.
     pub(super) fn end_step(&mut self, step: &JobSpec, mut after: BTreeSet<usize>) {
         for earlier in after.clone() {
@@ -189,20 +182,17 @@ impl Paths {
         self.positions.clear();
     }
 
-    /// Returns the positions of the paths that a step reads after another has written them. Refuses
-    /// any other overlap with an output, since nothing would order the two tasks.
-    fn written_inputs(&self) -> Result<BTreeSet<usize>, Error> {
+    /// Finds the paths that a step reads after another has written them. Refuses any other overlap
+    /// with an output, since nothing would order the two tasks.
+    fn overlaps(&self) -> Result<Overlaps, Error> {
         let name = |step: usize| self.steps[step].name.as_str();
         let mut writers = HashMap::new();
         for path in self.all.iter().filter(|path| path.usage.is_output()) {
-            let writer = writers.entry(path.text.as_str()).or_insert(path);
-            if path.usage == Use::Output {
-                *writer = path;
-            }
+            writers.entry(path.text.as_str()).or_insert(path);
         }
-        let mut written = BTreeSet::new();
+        let mut overlaps = Overlaps::default();
         if writers.is_empty() {
-            return Ok(written);
+            return Ok(overlaps);
         }
         let inputs = self.all.iter().filter(|path| !path.usage.is_output());
         let readers = HashMap::<_, _>::from_iter(inputs.map(|path| (&*path.text, path.step)));
@@ -217,14 +207,14 @@ impl Paths {
                 let writer = output.step;
                 if path.usage.is_output() && writer != path.step {
                     return Err(written_twice(name(path.step), name(writer), text));
-                } else if !path.usage.is_output() && output.usage == Use::OutputFolder {
-                    self.refuse_match(path, &output.text)?;
                 } else if self.steps[path.step].after.contains(&writer) {
-                    written.insert(position);
+                    overlaps.written.insert(position);
+                    overlaps.read.insert(output.text.clone());
                 } else if !path.usage.is_output() {
                     let message =
                         format!("it reads what step {} writes, at {text:.200}", name(writer));
-                    let hint = "take that with results_of, or wait for it with a dependency";
+                    let hint = "take that with results_of, wait for it with a dependency, or \
+                                write to another folder";
                     return Err(invalid(name(path.step), message, hint));
                 }
             }
@@ -238,51 +228,69 @@ impl Paths {
                 return Err(invalid(name(*reader), message, hint));
             }
         }
-        Ok(written)
+        Ok(overlaps)
     }
 
-    /// The files as they are now, and for each step the newest change of its inputs on each volume.
+    /// Asks the nodes about all paths.
     pub(super) async fn examine(
         self,
         caller: &Caller,
         written_until: &BTreeMap<String, Timestamp>,
-    ) -> Result<(Vec<File>, Vec<Changes>), Error> {
-        let written = self.written_inputs()?;
+    ) -> Result<Examined, Error> {
+        let overlaps = self.overlaps()?;
         let mut found = Vec::new();
         for paths in self.all.chunk_by(|one, next| one.step == next.step) {
             let texts = Vec::from_iter(paths.iter().map(|path| path.text.as_str()));
             found.extend(fingerprints(caller, &self.steps[paths[0].step].project, &texts).await?);
         }
-        let mut changes = vec![Changes::new(); self.steps.len()];
-        let mut files = Vec::new();
-        for (position, (path, mut found)) in self.all.into_iter().zip(found).enumerate() {
-            let is_written = written.contains(&position);
-            if is_written {
+        let mut all = Examined {
+            files: Vec::new(),
+            changes: vec![Changes::new(); self.steps.len()],
+            folders_changed_at: 0,
+        };
+        for (position, (path, found)) in self.all.into_iter().zip(found).enumerate() {
+            let step = &self.steps[path.step].name;
+            let mut file = File::default();
+            if overlaps.written.contains(&position) {
                 // The run that writes it is in the key, so it may change until the task starts.
-                found = Fingerprint::Found {
-                    digest: WRITTEN,
-                    changed_at: i64::MAX,
-                    outward_link: None,
-                };
-            }
-            let mut is_edited = false;
-            if let Fingerprint::Found { changed_at, .. } = found {
-                if path.usage == Use::Input {
-                    let volume = VolumePath::split(&path.text).volume;
-                    let newest = changes[path.step].entry(volume.into()).or_default();
-                    *newest = changed_at.max(*newest);
+                all.add_change(&path, i64::MAX);
+                file.fingerprint = Some(WRITTEN);
+            } else {
+                file.fingerprint = path.judge(step, &found)?;
+                if let Fingerprint::Found {
+                    changed_at,
+                    folders_changed_at,
+                    has_entries,
+                    ..
+                } = found
+                {
+                    if path.usage.is_output() {
+                        let end = written_until.get(step);
+                        file.is_edited = end.is_some_and(|end| is_after(changed_at, *end));
+                        file.changed_at = u64::try_from(changed_at / 1_000_000).unwrap_or(0);
+                        file.has_entries = has_entries;
+                        file.is_read = overlaps.read.contains(&path.text);
+                    } else {
+                        all.add_change(&path, changed_at);
+                        all.folders_changed_at = all.folders_changed_at.max(folders_changed_at);
+                    }
                 }
-                let end = written_until.get(&self.steps[path.step].name);
-                is_edited =
-                    path.usage == Use::Output && end.is_some_and(|end| is_after(changed_at, *end));
             }
-            files.push(File {
-                fingerprint: path.judge(&self.steps[path.step].name, found)?,
-                path: path.text,
-                is_edited,
-            });
+            file.path = path.text;
+            all.files.push(file);
         }
-        Ok((files, changes))
+        Ok(all)
+    }
+}
+
+impl Examined {
+    fn add_change(&mut self, input: &Path, changed_at: i64) {
+        let volume = VolumePath::split(&input.text).volume;
+        let changes = &mut self.changes[input.step];
+        match changes.get_mut(volume) {
+            Some(newest) => *newest = changed_at.max(*newest),
+            None => drop(changes.insert(volume.into(), changed_at)),
+        }
     }
 }
 
@@ -298,12 +306,12 @@ fn written_twice(step: &str, other: &str, path: &str) -> Error {
 }
 
 impl Path {
-    fn judge(&self, step: &str, found: Fingerprint) -> Result<Option<study::Digest>, Error> {
+    fn judge(&self, step: &str, found: &Fingerprint) -> Result<Option<study::Digest>, Error> {
         let text = &self.text;
         match found {
             Fingerprint::Missing => Ok(None),
             // It only has to exist, and its user may not be allowed to read it.
-            _ if self.usage.is_output() => Ok(Some(WRITTEN)),
+            _ if self.usage == Use::Output => Ok(Some(WRITTEN)),
             Fingerprint::Found {
                 outward_link: Some(link),
                 ..
@@ -312,7 +320,7 @@ impl Path {
                 let hint = "in place of this folder, watch the files that the step reads";
                 Err(invalid(step, message, hint))
             }
-            Fingerprint::Found { digest, .. } => Ok(Some(digest)),
+            Fingerprint::Found { digest, .. } => Ok(Some(*digest)),
             Fingerprint::Unreadable(cause) => {
                 let message = format!("{text:.200} cannot be examined: {cause}");
                 Err(invalid(

@@ -4,13 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api_types::jobs::JobState;
+use model::files::fingerprint::InputsDigest;
+use model::files::lineage::Relatives;
 use model::jobs::attempt::AttemptResult;
 use model::jobs::dependency::Parent;
 use model::jobs::index_set::IndexSet;
 use model::jobs::spec::JobSpec;
 use model::{JobId, Timestamp};
-use study::{Outcome, Place, Plan, Runs, Verdict};
+use study::{Declaration, Keys, Outcome, Place, Plan, Reason, Runs, Task, Verdict};
 
+use super::files::{WRITTEN, is_after, with_other_inputs};
 use crate::files::availability::{Needs, unavailable_tasks};
 use crate::jobs::record::StoredJob;
 use crate::service::Snapshot;
@@ -27,6 +30,18 @@ pub(super) struct Outcomes {
     /// The runs whose results were looked for, and those of them that are lost.
     examined: BTreeSet<Place>,
     lost: BTreeSet<Place>,
+    /// The runs that have read other inputs than their keys name.
+    misread: BTreeSet<Place>,
+}
+
+/// What tells whether a run may have read other inputs than its key names.
+pub(super) struct OnVolumes {
+    /// How many files of the declaration are on volumes.
+    pub(super) files: usize,
+    /// The newest change of a folder above any input, in nanoseconds.
+    pub(super) folders_changed_at: i64,
+    /// When the newest version was made. Its plan has checked the runs that it has reused.
+    pub(super) planned_at: Timestamp,
 }
 
 struct Known {
@@ -35,7 +50,8 @@ struct Known {
     /// How long it has run, unless it is an array.
     millis: u64,
     tasks: BTreeMap<JobState, IndexSet>,
-    edits: u64,
+    submitted_at: Timestamp,
+    relatives: Option<Relatives>,
 }
 
 impl Outcomes {
@@ -54,24 +70,22 @@ impl Outcomes {
                 }
                 Ok(_) | Err(_) => continue,
             };
-            let (spec, finished) = match &record.job {
-                StoredJob::Active(job) => (job.spec.clone(), None),
-                StoredJob::Finished(job) => (job.spec.clone(), Some(job)),
+            let (spec, submitted_at, finished) = match &record.job {
+                StoredJob::Active(job) => (job.spec.clone(), job.submitted_at, None),
+                StoredJob::Finished(job) => (job.spec.clone(), job.submitted_at, Some(job)),
             };
             let mut tasks = record.tasks_by_state(state);
             if spec.placement().nodes.is_some() {
                 let whole = record.to_api(state, caller.service.now()).state;
                 tasks = [(whole, 0.into())].into();
             }
-            let edited = state
-                .relatives_of(JobId(id))
-                .and_then(|it| it.edited_before);
             let known = Known {
                 spec,
                 finished_at: finished.map(|job| job.finished_at),
                 millis: finished.map_or(0, |job| millis_of(&job.attempts)),
                 tasks,
-                edits: edited.map_or(0, |job| job.0),
+                submitted_at,
+                relatives: state.relatives_of(JobId(id)).cloned(),
             };
             outcomes.jobs.insert(id, known.into());
         }
@@ -83,7 +97,7 @@ impl Outcomes {
     }
 
     /// When a job has finished; `None` while it runs.
-    pub(super) fn end(&self, job: u64) -> Option<Timestamp> {
+    pub(super) fn finished_at(&self, job: u64) -> Option<Timestamp> {
         self.jobs.get(&job)?.finished_at
     }
 
@@ -116,6 +130,50 @@ impl Outcomes {
         Ok(all / 1_000)
     }
 
+    /// A node notices a change of an input, but not that another folder has taken the place of one
+    /// above it for a while. Returns true if it has found new runs that have read such a folder.
+    pub(super) async fn find_misread(
+        &mut self,
+        caller: &Caller,
+        study: &Declaration,
+        keys: &Keys,
+        inputs: &OnVolumes,
+        plan: &Plan,
+    ) -> Result<bool, Error> {
+        let may_have_misread = |job: &Known| {
+            is_after(inputs.folders_changed_at, job.submitted_at)
+                && job.spec.placement().nodes.is_none()
+        };
+        if !self.jobs.values().any(|job| may_have_misread(job)) {
+            return Ok(false);
+        }
+        let current = keys.current_places();
+        let is_unchecked = |place: Place| {
+            self.jobs.get(&place.job).is_some_and(|job| {
+                let is_checked = job.submitted_at < inputs.planned_at && current.contains(&place);
+                may_have_misread(job) && !is_checked
+            })
+        };
+        let mut expected = Vec::new();
+        for (step, own) in study.steps.iter().zip(&plan.steps) {
+            for (task, verdict) in step.tasks.iter().zip(&own.verdicts) {
+                if let Verdict::Reuse(place) = *verdict
+                    && !step.accepts_files
+                    && is_unchecked(place)
+                    && let Some(digest) = digest_of(study, task, inputs.files)
+                {
+                    expected.push((JobId(place.job).task_at(place.index), digest));
+                }
+            }
+        }
+        let misread = with_other_inputs(caller, &expected).await?;
+        self.misread.extend(misread.iter().map(|task| Place {
+            job: task.job.0,
+            index: task.index,
+        }));
+        Ok(!misread.is_empty())
+    }
+
     /// Looks for the results that a plan reuses. Returns true if it has found new losses.
     pub(super) async fn find_losses(
         &mut self,
@@ -125,6 +183,7 @@ impl Outcomes {
         plan: &Plan,
     ) -> Result<bool, Error> {
         let known = self.lost.len();
+        let suspects = taken_by_failed_steps(specs, plan);
         for (position, step) in (0..).zip(&plan.steps) {
             let mut by_job = BTreeMap::<u64, Vec<u32>>::new();
             for verdict in &step.verdicts {
@@ -144,7 +203,8 @@ impl Outcomes {
                 let needs = Needs {
                     paths: needed_paths(specs, position),
                     runs: runs.collect(),
-                    is_suspect: false,
+                    is_suspect: suspects.contains(&position),
+                    is_intermediate: is_intermediate(specs, position),
                 };
                 let mut lost = unavailable_tasks(caller, snapshot, JobId(job), needs).await?;
                 if specs[position as usize].placement().nodes.is_some() && !lost.is_empty() {
@@ -159,11 +219,43 @@ impl Outcomes {
     }
 }
 
+/// What a task would read on volumes. `None` without such paths, or if one is gone or is an output.
+fn digest_of(study: &Declaration, task: &Task, files_on_volumes: usize) -> Option<InputsDigest> {
+    let mut all = None::<InputsDigest>;
+    for file in task.inputs.iter().filter(|file| **file < files_on_volumes) {
+        let digest = study.files[*file].fingerprint.filter(|it| *it != WRITTEN)?;
+        all = Some(all.unwrap_or_default().then(digest));
+    }
+    all
+}
+
 /// All attempts count, since a task may have gone on from a checkpoint.
 fn millis_of(attempts: &[AttemptResult]) -> u64 {
     let millis =
         |attempt: &AttemptResult| attempt.finished_at.0.saturating_sub(attempt.placed_at.0);
     attempts.iter().map(millis).sum()
+}
+
+/// The positions of the steps whose results a step takes that has failed.
+fn taken_by_failed_steps(specs: &[JobSpec], plan: &Plan) -> BTreeSet<u32> {
+    let has_failed = |verdict: &Verdict| matches!(verdict, Verdict::Run(Reason::Unsuccessful(_)));
+    let steps = specs.iter().zip(&plan.steps);
+    let failed = steps.filter(|(_, step)| step.verdicts.iter().any(has_failed));
+    failed.flat_map(|(spec, _)| taken_steps(spec)).collect()
+}
+
+/// True if other steps take the results of a step, and nothing of it is kept.
+fn is_intermediate(specs: &[JobSpec], step: u32) -> bool {
+    let is_taken = specs.iter().flat_map(taken_steps).any(|it| it == step);
+    is_taken && specs[step as usize].attachments().lineage().keep.is_empty()
+}
+
+fn taken_steps(spec: &JobSpec) -> impl Iterator<Item = u32> {
+    let inputs = spec.attachments().lineage().inputs.iter();
+    inputs.filter_map(|input| match input.job {
+        Parent::BatchIndex(step) => Some(step),
+        Parent::Job(_) => None,
+    })
 }
 
 /// What is kept or taken of a step, each with whether every task must have written it.
@@ -186,6 +278,7 @@ impl Runs for Outcomes {
         let mut groups = job.into_iter().flat_map(|job| &job.tasks);
         match groups.find(|(_, tasks)| tasks.contains(place.index)) {
             None => Outcome::Forgotten,
+            Some(_) if self.misread.contains(&place) => Outcome::Misread,
             Some((JobState::Succeeded, _)) if self.lost.contains(&place) => Outcome::Lost,
             Some((JobState::Succeeded, _)) => Outcome::Succeeded,
             Some((state, _)) if state.is_finished() => Outcome::Unsuccessful(state.as_str().into()),
@@ -193,7 +286,19 @@ impl Runs for Outcomes {
         }
     }
 
-    fn edits(&self, job: u64) -> u64 {
-        self.jobs.get(&job).map_or(0, |job| job.edits)
+    fn edits(&self, place: Place) -> u64 {
+        let edited = |job: &Arc<Known>| {
+            let own = job.relatives.as_ref()?;
+            match job.spec.placement().nodes {
+                Some(_) => own.edited_before,
+                None => own.task_edited_before(place.index),
+            }
+        };
+        let edited = self.jobs.get(&place.job).and_then(edited);
+        edited.map_or(0, |job| job.0)
+    }
+
+    fn end(&self, job: u64) -> Option<u64> {
+        Some(self.finished_at(job)?.0)
     }
 }

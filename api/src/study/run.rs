@@ -30,7 +30,9 @@ pub(crate) async fn run_study(
     let snapshot = caller.service.linearizable_snapshot().await?;
     checks::check_request(&snapshot.data, &name, &request)?;
     let old = snapshot.data.study(caller.name(), &name);
-    if let Some(old) = old.filter(|_| request.mode == StudyMode::Run) {
+    if request.mode == StudyMode::Run
+        && let Some(old) = old
+    {
         checks::refuse_running(&snapshot.data, &name, old)?;
     }
     let draft = Box::pin(Draft::new(&caller, &snapshot, &name, &request)).await?;
@@ -40,6 +42,7 @@ pub(crate) async fn run_study(
     let (mut response, draft) = blocking::run_if(true, describe).await?;
     if request.mode != StudyMode::Status {
         refuse_missing_inputs(&response)?;
+        refuse_mixed_folders(&draft)?;
         response.warnings = Box::pin(caller.check_currency(&draft.specs)).await?;
         response.repeated_seconds = draft
             .outcomes
@@ -70,6 +73,18 @@ fn refuse_missing_inputs(plan: &StudyPlan) -> Result<(), Error> {
         };
         let hint = "restore it, or correct the path; nothing was submitted";
         return Err(checks::invalid(&step.name, message, hint));
+    }
+    Ok(())
+}
+
+fn refuse_mixed_folders(draft: &Draft) -> Result<(), Error> {
+    for (step, plan) in draft.study.steps.iter().zip(&draft.plan.steps) {
+        if let Some(folder) = &plan.mixed_folder {
+            let message =
+                format!("a later step reads its output {folder:.200}, which has earlier files");
+            let hint = "move that folder away, or take these files with results_of";
+            return Err(checks::invalid(&step.name, message, hint));
+        }
     }
     Ok(())
 }

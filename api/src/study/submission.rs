@@ -48,6 +48,8 @@ pub(super) async fn submit(
     for (mut spec, (step, plan)) in draft.specs.into_iter().zip(plans) {
         uploads.extend(spec.attachments().entries);
         uploads.extend(spec.attachments().environment);
+        let images = spec.images().stored();
+        uploads.extend(images.filter_map(|(owner, id)| (owner == *caller.name()).then_some(id)));
         let position = Parent::BatchIndex(u32::try_from(specs.len()).unwrap_or(u32::MAX));
         let job = plan.job.map_or(position, |job| Parent::Job(JobId(job)));
         if plan.job.is_none() {
@@ -145,8 +147,11 @@ fn link(spec: &mut JobSpec, earlier: &[(String, Parent)]) {
 
 /// Lets the tasks that have failed with their present key go on from their checkpoints.
 fn resume(spec: &mut JobSpec, state: &State, owner: &UserName, plan: &StepPlan) {
+    if spec.checkpoint().is_none() {
+        return;
+    }
     // A study forgets a failure with its next version, so all are in one job.
-    let Some((first, _)) = plan.resumed.first().filter(|_| spec.checkpoint().is_some()) else {
+    let Some((first, _)) = plan.resumed.first() else {
         return;
     };
     let job = JobId(first.job);

@@ -95,27 +95,24 @@ pub(super) fn describe(
     for source in volume_inputs(spec, &row).map_err(refuse)? {
         task.inputs.push(paths.add(spec, &source, Use::Input)?);
     }
-    let outputs = spec.staging.iter().flat_map(|staging| &staging.outputs);
-    for output in outputs.filter(|_| !spec.only_waits(index)) {
+    let outputs = match &spec.staging {
+        Some(staging) if !spec.only_waits(index) => &staging.outputs[..],
+        Some(_) | None => &[],
+    };
+    for output in outputs {
         let output = row.output(output).map_err(refuse)?;
         if let Ok(Location::Volume(found)) = output.location() {
-            // The matches of wildcards are not known, so their folder stands for them.
             let name = output.appended_name();
             let folder = format!("{}/{}", found.volume, found.path);
-            let file = match name.contains(['*', '?', '[']) {
-                true => paths.add_matches(spec, &folder, name)?,
-                false => paths.add(spec, &(folder + name), Use::Output)?,
-            };
-            task.outputs.extend((!output.optional).then_some(file));
+            task.outputs.push(if name.contains(['*', '?', '[']) {
+                paths.add(spec, &folder, Use::OutputFolder)?
+            } else {
+                paths.add(spec, &(folder + name), Use::Output)?
+            });
         }
     }
     for text in step.watch.iter().flatten() {
-        let watched = Input {
-            source: text.clone(),
-            path: "watched".into(),
-            ..Input::default()
-        };
-        let path = row.input(&watched).map_err(refuse)?.source;
+        let path = row.input(&Input::watched(text)).map_err(refuse)?.source;
         if path.contains("://") || path.starts_with('/') || path.contains('{') && path == *text {
             let message = format!("`watch` has {text:.200}, which is not VOLUME/PATH");
             let hint = "see `goctl volumes`, and the columns";

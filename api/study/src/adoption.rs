@@ -21,8 +21,12 @@ impl Runs for NoRuns {
         Outcome::Forgotten
     }
 
-    fn edits(&self, _: u64) -> u64 {
+    fn edits(&self, _: Place) -> u64 {
         0
+    }
+
+    fn end(&self, _: u64) -> Option<u64> {
+        None
     }
 }
 
@@ -40,6 +44,7 @@ pub fn adopt(study: &Declaration, steps: &[Adopted]) -> Keys {
             let Some(place) = place else { continue };
             record.place = *place;
             record.recipe = recipe;
+            record.is_mixed = false;
             for (taken, identity) in task.takes.iter().zip(&mut record.taken) {
                 let producer = &study.steps[taken.step];
                 let has_its_row = |at: &usize| producer.tasks[*at].row == task.row;

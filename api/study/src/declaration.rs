@@ -91,8 +91,8 @@ pub enum Form {
     Awaited,
 }
 
-/// A file or folder on a volume.
-#[derive(Clone, Debug)]
+/// A file or folder on a volume, or the upload of a row.
+#[derive(Clone, Default, Debug)]
 pub struct File {
     /// `VOLUME/PATH`.
     pub path: String,
@@ -100,6 +100,12 @@ pub struct File {
     pub fingerprint: Option<Digest>,
     /// For an output: true if it has changed in any way since its step has ended.
     pub is_edited: bool,
+    /// When it has last changed in any way, in milliseconds.
+    pub changed_at: u64,
+    /// For an output: true for a folder with files, which stay if a task no longer writes them.
+    pub has_entries: bool,
+    /// For an output: true if a later step reads it.
+    pub is_read: bool,
 }
 
 impl Declaration {

@@ -52,6 +52,8 @@ pub(crate) struct Record {
     pub(crate) version: u32,
     /// True if its result counts only until the next version that lacks it.
     pub(crate) is_transient: bool,
+    /// True if a folder among its outputs may also have files that a fresh run would not write.
+    pub(crate) is_mixed: bool,
 }
 
 /// The task that has run.
@@ -98,6 +100,12 @@ impl Keys {
         let records = self.steps.keys().flat_map(|step| self.current(step));
         let jobs = records.map(|record| record.place.job);
         jobs.filter(|job| *job != 0).collect()
+    }
+
+    /// The runs of its newest version.
+    pub fn current_places(&self) -> BTreeSet<Place> {
+        let records = self.steps.keys().flat_map(|step| self.current(step));
+        records.map(|record| record.place).collect()
     }
 
     /// A version before the newest, unless it is forgotten.

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use crate::keys::{Record, VERSIONS_MAX};
 use crate::reason::listed;
-use crate::{Declaration, Digest, Form, Keys, Order, Place, Reason, Step, Taken, Task, digest};
+use crate::{
+    Declaration, Digest, File, Form, Keys, Order, Place, Reason, Step, Taken, Task, digest,
+};
 
 /// The records of earlier versions that a study has. Those of the oldest are forgotten.
 const EARLIER_RECORDS_MAX: usize = 500_000;
@@ -17,8 +19,11 @@ pub trait Runs {
     /// The state of one run.
     fn outcome(&self, place: Place) -> Outcome;
 
-    /// A number that changes when somebody edits the results of a job; 0 before that.
-    fn edits(&self, job: u64) -> u64;
+    /// A number that changes when somebody edits the results of a run; 0 before that.
+    fn edits(&self, place: Place) -> u64;
+
+    /// When a job has finished, in milliseconds.
+    fn end(&self, job: u64) -> Option<u64>;
 }
 
 /// The state of a run.
@@ -30,6 +35,8 @@ pub enum Outcome {
     Succeeded,
     /// It has succeeded, and its results can no longer be read.
     Lost,
+    /// It has succeeded with other inputs than its key names.
+    Misread,
     /// It has ended in this state.
     Unsuccessful(String),
     /// The cluster no longer knows its job.
@@ -60,6 +67,8 @@ pub struct StepPlan {
     pub repeated: Vec<Place>,
     /// The unsuccessful runs with the key of a new task, each with the index of that task.
     pub resumed: Vec<(Place, u32)>,
+    /// An output that a later step reads, and that would have files of earlier runs too.
+    pub mixed_folder: Option<String>,
 }
 
 /// What a plan does with a task.
@@ -91,6 +100,13 @@ struct Earlier<'a> {
     by_row: HashMap<(&'a str, &'a Digest), Vec<&'a Record>>,
     /// How the recipe of the step differs from each earlier one, in short.
     changes: BTreeMap<usize, Arc<str>>,
+}
+
+/// A step that has only some of its rows.
+struct Pilot<'a> {
+    names: HashSet<&'a str>,
+    /// Of its tasks that run.
+    recipes: BTreeSet<usize>,
 }
 
 /// Plans the next version of a study.
@@ -146,6 +162,7 @@ impl<'a> Pass<'a> {
                     }
                     record.run = found.run;
                     record.place = found.place;
+                    record.is_mixed = found.is_mixed;
                     verdicts.push(Verdict::Reuse(found.place));
                 }
                 Err(reason) => {
@@ -162,11 +179,16 @@ impl<'a> Pass<'a> {
             }
             records.push(record);
         }
+        let mut dropped = Vec::new();
         if step.is_partial {
             // The next full run repeats these.
-            let forgotten = self.dropped(step).filter(|old| old.is_transient);
-            repeated.extend(forgotten.map(|old| old.place));
+            let pilot = Pilot::of(step, &records);
+            let forgotten = |old: &&Record| old.is_transient && !pilot.spares(old);
+            repeated.extend(self.dropped(step).filter(forgotten).map(|old| old.place));
+        } else {
+            dropped.extend(self.dropped(step).map(|old| old.name.clone()));
         }
+        let mixed_folder = self.mixed_folder(step, &mut records);
         let last_runs = self.old.current(&step.name).iter().map(|it| it.run);
         let job = match verdicts[..] {
             [Verdict::Reuse(place)] if !step.is_array => Some(place.job),
@@ -174,8 +196,6 @@ impl<'a> Pass<'a> {
             _ => None,
         };
         let is_recorded = self.is_recorded(step, &records);
-        let dropped = self.dropped(step).filter(|_| !step.is_partial);
-        let dropped = dropped.map(|old| old.name.clone()).collect();
         let positions = 0..records.len();
         self.wholes
             .push(self.identity(step, &records, positions, Form::Folders));
@@ -191,6 +211,7 @@ impl<'a> Pass<'a> {
             accepted: accepted.collect(),
             repeated,
             resumed,
+            mixed_folder,
         }
     }
 
@@ -257,7 +278,30 @@ impl<'a> Pass<'a> {
             },
             version: self.new.version,
             is_transient: step.writes_outside || step.order == Order::Always,
+            is_mixed: self.outputs(task).any(|file| file.has_entries),
         }
+    }
+
+    fn outputs(&self, task: &Task) -> impl Iterator<Item = &'a File> {
+        task.outputs.iter().map(|file| &self.study.files[*file])
+    }
+
+    /// Returns [`StepPlan::mixed_folder`].
+    fn mixed_folder(&self, step: &Step, records: &mut [Record]) -> Option<String> {
+        // A row that is gone or edited may have written to the folder of any other.
+        let mut last = self.old.current(&step.name).iter();
+        let kept = HashSet::<u64>::from_iter(records.iter().map(|record| record.run));
+        let has_lost_rows = !step.is_partial && last.any(|old| !kept.contains(&old.run));
+        let mut found = None;
+        for (task, record) in step.tasks.iter().zip(records) {
+            for folder in self.outputs(task).filter(|file| file.has_entries) {
+                record.is_mixed |= has_lost_rows;
+                if record.is_mixed && folder.is_read {
+                    found = found.or(Some(folder));
+                }
+            }
+        }
+        found.map(|folder| folder.path.clone())
     }
 
     fn records_of(&self, step: usize) -> &[Record] {
@@ -278,7 +322,7 @@ impl<'a> Pass<'a> {
                 true => step.tasks[position].index.into(),
                 false => u64::MAX,
             };
-            let numbers = [record.run, self.runs.edits(record.place.job), index];
+            let numbers = [record.run, self.runs.edits(record.place), index];
             u128::from_be_bytes(digest([numbers.map(u64::to_be_bytes).as_flattened()]))
         });
         digests.fold(0, u128::wrapping_add).to_be_bytes()
@@ -344,14 +388,30 @@ impl<'a> Pass<'a> {
             Outcome::Unsuccessful(state) => return Some(Reason::Unsuccessful(state)),
             Outcome::Forgotten => return Some(Reason::Lost),
             Outcome::Lost if self.needed.contains(&old.run) => return Some(Reason::Lost),
+            Outcome::Misread => return Some(Reason::Misread),
             Outcome::Lost | Outcome::Succeeded => {}
         }
-        let mut outputs = task.outputs.iter().map(|file| &self.study.files[*file]);
-        outputs.find_map(|file| match file.fingerprint {
+        if self.runs.edits(old.place) != 0 && self.is_final(step) {
+            return Some(Reason::EditedResults);
+        }
+        // No plan has looked at the outputs of a row while a pilot left it out.
+        let is_edited = |file: &File| {
+            if is_last {
+                file.is_edited && !is_accepted
+            } else {
+                Some(file.changed_at) > self.runs.end(old.place.job)
+            }
+        };
+        self.outputs(task).find_map(|file| match file.fingerprint {
             None => Some(Reason::Output(file.path.clone())),
-            Some(_) if file.is_edited && !is_accepted => Some(Reason::Edited(file.path.clone())),
+            Some(_) if is_edited(file) => Some(Reason::Edited(file.path.clone())),
             Some(_) => None,
         })
+    }
+
+    fn is_final(&self, step: &Step) -> bool {
+        let position = self.study.steps.iter().position(|it| it.name == step.name);
+        position.is_some_and(|position| self.study.is_final(position))
     }
 
     /// The lost runs that this pass reuses although they are kept, final, or taken by a new run.
@@ -401,14 +461,16 @@ impl<'a> Pass<'a> {
     fn into_keys(mut self) -> Keys {
         let mut earlier = Vec::new();
         for (name, records) in &self.old.steps {
-            let mut steps = self.study.steps.iter();
-            if steps.any(|step| step.name == *name && step.order == Order::Force) {
+            let step = self.study.steps.iter().find(|step| step.name == *name);
+            if step.is_some_and(|step| step.order == Order::Force) {
                 continue;
             }
-            let current = self.new.steps.get(name).into_iter().flatten();
-            let current = BTreeSet::from_iter(current.map(Record::key));
+            let current = self.new.steps.get(name).map_or(&[][..], Vec::as_slice);
+            let partial = step.filter(|step| step.is_partial);
+            let pilot = partial.map(|step| Pilot::of(step, current));
+            let current = BTreeSet::from_iter(current.iter().map(Record::key));
             let is_useful = |record: &&Record| {
-                !record.is_transient
+                (!record.is_transient || pilot.iter().any(|pilot| pilot.spares(record)))
                     && record.version + VERSIONS_MAX > self.old.version
                     && !current.contains(&record.key())
                     && self.has_succeeded(record.place)
@@ -422,6 +484,21 @@ impl<'a> Pass<'a> {
         }
         self.new.drop_unused_recipes();
         self.new
+    }
+}
+
+impl<'a> Pilot<'a> {
+    fn of(step: &'a Step, records: &[Record]) -> Pilot<'a> {
+        let new = records.iter().filter(|record| record.place.job == 0);
+        Pilot {
+            names: step.tasks.iter().map(|task| task.name.as_str()).collect(),
+            recipes: new.map(|record| record.recipe).collect(),
+        }
+    }
+
+    /// True if what a run of another row has written outside its job still counts.
+    fn spares(&self, old: &Record) -> bool {
+        !self.names.contains(&*old.name) && self.recipes.iter().all(|new| *new == old.recipe)
     }
 }
 

@@ -22,6 +22,8 @@ pub enum Reason {
     Row,
     /// This input differs.
     Input(String),
+    /// It has read other files than the plan had seen.
+    Misread,
     /// It would take other runs of this step.
     Taken(String),
     /// It has ended in this state.
@@ -32,6 +34,8 @@ pub enum Reason {
     Output(String),
     /// Somebody else has written to this output.
     Edited(String),
+    /// Somebody has edited its results, which no other step takes.
+    EditedResults,
 }
 
 impl fmt::Display for Reason {
@@ -44,11 +48,13 @@ impl fmt::Display for Reason {
             Reason::Recipe(changes) => write!(out, "{changes}"),
             Reason::Row => write!(out, "its row has changed"),
             Reason::Input(path) => write!(out, "{path} has changed"),
+            Reason::Misread => write!(out, "its inputs were others when it ran"),
             Reason::Taken(step) => write!(out, "the results of {step} have changed"),
             Reason::Unsuccessful(state) => write!(out, "it has ended as {state}"),
             Reason::Lost => write!(out, "its results are gone"),
             Reason::Output(path) => write!(out, "its output {path} is gone"),
             Reason::Edited(path) => write!(out, "its output {path} was edited"),
+            Reason::EditedResults => write!(out, "its results were edited"),
         }
     }
 }

@@ -14,12 +14,14 @@ const NAMED_TASKS_MAX: usize = 10_000;
 pub fn summary(study: &Declaration, step: &Step, plan: &StepPlan, runs: &dyn Runs) -> PlannedStep {
     let mut reasons = BTreeMap::<&Reason, TaskReason>::new();
     let (mut to_run, mut running, mut lost) = (0, 0, 0);
+    let mut edited = 0;
     let (mut missing, mut archived) = (BTreeSet::new(), BTreeSet::new());
     for (task, verdict) in step.tasks.iter().zip(&plan.verdicts) {
         match verdict {
             Verdict::Reuse(place) => {
                 archived.extend(absent_inputs(study, task));
                 running += u64::from(runs.outcome(*place) == Outcome::Running);
+                edited += u64::from(runs.edits(*place) != 0);
                 lost += u64::from(runs.outcome(*place) == Outcome::Lost);
             }
             Verdict::Run(reason) => {
@@ -50,6 +52,12 @@ pub fn summary(study: &Declaration, step: &Step, plan: &StepPlan, runs: &dyn Run
             "tasks whose results are gone, and not needed: {lost}"
         ));
     }
+    if edited > 0 {
+        notes.push(format!("tasks whose results you have edited: {edited}"));
+    }
+    if let Some(folder) = &plan.mixed_folder {
+        notes.push(format!("{folder} has files of earlier runs"));
+    }
     if !plan.dropped.is_empty() {
         notes.push(format!("dropped: {}", listed(&plan.dropped)));
     }
@@ -61,7 +69,7 @@ pub fn summary(study: &Declaration, step: &Step, plan: &StepPlan, runs: &dyn Run
         StepState::Failed
     } else if has(|it| matches!(it, Reason::Lost | Reason::Output(_))) || !missing.is_empty() {
         StepState::Missing
-    } else if to_run > 0 {
+    } else if to_run > 0 || plan.mixed_folder.is_some() {
         StepState::Outdated
     } else if running > 0 {
         StepState::Running

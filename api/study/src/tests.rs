@@ -61,8 +61,12 @@ impl Runs for Cluster {
         self.runs[&place].outcome.clone()
     }
 
-    fn edits(&self, _: u64) -> u64 {
+    fn edits(&self, _: Place) -> u64 {
         0
+    }
+
+    fn end(&self, _: u64) -> Option<u64> {
+        None
     }
 }
 
@@ -117,7 +121,7 @@ impl World {
         let file = |(path, content): (&str, u8)| File {
             path: path.into(),
             fingerprint: Some([content + 1; 16]),
-            is_edited: false,
+            ..File::default()
         };
         let steps = self.present().into_iter().map(|it| self.step(it, jobs));
         Declaration {

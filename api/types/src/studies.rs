@@ -84,6 +84,13 @@ pub struct StudyStep {
     /// For each file of its `uploads`, a digest of its content. Default: their IDs count, which
     /// also change with the time of a file.
     pub files: Option<BTreeMap<String, String>>,
+    /// For each row, the paths that only its task gets, each with a digest of its content.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub row_files: Vec<BTreeMap<String, String>>,
+    /// The upload with these, which only a run needs. It is a tar archive. Its first member has a
+    /// header of one block, and big-endian numbers of eight bytes: how many paths a row has, and
+    /// then for each row and path the offsets at which its members begin and end.
+    pub row_upload: Option<String>,
 }
 
 /// What a run of a study does.

@@ -101,6 +101,16 @@ impl Archive {
         self.size
     }
 
+    /// Where the member with this name and all below it are; `None` if it has none.
+    pub(super) fn range_of(&self, name: &Path) -> Option<Range<u64>> {
+        let first = self
+            .members
+            .partition_point(|member| member.name.as_path() < name);
+        let rest = &self.members[first..];
+        let own = &rest[..rest.partition_point(|member| member.name.starts_with(name))];
+        Some(own.first()?.start..own.last()?.content.end)
+    }
+
     /// Cuts it into parts. A large file has its own, which depend on neither its name nor its time.
     pub fn parts(&self) -> Vec<Range<u64>> {
         let mut cuts = vec![0];

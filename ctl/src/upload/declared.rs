@@ -46,8 +46,10 @@ pub async fn files(
     let local = local_paths(request);
     let mut folder = Folder::for_job(&local, &[]).map_err(|error| error.field("upload"))?;
     leave_out(&mut folder, &local, left_out);
-    for line in folder.left_out().into_iter().filter(|_| sends) {
-        session.output.status(&format!("upload: {line}"));
+    if sends {
+        for line in folder.left_out() {
+            session.output.status(&format!("upload: {line}"));
+        }
     }
     super::prepare(request, &mut folder)?;
     files.digests.extend(digests_of(&folder)?);
@@ -79,7 +81,7 @@ fn leave_out(folder: &mut Folder, named: &[&Path], left_out: &BTreeSet<PathBuf>)
         if others.contains(&path) {
             omitted.push(name.clone());
         }
-        !others.contains(&path)
+        !path.ancestors().any(|above| others.contains(above))
     });
     let reason = "as files or results of the study";
     folder
@@ -92,18 +94,11 @@ fn digests_of(folder: &Folder) -> Result<BTreeMap<String, String>, CliError> {
     let mut digests = BTreeMap::new();
     let mut others = Vec::new();
     for (name, item) in &folder.items {
-        let digest = match item {
-            Item::File(file) => {
-                let content = receipt::sha256_of(&file.path).map_err(unreadable(&file.path))?;
-                let is_executable = file.mode & 0o100 != 0;
-                format!("{content} {is_executable}")
-            }
-            Item::Directory(_) => "folder".into(),
-            Item::Link(target) => format!("link {}", receipt::escape(target)),
-        };
-        match digests.len() < NAMED_FILES_MAX {
-            true => drop(digests.insert(receipt::escape(name), digest)),
-            false => others.push(format!("{}\0{digest}\0", receipt::escape(name))),
+        let digest = digest_of(item)?;
+        if digests.len() < NAMED_FILES_MAX {
+            digests.insert(receipt::escape(name), digest);
+        } else {
+            others.push(format!("{}\0{digest}\0", receipt::escape(name)));
         }
     }
     if !others.is_empty() {
@@ -113,4 +108,16 @@ fn digests_of(folder: &Folder) -> Result<BTreeMap<String, String>, CliError> {
         );
     }
     Ok(digests)
+}
+
+pub(super) fn digest_of(item: &Item) -> Result<String, CliError> {
+    Ok(match item {
+        Item::File(file) => {
+            let content = receipt::sha256_of(&file.path).map_err(unreadable(&file.path))?;
+            let is_executable = file.mode & 0o100 != 0;
+            format!("{content} {is_executable}")
+        }
+        Item::Directory(_) => "folder".into(),
+        Item::Link(target) => format!("link {}", receipt::escape(target)),
+    })
 }

@@ -444,7 +444,7 @@ impl Walk<'_> {
 }
 
 /// A path below the current directory keeps its place. Any other gets its last component.
-fn name_in_job(path: &Path) -> PathBuf {
+pub(super) fn name_in_job(path: &Path) -> PathBuf {
     let current = std::env::current_dir().unwrap_or_default();
     let relative = path.strip_prefix(&current).unwrap_or(path);
     let parts = relative

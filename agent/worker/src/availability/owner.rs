@@ -5,6 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use model::cluster::policy::Volume;
+use model::jobs::assignment::Assignment;
 use model::users::{UnixIds, User, UserName};
 use nix::errno::Errno;
 use nix::sys::statfs::{NFS_SUPER_MAGIC, statfs};
@@ -22,6 +23,14 @@ pub(crate) struct Owner {
 }
 
 impl Owner {
+    pub(crate) fn of(assignment: &Assignment, default_ids: (u32, u32)) -> Owner {
+        Owner {
+            name: assignment.owner.clone(),
+            ids: assignment.runs_as(default_ids),
+            default_uid: default_ids.0,
+        }
+    }
+
     pub(super) fn path_in(&self, volume: &Volume, project: &str) -> Option<String> {
         let user = User {
             name: self.name.clone(),

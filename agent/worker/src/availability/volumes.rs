@@ -290,11 +290,7 @@ impl Watcher {
         assignment: &Assignment,
         default_ids: (u32, u32),
     ) -> Result<(), String> {
-        let owner = Owner {
-            name: assignment.owner.clone(),
-            ids: assignment.runs_as(default_ids),
-            default_uid: default_ids.0,
-        };
+        let owner = Owner::of(assignment, default_ids);
         let used = assignment
             .spec
             .volume_uses()
@@ -336,6 +332,16 @@ impl Watcher {
             .await
             .unwrap_or(Ok(()))
             .map_err(|reason| format!("volume {}: {reason}", known.order.volume.name))
+    }
+
+    /// The directory of an account in a volume, unless this node lacks that volume.
+    pub(crate) fn dir_of(&self, name: &str, owner: &Owner, project: &str) -> Option<String> {
+        let known = self.known(name)?;
+        let has_other_files = known.order.lack == Some(VolumeLack::OtherFiles);
+        if has_other_files || known.order.lack.is_some_and(|lack| lack.prevents(false)) {
+            return None;
+        }
+        owner.path_in(&known.order.volume, project)
     }
 
     /// Fails if an input or an output would not use the files of its volume now. Blocks.

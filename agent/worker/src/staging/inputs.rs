@@ -4,14 +4,15 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use model::files::staging::{Input, Location, S3Object};
+use model::files::fingerprint::InputsDigest;
+use model::files::staging::{Input, Location, S3Object, VolumePath};
 use safepath::CopyOptions;
 use sha2::{Digest, Sha256};
 use transport::message::SecretFile;
 
 use super::http::{Http, Target, parse_url};
 use super::s3::Bucket;
-use super::{Transfer, TransferError, describe, without_query};
+use super::{Transfer, TransferError, as_planned, describe, without_query};
 use crate::uploads::UploadCache;
 
 /// Pages of the listing of an S3 prefix. A page usually has 1,000 keys.
@@ -25,6 +26,7 @@ impl Transfer {
         &self,
         secrets: &[SecretFile],
         cache: Option<&Arc<UploadCache>>,
+        read: &mut InputsDigest,
         options: &mut CopyOptions<'_>,
     ) -> Result<Vec<String>, TransferError> {
         let mut paths = Vec::new();
@@ -36,7 +38,7 @@ impl Transfer {
         let mut http = self.http()?;
         let entry = self.entry(cache)?;
         for input in self.row(&entry).inputs(&staging.inputs)? {
-            let fetched = self.fetch(&input, secrets, &mut http, options);
+            let fetched = self.fetch(&input, secrets, read, &mut http, options);
             fetched.map_err(|cause| {
                 let source = match input.source.as_str() {
                     "" => input.path.as_str(),
@@ -50,25 +52,25 @@ impl Transfer {
         Ok(paths)
     }
 
-    /// Fails if an input of a study has changed since the plan. Call it after the copy.
-    fn check_as_planned(
+    /// Copies a file or a folder, and adds it to `read`.
+    fn copy_from_volume(
         &self,
-        volume: &safepath::Root,
-        source: model::files::staging::VolumePath<'_>,
+        source: VolumePath<'_>,
+        to: &Path,
+        read: &mut InputsDigest,
+        options: &mut CopyOptions<'_>,
     ) -> Result<(), TransferError> {
-        let step = self.assignment.spec.attachments().lineage().step.as_ref();
-        let Some(planned) = step.and_then(|step| step.inputs_as_of.get(source.volume)) else {
-            return Ok(());
-        };
-        let paths = [source.path.trim_end_matches('/').to_owned()];
-        let newest = volume.fold_metadata(&paths, |newest: &mut i64, found| {
-            *newest = found.changed_at.max(*newest);
-        });
-        for newest in newest.map_err(describe)? {
-            if newest.map_err(describe)? > *planned {
-                return Err("it has changed since the study was planned: run that again".into());
-            }
+        let volume = self.volume(source.volume, false)?;
+        // A change during the copy then shows as a difference. The copy has the better errors.
+        let before = as_planned::examine(&volume, source);
+        let copied = self
+            .work()?
+            .copy_from_volume(&volume, Path::new(source.path), to, options);
+        copied.map_err(describe)?;
+        if self.assignment.spec.attachments().lineage().step.is_some() {
+            self.examine_as_planned(&volume, source)?;
         }
+        *read = read.then(before.map(|sum| sum.digest()).unwrap_or_default());
         Ok(())
     }
 
@@ -76,6 +78,7 @@ impl Transfer {
         &self,
         input: &Input,
         secrets: &[SecretFile],
+        read: &mut InputsDigest,
         http: &mut Http<'_>,
         options: &mut CopyOptions<'_>,
     ) -> Result<(), TransferError> {
@@ -91,10 +94,7 @@ impl Transfer {
         let source = Location::parse(&input.source)?;
         match source {
             Location::Volume(found) => {
-                let volume = self.volume(found.volume, false)?;
-                let copied = work.copy_from_volume(&volume, Path::new(found.path), to, options);
-                copied.map_err(describe)?;
-                self.check_as_planned(&volume, found)?;
+                self.copy_from_volume(found, to, read, options)?;
                 // The source could change after a check, but the copy cannot.
                 if input.only_file {
                     work.open_file(to).map_err(describe)?;

@@ -134,8 +134,6 @@ struct Planner {
     is_correction: bool,
     accepts: bool,
     local: LocalFiles,
-    /// The local files that cannot be compared.
-    unseen_files: BTreeSet<String>,
     plan: Plan,
     /// What counts against the limits so far.
     bytes: usize,
@@ -194,9 +192,8 @@ impl Study {
                 planner.rerun_consumers(self, order.job, job, *only_adds, &steps[1..])?;
             }
         }
-        planner.warn_of_unseen_files();
         if order.with_consumers {
-            planner.warn_of_forgotten_consumers(self, &steps);
+            planner.check_forgotten_consumers(self, &steps)?;
             for (step, reason) in &scope.left_out {
                 let title = self.known(*step)?.title();
                 planner.note(format!("{title} stays out: {reason}"));
@@ -255,7 +252,6 @@ impl Planner {
             is_correction,
             accepts: false,
             local: LocalFiles::default(),
-            unseen_files: BTreeSet::new(),
             plan: Plan::default(),
             bytes: 0,
             comparisons: 0,
@@ -269,15 +265,17 @@ impl Planner {
     }
 
     /// The state forgets the oldest consumers of a job.
-    fn warn_of_forgotten_consumers(&mut self, study: &Study, steps: &[JobId]) {
+    fn check_forgotten_consumers(&self, study: &Study, steps: &[JobId]) -> Result<(), Refusal> {
         for (job, own) in &study.relatives {
             if own.consumers.len() >= CONSUMERS_MAX && steps.contains(&study.newest(*job)) {
-                self.plan.warnings.push(format!(
+                let message = format!(
                     "the cluster knows only the last {CONSUMERS_MAX} jobs that take results of job \
-                     {job}; repeat any earlier ones with goctl rerun --changed"
-                ));
+                     {job}"
+                );
+                self.doubt(message, "correct the steps one by one")?;
             }
         }
+        Ok(())
     }
 
     fn finish(mut self, steps: &[JobId]) -> Plan {

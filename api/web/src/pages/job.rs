@@ -11,6 +11,7 @@ mod files;
 mod lineage;
 mod log;
 mod markdown;
+mod outdated;
 mod overview;
 mod results;
 mod spec;
@@ -25,6 +26,7 @@ use std::time::Duration;
 use api_types::files::results::Progress;
 use api_types::jobs::{Job, JobRef, JobState};
 use axum::Router;
+use axum::middleware::from_fn;
 use axum::routing::get;
 use maud::{Markup, html};
 use notation::{format, outcome};
@@ -46,7 +48,10 @@ pub(super) fn routes() -> Router {
         .route("/jobs/{id}/usage", get(usage::show))
         .route("/jobs/{id}/usage/live", get(usage::follow))
         .route("/jobs/{id}/tasks", get(tasks::show))
-        .route("/jobs/{id}/tasks.csv", get(task_export::download))
+        .route(
+            "/jobs/{id}/tasks.csv",
+            get(task_export::download).layer(from_fn(outdated::ask)),
+        )
         .route("/jobs/{id}/dependencies", get(dependencies::show))
         .route("/jobs/{id}/events", get(events::show))
         .route("/jobs/{id}/spec", get(spec::show))

@@ -1,5 +1,6 @@
 //! `rerun`: submit a job, or some of its tasks, again as a new job.
 
+mod directives;
 mod exact;
 mod missing;
 mod plan;
@@ -11,7 +12,7 @@ use api_types::jobs::lineage::SubmitQuery;
 use api_types::jobs::request::JobRequest;
 use api_types::jobs::tasks::{TASK_PAGE_MAX, TaskQuery};
 use api_types::jobs::{Job, JobPage, JobRef, JobState};
-use notation::job::{Program, directive};
+use notation::job::Program;
 use notation::rerun::rows::{self, Rows};
 use notation::rerun::{self, Refusal, Selection};
 use notation::sheet::formats;
@@ -108,6 +109,7 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
         Some(old) => rows::align(&old.of(&job), &mut request, args.accept)?,
         None => Vec::new(),
     };
+    Box::pin(directives::check_in_place(client, &args, &job, &request)).await?;
     apply_script(session, &args, &mut request)?;
     for warning in warnings {
         warn_once(&warning);
@@ -429,19 +431,9 @@ fn replace_script(
         unreachable!("load_script returns a script");
     };
     let old = request.script.take().unwrap_or_default();
-    let options = |script: &str| {
-        let lines = directive::parse(script).unwrap_or_default();
-        Vec::from_iter(lines.into_iter().flat_map(|line| line.words))
-    };
-    // They would undo what was typed for the old job.
-    let differ = options(&text) != options(&old) && !accepts;
-    // The job has no copy of a script that runs in place, so its earlier lines are not known.
-    if differ && rerun::name_in_place(&old).is_some_and(|name| path.ends_with(&*name)) {
-        warnings.push(format!("a rerun ignores the #GO lines of {path}"));
-    } else if differ {
-        let message = format!("the #GO lines of {path} have changed, and a rerun ignores them");
-        let hint = "submit it anew; or type the changed options before it, and add --accept";
-        return Err(CliError::usage(message).field("SCRIPT").hint(hint));
+    let is_in_place = rerun::name_in_place(&old).is_some_and(|name| path.ends_with(&*name));
+    if !accepts && !is_in_place {
+        directives::require_same(path, &old, &text)?;
     }
     let was_in_folder = rerun::name_in_place(&old).is_some_and(|name| name.contains('/'));
     if was_in_folder && upload::local_paths(request).is_empty() {

@@ -239,6 +239,11 @@ async fn jobs_of(session: &Session, name: &str) -> Result<Vec<u64>, CliError> {
 }
 
 async fn post(session: &Session, name: &str, body: &StudyRequest) -> Result<StudyPlan, CliError> {
+    // A URL would drop such a name.
+    if matches!(name, "" | "." | "..") {
+        let error = CliError::usage(format!("`{name}` is no name of a study")).field("study");
+        return Err(error.hint("choose a short one that begins with a letter"));
+    }
     let mut request = Request::new(Method::POST, format!("{}/runs", path(name))).slow();
     if body.mode != StudyMode::Run {
         request = request.idempotent();

@@ -124,8 +124,9 @@ const WORKBOOKS: [(&str, &str); 11] = [
 
 fn check(file: &[u8], expected: &str) {
     let start = file[..file.len().min(100)].escape_ascii();
+    let has = |name: &&str| String::from_utf8_lossy(file).contains(name);
     let options = api_types::files::sheet::SheetOptions {
-        expected: file.starts_with(b"id").then(|| "id".into()),
+        expected: ["tissue", "id"].into_iter().find(has).map(Into::into),
         ..Default::default()
     };
     match notation::sheet::read("f", file, BYTES_MAX, &options) {

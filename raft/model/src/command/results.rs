@@ -57,6 +57,8 @@ pub enum ResultsChange {
     RemoveCheckpoints,
     /// Sets the title of its results. An empty one removes it.
     SetTitle(#[serde(with = "versioned::VariantSince::<4>")] String),
+    /// Like [`ResultsChange::Edit`], for one task of an array.
+    EditTask(#[serde(with = "versioned::VariantSince::<5>")] u32),
 }
 
 impl ResultsChange {
@@ -71,6 +73,7 @@ impl ResultsChange {
             | ResultsChange::ReleaseInputs
             | ResultsChange::SetTitle(_) => true,
             ResultsChange::Edit
+            | ResultsChange::EditTask(_)
             | ResultsChange::Trim(_)
             | ResultsChange::Read(_)
             | ResultsChange::RemoveCheckpoints => false,

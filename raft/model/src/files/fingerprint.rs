@@ -14,9 +14,30 @@ pub enum Fingerprint {
         digest: [u8; 16],
         /// The newest change of a file or folder in any way, in nanoseconds of its own clock.
         changed_at: i64,
+        /// The same for the folders above it, or a later time.
+        folders_changed_at: i64,
+        /// True for a folder that is not empty.
+        has_entries: bool,
         /// A link in the folder that may lead out of it.
         outward_link: Option<String>,
     },
     /// It cannot be examined, for this reason.
     Unreadable(String),
+}
+
+/// Stands for the digests of all paths that one task reads on volumes, in their order.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct InputsDigest([u8; 16]);
+
+impl InputsDigest {
+    /// With the digest of one more path.
+    #[must_use]
+    pub fn then(self, digest: [u8; 16]) -> InputsDigest {
+        let earlier = u128::from_be_bytes(self.0).wrapping_mul(31);
+        InputsDigest(
+            earlier
+                .wrapping_add(u128::from_be_bytes(digest))
+                .to_be_bytes(),
+        )
+    }
 }

@@ -3,7 +3,7 @@
 //! A *repair* runs tasks of an earlier job again, its *original*. The results of either job are the
 //! newest success of each task among the original and all its repairs.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -29,6 +29,8 @@ pub const RESULT_INPUTS_MAX: usize = 1_000;
 pub const REPAIRS_MAX: usize = 100;
 /// The consumers that are recorded for one job. The oldest are forgotten.
 pub const CONSUMERS_MAX: usize = 1_000;
+/// The edited tasks that a job remembers. With more, all its tasks count as edited.
+const EDITED_TASKS_MAX: usize = 100;
 /// The reruns that are recorded for one family. The oldest are forgotten.
 pub const RERUNS_MAX: usize = 50;
 /// Jobs whose [`Relatives`] are in the state. The oldest are forgotten.
@@ -155,6 +157,31 @@ pub struct Relatives {
     /// What its owner calls its results, and those of its corrections. Empty if that was removed.
     #[serde(default, with = "versioned::Since::<4>")]
     pub title: Option<String>,
+    /// Like `edited_before`, for single tasks. If it is empty, that holds for all tasks.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub edited_tasks: BTreeMap<u32, JobId>,
+}
+
+impl Relatives {
+    /// Records an edit of the results of one task, or of any, before the job `next` is submitted.
+    pub(crate) fn add_edit(&mut self, task: Option<u32>, next: JobId) {
+        let knows_tasks = self.edited_before.is_none() || !self.edited_tasks.is_empty();
+        match task {
+            Some(task) if knows_tasks && self.edited_tasks.len() < EDITED_TASKS_MAX => {
+                self.edited_tasks.insert(task, next);
+            }
+            Some(_) | None => self.edited_tasks.clear(),
+        }
+        self.edited_before = Some(next);
+    }
+
+    /// [`Relatives::edited_before`] for one task.
+    pub fn task_edited_before(&self, task: u32) -> Option<JobId> {
+        if self.edited_tasks.is_empty() {
+            return self.edited_before;
+        }
+        self.edited_tasks.get(&task).copied()
+    }
 }
 
 /// What a head sends to a node for one [`ResultInput`].
@@ -213,6 +240,16 @@ pub struct ListedResult {
 }
 
 impl Lineage {
+    /// See [`StudyStep::watch`].
+    pub fn watched(&self) -> &[String] {
+        self.step.as_ref().map_or(&[], |step| &step.watch)
+    }
+
+    /// See [`StudyStep::row_upload`].
+    pub fn row_upload(&self) -> Option<Digest> {
+        self.step.as_ref()?.row_upload
+    }
+
     /// That of a job without any.
     pub const NONE: &Lineage = &Lineage {
         rerun_of: None,

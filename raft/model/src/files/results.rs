@@ -42,6 +42,9 @@ pub struct Results {
     /// Its checkpoint, until `apply` moves that into the record of the task.
     #[serde(default, with = "versioned::Since::<4>")]
     pub checkpoint: Option<Saved>,
+    /// What it has fetched from volumes, and then what it has watched there, if that is known.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub inputs: Option<super::fingerprint::InputsDigest>,
 }
 
 impl Results {

@@ -266,6 +266,15 @@ impl Staging {
 }
 
 impl Input {
+    /// Stands for a path that a step of a study watches, whose placeholders are those of an input.
+    pub fn watched(path: &str) -> Input {
+        Input {
+            source: path.into(),
+            path: "watched".into(),
+            ..Input::default()
+        }
+    }
+
     /// The path in the working directory; empty if there is none.
     pub fn target(&self) -> &str {
         match self.path.as_str() {

@@ -324,6 +324,7 @@ impl Attachments {
         self.files
             .iter()
             .copied()
+            .chain(self.lineage().row_upload())
             .chain(self.entries)
             .chain(self.environment)
     }

@@ -126,6 +126,8 @@ impl AttemptPlan {
             files, build, is_build, lineage, images, entries: _, columns: _, environment: _,
         } = spec.attachments();
         let takes_results = lineage.iter().any(|lineage| !lineage.inputs.is_empty());
+        let has_row_files = spec.attachments().lineage().row_upload().is_some();
+        let watches = !spec.attachments().lineage().watched().is_empty();
         let has_outputs = *is_build || images.iter().any(|images| images.save_as.is_some())
             || staging.iter().any(|staging| staging.has_outputs());
         let limits_failures = array.as_deref().is_some_and(|array| {
@@ -146,6 +148,8 @@ impl AttemptPlan {
             (spec.checkpoint().is_some(),     PREFETCH | SILENT, "the job has a checkpoint"),
             (staging.is_some(),               PREFETCH | SILENT, "the job has inputs or outputs"),
             (takes_results,                   PREFETCH | SILENT, "the job takes results"),
+            (has_row_files,                   PREFETCH | SILENT, "its rows have uploads"),
+            (watches,                         SILENT,            "the job watches files"),
             (*exclusive,                      PREFETCH,          "the job takes whole nodes"),
             (!licenses.is_empty(),            PREFETCH,          "the job has licenses"),
             (!named.is_empty(),               PREFETCH,          "the job has named resources"),
@@ -168,7 +172,8 @@ impl AttemptPlan {
         let number = |wanted: &str| env.iter().rfind(|(name, _)| name == wanted)?.1.parse().ok();
         AttemptPlan {
             stages: Stages {
-                inputs: !files.is_empty() || build.is_some() || takes_results || staging.is_some(),
+                inputs: !files.is_empty() || build.is_some() || takes_results || staging.is_some()
+                    || has_row_files,
                 barrier: nodes.is_some(),
                 debug_hold: *debug,
                 exit_barrier: has_outputs && nodes.is_some() && spec.protects_outputs(),

@@ -17,7 +17,7 @@ pub const STUDIES_VERSION: u8 = 5;
 /// The steps of one study.
 pub const STEPS_MAX: usize = 200;
 /// The uploads that one study keeps from expiring.
-pub const UPLOADS_MAX: usize = 4 * STEPS_MAX;
+pub const UPLOADS_MAX: usize = 16 * STEPS_MAX;
 /// The [`Study::sources`] of one study.
 pub const SOURCES_MAX: usize = 2_000;
 /// The studies of one user.
@@ -68,11 +68,15 @@ pub struct StudyStep {
     pub study: String,
     /// The columns that name its tasks, or none for entries. Such tasks do not learn their indices.
     pub named_by: Option<Vec<String>>,
-    /// For volumes with one copy: the newest change among the inputs that the plan has seen. A task
-    /// fails if it gets a later one, since its key would name other content.
+    /// For each volume, the newest change among the inputs that the plan has seen. A task fails if
+    /// it gets a later one, since its key would name other content.
     pub inputs_as_of: BTreeMap<String, i64>,
     /// True if it has only the samples of a pilot, or takes results that have.
     pub is_partial: bool,
+    /// `VOLUME/PATH` of what its tasks may read in place, with placeholders.
+    pub watch: Vec<String>,
+    /// The files of single rows, of which each task gets only its own.
+    pub row_upload: Option<Digest>,
 }
 
 impl Study {

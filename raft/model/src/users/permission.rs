@@ -141,6 +141,7 @@ fn for_results<'a>(change: &ResultsChange, user: &'a UserName) -> Permission<'a>
         | ResultsChange::RemoveCheckpoints
         | ResultsChange::SetTitle(_)
         | ResultsChange::Read(_)
+        | ResultsChange::EditTask(_)
         | ResultsChange::Edit => own(Scope::Jobs, user),
         ResultsChange::Release | ResultsChange::Unshare(_) => managed(Scope::Jobs, user),
     }

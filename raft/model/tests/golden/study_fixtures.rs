@@ -45,12 +45,26 @@ pub(crate) fn put(samples: &mut Samples, name: &str) {
             named_by: Some(vec!["sample".into()]),
             inputs_as_of: [("raw".into(), 300)].into(),
             is_partial: true,
+            watch: vec!["raw/{row.file}".into()],
+            row_upload: Some(Digest([4; 32])),
         }),
         allows_outdated: true,
         batch_file: Some(("study.yaml".into(), Digest([3; 32]))),
         ..Lineage::default()
     };
     samples.put("study.step", &lineage, &form());
+    let relatives = model::files::lineage::Relatives {
+        edited_tasks: [(3, JobId(9))].into(),
+        ..Default::default()
+    };
+    samples.put("study.edited_tasks", &relatives, &form());
+    let change = model::command::ResultsChange::EditTask(3);
+    samples.put("study.edit_task", &change, &form());
+    let results = model::files::results::Results {
+        inputs: Some(model::files::fingerprint::InputsDigest::default().then([5; 16])),
+        ..Default::default()
+    };
+    samples.put("study.inputs_digest", &results, &form());
     let planned = Planned {
         accepts: true,
         ..Planned::default()

@@ -294,6 +294,8 @@ fn file_responses(samples: &mut Samples) {
             Fingerprint::Found {
                 digest: [7; 16],
                 changed_at: 300,
+                folders_changed_at: 7,
+                has_entries: true,
                 outward_link: Some("b".into()),
             },
             Fingerprint::Unreadable("denied".into()),

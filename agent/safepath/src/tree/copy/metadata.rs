@@ -1,10 +1,11 @@
 //! Lists what a copy from a volume would take, without reading any file.
 
+use std::collections::BTreeSet;
 use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use rustix::fs::{fstat, readlinkat};
+use rustix::fs::{Stat, fstat, readlinkat};
 
 use super::{MOUNT_CROSSING, Method, error_of};
 use crate::entry::size;
@@ -49,6 +50,24 @@ impl Root {
         self.as_user(|| Ok(paths.iter().map(fold).collect()))
     }
 
+    /// The newest change of this root, and of the folders above these paths. A folder cannot take
+    /// the place of another without such a change.
+    ///
+    /// # Errors
+    /// If it cannot act as the user.
+    pub fn folders_changed_at(&self, paths: &[String]) -> Result<i64, PathError> {
+        let above = paths
+            .iter()
+            .flat_map(|it| Path::new(it).ancestors().skip(1));
+        let folders = BTreeSet::from_iter(above);
+        let changed_at = |folder: &&Path| {
+            let folder = RelativePath::parse(folder.as_os_str().as_bytes()).ok()?;
+            let fd = open_with_error(self.fd(), folder, O_PATH_FLAGS, MOUNT_CROSSING).ok()?;
+            Some(change_time(&fstat(fd).ok()?))
+        };
+        self.as_user(|| Ok(folders.iter().filter_map(changed_at).max().unwrap_or(0)))
+    }
+
     fn visit(&self, top: &Path, visitor: &mut dyn FnMut(Metadata<'_>)) -> Result<(), PathError> {
         let from = RelativePath::parse(top.as_os_str().as_bytes())?;
         let fd = open_with_error(self.fd(), from, O_PATH_FLAGS, MOUNT_CROSSING)?;
@@ -83,14 +102,17 @@ fn metadata<'a>(entry: &WalkEntry<'a>) -> Result<Metadata<'a>, PathError> {
         let read = readlinkat(&entry.fd, "", Vec::new());
         target = read.map_err(error_of("read", entry.path))?.into_bytes();
     }
-    let changed_at =
-        i128::from(entry.stat.st_ctime) * 1_000_000_000 + i128::from(entry.stat.st_ctime_nsec);
     Ok(Metadata {
-        changed_at: changed_at.try_into().unwrap_or(i64::MAX),
+        changed_at: change_time(&entry.stat),
         path: entry.path,
         kind: entry.kind(),
         size: size(&entry.stat),
         modified: (entry.stat.st_mtime.into(), entry.stat.st_mtime_nsec.into()),
         target,
     })
+}
+
+fn change_time(stat: &Stat) -> i64 {
+    let nanos = i128::from(stat.st_ctime) * 1_000_000_000 + i128::from(stat.st_ctime_nsec);
+    nanos.try_into().unwrap_or(i64::MAX)
 }

@@ -98,6 +98,7 @@ impl AttemptRunner {
             self.exit.results.get_or_insert_default().steps = steps;
         }
         Box::pin(self.check_mounted_results(&mut result)).await;
+        Box::pin(self.record_inputs(&mut result)).await;
         if self.assignment.spec.staging.is_some() {
             if let Some(started) = &result.started {
                 self.exit.image_digest.clone_from(&started.image_digest);

@@ -5,14 +5,17 @@ use std::time::Duration;
 
 use agent_core::outcome::{AttemptOutcome, input_failed, not_started};
 use agent_core::runtime_error::RuntimeError;
+use model::files::fingerprint::InputsDigest;
 use model::files::staging::Staging;
 use model::jobs::attempt::Outcome;
+use model::jobs::study::STUDIES_VERSION;
 use model::limits::OUTPUT_TIMEOUT_MIN;
 use runtime::attempt_meta::AttemptMeta;
 use tokio::time::{Instant, timeout};
 use transport::message::SecretFile;
 
 use super::AttemptRunner;
+use crate::availability::Owner;
 use crate::files::disk_usage::QuotaReservation;
 use crate::files::layers::{Layer, Layers, Link};
 use crate::runner::prestart::create_dirs;
@@ -30,6 +33,8 @@ pub(super) struct FetchedInputs {
     _quota: QuotaReservation,
     /// What was left out or replaced, until the log has it.
     notes: Vec<String>,
+    /// What it has read on volumes.
+    digest: InputsDigest,
 }
 
 impl AttemptRunner {
@@ -39,6 +44,43 @@ impl AttemptRunner {
         duration.map_or(0, |duration| {
             u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
         })
+    }
+
+    /// Records what a program that has succeeded has read on volumes. It fails if a path that it
+    /// watches has changed.
+    pub(super) async fn record_inputs(&mut self, result: &mut AttemptOutcome) {
+        if result.outcome != Outcome::Succeeded {
+            return;
+        }
+        // After a restart of the daemon, what was fetched is not known.
+        let mut read = self.inputs.as_ref().map(|inputs| inputs.digest);
+        if self.staging().is_none() {
+            read = Some(InputsDigest::default());
+        }
+        if !self
+            .assignment
+            .spec
+            .attachments()
+            .lineage()
+            .watched()
+            .is_empty()
+        {
+            let owner = Owner::of(&self.assignment, self.shared.options.default_ids);
+            let uploads = self.shared.options.uploads.clone();
+            let check = move |own: &Transfer| own.check_watched(&owner, uploads.as_ref(), read);
+            match self.run_to_end(check).await {
+                Ok(all) => read = all,
+                Err(message) => {
+                    result.outcome = Outcome::InputFailed;
+                    result.add_note(&message);
+                    return;
+                }
+            }
+        }
+        let is_recorded = self.shared.cluster_version.load(Ordering::Relaxed) >= STUDIES_VERSION;
+        if is_recorded && read.is_some_and(|read| read != InputsDigest::default()) {
+            self.exit.results.get_or_insert_default().inputs = read;
+        }
     }
 
     /// Writes the notes about the inputs to the log. Creating the container would remove them.
@@ -112,17 +154,18 @@ impl AttemptRunner {
                 shares_copies,
                 can_mount,
             };
-            let notes = transfer.fetch_inputs(&secrets, &node, &mut quota)?;
-            Ok((quota, [warnings, notes].concat()))
+            let (notes, digest) = transfer.fetch_inputs(&secrets, &node, &mut quota)?;
+            Ok((quota, [warnings, notes].concat(), digest))
         });
         match fetched.await {
-            Some(Ok((_quota, notes))) => {
+            Some(Ok((_quota, notes, digest))) => {
                 let duration = started.elapsed();
                 self.run.stages.inputs = false;
                 self.inputs = Some(FetchedInputs {
                     duration,
                     _quota,
                     notes,
+                    digest,
                 });
                 Ok(())
             }
@@ -181,6 +224,7 @@ impl AttemptRunner {
             self.run.stages.inputs = false;
             self.inputs = Some(FetchedInputs {
                 notes: Vec::new(),
+                digest: InputsDigest::default(),
                 duration: Duration::ZERO,
                 _quota,
             });

@@ -111,7 +111,7 @@ impl Study {
 impl Planner {
     /// Refuses a step whose user has edited a file that the order does not name.
     pub(super) fn check_files(
-        &mut self,
+        &self,
         variant: &Variant<'_>,
         named: &StudyFiles,
     ) -> Result<(), Refusal> {
@@ -128,7 +128,7 @@ impl Planner {
     }
 
     /// The same for a step that the plan does not cover.
-    pub(super) fn check_files_before(&mut self, job: &StudyJob) -> Result<(), Refusal> {
+    pub(super) fn check_files_before(&self, job: &StudyJob) -> Result<(), Refusal> {
         self.check_script(job)?;
         self.check_folder(job)?;
         self.check_batch_file(job)
@@ -136,31 +136,39 @@ impl Planner {
 
     /// Refuses an order that names no sheet, although its user has saved that again.
     pub(super) fn check_sheet_file(&self, job: &StudyJob) -> Result<(), Refusal> {
-        let is_newer = |name: &&String| self.local.folders.get(*name) > Some(&job.submitted_at);
-        let Some(name) = job.lineage.sheet.as_ref().filter(is_newer) else {
+        let Some(name) = &job.lineage.sheet else {
             return Ok(());
         };
-        let message = format!("{name:.200} is newer than {}", job.title());
-        self.doubt(message, &format!("add {}", job.sheet.option()))
-    }
-
-    /// Names the files that a client has searched in vain.
-    pub(super) fn warn_of_unseen_files(&mut self) {
-        if self.local.has_searched && !self.unseen_files.is_empty() {
-            let names = Vec::from_iter(std::mem::take(&mut self.unseen_files));
-            self.plan.warnings.push(format!(
-                "the cluster cannot tell whether you have edited {:.400}; a study would notice \
-                 that",
-                names.join(", ")
-            ));
+        match self.local.folders.get(name) {
+            Some(changed_at) if *changed_at > job.submitted_at => {
+                let message = format!("{name:.200} is newer than {}", job.title());
+                self.doubt(message, &format!("add {}", job.sheet.option()))
+            }
+            Some(_) => Ok(()),
+            None => self.unseen(name, job),
         }
     }
 
-    fn check_script(&mut self, job: &StudyJob) -> Result<(), Refusal> {
+    /// Refuses a file that a client has searched in vain, since it may have been edited.
+    fn unseen(&self, what: &str, job: &StudyJob) -> Result<(), Refusal> {
+        if !self.local.has_searched {
+            return Ok(());
+        }
+        let message = format!(
+            "{what:.200} of {} is not here, and may have changed",
+            job.title()
+        );
+        self.doubt(
+            message,
+            "name it, or go to the folder from which you have submitted that job",
+        )
+    }
+
+    fn check_script(&self, job: &StudyJob) -> Result<(), Refusal> {
         let Some(file) = &job.lineage.script else {
             return Ok(());
         };
-        if !self.is_edited(file, job.lineage.script_digest) {
+        if !self.is_edited(job, file, job.lineage.script_digest)? {
             return Ok(());
         }
         let mut argument = as_argument(file);
@@ -171,7 +179,7 @@ impl Planner {
         self.doubt(message, &correction_of(job, &argument))
     }
 
-    fn check_folder(&mut self, job: &StudyJob) -> Result<(), Refusal> {
+    fn check_folder(&self, job: &StudyJob) -> Result<(), Refusal> {
         let Some(folder) = job.lineage.folder.as_ref() else {
             return Ok(());
         };
@@ -181,17 +189,13 @@ impl Planner {
                 self.doubt(message, &correction_of(job, "--upload PATH"))
             }
             Some(_) => Ok(()),
-            None => {
-                self.unseen_files
-                    .insert(format!("the upload of job {}", job.id));
-                Ok(())
-            }
+            None => self.unseen("the uploaded folder", job),
         }
     }
 
-    fn check_batch_file(&mut self, job: &StudyJob) -> Result<(), Refusal> {
+    fn check_batch_file(&self, job: &StudyJob) -> Result<(), Refusal> {
         match &job.lineage.batch_file {
-            Some((file, digest)) if self.is_edited(file, Some(*digest)) => {
+            Some((file, digest)) if self.is_edited(job, file, Some(*digest))? => {
                 let message = format!("{file:.200} has changed, and a rerun does not read it");
                 let remedy = format!(
                     "add a line `study: NAME` to it, and use goctl study adopt {} {}",
@@ -204,12 +208,17 @@ impl Planner {
         }
     }
 
-    fn is_edited(&mut self, file: &str, recorded: Option<Digest>) -> bool {
-        let both = recorded.zip(self.local.scripts.get(file));
-        if both.is_none() {
-            self.unseen_files.insert(file.into());
+    fn is_edited(
+        &self,
+        job: &StudyJob,
+        file: &str,
+        recorded: Option<Digest>,
+    ) -> Result<bool, Refusal> {
+        match (recorded, self.local.scripts.get(file)) {
+            (Some(recorded), Some(now)) => Ok(recorded != *now),
+            (Some(_), None) => self.unseen(file, job).map(|()| false),
+            (None, _) => Ok(false),
         }
-        both.is_some_and(|(recorded, now)| recorded != *now)
     }
 }
 

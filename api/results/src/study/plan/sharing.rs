@@ -160,7 +160,7 @@ impl Planner {
         for input in &job.lineage.inputs {
             let named = input.producer().and_then(|id| self.study.job(id));
             let has_sheet = named.is_some_and(|it| versions.with_rows_of(it).next().is_some());
-            let Some(column) = input.column().filter(|_| has_sheet) else {
+            let (true, Some(column)) = (has_sheet, input.column()) else {
                 continue;
             };
             let both = sheet

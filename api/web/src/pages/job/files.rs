@@ -35,11 +35,18 @@ const LOSE_RESULTS: &str = "Remove it even if a copy or another job needs it (--
 pub(super) fn routes() -> Router {
     // The API limits the size of each file.
     let upload = post(transfer::upload).layer(DefaultBodyLimit::disable());
+    let asks = axum::middleware::from_fn(super::outdated::ask);
     Router::new()
         .route("/jobs/{id}/files", get(list))
         .route("/jobs/{id}/files/view", get(view))
-        .route("/jobs/{id}/files/download", get(transfer::download))
-        .route("/jobs/{id}/files/archive", get(transfer::archive))
+        .route(
+            "/jobs/{id}/files/download",
+            get(transfer::download).layer(asks.clone()),
+        )
+        .route(
+            "/jobs/{id}/files/archive",
+            get(transfer::archive).layer(asks),
+        )
         .route("/jobs/{id}/files/upload", upload)
         .route("/jobs/{id}/files/delete", post(delete))
 }

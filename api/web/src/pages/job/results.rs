@@ -54,9 +54,10 @@ struct GalleryQuery {
 }
 
 pub(super) fn routes() -> Router {
+    let asks = axum::middleware::from_fn(super::outdated::ask);
     access::routes()
         .route("/jobs/{id}/gallery", get(gallery))
-        .route("/jobs/{id}/results", get(archive))
+        .route("/jobs/{id}/results", get(archive).layer(asks))
 }
 
 /// The files that a finished job has written. For an array, those of one task stand for all.

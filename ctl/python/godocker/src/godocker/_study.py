@@ -6,12 +6,18 @@ import re
 import shlex
 from collections.abc import Iterable
 from contextlib import suppress
+from itertools import islice
 from pathlib import Path
+
+from ._folder import File, Folder
+from .errors import InputError
 
 # The script with which goctl runs a script that is part of the upload.
 IN_PLACE = re.compile(r'#!/bin/sh\nexec .*? "\$GO_JOBDIR"/(.*) "\$@"\n', re.DOTALL)
 # No script is larger, also in UTF-16.
 SCRIPT_FILE_BYTES_MAX = 4 << 20
+# The entries of the current directory among which an earlier upload is searched.
+ENTRIES_MAX = 2_000
 
 
 def file_name(path: Path) -> str:
@@ -25,6 +31,23 @@ def folder_key(uploads: Iterable[Path]) -> str:
     """Returns the parameter `folder`, which is equal for uploads of the same local paths."""
     paths = sorted({os.fsencode(path.resolve()) + b"\0" for path in uploads})
     return hashlib.sha256(b"".join(paths)).hexdigest()
+
+
+def last_changes(sheets: list[str], folder_keys: list[str]) -> dict[str, int]:
+    """Returns when each of these sheets and uploads was changed, in milliseconds, if it is here."""
+    paths = {name: Path(name) for name in sheets}
+    for path in [*islice(Path().iterdir(), ENTRIES_MAX), Path()] if folder_keys else []:
+        if (key := folder_key([path])) in folder_keys:
+            paths[key] = path
+    changes = {}
+    for key, path in paths.items():
+        with suppress(OSError, ValueError, InputError):
+            folder = Folder([path])
+            files = [item.path for item in folder.items.values() if isinstance(item, File)]
+            # A copy can have an old time of modification.
+            times = [max(it.st_mtime_ns, it.st_ctime_ns) for it in map(os.stat, files)]
+            changes[key] = max([*times, *folder.directory_times_ns.values()]) // 1_000_000
+    return changes
 
 
 def name_in_place(script: str) -> str | None:

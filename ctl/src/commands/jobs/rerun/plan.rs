@@ -41,6 +41,13 @@ pub(super) async fn correct(session: &Session, args: &Rerun, mut job: Job) -> Re
     rerun::remove_sheet(&mut old);
     let mut new = old.clone();
     apply_options(session, args, &mut new)?;
+    Box::pin(super::directives::check_in_place(
+        session.client()?,
+        args,
+        &job,
+        &new,
+    ))
+    .await?;
     apply_script(session, args, &mut new)?;
     let mut body = request_for(args, &new);
     add_scripts(session, named, &mut body).await?;

@@ -104,6 +104,7 @@ impl Attachments {
         step: &mut StudyStep,
         mut left_out: BTreeSet<PathBuf>,
     ) -> Result<(), CliError> {
+        left_out.extend(Box::pin(upload::rows::attach(session, step, self.sends)).await?);
         let request = &mut step.request;
         left_out.extend(session.environment.read_sheets());
         let key = (request.uploads.clone(), left_out);

@@ -64,12 +64,8 @@ impl ApplyContext<'_> {
                 request.paths.retain(|path| !paths.contains(path));
                 self.keep(job, &user, request);
             }
-            ResultsChange::Edit => {
-                let next = JobId(self.state.meta.next_job);
-                self.change_relatives(self.state.original_of(job), |own| {
-                    own.edited_before = Some(next)
-                });
-            }
+            ResultsChange::Edit => self.record_edit(job, None),
+            ResultsChange::EditTask(task) => self.record_edit(job, Some(task)),
             ResultsChange::RemoveCheckpoints => self.remove_checkpoints(&user, job)?,
             ResultsChange::SetTitle(title) => self.set_title(job, title)?,
             ResultsChange::Read(reading) => self.record_reading(job, reading),
@@ -426,6 +422,11 @@ impl ApplyContext<'_> {
                 summary,
             },
         );
+    }
+
+    fn record_edit(&mut self, job: JobId, task: Option<u32>) {
+        let next = JobId(self.state.meta.next_job);
+        self.change_relatives(self.state.original_of(job), |own| own.add_edit(task, next));
     }
 
     pub(super) fn replace_copy(&mut self, job: JobId, kept: &mut KeptJob, copy: KeptCopy) {

@@ -146,7 +146,8 @@ impl ApplyContext<'_> {
             }
             Ok(upload)
         };
-        for id in &attachments.files {
+        let of_rows = attachments.lineage().row_upload();
+        for id in attachments.files.iter().chain(&of_rows) {
             complete("uploads", *id, Content::Files)?;
         }
         if let Some(id) = attachments.entries {

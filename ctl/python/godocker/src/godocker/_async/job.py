@@ -176,6 +176,7 @@ class AsyncJob:
         fields: bool = False,
         sort: str | None = None,
         allow_missing_results: bool = False,
+        allow_outdated: bool = False,
     ) -> AsyncIterator[models.Job]:
         """Yields the status of each task, by index. A job that is no array is its only task.
 
@@ -185,13 +186,14 @@ class AsyncJob:
             last_line: set `last_line` to the end of the error output, or else of the output
             full: include the fields that lists omit, such as `spec`
             fields: set `fields`, with names such as `row.lr` and `result.auc`; a repaired task
-                is replaced by that of its repair, and outdated results cause a warning
+                is replaced by that of its repair
             sort: `result.NAME`, `row.NAME`, `sample` or `task`, after a `-` in descending order;
                 implies `fields`, and excludes `full`; by a result, failed tasks come last
             allow_missing_results: sort also if the result of a successful task could not be read
+            allow_outdated: return `fields` also if the results are outdated
         """
         if has_fields := fields or sort is not None:
-            await self._warn_if_outdated(indices)
+            await self._check_currency(indices, allow_outdated)
         warned: set[str] = set()
         state = ",".join(states)
         cursor: str | Unset = UNSET
@@ -231,6 +233,7 @@ class AsyncJob:
         indices: str | None = None,
         states: States = (),
         allow_missing_results: bool = False,
+        allow_outdated: bool = False,
     ) -> list[dict[str, Any]]:
         """Returns a dictionary for each task, for `pandas.DataFrame` or `csv.DictWriter`.
 
@@ -244,6 +247,7 @@ class AsyncJob:
             fields=True,
             sort=sort,
             allow_missing_results=allow_missing_results,
+            allow_outdated=allow_outdated,
         )
         async for task in tasks:
             job = f"{task.id}_{task.task}" if isinstance(task.task, int) else f"{task.id}"
@@ -254,10 +258,10 @@ class AsyncJob:
         keys = ["job", "sample", "state", *names_in_order]
         return [{key: row.get(key) for key in keys} for row in rows]
 
-    async def _warn_if_outdated(self, indices: str | None) -> None:
+    async def _check_currency(self, indices: str | None, allow_outdated: bool) -> None:
         origin = Origin(self._http, await get_job(self._http, self.id), "")
         selected = indices if self.task is None else str(self.task)
-        await origin.check(None, selected, allow_outdated=True)
+        await origin.check(None, selected, allow_outdated=allow_outdated)
 
     async def task_logs(
         self,

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import httpx
 
-from .._study import file_name, script_digest
+from .._study import file_name, last_changes, script_digest
 from ..errors import ApiError, Error, JobFailedError
 from ..rest import models
 from .origin import full_request, get_job
@@ -91,8 +91,8 @@ async def describe_changes(
     elif changes.get("script") or inputs.script_file is not None:
         changes = {"argv": None} | changes
     # A script may be edited during the uploads.
-    scripts = await _digests(http, id, inputs.script_file)
-    study = {"scripts": scripts, **await complete(http, changes, inputs, full_request(job))}
+    local = await _local_files(http, id, inputs.script_file)
+    study = {**local, **await complete(http, changes, inputs, full_request(job))}
     return {**study, "changes": changes} if changes else study
 
 
@@ -116,13 +116,17 @@ async def request_plan(
     return plan
 
 
-async def _digests(http: httpx.AsyncClient, id: int, named: PathName | None) -> dict[str, str]:
-    """Returns the field `scripts`, by which the cluster tells which scripts were edited."""
-    names = [] if named is None else [file_name(Path(named))]
+async def _local_files(http: httpx.AsyncClient, id: int, named: PathName | None) -> dict[str, Any]:
+    """Returns the fields `scripts` and `folders`, by which the cluster tells what was edited."""
+    found: dict[str, list[str]] = {}
     try:
-        names += (await http.get(f"/api/v1/jobs/{id}/scripts", timeout=TIMEOUT)).json()["names"]
+        found = (await http.get(f"/api/v1/jobs/{id}/scripts", timeout=TIMEOUT)).json()
     except ApiError as error:
         # The request for the plan tells why.
         if error.code != "NOT_FOUND":
             raise
-    return {name: digest for name in names if (digest := script_digest(name))}
+    names = found.get("names", []) + ([] if named is None else [file_name(Path(named))])
+    return {
+        "scripts": {name: digest for name in names if (digest := script_digest(name))},
+        "folders": last_changes(found.get("sheets", []), found.get("folders", [])),
+    }

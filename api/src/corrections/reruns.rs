@@ -344,19 +344,25 @@ impl<'a> Planning<'a> {
         is_correction: bool,
     ) -> Result<Vec<JobId>, Error> {
         let study = self.records.study.clone();
+        let accepts = scope.accepts;
         let found = blocking::run_if(true, move || {
             let steps = study.steps_of(&scope);
             (study.steps_with_raw_inputs(&steps), steps)
         });
         let (mut compared, steps) = found.await?;
-        compared.extend(steps.iter().filter(|_| is_correction));
+        if is_correction {
+            compared.extend(&steps);
+        }
         compared.sort_unstable();
         compared.dedup();
         if self.snapshot.data.meta().version >= STUDIES_VERSION {
             Box::pin(self.records.find_changed_inputs(self.caller, &compared)).await?;
-        } else {
-            let warning = "until the cluster is upgraded, changes of --input files are not noticed";
-            self.warnings.push(warning.into());
+        } else if !accepts && compared.iter().any(|job| self.records.reads_volumes(*job)) {
+            let detail = "until the cluster is upgraded, it cannot compare the files of --input";
+            return Err(Error::conflict(
+                detail,
+                "add --accept if they have not changed",
+            ));
         }
         Ok(steps)
     }
@@ -455,7 +461,7 @@ fn needs_of(study: &Study, steps: &[JobId]) -> BTreeMap<JobId, Needs> {
             Needs {
                 paths,
                 runs,
-                is_suspect: false,
+                ..Needs::default()
             },
         );
     }

@@ -102,7 +102,7 @@ pub(crate) async fn adopt(
     Box::pin(check_jobs(&caller, &snapshot, &adoption.jobs)).await?;
     let no_ends = BTreeMap::new();
     let declared = declaration::declare(&caller, state, &name, &request, &no_ends);
-    let (study, specs) = Box::pin(declared).await?;
+    let declaration::Declared { study, specs, .. } = Box::pin(declared).await?;
     let job_of =
         |spec: &JobSpec| Some(state.newest_version_of(JobId(*adoption.jobs.get(&spec.name)?)));
     let jobs = Vec::from_iter(specs.iter().map(job_of));

@@ -1,0 +1,50 @@
+//! Describes a path of a volume by the sizes and times of its files.
+
+use checksum::Sha256;
+use safepath::{Kind, Metadata};
+
+/// Keeps a response with long paths in its messages within one frame.
+pub(crate) const TEXT_CHARS_MAX: usize = 200;
+
+/// See [`model::files::fingerprint::Fingerprint::Found`].
+#[derive(Default)]
+pub(crate) struct Sum {
+    /// Does not depend on the order in which a directory lists its entries.
+    digests: u128,
+    pub(crate) changed_at: i64,
+    pub(crate) has_entries: bool,
+    pub(crate) outward_link: Option<String>,
+}
+
+impl Sum {
+    pub(crate) fn digest(&self) -> [u8; 16] {
+        self.digests.to_be_bytes()
+    }
+
+    pub(crate) fn add(&mut self, found: &Metadata<'_>) {
+        self.has_entries |= !found.path.is_empty();
+        let mut hash = Sha256::default();
+        hash.update(found.path);
+        match found.kind {
+            Kind::File => {
+                hash.update(b"\0file");
+                hash.update(&found.size.to_be_bytes());
+                hash.update(&found.modified.0.to_be_bytes());
+                hash.update(&found.modified.1.to_be_bytes());
+            }
+            Kind::Link => {
+                hash.update(b"\0link");
+                hash.update(&found.target);
+            }
+            _ => hash.update(b"\0"),
+        }
+        let digest = hash.finalize().first_chunk().copied().unwrap_or_default();
+        self.digests = self.digests.wrapping_add(u128::from_be_bytes(digest));
+        self.changed_at = self.changed_at.max(found.changed_at);
+        let mut parts = found.target.split(|byte| *byte == b'/');
+        if found.target.starts_with(b"/") || parts.any(|part| part == b"..") {
+            let path = safepath::escape(found.path);
+            self.outward_link = Some(format!("{path:.TEXT_CHARS_MAX$}"));
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Describes what an attempt reads on volumes, and compares that with the plan of its study.
+
+use std::sync::Arc;
+
+use model::files::fingerprint::InputsDigest;
+use model::files::staging::rows::TaskRow;
+use model::files::staging::{Input, VolumePath};
+use safepath::Root;
+
+use super::{Transfer, TransferError, describe};
+use crate::availability::Owner;
+use crate::files::fingerprint::Sum;
+use crate::uploads::UploadCache;
+
+impl Transfer {
+    /// Fails if a watched path has changed since the plan, even if it is as it was again. Returns
+    /// `fetched` with these paths, or `None` if this node lacks one of their volumes. Blocks.
+    pub(crate) fn check_watched(
+        &self,
+        owner: &Owner,
+        cache: Option<&Arc<UploadCache>>,
+        fetched: Option<InputsDigest>,
+    ) -> Result<Option<InputsDigest>, TransferError> {
+        let spec = &self.assignment.spec;
+        let entry = self.own_entry(cache)?;
+        let row = TaskRow {
+            task: self.assignment.attempt.task,
+            columns: &spec.attachments().columns,
+            entry: &entry,
+        };
+        let mut read = fetched;
+        for text in spec.attachments().lineage().watched() {
+            let path = row.input(&Input::watched(text))?.source;
+            let source = VolumePath::split(&path);
+            let watcher = self.watcher.as_ref();
+            let dir = watcher.and_then(|it| it.dir_of(source.volume, owner, &spec.project));
+            let Some(dir) = dir else {
+                read = None;
+                continue;
+            };
+            let volume = Root::open_configured(dir.as_ref(), self.ids.clone());
+            let volume = volume.map_err(|_| format!("watch {path}: its volume is missing"))?;
+            let sum = self.examine_as_planned(&volume, source);
+            let sum = sum.map_err(|cause| format!("watch {path}: {}", cause.message))?;
+            read = read.map(|earlier| earlier.then(sum.digest()));
+        }
+        Ok(read)
+    }
+
+    /// Like [`examine`]. Fails if the path has changed since the plan of its study.
+    pub(super) fn examine_as_planned(
+        &self,
+        volume: &Root,
+        source: VolumePath<'_>,
+    ) -> Result<Sum, TransferError> {
+        let sum = examine(volume, source)?;
+        let step = self.assignment.spec.attachments().lineage().step.as_ref();
+        let planned = step.and_then(|step| step.inputs_as_of.get(source.volume));
+        if planned.is_some_and(|planned| sum.changed_at > *planned) {
+            return Err("it has changed since the study was planned: run that again".into());
+        }
+        Ok(sum)
+    }
+}
+
+/// Describes one path of a volume.
+pub(super) fn examine(volume: &Root, source: VolumePath<'_>) -> Result<Sum, TransferError> {
+    let paths = [source.path.trim_end_matches('/').to_owned()];
+    let mut sums = volume.fold_metadata(&paths, Sum::add).map_err(describe)?;
+    sums.remove(0).map_err(describe)
+}
