@@ -1,4 +1,4 @@
-//! Plans repetitions, and tells whether results are outdated (ADR 65). [`results::study`] decides;
+//! Plans repetitions, and tells whether results are outdated (ADR 65). [`corrections`] decides;
 //! this module reads what that needs with the permissions of the caller, and submits the plan.
 
 pub(crate) mod adoption;

@@ -417,7 +417,9 @@ def test_link_does_not_open_a_volume_for_some_users(site):
     site.api("admin", "DELETE", "/volumes/outer")
 
 
-@pytest.mark.parametrize("way", ["link of one user", "mount of one user", "mount of all"])
+@pytest.mark.parametrize(
+    "way", ["link of one user", "mount of one user", "mount of all", "mount of a part"]
+)
 def test_second_path_does_not_open_a_private_directory(site, way):
     top = site.root / way.replace(" ", "-")
     for folder in "open/bob", "homes":
@@ -425,6 +427,9 @@ def test_second_path_does_not_open_a_private_directory(site, way):
     source, point = (top / "open/bob", top / "homes/bob")
     if way == "mount of all":
         source, point = (top / "homes", top / "open/bob")
+    elif way == "mount of a part":
+        source, point = (top / "homes/bob/part", top / "open/bob")
+        source.mkdir(parents=True)
     with contextlib.ExitStack() as undo:
         if way == "link of one user":
             point.symlink_to(source)

@@ -76,7 +76,7 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 31] = [
     ),
     (&["lettre", "mail-builder"], &["head"]),
     (&["plotters"], &["lab"]),
-    (&["glob"], &["worker", "api"]),
+    (&["glob"], &["worker"]),
     (&["rusty-s3"], &["worker", "head"]),
     (
         &["rustls"],
@@ -85,7 +85,8 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 31] = [
     (&["anyhow"], &["agent", "xtask", "tests", "simulation"]),
 ];
 /// Further dependencies that only the tests of a package may have.
-const FOR_TESTS: [(&str, &[&str]); 4] = [
+const FOR_TESTS: [(&str, &[&str]); 5] = [
+    ("corrections", &["results"]),
     ("safepath", &["flate2", "zip"]),
     ("worker", &["anyhow", "results", "simulation"]),
     ("ctl", &["api", "model", "axum", "axum-server", "tower"]),

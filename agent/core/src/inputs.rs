@@ -15,7 +15,7 @@ pub enum InputStep {
     Results,
     /// Record all that the directory has as given, and mount the results that are on volumes.
     RecordGiven,
-    /// Fetch the files that the job names on volumes and servers, and the uploads of its row.
+    /// Fetch the files that the job names on volumes and servers.
     NamedInputs,
     /// Restore the checkpoint, in place of any input at its path.
     Checkpoint,
@@ -23,10 +23,10 @@ pub enum InputStep {
 
 /// The steps that the attempts of a job have.
 pub fn input_steps(spec: &JobSpec) -> Vec<InputStep> {
-    let has_uploads = !spec.attachments().files.is_empty();
-    let takes_results = !spec.attachments().lineage().inputs.is_empty();
-    let names_inputs = spec.staging.iter().any(|own| !own.inputs.is_empty())
-        || spec.attachments().lineage().row_upload().is_some();
+    let lineage = spec.attachments().lineage();
+    let has_uploads = !spec.attachments().files.is_empty() || lineage.row_upload().is_some();
+    let takes_results = !lineage.inputs.is_empty();
+    let names_inputs = spec.staging.iter().any(|own| !own.inputs.is_empty());
     let steps = [
         (InputStep::Uploads, has_uploads),
         (InputStep::Results, takes_results),

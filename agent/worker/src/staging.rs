@@ -193,7 +193,6 @@ impl Transfer {
                     self.mount_results(node, std::mem::take(&mut taken.mounts))?;
                 }
                 InputStep::NamedInputs => {
-                    self.uploads_of_row(node.cache, &mut options)?;
                     let paths =
                         self.fetch_named_inputs(secrets, node.cache, &mut read, &mut options)?;
                     self.record_fetched(storage, &paths)?;
@@ -205,19 +204,6 @@ impl Transfer {
             }
         }
         Ok((taken.notes, read))
-    }
-
-    /// Unpacks the files that only the row of this task has, if there are any.
-    fn uploads_of_row(
-        &self,
-        cache: Option<&Arc<UploadCache>>,
-        options: &mut CopyOptions<'_>,
-    ) -> Result<(), TransferError> {
-        let Some(id) = self.assignment.spec.attachments().lineage().row_upload() else {
-            return Ok(());
-        };
-        let unpacked = self.uploads(cache)?.unpack_row(id, &self.work()?, options);
-        unpacked.map_err(about("upload"))
     }
 
     /// Fails if somebody has changed a result that the attempt reads in place. Blocks.
@@ -247,6 +233,9 @@ impl Transfer {
         }
         let work = Root::open(&self.attempt_dir.work(), self.ids.clone())?;
         uploads.unpack(&work, true, options)?;
+        if let Some(id) = self.assignment.spec.attachments().lineage().row_upload() {
+            uploads.unpack_row(id, &work, options)?;
+        }
         node.storage.record_uploaded(&self.attempt_dir, &self.ids)
     }
 

@@ -18,7 +18,6 @@ mod presence;
 pub mod published;
 pub mod read;
 pub mod store;
-pub mod study;
 pub mod summary;
 
 pub use cluster::{Log, Results};

@@ -7,12 +7,12 @@ use api_types::studies::{
     Adoption, RecordedStep, RecordedSteps, StepsQuery, StudyMode, StudyRequest, StudyStep,
 };
 use axum::http::StatusCode;
+use corrections::adoption::Results;
 use model::JobId;
 use model::files::lineage::ResultInput;
 use model::jobs::dependency::Parent;
 use model::jobs::spec::JobSpec;
 use model::jobs::study::STEPS_MAX;
-use results::study::adoption::Results;
 use study::{Adopted, Place, Recipe, Step};
 
 use super::records::{Records, check};

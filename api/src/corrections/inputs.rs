@@ -6,19 +6,19 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use corrections::Origin;
 use model::JobId;
 use model::files::fingerprint::{Fingerprint, InputsDigest};
 use model::files::staging::Location;
 use model::files::staging::rows::TaskRow;
 use model::jobs::spec::JobSpec;
-use results::study::Origin;
 
 use super::records::{Records, check};
 use crate::files::job_rows::Rows;
 use crate::service::blocking;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
-use crate::study::files::{fingerprints, is_after, volume_inputs, with_other_inputs};
+use crate::study::files::{fingerprints, has_one_copy, is_after, volume_inputs, with_other_inputs};
 
 /// The inputs of all tasks, and their bytes.
 const INPUTS_MAX: u64 = 2_000_000;
@@ -46,7 +46,7 @@ impl Records<'_> {
         inputs.any(|input| matches!(Location::parse(&input.source), Ok(Location::Volume(_))))
     }
 
-    /// Fills [`results::study::Study::changed_inputs`] for these steps.
+    /// Fills [`corrections::Study::changed_inputs`] for these steps.
     pub(super) async fn find_changed_inputs(
         &mut self,
         caller: &Caller,
@@ -86,6 +86,7 @@ impl Inputs {
             paths[*position] = path;
         }
         let found = fingerprints(caller, project, &paths).await?;
+        let state = caller.service.local_snapshot().data;
         let mut changed = Vec::new();
         let mut expected = Vec::new();
         let mut indices = HashMap::new();
@@ -96,6 +97,9 @@ impl Inputs {
             let mut all = Some(InputsDigest::default());
             let mut newest = 0;
             for position in own {
+                if !has_one_copy(&state, paths[position]) {
+                    all = None;
+                }
                 match found[position] {
                     // Raw data may be archived.
                     Fingerprint::Missing => all = None,

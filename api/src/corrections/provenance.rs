@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use api_types::jobs::rerun::{Provenance, ProvenanceQuery};
+use corrections::{Findings, Study};
 use model::JobId;
 use model::command::IdempotencyKey;
 use model::files::lineage::ResultTasks;
@@ -11,7 +12,6 @@ use model::jobs::index_set::IndexSet;
 use model::jobs::spec::JobSpec;
 use model::jobs::study::STUDIES_VERSION;
 use results::paths::record_path;
-use results::study::{Findings, Study};
 
 use super::records::Records;
 use crate::front_end::extract::{JobIdPath, Json, Query};

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api_types::jobs::JobState;
+use corrections::sheet_index::{SheetIndex, SheetKey};
+use corrections::{Membership, Sheet, Study, StudyJob};
 use model::files::lineage::{Relatives, ResultInput, ResultTasks};
 use model::files::repetition::PLANNED_TASKS_MAX;
 use model::jobs::index_set::IndexSet;
@@ -11,8 +13,6 @@ use model::jobs::spec::JobSpec;
 use model::users::UserName;
 use model::{JobId, State};
 use notation::sheet::formats;
-use results::study::sheet_index::{SheetIndex, SheetKey};
-use results::study::{Membership, Sheet, Study, StudyJob};
 
 use crate::files::job_rows::Rows;
 use crate::jobs::record::{JobRecord, StoredJob};

@@ -2,10 +2,10 @@
 
 use api_types::jobs::request::JobRequest;
 use api_types::jobs::rerun::RerunPlan;
+use corrections::plan::StepCorrection;
 use model::JobId;
 use model::command::IdempotencyKey;
 use notation::rerun::changes;
-use results::study::plan::StepCorrection;
 use serde_json::json;
 
 use super::records::Records;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api_types::jobs::rerun::{NO_PLAN, PlannedJob, RerunPlan};
+use corrections::plan::{NewJob, Plan};
 use model::command::{IdempotencyKey, ResultsChange};
 use model::files::kept::KeepRequest;
 use model::files::share::ALL_VERSIONS;
@@ -11,7 +12,6 @@ use model::jobs::dependency::Parent;
 use model::jobs::spec::JobSpec;
 use model::{JobId, State};
 use notation::sheet::formats::{self, SheetFile};
-use results::study::plan::{NewJob, Plan};
 
 use super::records::Stored;
 use crate::files::kept;

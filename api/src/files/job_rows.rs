@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use corrections::sheet_index::{SheetBuilder, SheetIndex, SheetKey};
 use model::files::upload::entries_in;
 use model::jobs::spec::JobSpec;
 use model::users::UserName;
 use model::{JobId, row};
-use results::study::sheet_index::{SheetBuilder, SheetIndex, SheetKey};
 
 use crate::jobs::tasks::UPLOAD_AGAIN;
 use crate::service::caller::Caller;

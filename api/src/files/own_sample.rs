@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use api_types::jobs::JobState;
+use corrections::sheet_index::Holder;
 use model::files::lineage::ResultTasks;
 use model::jobs::index_set::IndexSet;
 use model::{JobId, NodeId, TaskId};
-use results::study::sheet_index::Holder;
 
 use super::job_rows::{of_column, sheet};
 use crate::jobs::tasks::{Selection, Tasks};

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use corrections::sheet_index::SheetIndex;
 use model::files::lineage::{ResultInput, ResultTasks};
 use model::files::staging::rows::{ROW_PREFIX, TaskRow, braced_names, names_column};
 use model::files::staging::{Input, Output, Staging};
@@ -11,7 +12,6 @@ use model::jobs::index_set::IndexSet;
 use model::jobs::spec::JobSpec;
 use model::users::UserName;
 use model::{JobId, row};
-use results::study::sheet_index::SheetIndex;
 use sha2::{Digest, Sha256};
 
 use crate::admission::pool::Permit;

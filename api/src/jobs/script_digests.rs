@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api_types::jobs::request::{BatchFile, BatchScript};
+use corrections::plan::local_files::{LocalFiles, ScriptChange};
 use model::files::lineage::Lineage;
 use model::files::upload::Digest;
 use model::jobs::spec::{JobSpec, Program};
 use model::limits::PATH_BYTES_MAX;
-use results::study::plan::local_files::{LocalFiles, ScriptChange};
 
 use crate::service::error::Error;
 

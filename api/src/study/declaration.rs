@@ -5,22 +5,21 @@ use std::sync::Arc;
 
 use api_types::jobs::request::BatchSubmitRequest;
 use api_types::studies::{StudyMode, StudyRequest, StudyStep};
+use corrections::sheet_index::Holder;
 use model::files::image_pin::ImagePin;
 use model::files::lineage::{ResultInput, ResultTasks};
 use model::files::stored_image::owner_of;
 use model::files::upload::Digest;
-use model::files::volume_view::Sharing;
 use model::jobs::dependency::Parent;
 use model::jobs::index_set::IndexSet;
 use model::jobs::spec::JobSpec;
 use model::jobs::study as stored;
 use model::{JobId, State, Timestamp, row};
 use primitives::Network;
-use results::study::sheet_index::Holder;
 use study::{Declaration, File, Form, Order, Recipe, Step, Taken, Task};
 
 use super::checks::{self, check_step, invalid, network_of};
-use super::files::{Changes, Paths};
+use super::files::{Changes, Paths, has_one_copy, shortened};
 use super::tasks;
 use crate::files::job_rows::{self, Rows};
 use crate::jobs::submit::prepare;
@@ -105,6 +104,9 @@ pub(crate) async fn declare(
         mark_of(spec).is_partial = step.is_partial;
         mark_of(spec).inputs_as_of = for_all_copies(state, changes, caller.service.now());
     }
+    for (spec, written) in specs.iter_mut().zip(examined.written) {
+        mark_of(spec).written_inputs = shortened(written);
+    }
     let mut files = examined.files;
     let files_on_volumes = files.len();
     for (given, step) in request.steps.iter().zip(&mut steps) {
@@ -185,12 +187,9 @@ fn mark_of(spec: &mut JobSpec) -> &mut stored::StudyStep {
 
 /// The copies of a volume on several nodes were not all made at one time, but all before now.
 fn for_all_copies(state: &State, mut changes: Changes, now: Timestamp) -> Changes {
-    let has_one_copy = |volume: &model::cluster::policy::Volume| {
-        volume.writable || volume.nodes.home.is_some() || volume.nodes.sharing == Sharing::Same
-    };
     let now = i64::try_from(now.0).map_or(i64::MAX, |millis| millis.saturating_mul(1_000_000));
     for (name, newest) in &mut changes {
-        if !state.volume(name).is_some_and(has_one_copy) {
+        if !has_one_copy(state, name) {
             *newest = now.max(*newest);
         }
     }

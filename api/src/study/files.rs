@@ -6,8 +6,9 @@ use api_types::files::record::VolumeFilesQuery;
 use model::files::fingerprint::{Fingerprint, InputsDigest};
 use model::files::staging::rows::TaskRow;
 use model::files::staging::{Location, VolumePath};
+use model::files::volume_view::Sharing;
 use model::jobs::spec::JobSpec;
-use model::{TaskId, Timestamp};
+use model::{State, TaskId, Timestamp};
 use study::File;
 
 use super::checks::invalid;
@@ -21,8 +22,10 @@ const BYTES_MAX: usize = 256 << 20;
 /// The same for one request to a node.
 const ASKED_PATHS_MAX: usize = 4_000;
 const ASKED_BYTES_MAX: usize = 1 << 20;
+/// The written inputs that a job names. Folders above them stand for more.
+const WRITTEN_INPUTS_MAX: usize = 100;
 /// The fingerprint of a path that a step of the study writes.
-pub(super) const WRITTEN: study::Digest = [1; 16];
+const WRITTEN: study::Digest = [1; 16];
 
 /// See [`model::jobs::study::StudyStep::inputs_as_of`].
 pub(super) type Changes = BTreeMap<String, i64>;
@@ -72,6 +75,8 @@ pub(super) struct Examined {
     pub(super) files: Vec<File>,
     /// For each step, the newest change of its inputs on each volume.
     pub(super) changes: Vec<Changes>,
+    /// For each step, the paths that it reads after another has written them.
+    pub(super) written: Vec<BTreeSet<String>>,
     /// The newest change of a folder above any input, in nanoseconds.
     pub(super) folders_changed_at: i64,
 }
@@ -140,6 +145,32 @@ pub(crate) async fn with_other_inputs(
         }
     }
     Ok(found)
+}
+
+/// See [`model::jobs::study::StudyStep::written_inputs`].
+pub(super) fn shortened(mut paths: BTreeSet<String>) -> Vec<String> {
+    let depth = |path: &String| path.matches('/').count();
+    while paths.len() > WRITTEN_INPUTS_MAX
+        && let Some(deepest @ 1..) = paths.iter().map(depth).max()
+    {
+        let shorten = |mut path: String| {
+            if depth(&path) == deepest {
+                path.truncate(path.rfind('/').unwrap_or_default());
+            }
+            path
+        };
+        paths = paths.into_iter().map(shorten).collect();
+    }
+    paths.into_iter().collect()
+}
+
+/// False if nodes have copies of the volume of this path, whose files have times of their own.
+pub(crate) fn has_one_copy(state: &State, path: &str) -> bool {
+    state
+        .volume(VolumePath::split(path).volume)
+        .is_some_and(|volume| {
+            volume.writable || volume.nodes.home.is_some() || volume.nodes.sharing == Sharing::Same
+        })
 }
 
 impl Use {
@@ -246,6 +277,7 @@ impl Paths {
         let mut all = Examined {
             files: Vec::new(),
             changes: vec![Changes::new(); self.steps.len()],
+            written: vec![BTreeSet::new(); self.steps.len()],
             folders_changed_at: 0,
         };
         for (position, (path, found)) in self.all.into_iter().zip(found).enumerate() {
@@ -253,7 +285,7 @@ impl Paths {
             let mut file = File::default();
             if overlaps.written.contains(&position) {
                 // The run that writes it is in the key, so it may change until the task starts.
-                all.add_change(&path, i64::MAX);
+                all.written[path.step].insert(path.text.clone());
                 file.fingerprint = Some(WRITTEN);
             } else {
                 file.fingerprint = path.judge(step, &found)?;

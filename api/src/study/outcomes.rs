@@ -10,10 +10,10 @@ use model::jobs::attempt::AttemptResult;
 use model::jobs::dependency::Parent;
 use model::jobs::index_set::IndexSet;
 use model::jobs::spec::JobSpec;
-use model::{JobId, Timestamp};
-use study::{Declaration, Keys, Outcome, Place, Plan, Reason, Runs, Task, Verdict};
+use model::{JobId, State, Timestamp};
+use study::{Declaration, File, Keys, Outcome, Place, Plan, Reason, Runs, Task, Verdict};
 
-use super::files::{WRITTEN, is_after, with_other_inputs};
+use super::files::{has_one_copy, is_after, with_other_inputs};
 use crate::files::availability::{Needs, unavailable_tasks};
 use crate::jobs::record::StoredJob;
 use crate::service::Snapshot;
@@ -147,6 +147,7 @@ impl Outcomes {
         if !self.jobs.values().any(|job| may_have_misread(job)) {
             return Ok(false);
         }
+        let state = caller.service.local_snapshot().data;
         let current = keys.current_places();
         let is_unchecked = |place: Place| {
             self.jobs.get(&place.job).is_some_and(|job| {
@@ -160,7 +161,9 @@ impl Outcomes {
                 if let Verdict::Reuse(place) = *verdict
                     && !step.accepts_files
                     && is_unchecked(place)
-                    && let Some(digest) = digest_of(study, task, inputs.files)
+                    && let Some(spec) = self.spec(place.job)
+                    && let Some(digest) =
+                        digest_of(&state, spec, &study.files[..inputs.files], task)
                 {
                     expected.push((JobId(place.job).task_at(place.index), digest));
                 }
@@ -219,12 +222,23 @@ impl Outcomes {
     }
 }
 
-/// What a task would read on volumes. `None` without such paths, or if one is gone or is an output.
-fn digest_of(study: &Declaration, task: &Task, files_on_volumes: usize) -> Option<InputsDigest> {
+/// What a task of a job would record. `None` without paths on volumes, if one of them is gone, or
+/// if it depends on the node.
+fn digest_of(
+    state: &State,
+    job: &JobSpec,
+    on_volumes: &[File],
+    task: &Task,
+) -> Option<InputsDigest> {
+    let step = job.attachments().lineage().step.as_ref()?;
     let mut all = None::<InputsDigest>;
-    for file in task.inputs.iter().filter(|file| **file < files_on_volumes) {
-        let digest = study.files[*file].fingerprint.filter(|it| *it != WRITTEN)?;
-        all = Some(all.unwrap_or_default().then(digest));
+    for file in task.inputs.iter().filter_map(|file| on_volumes.get(*file)) {
+        if !has_one_copy(state, &file.path) {
+            return None;
+        }
+        if !step.is_written(&file.path) {
+            all = Some(all.unwrap_or_default().then(file.fingerprint?));
+        }
     }
     all
 }

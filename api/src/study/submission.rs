@@ -48,8 +48,6 @@ pub(super) async fn submit(
     for (mut spec, (step, plan)) in draft.specs.into_iter().zip(plans) {
         uploads.extend(spec.attachments().entries);
         uploads.extend(spec.attachments().environment);
-        let images = spec.images().stored();
-        uploads.extend(images.filter_map(|(owner, id)| (owner == *caller.name()).then_some(id)));
         let position = Parent::BatchIndex(u32::try_from(specs.len()).unwrap_or(u32::MAX));
         let job = plan.job.map_or(position, |job| Parent::Job(JobId(job)));
         if plan.job.is_none() {

@@ -288,10 +288,18 @@ impl<'a> Pass<'a> {
 
     /// Returns [`StepPlan::mixed_folder`].
     fn mixed_folder(&self, step: &Step, records: &mut [Record]) -> Option<String> {
+        if step
+            .tasks
+            .iter()
+            .all(|task| self.outputs(task).all(|file| !file.has_entries))
+        {
+            return None;
+        }
         // A row that is gone or edited may have written to the folder of any other.
+        let rows = HashSet::<_>::from_iter(step.tasks.iter().map(|task| (&task.name, task.row)));
         let mut last = self.old.current(&step.name).iter();
-        let kept = HashSet::<u64>::from_iter(records.iter().map(|record| record.run));
-        let has_lost_rows = !step.is_partial && last.any(|old| !kept.contains(&old.run));
+        let is_lost = |old: &Record| !rows.contains(&(&old.name, old.row));
+        let has_lost_rows = !step.is_partial && last.any(is_lost);
         let mut found = None;
         for (task, record) in step.tasks.iter().zip(records) {
             for folder in self.outputs(task).filter(|file| file.has_entries) {

@@ -1,6 +1,7 @@
 //! Finds what earlier jobs have uploaded from here. A job records only a digest of its paths.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::Metadata;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -38,6 +39,7 @@ pub fn last_change(path: &str) -> Option<u64> {
     let files = folder.files().map(|(_, file)| changed_at(file));
     let newest = files
         .chain(folder.directory_times.values().copied())
+        .chain(renamed_at(Path::new(path)))
         .max()?;
     newest
         .duration_since(UNIX_EPOCH)
@@ -48,19 +50,27 @@ pub fn last_change(path: &str) -> Option<u64> {
 }
 
 /// A copy can have an old time of modification.
-#[cfg(unix)]
 fn changed_at(file: &File) -> SystemTime {
+    let found = std::fs::metadata(&file.path).ok();
+    let changed = found.and_then(|found| change_time(&found));
+    changed.unwrap_or(file.modified).max(file.modified)
+}
+
+/// A folder that takes the place of another changes none of its files, and not its own time.
+fn renamed_at(path: &Path) -> Option<SystemTime> {
+    let found = path.metadata().ok()?;
+    change_time(&found).filter(|changed| Some(*changed) > found.modified().ok())
+}
+
+#[cfg(unix)]
+fn change_time(found: &Metadata) -> Option<SystemTime> {
     use std::os::unix::fs::MetadataExt;
 
-    let since_epoch = |found: std::fs::Metadata| {
-        let seconds = found.ctime().try_into().unwrap_or_default();
-        std::time::Duration::new(seconds, found.ctime_nsec().try_into().unwrap_or_default())
-    };
-    std::fs::metadata(&file.path).map_or(file.modified, |found| UNIX_EPOCH + since_epoch(found))
+    let seconds = found.ctime().try_into().ok()?;
+    Some(UNIX_EPOCH + std::time::Duration::new(seconds, found.ctime_nsec().try_into().ok()?))
 }
 
 #[cfg(not(unix))]
-fn changed_at(file: &File) -> SystemTime {
-    let created = std::fs::metadata(&file.path).and_then(|found| found.created());
-    created.map_or(file.modified, |created| created.max(file.modified))
+fn change_time(found: &Metadata) -> Option<SystemTime> {
+    found.created().ok()
 }

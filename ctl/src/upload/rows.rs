@@ -21,7 +21,7 @@ const LIST: &str = "\u{1}rows";
 const NUMBER_BYTES: usize = size_of::<u64>();
 
 /// Moves such uploads out of the request of a step, describes them, and sends them if `sends` is
-/// set. Returns the paths that its other uploads must leave out.
+/// set. Returns the folders that its other uploads must leave out.
 ///
 /// # Errors
 /// Returns an error if a row names no file, or one that cannot be read.
@@ -35,6 +35,7 @@ pub async fn attach(
     if patterns.is_empty() {
         return Ok(Vec::new());
     }
+    let tops = folders_of(&patterns, &super::local_paths(&step.request))?;
     let invalid = |cause: String| CliError::usage(cause).field("upload");
     let paths = paths_of(&step.request, &patterns).map_err(invalid)?;
     let names = Vec::from_iter(paths.iter().map(|path| name_in_job(path)));
@@ -62,11 +63,25 @@ pub async fn attach(
         let id = Box::pin(super::send_listed(session, &folder, &patterns)).await?;
         step.row_upload = Some(id);
     }
-    let tops = patterns.iter().filter_map(|pattern| {
-        let fixed = pattern.split(PLACEHOLDER).next()?;
-        Some(PathBuf::from(fixed.rsplit_once('/')?.0))
-    });
-    Ok(tops.chain(paths).collect())
+    Ok(tops)
+}
+
+/// The folders before the placeholders. Fails if another upload would have files of rows anyway.
+fn folders_of(patterns: &[String], others: &[&Path]) -> Result<Vec<PathBuf>, CliError> {
+    let mut folders = Vec::new();
+    for pattern in patterns {
+        let fixed = pattern.split(PLACEHOLDER).next().unwrap_or_default();
+        let folder = fixed.rfind('/').map_or(".", |end| &fixed[..=end]);
+        let folder = Path::new(folder).canonicalize().unwrap_or_default();
+        let is_same = |other: &&&Path| other.canonicalize().is_ok_and(|other| other == folder);
+        if let Some(other) = others.iter().find(is_same) {
+            let message = format!("{other:?} would give each task the files of {pattern}");
+            let hint = "put these into a folder of their own, as in data/{row.file}";
+            return Err(CliError::usage(message).field("upload").hint(hint));
+        }
+        folders.push(folder);
+    }
+    Ok(folders)
 }
 
 /// The path for each row and pattern.

@@ -24,6 +24,7 @@ pub(super) fn of(volume: &Volume, others: &[PathBuf]) -> Option<BTreeSet<String>
             found.extend(paths.iter().filter_map(|it| it.parent()).map(Into::into));
         }
     }
+    found.extend(mounts_of_parts(&fixed, &mounted));
     found.remove(&fixed);
     let mut by_volume = BTreeMap::new();
     for alias in &found {
@@ -58,11 +59,7 @@ fn entries_elsewhere(dir: &Path, mounted: &[FileSystem]) -> Vec<PathBuf> {
 
 /// All paths at which the mounts of its file system show a resolved path.
 fn paths_of(path: &Path, mounted: &[FileSystem]) -> BTreeSet<PathBuf> {
-    let place = |path: &Path| {
-        let system = containing(mounted, path)?;
-        Some(top_of(system).join(path.strip_prefix(&system.point).ok()?))
-    };
-    let Some(own) = place(path) else {
+    let Some(own) = place_of(path, mounted) else {
         return BTreeSet::new();
     };
     let paths = mounted.iter().filter_map(|system| {
@@ -70,8 +67,24 @@ fn paths_of(path: &Path, mounted: &[FileSystem]) -> BTreeSet<PathBuf> {
         Some(PathBuf::from_iter(system.point.iter().chain(below)))
     });
     // A later mount may cover one.
-    let visible = paths.filter(|other| place(other).as_ref() == Some(&own));
+    let visible = paths.filter(|other| place_of(other, mounted).as_ref() == Some(&own));
     visible.collect()
+}
+
+/// The mount points outside a resolved directory that show something inside it.
+fn mounts_of_parts(dir: &Path, mounted: &[FileSystem]) -> Vec<PathBuf> {
+    let Some(own) = place_of(dir, mounted) else {
+        return Vec::new();
+    };
+    let outside = mounted.iter().filter(|it| !it.point.starts_with(dir));
+    let parts = outside.filter(|system| top_of(system).starts_with(&own));
+    parts.map(|system| system.point.clone()).collect()
+}
+
+/// Names a resolved path independently of the mount that shows it.
+fn place_of(path: &Path, mounted: &[FileSystem]) -> Option<PathBuf> {
+    let system = containing(mounted, path)?;
+    Some(top_of(system).join(path.strip_prefix(&system.point).ok()?))
 }
 
 /// Names the directory that a mount shows, by its export or its device.

@@ -32,6 +32,9 @@ impl Transfer {
         for text in spec.attachments().lineage().watched() {
             let path = row.input(&Input::watched(text))?.source;
             let source = VolumePath::split(&path);
+            if self.is_written(source) {
+                continue;
+            }
             let watcher = self.watcher.as_ref();
             let dir = watcher.and_then(|it| it.dir_of(source.volume, owner, &spec.project));
             let Some(dir) = dir else {
@@ -45,6 +48,12 @@ impl Transfer {
             read = read.map(|earlier| earlier.then(sum.digest()));
         }
         Ok(read)
+    }
+
+    /// True for what an earlier step of its study writes. No plan has seen that.
+    pub(super) fn is_written(&self, source: VolumePath<'_>) -> bool {
+        let step = self.assignment.spec.attachments().lineage().step.as_ref();
+        step.is_some_and(|step| step.is_written(&format!("{}/{}", source.volume, source.path)))
     }
 
     /// Like [`examine`]. Fails if the path has changed since the plan of its study.

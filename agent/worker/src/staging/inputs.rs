@@ -61,16 +61,21 @@ impl Transfer {
         options: &mut CopyOptions<'_>,
     ) -> Result<(), TransferError> {
         let volume = self.volume(source.volume, false)?;
-        // A change during the copy then shows as a difference. The copy has the better errors.
-        let before = as_planned::examine(&volume, source);
-        let copied = self
-            .work()?
-            .copy_from_volume(&volume, Path::new(source.path), to, options);
-        copied.map_err(describe)?;
-        if self.assignment.spec.attachments().lineage().step.is_some() {
-            self.examine_as_planned(&volume, source)?;
+        let work = self.work()?;
+        let mut copy = || work.copy_from_volume(&volume, Path::new(source.path), to, options);
+        if self.is_written(source) {
+            return copy().map_err(describe);
         }
-        *read = read.then(before.map(|sum| sum.digest()).unwrap_or_default());
+        let digest = if self.assignment.spec.attachments().lineage().step.is_some() {
+            copy().map_err(describe)?;
+            self.examine_as_planned(&volume, source)?.digest()
+        } else {
+            // A change during the copy then shows as a difference. The copy has the better errors.
+            let before = as_planned::examine(&volume, source);
+            copy().map_err(describe)?;
+            before.map(|sum| sum.digest()).unwrap_or_default()
+        };
+        *read = read.then(digest);
         Ok(())
     }
 

@@ -4,6 +4,8 @@
 //! `ID` is in `ID,Boise`, and so may any word above numbers, as `auto` is in `model,auto`. So only
 //! names count for a header: `sample`, usual ones, and those that the job declares.
 
+use std::collections::BTreeSet;
+
 use api_types::limits::COLUMNS_MAX;
 use api_types::row::sample_column;
 
@@ -19,7 +21,8 @@ const USUAL_WORDS: &str = "accession algorithm alpha assembly bam barcode batch 
     genotype group id identifier image index individual isolate key kind label lane library line \
     lr method mode model name optimizer organ organism param parameter participant path patient \
     plate project protein r1 r2 read region replicate run sample seed sequence sex site species \
-    specimen status strain subject threshold time tissue treatment type uri url value vcf well";
+    specimen status strain subject threshold time tissue treatment type uri url value \
+    variable vcf well";
 /// Words that end a longer name, as in `input_file`. Others also end values, as in `wild_type`.
 const LAST_WORDS: [&str; 8] = [
     "accession",
@@ -34,7 +37,8 @@ const LAST_WORDS: [&str; 8] = [
 /// What stands for a missing number or file.
 const MISSING: [&str; 6] = ["na", "n/a", "nan", "none", "null", "nd"];
 
-/// True if the row is evidently a header. A usual name counts twice above numbers or files.
+/// True if the row is evidently a header. A usual name counts twice above numbers or files, and
+/// several different words above these count as one name.
 pub(super) fn has_names(row: &Row, below: &[&Row]) -> bool {
     if first_value(row, below).is_some() {
         return false;
@@ -43,7 +47,11 @@ pub(super) fn has_names(row: &Row, below: &[&Row]) -> bool {
     let begins_with_sample = is_sample_name(first) && first.to_lowercase().contains("sample");
     let is_confirmed =
         |column: &usize| has_usual_name(row, *column, below) && is_above_data(row, *column, below);
-    let signs = count_names(row, below) + columns(row).filter(is_confirmed).count();
+    let above_data = columns(row).filter(|column| is_above_data(row, *column, below));
+    let words_above_data = BTreeSet::from_iter(above_data.map(|column| row.cell(column)));
+    let signs = count_names(row, below)
+        + columns(row).filter(is_confirmed).count()
+        + usize::from(words_above_data.len() > 1);
     begins_with_sample || signs >= SIGNS_MIN
 }
 
@@ -171,7 +179,8 @@ fn has_usual_name(row: &Row, column: usize, below: &[&Row]) -> bool {
     let is_last_word = |word: &str| LAST_WORDS.contains(&word.to_ascii_lowercase().as_str());
     let last = words(cell).last().unwrap_or_default();
     let after_capital = &last[last.rfind(char::is_uppercase).unwrap_or(0)..];
-    [last, after_capital]
+    let capitals = &last[last.trim_end_matches(char::is_uppercase).len()..];
+    [last, after_capital, capitals]
         .into_iter()
         .any(|word| is_last_word(word) && !is_in_values(word))
 }

@@ -335,6 +335,19 @@ fn only_a_declared_column_shows_the_header() {
 }
 
 #[test]
+fn headers_of_public_sheets_need_no_option() {
+    for (file, expected) in [
+        (
+            "ArrayTaskID\tsumstat\n1\tbmi\n",
+            "ArrayTaskID|sumstat/1|bmi",
+        ),
+        ("chrom,start,end\nX,1,5\n", "chrom|start|end/X|1|5"),
+    ] {
+        check(file.as_bytes(), expected);
+    }
+}
+
+#[test]
 fn batch_file_has_the_options_of_its_sheet() {
     let home = Home::offline();
     home.write("s.csv", "liver\nlung\n");

@@ -17,7 +17,7 @@ pub const STUDIES_VERSION: u8 = 5;
 /// The steps of one study.
 pub const STEPS_MAX: usize = 200;
 /// The uploads that one study keeps from expiring.
-pub const UPLOADS_MAX: usize = 16 * STEPS_MAX;
+pub const UPLOADS_MAX: usize = 4 * STEPS_MAX;
 /// The [`Study::sources`] of one study.
 pub const SOURCES_MAX: usize = 2_000;
 /// The studies of one user.
@@ -71,12 +71,26 @@ pub struct StudyStep {
     /// For each volume, the newest change among the inputs that the plan has seen. A task fails if
     /// it gets a later one, since its key would name other content.
     pub inputs_as_of: BTreeMap<String, i64>,
+    /// `VOLUME/PATH` of the outputs of earlier steps that it reads, or of folders with these. Their
+    /// runs are in its key, so they change after the plan.
+    pub written_inputs: Vec<String>,
     /// True if it has only the samples of a pilot, or takes results that have.
     pub is_partial: bool,
     /// `VOLUME/PATH` of what its tasks may read in place, with placeholders.
     pub watch: Vec<String>,
     /// The files of single rows, of which each task gets only its own.
     pub row_upload: Option<Digest>,
+}
+
+impl StudyStep {
+    /// True if `VOLUME/PATH` is among [`StudyStep::written_inputs`].
+    pub fn is_written(&self, path: &str) -> bool {
+        let mut below = self
+            .written_inputs
+            .iter()
+            .filter_map(|top| path.strip_prefix(top.as_str()));
+        below.any(|rest| rest.is_empty() || rest.starts_with('/'))
+    }
 }
 
 impl Study {

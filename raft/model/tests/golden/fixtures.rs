@@ -294,6 +294,7 @@ pub(crate) fn step_result() -> InitStepResult {
 
 fn results() -> Box<Results> {
     Box::new(Results {
+        inputs: None,
         published: None,
         checkpoint: None,
         json: r#"{"auc":0.93}"#.into(),

@@ -44,6 +44,7 @@ pub(crate) fn put(samples: &mut Samples, name: &str) {
             study: "cohort".into(),
             named_by: Some(vec!["sample".into()]),
             inputs_as_of: [("raw".into(), 300)].into(),
+            written_inputs: vec!["raw/index".into()],
             is_partial: true,
             watch: vec!["raw/{row.file}".into()],
             row_upload: Some(Digest([4; 32])),

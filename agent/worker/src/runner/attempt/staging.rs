@@ -242,6 +242,10 @@ impl AttemptRunner {
         if spec.attachments().files.is_empty() && !(takes_results && self.shares_copies()) {
             return false;
         }
+        // A layer has the one list of uploads for all its tasks.
+        if spec.attachments().lineage().row_upload().is_some() {
+            return false;
+        }
         let layers = &shared.options.storage.layers;
         // An earlier try has decided.
         if layers.linked(&self.attempt_dir.dir).is_ok() {

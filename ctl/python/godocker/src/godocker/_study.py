@@ -46,6 +46,10 @@ def last_changes(sheets: list[str], folder_keys: list[str]) -> dict[str, int]:
             files = [item.path for item in folder.items.values() if isinstance(item, File)]
             # A copy can have an old time of modification.
             times = [max(it.st_mtime_ns, it.st_ctime_ns) for it in map(os.stat, files)]
+            # A folder that takes the place of another changes none of its files.
+            top = path.stat()
+            if top.st_ctime_ns > top.st_mtime_ns:
+                times.append(top.st_ctime_ns)
             changes[key] = max([*times, *folder.directory_times_ns.values()]) // 1_000_000
     return changes
 

@@ -2,8 +2,8 @@
 
 import hashlib
 import logging
-import re
 import os
+import re
 import tempfile
 from collections.abc import Iterable
 from pathlib import Path

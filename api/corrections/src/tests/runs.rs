@@ -14,10 +14,10 @@ use serde_json::json;
 
 use super::cluster::{BROKEN, Cluster, describe};
 use super::texts;
-use crate::analysis::StepMark;
-use crate::analysis::form::{VolumeFile, fill};
-use crate::analysis::given::{Earlier, Given};
-use crate::study::plan::StepCorrection;
+use crate::plan::StepCorrection;
+use results::analysis::StepMark;
+use results::analysis::form::{VolumeFile, fill};
+use results::analysis::given::{Earlier, Given};
 
 const CASES: u64 = 300;
 const CORRECTIONS: usize = 6;

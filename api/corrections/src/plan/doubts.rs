@@ -8,10 +8,10 @@ use model::{JobId, TaskId};
 use notation::sheet::formats;
 
 use super::{Kind, Order, Planner, Refusal};
-use crate::study::options::changes_between;
-use crate::study::provenance::Outdated;
-use crate::study::scope::Scope;
-use crate::study::{Sheet, Study, StudyJob};
+use crate::options::changes_between;
+use crate::provenance::Outdated;
+use crate::scope::Scope;
+use crate::{Sheet, Study, StudyJob};
 
 impl Study {
     /// The newest versions of the user's later runs of a step as a whole, the last one first.
@@ -103,7 +103,7 @@ impl Study {
 
     /// Refuses two consumers of which one may have replaced the other: runs of one job, or jobs
     /// with the same name for the same results.
-    pub(in crate::study) fn require_no_rivals(&self, steps: &[JobId]) -> Result<(), Refusal> {
+    pub(crate) fn require_no_rivals(&self, steps: &[JobId]) -> Result<(), Refusal> {
         let mut by_family = BTreeMap::new();
         let mut by_name = BTreeMap::new();
         for job in steps.iter().filter_map(|step| self.job(*step)) {

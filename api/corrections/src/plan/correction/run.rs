@@ -5,9 +5,9 @@ use std::sync::Arc;
 use api_types::files::staging::Input;
 use model::JobId;
 
-use crate::study::plan::sharing::Edit;
-use crate::study::plan::{Plan, Planner, Refusal};
-use crate::study::{Changes, Sheet, Study};
+use crate::plan::sharing::Edit;
+use crate::plan::{Plan, Planner, Refusal};
+use crate::{Changes, Sheet, Study};
 
 /// What one step of a run is to have.
 pub struct StepCorrection {

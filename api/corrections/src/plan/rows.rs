@@ -3,20 +3,20 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 
-use crate::study::sheet_index::SheetIndex;
-use crate::study::{StudyJob, Task};
+use crate::sheet_index::SheetIndex;
+use crate::{StudyJob, Task};
 
 /// The pairs so far. No task has two rows, so equal rows stay separate runs.
-pub(in crate::study) struct Pairs {
+pub(crate) struct Pairs {
     /// For each new row, the position of its earlier task.
-    pub(in crate::study) earlier: Vec<Option<usize>>,
+    pub(crate) earlier: Vec<Option<usize>>,
     /// For each earlier task, whether it has a row.
-    pub(in crate::study) is_paired: Vec<bool>,
+    pub(crate) is_paired: Vec<bool>,
 }
 
 /// Pairs rows with the tasks that have a result for them, then with those that have run them last,
 /// and then with the remaining tasks of their sample.
-pub(in crate::study) fn pair(tasks: &[Task<'_>], new: &SheetIndex, indices: &[u32]) -> Pairs {
+pub(crate) fn pair(tasks: &[Task<'_>], new: &SheetIndex, indices: &[u32]) -> Pairs {
     let mut pairs = Pairs {
         earlier: vec![None; indices.len()],
         is_paired: vec![false; tasks.len()],

@@ -9,7 +9,7 @@ use model::files::lineage::ResultInput;
 use super::draft::{Draft, Fate, NewTask, Relation, holders, usual_first};
 use super::sharing::Versions;
 use super::{Order, Planner, Refusal};
-use crate::study::{Study, StudyJob};
+use crate::{Study, StudyJob};
 
 impl Planner {
     pub(super) fn rerun_named(

@@ -10,9 +10,9 @@ use model::jobs::dependency::Parent;
 use model::jobs::index_set::IndexSet;
 use model::{JobId, TaskId, Timestamp};
 
-use crate::study::plan::Plan;
-use crate::study::sheet_index::SheetBuilder;
-use crate::study::{Sheet, Study, StudyJob};
+use crate::plan::Plan;
+use crate::sheet_index::SheetBuilder;
+use crate::{Sheet, Study, StudyJob};
 
 /// The value of a row with which a task fails.
 pub(super) const BROKEN: &str = "broken";

@@ -7,7 +7,7 @@ use model::JobId;
 use model::files::lineage::ResultTasks;
 
 use super::{Planner, Refusal, StudyFiles};
-use crate::study::{Changes, Sheet, Study, StudyJob};
+use crate::{Changes, Sheet, Study, StudyJob};
 
 /// What changes for one step.
 #[derive(Default)]

@@ -16,9 +16,9 @@ use model::files::staging::rows::{ROW_PREFIX, braced_names};
 use super::draft::{Draft, Fate, NewTask, Relation, Variant, holders, usual_first};
 use super::sharing::{Corrected, Edit, Versions};
 use super::{COMPARISONS_MAX, Order, Planner, Refusal, position_of, rows};
-use crate::study::options::differences;
-use crate::study::reads::Reads;
-use crate::study::{Changes, Sheet, Study, StudyJob, Task, patched};
+use crate::options::differences;
+use crate::reads::Reads;
+use crate::{Changes, Sheet, Study, StudyJob, Task, patched};
 
 /// Decides which earlier results the tasks of one step can have.
 struct Judge<'a> {

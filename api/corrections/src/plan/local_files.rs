@@ -12,7 +12,7 @@ use notation::rerun::{as_argument, runs_in_place};
 
 use super::draft::Variant;
 use super::{Planner, Refusal, StudyFiles};
-use crate::study::{Study, StudyJob};
+use crate::{Study, StudyJob};
 
 /// The files on the computer of a user at the time of an order.
 #[derive(Clone, Default)]

@@ -13,9 +13,9 @@ use model::{JobId, TaskId};
 use super::{
     BYTES_MAX, FIRST_PLANNED, JOBS_MAX, NewJob, Planner, Refusal, StudyFiles, position_of,
 };
-use crate::study::options::differences;
-use crate::study::sheet::Names;
-use crate::study::{Sheet, StudyJob, Task};
+use crate::options::differences;
+use crate::sheet::Names;
+use crate::{Sheet, StudyJob, Task};
 
 /// The new jobs of one step, before they are divided.
 #[derive(Default)]
@@ -417,7 +417,7 @@ pub(super) fn holders<'a>(tasks: &[Task<'a>]) -> Vec<&'a StudyJob> {
 }
 
 /// The [`holders`] of these tasks, those first whose options differ least from those of `main`.
-pub(in crate::study) fn usual_first<'a>(main: &StudyJob, tasks: &[Task<'a>]) -> Vec<&'a StudyJob> {
+pub(crate) fn usual_first<'a>(main: &StudyJob, tasks: &[Task<'a>]) -> Vec<&'a StudyJob> {
     let mut jobs = holders(tasks);
     jobs.sort_by_cached_key(|job| differences(&main.options, &job.options).len());
     jobs
