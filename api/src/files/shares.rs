@@ -79,6 +79,13 @@ pub(crate) async fn change_guests(
         owner = user.name.clone();
     }
     let mut share = joint_share(&state, &owner, job);
+    let mut of_step = Box::pin(shared_jobs_of_step(&caller, &state, &owner, job)).await?;
+    of_step.retain(|other| state.holder_of(&owner, *other) == state.holder_of(&owner, job));
+    for other in &of_step {
+        share
+            .guests
+            .extend(joint_share(&state, &owner, *other).guests);
+    }
     // Guests can also be removed from a job that the history no longer has.
     if !request.add.is_empty() || share.guests.is_empty() {
         let records = caller.own_results(&snapshot, id, "share").await?;
@@ -124,6 +131,7 @@ pub(crate) async fn change_guests(
             let shares = state.shared_versions(&owner, job).into_iter();
             jobs = shares.map(|(version, _)| version).collect();
         }
+        jobs.extend(&of_step);
         for job in jobs {
             let change = ResultsChange::Unshare(guest.clone());
             state = kept::change(&caller, &owner, job, change).await?;
@@ -132,6 +140,56 @@ pub(crate) async fn change_guests(
     share.guests = joint_share(&state, &owner, job).guests;
     let holder = state.holder_of(&owner, job);
     Ok(Json(to_api(holder, holder, job, &share)))
+}
+
+/// The other shared jobs that the step of this job has had in any version of its study.
+async fn shared_jobs_of_step(
+    caller: &Caller,
+    state: &State,
+    owner: &UserName,
+    job: JobId,
+) -> Result<Vec<JobId>, Error> {
+    let Some((study, mut name)) = step_of(caller, state, owner, job).await? else {
+        return Ok(Vec::new());
+    };
+    // A share that was passed on has the name of the first job, which may be an adopted one.
+    let step = name.clone();
+    if let Some(share) = state.share_of(owner, job) {
+        name.clone_from(&share.name);
+    }
+    let namesakes = state.shares_of(owner);
+    let namesakes = namesakes.filter(|(_, share)| share.name == name || share.name == step);
+    let mut jobs = Vec::new();
+    for other in Vec::from_iter(namesakes.map(|(other, _)| other)) {
+        let found = step_of(caller, state, owner, other).await?;
+        if other != job && found.is_some_and(|(own, _)| own == study) {
+            jobs.push(other);
+        }
+    }
+    Ok(jobs)
+}
+
+/// The study and the name of a job, if it is or was a step.
+async fn step_of(
+    caller: &Caller,
+    state: &State,
+    owner: &UserName,
+    job: JobId,
+) -> Result<Option<(String, String)>, Error> {
+    let found = match state.job(job) {
+        Some(active) => Some((active.owner.clone(), active.spec.clone())),
+        None => {
+            let finished = caller.service.results.finished_job(job).await?;
+            finished.map(|finished| (finished.owner, finished.spec))
+        }
+    };
+    let Some((_, spec)) = found.filter(|(own, _)| own == owner) else {
+        return Ok(None);
+    };
+    let marked = spec.attachments().lineage().step.as_ref();
+    let marked = marked.map(|step| step.study.as_str());
+    let study = marked.or_else(|| state.study_that_adopted(owner, state.newest_version_of(job)));
+    Ok(study.map(|study| (study.into(), spec.name.clone())))
 }
 
 /// One share with the guests of all versions of a job.

@@ -70,8 +70,13 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Gives a correction the guests of the job that it corrects.
-    pub(super) fn share_correction(&mut self, owner: &UserName, earlier: JobId, job: JobId) {
+    /// Gives a correction, or the next job of a step, the guests of the job that it replaces.
+    pub(in crate::apply) fn share_correction(
+        &mut self,
+        owner: &UserName,
+        earlier: JobId,
+        job: JobId,
+    ) {
         if self.state.meta.version >= ALL_VERSIONS
             && let Some(share) = self.state.share_of(owner, earlier).cloned()
             && self.may_share_more(owner, 1)

@@ -95,6 +95,12 @@ impl ApplyContext<'_> {
             uploads: change.uploads,
             sources: change.sources,
         };
+        let replaced = |(name, job): &(String, JobId)| Some((old?.job_of(name)?, *job));
+        for (earlier, job) in Vec::from_iter(study.steps.iter().filter_map(replaced)) {
+            if earlier != job {
+                self.share_correction(user, earlier, job);
+            }
+        }
         self.state.studies.insert_mut(key, study);
     }
 }
