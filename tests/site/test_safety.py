@@ -447,6 +447,47 @@ def test_second_path_does_not_open_a_private_directory(site, way):
         assert "through a link or a mount" in site.goctl("eve", *copy, code=9)
 
 
+@pytest.mark.parametrize("way", ["copy", "job"])
+def test_mount_closes_a_volume_before_its_next_use(site, way):
+    top = site.root / f"late-{way}"
+    for folder in "open/point", "closed":
+        (top / folder).mkdir(parents=True)
+    (top / "closed/secret").write_text("of bob")
+    with contextlib.ExitStack() as undo:
+        for name, access in ("open", {}), ("closed", {"access": {"users": ["bob"]}}):
+            volume = {"host_path": f"{top}/{name}", "mount_path": f"/{name}", **access}
+            site.api("admin", "PUT", f"/volumes/{name}", volume)
+            undo.callback(site.api, "admin", "DELETE", f"/volumes/{name}")
+        finished(site, "bob", "cat /closed/secret", "-v", "open", "-v", "closed")
+        site.goctl("bob", "cp", "closed:secret", top / "own")
+        subprocess.run(["mount", "--bind", top / "closed", top / "open/point"], check=True)
+        undo.callback(subprocess.run, ["umount", "--lazy", top / "open/point"], check=True)
+        if way == "copy":
+            copy = ["cp", "open:point/secret", top / "secret"]
+            assert "through a link or a mount" in site.goctl("eve", *copy, code=9)
+        else:
+            job = submit(site, "eve", "cat /open/point/secret", "-v", "open")
+            wait_until(lambda: "or a mount" in site.goctl("eve", "why", job), "the reason")
+            site.goctl("eve", "cancel", job)
+            assert not site.api("eve", "GET", f"/jobs/{job}/wait?timeout=60").get("started_at")
+
+
+def test_guest_of_a_step_gets_its_later_versions_and_loses_all(site, tmp_path):
+    def run(text):
+        step = {"name": "report", "image": IMAGE, "script": f"echo {text} > out"}
+        (tmp_path / "study.json").write_text(json.dumps({"study": "shared", "jobs": [step]}))
+        site.goctl("alice", "study", "run", "--cpu=1", "--mem=64M", tmp_path / "study.json")
+        return site.api("alice", "GET", "/studies/shared")["steps"][0]["job"]
+
+    first = run("one")
+    site.goctl("alice", "share", "shared/report", "bob")
+    second = run("two")
+    assert "two" in site.goctl("bob", "files", "get", second, "work/out", "-")
+    site.api("alice", "POST", f"/jobs/{second}/guests", {"remove": ["bob"]})
+    for job in first, second:
+        assert "no job" in site.goctl("bob", "show", job, code=3)
+
+
 def test_new_results_get_the_group_that_their_folder_has_now(site):
     study = site.directory("regrouped")
     for group in GROUP, GROUP + 1:

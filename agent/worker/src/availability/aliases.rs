@@ -15,33 +15,67 @@ use super::mounts::{containing, is_closed, is_remote};
 pub(super) fn of(volume: &Volume, others: &[PathBuf]) -> Option<BTreeSet<String>> {
     let fixed = Path::new(volume.fixed_path()).canonicalize().ok()?;
     let mounted = FileSystem::mounted().ok()?;
-    let rest = volume.host_path[volume.fixed_path().len()..].trim_start_matches('/');
-    let mut found = paths_of(&fixed, &mounted);
-    if !rest.is_empty() {
-        for entry in entries_elsewhere(&fixed, &mounted) {
-            let paths = paths_of(&entry, &mounted);
+    let has_variables = volume.host_path.contains('$');
+    let links = if has_variables {
+        link_targets(&fixed)
+    } else {
+        Vec::new()
+    };
+    let found = places(volume, &fixed, links, &mounted);
+    let aliases = others
+        .iter()
+        .filter_map(|other| first_inside(other, volume, &found));
+    Some(aliases.take(VolumeView::ALIASES_MAX).collect())
+}
+
+/// For each of these volumes with its resolved directory, an alias that a mount gives it in `top`.
+/// None of them is accessed, since its server may hang.
+pub(super) fn mounted_in(top: &Path, volumes: &[(Volume, PathBuf)]) -> Vec<Option<String>> {
+    let mounted = FileSystem::mounted().unwrap_or_default();
+    if !mounted.iter().any(|system| leads_to(top, &system.point)) {
+        return Vec::new();
+    }
+    let alias = |(volume, fixed): &(Volume, PathBuf)| {
+        first_inside(top, volume, &places(volume, fixed, Vec::new(), &mounted))
+    };
+    volumes.iter().map(alias).collect()
+}
+
+/// The other paths that stand for the fixed path of a volume. `links` are the targets of its
+/// entries.
+fn places(
+    volume: &Volume,
+    fixed: &Path,
+    links: Vec<PathBuf>,
+    mounted: &[FileSystem],
+) -> BTreeSet<PathBuf> {
+    let mut found = paths_of(fixed, mounted);
+    if volume.host_path.contains('$') {
+        let points = mounted.iter().map(|system| system.point.clone());
+        for entry in points.filter(|it| it.parent() == Some(fixed)).chain(links) {
+            let paths = paths_of(&entry, mounted);
             // The variable takes the place of the entry's name, so that all users give one alias.
             found.extend(paths.iter().filter_map(|it| it.parent()).map(Into::into));
         }
     }
-    found.extend(mounts_of_parts(&fixed, &mounted));
-    found.remove(&fixed);
-    let mut by_volume = BTreeMap::new();
-    for alias in &found {
-        for other in others.iter().filter(|other| leads_to(other, alias)) {
-            by_volume.entry(other).or_insert(alias.join(rest));
-        }
-    }
-    let aliases = by_volume.into_values().take(VolumeView::ALIASES_MAX);
-    let text = |alias: PathBuf| model::text::truncated(alias.to_string_lossy().into());
-    Some(aliases.map(text).collect())
+    found.extend(mounts_of_parts(fixed, mounted));
+    found.remove(fixed);
+    found
 }
 
-/// The entries of a directory that are mount points, and the targets of those that are links of
-/// root. No target is accessed, since an automounter would mount each.
-fn entries_elsewhere(dir: &Path, mounted: &[FileSystem]) -> Vec<PathBuf> {
-    let points = mounted.iter().map(|system| system.point.clone());
-    let mut found = Vec::from_iter(points.filter(|point| point.parent() == Some(dir)));
+/// The path of a volume through the first of its places that users reach from `top`.
+fn first_inside(top: &Path, volume: &Volume, places: &BTreeSet<PathBuf>) -> Option<String> {
+    let rest = volume.host_path[volume.fixed_path().len()..].trim_start_matches('/');
+    let place = places.iter().find(|place| leads_to(top, place))?;
+    Some(model::text::truncated(
+        place.join(rest).to_string_lossy().into(),
+    ))
+}
+
+/// The targets of the links of root in a directory. None is accessed, since an automounter would
+/// mount each.
+fn link_targets(dir: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
     let mut parents = BTreeMap::new();
     for entry in dir.read_dir().into_iter().flatten().flatten() {
         if entry.file_type().is_ok_and(|kind| kind.is_symlink())

@@ -399,6 +399,7 @@ impl Watcher {
             if timeout(limit, known.blocking(Known::is_in_place)).await != Ok(Some(true)) {
                 return Ok(false);
             }
+            Box::pin(self.check_mounted_volumes(&known)).await?;
             self.provide_dir(&known, host_path, owner, FILE_REQUEST_TIMEOUT)
                 .await?;
             let path = host_path.to_owned();
@@ -412,6 +413,26 @@ impl Watcher {
         Ok(true)
     }
 
+    /// Fails if a new mount has made the heads close a volume, or they do not answer.
+    async fn check_mounted_volumes(&self, known: &Known) -> Result<(), String> {
+        if !self.report_mounted_volumes(known).await {
+            return Ok(());
+        }
+        self.refresh_volumes().await;
+        let name = &known.order.volume.name;
+        match self.known(name) {
+            Some(now) if now.order.lack != Some(VolumeLack::OpensOther) => {
+                if self.report_mounted_volumes(&now).await {
+                    return Err(format!(
+                        "the mounts of volume {name} have just changed: try again"
+                    ));
+                }
+                Ok(())
+            }
+            Some(_) | None => Err(VolumeLack::OpensOther.describe(name)),
+        }
+    }
+
     /// Looks at a volume, and reports a change. It counts as missing until a head confirms it.
     async fn lack_of(&self, name: &str) -> Option<VolumeLack> {
         let Some(known) = self.known(name) else {
@@ -419,6 +440,9 @@ impl Watcher {
         };
         let view = self.look_at(&known).await;
         if Some(&view) == known.order.view.as_ref() {
+            if view.missing.is_none() && self.report_mounted_volumes(&known).await {
+                return Some(VolumeLack::Missing);
+            }
             return known.order.lack;
         }
         self.report_view(&known.order.volume, view).await;
@@ -456,6 +480,45 @@ impl Watcher {
         let others = Vec::from_iter(others.values().map(Known::resolved_path));
         let found = known.blocking(move |own| aliases::of(&own.order.volume, &others));
         found.await?
+    }
+
+    /// Reports the volumes that a new mount shows in this one. True if there are any, so that the
+    /// heads may close it.
+    async fn report_mounted_volumes(&self, known: &Known) -> bool {
+        if *self.cluster_version.borrow() < Some(Directory::TARGET_VERSION) {
+            return false;
+        }
+        let top = known.resolved_path();
+        let lacks_alias = |other: &&Known| {
+            let is_inside = |alias: &String| Path::new(alias).starts_with(&top);
+            let mut views = other.order.view.iter();
+            other.order.volume.name != known.order.volume.name
+                && views.any(|view| view.missing.is_none() && !view.aliases.iter().any(is_inside))
+        };
+        let others = Vec::from_iter(
+            self.volumes
+                .list
+                .borrow()
+                .1
+                .values()
+                .filter(lacks_alias)
+                .cloned(),
+        );
+        if others.is_empty() {
+            return false;
+        }
+        let describe = |other: &Known| (other.order.volume.clone(), other.resolved_path());
+        let volumes = Vec::from_iter(others.iter().map(describe));
+        let found = known.blocking(move |_| aliases::mounted_in(&top, &volumes));
+        let mut has_found = false;
+        for (other, alias) in others.iter().zip(found.await.unwrap_or_default()) {
+            if let Some((alias, mut view)) = alias.zip(other.order.view.clone()) {
+                view.aliases.insert(alias);
+                self.report_view(&other.order.volume, view).await;
+                has_found = true;
+            }
+        }
+        has_found
     }
 
     /// Fails if one cannot be remembered, since its loss would then go unnoticed.
