@@ -147,7 +147,9 @@ fn read_rows(
             let text = trim(&record[0])
                 .strip_prefix('#')
                 .filter(|_| has_comments && values == 1);
+            // QIIME defines its directives by their first cell, with or without quotes.
             let is_comment = is_comment
+                || has_comments && record[0].starts_with("#q2:")
                 || text
                     .is_some_and(|text| text.starts_with(' ') || text.contains(' ') && !quotes_all);
             grid.rows.push(Row {

@@ -341,6 +341,14 @@ fn headers_of_public_sheets_need_no_option() {
             "ArrayTaskID\tsumstat\n1\tbmi\n",
             "ArrayTaskID|sumstat/1|bmi",
         ),
+        (
+            "\"sample-id\",\"site\"\n\"#q2:types\",\"categorical\"\n\"a\",\"gut\"\n",
+            "sample_id|site/a|gut",
+        ),
+        (
+            "sample,n\n#REF!,1\nb,2\n",
+            "f: line 2 could be a comment or the sample",
+        ),
         ("chrom,start,end\nX,1,5\n", "chrom|start|end/X|1|5"),
     ] {
         check(file.as_bytes(), expected);
