@@ -39,7 +39,8 @@ impl FileSystem {
         read_lines(|line| {
             let mut fields = line.split(|byte| *byte == b' ');
             let device = String::from_utf8_lossy(fields.nth(2)?).into();
-            let (root, point) = (to_path(fields.next()?), to_path(fields.next()?));
+            let root = to_path(fields.next()?);
+            let point = to_path(fields.next()?);
             let mut rest = fields
                 .skip_while(|field| *field != b"-")
                 .map(String::from_utf8_lossy);

@@ -196,6 +196,12 @@ impl Transfer {
                     let paths =
                         self.fetch_named_inputs(secrets, node.cache, &mut read, &mut options)?;
                     self.record_fetched(storage, &paths)?;
+                    if read != InputsDigest::default() {
+                        let recorded = storage.record_read(self.attempt_dir.attempt, read);
+                        recorded
+                            .map_err(PathError::Reader)
+                            .map_err(about("inputs"))?;
+                    }
                 }
                 InputStep::Checkpoint => {
                     let note = self.restore_checkpoint(node.cache, &mut options)?;

@@ -90,8 +90,10 @@ pub struct Origin {
     pub holder: JobId,
     /// When it was asked for, or accepted.
     pub requested_at: Timestamp,
-    /// The task that has computed it, unless somebody has accepted a change since.
-    pub run: Option<TaskId>,
+    /// The task that has computed it.
+    pub run: TaskId,
+    /// True if a change was accepted since.
+    pub is_accepted: bool,
 }
 
 /// A task of a step.
@@ -184,7 +186,8 @@ impl Study {
             let origin = Origin {
                 holder: job.id,
                 requested_at: behind.submitted_at,
-                run: (run.job == behind.id).then_some(run),
+                run,
+                is_accepted: run.job != behind.id,
             };
             Some((task.index, origin))
         };

@@ -96,6 +96,7 @@ impl Inputs {
             };
             let mut all = Some(InputsDigest::default());
             let mut newest = 0;
+            let mut newest_folder = 0;
             for position in own {
                 if !has_one_copy(&state, paths[position]) {
                     all = None;
@@ -105,18 +106,25 @@ impl Inputs {
                     Fingerprint::Missing => all = None,
                     Fingerprint::Unreadable(_) => newest = i64::MAX,
                     Fingerprint::Found {
-                        digest, changed_at, ..
+                        digest,
+                        changed_at,
+                        folders_changed_at,
+                        ..
                     } => {
                         all = all.map(|earlier| earlier.then(digest));
                         newest = newest.max(changed_at);
+                        newest_folder = newest_folder.max(folders_changed_at);
                     }
                 }
             }
             if is_after(newest, origin.requested_at) {
                 changed.push(index);
-            } else if let Some((run, digest)) = origin.run.zip(all) {
-                expected.push((run, digest));
-                indices.insert(run, index);
+            } else if let Some(digest) = all
+                // Other inputs stay accepted for as long as no folder above them changes.
+                && (!origin.is_accepted || is_after(newest_folder, origin.requested_at))
+            {
+                expected.push((origin.run, digest));
+                indices.insert(origin.run, index);
             }
         }
         let misread = with_other_inputs(caller, &expected).await?;

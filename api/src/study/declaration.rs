@@ -92,6 +92,7 @@ pub(crate) async fn declare(
             is_indexed: step.indexed && is_array(spec),
             is_partial: step.is_partial || takes_partial,
             writes_outside: writes_outside(state, spec),
+            has_own_outputs: has_own_outputs(spec),
             is_kept: !spec.attachments().lineage().keep.is_empty(),
             last_job: None,
             order: order(request, step, &spec.name),
@@ -104,8 +105,19 @@ pub(crate) async fn declare(
         mark_of(spec).is_partial = step.is_partial;
         mark_of(spec).inputs_as_of = for_all_copies(state, changes, caller.service.now());
     }
-    for (spec, written) in specs.iter_mut().zip(examined.written) {
-        mark_of(spec).written_inputs = shortened(written);
+    for ((spec, step), written) in specs.iter_mut().zip(&steps).zip(examined.written) {
+        let mark = mark_of(spec);
+        mark.written_inputs = shortened(written.clone());
+        let inputs = step.tasks.iter().flat_map(|task| &task.inputs);
+        let mut paths = inputs.map(|file| &examined.files[*file].path);
+        if let Some(path) = paths.find(|path| mark.is_written(path) && !written.contains(*path)) {
+            let message = format!("it reads {path:.200} among many outputs of earlier steps");
+            return Err(invalid(
+                &step.name,
+                message,
+                "give these outputs a folder of their own",
+            ));
+        }
     }
     let mut files = examined.files;
     let files_on_volumes = files.len();
@@ -204,6 +216,16 @@ fn writes_outside(state: &State, spec: &JobSpec) -> bool {
         || volumes.any(|mount| can_write(&mount.name))
         || spec.image.is_empty()
         || network_of(state, spec) != Network::None
+}
+
+fn has_own_outputs(spec: &JobSpec) -> bool {
+    let named_by = spec.attachments().lineage().named_by().unwrap_or_default();
+    let names_row = |destination: &str| {
+        let has = |column: &String| destination.contains(&format!("{{row.{column}}}"));
+        !named_by.is_empty() && !destination.contains("{{") && named_by.iter().all(has)
+    };
+    let mut outputs = spec.staging.iter().flat_map(|staging| &staging.outputs);
+    outputs.all(|output| names_row(&output.destination))
 }
 
 fn has_rows(spec: &JobSpec) -> bool {

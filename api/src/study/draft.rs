@@ -59,7 +59,8 @@ impl Draft {
             folders_changed_at: declared.folders_changed_at,
             planned_at: old.map(|old| old.changed_at).unwrap_or_default(),
         };
-        let (mut study, specs) = (declared.study, declared.specs);
+        let mut study = declared.study;
+        let specs = declared.specs;
         for (step, spec) in study.steps.iter_mut().zip(&specs) {
             images.add_to_recipe(spec, &mut step.recipe);
             let last = old.and_then(|old| old.job_of(&step.name)).map(|job| job.0);
@@ -77,7 +78,9 @@ impl Draft {
             let plan = blocking::run_if(true, plan).await?;
             let has_misread =
                 Box::pin(outcomes.find_misread(caller, &study, &keys, &inputs, &plan)).await?;
-            let has_lost = Box::pin(outcomes.find_losses(caller, snapshot, &specs, &plan)).await?;
+            let has_lost =
+                Box::pin(outcomes.find_losses(caller, snapshot, &specs, &plan, request.mode))
+                    .await?;
             if !has_misread && !has_lost {
                 return Ok(Draft {
                     specs,

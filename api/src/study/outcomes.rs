@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api_types::jobs::JobState;
+use api_types::studies::StudyMode;
 use model::files::fingerprint::InputsDigest;
 use model::files::lineage::Relatives;
 use model::jobs::attempt::AttemptResult;
@@ -11,7 +12,7 @@ use model::jobs::dependency::Parent;
 use model::jobs::index_set::IndexSet;
 use model::jobs::spec::JobSpec;
 use model::{JobId, State, Timestamp};
-use study::{Declaration, File, Keys, Outcome, Place, Plan, Reason, Runs, Task, Verdict};
+use study::{Declaration, File, Keys, Outcome, Place, Plan, Reason, Runs, Verdict};
 
 use super::files::{has_one_copy, is_after, with_other_inputs};
 use crate::files::availability::{Needs, unavailable_tasks};
@@ -140,10 +141,7 @@ impl Outcomes {
         inputs: &OnVolumes,
         plan: &Plan,
     ) -> Result<bool, Error> {
-        let may_have_misread = |job: &Known| {
-            is_after(inputs.folders_changed_at, job.submitted_at)
-                && job.spec.placement().nodes.is_none()
-        };
+        let may_have_misread = |job: &Known| is_after(inputs.folders_changed_at, job.submitted_at);
         if !self.jobs.values().any(|job| may_have_misread(job)) {
             return Ok(false);
         }
@@ -156,24 +154,28 @@ impl Outcomes {
             })
         };
         let mut expected = Vec::new();
+        let mut places = BTreeMap::new();
         for (step, own) in study.steps.iter().zip(&plan.steps) {
             for (task, verdict) in step.tasks.iter().zip(&own.verdicts) {
                 if let Verdict::Reuse(place) = *verdict
                     && !step.accepts_files
                     && is_unchecked(place)
                     && let Some(spec) = self.spec(place.job)
-                    && let Some(digest) =
-                        digest_of(&state, spec, &study.files[..inputs.files], task)
                 {
-                    expected.push((JobId(place.job).task_at(place.index), digest));
+                    // The one task of a gang has the inputs of all its ranks.
+                    let ranks = spec.width().max(1) as usize;
+                    let of_ranks = task.inputs.chunks(task.inputs.len().div_ceil(ranks).max(1));
+                    for (index, own) in (place.index..).zip(of_ranks) {
+                        let run = JobId(place.job).task_at(index);
+                        let digest = digest_of(&state, spec, &study.files[..inputs.files], own);
+                        expected.extend(digest.map(|digest| (run, digest)));
+                        places.insert(run, place);
+                    }
                 }
             }
         }
         let misread = with_other_inputs(caller, &expected).await?;
-        self.misread.extend(misread.iter().map(|task| Place {
-            job: task.job.0,
-            index: task.index,
-        }));
+        self.misread.extend(misread.iter().map(|run| places[run]));
         Ok(!misread.is_empty())
     }
 
@@ -184,10 +186,21 @@ impl Outcomes {
         snapshot: &Snapshot,
         specs: &[JobSpec],
         plan: &Plan,
+        mode: StudyMode,
     ) -> Result<bool, Error> {
         let known = self.lost.len();
-        let suspects = taken_by_failed_steps(specs, plan);
+        let suspects = taken_by(specs, plan, |it| {
+            matches!(it, Verdict::Run(Reason::Unsuccessful(_)))
+        });
+        let needed = taken_by(specs, plan, |it| matches!(it, Verdict::Run(_)));
         for (position, step) in (0..).zip(&plan.steps) {
+            // Only the status names the losses that change nothing.
+            if mode != StudyMode::Status
+                && is_intermediate(specs, position)
+                && !needed.contains(&position)
+            {
+                continue;
+            }
             let mut by_job = BTreeMap::<u64, Vec<u32>>::new();
             for verdict in &step.verdicts {
                 if let Verdict::Reuse(place) = *verdict
@@ -228,11 +241,11 @@ fn digest_of(
     state: &State,
     job: &JobSpec,
     on_volumes: &[File],
-    task: &Task,
+    inputs: &[usize],
 ) -> Option<InputsDigest> {
     let step = job.attachments().lineage().step.as_ref()?;
     let mut all = None::<InputsDigest>;
-    for file in task.inputs.iter().filter_map(|file| on_volumes.get(*file)) {
+    for file in inputs.iter().filter_map(|file| on_volumes.get(*file)) {
         if !has_one_copy(state, &file.path) {
             return None;
         }
@@ -250,12 +263,11 @@ fn millis_of(attempts: &[AttemptResult]) -> u64 {
     attempts.iter().map(millis).sum()
 }
 
-/// The positions of the steps whose results a step takes that has failed.
-fn taken_by_failed_steps(specs: &[JobSpec], plan: &Plan) -> BTreeSet<u32> {
-    let has_failed = |verdict: &Verdict| matches!(verdict, Verdict::Run(Reason::Unsuccessful(_)));
+/// The positions of the steps whose results are taken by a step with such a verdict.
+fn taken_by(specs: &[JobSpec], plan: &Plan, is_wanted: fn(&Verdict) -> bool) -> BTreeSet<u32> {
     let steps = specs.iter().zip(&plan.steps);
-    let failed = steps.filter(|(_, step)| step.verdicts.iter().any(has_failed));
-    failed.flat_map(|(spec, _)| taken_steps(spec)).collect()
+    let wanted = steps.filter(|(_, step)| step.verdicts.iter().any(is_wanted));
+    wanted.flat_map(|(spec, _)| taken_steps(spec)).collect()
 }
 
 /// True if other steps take the results of a step, and nothing of it is kept.

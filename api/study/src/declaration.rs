@@ -28,6 +28,8 @@ pub struct Step {
     pub is_partial: bool,
     /// True if it writes to a volume or a server, where a later task may have written since.
     pub writes_outside: bool,
+    /// True if the path of each output has the name of its row, so that no other row writes there.
+    pub has_own_outputs: bool,
     /// True if the cluster keeps its results, so that they must exist even if nothing takes them.
     pub is_kept: bool,
     /// Its job in the last version, if that can still stand for it.

@@ -5,43 +5,16 @@ use std::sync::Arc;
 
 use crate::keys::{Record, VERSIONS_MAX};
 use crate::reason::listed;
+use crate::rows::{self, NewRow, OldRow};
 use crate::{
     Declaration, Digest, File, Form, Keys, Order, Place, Reason, Step, Taken, Task, digest,
 };
+use crate::{Difference, Key, Outcome, Runs, differences};
 
 /// The records of earlier versions that a study has. Those of the oldest are forgotten.
 const EARLIER_RECORDS_MAX: usize = 500_000;
 /// The text that names the changes of a recipe.
 const REASON_CHARS_MAX: usize = 500;
-
-/// What has become of the runs of a study.
-pub trait Runs {
-    /// The state of one run.
-    fn outcome(&self, place: Place) -> Outcome;
-
-    /// A number that changes when somebody edits the results of a run; 0 before that.
-    fn edits(&self, place: Place) -> u64;
-
-    /// When a job has finished, in milliseconds.
-    fn end(&self, job: u64) -> Option<u64>;
-}
-
-/// The state of a run.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Outcome {
-    /// It has not finished.
-    Running,
-    /// It has its results.
-    Succeeded,
-    /// It has succeeded, and its results can no longer be read.
-    Lost,
-    /// It has succeeded with other inputs than its key names.
-    Misread,
-    /// It has ended in this state.
-    Unsuccessful(String),
-    /// The cluster no longer knows its job.
-    Forgotten,
-}
 
 /// The next version of a study.
 pub struct Plan {
@@ -94,9 +67,11 @@ struct Pass<'a> {
 
 /// The earlier records of one step.
 struct Earlier<'a> {
-    /// The newest record of each name.
-    by_name: HashMap<&'a str, &'a Record>,
-    /// All records of each name and row, the newest first.
+    /// The newest version first.
+    all: &'a [Record],
+    /// For each task, the newest record of its row or name.
+    paired: Vec<Option<&'a Record>>,
+    /// The records of the versions before the last, by name and row.
     by_row: HashMap<(&'a str, &'a Digest), Vec<&'a Record>>,
     /// How the recipe of the step differs from each earlier one, in short.
     changes: BTreeMap<usize, Arc<str>>,
@@ -147,9 +122,9 @@ impl<'a> Pass<'a> {
         let mut accepted = BTreeSet::new();
         let mut repeated = Vec::new();
         let mut resumed = Vec::new();
-        for task in &step.tasks {
+        for (task, paired) in step.tasks.iter().zip(&earlier.paired) {
             let mut record = self.record(step, task, recipe);
-            match self.find(step, task, &record, &earlier) {
+            match self.find(step, task, &record, *paired, &earlier) {
                 Ok(found) => {
                     if found.recipe != recipe {
                         accepted.insert(found.recipe);
@@ -166,7 +141,7 @@ impl<'a> Pass<'a> {
                     verdicts.push(Verdict::Reuse(found.place));
                 }
                 Err(reason) => {
-                    let place = earlier.newest(task).map(|old| old.place);
+                    let place = paired.map(|old| old.place);
                     if matches!(reason, Reason::Unsuccessful(_)) {
                         resumed.extend(place.map(|place| (place, task.index)));
                     } else if reason != Reason::Always {
@@ -238,20 +213,51 @@ impl<'a> Pass<'a> {
     }
 
     fn earlier(&self, step: &Step) -> Earlier<'a> {
-        let mut earlier = Earlier {
-            by_name: HashMap::new(),
-            by_row: HashMap::new(),
-            changes: BTreeMap::new(),
-        };
-        for record in self.old.steps.get(&step.name).into_iter().flatten() {
-            earlier.by_name.entry(&record.name).or_insert(record);
-            let records = earlier.by_row.entry((&record.name, &record.row));
-            records.or_default().push(record);
-            let changes = || step.recipe.changes_since(&self.old.recipes[record.recipe]);
-            let known = earlier.changes.entry(record.recipe);
-            known.or_insert_with(|| format!("{:.REASON_CHARS_MAX$}", listed(&changes())).into());
+        let all = self
+            .old
+            .steps
+            .get(&step.name)
+            .map_or(&[][..], Vec::as_slice);
+        let last = self.old.current(&step.name);
+        let before = &all[last.len()..];
+        let mut newest = Vec::from_iter(last);
+        let mut by_row = HashMap::<_, Vec<_>>::new();
+        if !before.is_empty() {
+            let mut versions = HashMap::<&str, u32>::new();
+            versions.extend(last.iter().map(|record| (&*record.name, record.version)));
+            for record in before {
+                by_row
+                    .entry((&*record.name, &record.row))
+                    .or_default()
+                    .push(record);
+                if *versions.entry(&record.name).or_insert(record.version) == record.version {
+                    newest.push(record);
+                }
+            }
         }
-        earlier
+        let mut changes = BTreeMap::new();
+        for record in &newest {
+            changes.entry(record.recipe).or_insert_with(|| {
+                let all = step.recipe.changes_since(&self.old.recipes[record.recipe]);
+                format!("{:.REASON_CHARS_MAX$}", listed(&all)).into()
+            });
+        }
+        let old = Vec::from_iter(newest.iter().map(|record| OldRow {
+            succeeded: Some((&record.name, record.row)),
+            newest: None,
+            name: Some(&record.name),
+        }));
+        let new = Vec::from_iter(step.tasks.iter().map(|task| NewRow {
+            row: Some((&task.name, task.row)),
+            name: Some(&task.name),
+        }));
+        let paired = rows::pair(&old, &new).earlier.into_iter();
+        Earlier {
+            all,
+            paired: paired.map(|at| Some(newest[at?])).collect(),
+            by_row,
+            changes,
+        }
     }
 
     /// The record of a task if it runs now, without the number of that run.
@@ -299,7 +305,7 @@ impl<'a> Pass<'a> {
         let rows = HashSet::<_>::from_iter(step.tasks.iter().map(|task| (&task.name, task.row)));
         let mut last = self.old.current(&step.name).iter();
         let is_lost = |old: &Record| !rows.contains(&(&old.name, old.row));
-        let has_lost_rows = !step.is_partial && last.any(is_lost);
+        let has_lost_rows = !step.is_partial && !step.has_own_outputs && last.any(is_lost);
         let mut found = None;
         for (task, record) in step.tasks.iter().zip(records) {
             for folder in self.outputs(task).filter(|file| file.has_entries) {
@@ -342,10 +348,11 @@ impl<'a> Pass<'a> {
         step: &Step,
         task: &Task,
         new: &Record,
+        paired: Option<&'a Record>,
         earlier: &Earlier<'a>,
     ) -> Result<&'a Record, Reason> {
-        let Some(newest) = earlier.newest(task) else {
-            let is_new_step = earlier.by_name.is_empty();
+        let Some(newest) = paired else {
+            let is_new_step = earlier.all.is_empty();
             return Err(if is_new_step {
                 Reason::NewStep
             } else {
@@ -357,7 +364,9 @@ impl<'a> Pass<'a> {
             Order::Always => return Err(Reason::Always),
             Order::Update | Order::Accept => {}
         }
-        let records = earlier.with_row(task).iter();
+        let records = [newest]
+            .into_iter()
+            .chain(earlier.with_row(task).iter().copied());
         let mut equal = records.filter(|old| old.recipe == new.recipe);
         if let Some(found) = equal.find(|old| self.obstacle(step, task, new, old).is_none()) {
             return Ok(found);
@@ -373,31 +382,33 @@ impl<'a> Pass<'a> {
 
     /// Why an earlier run with a fitting recipe does not have the result of a task.
     fn obstacle(&self, step: &Step, task: &Task, new: &Record, old: &Record) -> Option<Reason> {
-        if old.row != new.row || old.inputs.len() != new.inputs.len() {
-            return Some(Reason::Row);
-        }
         // Only the last version tells what a file was before it was archived or restored.
         let is_last = old.version == self.old.version;
         let is_accepted = is_last && step.accepts_files;
-        for (file, known) in task.inputs.iter().zip(&old.inputs) {
-            let file = &self.study.files[*file];
-            let is_archived = is_last && file.fingerprint.is_none();
-            if file.fingerprint != Some(*known) && !is_archived && !is_accepted {
-                return Some(Reason::Input(file.path.clone()));
+        let outcome = self.runs.outcome(old.place);
+        let is_running = outcome == Outcome::Running;
+        let reason = |difference| match difference {
+            Difference::Row => Some(Reason::Row),
+            Difference::Input(position) => {
+                let file = &self.study.files[task.inputs[position]];
+                let is_archived = is_last && file.fingerprint.is_none();
+                (!is_archived && !is_accepted).then(|| Reason::Input(file.path.clone()))
             }
-        }
-        for (position, taken) in task.takes.iter().enumerate() {
-            if old.taken.get(position) != new.taken.get(position) {
-                return Some(Reason::Taken(self.study.steps[taken.step].name.clone()));
+            Difference::Taken(position) => {
+                let producer = &self.study.steps[task.takes[position].step];
+                Some(Reason::Taken(producer.name.clone()))
             }
-        }
-        match self.runs.outcome(old.place) {
-            Outcome::Running => return None,
-            Outcome::Unsuccessful(state) => return Some(Reason::Unsuccessful(state)),
-            Outcome::Forgotten => return Some(Reason::Lost),
-            Outcome::Lost if self.needed.contains(&old.run) => return Some(Reason::Lost),
-            Outcome::Misread => return Some(Reason::Misread),
-            Outcome::Lost | Outcome::Succeeded => {}
+            Difference::Outcome(Outcome::Unsuccessful(state)) => Some(Reason::Unsuccessful(state)),
+            Difference::Outcome(Outcome::Misread) => Some(Reason::Misread),
+            Difference::Outcome(Outcome::Forgotten) => Some(Reason::Lost),
+            Difference::Outcome(Outcome::Lost) => {
+                self.needed.contains(&old.run).then_some(Reason::Lost)
+            }
+            Difference::Recipe | Difference::Outcome(Outcome::Running | Outcome::Succeeded) => None,
+        };
+        let found = differences(new.as_key(), old.as_key(), outcome).find_map(reason);
+        if found.is_some() || is_running {
+            return found;
         }
         if self.runs.edits(old.place) != 0 && self.is_final(step) {
             return Some(Reason::EditedResults);
@@ -516,17 +527,18 @@ impl<'a> Earlier<'a> {
         let records = by_row.get(&(task.name.as_str(), &task.row));
         records.map_or(&[], Vec::as_slice)
     }
-
-    /// The newest record with the name of a task. Among several, that with its row.
-    fn newest(&self, task: &Task) -> Option<&'a Record> {
-        let newest = *self.by_name.get(task.name.as_str())?;
-        let own = self.with_row(task).first().copied();
-        own.filter(|own| own.version == newest.version)
-            .or(Some(newest))
-    }
 }
 
 impl Record {
+    fn as_key(&self) -> Key<'_> {
+        Key {
+            row: self.row,
+            recipe: self.recipe,
+            inputs: &self.inputs,
+            taken: &self.taken,
+        }
+    }
+
     fn key(&self) -> (&str, usize, &Digest, &[Digest], &[Digest]) {
         (
             &self.name,

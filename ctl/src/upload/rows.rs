@@ -102,6 +102,9 @@ fn paths_of(request: &JobRequest, patterns: &[String]) -> Result<Vec<PathBuf>, S
                 path += value.ok_or(format!("row {number} has no value for {column}"))?;
                 path += rest;
             }
+            if !Path::new(&path).exists() {
+                return Err(format!("row {number} names {path:?}, which does not exist"));
+            }
             paths.push(path.into());
         }
     }

@@ -195,11 +195,13 @@ fn repair_with_other_code_warns_of_the_remaining_results() {
 }
 
 #[test]
-fn repeated_samples_and_lines_are_corrected_only_in_place() {
+fn edited_row_is_found_by_its_place_or_as_the_only_one_of_its_sample() {
     let cluster = with_failed_row("--each-row", "sample,lane a,1 a,bad");
     let sent = correct(&cluster, "--each-row", "sample,lane a,1 a,2").accepted();
     assert_eq!(sent["rows"][1], json!(["a", "2"]));
-    for file in ["sample,lane a,2 a,1", "sample,lane a,1"] {
+    let sent = correct(&cluster, "--each-row", "sample,lane a,2 a,1").accepted();
+    assert_eq!(sent["rows"], json!([["a", "1"], ["a", "2"]]));
+    for file in ["sample,lane a,3 a,2 a,1", "sample,lane a,1"] {
         correct(&cluster, "--each-row", file).assert_exit(2, &["not certain"]);
     }
     let cluster = with_failed_row("--each-line", "liver lnug");

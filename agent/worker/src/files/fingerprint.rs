@@ -1,8 +1,14 @@
 //! Describes a path of a volume by the sizes and times of its files.
 
 use checksum::Sha256;
+use model::AttemptId;
+use model::files::fingerprint::InputsDigest;
 use safepath::{Kind, Metadata};
 
+use super::attempt_dirs::AttemptDirs;
+
+/// That of the file beside a job directory with its [`InputsDigest`].
+pub(super) const EXTENSION: &str = "read";
 /// Keeps a response with long paths in its messages within one frame.
 pub(crate) const TEXT_CHARS_MAX: usize = 200;
 
@@ -14,6 +20,25 @@ pub(crate) struct Sum {
     pub(crate) changed_at: i64,
     pub(crate) has_entries: bool,
     pub(crate) outward_link: Option<String>,
+}
+
+impl AttemptDirs {
+    /// Stores what an attempt has read, for a restart of the daemon. No attempt survives a reboot,
+    /// so this needs no sync. Blocks.
+    pub(crate) fn record_read(
+        &self,
+        attempt: AttemptId,
+        read: InputsDigest,
+    ) -> std::io::Result<()> {
+        let path = self.local_dir(attempt).with_extension(EXTENSION);
+        std::fs::write(path, serde_json::to_vec(&read)?)
+    }
+
+    /// `None` if it has read nothing, or has begun under an earlier release. Blocks.
+    pub(crate) fn read_by(&self, attempt: AttemptId) -> Option<InputsDigest> {
+        let stored = std::fs::read(self.local_dir(attempt).with_extension(EXTENSION));
+        serde_json::from_slice(&stored.ok()?).ok()
+    }
 }
 
 impl Sum {

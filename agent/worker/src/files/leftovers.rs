@@ -15,13 +15,14 @@ use runtime::attempt_meta::AttemptMeta;
 use safepath::Overlay;
 
 use super::attempt_dirs::AttemptDirs;
-use super::{given, mounted, published, uploaded};
+use super::{fingerprint, given, mounted, published, uploaded};
 
 /// The number of a lost run is that of its attempt, plus a multiple of this.
 const LOST_RUN_STEP: u32 = 1_000_000;
 
 /// The extensions of the files beside a job directory that describe its content.
-const LISTS: [&str; 5] = [
+pub(super) const LISTS: [&str; 6] = [
+    fingerprint::EXTENSION,
     given::EXTENSION,
     given::PASSED_EXTENSION,
     mounted::EXTENSION,

@@ -43,15 +43,9 @@ impl AttemptDirs {
                 self.arrays.gc(|records| is_expired(records, age), &in_use);
             } else if let Some((attempt, _)) = name.split_once('.') {
                 // On shared storage, the metadata stands for the directory.
-                let is_kept = [
-                    super::given::EXTENSION,
-                    super::given::PASSED_EXTENSION,
-                    super::mounted::EXTENSION,
-                    super::published::EXTENSION,
-                    super::uploaded::EXTENSION,
-                ]
-                .iter()
-                .any(|list| path.extension() == Some(list.as_ref()))
+                let is_kept = super::leftovers::LISTS
+                    .iter()
+                    .any(|list| path.extension() == Some(list.as_ref()))
                     && attempt_meta::meta_path(&path).exists();
                 if !is_kept && !in_use(attempt) && !self.attempts.join(attempt).exists() {
                     removed += usize::from(self.gc_shared(&path, attempt, age)?);

@@ -12,6 +12,7 @@ use model::JobId;
 use model::files::lineage::ResultTasks;
 use model::files::staging::Location;
 use model::files::staging::rows::{ROW_PREFIX, braced_names};
+use study::{Difference, Digest, Key, Outcome};
 
 use super::draft::{Draft, Fate, NewTask, Relation, Variant, holders, usual_first};
 use super::sharing::{Corrected, Edit, Versions};
@@ -19,6 +20,10 @@ use super::{COMPARISONS_MAX, Order, Planner, Refusal, position_of, rows};
 use crate::options::differences;
 use crate::reads::Reads;
 use crate::{Changes, Sheet, Study, StudyJob, Task, patched};
+
+/// The records of a job tell only whether a part of its key is the present one, or an earlier one.
+const PRESENT: Digest = [1; 16];
+const EARLIER: Digest = [2; 16];
 
 /// Decides which earlier results the tasks of one step can have.
 struct Judge<'a> {
@@ -283,8 +288,8 @@ fn place_tasks<'a>(
     };
     let indices = Vec::from_iter(sheet.indices.iter().flat_map(|all| all.iter()));
     let pairs = rows::pair(tasks, new, &indices);
-    for (task, is_paired) in tasks.iter().zip(pairs.is_paired) {
-        if !is_paired {
+    for (task, row) in tasks.iter().zip(pairs.later) {
+        if row.is_none() {
             draft.omitted.add(&task.newest.sheet, task.index);
         }
     }
@@ -319,30 +324,47 @@ impl Judge<'_> {
         if has_failed && has_row(earlier.newest) {
             return Fate::Run("failed");
         }
-        let Some(job) = earlier.result.filter(|job| has_row(job)) else {
+        let Some(job) = earlier.result else {
             return Fate::Run("edited");
         };
-        if has_failed && !differences(&job.options, &earlier.newest.options).is_empty() {
+        if has_failed
+            && has_row(job)
+            && !differences(&job.options, &earlier.newest.options).is_empty()
+        {
             return Fate::Run("failed");
         }
         let run = job.run_of(earlier.index);
         let task = study.step_of(job.id).task_at(earlier.index);
-        if study.missing.contains(&task) || study.job(run.job).is_none() {
-            return Fate::Run("without result");
-        }
-        if !self.accepts {
-            let behind = study.request_behind(job, earlier.index).unwrap_or(job);
-            if self.differs(behind.id, new.variant, variant) {
-                return Fate::Run("changed");
-            }
-            if study.changed_inputs.contains(&task) {
-                return Fate::Run("changed input");
-            }
-        }
-        if !self.has_same_results(job, earlier.index, new, variant, sheet) {
-            return Fate::Run("outdated");
-        }
-        Fate::Inherit(run)
+        let is_lost = study.missing.contains(&task) || study.job(run.job).is_none();
+        let outcome = if is_lost {
+            Outcome::Lost
+        } else {
+            Outcome::Succeeded
+        };
+        let behind = study.request_behind(job, earlier.index).unwrap_or(job);
+        let taken = self.taken(job, earlier.index, new, variant, sheet);
+        let now = Key {
+            row: row_digest(sheet, new.index).unwrap_or(PRESENT),
+            recipe: 0,
+            inputs: &[PRESENT],
+            taken: &vec![PRESENT; taken.len()],
+        };
+        let then = Key {
+            row: row_digest(&job.sheet, earlier.index).unwrap_or(EARLIER),
+            recipe: self.differs(behind.id, new.variant, variant).into(),
+            inputs: &[as_digest(!study.changed_inputs.contains(&task))],
+            taken: &taken,
+        };
+        let reason = |difference| match difference {
+            Difference::Recipe | Difference::Input(_) if self.accepts => None,
+            Difference::Row => Some("edited"),
+            Difference::Recipe => Some("changed"),
+            Difference::Input(_) => Some("changed input"),
+            Difference::Taken(_) => Some("outdated"),
+            Difference::Outcome(_) => Some("without result"),
+        };
+        let found = ::study::differences(now, then, outcome).find_map(reason);
+        found.map_or(Fate::Inherit(run), Fate::Run)
     }
 
     /// True if a job had another request or image than the variant at this position has.
@@ -354,21 +376,18 @@ impl Judge<'_> {
         })
     }
 
-    /// True if the task of a job at `index` has read the results that the new one would take.
-    fn has_same_results(
+    /// For each result that a new task would take, what the task of a job at `index` has read.
+    fn taken(
         &mut self,
         job: &StudyJob,
         index: u32,
         task: &NewTask,
         variant: &Variant<'_>,
         sheet: &Sheet,
-    ) -> bool {
+    ) -> Vec<Digest> {
         let study = self.study;
-        if job.lineage.inputs.len() != variant.inputs.len() {
-            return false;
-        }
-        let inputs = job.lineage.inputs.iter().zip(&variant.inputs);
-        inputs.enumerate().all(|(position, (old, new))| {
+        let inputs = job.lineage.inputs.iter().zip(&variant.inputs).enumerate();
+        let same = inputs.map(|(position, (old, new))| {
             let producer = new.producer().unwrap_or_default();
             let continues_own_run = study.newest(producer) == study.step_of(job.id);
             let is_hidden_and_unchanged =
@@ -388,8 +407,22 @@ impl Judge<'_> {
                 .zip(current)
                 .is_some_and(|(past, now)| past.equals(&now));
             is_equal && old.path == new.path && old.to == new.to
-        })
+        });
+        let has_same_count = job.lineage.inputs.len() == variant.inputs.len();
+        same.chain([has_same_count]).map(as_digest).collect()
     }
+}
+
+fn as_digest(is_present: bool) -> Digest {
+    if is_present { PRESENT } else { EARLIER }
+}
+
+/// `None` if the sheet has expired.
+fn row_digest(sheet: &Sheet, index: u32) -> Option<Digest> {
+    let row = sheet.index.as_ref()?.exact_row(index);
+    Some(row.map_or(Digest::default(), |(values, columns)| {
+        ::study::digest([values, columns])
+    }))
 }
 
 /// The steps before the plan that these requests name.

@@ -1,72 +1,49 @@
-//! Finds the earlier task of each row of a corrected sheet.
+//! Describes the rows of earlier tasks and of a corrected sheet for [`study::rows::pair`].
 
-use std::collections::HashMap;
-use std::hash::Hash;
+use study::rows::{NewRow, OldRow, Pairs};
 
-use crate::sheet_index::SheetIndex;
+use crate::sheet_index::{Digest, SheetIndex};
 use crate::{StudyJob, Task};
 
-/// The pairs so far. No task has two rows, so equal rows stay separate runs.
-pub(crate) struct Pairs {
-    /// For each new row, the position of its earlier task.
-    pub(crate) earlier: Vec<Option<usize>>,
-    /// For each earlier task, whether it has a row.
-    pub(crate) is_paired: Vec<bool>,
+#[derive(PartialEq, Eq, Hash)]
+enum Identity {
+    Row((Digest, Digest)),
+    /// That of a task without a sheet.
+    Position(usize),
 }
 
-/// Pairs rows with the tasks that have a result for them, then with those that have run them last,
-/// and then with the remaining tasks of their sample.
+/// Finds the earlier task of each of these indices of a sheet.
 pub(crate) fn pair(tasks: &[Task<'_>], new: &SheetIndex, indices: &[u32]) -> Pairs {
-    let mut pairs = Pairs {
-        earlier: vec![None; indices.len()],
-        is_paired: vec![false; tasks.len()],
-    };
-    let row_in = |job: &StudyJob, at: usize| job.sheet.index.as_ref()?.exact_row(tasks[at].index);
-    let new_row = |at: usize| new.exact_row(indices[at]);
-    // Most rows have not moved.
-    for (at, task) in tasks.iter().enumerate().take(indices.len()) {
-        let has_row = |job| row_in(job, at) == new_row(at);
-        if new.row_count() == 0 || task.result.is_some_and(has_row) {
-            pairs.earlier[at] = Some(at);
-            pairs.is_paired[at] = true;
-        }
-    }
-    pairs.add(|at| row_in(tasks[at].result?, at), new_row);
-    pairs.add(|at| row_in(tasks[at].newest, at), new_row);
-    pairs.add(
-        |at| {
-            tasks[at]
-                .newest
-                .sheet
+    let has_rows = new.row_count() > 0;
+    let old_row = |(at, task): (usize, &Task<'_>)| {
+        let row_in = |job: &StudyJob| {
+            job.sheet
                 .index
                 .as_ref()?
-                .sample(tasks[at].index)
-        },
-        |at| new.sample(indices[at]),
-    );
-    pairs
-}
-
-impl Pairs {
-    /// Pairs the remaining rows and tasks that have equal keys, in their order.
-    fn add<K: Eq + Hash>(
-        &mut self,
-        of_task: impl Fn(usize) -> Option<K>,
-        of_row: impl Fn(usize) -> Option<K>,
-    ) {
-        let mut tasks = HashMap::<K, Vec<usize>>::new();
-        for (at, is_paired) in self.is_paired.iter().enumerate().rev() {
-            if !is_paired && let Some(key) = of_task(at) {
-                tasks.entry(key).or_default().push(at);
-            }
+                .exact_row(task.index)
+                .map(Identity::Row)
+        };
+        let newest = task.newest.sheet.index.as_ref();
+        OldRow {
+            succeeded: if has_rows {
+                task.result.and_then(row_in)
+            } else {
+                Some(Identity::Position(at))
+            },
+            newest: row_in(task.newest),
+            name: newest.and_then(|sheet| sheet.sample(task.index)),
         }
-        for (at, earlier) in self.earlier.iter_mut().enumerate() {
-            if earlier.is_none()
-                && let Some(task) = of_row(at).and_then(|key| tasks.get_mut(&key)?.pop())
-            {
-                *earlier = Some(task);
-                self.is_paired[task] = true;
-            }
-        }
-    }
+    };
+    let new_row = |(at, index): (usize, &u32)| NewRow {
+        row: Some(
+            new.exact_row(*index)
+                .map_or(Identity::Position(at), Identity::Row),
+        ),
+        name: new.sample(*index),
+    };
+    let old = Vec::from_iter(tasks.iter().enumerate().map(old_row));
+    study::rows::pair(
+        &old,
+        &Vec::from_iter(indices.iter().enumerate().map(new_row)),
+    )
 }

@@ -3,12 +3,13 @@
 //! Tasks keep their indices, because results are stored by index: a row that has moved in the file
 //! returns to its old position.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::mem::take;
 
 use api_types::jobs::Job;
 use api_types::jobs::request::JobRequest;
 use api_types::row::sample_column;
+use study::rows::{NewRow, OldRow, pair};
 
 use crate::format::sanitize;
 use crate::parse::indices;
@@ -35,13 +36,8 @@ pub struct Rows {
 struct Comparison<'a> {
     old: &'a Rows,
     new: &'a Rows,
-    /// The position of each sample and of each whole row; `None` if it occurs several times.
-    old_positions: Positions<'a>,
-    new_positions: Positions<'a>,
     is_old_known: bool,
 }
-
-type Positions<'a> = HashMap<&'a [String], Option<usize>>;
 
 impl Rows {
     /// Moves the rows out of a request. For those in an upload, call [`Rows::set_sample`].
@@ -100,20 +96,6 @@ impl Rows {
             .get(index)
             .and_then(|row| row.get(self.key..=self.key))
             .unwrap_or_default()
-    }
-
-    fn positions(&self) -> Positions<'_> {
-        let mut positions = Positions::new();
-        for (index, row) in self.rows.iter().enumerate() {
-            let whole = (row.len() > 1).then_some(&row[..]);
-            for key in whole.into_iter().chain([self.sample(index)]) {
-                positions
-                    .entry(key)
-                    .and_modify(|known| *known = None)
-                    .or_insert(Some(index));
-            }
-        }
-        positions
     }
 
     fn names(&self, indices: impl IntoIterator<Item = usize>) -> String {
@@ -232,8 +214,6 @@ impl<'a> Comparison<'a> {
         Comparison {
             old,
             new,
-            old_positions: old.positions(),
-            new_positions: new.positions(),
             is_old_known: old.rows.iter().all(|row| !row.is_empty()),
         }
     }
@@ -241,7 +221,7 @@ impl<'a> Comparison<'a> {
     /// For each old row, the position of the new one.
     fn sources(&self, selected: &BTreeSet<usize>) -> Result<Vec<Option<usize>>, UsageError> {
         let all = 0..self.old.rows.len();
-        let by_sample = Vec::from_iter(all.clone().map(|index| self.find(index)));
+        let by_sample = self.certain_pairs();
         let is_lost = |index: &&usize| by_sample.get(**index).is_none_or(Option::is_none);
         let Some(&lost) = selected.iter().find(is_lost) else {
             return Ok(by_sample);
@@ -265,7 +245,7 @@ impl<'a> Comparison<'a> {
         let name = self.old.names([lost]);
         let message = match self.old.sample(lost) {
             [] => format!("the cluster no longer has the row of task {lost}"),
-            sample if self.new_positions.contains_key(sample) => {
+            sample if (0..self.new.rows.len()).any(|at| self.new.sample(at) == sample) => {
                 format!("it is not certain which row with {name} belongs to task {lost}")
             }
             _ => {
@@ -277,17 +257,32 @@ impl<'a> Comparison<'a> {
         ))
     }
 
-    /// The new row with the same sample or the same values, if it is the only one on both sides.
-    fn find(&self, index: usize) -> Option<usize> {
-        let keys = [self.old.sample(index), &self.old.rows[index]];
-        let position = keys.into_iter().find_map(|key| {
-            self.old_positions
-                .get(key)?
-                .and(*self.new_positions.get(key)?)
-        })?;
-        // An unknown row may have had the same sample.
-        let is_certain = self.is_old_known || position == index;
-        (is_certain && self.old.sample(index) == self.new.sample(position)).then_some(position)
+    /// For each old row, the new one with its values, or the only edited one with its sample.
+    fn certain_pairs(&self) -> Vec<Option<usize>> {
+        let known = |values: &'a [String]| (!values.is_empty()).then_some(values);
+        let old = (0..self.old.rows.len()).map(|index| OldRow {
+            succeeded: None,
+            newest: if self.old.has_samples_only {
+                None
+            } else {
+                known(&self.old.rows[index])
+            },
+            name: known(self.old.sample(index)),
+        });
+        let new = (0..self.new.rows.len()).map(|index| NewRow {
+            row: known(&self.new.rows[index]),
+            name: known(self.new.sample(index)),
+        });
+        let mut pairs = pair(&Vec::from_iter(old), &Vec::from_iter(new));
+        for index in pairs.guessed {
+            pairs.later[index] = None;
+        }
+        let certain = |(index, position): (usize, Option<usize>)| {
+            // An unknown row may have had the same sample.
+            let is_certain = self.is_old_known || position == Some(index);
+            position.filter(|at| is_certain && self.old.sample(index) == self.new.sample(*at))
+        };
+        pairs.later.into_iter().enumerate().map(certain).collect()
     }
 }
 

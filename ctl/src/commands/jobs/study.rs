@@ -158,7 +158,8 @@ async fn finish(
         confirm(session, plan, request).await?;
     } else if session.output.quiet {
         let name = sanitize(&plan.name);
-        crate::output::print_stderr(&format!("study {name} has not succeeded"));
+        let message = format!("study {name} has not succeeded; goctl study status has the cause");
+        crate::output::print_stderr(&message);
     }
     Ok(code)
 }

@@ -52,11 +52,7 @@ impl AttemptRunner {
         if result.outcome != Outcome::Succeeded {
             return;
         }
-        // After a restart of the daemon, what was fetched is not known.
-        let mut read = self.inputs.as_ref().map(|inputs| inputs.digest);
-        if self.staging().is_none() {
-            read = Some(InputsDigest::default());
-        }
+        let mut read = Some(self.fetched_digest().await);
         if !self
             .assignment
             .spec
@@ -81,6 +77,20 @@ impl AttemptRunner {
         if is_recorded && read.is_some_and(|read| read != InputsDigest::default()) {
             self.exit.results.get_or_insert_default().inputs = read;
         }
+    }
+
+    async fn fetched_digest(&self) -> InputsDigest {
+        if let Some(inputs) = &self.inputs {
+            return inputs.digest;
+        }
+        if self.staging().is_none() {
+            return InputsDigest::default();
+        }
+        // The daemon has restarted.
+        let storage = self.shared.options.storage.clone();
+        let attempt = self.attempt_ref.attempt;
+        let stored = tokio::task::spawn_blocking(move || storage.read_by(attempt)).await;
+        stored.ok().flatten().unwrap_or_default()
     }
 
     /// Writes the notes about the inputs to the log. Creating the container would remove them.
