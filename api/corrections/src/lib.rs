@@ -92,8 +92,8 @@ pub struct Origin {
     pub requested_at: Timestamp,
     /// The task that has computed it.
     pub run: TaskId,
-    /// True if a change was accepted since.
-    pub is_accepted: bool,
+    /// When that was submitted. It precedes `requested_at` if a change was accepted.
+    pub ran_at: Timestamp,
 }
 
 /// A task of a step.
@@ -187,7 +187,7 @@ impl Study {
                 holder: job.id,
                 requested_at: behind.submitted_at,
                 run,
-                is_accepted: run.job != behind.id,
+                ran_at: self.job(run.job).unwrap_or(behind).submitted_at,
             };
             Some((task.index, origin))
         };

@@ -117,11 +117,15 @@ impl Inputs {
                     }
                 }
             }
+            let has_accepted_edit = is_after(newest, origin.ran_at);
+            // An accepted swap stays so for as long as no folder above the inputs changes.
+            let may_be_swapped = origin.ran_at == origin.requested_at
+                || is_after(newest_folder, origin.requested_at);
             if is_after(newest, origin.requested_at) {
                 changed.push(index);
-            } else if let Some(digest) = all
-                // Other inputs stay accepted for as long as no folder above them changes.
-                && (!origin.is_accepted || is_after(newest_folder, origin.requested_at))
+            } else if !has_accepted_edit
+                && may_be_swapped
+                && let Some(digest) = all
             {
                 expected.push((origin.run, digest));
                 indices.insert(origin.run, index);

@@ -4,6 +4,7 @@ use api_types::files::kept::KeptQuery;
 use api_types::files::share::{GuestsRequest, Share, ShareList};
 use model::command::ResultsChange;
 use model::files::share::{self, ALL_VERSIONS, GUESTS_MAX};
+use model::jobs::study::StepName;
 use model::users::{Role, UserName};
 use model::{JobId, State};
 
@@ -79,13 +80,6 @@ pub(crate) async fn change_guests(
         owner = user.name.clone();
     }
     let mut share = joint_share(&state, &owner, job);
-    let mut of_step = Box::pin(shared_jobs_of_step(&caller, &state, &owner, job)).await?;
-    of_step.retain(|other| state.holder_of(&owner, *other) == state.holder_of(&owner, job));
-    for other in &of_step {
-        share
-            .guests
-            .extend(joint_share(&state, &owner, *other).guests);
-    }
     // Guests can also be removed from a job that the history no longer has.
     if !request.add.is_empty() || share.guests.is_empty() {
         let records = caller.own_results(&snapshot, id, "share").await?;
@@ -102,6 +96,15 @@ pub(crate) async fn change_guests(
             ));
         }
         share.name.clone_from(&spec.name);
+        share.step = spec
+            .attachments()
+            .lineage()
+            .step
+            .as_ref()
+            .map(|own| StepName {
+                study: own.study.clone(),
+                step: spec.name.clone(),
+            });
     }
     if let Some(name) = request.add.iter().find(|name| state.user(name).is_none()) {
         return Err(Error::unknown("user", name)
@@ -121,6 +124,7 @@ pub(crate) async fn change_guests(
     let added = request.add.into_iter().map(|guest| ResultsChange::Share {
         guest: UserName(guest),
         name: share.name.clone(),
+        step: share.step.clone(),
     });
     for change in Vec::from_iter(added) {
         state = kept::change(&caller, &owner, job, change).await?;
@@ -131,7 +135,6 @@ pub(crate) async fn change_guests(
             let shares = state.shared_versions(&owner, job).into_iter();
             jobs = shares.map(|(version, _)| version).collect();
         }
-        jobs.extend(&of_step);
         for job in jobs {
             let change = ResultsChange::Unshare(guest.clone());
             state = kept::change(&caller, &owner, job, change).await?;
@@ -140,56 +143,6 @@ pub(crate) async fn change_guests(
     share.guests = joint_share(&state, &owner, job).guests;
     let holder = state.holder_of(&owner, job);
     Ok(Json(to_api(holder, holder, job, &share)))
-}
-
-/// The other shared jobs that the step of this job has had in any version of its study.
-async fn shared_jobs_of_step(
-    caller: &Caller,
-    state: &State,
-    owner: &UserName,
-    job: JobId,
-) -> Result<Vec<JobId>, Error> {
-    let Some((study, mut name)) = step_of(caller, state, owner, job).await? else {
-        return Ok(Vec::new());
-    };
-    // A share that was passed on has the name of the first job, which may be an adopted one.
-    let step = name.clone();
-    if let Some(share) = state.share_of(owner, job) {
-        name.clone_from(&share.name);
-    }
-    let namesakes = state.shares_of(owner);
-    let namesakes = namesakes.filter(|(_, share)| share.name == name || share.name == step);
-    let mut jobs = Vec::new();
-    for other in Vec::from_iter(namesakes.map(|(other, _)| other)) {
-        let found = step_of(caller, state, owner, other).await?;
-        if other != job && found.is_some_and(|(own, _)| own == study) {
-            jobs.push(other);
-        }
-    }
-    Ok(jobs)
-}
-
-/// The study and the name of a job, if it is or was a step.
-async fn step_of(
-    caller: &Caller,
-    state: &State,
-    owner: &UserName,
-    job: JobId,
-) -> Result<Option<(String, String)>, Error> {
-    let found = match state.job(job) {
-        Some(active) => Some((active.owner.clone(), active.spec.clone())),
-        None => {
-            let finished = caller.service.results.finished_job(job).await?;
-            finished.map(|finished| (finished.owner, finished.spec))
-        }
-    };
-    let Some((_, spec)) = found.filter(|(own, _)| own == owner) else {
-        return Ok(None);
-    };
-    let marked = spec.attachments().lineage().step.as_ref();
-    let marked = marked.map(|step| step.study.as_str());
-    let study = marked.or_else(|| state.study_that_adopted(owner, state.newest_version_of(job)));
-    Ok(study.map(|study| (study.into(), spec.name.clone())))
 }
 
 /// One share with the guests of all versions of a job.
@@ -202,10 +155,14 @@ fn joint_share(state: &State, owner: &UserName, job: JobId) -> share::Share {
     joint
 }
 
-/// True if the correction of a job is shared with all guests of that job, and so stands for it.
+/// True if the correction of a job, or the newest job of its step, is shared with all its guests,
+/// and so stands for it.
 pub(crate) fn is_superseded(state: &State, owner: &UserName, job: JobId) -> bool {
     let correction = state.own_relatives(job).and_then(|own| own.corrected_by);
-    let newer = correction.and_then(|job| state.share_of(owner, job));
+    let step = state.share_of(owner, job).and_then(|own| own.step.as_ref());
+    let newest = step.and_then(|name| state.study(owner, &name.study)?.job_of(&name.step));
+    let newer = correction.or(newest).filter(|newer| *newer != job);
+    let newer = newer.and_then(|job| state.share_of(owner, job));
     let shares = state.share_of(owner, job).zip(newer);
     shares.is_some_and(|(own, newer)| own.guests.is_subset(&newer.guests))
 }

@@ -149,19 +149,30 @@ pub(crate) async fn with_other_inputs(
 
 /// See [`model::jobs::study::StudyStep::written_inputs`].
 pub(super) fn shortened(mut paths: BTreeSet<String>) -> Vec<String> {
-    let depth = |path: &String| path.matches('/').count();
-    while paths.len() > WRITTEN_INPUTS_MAX
-        && let Some(deepest @ 1..) = paths.iter().map(depth).max()
-    {
-        let shorten = |mut path: String| {
-            if depth(&path) == deepest {
-                path.truncate(path.rfind('/').unwrap_or_default());
-            }
-            path
+    while paths.len() > WRITTEN_INPUTS_MAX {
+        let Some(folder) = fullest_folder(&paths) else {
+            break;
         };
-        paths = paths.into_iter().map(shorten).collect();
+        let inside = format!("{folder}/");
+        paths.retain(|path| !path.starts_with(&inside));
+        paths.insert(folder);
     }
     paths.into_iter().collect()
+}
+
+/// The deepest folder that has over half of these paths, or else the one that has most.
+fn fullest_folder(paths: &BTreeSet<String>) -> Option<String> {
+    let mut counts = BTreeMap::<&str, usize>::new();
+    for path in paths {
+        for (end, _) in path.match_indices('/') {
+            *counts.entry(&path[..end]).or_default() += 1;
+        }
+    }
+    let enough = paths.len() / 2 + 1;
+    let fullest = counts
+        .into_iter()
+        .max_by_key(|(folder, count)| (enough.min(*count), folder.len()));
+    fullest.map(|(folder, _)| folder.into())
 }
 
 /// False if nodes have copies of the volume of this path, whose files have times of their own.

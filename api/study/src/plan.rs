@@ -351,7 +351,7 @@ impl<'a> Pass<'a> {
         paired: Option<&'a Record>,
         earlier: &Earlier<'a>,
     ) -> Result<&'a Record, Reason> {
-        let Some(newest) = paired else {
+        let Some(newest) = paired.or_else(|| earlier.with_row(task).first().copied()) else {
             let is_new_step = earlier.all.is_empty();
             return Err(if is_new_step {
                 Reason::NewStep

@@ -73,6 +73,11 @@ impl Known {
         self.order.view.as_ref()?.directory.as_ref()
     }
 
+    /// True unless all users get all its files.
+    fn is_restricted(&self) -> bool {
+        !self.order.volume.access.everyone || self.order.volume.host_path.contains('$')
+    }
+
     /// Where its fixed path leads.
     fn resolved_path(&self) -> PathBuf {
         let target = self.directory().and_then(|known| known.target.as_deref());
@@ -415,22 +420,25 @@ impl Watcher {
 
     /// Fails if a new mount has made the heads close a volume, or they do not answer.
     async fn check_mounted_volumes(&self, known: &Known) -> Result<(), String> {
-        if !self.report_mounted_volumes(known).await {
-            return Ok(());
-        }
-        self.refresh_volumes().await;
         let name = &known.order.volume.name;
-        match self.known(name) {
-            Some(now) if now.order.lack != Some(VolumeLack::OpensOther) => {
-                if self.report_mounted_volumes(&now).await {
-                    return Err(format!(
-                        "the mounts of volume {name} have just changed: try again"
-                    ));
-                }
-                Ok(())
+        if self.report_mounted_volumes(known).await {
+            self.refresh_volumes().await;
+            if self.report_mounted_volumes(known).await {
+                return Err(format!(
+                    "the mounts of volume {name} have just changed: try again"
+                ));
             }
-            Some(_) | None => Err(VolumeLack::OpensOther.describe(name)),
         }
+        match self.newest_lack(name) {
+            Some(lack @ VolumeLack::OpensOther) => Err(lack.describe(name)),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Another use may have reported a mount while this one looked.
+    fn newest_lack(&self, name: &str) -> Option<VolumeLack> {
+        self.known(name)
+            .map_or(Some(VolumeLack::Missing), |known| known.order.lack)
     }
 
     /// Looks at a volume, and reports a change. It counts as missing until a head confirms it.
@@ -443,7 +451,7 @@ impl Watcher {
             if view.missing.is_none() && self.report_mounted_volumes(&known).await {
                 return Some(VolumeLack::Missing);
             }
-            return known.order.lack;
+            return self.newest_lack(name);
         }
         self.report_view(&known.order.volume, view).await;
         Some(VolumeLack::Missing)
@@ -475,6 +483,9 @@ impl Watcher {
         if *self.cluster_version.borrow() < Some(Directory::TARGET_VERSION) {
             return None;
         }
+        if !known.is_restricted() {
+            return Some(BTreeSet::new());
+        }
         let mut others = self.volumes.list.borrow().1.clone();
         others.remove(&known.order.volume.name);
         let others = Vec::from_iter(others.values().map(Known::resolved_path));
@@ -483,7 +494,7 @@ impl Watcher {
     }
 
     /// Reports the volumes that a new mount shows in this one. True if there are any, so that the
-    /// heads may close it.
+    /// heads may close it, or if it does not answer.
     async fn report_mounted_volumes(&self, known: &Known) -> bool {
         if *self.cluster_version.borrow() < Some(Directory::TARGET_VERSION) {
             return false;
@@ -493,6 +504,7 @@ impl Watcher {
             let is_inside = |alias: &String| Path::new(alias).starts_with(&top);
             let mut views = other.order.view.iter();
             other.order.volume.name != known.order.volume.name
+                && other.is_restricted()
                 && views.any(|view| view.missing.is_none() && !view.aliases.iter().any(is_inside))
         };
         let others = Vec::from_iter(
@@ -510,8 +522,11 @@ impl Watcher {
         let describe = |other: &Known| (other.order.volume.clone(), other.resolved_path());
         let volumes = Vec::from_iter(others.iter().map(describe));
         let found = known.blocking(move |_| aliases::mounted_in(&top, &volumes));
+        let Some(found) = found.await else {
+            return true;
+        };
         let mut has_found = false;
-        for (other, alias) in others.iter().zip(found.await.unwrap_or_default()) {
+        for (other, alias) in others.iter().zip(found) {
             if let Some((alias, mut view)) = alias.zip(other.order.view.clone()) {
                 view.aliases.insert(alias);
                 self.report_view(&other.order.volume, view).await;

@@ -261,8 +261,8 @@ impl<'a> Comparison<'a> {
     fn certain_pairs(&self) -> Vec<Option<usize>> {
         let known = |values: &'a [String]| (!values.is_empty()).then_some(values);
         let old = (0..self.old.rows.len()).map(|index| OldRow {
-            succeeded: None,
-            newest: if self.old.has_samples_only {
+            newest: None,
+            succeeded: if self.old.has_samples_only {
                 None
             } else {
                 known(&self.old.rows[index])

@@ -38,6 +38,9 @@ pub enum ResultsChange {
         guest: UserName,
         /// The name of the job.
         name: String,
+        /// The step that the job was submitted as.
+        #[serde(default, with = "versioned::Since::<5>")]
+        step: Option<crate::jobs::study::StepName>,
     },
     /// Removes a guest.
     Unshare(UserName),

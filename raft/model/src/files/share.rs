@@ -5,12 +5,15 @@ use alloc::string::String;
 
 use serde::{Deserialize, Serialize};
 
+use crate::jobs::study::StepName;
 use crate::users::UserName;
 
 /// From this cluster version on, a change of guests applies to all corrections of a job.
 pub const ALL_VERSIONS: u8 = 5;
 /// Shared jobs of one owner.
 pub const SHARED_JOBS_PER_USER_MAX: usize = 5_000;
+/// The versions of a step that stay shared, which are those that its study remembers.
+pub const SHARED_VERSIONS_MAX: usize = 21;
 /// Guests of one job.
 pub const GUESTS_MAX: usize = 200;
 
@@ -21,4 +24,7 @@ pub struct Share {
     pub name: String,
     /// Never empty.
     pub guests: BTreeSet<UserName>,
+    /// Set if the job is or was a step of a study.
+    #[serde(default, with = "versioned::Since::<5>")]
+    pub step: Option<StepName>,
 }

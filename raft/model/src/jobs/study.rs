@@ -44,6 +44,15 @@ pub struct Study {
     pub adopted: Vec<JobId>,
 }
 
+/// A step in all versions of a study of one user.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct StepName {
+    /// The name of the study.
+    pub study: String,
+    /// The name of the step.
+    pub step: String,
+}
+
 /// What a submission makes of a study.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct StudyChange {

@@ -12,6 +12,7 @@ use crate::files::share::Share;
 use crate::files::upload::Digest;
 use crate::id::{JobId, LogIndex, NodeId};
 use crate::jobs::spec::JobSpec;
+use crate::jobs::study::StepName;
 use crate::nodes::NodeStatus;
 use crate::unit::Bytes;
 use crate::users::UserName;
@@ -213,12 +214,34 @@ impl State {
     pub fn shared_versions(&self, owner: &UserName, job: JobId) -> Vec<(JobId, &Share)> {
         let mut versions = self.versions_of(job);
         let mut shares = Vec::from_iter(self.shares_of(owner));
+        if shares.is_empty() {
+            return shares;
+        }
+        let step = self.step_of(owner, job);
+        for (job, share) in &shares {
+            if step.is_some() && share.step == step {
+                versions.extend(self.versions_of(*job));
+            }
+        }
         shares.retain(|(job, _)| {
             let earlier = self.own_relatives(*job).and_then(|own| own.corrects);
             versions.extend(earlier.filter(|it| versions.contains(it)).map(|_| *job));
             versions.contains(job)
         });
         shares
+    }
+
+    /// The step that a version of a job is now, or was when it was shared.
+    pub fn step_of(&self, owner: &UserName, job: JobId) -> Option<StepName> {
+        let newest = self.newest_version_of(job);
+        let current = self.studies_of(owner).find_map(|(name, study)| {
+            let (step, _) = study.steps.iter().find(|(_, own)| *own == newest)?;
+            Some(StepName {
+                study: name.into(),
+                step: step.clone(),
+            })
+        });
+        current.or_else(|| self.share_of(owner, newest)?.step.clone())
     }
 
     /// The guests of any version of a job.

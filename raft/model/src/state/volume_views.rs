@@ -7,6 +7,7 @@ use super::State;
 use crate::cluster::policy::Volume;
 use crate::files::volume_view::{Sharing, StorageGroups, VolumeOrder, VolumeView};
 use crate::nodes::{Node, NodeStatus, RuntimeKind};
+use crate::projects::AccessList;
 
 /// Probe files that a node looks for at a time.
 const PROBES_MAX: usize = 16;
@@ -81,7 +82,10 @@ impl State {
         let others = self.to_compare(node, volume).unwrap_or_default();
         VolumeOrder {
             volume: Volume {
-                access: Default::default(),
+                access: AccessList {
+                    everyone: volume.access.everyone,
+                    ..AccessList::default()
+                },
                 ..volume.clone()
             },
             view: node.availability.volumes.get(&volume.name).cloned(),

@@ -56,6 +56,7 @@ pub(crate) fn commands() -> Vec<Command> {
         ResultsChange::Keep(request()),
         ResultsChange::Release,
         ResultsChange::Share {
+            step: None,
             guest: "bob".into(),
             name: "qc".into(),
         },
@@ -192,6 +193,7 @@ pub(crate) fn share(samples: &mut Samples, name: &str) {
     samples.put(
         name,
         &Share {
+            step: None,
             name: "qc".into(),
             guests: ["bob".into()].into(),
         },

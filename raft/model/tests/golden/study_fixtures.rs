@@ -59,6 +59,21 @@ pub(crate) fn put(samples: &mut Samples, name: &str) {
         ..Default::default()
     };
     samples.put("study.edited_tasks", &relatives, &form());
+    let step = Some(model::jobs::study::StepName {
+        study: "cohort".into(),
+        step: "report".into(),
+    });
+    let share = model::files::share::Share {
+        step: step.clone(),
+        ..Default::default()
+    };
+    samples.put("study.share", &share, &form());
+    let change = model::command::ResultsChange::Share {
+        guest: "bob".into(),
+        name: "report".into(),
+        step,
+    };
+    samples.put("study.share_step", &change, &form());
     let change = model::command::ResultsChange::EditTask(3);
     samples.put("study.edit_task", &change, &form());
     let results = model::files::results::Results {

@@ -151,6 +151,7 @@ impl CommandGenerator {
             }
             1 => {
                 return change(ResultsChange::Share {
+                    step: None,
                     guest: "root".into(),
                     name: "qc".into(),
                 });

@@ -105,7 +105,9 @@ impl ApplyContext<'_> {
                     self.put_kept(job, kept);
                 }
             }
-            ResultsChange::Share { guest, name } => self.share(&user, job, &guest, &name)?,
+            ResultsChange::Share { guest, name, step } => {
+                self.share(&user, job, &guest, &name, step)?
+            }
             ResultsChange::Unshare(guest) => self.unshare(&user, job, &guest),
         }
         Ok(Reply::Done)

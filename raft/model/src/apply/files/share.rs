@@ -6,8 +6,11 @@ use alloc::vec::Vec;
 
 use crate::apply::{ApplyContext, limit_exceeded};
 use crate::command::Rejection;
-use crate::files::share::{ALL_VERSIONS, GUESTS_MAX, SHARED_JOBS_PER_USER_MAX};
+use crate::files::share::{
+    ALL_VERSIONS, GUESTS_MAX, SHARED_JOBS_PER_USER_MAX, SHARED_VERSIONS_MAX,
+};
 use crate::id::JobId;
+use crate::jobs::study::StepName;
 use crate::table::RecordKey;
 use crate::users::UserName;
 
@@ -18,8 +21,10 @@ impl ApplyContext<'_> {
         job: JobId,
         guest: &UserName,
         name: &str,
+        step: Option<StepName>,
     ) -> Result<(), Rejection> {
         self.user(guest)?;
+        let step = self.state.step_of(owner, job).or(step);
         let mut jobs = match self.state.meta.version >= ALL_VERSIONS {
             true => self.state.versions_of(job),
             false => BTreeSet::from([self.state.original_of(job)]),
@@ -43,6 +48,7 @@ impl ApplyContext<'_> {
         }
         for (job, mut share) in shares {
             share.name = String::from(name);
+            share.step.clone_from(&step);
             share.guests.insert(guest.clone());
             self.state.shares.insert_mut((owner.clone(), job), share);
             self.mark_dirty(RecordKey::Share(owner.clone(), job));
@@ -70,13 +76,33 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Gives a correction, or the next job of a step, the guests of the job that it replaces.
-    pub(in crate::apply) fn share_correction(
+    /// Gives the next job of a step the guests of the last, and ends the shares of its oldest.
+    pub(in crate::apply) fn share_version(
         &mut self,
         owner: &UserName,
+        step: StepName,
         earlier: JobId,
         job: JobId,
     ) {
+        let Some(share) = self.state.shares.get_mut(&(owner.clone(), earlier)) else {
+            return;
+        };
+        // An adopted job may have been shared before it became a step.
+        share.step = Some(step.clone());
+        self.mark_dirty(RecordKey::Share(owner.clone(), earlier));
+        let shares = self.state.shares_of(owner);
+        let versions =
+            shares.filter(|(other, share)| *other != earlier && share.step.as_ref() == Some(&step));
+        let versions = Vec::from_iter(versions.map(|(other, _)| other));
+        for oldest in versions.into_iter().rev().skip(SHARED_VERSIONS_MAX - 2) {
+            self.state.shares.remove_mut(&(owner.clone(), oldest));
+            self.mark_dirty(RecordKey::Share(owner.clone(), oldest));
+        }
+        self.share_correction(owner, earlier, job);
+    }
+
+    /// Gives a correction the guests of the job that it corrects.
+    pub(super) fn share_correction(&mut self, owner: &UserName, earlier: JobId, job: JobId) {
         if self.state.meta.version >= ALL_VERSIONS
             && let Some(share) = self.state.share_of(owner, earlier).cloned()
             && self.may_share_more(owner, 1)

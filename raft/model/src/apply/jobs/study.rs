@@ -9,7 +9,8 @@ use crate::command::{Rejection, SubmitJobs};
 use crate::id::JobId;
 use crate::jobs::dependency::Parent;
 use crate::jobs::study::{
-    ALL_STEPS_MAX, SOURCES_MAX, STEPS_MAX, STUDIES_PER_USER_MAX, Study, StudyChange, UPLOADS_MAX,
+    ALL_STEPS_MAX, SOURCES_MAX, STEPS_MAX, STUDIES_PER_USER_MAX, StepName, Study, StudyChange,
+    UPLOADS_MAX,
 };
 use crate::limits::NAME_BYTES_MAX;
 use crate::table::RecordKey;
@@ -95,10 +96,15 @@ impl ApplyContext<'_> {
             uploads: change.uploads,
             sources: change.sources,
         };
-        let replaced = |(name, job): &(String, JobId)| Some((old?.job_of(name)?, *job));
-        for (earlier, job) in Vec::from_iter(study.steps.iter().filter_map(replaced)) {
-            if earlier != job {
-                self.share_correction(user, earlier, job);
+        let old = old.cloned();
+        for (name, job) in &study.steps {
+            let earlier = old.as_ref().and_then(|old| old.job_of(name));
+            if let Some(earlier) = earlier.filter(|earlier| earlier != job) {
+                let step = StepName {
+                    study: key.1.clone(),
+                    step: name.clone(),
+                };
+                self.share_version(user, step, earlier, *job);
             }
         }
         self.state.studies.insert_mut(key, study);
