@@ -447,10 +447,10 @@ def test_second_path_does_not_open_a_private_directory(site, way):
         assert "through a link or a mount" in site.goctl("eve", *copy, code=9)
 
 
-@pytest.mark.parametrize("way", ["copy", "job"])
+@pytest.mark.parametrize("way", ["copy", "job", "incomplete"])
 def test_mount_closes_a_volume_before_its_next_use(site, way):
     top = site.root / f"late-{way}"
-    for folder in "open/point", "closed":
+    for folder in "open/point", "closed/disk":
         (top / folder).mkdir(parents=True)
     (top / "closed/secret").write_text("of bob")
     with contextlib.ExitStack() as undo:
@@ -458,11 +458,19 @@ def test_mount_closes_a_volume_before_its_next_use(site, way):
             volume = {"host_path": f"{top}/{name}", "mount_path": f"/{name}", **access}
             site.api("admin", "PUT", f"/volumes/{name}", volume)
             undo.callback(site.api, "admin", "DELETE", f"/volumes/{name}")
+        if way == "incomplete":
+            subprocess.run(["mount", "-t", "tmpfs", "none", top / "closed/disk"], check=True)
         finished(site, "bob", "cat /closed/secret", "-v", "open", "-v", "closed")
         site.goctl("bob", "cp", "closed:secret", top / "own")
+        if way == "incomplete":
+            subprocess.run(["umount", "--lazy", top / "closed/disk"], check=True)
+            listing = ["admin", "volumes", "-o", "wide"]
+            wait_until(
+                lambda: "nothing is mounted" in site.goctl(*listing), "the volume is missing"
+            )
         subprocess.run(["mount", "--bind", top / "closed", top / "open/point"], check=True)
         undo.callback(subprocess.run, ["umount", "--lazy", top / "open/point"], check=True)
-        if way == "copy":
+        if way != "job":
             copy = ["cp", "open:point/secret", top / "secret"]
             assert "through a link or a mount" in site.goctl("eve", *copy, code=9)
         else:

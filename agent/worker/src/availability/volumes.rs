@@ -505,7 +505,7 @@ impl Watcher {
             let mut views = other.order.view.iter();
             other.order.volume.name != known.order.volume.name
                 && other.is_restricted()
-                && views.any(|view| view.missing.is_none() && !view.aliases.iter().any(is_inside))
+                && views.any(|view| !view.aliases.iter().any(is_inside))
         };
         let others = Vec::from_iter(
             self.volumes

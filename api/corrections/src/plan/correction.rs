@@ -161,7 +161,8 @@ impl Planner {
                 let variant = &draft.variants[task.variant];
                 task.fate = judge.fate(earlier, task, variant, &draft.sheets[task.sheet]);
                 if let Fate::Inherit(run) = task.fate {
-                    draft.accepts |= judge.differs(run.job, task.variant, variant);
+                    draft.accepts |= judge.differs(run.job, task.variant, variant)
+                        || study.changed_inputs.contains(&step.task_at(earlier.index));
                 }
                 has_moved |= earlier.index != task.index;
                 // A row that is restored after a failed repair must become the newest request.

@@ -112,10 +112,18 @@ pub(super) fn is_sample_name(cell: &str) -> bool {
     sample_column(&["", &cell.replace([' ', '-', '.', '#'], "")]) == 1
 }
 
-/// True for a cell such as `#2`, which may be a sample.
-pub(super) fn is_numbered_comment(cell: &str) -> bool {
-    cell.strip_prefix('#')
-        .is_some_and(|rest| rest.starts_with(|first: char| first.is_ascii_digit()))
+/// True for a cell such as `#2`, which may be a sample, and for the error of a formula.
+pub(super) fn is_doubtful_comment(cell: &str) -> bool {
+    let Some(rest) = cell.strip_prefix('#') else {
+        return false;
+    };
+    // Spreadsheet programs translate these errors, as in `#REF!` and `#WERT!`.
+    let is_error =
+        rest.ends_with(['!', '?']) && !rest.contains(|it: char| it.is_lowercase() || it == ' ');
+    let is_missing = ["n/a", "nv"]
+        .iter()
+        .any(|word| rest.eq_ignore_ascii_case(word));
+    rest.starts_with(|first: char| first.is_ascii_digit()) || is_error || is_missing
 }
 
 pub(super) fn is_usual_word(word: &str) -> bool {
@@ -147,7 +155,7 @@ fn is_value(row: &Row, column: usize, below: &[&Row]) -> bool {
     let cell = row.cell(column);
     let is_number = cell.contains(char::is_numeric) && !cell.contains(char::is_alphabetic);
     let is_path = cell.starts_with('/') || cell.contains("://");
-    if is_number || is_path || is_numbered_comment(cell) {
+    if is_number || is_path || is_doubtful_comment(cell) {
         return true;
     }
     shape(cell).is_some_and(|own| {

@@ -301,7 +301,7 @@ fn check_evidence(grid: &Grid, header: &Row, above: Option<&Row>) -> Result<(), 
     let below = probe(&grid.rows);
     let is_marked = header.is_comment || header.cell(0).starts_with('#');
     if is_marked
-        && !evidence::is_numbered_comment(header.cell(0))
+        && !evidence::is_doubtful_comment(header.cell(0))
         && let [next, rest @ ..] = &below[..]
     {
         if may_be_comment(header, next, rest) || evidence::first_value(header, &below).is_some() {

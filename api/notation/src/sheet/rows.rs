@@ -11,11 +11,6 @@ const TOTALS: [&str; 6] = ["total", "totals", "grand total", "sum", "summe", "ge
 /// The relative error of a sum of rounded values.
 const SUM_ERROR_MAX: f64 = 1e-9;
 
-/// What spreadsheet programs save in place of a value.
-const FORMULA_ERRORS: [&str; 7] = [
-    "#N/A", "#DIV/0!", "#NAME?", "#NULL!", "#NUM!", "#REF!", "#VALUE!",
-];
-
 /// Refuses a row that has the names of the header, as in sheets that were joined.
 pub(super) fn check_repeated_header(grid: &Grid, header: &Row) -> Result<(), UsageError> {
     let plain = |name: &str| name.trim_matches(['#', '"', ' ']).to_lowercase();
@@ -38,9 +33,7 @@ pub(super) fn check_repeated_header(grid: &Grid, header: &Row) -> Result<(), Usa
 pub(super) fn check_numbered_comments(grid: &Grid, header: &Row) -> Result<(), UsageError> {
     let may_be_sample = |row: &&Row| {
         let is_remark = header.width() > 1 && row.width() == 1 && row.cell(0).contains(' ');
-        let first = row.cell(0);
-        let is_doubtful = evidence::is_numbered_comment(first) || FORMULA_ERRORS.contains(&first);
-        row.is_comment && is_doubtful && !is_remark
+        row.is_comment && evidence::is_doubtful_comment(row.cell(0)) && !is_remark
     };
     let Some(row) = grid.rows.iter().find(may_be_sample) else {
         return Ok(());

@@ -349,6 +349,10 @@ fn headers_of_public_sheets_need_no_option() {
             "sample,n\n#REF!,1\nb,2\n",
             "f: line 2 could be a comment or the sample",
         ),
+        (
+            "#N/A,gut\ns1,skin\ns2,gut\n",
+            "f: line 1 could be the header or a task",
+        ),
         ("chrom,start,end\nX,1,5\n", "chrom|start|end/X|1|5"),
     ] {
         check(file.as_bytes(), expected);

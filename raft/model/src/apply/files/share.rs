@@ -80,7 +80,7 @@ impl ApplyContext<'_> {
     pub(in crate::apply) fn share_version(
         &mut self,
         owner: &UserName,
-        step: StepName,
+        step: &StepName,
         earlier: JobId,
         job: JobId,
     ) {
@@ -92,7 +92,7 @@ impl ApplyContext<'_> {
         self.mark_dirty(RecordKey::Share(owner.clone(), earlier));
         let shares = self.state.shares_of(owner);
         let versions =
-            shares.filter(|(other, share)| *other != earlier && share.step.as_ref() == Some(&step));
+            shares.filter(|(other, share)| *other != earlier && share.step.as_ref() == Some(step));
         let versions = Vec::from_iter(versions.map(|(other, _)| other));
         for oldest in versions.into_iter().rev().skip(SHARED_VERSIONS_MAX - 2) {
             self.state.shares.remove_mut(&(owner.clone(), oldest));

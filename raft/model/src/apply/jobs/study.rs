@@ -104,7 +104,7 @@ impl ApplyContext<'_> {
                     study: key.1.clone(),
                     step: name.clone(),
                 };
-                self.share_version(user, step, earlier, *job);
+                self.share_version(user, &step, earlier, *job);
             }
         }
         self.state.studies.insert_mut(key, study);

@@ -354,7 +354,10 @@ fn lack_of(
 
 /// The view after a report, whose node may not yet have known the old one.
 fn replacing(old: Option<&VolumeView>, new: VolumeView) -> VolumeView {
+    // A mount can show the files of a volume that lacks one of its file systems.
+    let aliases = new.aliases.into_iter().take(VolumeView::ALIASES_MAX);
     let mut view = VolumeView {
+        aliases: aliases.map(truncated).collect(),
         missing: None,
         is_hidden: false,
         probe: new.probe,
@@ -376,8 +379,6 @@ fn replacing(old: Option<&VolumeView>, new: VolumeView) -> VolumeView {
                 view.compared.clear();
             }
             view.directory = Some(found);
-            let aliases = new.aliases.into_iter().take(VolumeView::ALIASES_MAX);
-            view.aliases = aliases.map(truncated).collect();
         }
         Err((reason, is_hidden)) => {
             (view.missing, view.is_hidden) = (Some(truncated(reason)), is_hidden);
