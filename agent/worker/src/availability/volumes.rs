@@ -602,6 +602,11 @@ impl Watcher {
         let mut view = self.look_at(&known).await;
         if view.missing.is_none() {
             known.look_for_trouble().await;
+        }
+        // A new loss is reported first, since its server may hang. The links of single users may
+        // be on the missing file system, so their aliases stay.
+        let is_known_loss = recorded.as_ref().is_some_and(|view| view.missing.is_some());
+        if view.missing.is_none() || is_known_loss && !volume.host_path.contains('$') {
             view.aliases = self.aliases_of(&known).await.unwrap_or(view.aliases);
         }
         let is_unchanged = Some(&view) == recorded.as_ref();

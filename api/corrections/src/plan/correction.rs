@@ -161,7 +161,9 @@ impl Planner {
                 let variant = &draft.variants[task.variant];
                 task.fate = judge.fate(earlier, task, variant, &draft.sheets[task.sheet]);
                 if let Fate::Inherit(run) = task.fate {
+                    let planned = earlier.result.and_then(|job| job.lineage.planned.as_ref());
                     draft.accepts |= judge.differs(run.job, task.variant, variant)
+                        || planned.is_some_and(|planned| planned.accepts)
                         || study.changed_inputs.contains(&step.task_at(earlier.index));
                 }
                 has_moved |= earlier.index != task.index;
