@@ -211,6 +211,20 @@ fn edited_row_is_found_by_its_place_or_as_the_only_one_of_its_sample() {
 }
 
 #[test]
+fn edited_lanes_must_show_that_they_have_kept_their_places() {
+    let cluster = Cluster::new();
+    cluster.apply(Command::SetClusterVersion(2));
+    cluster.write("list", "sample,lane,file\na,1,bad\na,2,bad\n");
+    cluster.submit("--each-row list");
+    cluster.complete(task(1, 0), 1);
+    cluster.complete(task(1, 1), 1);
+    let swapped = correct(&cluster, "--each-row", "sample,lane,file a,2,y a,1,x");
+    swapped.assert_exit(2, &["not certain"]);
+    let sent = correct(&cluster, "--each-row", "sample,lane,file a,1,x a,2,y").accepted();
+    assert_eq!(sent["rows"], json!([["a", "1", "x"], ["a", "2", "y"]]));
+}
+
+#[test]
 fn rows_in_an_upload_are_matched_by_sample() {
     let rows = (0..40).map(|index| format!(" s{index},{}", "x".repeat(60_000)));
     let cluster = with_failed_row(

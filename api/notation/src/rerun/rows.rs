@@ -3,7 +3,7 @@
 //! Tasks keep their indices, because results are stored by index: a row that has moved in the file
 //! returns to its old position.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use api_types::jobs::Job;
@@ -239,6 +239,7 @@ impl<'a> Comparison<'a> {
             && self.is_old_known
             && all.len() == self.new.rows.len()
             && all.clone().all(has_stayed)
+            && self.are_told_apart(selected.iter().filter(is_lost).copied())
         {
             return Ok(all.map(Some).collect());
         }
@@ -255,6 +256,31 @@ impl<'a> Comparison<'a> {
         Err(UsageError::new(message).hint(
             "correct only the rows that run again, and leave all in place; or use goctl submit",
         ))
+    }
+
+    /// True if the columns that are unchanged in these places tell the rows of each sample apart.
+    /// Otherwise two edited lanes may have changed places.
+    fn are_told_apart(&self, edited: impl Iterator<Item = usize>) -> bool {
+        let mut samples = BTreeMap::<&[String], Vec<usize>>::new();
+        for index in edited {
+            let rows = samples.entry(self.old.sample(index)).or_default();
+            rows.push(index);
+        }
+        let position = |name| self.new.columns.iter().position(|own| own == name);
+        let columns = self.old.columns.iter().map(position).enumerate();
+        let columns = Vec::from_iter(columns.filter_map(|(old, new)| Some((old, new?))));
+        samples.values().filter(|rows| rows.len() > 1).all(|rows| {
+            let is_unchanged = |(old, new): &&(usize, usize)| {
+                let mut rows = rows.iter();
+                rows.all(|at| self.old.rows[*at].get(*old) == self.new.rows[*at].get(*new))
+            };
+            let unchanged = Vec::from_iter(columns.iter().filter(is_unchanged));
+            let whole = BTreeSet::from_iter(rows.iter().map(|at| &self.old.rows[*at]));
+            let rests = whole
+                .iter()
+                .map(|row| Vec::from_iter(unchanged.iter().map(|(old, _)| row.get(*old))));
+            !self.old.has_samples_only && BTreeSet::from_iter(rests).len() == whole.len()
+        })
     }
 
     /// For each old row, the new one with its values, or the only edited one with its sample.
