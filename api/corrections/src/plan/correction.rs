@@ -162,9 +162,12 @@ impl Planner {
                 task.fate = judge.fate(earlier, task, variant, &draft.sheets[task.sheet]);
                 if let Fate::Inherit(run) = task.fate {
                     let planned = earlier.result.and_then(|job| job.lineage.planned.as_ref());
+                    let has_new_input = study.changed_inputs.contains(&step.task_at(earlier.index));
                     draft.accepts |= judge.differs(run.job, task.variant, variant)
                         || planned.is_some_and(|planned| planned.accepts)
-                        || study.changed_inputs.contains(&step.task_at(earlier.index));
+                        || has_new_input;
+                    // Only a new job records that the input is accepted.
+                    is_changed |= has_new_input;
                 }
                 has_moved |= earlier.index != task.index;
                 // A row that is restored after a failed repair must become the newest request.
