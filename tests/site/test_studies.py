@@ -216,10 +216,10 @@ def test_what_no_key_covers_is_refused(study, old, new, message):
     assert study.name not in study.goctl("study").stdout
 
 
-def start(study):
+def start(study, image=IMAGE):
     """Starts a run whose first step waits for the file `go`."""
     wait = f"until [ -e /raw/{study.name}/go ]; do sleep 0.1; done; touch opened"
-    gate = {"name": "gate", "image": IMAGE, "script": wait, "volume": ["raw"], "time": "1m"}
+    gate = {"name": "gate", "image": image, "script": wait, "volume": ["raw"], "time": "1m"}
     gate["watch"] = [f"raw/{study.name}/watched"]
     (study.raw / "watched").touch()
     study.edit("study.yaml", "jobs:\n", f"jobs:\n  - {json.dumps(gate)}\n")
@@ -252,15 +252,32 @@ def test_second_run_is_refused_until_the_first_is_cancelled(study):
     assert study.update("--dry-run") == {"gate": set(), **ALL}
 
 
+def docker(*args):
+    return subprocess.check_output(["docker", *args], text=True).strip()
+
+
+def tag(value, name="moving:1"):
+    container = docker("create", IMAGE, "true")
+    docker("commit", "-c", f"ENV Q={value}", container, name)
+    docker("rm", container)
+
+
+def test_tag_that_moves_between_two_steps_counts_as_an_update(study):
+    tag("old", "early:1")
+    docker("tag", "early:1", "early:0")
+    study.edit("study.yaml", IMAGE, "early:1")
+    study.edit("study.yaml", "    env: {Q: 30}\n", "")
+    run = start(study, "early:1")
+    wait_until(lambda: "RUNNING" in study.goctl("ps").stdout.upper(), "the gate has its image")
+    tag("new", "early:1")
+    (study.raw / "go").touch()
+    printed = run.communicate(timeout=60)[0]
+    assert run.returncode == 10, printed
+    assert study.update() == {"gate": set(), **ALL} and "old" not in study.report()
+    assert study.update() == {}
+
+
 def test_new_row_gets_the_image_of_the_other_rows(study):
-    def tag(value):
-        container = docker("create", IMAGE, "true")
-        docker("commit", "-c", f"ENV Q={value}", container, "moving:1")
-        docker("rm", container)
-
-    def docker(*args):
-        return subprocess.check_output(["docker", *args], text=True).strip()
-
     tag("old")
     docker("tag", "moving:1", "moving:0")
     study.edit("study.yaml", IMAGE, "moving:1")

@@ -24,7 +24,7 @@ const PULLS_MAX: usize = 1_000;
 pub(super) struct Images {
     /// What new tasks get.
     pins: BTreeMap<String, ImagePin>,
-    /// Those that an update has replaced. Others are in no key, because the first node finds them.
+    /// Those that have replaced another. Others are in no key, because the first node finds them.
     replaced: BTreeMap<String, ImagePin>,
 }
 
@@ -57,6 +57,7 @@ impl Images {
             .iter()
             .map(|(name, pin)| ((*name).clone(), **pin))
             .collect();
+        images.replace_mixed(keys, outcomes);
         images.pins.extend(images.replaced.clone());
         for job in pulls {
             let record = caller.find_job(snapshot, JobId(*job).into()).await?;
@@ -73,6 +74,23 @@ impl Images {
             }
         }
         Ok(images)
+    }
+
+    /// The steps of a first run find their images one by one. If a tag has moved between them, that
+    /// counts as an update to what the newest job has found.
+    fn replace_mixed(&mut self, keys: &Keys, outcomes: &Outcomes) {
+        let jobs = keys.current_jobs().into_iter().rev();
+        let specs = jobs.filter_map(|job| outcomes.spec(job));
+        let pinned = specs.filter(|spec| {
+            spec.attachments().lineage().step.is_some() && spec.pull != PullPolicy::Always
+        });
+        let mut newest = BTreeMap::new();
+        for (name, pin) in pinned.flat_map(|spec| &spec.images().pins) {
+            let newest = *newest.entry(name).or_insert(pin);
+            if newest != pin && !newest.matches(pin) {
+                self.replaced.entry(name.clone()).or_insert(*newest);
+            }
+        }
     }
 
     pub(super) fn add_to_recipe(&self, spec: &JobSpec, recipe: &mut Recipe) {
