@@ -30,7 +30,7 @@ pub(super) fn check_repeated_header(grid: &Grid, header: &Row) -> Result<(), Usa
 }
 
 /// Refuses a comment that may be a sample, such as `#2`, or whose sample is the error of a formula.
-pub(super) fn check_numbered_comments(grid: &Grid, header: &Row) -> Result<(), UsageError> {
+pub(super) fn check_doubtful_comments(grid: &Grid, header: &Row) -> Result<(), UsageError> {
     let may_be_sample = |row: &&Row| {
         let is_remark = header.width() > 1 && row.width() == 1 && row.cell(0).contains(' ');
         row.is_comment && evidence::is_doubtful_comment(row.cell(0)) && !is_remark

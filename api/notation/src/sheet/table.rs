@@ -32,7 +32,7 @@ pub(super) fn from_grid(
         grid.rows.iter_mut().for_each(|row| row.is_comment = false);
     }
     if !options.keeps("numbered-comments") {
-        rows::check_numbered_comments(&grid, &header)?;
+        rows::check_doubtful_comments(&grid, &header)?;
     }
     rows::skip(&mut grid, &header);
     let Some(last) = grid.rows.last() else {
