@@ -171,6 +171,23 @@ def test_node_continues_without_a_head_and_yields_to_another_job(site):
     assert len(ran) - counts(site, job)["succeeded"] in range(5)
 
 
+def test_each_short_task_gets_its_own_input_and_result(site):
+    folder = site.data / "inputs"
+    folder.mkdir()
+    for index in range(1, 151):
+        (folder / str(index)).write_text(f"{index * 7}\n")
+    (site.root / "uploaded").write_text("3\n")
+    array = ["--array", "1-150", "--upload", "uploaded"]
+    first = submit(site, "cp in a", *array, "--input", "notes/inputs/{task}:in")
+    text = "read a <a; read b <uploaded; echo $((a + b))"
+    second = submit(site, text, *array, "--results-of", f"{first}_{{task}}:a")
+    site.goctl("alice", "wait", second)
+    sums = site.goctl("alice", "logs", second).split()
+    assert sums == [str(index * 7 + 3) for index in range(1, 151)]
+    for job in first, second:
+        assert "prefetching" not in site.job(job)["reuse_prevented"]
+
+
 def test_long_task_holds_up_no_other(site):
     wait = "until [ $(wc -l < /srv/$GO_JOB_ID) = 149 ]; do sleep 0.1; done"
     job = submit(

@@ -236,9 +236,13 @@ impl Calls {
         position: u32,
         selection: Option<ResultSelection>,
     ) -> Result<Target, CallError> {
-        job_on(&self.raft.read(), node, attempt)?;
+        // A prefetched task has its turn before the heads know of that.
+        if self.raft.read().job_of_attempt(node, attempt).is_none() {
+            return Err(unknown_attempt());
+        }
         let (parts, response) = mpsc::channel(1);
         let request = api::ResultRequest {
+            node,
             attempt,
             position: position as usize,
             selection,
@@ -484,9 +488,11 @@ fn job_on(state: &State, node: NodeId, attempt: AttemptRef) -> Result<&Job, Call
     let found = state
         .placed_attempt(attempt)
         .filter(|(_, placed)| placed.node == node);
-    found
-        .map(|(job, _)| job)
-        .ok_or_else(|| CallError::unavailable("the head does not know the attempt"))
+    found.map(|(job, _)| job).ok_or_else(unknown_attempt)
+}
+
+fn unknown_attempt() -> CallError {
+    CallError::unavailable("the head does not know the attempt")
 }
 
 /// The node of another rank of the caller's gang, and the request for it.

@@ -8,7 +8,6 @@ use std::path::{Component, Path, PathBuf};
 
 use api_types::files::record::FileRecord;
 use bytes::Bytes;
-use model::JobId;
 use model::files::lineage::{
     ESCAPED_COLON, Lineage, ListedResult, ResultInput, ResultPart, ResultSelection, ResultTasks,
 };
@@ -17,8 +16,8 @@ use model::files::tree_summary::{TreeEntry, TreeSummary};
 use model::files::upload::Digest;
 use model::id::AttemptRef;
 use model::jobs::Job;
-use model::jobs::attempt::Attempt;
 use model::text::truncated;
+use model::{JobId, NodeId};
 use notation::result_paths::{place, stays_inside, task_label, unescape};
 use results::published::Publications;
 use results::read::{Audience, Packing};
@@ -44,7 +43,9 @@ const SHARED_LISTED_TASKS_MAX: u64 = 100_000;
 
 /// The request of a node for one input of an attempt.
 pub struct ResultRequest {
-    /// The attempt, which is on that node.
+    /// The node that asks.
+    pub node: NodeId,
+    /// The attempt, which is on that node or prefetched by it.
     pub attempt: AttemptRef,
     /// The position among the results that its job takes.
     pub position: usize,
@@ -129,9 +130,9 @@ impl ResultRequest {
             return Ok(ResultPart::Busy);
         }
         let ended = || Error::conflict("the attempt has ended", "run the job again");
-        let (job, attempt) = snapshot
+        let job = snapshot
             .data
-            .placed_attempt(self.attempt)
+            .job_of_attempt(self.node, self.attempt)
             .ok_or_else(ended)?;
         let lineage = job.spec.attachments().lineage();
         let input = lineage.inputs.get(self.position).ok_or_else(ended)?;
@@ -151,7 +152,7 @@ impl ResultRequest {
                 "run it again",
             ));
         }
-        let sources = sources_for(caller, snapshot, (job, attempt), producer).await?;
+        let sources = sources_for(caller, snapshot, (job, self.attempt), producer).await?;
         let task = self.attempt.attempt.task;
         let (index, group) = Box::pin(wanted(caller, snapshot, task, input, &sources)).await?;
         let delivery = Delivery {
@@ -170,7 +171,7 @@ impl ResultRequest {
                 caller,
                 snapshot,
                 (&sources, index),
-                attempt.node,
+                self.node,
                 from.clone(),
             ))
             .await
@@ -255,7 +256,7 @@ async fn wanted(
 async fn sources_for(
     caller: &Caller,
     snapshot: &Snapshot,
-    (job, attempt): (&Job, &Attempt),
+    (job, attempt): (&Job, AttemptRef),
     producer: JobId,
 ) -> Result<Vec<JobId>, Error> {
     let mut first_later = job.id;
@@ -269,7 +270,8 @@ async fn sources_for(
         .filter(|id| job.array.is_none() && !has_checkpoint && *id > job.id)
     {
         if let Some(StoredJob::Finished(ended)) = caller.find_stored(&snapshot.data, repair).await?
-            && ended.finished_at <= attempt.placed_at
+            && let Some((_, placed)) = snapshot.data.placed_attempt(attempt)
+            && ended.finished_at <= placed.placed_at
         {
             first_later = first_later.max(JobId(repair.0 + 1));
         }

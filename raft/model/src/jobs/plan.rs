@@ -8,6 +8,7 @@ use super::array::ArraySpec;
 use super::assignment::Assignment;
 use super::execution::Execution;
 use super::spec::{Compat, ContainerReuse, JobSpec};
+use super::study::STUDIES_VERSION;
 use crate::files::upload::Attachments;
 use crate::resource::Resources;
 use crate::scheduling::placement::PlacementSpec;
@@ -100,13 +101,14 @@ impl AttemptPlan {
     fn new(spec: &JobSpec, size: Option<(u64, u32)>) -> AttemptPlan {
         let JobSpec {
             env, resources, licenses, run_as_root, ports, staging, array, container_reuse, compat,
+            version,
             // Read through their methods.
             placement: _, execution: _, attachments: _, sizing: _,
             // Equal for all tasks of an array. Jobs share a container only if they agree in them.
             image: _, project: _, network: _, volumes: _, secrets: _,
             // The shim and the worker apply these to each task.
             pull: _, program: _, entrypoint: _, encrypted_env: _, terminal: _, time_limit: _,
-            grace_period: _, warning_signal: _, output_limit: _, disk_limit: _, version: _,
+            grace_period: _, warning_signal: _, output_limit: _, disk_limit: _,
             // These decide when and where a task is placed, or describe it.
             name: _, tags: _, annotations: _, submitter: _, notify: _, queue: _, nice: _, hold: _,
             dependency: _, begin_at: _, gpu_model: _, requeue: _, retry: _,
@@ -130,6 +132,12 @@ impl AttemptPlan {
         let watches = !spec.attachments().lineage().watched().is_empty();
         let has_outputs = *is_build || images.iter().any(|images| images.save_as.is_some())
             || staging.iter().any(|staging| staging.has_outputs());
+        // A task hands its resources on when it exits, and a server could stall the whole chain.
+        let only_reads_nearby = *version >= STUDIES_VERSION && !has_outputs
+            && spec.checkpoint().is_none()
+            && spec.attachments().lineage().volumes.is_empty()
+            && staging.iter().all(|staging| !staging.has_urls());
+        let with_files = if only_reads_nearby { SILENT } else { PREFETCH | SILENT };
         let limits_failures = array.as_deref().is_some_and(|array| {
             let ArraySpec { max_failures, indices: _, only: _, max_running: _, entries: _ } = array;
             max_failures.is_some()
@@ -146,8 +154,8 @@ impl AttemptPlan {
             (!mounts.is_empty(),              WARM | SILENT,     "the job has mounts"),
             (nodes.is_some(),                 WARM,              "the job has several nodes"),
             (spec.checkpoint().is_some(),     PREFETCH | SILENT, "the job has a checkpoint"),
-            (staging.is_some(),               PREFETCH | SILENT, "the job has inputs or outputs"),
-            (takes_results,                   PREFETCH | SILENT, "the job takes results"),
+            (staging.is_some(),               with_files,        "the job has inputs or outputs"),
+            (takes_results,                   with_files,        "the job takes results"),
             (has_row_files,                   PREFETCH | SILENT, "its rows have uploads"),
             (watches,                         SILENT,            "the job watches files"),
             (*exclusive,                      PREFETCH,          "the job takes whole nodes"),
@@ -195,7 +203,8 @@ impl AttemptPlan {
             }),
             prefetch: reuse(PREFETCH, size.is_some() && nodes.is_none()),
             silent_task: reuse(SILENT, count >= SILENT_TASKS_MIN),
-            reports_start_with_exit: size.is_some() && staging.is_none() && init_steps.is_empty(),
+            reports_start_with_exit: size.is_some() && init_steps.is_empty()
+                && (staging.is_none() || only_reads_nearby),
         }
     }
 }

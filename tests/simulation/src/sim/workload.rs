@@ -345,7 +345,10 @@ impl World {
                 destination: "data/out-{task}".into(),
                 ..Output::default()
             };
-            spec.staging = Some(Staging::new(vec![input], vec![output], Vec::new()).into());
+            // Some arrays have no output, so that their tasks can be prefetched.
+            let only_reads = spec.array.is_some() && spec.requeue;
+            let outputs = Vec::from_iter((!only_reads).then_some(output));
+            spec.staging = Some(Staging::new(vec![input], outputs, Vec::new()).into());
         }
         if self.is_upgraded() && self.rng.chance(25) {
             random_tasks::add_sizing(&mut self.rng, spec);

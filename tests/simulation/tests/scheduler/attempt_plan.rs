@@ -3,7 +3,7 @@
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
-use model::files::staging::Staging;
+use model::files::staging::{Input, Output, Staging};
 use model::files::upload::Digest;
 use model::jobs::array::ArraySpec;
 use model::jobs::plan::{AttemptPlan, Reuse};
@@ -101,4 +101,22 @@ fn each_option_prevents_what_it_did_in_release_2() {
         allowed(|spec| part(&mut spec.array).indices = "1-99,200000".parse().unwrap()),
         "warm prefetch"
     );
+}
+
+#[test]
+fn task_that_only_reads_nearby_files_is_prefetched_since_version_5() {
+    let with_files = |version, source: &str, outputs| {
+        let input = Input {
+            source: source.into(),
+            ..Input::default()
+        };
+        allowed(|spec| {
+            spec.version = version;
+            spec.staging = Some(Staging::new(vec![input], outputs, vec![]).into());
+        })
+    };
+    assert_eq!(with_files(5, "data/in", vec![]), "warm prefetch");
+    assert_eq!(with_files(0, "data/in", vec![]), "warm");
+    assert_eq!(with_files(5, "https://example.org/in", vec![]), "warm");
+    assert_eq!(with_files(5, "data/in", vec![Output::default()]), "warm");
 }

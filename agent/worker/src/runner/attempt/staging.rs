@@ -205,7 +205,13 @@ impl AttemptRunner {
     /// Creates the directory of a prefetched task over a layer that the node has.
     pub(super) async fn mount_ahead(&mut self) {
         self.run.mounts_ahead = false;
-        if self.assignment.invalid_reason().is_some() || !self.has_input_layer().await {
+        let spec = &self.assignment.spec;
+        let has_only_uploads =
+            spec.staging.is_none() && spec.attachments().lineage().inputs.is_empty();
+        if !has_only_uploads
+            || self.assignment.invalid_reason().is_some()
+            || !self.has_input_layer().await
+        {
             return;
         }
         let (shared, dir, assignment) = (
@@ -228,8 +234,7 @@ impl AttemptRunner {
             storage.layers.mount(&dir.dir, true).ok()
         };
         let is_mounted = matches!(tokio::task::spawn_blocking(mount).await, Ok(Some(())));
-        let spec = &self.assignment.spec;
-        if is_mounted && spec.attachments().build.is_none() && spec.staging.is_none() {
+        if is_mounted && self.assignment.spec.attachments().build.is_none() {
             let _quota = self.shared.disk_usage.reservation(Vec::new());
             self.run.stages.inputs = false;
             self.inputs = Some(FetchedInputs {
