@@ -48,6 +48,7 @@ impl Images {
         // The study can go back to any of its runs. Those of the newest version take precedence.
         let jobs = keys.jobs().into_iter().chain(keys.current_jobs());
         let specs = jobs.filter_map(|job| outcomes.spec(job));
+        let specs = specs.filter(|spec| spec.pull != PullPolicy::Always);
         let used = Vec::from_iter(specs.flat_map(|spec| &spec.images().pins));
         let mut images = Images::default();
         for (name, digests) in &keys.images {
@@ -77,15 +78,17 @@ impl Images {
     }
 
     /// The steps of a first run find their images one by one. If a tag has moved between them, that
-    /// counts as an update to what the newest job has found.
+    /// counts as an update to the newest image that a registry has confirmed.
     fn replace_mixed(&mut self, keys: &Keys, outcomes: &Outcomes) {
         let jobs = keys.current_jobs().into_iter().rev();
         let specs = jobs.filter_map(|job| outcomes.spec(job));
         let pinned = specs.filter(|spec| {
             spec.attachments().lineage().step.is_some() && spec.pull != PullPolicy::Always
         });
+        let mut pins = Vec::from_iter(pinned.flat_map(|spec| &spec.images().pins));
+        pins.sort_by_key(|(_, pin)| pin.is_earlier_copy);
         let mut newest = BTreeMap::new();
-        for (name, pin) in pinned.flat_map(|spec| &spec.images().pins) {
+        for (name, pin) in pins {
             let newest = *newest.entry(name).or_insert(pin);
             if newest != pin && !newest.matches(pin) {
                 self.replaced.entry(name.clone()).or_insert(*newest);
