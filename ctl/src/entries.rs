@@ -22,8 +22,7 @@ const SIZE_HINT: &str = "put the file into a volume, and let each task of --arra
 pub fn read(path: &Path, format: EntriesFormat) -> Result<Vec<String>, CliError> {
     let option = format.option();
     let text = text::read_limited(path, ENTRIES_BYTES_MAX, SIZE_HINT, &mut std::io::stdin());
-    let text = text.map_err(|error| error.field(option))?;
-    let text = text.trim_start_matches('\u{feff}');
+    let text = &text.map_err(|error| error.field(option))?;
     let entries = match format {
         EntriesFormat::Lines => {
             let entries = lines(text);

@@ -3,6 +3,8 @@
 use std::io::{BufRead, Read};
 use std::path::Path;
 
+use api_types::encoding;
+
 use crate::error::CliError;
 
 /// The name of a text in error messages.
@@ -15,39 +17,36 @@ pub fn display_name(path: &Path) -> String {
 }
 
 /// Reads a text of at most `max` bytes; `-` is standard input. `hint` is added to the error if the
-/// text is too large or not UTF-8.
+/// text is too large, or no text.
 ///
 /// # Errors
-/// Returns a usage error if the text cannot be read, is too large, or is not UTF-8.
+/// Returns a usage error if the text cannot be read, is too large, or has another encoding.
 pub fn read_limited(
     path: &Path,
     max: u64,
     hint: &str,
     stdin: &mut dyn Read,
 ) -> Result<String, CliError> {
-    decode(path, read_bytes(path, max, hint, stdin)?, hint)
+    decode(path, &read_bytes(path, max, hint, stdin)?, hint)
 }
 
 /// Decodes the content of a text file.
 ///
 /// # Errors
-/// Returns a usage error if it is not UTF-8.
-pub fn decode(path: &Path, bytes: Vec<u8>, hint: &str) -> Result<String, CliError> {
+/// Returns a usage error if it is neither UTF-8 nor UTF-16 with a byte order mark.
+pub fn decode(path: &Path, bytes: &[u8], hint: &str) -> Result<String, CliError> {
     let invalid = |what: String| CliError::usage(format!("{}: {what}", display_name(path)));
-    if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) {
-        return Err(invalid("the text is encoded in UTF-16".into()).hint("save it as UTF-8"));
+    if let Some(text) = encoding::decode(bytes).exact() {
+        return Ok(text.into());
     }
-    let text = String::from_utf8(bytes).map_err(|error| {
-        let at = error.utf8_error().valid_up_to();
-        let is_binary = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
-        if error.as_bytes().iter().any(is_binary) {
-            return invalid(format!("not a text file: invalid UTF-8 at byte {at}")).hint(hint);
-        }
-        let line = error.as_bytes()[..at].split(|byte| *byte == b'\n').count();
-        invalid(format!("line {line} is not UTF-8, perhaps Windows-1252"))
-            .hint("save the file as UTF-8, or use --each-row for a table")
-    })?;
-    Ok(strip_bom(text))
+    let is_binary = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
+    if bytes.iter().any(is_binary) {
+        return Err(invalid("not a text file".into()).hint(hint));
+    }
+    let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+    let line = valid.split('\n').count();
+    let error = invalid(format!("line {line} is not UTF-8, perhaps Windows-1252"));
+    Err(error.hint("save the file as UTF-8, or use --each-row for a table"))
 }
 
 /// Like [`read_limited`], in any encoding.
@@ -89,21 +88,13 @@ pub fn read_any(path: &Path, max: u64) -> std::io::Result<String> {
             max >> 10
         )));
     }
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&Vec::from_iter(
-            bytes.as_chunks().0.iter().copied().map(unit),
-        ))
-    };
-    let text = match bytes[..] {
-        [0xff, 0xfe, ..] | [_, 0, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, ..] => utf16(u16::from_be_bytes),
-        _ => String::from_utf8_lossy(&bytes).into_owned(),
-    };
+    let text = encoding::decode(&bytes).text;
     if text.contains('\0') {
         return Err(std::io::Error::other(
             "not a text file in UTF-8 or UTF-16: save all of it as UTF-8",
         ));
     }
+    // Joined files have further marks.
     Ok(text
         .replace('\u{feff}', "")
         .replace("\r\n", "\n")
@@ -121,12 +112,4 @@ pub fn read_password() -> Result<String, CliError> {
         return Err(CliError::usage("the password is empty").field("--password-stdin"));
     }
     Ok(line)
-}
-
-/// Removes the byte order mark that some editors write.
-fn strip_bom(text: String) -> String {
-    match text.strip_prefix('\u{feff}') {
-        Some(rest) => rest.to_owned(),
-        None => text,
-    }
 }

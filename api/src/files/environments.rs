@@ -186,8 +186,8 @@ fn read_file(
     beside: &BTreeMap<String, String>,
     policy: &SoftwarePolicy,
 ) -> Result<Recipe, Error> {
-    let text = content
-        .trim_start_matches('\u{feff}')
+    let text = model::encoding::decode(content.as_bytes())
+        .text
         .replace("\r\n", "\n")
         .replace('\r', "\n");
     let sources = Sources::new(policy.clone());

@@ -26,7 +26,7 @@ pub mod text;
 
 pub mod cluster;
 
-pub use primitives::{limits, row};
+pub use primitives::{encoding, limits, row};
 
 /// Path prefix of this version of the API.
 pub const PREFIX: &str = "/api/v1";

@@ -186,11 +186,7 @@ impl Line<'_> {
     /// The lines that are no comments, and whether commas separate their fields.
     fn all(text: &str) -> (impl Iterator<Item = Line<'_>>, bool) {
         let line_end = if text.contains('\n') { '\n' } else { '\r' };
-        let lines = (1..).zip(
-            text.trim_start_matches('\u{feff}')
-                .split(line_end)
-                .map(str::trim),
-        );
+        let lines = (1..).zip(text.split(line_end).map(str::trim));
         let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with(';'));
         let has_commas = lines.clone().next().is_some_and(|it| it.1.contains(','));
         let lines = lines.map(move |(number, line)| Line {

@@ -27,7 +27,9 @@ fn windows_scripts_are_converted() {
     cluster.write("job.json", file);
     cluster.ok("submit -f job.json");
     assert_eq!(cluster.json("show 2 --spec")["script"], "#!/bin/sh\ntrue\n");
-    submit(&cluster, b"\xff\xfel\0s\0\n\0").assert_rejected(&["UTF-16", "save it as UTF-8"]);
+    submit(&cluster, b"\xff\xfel\0s\0\n\0").assert_output("3\n", "");
+    assert_eq!(cluster.json("show 3 --spec")["script"], "ls\n");
+    submit(&cluster, b"l\0s\0\n\0").assert_rejected(&["not a text file"]);
 }
 
 #[test]

@@ -39,7 +39,7 @@ pub use id::{
     AttemptId, ClusterId, EntryMeta, FencingToken, JobId, JobRef, LogIndex, NodeId, TaskId,
 };
 pub use primitives::pem;
-pub use primitives::{limits, row, unit};
+pub use primitives::{encoding, limits, row, unit};
 pub use resource::{ResourceTime, Resources};
 pub use state::State;
 pub use table::{RecordKey, Table};

@@ -1,8 +1,9 @@
-//! Units, limits and plain enums, which the stored state, the REST API and its clients share.
+//! Units, limits, plain enums and the decoding of text, which the stored state, the REST API and its clients share.
 #![cfg_attr(not(feature = "schema"), no_std)]
 
 extern crate alloc;
 
+pub mod encoding;
 mod enums;
 pub mod limits;
 pub mod mail;

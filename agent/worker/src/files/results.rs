@@ -83,8 +83,8 @@ fn parse(bytes: &[u8]) -> Result<Map<String, Value>, String> {
     if bytes.trim_ascii().is_empty() {
         return Err("the file is empty".into());
     }
-    let text = String::from_utf8_lossy(bytes);
-    let json = repair::to_json(text.trim_start_matches('\u{feff}'));
+    let text = model::encoding::decode(bytes).text;
+    let json = repair::to_json(&text);
     // The first pass limits the depth.
     let parsed = serde_json::from_str::<Value>(&json);
     let parsed = parsed.and_then(|_| exact_value(serde_json::from_str(&json)?));

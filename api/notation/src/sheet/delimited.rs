@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use encoding_rs::{Encoding, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use encoding_rs::WINDOWS_1252;
 
 use super::{Budget, FIRST_WORKSHEET, Grid, PROBE_ROWS_MAX, Row, SAVE_AS, SheetOptions, trim};
 use crate::usage_error::UsageError;
@@ -53,9 +53,7 @@ pub(super) fn read(
             text = text.replace(line_end, "\n").into();
         }
     }
-    let text = text
-        .trim_start_matches('\u{feff}')
-        .trim_end_matches('\u{1a}');
+    let text = text.trim_end_matches('\u{1a}');
     let (first, rest) = text.split_once('\n').unwrap_or((text, ""));
     if let Some((_, cause, remedy)) = OTHER_FORMATS.iter().find(|(start, ..)| {
         first
@@ -174,14 +172,9 @@ fn parse_separator(text: &str) -> Result<u8, UsageError> {
 }
 
 fn decode<'a>(bytes: &'a [u8], grid: &mut Grid) -> Result<Cow<'a, str>, UsageError> {
-    let (encoding, mark) = Encoding::for_bom(bytes).unwrap_or(match bytes {
-        [1..=255, 0, _, 0, ..] => (UTF_16LE, 0),
-        [0, 1..=255, 0, ..] => (UTF_16BE, 0),
-        _ => (encoding_rs::UTF_8, 0),
-    });
-    let decoded = encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark..]);
-    if let Some(text) = decoded {
-        return Ok(text);
+    let decoded = api_types::encoding::decode(bytes);
+    if !decoded.has_errors {
+        return Ok(decoded.text);
     }
     if bytes.contains(&0) {
         return Err(UsageError::new("it is neither text nor xlsx").hint(SAVE_AS));

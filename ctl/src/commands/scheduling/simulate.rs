@@ -114,7 +114,7 @@ async fn workload(
         seed: args.seed,
     };
     // Old traces have comments in other encodings.
-    let trace = Trace::parse(&String::from_utf8_lossy(&bytes), &options);
+    let trace = Trace::parse(&api_types::encoding::decode(&bytes).text, &options);
     let mut trace = trace.map_err(|error| invalid(error.to_string()))?;
     if let Some(path) = &args.instances {
         add_instances(&mut trace, path, &shape).map_err(|error| {

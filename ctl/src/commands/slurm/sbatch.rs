@@ -127,7 +127,7 @@ fn read_script(options: &Options) -> Result<(String, String), CliError> {
     };
     let (hint, mut stdin) = ("use --wrap to run a program", std::io::stdin().lock());
     let bytes = text::read_bytes(Path::new(path), SCRIPT_BYTES_MAX, hint, &mut stdin)?;
-    let script = text::decode(Path::new(path), with_valid_comments(&bytes), hint)?;
+    let script = text::decode(Path::new(path), &with_valid_comments(&bytes), hint)?;
     Ok((notation::job::unix_lines(script).0, name.into()))
 }
 

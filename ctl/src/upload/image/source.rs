@@ -130,8 +130,8 @@ fn is_dockerfile(name: &str, start: &[u8]) -> io::Result<bool> {
 
 /// Without this test, any text would send its whole folder to the engine.
 fn has_from_instruction(text: &[u8]) -> bool {
-    let text = String::from_utf8_lossy(text);
-    let lines = text.trim_start_matches('\u{feff}').lines();
+    let text = api_types::encoding::decode(text).text;
+    let lines = text.lines();
     let mut instructions = lines.map(|line| Vec::from_iter(line.split_whitespace()));
     let first = instructions.find(|words| {
         let word = words.first();

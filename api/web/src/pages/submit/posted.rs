@@ -71,7 +71,7 @@ impl Posted {
             self.has_reached_file |= file_name.is_some();
             let bytes = part.bytes().await.map_err(|it| unreadable(&it))?;
             self.bytes += bytes.len();
-            let text = String::from_utf8(bytes.into()).ok();
+            let text = api_types::encoding::decode(&bytes).exact();
             let text = text.filter(|text| !text.contains('\0')).ok_or_else(|| {
                 Error::invalid(file_name.as_ref().unwrap_or(&name), "not a text in UTF-8")
                     .hint("put data and programs into the image or a volume")
@@ -82,7 +82,6 @@ impl Posted {
                 None => self.draft.add(&name, text),
                 Some(file_name) if file_name.is_empty() => {}
                 Some(file_name) => {
-                    let text = text.trim_start_matches('\u{feff}').into();
                     self.upload = Some(Draft::of_upload(&file_name, text));
                 }
             }

@@ -76,8 +76,9 @@ async fn attach_package_file(
     request: Request,
 ) -> Result<Fragment> {
     let bytes = read_limited(request, PACKAGE_FILE_BYTES_MAX, FILE_TIMEOUT).await?;
-    let content = String::from_utf8(bytes.into())
-        .ok()
+    let content = api_types::encoding::decode(&bytes)
+        .exact()
+        .map(String::from)
         .filter(|text| !text.contains('\0'));
     let content = content.ok_or_else(|| {
         Error::invalid(&name, "not a text in UTF-8")
