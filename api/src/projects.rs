@@ -149,7 +149,7 @@ pub(crate) async fn project_quota(
 ) -> Result<Json<QuotaStatus>, Error> {
     let state = caller.read()?;
     let subject = QuotaSubject::Project(find(&state, &caller, &name)?.name.clone());
-    Ok(Json(quota::quota_status(&state, &subject, caller.revision)))
+    Ok(Json(quota::quota_status(&state, &subject)))
 }
 
 /// Reset the core-hours, GiB-hours and fair share usage of a project. For administrators.
@@ -173,9 +173,7 @@ impl Caller {
         let visible = |project: &&Project| self.can_view_all() || project.can_submit(self.name());
         let projects = state.projects().filter(visible);
         Ok(ProjectList {
-            items: projects
-                .map(|project| project_to_api(project, self.revision))
-                .collect(),
+            items: projects.map(project_to_api).collect(),
         })
     }
 
@@ -183,7 +181,7 @@ impl Caller {
     pub(crate) fn show_project(&self, name: &str) -> Result<api::Project, Error> {
         let state = self.read()?;
         let project = find(&state, self, name)?;
-        Ok(project_to_api(project, self.revision))
+        Ok(project_to_api(project))
     }
 
     /// Creates or updates a project. For administrators.
@@ -209,7 +207,7 @@ impl Caller {
         let project = find(&state, self, &name)?;
         Ok(Stored {
             is_new,
-            object: project_to_api(project, self.revision),
+            object: project_to_api(project),
         })
     }
 
@@ -249,7 +247,7 @@ fn find<'a>(state: &'a State, caller: &Caller, name: &str) -> Result<&'a Project
     project.ok_or_else(|| Error::unknown("project", name))
 }
 
-pub(crate) fn project_to_api(project: &Project, revision: u32) -> api::Project {
+pub(crate) fn project_to_api(project: &Project) -> api::Project {
     let names = |users: &std::collections::BTreeSet<UserName>| {
         users.iter().map(|user| user.0.clone()).collect()
     };
@@ -263,7 +261,7 @@ pub(crate) fn project_to_api(project: &Project, revision: u32) -> api::Project {
         closed: project.closed,
         priority: project.priority,
         shares: project.shares,
-        quota: quota_to_api(&project.quota, revision),
+        quota: quota_to_api(&project.quota),
     }
 }
 

@@ -70,6 +70,10 @@ fn add_headers(headers: &mut HeaderMap, id: &str) {
     if let Ok(value) = HeaderValue::from_str(id) {
         headers.insert(HeaderName::from_static("x-request-id"), value);
     }
+    headers.insert(
+        HeaderName::from_static("godocker-release"),
+        HeaderValue::from_static(env!("CARGO_PKG_VERSION")),
+    );
     headers
         .entry(header::CACHE_CONTROL)
         .or_insert(HeaderValue::from_static("no-store"));

@@ -66,7 +66,7 @@ def test_shared_sheets(cluster, python, folder):
             args.append(f"--{key.replace('_', '-').replace('keep', 'sheet-keep')}={value}")
         jobs += cluster.run(["goctl", "submit", *args, "--", "true"], cwd=folder).stdout.split()
     for job, (_, _, table) in zip(jobs + python(*requests), 2 * CASES["sheets"], strict=True):
-        read = cluster.api("GET", f"/jobs/{job}")["request"]
+        read = cluster.api("GET", f"/jobs/{job}")["spec"]
         assert "/".join(map("|".join, [read["columns"], *read["rows"]])) == table
 
 

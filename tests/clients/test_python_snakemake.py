@@ -95,7 +95,7 @@ def test_example_of_the_handbook(cluster, start):
     assert (directory / "total.txt").read_text() == "30\n"
     count = jobs_of(cluster, snakemake)["count"]
     assert (count["cpu"], count["time_limit_seconds"]) == (2, 600)
-    request = cluster.api("GET", f"/jobs/{count['id']}")["request"]
+    request = cluster.api("GET", f"/jobs/{count['id']}")["spec"]
     assert request["auto_memory"] and request["auto_time"]
     assert request["memory_bytes"] == pytest.approx(500e6, abs=1 << 20)
 

@@ -112,7 +112,7 @@ def test_cromwell_and_miniwdl(here):
 def test_memory_and_time_can_be_automatic(here, cluster):
     here.script("job.sh", ["--mem 9G", "--mem=auto:100", "-t auto:10", "-H"], "true")
     job = here.out("sbatch --parsable job.sh").strip()
-    request = cluster.api("GET", f"/jobs/{job}")["request"]
+    request = cluster.api("GET", f"/jobs/{job}")["spec"]
     assert (request["auto_memory"], request["memory_bytes"]) == (True, 100 << 20)
     assert (request["auto_time"], request["time_limit_seconds"]) == (True, 600)
     here.out(f"scancel {job}")

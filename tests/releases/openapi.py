@@ -6,8 +6,9 @@ CONSTRAINTS = "format pattern minimum maximum minLength maxLength minItems maxIt
 OPEN_ENUMS = ("reason_code",)
 
 
-def breaks(old, new):
-    comparison = Comparison(old, new)
+def breaks(old, new, *, has_strict_clients=True):
+    """`has_strict_clients`: its `goctl` must still work, which rejects unknown fields."""
+    comparison = Comparison(old, new, has_strict_clients)
     for path, methods in old["paths"].items():
         for method, operation in methods.items():
             place = f"{method.upper()} {path}"
@@ -21,7 +22,8 @@ def breaks(old, new):
 
 
 class Comparison:
-    def __init__(self, old, new):
+    def __init__(self, old, new, has_strict_clients):
+        self.has_strict_clients = has_strict_clients
         self.old = old
         self.new = new
 
@@ -56,7 +58,7 @@ class Comparison:
                 yield from self.schema(child, children[name], f"{place} {name}", is_request)
             else:
                 yield f"{place} {name}: removed"
-        if not is_request and old.get("additionalProperties") is False:
+        if self.has_strict_clients and not is_request and old.get("additionalProperties") is False:
             for name in children.keys() - parts(old).keys():
                 if not is_write_only(children[name]):
                     yield f"{place} {name}: released clients reject an unknown field here"

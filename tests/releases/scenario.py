@@ -162,7 +162,22 @@ def compare(site, expected, seen, whoami="/whoami"):
     if old := expected[whoami].get("cluster_version"):
         assert old <= seen[whoami]["cluster_version"] <= site.cluster_version()
         seen[whoami]["cluster_version"] = old
-    assert_none(differences(expected, seen))
+    assert_none(differences(with_whole_specs(expected), with_whole_specs(seen)))
+
+
+def with_whole_specs(value):
+    """Before 0.5.0, the request of a job or template was beside a `spec` that lacked fields."""
+    if isinstance(value, list):
+        return [with_whole_specs(item) for item in value]
+    if not isinstance(value, dict):
+        return value
+    if "spec" in value and value.get("request"):
+        value = {**value, "spec": value["request"]}
+        del value["request"]
+    fields = {key: with_whole_specs(item) for key, item in value.items()}
+    if fields.get("annotations", {}).pop("godocker/incomplete", None) and not fields["annotations"]:
+        del fields["annotations"]
+    return fields
 
 
 def check_job_api(site, old_version):

@@ -183,7 +183,7 @@ def observe(site, provider):
 
 def check(site, provider, expected):
     scenario.compare(site, expected, observe(site, provider))
-    template = site.api("carol", "GET", "/templates/study")["request"]
+    template = scenario.with_whole_specs(site.api("carol", "GET", "/templates/study"))["spec"]
     file = {"name": "environment.yml", "content": "dependencies: [base]\n"}
     assert site.api("carol", "POST", "/environments", file)["id"] == template["environment"]
 

@@ -48,7 +48,9 @@ def command_lines():
 
 
 def test_rest_api_serves_released_clients(released):
-    assert_none(openapi.breaks(released["rest_api"], interfaces.rest_api(SOURCE)))
+    is_previous = released["commit"] == load(RELEASES[-1] / "release.json")["commit"]
+    current = interfaces.rest_api(SOURCE)
+    assert_none(openapi.breaks(released["rest_api"], current, has_strict_clients=is_previous))
 
 
 def test_commands_and_options_remain(released, command_lines):

@@ -4,6 +4,8 @@ import contextlib
 import os
 from pathlib import Path
 
+import pytest
+
 import bucket
 import scenario
 import scenario_2
@@ -17,7 +19,6 @@ from support.processes import wait_until
 
 OLD = Path(os.environ["FROM_BIN_DIR"])
 IMAGE = ["--image", "godocker/busybox:1", "--network", "none"]
-SET_MEMORY = ["admin", "queue", "set", "wide", "--default-mem", "2G"]
 
 
 def install(site, name, programs):
@@ -93,17 +94,16 @@ def test_everything_is_as_before():
         if jobs_4:
             steps.append((scenario_4.NODE, PROGRAMS))
         for name, programs in steps:
-            chains = version >= 2 and scenario_2.start_chains(site)
+            # Only for the previous release is there a goctl that works with all these heads.
+            if not jobs_4:
+                install(site, name, programs)
+                continue
+            chains = scenario_2.start_chains(site)
             install(site, name, programs)
-            if chains:
-                scenario_2.check_chains(site, chains)
+            scenario_2.check_chains(site, chains)
             jobs.append(scenario.start_long_job(site))
             check()
             assert site.cluster_version() == version
-            if version == 1:
-                code = 2 if site.api("admin", "GET", "/cluster")["version"] == "0.1.0" else 9
-                error = site.goctl("admin", *SET_MEMORY, code=code, programs=PROGRAMS)
-                assert "finish the upgrade" in error
         install(site, "docker1", PROGRAMS)
         scenario.check_job_api(site, version)
         scenario.check_default_memory(site)
@@ -117,8 +117,8 @@ def test_everything_is_as_before():
         scenario.join_new_head(site, "head4")
         check()
 
-        # Users upgrade goctl later.
-        site.programs = OLD
+        # Users of the previous release upgrade goctl later.
+        site.programs = OLD if jobs_4 else PROGRAMS
         check()
         site.goctl("admin", "admin", "queue", "set", "wide", "--priority", 60)
         assert "wide" in site.goctl("bob", "queues")
@@ -133,6 +133,8 @@ def test_everything_is_as_before():
 def test_slurm_commands_work_before_the_nodes_are_upgraded():
     with Site.create(OLD) as site:
         site.init()
+        if site.cluster_version() < 4:
+            pytest.skip("goctl needs heads of the previous release")
         for name in ("process1", "process2"):
             site.join(name)
         wait_until(lambda: site.goctl("admin", "nodes").count("READY") == 3, "all are ready")

@@ -171,7 +171,7 @@ def test_picked_file_grants_only_itself_and_is_compared(bench):
     assert bench.report(run) == ["a A v1 plain", "b B v1 plain", "c C v1 plain"]
     assert bench.status(run)["report"]["kept"]["files"] == 1
     job = bench.site.api("bob", "GET", f"/jobs/{run}")
-    assert (job["owner"], job["project"], job["request"]["no_api"]) == ("bob", "lab", True)
+    assert (job["owner"], job["project"], job["spec"]["no_api"]) == ("bob", "lab", True)
     (reads / "b.fq").write_text("Z\n")
     assert "runs 1 of 3 tasks; edited: b" in bench.correct(run)
     assert bench.report(run)[1] == "b Z v1 plain"

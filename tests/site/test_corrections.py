@@ -174,7 +174,7 @@ def test_origin_and_exact_use_what_was_read(study):
 def test_whole_rows_of_an_uploaded_sheet_are_compared(study):
     rows = [f"s{number},{'x' * 30_000}{number}" for number in range(80)]
     first = step(study, "a", "true", *study.sheet(" ".join(rows)))
-    assert study.site.job(first)["request"]["entries_upload"]
+    assert study.site.job(first)["spec"]["entries_upload"]
     rows[7] += "x"
     new = correct(study, first, " ".join(reversed(rows)), "-q", "--wait").stdout.strip()
     assert ran(study, new) == {"s7"}

@@ -182,7 +182,7 @@ def test_schedule_waits_for_its_environment(lab):
         args = ["night", "--cron", "0 0 29 2 *", "--time-zone", "UTC", *SMALL, *options]
         lab.run_goctl("alice", "schedule", "set", *args, "--wrap", "base", code=code)
         assert len(lab.api("alice", "GET", "/schedules")["items"]) == 1 - code
-    assert lab.api("alice", "GET", "/templates/schedule.night")["request"]["image"] == IMAGE
+    assert lab.api("alice", "GET", "/templates/schedule.night")["spec"]["image"] == IMAGE
     lab.goctl("alice", "schedule", "rm", "night")
 
 

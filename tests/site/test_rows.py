@@ -49,7 +49,7 @@ def test_each_row_reads_and_writes_its_own_files(study, padding):
     files = ["--input", "nas/raw/{row.fq}", "--output", f"n:nas/{padding}/{{row.sample}}.txt"]
     options = [*sheet(study, text, "s.csv"), "--array=0-1", *files]
     study.run(*options, "--wrap", 'cp "$fq" n')
-    assert bool(study.site.job(study.last())["request"].get("entries_upload")) == bool(padding)
+    assert bool(study.site.job(study.last())["spec"].get("entries_upload")) == bool(padding)
     assert study.files(study.site.nas / str(padding)) == {"liver.txt": "A", "lung.txt": "B"}
 
 

@@ -169,7 +169,7 @@ def test_long_sheet_gives_each_task_its_row_and_its_folder(site, tmp_path):
     script = "mkdir r; echo $code | tee r/code > out.txt"
     args = ["--each-row", "sheet.csv", "--array", "0,2700,29999", "--wrap", script]
     job = submit(site, tmp_path, "--download", "r", "--download", "out.txt", *args)
-    assert "entries_upload" in site.job(job)["request"]
+    assert "entries_upload" in site.job(job)["spec"]
     codes = {f"{index}_S_{index}": f"{index:07}\n".encode() for index in (0, 2700, 29999)}
     assert tree(tmp_path / "r") == {f"{task}/code": code for task, code in codes.items()}
     assert tree(tmp_path / "out") == {f"{task}.txt": code for task, code in codes.items()}

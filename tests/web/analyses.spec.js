@@ -203,7 +203,7 @@ test("a sheet, picked files and pairs are checked by row", async ({ page, user, 
   await link(page, "Open report").click({ timeout: 120_000 });
   const expected = localRow(dir, "lung", [b], "3") + localRow(dir, "a", [a1, a2], "3");
   await expect(page.frameLocator("iframe").locator("pre")).toHaveText(expected);
-  const { env } = (await user.api("GET", `/jobs/${page.url().split("/").at(-2)}`)).request;
+  const { env } = (await user.api("GET", `/jobs/${page.url().split("/").at(-2)}`)).spec;
   expect(env).toMatchObject({ TRIM: "true", KIND: "dna", TEXT: "" });
   expect(env.GENOME).toMatch(/^form-files\/\w{16}\/b.fastq.gz$/);
 });

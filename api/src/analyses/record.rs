@@ -43,11 +43,6 @@ impl<'a> RunRecord<'a> {
             Code::NotFound | Code::Forbidden => unknown(),
             _ => error,
         };
-        // All fields of the requests are needed, whatever the client knows.
-        let caller = &Caller {
-            revision: u32::MAX,
-            ..caller.clone()
-        };
         let first = caller.find_job(snapshot, id).await.map_err(not_found)?;
         let is_original = first.spec().attachments().lineage().rerun_of.is_none();
         let mark = StepMark::read(&first.spec().annotations);

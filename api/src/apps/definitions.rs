@@ -21,7 +21,7 @@ pub(crate) async fn list_apps(caller: Caller) -> Result<Json<AppList>, Error> {
     let state = caller.read()?;
     let items = catalog::names(&state)
         .into_iter()
-        .map(|name| app_for(&caller, &state, name))
+        .map(|name| catalog::find(&state, name))
         .collect::<Result<_, _>>()?;
     Ok(Json(AppList { items }))
 }
@@ -34,13 +34,7 @@ pub(crate) async fn list_apps(caller: Caller) -> Result<Json<AppList>, Error> {
 )]
 pub(crate) async fn show_app(caller: Caller, PathName(name): PathName) -> Result<Json<App>, Error> {
     let state = caller.read()?;
-    Ok(Json(app_for(&caller, &state, &name)?))
-}
-
-fn app_for(caller: &Caller, state: &model::State, name: &str) -> Result<App, Error> {
-    let mut app = catalog::find(state, name)?;
-    app.request.restrict_to(caller.revision);
-    Ok(app)
+    Ok(Json(catalog::find(&state, &name)?))
 }
 
 /// Create or replace an app, also a built-in one. For administrators.

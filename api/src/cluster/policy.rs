@@ -60,7 +60,7 @@ impl Caller {
     /// projects.
     pub(crate) fn show_policy(&self) -> Result<api::Policy, Error> {
         let state = self.read()?;
-        let mut response = policy_to_api(state.policy(), self.revision);
+        let mut response = policy_to_api(state.policy());
         if let Some(job_policy) = &mut response.jobs {
             self.narrow_slurm_defaults(&state, job_policy);
         }
@@ -123,7 +123,7 @@ impl Caller {
             self.keep_unknown_settings(&mut job_policy);
             caller.apply(Command::SetJobPolicy(job_policy)).await?;
         }
-        Ok(policy_to_api(self.service.state().policy(), self.revision))
+        Ok(policy_to_api(self.service.state().policy()))
     }
 
     /// Checks only new rules, so that a removed queue blocks no other change.
@@ -145,7 +145,7 @@ impl Caller {
             })
     }
 
-    /// Copies the settings that the client cannot see from the current policy.
+    /// Copies the settings that the client may not know from the current policy.
     fn keep_unknown_settings(&self, new: &mut JobPolicy) {
         let state = self.service.state();
         let current = &state.policy().jobs;
@@ -184,7 +184,7 @@ impl Service {
     }
 }
 
-pub(crate) fn policy_to_api(policy: &Policy, revision: u32) -> api::Policy {
+pub(crate) fn policy_to_api(policy: &Policy) -> api::Policy {
     let timeouts = &policy.timeouts;
     api::Policy {
         timeouts: Some(Timeouts {
@@ -193,7 +193,7 @@ pub(crate) fn policy_to_api(policy: &Policy, revision: u32) -> api::Policy {
             lease_ms: timeouts.lease.0,
             lease_margin_ms: timeouts.lease_margin.0,
         }),
-        jobs: Some(job_policy_to_api(&policy.jobs, revision)),
+        jobs: Some(job_policy_to_api(&policy.jobs)),
         scheduler: Some(scheduling::policy::policy_to_api(&policy.scheduler)),
         notifications: Some(notifications::policy_to_api(&policy.notifications)),
         history: Some(api::Retention {
@@ -241,9 +241,9 @@ fn timeouts_from_api(timeouts: &Timeouts) -> policy::Timeouts {
     }
 }
 
-fn job_policy_to_api(job_policy: &JobPolicy, revision: u32) -> api::JobPolicy {
+fn job_policy_to_api(job_policy: &JobPolicy) -> api::JobPolicy {
     api::JobPolicy {
-        user_quota: quota_to_api(&job_policy.user_quota, revision),
+        user_quota: quota_to_api(&job_policy.user_quota),
         usage_window_days: Some(job_policy.usage_window_days),
         on_quota_exceeded: job_policy.on_quota_exceeded,
         drain_after_failures: Some(job_policy.drain_after_failures),
@@ -273,13 +273,9 @@ fn job_policy_to_api(job_policy: &JobPolicy, revision: u32) -> api::JobPolicy {
         slurm_image: job_policy.slurm_image.clone(),
         slurm_network: job_policy.slurm_network,
         slurm_volumes: job_policy.slurm_volumes.clone(),
-        deny_job_api: job_policy.deny_job_api && revision >= 2,
-        job_api: (revision >= 3).then_some(job_policy.job_api),
-        slurm_qos: if revision >= 2 {
-            job_policy.slurm_qos.clone()
-        } else {
-            Vec::new()
-        },
+        deny_job_api: job_policy.deny_job_api,
+        job_api: Some(job_policy.job_api),
+        slurm_qos: job_policy.slurm_qos.clone(),
     }
 }
 

@@ -16,7 +16,7 @@ use crate::service::error::Error;
 pub(crate) async fn show_software_policy(
     caller: Caller,
 ) -> Result<Json<api::SoftwarePolicy>, Error> {
-    Ok(Json(to_api(&*caller.read()?, caller.revision)))
+    Ok(Json(to_api(&*caller.read()?)))
 }
 
 /// Set the policy for uploads, environments and the default image. For administrators.
@@ -53,13 +53,13 @@ pub(crate) async fn put_software_policy(
     let state = caller
         .apply_and_read(Command::SetSoftwarePolicy(Box::new(policy)))
         .await?;
-    Ok(Json(to_api(&state, caller.revision)))
+    Ok(Json(to_api(&state)))
 }
 
-pub(crate) fn to_api(state: &model::State, revision: u32) -> api::SoftwarePolicy {
+pub(crate) fn to_api(state: &model::State) -> api::SoftwarePolicy {
     let policy = state.policy().software.clone();
     api::SoftwarePolicy {
-        keep_quota_bytes: (revision >= 3).then(|| state.keep_quota().0),
+        keep_quota_bytes: Some(state.keep_quota().0),
         default_image: policy.default_image,
         upload_quota_bytes: Some(policy.upload_quota.0),
         upload_retention_seconds: Some(policy.upload_retention.0 / 1000),

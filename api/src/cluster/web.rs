@@ -15,10 +15,7 @@ use crate::users::identity_clients::is_directory;
     responses((status = 200, body = api::WebPolicy)),
 )]
 pub(crate) async fn show_web_policy(caller: Caller) -> Result<Json<api::WebPolicy>, Error> {
-    Ok(Json(to_api(
-        caller.read()?.policy().web.clone(),
-        caller.revision,
-    )))
+    Ok(Json(to_api(caller.read()?.policy().web.clone())))
 }
 
 /// Set the policy for browsers. For administrators.
@@ -91,19 +88,16 @@ pub(crate) async fn put_web_policy(
     let state = caller
         .apply_and_read(Command::SetWebPolicy(Box::new(policy)))
         .await?;
-    Ok(Json(to_api(state.policy().web.clone(), caller.revision)))
+    Ok(Json(to_api(state.policy().web.clone())))
 }
 
-pub(crate) fn to_api(policy: WebPolicy, revision: u32) -> api::WebPolicy {
+pub(crate) fn to_api(policy: WebPolicy) -> api::WebPolicy {
     api::WebPolicy {
         url: policy.url,
         app_domain: policy.app_domain,
         app_idle_timeout_seconds: policy.app_idle_timeout.0 / 1000,
         deny_passwords: policy.deny_passwords,
-        max_token_lifetime_seconds: policy
-            .max_token_lifetime
-            .filter(|_| revision >= 3)
-            .map(|max| max.0 / 1000),
-        isolate_app_cookies: (revision >= 3).then_some(policy.isolate_app_cookies),
+        max_token_lifetime_seconds: policy.max_token_lifetime.map(|max| max.0 / 1000),
+        isolate_app_cookies: Some(policy.isolate_app_cookies),
     }
 }

@@ -66,7 +66,7 @@ impl<'a> Records<'a> {
             study: Study::default(),
             stored: BTreeMap::new(),
             columns: BTreeSet::new(),
-            caller: with_whole_requests(caller),
+            caller: caller.clone(),
             snapshot,
             sought: BTreeSet::new(),
             steps: BTreeSet::new(),
@@ -333,14 +333,6 @@ fn membership(state: &State, owner: &UserName, id: JobId, spec: &JobSpec) -> Opt
             .into(),
         is_current: current.is_some(),
     })
-}
-
-/// The caller as a client that gets all fields of a request, whatever its revision is.
-pub(super) fn with_whole_requests(caller: &Caller) -> Caller {
-    Caller {
-        revision: u32::MAX,
-        ..caller.clone()
-    }
 }
 
 pub(super) fn row_count(snapshot: &Snapshot, owner: &UserName, spec: &JobSpec) -> u64 {

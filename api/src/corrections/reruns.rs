@@ -21,7 +21,7 @@ use model::{JobId, JobRef, Timestamp};
 use notation::rerun::rows::{self, Rows};
 use notation::rerun::{self, Selection};
 
-use super::records::{Records, check, row_count, with_whole_requests};
+use super::records::{Records, check, row_count};
 use super::submission;
 use crate::files::availability::{Needs, unavailable_tasks};
 use crate::files::job_rows;
@@ -156,9 +156,7 @@ impl<'a> Planning<'a> {
         id: JobId,
     ) -> Result<Planning<'a>, Error> {
         let state = &snapshot.data;
-        let record = with_whole_requests(caller)
-            .find_job(snapshot, id.into())
-            .await?;
+        let record = caller.find_job(snapshot, id.into()).await?;
         let refusal = if record.owner() != caller.name() {
             Error::forbidden(
                 format!("only {} can correct job {id}", record.owner()),

@@ -12,17 +12,15 @@ use api_types::jobs::{Job, JobPage};
 use axum::response::Response;
 use bytes::Bytes;
 use model::JobRef;
-use model::files::kept::index::Omission;
 use model::files::record::{Extent, Position, RecordQuery, Tail};
 use model::jobs::index_set::IndexSet;
 use model::users::{Role, Scope};
 use results::read::{Audience, Reader, Request};
-use results::{Item, Kind, ReadError};
+use results::{Item, ReadError};
 
 use self::sweep::Sweep;
 use super::checksums::Checksums;
 use super::records::{Output, failure, require_version};
-use super::source::NOT_KEPT_REVISION;
 use super::task_reader::{Sink, TaskReader, estimated_bytes};
 use crate::backend::LogStream;
 use crate::front_end::extract::{JobIdPath, Query};
@@ -45,8 +43,6 @@ const LAST_LINES: Tail = Tail {
     bytes: 2 << 10,
 };
 const LAST_LINE_CHARS_MAX: usize = 300;
-/// The revision of the clients that get the targets of links, and the times of folders.
-const WHOLE_FOLDER_REVISION: u32 = 4;
 
 /// List the tasks of an array, by index or by a field.
 ///
@@ -235,8 +231,8 @@ fn started_attempt(sweep: &Sweep<'_>) -> Option<AttemptInfo> {
 /// that cannot be read have a record with the reason, and the others are delivered. If the record
 /// `end` is missing, resume at any head with `from_task`, `from_path` and `from_offset`.
 ///
-/// With `GoDocker-Revision: 4` and without `only_names`, a link that leads out of `path` and stays
-/// in the working directory is replaced by its target.
+/// Without `only_names`, a link that leads out of `path` and stays in the working directory is
+/// replaced by its target.
 #[utoipa::path(
     get, path = "/jobs/{id}/tasks/files", tag = "files",
     params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)"), TaskFilesQuery),
@@ -249,7 +245,7 @@ pub(crate) async fn read_task_files(
 ) -> Result<Response, Error> {
     caller.require(Scope::Read, Role::User)?;
     let mut node_query = node_query(&query)?;
-    if caller.revision >= WHOLE_FOLDER_REVISION && query.logs.is_none() {
+    if query.logs.is_none() {
         node_query.with_attributes = true;
         node_query.follows_links = node_query.extent == Extent::Content;
     }
@@ -335,18 +331,11 @@ async fn send_tasks(
     }
     let mut reader = TaskReader::new(&caller, &snapshot, id, selection(&query), &sources).await?;
     reader.attempt = query.attempt;
-    reader.has_details = query.logs.is_none() && caller.revision >= 3;
-    let mut sink = Records {
-        output,
-        checksums,
-        revision: caller.revision,
-        has_files: false,
-        missing_input: None,
-    };
+    reader.has_details = query.logs.is_none();
+    let mut sink = Records { output, checksums };
     reader
         .send(query.path.unwrap_or_default(), node_query, &mut sink)
         .await?;
-    sink.end_task().await;
     sink.output.finish().await;
     Ok(())
 }
@@ -355,41 +344,16 @@ async fn send_tasks(
 struct Records {
     output: Output,
     checksums: Checksums,
-    revision: u32,
-    has_files: bool,
-    /// The `--download` of release 0.3.0 wants no inputs, but would fail for one that is missing.
-    /// That client learns of them only if a task has nothing else.
-    missing_input: Option<Item>,
-}
-
-impl Records {
-    async fn end_task(&mut self) {
-        if let Some(item) = self.missing_input.take()
-            && !self.has_files
-        {
-            self.output.write(&item.to_record(), Bytes::new()).await;
-        }
-        self.has_files = false;
-    }
 }
 
 impl Sink for Records {
     async fn begin_task(&mut self, header: FileRecord) -> Result<(), Error> {
-        self.end_task().await;
         self.output.write(&header, Bytes::new()).await;
         Ok(())
     }
 
     async fn put(&mut self, item: Item) -> Result<(), Error> {
-        self.has_files |= matches!(item.kind, Kind::File(_));
-        match item.kind {
-            // The record of the job has its script.
-            Kind::NotKept(Omission::Script, _) if self.revision < NOT_KEPT_REVISION => {}
-            Kind::NotKept(omission, _) if omission.is_input() && self.revision == 3 => {
-                self.missing_input.get_or_insert(item);
-            }
-            _ => self.checksums.write(&mut self.output, item).await,
-        }
+        self.checksums.write(&mut self.output, item).await;
         Ok(())
     }
 

@@ -53,8 +53,6 @@ pub(crate) struct JobRecord<'a> {
     pub(crate) shows_only_status: bool,
     /// True if the caller sees it only because its owner shares it.
     pub(crate) is_for_guest: bool,
-    /// See [`api_types::header::REVISION`].
-    revision: u32,
     /// Decrypts the environment.
     service: Service,
 }
@@ -123,7 +121,6 @@ impl Caller {
             shows_guests: self.has_role(model::users::Role::Admin),
             shows_only_status: false,
             is_for_guest,
-            revision: self.revision,
             service: self.service.clone(),
         };
         record.shows_only_status = self.sees_only_status(id.job, record.spec());
@@ -337,9 +334,6 @@ impl JobRecord<'_> {
 
     pub(crate) fn to_api_as(&self, state: &State, now: Timestamp, view: View) -> api::Job {
         let mut job = self.convert(state, now, view);
-        if let Some(request) = &mut job.request {
-            request.restrict_to(self.revision);
-        }
         if self.shows_only_status {
             return status_of(job);
         }
@@ -362,11 +356,8 @@ impl JobRecord<'_> {
             StoredJob::Finished(job) => from_finished(job, self.id.task, view),
         };
         // sbatch copies the whole environment of its user, including credentials.
-        for spec in job
-            .spec
-            .iter_mut()
-            .chain(&mut job.request)
-            .filter(|_| self.spec().compat == Some(Compat::Slurm))
+        if let Some(spec) = &mut job.spec
+            && self.spec().compat == Some(Compat::Slurm)
         {
             if self.is_own {
                 spec.env.extend(

@@ -125,10 +125,8 @@ impl Caller {
             return Err(Error::unknown("template", name).with_hint(hint));
         }
         let spec = serde_json::from_str(&template.request);
-        let mut spec: JobRequest = spec.map_err(|error| Error::internal(error.to_string()))?;
-        spec.restrict_to(self.revision);
+        let spec: JobRequest = spec.map_err(|error| Error::internal(error.to_string()))?;
         Ok(Template {
-            request: spec.split_off_additions(),
             spec: Some(spec),
             ..summary(template)
         })

@@ -369,7 +369,7 @@ fn from_spec(
     view: View,
 ) -> api::Job {
     let entries = spec.array.as_ref().map(|array| &array.entries);
-    let mut request = (view == View::Full).then(|| match id.task {
+    let request = (view == View::Full).then(|| match id.task {
         Some(_) => spec_to_api(&spec.for_task()),
         None => spec_to_api(spec),
     });
@@ -425,9 +425,7 @@ fn from_spec(
         idle_since: None,
         delivery_failures: Vec::new(),
         attempts: Vec::new(),
-        request: request
-            .as_mut()
-            .and_then(|request| request.split_off_additions()),
+        request: None,
         spec: request.map(Box::new),
         environment_build: spec
             .attachments()

@@ -17,8 +17,6 @@ use crate::service::error::Error;
 const HOUR: f64 = 3_600_000.0;
 /// MiB per GiB.
 const GIB: f64 = 1024.0;
-/// The revision of the clients that get the limits of uploads and kept results.
-const STORAGE_REVISION: u32 = 4;
 
 /// Show the quota and usage of a user. Operators can see those of all users, others only their own.
 #[utoipa::path(
@@ -85,7 +83,7 @@ impl Caller {
         let user = state.user(name).filter(|_| is_visible);
         let user = user.ok_or_else(|| Error::unknown("user", name))?;
         let subject = QuotaSubject::User(user.name.clone());
-        Ok(quota_status(&state, &subject, self.revision))
+        Ok(quota_status(&state, &subject))
     }
 
     /// Sets the quota of a user, which replaces the cluster default. For administrators.
@@ -102,7 +100,7 @@ impl Caller {
         self.set_quota(name, Some(quota)).await
     }
 
-    /// Copies the limits that the client cannot see from the current quota.
+    /// Copies the limits that the client may not know from the current quota.
     pub(crate) fn keep_unknown_limits(&self, new: &mut Quota, current: &Quota) {
         if self.revision < 2 {
             new.gpu_time = new.gpu_time.or(current.gpu_time);
@@ -114,11 +112,11 @@ impl Caller {
         let set = SetQuota { user, quota };
         let state = self.apply_and_read(Command::SetQuota(set)).await?;
         let subject = QuotaSubject::User(UserName(name));
-        Ok(quota_status(&state, &subject, self.revision))
+        Ok(quota_status(&state, &subject))
     }
 }
 
-pub(crate) fn quota_to_api(quota: &Quota, revision: u32) -> api::Quota {
+pub(crate) fn quota_to_api(quota: &Quota) -> api::Quota {
     api::Quota {
         cpu: quota.cpu.map(cpu),
         memory_bytes: quota.memory.map(|bytes| bytes.0),
@@ -127,7 +125,7 @@ pub(crate) fn quota_to_api(quota: &Quota, revision: u32) -> api::Quota {
         running_jobs: quota.running,
         pending_jobs: quota.pending,
         core_hours: quota.cpu_time.map(hours),
-        gpu_hours: quota.gpu_time.map(hours).filter(|_| revision >= 2),
+        gpu_hours: quota.gpu_time.map(hours),
         memory_gib_hours: quota.memory_time.map(|time| hours(time) / GIB),
         disk_bytes: quota.disk.map(|bytes| bytes.0),
     }
@@ -202,7 +200,7 @@ fn usage_to_api(current: &QuotaUsage, used: &ResourceTime, disk: Bytes) -> api::
 }
 
 /// The effective quota and the usage of a user or project.
-pub(crate) fn quota_status(state: &State, subject: &QuotaSubject, revision: u32) -> QuotaStatus {
+pub(crate) fn quota_status(state: &State, subject: &QuotaSubject) -> QuotaStatus {
     let (effective, is_cluster_default, current) = match subject {
         QuotaSubject::User(name) => {
             let own = state.user(&name.0).and_then(|user| user.quota);
@@ -220,9 +218,7 @@ pub(crate) fn quota_status(state: &State, subject: &QuotaSubject, revision: u32)
     let mut uploads = None;
     let mut kept = None;
     let mut checkpoint_bytes = None;
-    if let QuotaSubject::User(name) = subject
-        && revision >= STORAGE_REVISION
-    {
+    if let QuotaSubject::User(name) = subject {
         uploads = Some(api::StorageQuota {
             limit_bytes: state.policy().software.upload_quota.0,
             used_bytes: state.uploads().usage(name).0,
@@ -238,7 +234,7 @@ pub(crate) fn quota_status(state: &State, subject: &QuotaSubject, revision: u32)
         kept,
         checkpoint_bytes,
         subject: subject.to_string(),
-        quota: quota_to_api(&effective, revision),
+        quota: quota_to_api(&effective),
         is_default: is_cluster_default,
         used: usage_to_api(
             &current,

@@ -63,7 +63,7 @@ async fn run_is_the_members_job_without_calls() {
     let path = format!("/jobs/{id}");
     let job = head.request("bob", "GET", &path, "").await.expect(200);
     assert_eq!([&job["owner"], &job["project"]], ["bob", "lab"]);
-    let request = &job["request"];
+    let request = &job["spec"];
     assert_eq!(request["no_api"], true);
     assert_eq!(request["env"]["NOTE"], "$(id)");
     assert_eq!(request["script"], "echo $NOTE >report");

@@ -511,12 +511,12 @@ async fn only_a_cluster_that_had_version_2_keeps_the_full_api_and_is_advised() {
         for version in versions {
             head.apply(Command::SetClusterVersion(*version)).await;
         }
-        // A released client neither sees the setting nor removes it.
-        let old = head
+        // A client that does not know the setting does not remove it.
+        let mut old = head
             .request("admin", "GET", "/policy", "")
             .await
             .expect(200);
-        assert!(old["jobs"]["job_api"].is_null());
+        assert_eq!(old["jobs"]["job_api"].take(), job_api);
         admin(&head, "/policy", json!({"jobs": old["jobs"]})).await;
         assert_eq!(json!(head.store.read().policy().jobs.job_api), job_api);
         let health = head

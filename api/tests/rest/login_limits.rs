@@ -166,7 +166,7 @@ async fn limit_shortens_existing_tokens_for_good() {
 }
 
 #[tokio::test]
-async fn released_client_neither_sees_nor_removes_the_limit() {
+async fn client_that_may_not_know_the_limit_does_not_remove_it() {
     let head = new_head().await;
     head.request("admin", "PUT", "/policy/web", LIMIT)
         .await
@@ -175,7 +175,7 @@ async fn released_client_neither_sees_nor_removes_the_limit() {
         .request("admin", "PUT", "/policy/web", "{}")
         .await
         .expect(200);
-    assert_eq!(policy.get("max_token_lifetime_seconds"), None);
+    assert_eq!(policy["max_token_lifetime_seconds"], 3600);
     assert_eq!(
         head.store.read().policy().web.max_token_lifetime,
         Some(HOUR)

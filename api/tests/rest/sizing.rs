@@ -56,7 +56,7 @@ async fn jobs_are_sized_by_similar_ones_of_their_user_and_arrays_by_their_own_ta
     run(&head, fixed.task(), 100).await;
     for (id, expected) in pending {
         assert_eq!(mib(&head, id).await, expected);
-        assert_eq!(show(&head, id).await["request"]["memory_bytes"], 4 * GIB);
+        assert_eq!(show(&head, id).await["spec"]["memory_bytes"], 4 * GIB);
     }
     let job = json!({"name": "STAR", "auto_memory": true, "array": "0-9"});
     let array = submitted(&head, "alice", job).await;
@@ -138,7 +138,7 @@ async fn queue_sizes_what_a_job_leaves_open_if_that_may_run_twice() {
     ] {
         let shown = show(&head, submitted(&head, "alice", job).await).await;
         assert_eq!(
-            ["auto_memory", "auto_time"].map(|flag| shown["request"][flag] == true),
+            ["auto_memory", "auto_time"].map(|flag| shown["spec"][flag] == true),
             expected
         );
     }

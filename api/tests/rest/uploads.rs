@@ -274,7 +274,7 @@ async fn last_holder_of_an_upload_leaves_only_with_a_confirmation() {
 }
 
 #[tokio::test]
-async fn spec_has_no_field_that_older_clients_reject() {
+async fn spec_is_the_whole_request() {
     let head = head().await;
     let id = upload(&head, "data").await;
     let body = json!({"argv": ["true"], "uploads": [id], "columns": ["a"], "rows": [["1"]]});
@@ -286,18 +286,15 @@ async fn spec_has_no_field_that_older_clients_reject() {
         .expect(201);
     for path in ["/jobs/1", "/templates/t"] {
         let shown = head.request("alice", "GET", path, "").await.expect(200);
-        assert_eq!(shown["spec"]["argv"], body["argv"]);
-        for field in ["uploads", "columns", "rows"] {
-            assert_eq!(shown["spec"].get(field), None, "{path}");
-            assert_eq!(shown["request"][field], body[field], "{path}");
+        for field in ["argv", "uploads", "columns", "rows"] {
+            assert_eq!(shown["spec"][field], body[field], "{path}");
         }
     }
-    head.submit("alice").await;
-    let plain = head
-        .request("alice", "GET", "/jobs/2", "")
+    let shown = head.request("alice", "GET", "/jobs/1", "").await;
+    let copy = shown.expect(200)["spec"].to_string();
+    head.request("alice", "POST", "/jobs", &copy)
         .await
-        .expect(200);
-    assert_eq!(plain.get("request"), None);
+        .expect(201);
 }
 
 #[tokio::test]

@@ -30,9 +30,11 @@ pub const ONLY_KEPT: &str = "GoDocker-Only-Kept";
 /// Request header of a submission: the client will follow the job, so its token must be able to.
 pub const FOLLOW: &str = "GoDocker-Follow";
 
-/// Request header with the newest revision of policies, quotas and jobs that the client knows.
-/// Released clients reject unknown fields there. So responses have the fields of later revisions
-/// only for clients that know them, and other clients do not remove them by omitting them.
+/// Response header: the release of the head, from 0.5.0 on.
+pub const RELEASE: &str = "GoDocker-Release";
+
+/// Request header with the newest revision of the API that the client knows. A `PUT` clears no
+/// setting of a later one, and only revision 4 accepts an archive that lacks what was not kept.
 pub const REVISION: &str = "GoDocker-Revision";
 /// The value of [`REVISION`] in this release.
 pub const NEWEST_REVISION: &str = "4";

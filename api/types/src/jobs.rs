@@ -125,8 +125,7 @@ pub struct Job {
     /// The submitted request with defaults filled in. It can be submitted again. Absent in lists.
     // Boxed, because a request is larger than all other fields, and lists move many jobs.
     pub spec: Option<Box<JobRequest>>,
-    /// The complete request, if it has fields that `spec` omits for older clients: those that are
-    /// marked as write-only.
+    /// The complete request, from a head before release 0.5.0 whose `spec` omits fields.
     pub request: Option<Box<JobRequest>>,
     /// The job that builds or has built its environment. A build job names itself.
     pub environment_build: Option<u64>,

@@ -43,8 +43,7 @@ pub struct Quota {
     /// GiB-hours: requested memory in GiB times hours, over the usage window.
     pub memory_gib_hours: Option<f64>,
     /// GPU-hours: requested GPUs times hours, over the usage window.
-    /// Only requests with `GoDocker-Revision: 2` receive it, and remove it by omitting it.
-    #[schema(write_only)]
+    /// Omitting it removes it only with `GoDocker-Revision: 2` or higher.
     pub gpu_hours: Option<f64>,
 
     /// Size of all job directories together, in bytes. Running jobs count with their disk limit.
@@ -103,7 +102,7 @@ pub struct QuotaStatus {
     pub used: QuotaUsage,
     /// Number of days over which core-hours and GiB-hours are summed, today included.
     pub usage_window_days: u32,
-    /// For a user, with `GoDocker-Revision: 4`: the uploads and environments on the heads.
+    /// For a user: the uploads and environments on the heads.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uploads: Option<StorageQuota>,
     /// The same for kept results, stored images and checkpoints.

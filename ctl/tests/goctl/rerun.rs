@@ -231,7 +231,7 @@ fn rows_in_an_upload_are_matched_by_sample() {
         "--each-row",
         &format!("sample,text{}", String::from_iter(rows)),
     );
-    assert!(cluster.json("show 1")["request"]["entries_upload"].is_string());
+    assert!(cluster.json("show 1")["spec"]["entries_upload"].is_string());
     let sent = correct(&cluster, "--each-row", "sample,text s1,new s0,other").accepted();
     assert_eq!(sent["array"], "1");
     assert_eq!(sent["rows"][1], json!(["s1", "new"]));

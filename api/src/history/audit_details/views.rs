@@ -18,9 +18,6 @@ use crate::convert::{access_list, time};
 use crate::projects::{self, queues, quota};
 use crate::{jobs, users};
 
-/// The revision of the API that has all fields.
-const ALL_FIELDS: u32 = u32::MAX;
-
 /// One object.
 pub(super) struct View {
     /// Its kind and name.
@@ -62,7 +59,7 @@ pub(super) fn of(state: &State, key: &RecordKey) -> Option<View> {
         RecordKey::Volume(name) => volume(state, name)?,
         RecordKey::Node(id) => node(state, *id)?,
         RecordKey::Project(name) => {
-            let shown = projects::project_to_api(state.project(name)?, ALL_FIELDS);
+            let shown = projects::project_to_api(state.project(name)?);
             View::new(format!("project {name}"), shown).without(&["name"])
         }
         RecordKey::Queue(name) => {
@@ -158,16 +155,16 @@ impl View {
 fn whole_policy(state: &State) -> View {
     let all = state.policy();
     let smtp = all.notifications.smtp.as_ref();
-    let mut software = software::to_api(state, ALL_FIELDS);
+    let mut software = software::to_api(state);
     let sources = [&mut software.package_indexes, &mut software.conda_channels];
     for url in sources.into_iter().flatten().flatten() {
         if let Some((_login, place)) = url.rsplit_once('@') {
             *url = format!("(hidden)@{place}");
         }
     }
-    View::new("policy".into(), policy::policy_to_api(all, ALL_FIELDS))
+    View::new("policy".into(), policy::policy_to_api(all))
         .with("software", software)
-        .with("web", web::to_api(all.web.clone(), ALL_FIELDS))
+        .with("web", web::to_api(all.web.clone()))
         .with("safety", safety::to_api(&all.safety))
         .hiding(
             "notifications.smtp.password",
@@ -180,10 +177,7 @@ fn user(state: &State, name: &UserName) -> Option<View> {
     let own_quota = user.quota.as_ref();
     let view = View::new(format!("user {name}"), users::user_to_api(user))
         .without(&["name", "created_at", "synced_at", "has_password"])
-        .with(
-            "quota",
-            own_quota.map(|own| quota::quota_to_api(own, ALL_FIELDS)),
-        )
+        .with("quota", own_quota.map(quota::quota_to_api))
         .hiding("password", &user.password);
     Some(View {
         user: Some(name.0.clone()),

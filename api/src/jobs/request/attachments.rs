@@ -22,7 +22,7 @@ pub(super) fn take(request: &mut JobRequest) -> Result<Option<Arc<Attachments>>,
         return Err(field_error(
             "annotations",
             message,
-            "use a newer client, or the field `request` of the job",
+            "copy the job again, from a head of release 0.5.0 or later",
         ));
     }
     let has_rows = !request.rows.is_empty();

@@ -135,13 +135,11 @@ pub struct JobPolicy {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub slurm_volumes: Vec<String>,
     /// Queues that `sbatch` and `srun` request for `--qos`, each as `[PARTITION/]QOS=[QUEUE]`.
-    /// Only requests with `GoDocker-Revision: 2` receive it, and remove it by omitting it.
-    #[schema(write_only)]
+    /// Omitting it removes it only with `GoDocker-Revision: 2` or higher.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub slurm_qos: Vec<String>,
     /// True if no job may call this API through its node.
-    /// Only requests with `GoDocker-Revision: 2` receive it, and remove it by omitting it.
-    #[schema(write_only)]
+    /// Omitting it removes it only with `GoDocker-Revision: 2` or higher.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deny_job_api: bool,
     /// What a job without `full_api` reaches through this API.
@@ -150,15 +148,13 @@ pub struct JobPolicy {
     pub job_api: Option<JobApi>,
 }
 
-/// The derived schema of an optional enum cannot be marked as write-only.
+/// With a reference to [`JobApi`], the type would have another name in Python.
 fn job_api_schema() -> utoipa::openapi::Object {
     utoipa::openapi::ObjectBuilder::new()
         .schema_type(utoipa::openapi::Type::String)
         .enum_values(Some(["full", "confined"]))
-        .write_only(true)
         .description(Some(
-            "What a job without `full_api` reaches through this API. Omitted: unchanged.\n\
-             Only requests with `GoDocker-Revision: 3` receive it.",
+            "What a job without `full_api` reaches through this API. Omitted: unchanged.",
         ))
         .build()
 }

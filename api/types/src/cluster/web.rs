@@ -20,11 +20,9 @@ pub struct WebPolicy {
     pub deny_passwords: bool,
     /// Seconds after its creation at which every login and token expires at the latest; at least
     /// 60. Setting it also shortens existing tokens.
-    /// Only requests with `GoDocker-Revision: 3` receive it, and remove it by omitting it.
-    #[schema(write_only)]
+    /// Omitting it removes it only with `GoDocker-Revision: 3` or higher.
     pub max_token_lifetime_seconds: Option<u64>,
     /// True if an app receives only the cookies that its own responses have set. Omitted:
-    /// unchanged. Only requests with `GoDocker-Revision: 3` receive it.
-    #[schema(write_only)]
+    /// unchanged.
     pub isolate_app_cookies: Option<bool>,
 }

@@ -139,8 +139,7 @@ pub struct FileRecord {
     /// For `file`: its size. It is complete when a record reaches that.
     #[serde(default, skip_serializing_if = "is_default")]
     pub size_bytes: u64,
-    /// For `file`: when it was modified, in milliseconds since 1970. With `GoDocker-Revision: 4`,
-    /// also for `directory`.
+    /// For `file` and `directory`: when it was modified, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "is_default")]
     pub modified_ms: u64,
     /// For `file`: true if its owner may execute it.
@@ -153,7 +152,7 @@ pub struct FileRecord {
     #[serde(default, skip_serializing_if = "is_default")]
     pub input: bool,
     /// For the first record of a `file` that the task has passed on: the job or task that has
-    /// written it. Only requests with `GoDocker-Revision: 4` receive it.
+    /// written it.
     pub written_by: Option<String>,
     /// For `unavailable`: true for a pipe, a socket or a device, which has no content to miss.
     #[serde(default, skip_serializing_if = "is_default")]

@@ -24,11 +24,9 @@ pub struct Input {
     pub empty_directory: bool,
     /// A task omits it if its row is empty in a column that `source` names.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[schema(write_only)]
     pub optional: bool,
     /// The task fails if `source` is a directory in a volume.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[schema(write_only)]
     pub only_file: bool,
 }
 

@@ -157,8 +157,6 @@ pub struct SoftwarePolicy {
     /// The size of the uploads and environments of each user. Default: 20 GiB.
     pub upload_quota_bytes: Option<u64>,
     /// The size of the kept results of each user, initially 50 GiB. If absent, it stays as it is.
-    /// Only requests with `GoDocker-Revision: 3` receive it.
-    #[schema(write_only)]
     pub keep_quota_bytes: Option<u64>,
     /// How long uploads are kept after their last use. Default: 7 days.
     pub upload_retention_seconds: Option<u64>,

@@ -77,7 +77,6 @@ pub struct JobRequest {
     pub memory_bytes: Option<u64>,
     /// Choose the memory by what similar tasks have used, up to `memory_bytes` if that is set. A
     /// task that needs more gets it in place, or else **runs again** with more.
-    #[schema(write_only)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub auto_memory: bool,
     /// Let a task succeed although one of its processes was killed for lack of memory.
@@ -85,11 +84,9 @@ pub struct JobRequest {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_oom_kills: bool,
     /// Estimate the runtime by similar tasks, to start sooner. The estimate stops no task.
-    #[schema(write_only)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub auto_time: bool,
     /// Keep the container of a failed task for ten minutes, for sessions. That time is charged.
-    #[schema(write_only)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub debug: bool,
     /// Number of GPUs. Default: 0.
@@ -97,42 +94,32 @@ pub struct JobRequest {
     /// Model of the GPUs: whole words of its name, such as `a100`. Default: any.
     pub gpu_model: Option<String>,
     /// Least memory of each GPU, in bytes. Default: any.
-    #[schema(write_only)]
     pub gpu_memory_bytes: Option<u64>,
     /// Takes only this much memory of one GPU, in bytes, and shares it with other such jobs.
-    #[schema(write_only)]
     pub gpu_share_bytes: Option<u64>,
     /// Scratch space on the disk of the node, at `$TMPDIR`, in bytes. Default: none.
-    #[schema(write_only)]
     pub scratch_bytes: Option<u64>,
     /// How many of each resource a task takes that its node has as a label `resource.NAME=COUNT`.
-    #[schema(schema_with = resources_schema)]
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub resources: BTreeMap<String, u32>,
     /// Names of the nodes that the job may use. Default: all.
-    #[schema(write_only)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub only_nodes: Vec<String>,
     /// Names of nodes that the job must not use.
-    #[schema(write_only)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub excluded_nodes: Vec<String>,
     /// With `nodes`: runs the program only on the first, from where `srun` or `mpirun` starts
     /// processes on all.
-    #[schema(write_only)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub first_node_only: bool,
     /// Keeps the job from calling this API as its owner.
-    #[schema(write_only)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_api: bool,
     /// Lets the job reach all files, volumes and secrets of its owner through this API, also if the
-    /// policy confines jobs. Only requests with `GoDocker-Revision: 3` receive it.
-    #[schema(write_only)]
+    /// policy confines jobs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub full_api: bool,
     /// Port on which the job serves HTTP, at `127.0.0.1`. Its owner can open it in a browser.
-    #[schema(write_only)]
     pub web_port: Option<u16>,
 
     /// Number of licenses of each name that a task uses.
@@ -258,43 +245,34 @@ pub struct JobRequest {
     /// IDs from `POST /uploads`, whose files are put into the working directory of each attempt. In
     /// a job file also paths, which `goctl` uploads.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schema(write_only)]
     pub uploads: Vec<String>,
     /// ID from `POST /environments`. The job waits until it is built, and finds its programs in
     /// `PATH`. In a job file also the path of a file that lists packages.
-    #[schema(write_only)]
     pub environment: Option<String>,
     /// Names of the variables in which a task finds the values of its row.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schema(write_only)]
     pub columns: Vec<String>,
     /// In place of `entries`: for each task, one value for each column. `GO_ENTRY` is that of the
     /// column `sample`, `sample_id`, `sample_name`, `id` or `name`, or else of the first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schema(write_only)]
     pub rows: Vec<Vec<String>>,
     /// In place of `entries` or `rows` that are too long for a request: ID of an upload with them.
     /// Requires `array`.
-    #[schema(write_only)]
     pub entries_upload: Option<String>,
     /// Results of earlier jobs for the working directory, as `JOB:PATH` or `JOB:PATH:TARGET`. The
     /// job waits for them. `JOB` is `12`, the task `12_3`, or `12_{task}` for the task with the
     /// same sample, or `12_{row.COLUMN}` for all tasks with the same value in that column. In a
     /// batch, the name of an earlier job or `@0` can replace the ID.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schema(write_only)]
     pub results_of: Vec<String>,
     /// Start although some tasks of `results_of` have failed, or have not written the path.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[schema(write_only)]
     pub allow_missing_results: bool,
     /// Take the files of those tasks of `results_of` too that have not succeeded.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[schema(write_only)]
     pub allow_failed_results: bool,
     /// Start although succeeded tasks of `results_of` have no file at the path.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[schema(write_only)]
     pub allow_empty_results: bool,
     /// Take the results of `results_of` although they are outdated.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -302,115 +280,28 @@ pub struct JobRequest {
     pub allow_outdated_results: bool,
     /// The files of `results_of` that the job leaves in place count as its results too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[schema(write_only)]
     pub pass_on_results: bool,
     /// Paths in the working directory that the cluster keeps once the job has finished, with its
     /// logs, uploads and environment. They outlive its nodes and the history.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schema(write_only)]
     pub keep: Vec<String>,
     /// `VOLUME/PATH`: each task that succeeds moves the paths of `keep` into a folder below this
     /// one, as plain files. Later jobs read them there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(write_only)]
     pub keep_on: Option<String>,
     /// A file or folder in the working directory. The next attempt of a task gets it as the last
     /// one has left it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(write_only)]
     pub checkpoint: Option<String>,
     /// How long a node may copy it after an attempt. Default: 300; at most 900.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(write_only)]
     pub checkpoint_time_seconds: Option<u64>,
     /// If the job succeeds, store its container as an image with this name. Needs `run_as_root`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(write_only)]
     pub save_image: Option<String>,
 }
 
 impl JobRequest {
-    /// Removes the fields that clients of release 0.1.0 reject in a response. Returns the complete
-    /// request if it had any. The list is that of 0.2.0, and does not grow.
-    pub fn split_off_additions(&mut self) -> Option<Box<JobRequest>> {
-        let complete = Box::new(self.clone());
-        self.restrict_to(1);
-        self.uploads.clear();
-        self.environment = None;
-        self.columns.clear();
-        self.rows.clear();
-        self.entries_upload = None;
-        self.gpu_memory_bytes = None;
-        self.scratch_bytes = None;
-        self.resources.clear();
-        self.only_nodes.clear();
-        self.excluded_nodes.clear();
-        self.first_node_only = false;
-        self.no_api = false;
-        self.web_port = None;
-        self.auto_memory = false;
-        self.auto_time = false;
-        self.debug = false;
-        if *self == *complete {
-            return None;
-        }
-        self.annotations
-            .insert(INCOMPLETE.into(), "see `request`".into());
-        Some(complete)
-    }
-
-    /// Removes the fields that clients of this [revision](crate::header::REVISION) reject. The job
-    /// that remains reaches no more than the complete one.
-    pub fn restrict_to(&mut self, revision: u32) {
-        if revision < 4 {
-            if self.keep_on.take().is_some() {
-                self.annotations
-                    .insert(INCOMPLETE.into(), "it lacks `keep_on`".into());
-            }
-            self.checkpoint_time_seconds = None;
-            if self.checkpoint.take().is_some() {
-                self.annotations
-                    .insert(INCOMPLETE.into(), "it lacks `checkpoint`".into());
-            }
-            for input in &mut self.inputs {
-                if std::mem::take(&mut input.optional) | std::mem::take(&mut input.only_file) {
-                    let cause = "an input lacks `optional` or `only_file`";
-                    self.annotations.insert(INCOMPLETE.into(), cause.into());
-                }
-            }
-            let flags = [
-                ("allow_failed_results", &mut self.allow_failed_results),
-                ("allow_empty_results", &mut self.allow_empty_results),
-                ("allow_outdated_results", &mut self.allow_outdated_results),
-                ("pass_on_results", &mut self.pass_on_results),
-            ];
-            for (name, flag) in flags {
-                if std::mem::take(flag) {
-                    self.annotations
-                        .insert(INCOMPLETE.into(), format!("it lacks `{name}`"));
-                }
-            }
-        }
-        if revision >= 3 {
-            return;
-        }
-        self.full_api = false;
-        self.allow_missing_results = false;
-        self.keep.clear();
-        if self.gpu_share_bytes.take().is_some() {
-            self.annotations
-                .insert(INCOMPLETE.into(), "it lacks `gpu_share_bytes`".into());
-        }
-        if self.save_image.take().is_some() {
-            self.annotations
-                .insert(INCOMPLETE.into(), "it lacks `save_image`".into());
-        }
-        if !std::mem::take(&mut self.results_of).is_empty() {
-            self.annotations
-                .insert(INCOMPLETE.into(), "it lacks `results_of`".into());
-        }
-    }
-
     /// The uploads, entries and environment that it names.
     pub fn upload_ids(&self) -> impl Iterator<Item = &String> {
         self.uploads
@@ -464,7 +355,8 @@ fn deserialize_entries<'de, D: Deserializer<'de>>(json: D) -> Result<Vec<String>
     Ok(entries)
 }
 
-/// The annotation of a `spec` that lacks fields. It would be another job, so it is not accepted.
+/// The annotation of a `spec` from which a head before release 0.5.0 has left out fields. Users have
+/// saved such copies. They would be another job, so they are not accepted.
 pub const INCOMPLETE: &str = "godocker/incomplete";
 /// Default CPU cores of a job.
 pub const DEFAULT_CPU: f64 = 1.0;
@@ -664,16 +556,6 @@ pub struct CancelledJob {
     pub result: CancelResult,
 }
 
-/// The derived schema would mark the values of the map as write-only, but not the map.
-fn resources_schema() -> utoipa::openapi::Object {
-    utoipa::openapi::ObjectBuilder::new()
-        .description(Some(
-            "How many a task takes of each resource of its node, by name.",
-        ))
-        .additional_properties(Some(<u32 as utoipa::PartialSchema>::schema()))
-        .write_only(true)
-        .build()
-}
 #[cfg(test)]
 mod tests {
     use super::*;

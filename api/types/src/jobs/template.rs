@@ -15,8 +15,7 @@ pub struct Template {
     pub changed_at: String,
     /// The job request, which may be incomplete. Absent in lists.
     pub spec: Option<JobRequest>,
-    /// The complete request, if it has fields that `spec` omits for older clients: those that are
-    /// marked as write-only.
+    /// The complete request, from a head before release 0.5.0 whose `spec` omits fields.
     pub request: Option<Box<JobRequest>>,
 }
 
