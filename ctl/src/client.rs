@@ -9,6 +9,7 @@ pub mod follow;
 mod in_job;
 mod preconditions;
 pub mod records;
+mod release;
 pub mod request;
 mod send_error;
 mod single_head;
@@ -49,6 +50,7 @@ pub struct Client {
     proxy: Option<Url>,
     first: Cell<usize>,
     responded: Cell<bool>,
+    has_older_head: Cell<bool>,
     /// The user was warned of a stale response.
     has_warned_of_stale: Cell<bool>,
     token: Option<String>,
@@ -93,6 +95,7 @@ impl Client {
             proxy,
             first: Cell::new(0),
             responded: Cell::new(false),
+            has_older_head: Cell::new(false),
             token,
             versions: Preconditions::default(),
             timeout,
@@ -398,6 +401,7 @@ impl Client {
         })?;
         self.versions.record_etag(request, &response);
         self.note_retired_ca(head, &response);
+        self.note_release(&response);
         let status = response.status();
         if status.is_success() || (request.is_upgrade && status == StatusCode::SWITCHING_PROTOCOLS)
         {
@@ -408,6 +412,9 @@ impl Client {
                 if cli_error.has_code(code::UNAUTHENTICATED) =>
             {
                 SendError::Permanent(cli_error.hint(hint))
+            }
+            (SendError::Permanent(cli_error), _) => {
+                SendError::Permanent(self.name_older_head(cli_error))
             }
             (error, _) => error,
         })

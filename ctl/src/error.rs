@@ -144,13 +144,6 @@ impl CliError {
         if problem.code == code::UNAUTHENTICATED {
             hint = Some("goctl login URL".into());
         }
-        // goctl sends only the fields of its own release, but the user writes `settings`.
-        if first.is_some_and(|error| {
-            error.message.starts_with("unknown field `") && error.field != "settings"
-        }) {
-            let remedy = "if the head runs an older release than goctl, finish the upgrade";
-            hint = Some(format!("{remedy}: see `goctl admin upgrade status`"));
-        }
         CliError {
             kind: ErrorKind::from_problem(&problem),
             message,

@@ -4,23 +4,20 @@ use api_types::jobs::rerun::{Provenance, ProvenanceQuery};
 use api_types::jobs::{Job, JobRef};
 
 use crate::client::{Client, Request};
-use crate::error::{CliError, ErrorKind};
+use crate::error::CliError;
 
-/// `None` for a head of an earlier release.
+/// That of these tasks of a job, or of all.
 pub(crate) async fn read(
     client: &Client,
     id: JobRef,
     tasks: Option<String>,
-) -> Result<Option<Provenance>, CliError> {
+) -> Result<Provenance, CliError> {
     // An address has no room for a longer list. All tasks include the listed ones.
     const LIST_BYTES_MAX: usize = 4_000;
     let tasks = tasks.filter(|list| list.len() <= LIST_BYTES_MAX);
     let request =
         Request::get(format!("/jobs/{id}/provenance")).query(&ProvenanceQuery { tasks })?;
-    match Box::pin(client.request_json(&request.slow())).await {
-        Err(error) if error.kind == ErrorKind::NotFound => Ok(None),
-        found => found.map(Some),
-    }
+    Box::pin(client.request_json(&request.slow())).await
 }
 
 /// That of a job, or of its task `id`. A failure to ask becomes a warning.
@@ -34,7 +31,7 @@ pub(crate) async fn of(
         return Provenance::default();
     }
     match read(client, id, tasks).await {
-        Ok(found) => found.unwrap_or_default(),
+        Ok(found) => found,
         Err(error) => Provenance {
             warnings: vec![format!(
                 "the results of job {id} may be outdated: {}",

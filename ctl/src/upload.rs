@@ -374,14 +374,7 @@ async fn send(
         .long_poll();
     let mut bytes = 0;
     for _ in 0..ROUNDS_MAX {
-        let UploadResponse { id, missing } =
-            client.request_json(&create).await.map_err(|error| {
-                if error.has_code(code::NOT_FOUND) {
-                    error.hint("this release of the cluster has no uploads: see goctl version")
-                } else {
-                    error
-                }
-            })?;
+        let UploadResponse { id, missing } = client.request_json(&create).await?;
         if missing.is_empty() {
             return Ok(Sent { id, bytes });
         }

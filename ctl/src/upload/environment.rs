@@ -5,7 +5,6 @@ use std::path::Path;
 use api_types::apps::PackageFile;
 use api_types::files::upload::{DIGEST_PREFIX, EnvironmentCheck, EnvironmentRequest, Upload};
 use api_types::jobs::request::JobRequest;
-use api_types::problem::code;
 use reqwest::Method;
 
 use super::folder::{Folder, Item};
@@ -186,14 +185,8 @@ async fn add_local_files(
         .body(body)?
         .idempotent()
         .slow();
-    let mut checked: EnvironmentCheck = match session.client()?.request_json(&check).await {
-        // A head of release 0.2.0.
-        Err(error) if error.has_code(code::NOT_FOUND) => {
-            body.beside.clear();
-            return Ok(());
-        }
-        checked => checked.map_err(explain)?,
-    };
+    let checked = session.client()?.request_json(&check).await;
+    let mut checked: EnvironmentCheck = checked.map_err(explain)?;
     for note in &checked.notes {
         session.output.status(&format::sanitize(note));
     }
@@ -290,13 +283,11 @@ pub fn check(session: &Session, request: &JobRequest) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Removes the name of a field that the user has not typed, and recognizes an old head.
+/// Removes the name of a field that the user has not typed.
 fn explain(mut error: CliError) -> CliError {
     if let Some(message) = error.message.strip_prefix("content: ") {
         error.message = message.into();
         error.field(OPTION)
-    } else if error.has_code(code::NOT_FOUND) && error.message == "the path does not exist" {
-        error.hint("this release of the cluster builds no environments: see goctl version")
     } else {
         error
     }

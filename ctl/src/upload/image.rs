@@ -11,7 +11,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use api_types::files::stored_image::{PushRequest, PushResponse, PushedLayer, StoredImageList};
 use api_types::files::upload::{DIGEST_PREFIX, UploadPart};
 use api_types::jobs::request::JobRequest;
-use api_types::problem::code;
 use image_archive::{ImageArchive, Layer, Part};
 use reqwest::Method;
 
@@ -97,14 +96,7 @@ pub async fn push(
     } = session
         .client()?
         .request_json(&Request::get("/stored-images"))
-        .await
-        .map_err(|error| {
-            if error.has_code(code::NOT_FOUND) {
-                error.hint("this release of the cluster stores no images")
-            } else {
-                error
-            }
-        })?;
+        .await?;
     if architectures.is_empty() {
         return Err(CliError::failed("no node has a Docker engine").hint("use --environment"));
     }

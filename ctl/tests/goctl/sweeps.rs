@@ -305,5 +305,8 @@ fn older_head_is_named_as_the_cause() {
         let body = problem.to_string().into();
         Fault::Foreign(StatusCode::UNPROCESSABLE_ENTITY, body).only_if(route.ends_with("/tasks"))
     });
-    output.assert_exit(1, &["this head is too old for --sort"]);
+    output.assert_exit(2, &["this head is older than goctl"]);
+    let mistyped = cluster.run("show 99");
+    mistyped.assert_exit(3, &[]);
+    assert!(!mistyped.stderr.contains("older"), "{}", mistyped.stderr);
 }

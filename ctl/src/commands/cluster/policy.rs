@@ -198,7 +198,7 @@ fn print_images(session: &Session, jobs: &JobPolicy) -> Result<(), CliError> {
 }
 
 async fn print(session: &Session, policy: &Policy) -> Result<(), CliError> {
-    // A document must remain a valid body of `PUT /policy`. Older heads lack the route.
+    // A document must remain a valid body of `PUT /policy`.
     let read = async |path| -> Option<Value> {
         let client = session
             .client()

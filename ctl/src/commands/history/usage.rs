@@ -61,7 +61,7 @@ async fn report(session: &Session, args: Report) -> Result<(), CliError> {
         args.until,
     )?;
     let time_zone = zone.and_then(|zone| zone.iana_name().map(String::from));
-    let mut query = UsageQuery {
+    let query = UsageQuery {
         time_zone,
         by: args.by,
         since,
@@ -70,20 +70,8 @@ async fn report(session: &Session, args: Report) -> Result<(), CliError> {
         include_managed: args.project.is_none().then_some(true),
         project: args.project,
     };
-    let client = session.client()?;
-    let report: UsageReport = match client
-        .request_json(&Request::get("/usage").query(&query)?)
-        .await
-    {
-        // Heads of release 0.1.0 reject the parameter.
-        Err(error) if error.to_string().contains("include_managed") => {
-            query.include_managed = None;
-            client
-                .request_json(&Request::get("/usage").query(&query)?)
-                .await?
-        }
-        report => report?,
-    };
+    let request = Request::get("/usage").query(&query)?;
+    let report: UsageReport = session.client()?.request_json(&request).await?;
     let mut rows = report.items;
     // The total is only for people; programs can sum the rows.
     let is_table = matches!(session.output.format, Format::Table | Format::Wide);

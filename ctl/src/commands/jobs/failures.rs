@@ -187,7 +187,6 @@ async fn of_array(client: &Client, job: &Job, view: View) -> Vec<Field> {
     let id = job.id;
     let (tasks, has_lines) = match from_node(Box::pin(failed_tasks(client, id, true))).await {
         Ok(tasks) => (tasks, true),
-        // Heads of release 0.1.0 do not list tasks.
         Err(_) => (
             failed_tasks(client, id, false).await.unwrap_or_default(),
             false,

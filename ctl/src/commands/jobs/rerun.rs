@@ -118,7 +118,7 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     Box::pin(submit_all(session, &args, &job, &selection, request)).await
 }
 
-/// A head of an earlier release would ignore the request to resume.
+/// Refuses `--resume` without checkpoints, and mentions it if there are some.
 fn check_resume(
     session: &Session,
     args: &Rerun,

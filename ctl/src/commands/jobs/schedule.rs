@@ -76,9 +76,6 @@ async fn list(session: &Session, all_users: bool) -> Result<Vec<Schedule>, CliEr
     let query = if all_users { "?all_users=true" } else { "" };
     let request = Request::get(format!("/schedules{query}"));
     let list: ScheduleList = session.client()?.request_json(&request).await?;
-    if all_users && list.items.iter().any(|schedule| schedule.owner.is_empty()) {
-        return Err(older_head());
-    }
     Ok(list.items)
 }
 
@@ -93,18 +90,10 @@ async fn request(
     let Some(user) = &named.user else {
         return Ok(Request::new(method, format!("{path}{suffix}")));
     };
-    // Heads of 0.2.0 ignore the parameter, and would act on the caller's own schedule.
-    let query = format!("?user={}", percent_encode(user));
-    let show = Request::get(format!("{path}{query}"));
-    let found: Schedule = session.client()?.request_json(&show).await?;
-    if found.owner != *user {
-        return Err(older_head());
-    }
-    Ok(Request::new(method, format!("{path}{suffix}{query}")))
-}
-
-fn older_head() -> CliError {
-    CliError::failed("this head shows only your own schedules").hint("upgrade the heads")
+    // A head that ignores the parameter would act on the caller's own schedule.
+    session.client()?.require_current_head().await?;
+    let user = percent_encode(user);
+    Ok(Request::new(method, format!("{path}{suffix}?user={user}")))
 }
 
 /// Creates a schedule, or changes what the command line names.

@@ -153,7 +153,7 @@ fn unchanged_queue(queue: &ApiQueue, changes: &Changes<QueueTable>) -> Value {
         .into_iter()
         .filter(|key| !changes.touches(key))
     {
-        // The head keeps the defaults if the field is omitted, and older heads reject the field.
+        // The head keeps the defaults if the field is omitted.
         request[key] = Value::Null;
     }
     request

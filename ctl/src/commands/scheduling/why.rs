@@ -11,7 +11,7 @@ use crate::args::why::Why;
 use crate::client::Request;
 use crate::commands::jobs::failures::{self, has_lost_tasks};
 use crate::commands::jobs::outcome;
-use crate::error::{CliError, ErrorKind};
+use crate::error::CliError;
 use crate::output::{View, fields, format};
 use crate::resolve;
 use crate::session::Session;
@@ -40,8 +40,6 @@ pub async fn why(session: &Session, args: &Why) -> Result<(), CliError> {
             .request_json(&Request::get(format!("/jobs/{id}/diagnosis")))
             .await
         {
-            // An older head lacks the route.
-            Err(error) if error.kind == ErrorKind::NotFound => {}
             Err(error) => session.output.status(&format!(
                 "warning: cannot compare the failure: {}",
                 error.message

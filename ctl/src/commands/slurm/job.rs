@@ -370,15 +370,7 @@ pub(super) async fn submit_with_response(
     context: &Context<'_>,
     mut request: JobRequest,
 ) -> Result<SubmitResponse, CliError> {
-    let mut result = post(context, &request).await;
-    if !request.excluded_nodes.is_empty() && result.as_ref().is_err_and(needs_upgrade) {
-        let notice = "ignored until the cluster is upgraded: --exclude";
-        request.excluded_nodes.clear();
-        record_notice(&mut request, notice);
-        super::print_notice("warning", notice);
-        result = post(context, &request).await;
-    }
-    let submitted = match result {
+    let submitted = match post(context, &request).await {
         Err(error) if request.notify.is_some() && is_rejection(&error) => {
             (request.notify, request.mail_user) = (None, None);
             let notice = format!("no mail is sent: {}", error.message);
@@ -401,13 +393,6 @@ pub(super) async fn submit_with_response(
 fn record_notice(request: &mut JobRequest, text: &str) {
     let notices = request.annotations.entry(NOTICES_ANNOTATION.into());
     notices.or_default().push_str(&format!("{text}\n"));
-}
-
-/// True if a request was rejected because the cluster still has nodes of an earlier release.
-pub(super) fn needs_upgrade(error: &CliError) -> bool {
-    ["unknown field", "finish the upgrade"]
-        .iter()
-        .any(|text| error.message.contains(text))
 }
 
 fn is_rejection(error: &CliError) -> bool {

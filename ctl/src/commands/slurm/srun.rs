@@ -107,31 +107,7 @@ pub(super) async fn run(session: &Session, command_line: Options) -> Result<u8, 
     if options.has("pty") {
         shell::add_terminal(session, &mut request, None);
     }
-    let fallback = on_each_node(&request, &options);
-    match (
-        Box::pin(run_job(context, request, "srun", |_| {})).await,
-        fallback,
-    ) {
-        (Err(error), Some(request)) if job::needs_upgrade(&error) => {
-            Box::pin(run_job(context, request, "srun", |_| {})).await
-        }
-        (result, _) => result,
-    }
-}
-
-/// The same job for a cluster without steps, if it has one plain task on each of several nodes.
-fn on_each_node(request: &JobRequest, options: &Options) -> Option<JobRequest> {
-    let is_plain = !FILE_OPTIONS
-        .iter()
-        .chain(&["label", "pty"])
-        .any(|name| options.has(name));
-    (is_plain && *request.env.get("SLURM_NTASKS")? == request.nodes?.to_string()).then(|| {
-        JobRequest {
-            first_node_only: false,
-            args: options.args.clone(),
-            ..request.clone()
-        }
-    })
+    Box::pin(run_job(context, request, "srun", |_| {})).await
 }
 
 /// Submits a job, connects to its terminal or prints its output, and returns its exit code.

@@ -13,7 +13,7 @@ use crate::client::{Client, Request};
 use crate::error::{CliError, ErrorKind};
 use crate::output::warn_once;
 use crate::receipt::{JobEntry, TaskEntry, sha256};
-use crate::{job_request, provenance, resolve};
+use crate::{provenance, resolve};
 
 /// The job of a download, and the jobs that have delivered or computed its tasks.
 pub(super) struct Jobs {
@@ -201,15 +201,6 @@ async fn describe(client: &Client, job: &Job, path: &str) -> JobEntry {
     {
         packages = upload.packages;
     }
-    let mut results_of = request.results_of;
-    // Only a head of an earlier release omits the producers, and it has recorded nothing.
-    if job.producers.is_empty() {
-        for input in &mut results_of {
-            if Box::pin(is_repaired(client, input)).await {
-                *input += ", and the cluster cannot tell with which repairs";
-            }
-        }
-    }
     let sources = request
         .inputs
         .iter()
@@ -240,7 +231,7 @@ async fn describe(client: &Client, job: &Job, path: &str) -> JobEntry {
         uploads: request.uploads,
         environment: request.environment,
         packages,
-        results_of,
+        results_of: request.results_of,
         inputs: sources
             .filter(|source| !source.is_empty())
             .map(String::from)
@@ -252,12 +243,4 @@ async fn describe(client: &Client, job: &Job, path: &str) -> JobEntry {
         corrects: lineage.corrects,
         warnings: Vec::new(),
     }
-}
-
-async fn is_repaired(client: &Client, input: &str) -> bool {
-    let Some((id, _)) = job_request::producer(input) else {
-        return false;
-    };
-    let producer = resolve::job(client, id.into()).await;
-    producer.is_ok_and(|job| job.lineage.is_some_and(|own| !own.repaired_by.is_empty()))
 }

@@ -159,7 +159,7 @@ impl Sweep<'_> {
         };
         loop {
             let request = Request::get(format!("/jobs/{job}/tasks")).query(&query)?;
-            let page: JobPage = client.request_json(&request).await.map_err(old_head)?;
+            let page: JobPage = client.request_json(&request).await?;
             page.warnings.iter().for_each(|text| warn_once(text));
             self.require_rows(job, &page)?;
             self.names.add_names(&page.fields);
@@ -223,14 +223,6 @@ impl Wanted {
         }
         Some(Vec::from_iter(self.indices.iter().map(u32::to_string)).join(","))
     }
-}
-
-fn old_head(error: CliError) -> CliError {
-    if !error.message.contains("unknown field `fields`") {
-        return error;
-    }
-    CliError::failed("this head is too old for --sort and the columns row.NAME and result.NAME")
-        .hint("upgrade the heads: see `goctl admin upgrade status`")
 }
 
 /// The fields in `--columns`.

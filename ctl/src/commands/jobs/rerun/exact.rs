@@ -49,7 +49,7 @@ pub(super) async fn check(
     }
     let recorded =
         crate::provenance::read(client, job.id.into(), request.only_tasks.clone()).await?;
-    if let Some(cause) = recorded.as_ref().and_then(|found| found.inexact.clone()) {
+    if let Some(cause) = recorded.inexact {
         return Err(refused(cause));
     }
     for (id, _) in request.results_of.iter().filter_map(|text| producer(text)) {
@@ -60,19 +60,7 @@ pub(super) async fn check(
         if lineage.edited_before > Some(job.id) {
             return Err(refused(format!("files of job {id} were changed since")));
         }
-        if let Some(repair) = lineage
-            .repaired_by
-            .last()
-            .filter(|repair| **repair > job.id)
-            && recorded.is_none()
-        {
-            return Err(refused(format!(
-                "job {repair} has since repaired the results of job {id}"
-            )));
-        }
     }
-    // Earlier heads lack this route, and would ignore the parameter of the submission.
-    image_of(client, job.id).await?;
     if job.image.is_empty() {
         warn_once("the job has no image, so it uses the programs that its node has now");
     }

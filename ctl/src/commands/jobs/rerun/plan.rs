@@ -156,25 +156,13 @@ pub(super) async fn send(
         ..JobArgs::default()
     };
     let sent = Box::pin(submit::post(session.client()?, request, &key, body)).await;
-    sent.map_err(|error| {
-        if is_unplanned(&error) && error.kind == ErrorKind::NotFound {
-            return error
-                .hint("the heads must have release 0.4.0 for --changed, --without and --dry-run");
-        }
-        job_request::name_options(error)
-    })
+    sent.map_err(job_request::name_options)
 }
 
 /// True if the cluster makes no plan, so that this client must repeat the job by itself.
 pub(super) fn is_unplanned(error: &CliError) -> bool {
-    match error
-        .problem
-        .as_ref()
-        .and_then(|problem| problem.field.as_deref())
-    {
-        Some(field) => field == NO_PLAN,
-        None => error.has_code(api_types::problem::code::NOT_FOUND),
-    }
+    let problem = error.problem.as_ref();
+    problem.and_then(|problem| problem.field.as_deref()) == Some(NO_PLAN)
 }
 
 /// Prints a plan. On request, waits for its jobs, and returns the first exit code but 0.

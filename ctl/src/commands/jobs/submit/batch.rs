@@ -82,11 +82,12 @@ async fn send(
     mut batch: BatchSubmitRequest,
 ) -> Result<BatchSubmitResponse, CliError> {
     let request = || Request::new(reqwest::Method::POST, "/jobs:batch");
-    match super::post(session.client()?, request(), &args.job, &batch).await {
-        // Heads of release 0.4.0 refuse that field. Any other error comes again.
-        Err(error) if error.kind == ErrorKind::Usage && batch.file.is_some() => {
+    let client = session.client()?;
+    match super::post(client, request(), &args.job, &batch).await {
+        // A job that submits batches must keep working while the heads are upgraded.
+        Err(error) if error.kind == ErrorKind::Usage && client.has_older_head() => {
             batch.file = None;
-            super::post(session.client()?, request(), &args.job, &batch).await
+            super::post(client, request(), &args.job, &batch).await
         }
         result => result,
     }

@@ -23,11 +23,7 @@ pub(super) async fn page(client: &Client, args: &Login) -> Result<Option<String>
     if args.user.is_some() || args.password_stdin {
         return Ok(None);
     }
-    let methods: LoginMethods = match client.request_json(&Request::get("/login-methods")).await {
-        // Heads of release 0.1.0 have only passwords.
-        Err(error) if error.kind == ErrorKind::NotFound && !args.browser => return Ok(None),
-        methods => methods?,
-    };
+    let methods: LoginMethods = client.request_json(&Request::get("/login-methods")).await?;
     let origin = methods.url.as_ref().unwrap_or(&args.url);
     Ok((args.browser || !methods.providers.is_empty()).then(|| format!("{origin}/device")))
 }
