@@ -1,38 +1,18 @@
 //! Job files, on their node or in a kept copy. Everyone who may see a job can read its files; only
 //! the owner can change them.
 
-pub(crate) mod availability;
 pub(crate) mod changes;
-pub(crate) mod checkpoints;
-mod checksums;
+pub(crate) mod consumers;
 pub(crate) mod download;
-pub(crate) mod environments;
-pub(crate) mod image_draft;
-pub(crate) mod image_export;
-pub(crate) mod job_rows;
+pub(crate) mod images;
 pub(crate) mod kept;
-mod kept_paths;
 pub(crate) mod logs;
-pub(crate) mod losses;
-pub(crate) mod own_sample;
-pub(crate) mod picked;
-mod readings;
-pub(crate) mod records;
-pub(crate) mod result_archive;
-pub(crate) mod result_list;
 pub(crate) mod results;
-pub(crate) mod shares;
-pub(crate) mod sheets;
 mod source;
-pub(crate) mod storage;
-pub(crate) mod stored_images;
 pub(crate) mod stream;
-mod task_reader;
-pub(crate) mod task_removal;
 pub(crate) mod tasks;
 pub(crate) mod uploads;
 pub(crate) mod views;
-pub(crate) mod volume_files;
 pub(crate) mod volumes;
 mod written_archive;
 

@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tower::ServiceExt;
 
-use crate::files::result_archive::ResultRequest;
+use crate::files::consumers::result_archive::ResultRequest;
 use crate::limits::{HEADER_BUFFER_BYTES, REQUEST_HEADER_TIMEOUT};
 use crate::peer::JobPeer;
 use crate::service::Service;
@@ -47,7 +47,8 @@ pub(crate) async fn serve(
             JobConnection::Api(stream, peer) => (stream, peer),
             JobConnection::SampleNodes(job, response) => {
                 open.spawn(
-                    crate::files::own_sample::send_nodes(service.clone(), job, response).map(Ok),
+                    crate::files::consumers::own_sample::send_nodes(service.clone(), job, response)
+                        .map(Ok),
                 );
                 continue;
             }

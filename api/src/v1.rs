@@ -20,8 +20,8 @@ use crate::app::AppState;
 use crate::apps::{access, definitions};
 use crate::cluster::{self, ca, health, policy, raft, safety, snapshots, software, upgrade, web};
 use crate::files::{
-    self, changes, download, kept, logs, results, shares, stored_images, tasks, uploads, views,
-    volume_files, volumes,
+    self, changes, download, images::stored_images, kept, kept::shares, logs, results, tasks,
+    uploads, views, volumes, volumes::volume_files,
 };
 use crate::front_end::auth;
 use crate::history::{audit, import, usage};
@@ -149,8 +149,8 @@ fn analysis_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(corrections::correct_run))
         .routes(routes!(corrections::cancel_run))
         .routes(routes!(corrections::remove_run_inputs))
-        .routes(routes!(files::result_list::list_results))
-        .routes(routes!(files::result_list::put_title))
+        .routes(routes!(files::kept::result_list::list_results))
+        .routes(routes!(files::kept::result_list::put_title))
 }
 
 /// Jobs, nodes and volumes.
@@ -208,21 +208,21 @@ fn job_routes() -> OpenApiRouter<AppState> {
             stored_images::remove_stored_image
         ))
         .routes(routes!(stored_images::share_image))
-        .routes(routes!(files::image_export::export_image))
-        .routes(routes!(files::losses::image_losses))
-        .routes(routes!(files::losses::job_losses))
+        .routes(routes!(files::images::image_export::export_image))
+        .routes(routes!(files::kept::losses::image_losses))
+        .routes(routes!(files::kept::losses::job_losses))
         .routes(routes!(nodes::losses::node_losses))
-        .routes(routes!(files::storage::list_storage))
+        .routes(routes!(files::uploads::storage::list_storage))
         .routes(routes!(kept::release_inputs))
-        .routes(routes!(crate::files::checkpoints::remove_checkpoints))
+        .routes(routes!(crate::files::kept::checkpoints::remove_checkpoints))
         .routes(routes!(kept::list_kept))
         .routes(routes!(kept::keep_job, kept::release_job))
         .routes(routes!(shares::list_shares))
         .routes(routes!(shares::change_guests))
         .routes(routes!(views::view_job))
-        .routes(routes!(files::environments::create_environment))
-        .routes(routes!(files::environments::check_environment))
-        .routes(routes!(files::sheets::read_sheet))
+        .routes(routes!(files::uploads::environments::create_environment))
+        .routes(routes!(files::uploads::environments::check_environment))
+        .routes(routes!(files::uploads::sheets::read_sheet))
         .routes(routes!(volumes::list_volumes))
         .routes(routes!(volumes::rescan_volume))
         .routes(routes!(
@@ -367,7 +367,7 @@ fn long_running_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(jobs::diagnosis::diagnose_job))
         .routes(routes!(
             tasks::read_task_files,
-            crate::files::task_removal::remove_task_files
+            crate::files::tasks::task_removal::remove_task_files
         ))
         .routes(routes!(download::archive_results))
         .routes(routes!(views::view_volume))

@@ -18,7 +18,7 @@ use model::row::SEPARATOR;
 use model::users::UserName;
 use sha2::{Digest as _, Sha256};
 
-use crate::files::image_draft::NewImage;
+use crate::files::images::image_draft::NewImage;
 use crate::files::uploads::upload_id;
 use crate::service::caller::Caller;
 use crate::service::error::Error;

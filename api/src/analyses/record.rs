@@ -5,7 +5,7 @@ use model::row::SEPARATOR;
 use model::{JobId, JobRef};
 use results::analysis::{SAMPLES_MAX, StepMark, offer};
 
-use crate::files::job_rows::Rows;
+use crate::files::uploads::job_rows::Rows;
 use crate::jobs::record::JobRecord;
 use crate::service::Snapshot;
 use crate::service::caller::Caller;

@@ -16,7 +16,7 @@ use results::analysis::given::{Earlier, Given};
 use results::analysis::{StepMark, form};
 
 use super::copies::{Copies, store_table};
-use crate::files::{kept, picked};
+use crate::files::{kept, volumes::picked};
 use crate::front_end::extract::{Json, PathNames};
 use crate::jobs::submit::{idempotency_key, key_in_headers, prefix, prepare};
 use crate::limits::BATCH_BYTES_MAX;

@@ -9,7 +9,7 @@ use model::limits::TEMPLATE_BYTES_MAX;
 use model::name::is_printable_name;
 
 use super::catalog;
-use crate::files::environments::check_app_packages;
+use crate::files::uploads::environments::check_app_packages;
 use crate::front_end::extract::{Json, PathName};
 use crate::service::Stored;
 use crate::service::caller::Caller;

@@ -13,7 +13,7 @@ use model::users::{Role, Scope, User};
 use self::checks::{CHECKS, Observed};
 use super::safety::{UNSAFE_ACCOUNTS, UNSAFE_SETTINGS, has_policy, shortened};
 use crate::apps::catalog;
-use crate::files::environments::can_reach_packages;
+use crate::files::uploads::environments::can_reach_packages;
 use crate::front_end::extract::{Json, PathName};
 use crate::history::audit_buffer::Outcome;
 use crate::nodes::find_node;

@@ -14,7 +14,7 @@ use model::files::staging::rows::TaskRow;
 use model::jobs::spec::JobSpec;
 
 use super::records::{Records, check};
-use crate::files::job_rows::Rows;
+use crate::files::uploads::job_rows::Rows;
 use crate::service::blocking;
 use crate::service::caller::Caller;
 use crate::service::error::Error;

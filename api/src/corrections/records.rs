@@ -14,7 +14,7 @@ use model::users::UserName;
 use model::{JobId, State};
 use notation::sheet::formats;
 
-use crate::files::job_rows::Rows;
+use crate::files::uploads::job_rows::Rows;
 use crate::jobs::record::{JobRecord, StoredJob};
 use crate::service::Snapshot;
 use crate::service::caller::Caller;

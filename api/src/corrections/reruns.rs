@@ -23,8 +23,8 @@ use notation::rerun::{self, Selection};
 
 use super::records::{Records, check, row_count};
 use super::submission;
-use crate::files::availability::{Needs, unavailable_tasks};
-use crate::files::job_rows;
+use crate::files::consumers::availability::{Needs, unavailable_tasks};
+use crate::files::uploads::job_rows;
 use crate::front_end::extract::{JobIdPath, Json};
 use crate::jobs::image_ids;
 use crate::jobs::lineage::check_format;

@@ -1,5 +1,11 @@
 //! Kept jobs (ADR 60): users ask here, the leader copies, and all heads read the copies.
 
+pub(crate) mod checkpoints;
+mod kept_paths;
+pub(crate) mod losses;
+pub(crate) mod result_list;
+pub(crate) mod shares;
+
 use std::sync::Arc;
 
 use api_types::files::kept::{self as api, KeptList, KeptQuery};
@@ -12,7 +18,6 @@ use model::users::{Role, Scope, UserName};
 use model::{Command, JobId, JobRef, State};
 use results::keep::Refusal;
 
-use super::kept_paths;
 use crate::analyses::status::listed_job;
 use crate::backend::files::FileRef;
 use crate::front_end::extract::{JobIdPath, Json, OptionalJson, Query};

@@ -1,6 +1,10 @@
 //! Reads many tasks of an array in one request: their records, last lines, logs and files.
 
+pub(super) mod checksums;
+pub(crate) mod records;
 mod sweep;
+pub(super) mod task_reader;
+pub(crate) mod task_removal;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -18,10 +22,10 @@ use model::users::{Role, Scope};
 use results::read::{Audience, Reader, Request};
 use results::{Item, ReadError};
 
+use self::checksums::Checksums;
+use self::records::{Output, failure, require_version};
 use self::sweep::Sweep;
-use super::checksums::Checksums;
-use super::records::{Output, failure, require_version};
-use super::task_reader::{Sink, TaskReader, estimated_bytes};
+use self::task_reader::{Sink, TaskReader, estimated_bytes};
 use crate::backend::LogStream;
 use crate::front_end::extract::{JobIdPath, Query};
 use crate::jobs::record::AttemptInfo;

@@ -1,5 +1,10 @@
 //! Uploads: files and long lists of entries that the heads store for the jobs of one user.
 
+pub(crate) mod environments;
+pub(crate) mod job_rows;
+pub(crate) mod sheets;
+pub(crate) mod storage;
+
 use api_types::files::upload::{
     self as api, UploadKind, UploadList, UploadRequest, UploadResponse,
 };

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::download::OpenFile;
-use super::{Access, volume_files};
+use crate::files::{Access, volumes::volume_files};
 use crate::front_end::extract::{JobIdPath, Json, PathName, Query};
 use crate::service::Service;
 use crate::service::caller::Caller;

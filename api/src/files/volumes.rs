@@ -1,5 +1,8 @@
 //! Volumes: directories on the nodes that jobs can mount by name.
 
+pub(crate) mod picked;
+pub(crate) mod volume_files;
+
 use api_types::files::volume::{RescanQuery, Volume, VolumeList, VolumeRequest};
 use axum::http::StatusCode;
 use model::State;

@@ -15,10 +15,10 @@ use results::read::Packing;
 use results::{Item, Kind, ReadError};
 use tokio::time::timeout;
 
-use super::records::Output;
 use super::source::NOT_KEPT_REVISION;
-use super::task_reader::{Sink, TaskReader};
 use crate::backend::files::ArchiveKind;
+use crate::files::tasks::records::Output;
+use crate::files::tasks::task_reader::{Sink, TaskReader};
 use crate::jobs::tasks::Selection;
 use crate::service::caller::Caller;
 use crate::service::error::Error;

@@ -10,7 +10,7 @@ use model::jobs::image::{familiar, normalize};
 use model::nodes::{NodeStatus, RuntimeKind};
 use tokio::time::timeout;
 
-use crate::files::stored_images::visible_to;
+use crate::files::images::stored_images::visible_to;
 use crate::front_end::extract::Json;
 use crate::jobs::submit::default_image;
 use crate::service::caller::Caller;

@@ -20,7 +20,7 @@ use notation::sheet::formats::{self, SheetFile};
 use super::image_ids;
 use super::record::{JobRecord, task_not_found};
 use super::script_digests::{digest_after, parse_digest};
-use crate::files::own_sample;
+use crate::files::consumers::own_sample;
 use crate::service::Snapshot;
 use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};

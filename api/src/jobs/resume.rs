@@ -6,7 +6,7 @@ use model::JobId;
 use model::jobs::spec::JobSpec;
 
 use crate::corrections::provenance::changed_inputs;
-use crate::files::job_rows::Rows;
+use crate::files::uploads::job_rows::Rows;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 

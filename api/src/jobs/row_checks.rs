@@ -15,7 +15,7 @@ use model::{JobId, row};
 use sha2::{Digest, Sha256};
 
 use crate::admission::pool::Permit;
-use crate::files::job_rows::{self, Rows};
+use crate::files::uploads::job_rows::{self, Rows};
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 

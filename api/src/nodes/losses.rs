@@ -12,7 +12,7 @@ use model::{JobId, NodeId, RecordKey, State, Timestamp};
 
 use super::find_node;
 use crate::convert;
-use crate::files::losses::{LOSSES_MAX, NAMED_LOSSES_MAX, Search, name_of, summary};
+use crate::files::kept::losses::{LOSSES_MAX, NAMED_LOSSES_MAX, Search, name_of, summary};
 use crate::front_end::extract::{Json, PathName, Query};
 use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};

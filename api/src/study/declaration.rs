@@ -21,7 +21,7 @@ use study::{Declaration, File, Form, Order, Recipe, Step, Taken, Task};
 use super::checks::{self, check_step, invalid, network_of};
 use super::files::{Changes, Paths, has_one_copy, shortened};
 use super::tasks;
-use crate::files::job_rows::{self, Rows};
+use crate::files::uploads::job_rows::{self, Rows};
 use crate::jobs::submit::prepare;
 use crate::service::blocking;
 use crate::service::caller::Caller;

@@ -12,7 +12,7 @@ use model::{State, TaskId, Timestamp};
 use study::File;
 
 use super::checks::invalid;
-use crate::files::volume_files;
+use crate::files::volumes::volume_files;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 

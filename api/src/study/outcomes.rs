@@ -15,7 +15,7 @@ use model::{JobId, State, Timestamp};
 use study::{Declaration, File, Keys, Outcome, Place, Plan, Reason, Runs, Verdict};
 
 use super::files::{has_one_copy, is_after, with_other_inputs};
-use crate::files::availability::{Needs, unavailable_tasks};
+use crate::files::consumers::availability::{Needs, unavailable_tasks};
 use crate::jobs::record::StoredJob;
 use crate::service::Snapshot;
 use crate::service::caller::Caller;

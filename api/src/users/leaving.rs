@@ -10,7 +10,7 @@ use model::limits::SELECTED_JOBS_MAX;
 use model::users::{Role, Scope, User, UserName};
 use model::{Command, JobId, RecordKey, State};
 
-use crate::files::shares::shares_for;
+use crate::files::kept::shares::shares_for;
 use crate::front_end::extract::{Json, PathName};
 use crate::jobs::{kept_status, schedules};
 use crate::service::caller::Caller;

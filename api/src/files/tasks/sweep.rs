@@ -13,7 +13,7 @@ use model::jobs::index_set::IndexSet;
 use model::{JobRef, row};
 use sha2::{Digest, Sha256};
 
-use crate::files::task_reader::estimated_bytes;
+use crate::files::tasks::task_reader::estimated_bytes;
 use crate::jobs::record::JobRecord;
 use crate::jobs::request::INDICES_HINT;
 use crate::jobs::tasks::{Selection, Tasks, UPLOAD_AGAIN};

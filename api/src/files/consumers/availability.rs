@@ -11,7 +11,7 @@ use model::{JobId, State, TaskId};
 use results::paths::{covers, record_path};
 use results::{ErrorKind, Item, Kind, ReadError};
 
-use super::task_reader::{Sink, TaskReader};
+use crate::files::tasks::task_reader::{Sink, TaskReader};
 use crate::jobs::tasks::Selection;
 use crate::service::Snapshot;
 use crate::service::caller::Caller;

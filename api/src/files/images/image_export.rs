@@ -16,8 +16,8 @@ use results::read::Packing;
 use results::{Item, Kind};
 use serde_json::json;
 
-use super::records::Output;
 use crate::backend::files::ArchiveKind;
+use crate::files::tasks::records::Output;
 use crate::front_end::extract::Query;
 use crate::history::audit_buffer::Outcome;
 use crate::service::caller::Caller;

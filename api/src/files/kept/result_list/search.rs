@@ -10,7 +10,7 @@ use model::{JobId, Timestamp, row};
 use results::analysis::StepMark;
 use results::summary::{Summary, folded};
 
-use crate::files::job_rows::Rows;
+use crate::files::uploads::job_rows::Rows;
 use crate::jobs::record::StoredJob;
 use crate::service::Snapshot;
 use crate::service::caller::Caller;

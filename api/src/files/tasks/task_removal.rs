@@ -8,7 +8,7 @@ use axum::response::Response;
 use model::JobRef;
 use model::users::{Role, Scope};
 
-use super::changes::record_response;
+use crate::files::changes::record_response;
 use crate::front_end::extract::{JobIdPath, Query};
 use crate::jobs::record::JobRecord;
 use crate::jobs::tasks::{Selection, Tasks};

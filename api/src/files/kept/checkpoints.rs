@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use model::command::ResultsChange;
 use model::users::{Role, User};
 
-use super::kept::{change, whole_job};
+use crate::files::kept::{change, whole_job};
 use crate::front_end::extract::JobIdPath;
 use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};

@@ -8,7 +8,7 @@ use model::jobs::study::StepName;
 use model::users::{Role, UserName};
 use model::{JobId, State};
 
-use super::kept;
+use crate::files::kept;
 use crate::front_end::extract::{JobIdPath, Json, Query};
 use crate::service::caller::Caller;
 use crate::service::error::Error;

@@ -8,7 +8,7 @@ use model::files::lineage::ResultTasks;
 use model::jobs::index_set::IndexSet;
 use model::{JobId, NodeId, TaskId};
 
-use super::job_rows::{of_column, sheet};
+use crate::files::uploads::job_rows::{of_column, sheet};
 use crate::jobs::tasks::{Selection, Tasks};
 use crate::service::caller::Caller;
 use crate::service::error::Error;

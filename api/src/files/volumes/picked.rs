@@ -7,9 +7,9 @@ use api_types::problem::FieldError;
 use futures_util::{StreamExt, stream};
 use results::analysis::form::VolumeFile;
 
-use super::stream::from_node;
-use super::{Access, FileTarget, node_error, volume_files};
 use crate::backend::files::FileRef;
+use crate::files::stream::from_node;
+use crate::files::{Access, FileTarget, node_error, volumes::volume_files};
 use crate::limits::FIELD_ERRORS_MAX;
 use crate::service::caller::Caller;
 use crate::service::error::Error;

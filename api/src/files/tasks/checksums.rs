@@ -19,7 +19,7 @@ const TINY_FILE_BYTES_MAX: u64 = 100;
 const FLUSH_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Writes items with their bytes or with their checksums, as `checksums_after` asks.
-pub(super) struct Checksums {
+pub(in crate::files) struct Checksums {
     /// The bytes of further files that are sent; `None`: all.
     allowance: Option<u64>,
     is_first_file: bool,
@@ -31,7 +31,10 @@ pub(super) struct Checksums {
 impl Checksums {
     /// Fails until all nodes have a release with checksums. A client that gets them can therefore
     /// resume at any head, and continue an upload on any node.
-    pub(super) fn new(caller: &Caller, checksums_after: Option<u64>) -> Result<Checksums, Error> {
+    pub(in crate::files) fn new(
+        caller: &Caller,
+        checksums_after: Option<u64>,
+    ) -> Result<Checksums, Error> {
         if checksums_after.is_some() && caller.service.state().meta().version < 4 {
             return Err(Error::invalid(
                 "checksums_after",
@@ -47,7 +50,7 @@ impl Checksums {
         })
     }
 
-    pub(super) async fn write(&mut self, output: &mut Output, item: Item) {
+    pub(in crate::files) async fn write(&mut self, output: &mut Output, item: Item) {
         let is_sent = match (&item.kind, self.sends_current) {
             (Kind::File(section), Some(is_sent)) if section.offset > 0 => is_sent,
             (Kind::File(section), _) => self.begin_file(section.size),

@@ -12,7 +12,7 @@ use model::{JobId, State};
 use notation::format::files_and_size;
 use tokio::time::{Instant, timeout_at};
 
-use super::kept::{check_heirs, kept_original, released_with};
+use crate::files::kept::{check_heirs, kept_original, released_with};
 use crate::front_end::extract::{JobIdPath, Json, Query};
 use crate::service::caller::Caller;
 use crate::service::error::Error;
@@ -38,7 +38,7 @@ pub(crate) async fn image_losses(
 }
 
 /// See [`image_losses`].
-pub(super) async fn of_image(caller: &Caller, name: &str) -> Result<LossList, Error> {
+pub(in crate::files) async fn of_image(caller: &Caller, name: &str) -> Result<LossList, Error> {
     let name = full_name(caller.name(), &format!("{name:.1000}"));
     let (Some(owner), Ok(reference)) = (owner_of(&name), Reference::parse(&name)) else {
         return Ok(LossList::default());

@@ -12,9 +12,9 @@ use model::{JobId, Millis, State, Timestamp};
 use tokio::time::{Duration, Instant};
 
 use self::search::{Found, Search};
-use super::kept;
 use crate::analyses::status::{lacks_report, listed_job};
 use crate::convert;
+use crate::files::kept;
 use crate::front_end::extract::{JobIdPath, Json, Query};
 use crate::jobs::joint_tasks::{JointTasks, state_of};
 use crate::jobs::kept_status;

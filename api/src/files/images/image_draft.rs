@@ -29,7 +29,7 @@ pub struct NewImage {
     pub create: Option<Command>,
     /// Gives it its name, once no part is missing.
     pub complete: Command,
-    pub(super) name: model::jobs::image::Reference,
+    pub(in crate::files) name: model::jobs::image::Reference,
 }
 
 #[derive(Deserialize)]
@@ -155,7 +155,7 @@ impl NewImage {
 
 /// Those of the nodes with Docker, the most frequent first. A node that has not told its own since
 /// the upgrade counts with that of this head.
-pub(super) fn architectures(state: &State) -> Vec<String> {
+pub(in crate::files) fn architectures(state: &State) -> Vec<String> {
     let mut counts = BTreeMap::<&str, usize>::new();
     for info in state.nodes().map(|node| &node.info) {
         if info.capacity.is_some()

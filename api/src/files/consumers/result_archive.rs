@@ -29,7 +29,7 @@ use self::local::local_attempt;
 use self::notes::{NAMED_MAX, Notes};
 use super::own_sample;
 use super::readings::Delivery;
-use super::task_reader::{Sink, TaskReader};
+use crate::files::tasks::task_reader::{Sink, TaskReader};
 use crate::jobs::record::StoredJob;
 use crate::jobs::tasks::Selection;
 use crate::service::caller::Caller;

@@ -11,9 +11,9 @@ use results::{ErrorKind, ReadError};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::stream::JobStream;
 use crate::BackendError;
 use crate::admission::pool::Permit;
+use crate::files::stream::JobStream;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 
@@ -21,14 +21,14 @@ use crate::service::error::Error;
 const CHUNK_BYTES_MIN: usize = 32 << 10;
 
 /// The body of a response.
-pub(super) struct Output {
+pub(in crate::files) struct Output {
     chunks: mpsc::Sender<Result<Bytes, BackendError>>,
     buffer: Vec<u8>,
 }
 
 impl Output {
     /// Responds with what `produce` writes. It is aborted when the client leaves or loses access.
-    pub(super) fn respond<F>(
+    pub(in crate::files) fn respond<F>(
         caller: &Caller,
         job: Option<JobId>,
         permits: (Permit, Permit),
@@ -61,7 +61,7 @@ impl Output {
         (headers, Body::from_stream(content)).into_response()
     }
 
-    pub(super) async fn write(&mut self, record: &FileRecord, content: Bytes) {
+    pub(in crate::files) async fn write(&mut self, record: &FileRecord, content: Bytes) {
         // Records have only strings as keys, so this cannot fail.
         let _ = serde_json::to_writer(&mut self.buffer, record);
         self.buffer.push(b'\n');
@@ -75,19 +75,19 @@ impl Output {
         }
     }
 
-    pub(super) async fn flush(&mut self) {
+    pub(in crate::files) async fn flush(&mut self) {
         if !self.buffer.is_empty() {
             let chunk = std::mem::take(&mut self.buffer);
             self.send(chunk.into()).await;
         }
     }
 
-    pub(super) async fn send(&self, chunk: Bytes) {
+    pub(in crate::files) async fn send(&self, chunk: Bytes) {
         // Without a receiver, this task is being aborted.
         let _ = self.chunks.send(Ok(chunk)).await;
     }
 
-    pub(super) async fn finish(mut self) {
+    pub(in crate::files) async fn finish(mut self) {
         self.write(&of_kind(FileRecordKind::End), Bytes::new())
             .await;
         self.flush().await;
@@ -95,7 +95,7 @@ impl Output {
 }
 
 /// Fails while some nodes run a release that cannot send records.
-pub(super) fn require_version(caller: &Caller) -> Result<(), Error> {
+pub(in crate::files) fn require_version(caller: &Caller) -> Result<(), Error> {
     if caller.service.state().meta().version < 2 {
         return Err(Error::conflict(
             "this needs cluster version 2",
@@ -105,7 +105,7 @@ pub(super) fn require_version(caller: &Caller) -> Result<(), Error> {
     Ok(())
 }
 
-pub(super) fn of_kind(kind: FileRecordKind) -> FileRecord {
+pub(in crate::files) fn of_kind(kind: FileRecordKind) -> FileRecord {
     FileRecord {
         kind,
         ..FileRecord::default()
@@ -113,7 +113,7 @@ pub(super) fn of_kind(kind: FileRecordKind) -> FileRecord {
 }
 
 /// The record for an attempt or a volume of which nothing more can be read.
-pub(super) fn failure(error: ReadError) -> FileRecord {
+pub(in crate::files) fn failure(error: ReadError) -> FileRecord {
     let kind = match error.kind {
         ErrorKind::Removed => FileRecordKind::Removed,
         ErrorKind::Purged => FileRecordKind::Purged,

@@ -10,7 +10,7 @@ use results::paths::record_path;
 use results::{ErrorKind, Item, Kind, NODE_REMOVED, ReadError};
 use tokio::time::timeout;
 
-use super::task_reader::{Sink, TaskReader};
+use crate::files::tasks::task_reader::{Sink, TaskReader};
 use crate::jobs::tasks::Selection;
 use crate::service::Snapshot;
 use crate::service::caller::Caller;

@@ -16,14 +16,14 @@ use model::{JobId, State};
 use results::node::Received;
 use tokio::time::{Duration, Instant, sleep, timeout};
 
-use super::changes::{limit_rate, record_response};
-use super::checksums::Checksums;
-use super::download::OpenFile;
-use super::records::{Output, failure, require_version};
-use super::stream::from_node;
-use super::{Access, FileNode, FileTarget, entry_to_api, node_error};
 use crate::BackendError;
 use crate::backend::files::{FileError, FileRef};
+use crate::files::changes::{limit_rate, record_response};
+use crate::files::download::OpenFile;
+use crate::files::stream::from_node;
+use crate::files::tasks::checksums::Checksums;
+use crate::files::tasks::records::{Output, failure, require_version};
+use crate::files::{Access, FileNode, FileTarget, entry_to_api, node_error};
 use crate::front_end::extract::{Json, PathName, Query};
 use crate::limits::PAGE_MAX;
 use crate::service::caller::Caller;
@@ -154,7 +154,7 @@ pub(crate) async fn put_volume_files(
     record_response(event, unpack.await)
 }
 
-pub(super) async fn open(
+pub(in crate::files) async fn open(
     caller: &Caller,
     name: &str,
     query: &VolumeFilesQuery,
@@ -187,7 +187,7 @@ impl<'a> Directory<'a> {
 }
 
 /// Checks access, and finds a node that has the directory of the volume.
-pub(super) async fn find(
+pub(in crate::files) async fn find(
     caller: &Caller,
     name: &str,
     query: &VolumeFilesQuery,

@@ -16,8 +16,8 @@ use model::users::{Role, UserName};
 use model::{Command, State};
 
 use super::image_draft::{NewImage, architectures};
-use super::losses;
-use super::uploads::{REQUEST_BYTES_MAX, part_from_api};
+use crate::files::kept::losses;
+use crate::files::uploads::{REQUEST_BYTES_MAX, part_from_api};
 use crate::front_end::extract::{Json, Query};
 use crate::service::caller::Caller;
 use crate::service::error::Error;
@@ -34,7 +34,7 @@ pub(crate) async fn list_stored_images(
     caller: Caller,
     Query(query): Query<KeptQuery>,
 ) -> Result<Json<StoredImageList>, Error> {
-    let user = super::kept::listed_user(&caller, query)?;
+    let user = crate::files::kept::listed_user(&caller, query)?;
     let _permit = caller.permit(&caller.service.admission.overviews)?;
     let state = caller.service.linearizable_snapshot().await?.data;
     let complete = state

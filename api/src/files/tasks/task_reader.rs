@@ -27,7 +27,7 @@ const BATCH_BYTES_MAX: usize = 8 << 20;
 const RECORD_BYTES: usize = 512;
 
 /// Where the files of tasks go. An error ends the read.
-pub(super) trait Sink {
+pub(in crate::files) trait Sink {
     /// Who gets them, unless the caller is a guest.
     const AUDIENCE: Audience = Audience::User;
 
@@ -43,13 +43,13 @@ pub(super) trait Sink {
 }
 
 /// Reads the selected tasks of a job, each from the first source in which it has succeeded.
-pub(super) struct TaskReader<'a> {
+pub(in crate::files) struct TaskReader<'a> {
     /// The number of the attempts to read; `None`: the last ones.
-    pub(super) attempt: Option<u32>,
+    pub(in crate::files) attempt: Option<u32>,
     /// True if the record of a task has what a receipt needs.
-    pub(super) has_details: bool,
+    pub(in crate::files) has_details: bool,
     /// True if the sink gets no files of unsuccessful tasks, and none without their sample.
-    pub(super) reads_only_successes: bool,
+    pub(in crate::files) reads_only_successes: bool,
     caller: &'a Caller,
     snapshot: &'a Snapshot,
     job: JobId,
@@ -79,7 +79,7 @@ struct Repeated {
 }
 
 impl<'a> TaskReader<'a> {
-    pub(super) async fn new(
+    pub(in crate::files) async fn new(
         caller: &'a Caller,
         snapshot: &'a Snapshot,
         id: JobRef,
@@ -122,12 +122,15 @@ impl<'a> TaskReader<'a> {
     }
 
     /// The number of the selected tasks.
-    pub(super) fn count(&self) -> u64 {
+    pub(in crate::files) fn count(&self) -> u64 {
         self.tasks.selected().len()
     }
 
     /// Reads a task without any success from the first of the sources that has it.
-    pub(super) async fn accept_failures(&mut self, selection: Selection<'_>) -> Result<(), Error> {
+    pub(in crate::files) async fn accept_failures(
+        &mut self,
+        selection: Selection<'_>,
+    ) -> Result<(), Error> {
         for job in Vec::from_iter(self.sources.iter().map(|source| source.job)) {
             let tasks = Tasks::select(self.caller, self.snapshot, job.into(), selection).await?;
             self.sources.push(Source {
@@ -140,7 +143,7 @@ impl<'a> TaskReader<'a> {
     }
 
     /// The number of the tasks that have succeeded in no source, and the first with their samples.
-    pub(super) async fn unsuccessful(
+    pub(in crate::files) async fn unsuccessful(
         &mut self,
         named_max: usize,
     ) -> (usize, Vec<(u32, Option<String>)>) {
@@ -161,7 +164,7 @@ impl<'a> TaskReader<'a> {
         (count, named)
     }
 
-    pub(super) async fn send<S: Sink>(
+    pub(in crate::files) async fn send<S: Sink>(
         mut self,
         path: String,
         query: RecordQuery,
@@ -347,7 +350,7 @@ fn digest(text: &str) -> u64 {
         .map_or(0, |bytes| u64::from_be_bytes(*bytes))
 }
 
-pub(super) fn estimated_bytes(task: &Job) -> usize {
+pub(in crate::files) fn estimated_bytes(task: &Job) -> usize {
     let texts = (
         &task.spec,
         &task.request,
