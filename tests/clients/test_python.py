@@ -38,6 +38,10 @@ def test_uploads_and_rows(cluster, python):
     python((PROGRAMS / "uploads.py").read_text(), cluster.image).wait()
 
 
+def test_studies(cluster, python):
+    python((PROGRAMS / "studies.py").read_text(), cluster.image).wait()
+
+
 def test_tasks_logs_and_downloads_of_arrays(cluster, python):
     with faulty_proxy.running(cluster.head_urls[0], cluster.ca) as (url, faults):
         python((PROGRAMS / "downloads.py").read_text(), url, cluster.image).wait()

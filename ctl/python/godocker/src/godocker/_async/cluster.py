@@ -2,6 +2,7 @@
 
 import json
 import logging
+import os
 import uuid
 from collections.abc import AsyncIterator, Iterable, Mapping
 from typing import Self, Unpack
@@ -13,10 +14,12 @@ from .._config import Config
 from .._responses import parsed
 from .._rows import Row
 from .._study import script_digest
+from ..errors import Error
 from ..rest import AuthenticatedClient, models
 from ..rest.api.jobs import cancel_jobs, list_jobs
 from ..rest.types import UNSET, Unset
 from .form import Filling, Value, find_analysis
+from .goctl import run_goctl
 from .job import AsyncJob
 from .request import LocalInputs, complete
 from .run import AsyncRun
@@ -49,6 +52,7 @@ class AsyncCluster:
             retry_seconds: how long a request is repeated while no head can handle it
         """
         config = config or Config.load()
+        self._config = config
         self._http = httpx.AsyncClient(
             base_url=config.heads[0],
             headers={"Authorization": f"Bearer {config.token}", "User-Agent": "godocker-python"},
@@ -117,6 +121,46 @@ class AsyncCluster:
     def job(self, id: int, task: int | None = None) -> AsyncJob:
         """Returns a job or a task of an array, without checking that it exists."""
         return AsyncJob(self._http, self.rest, id, task)
+
+    async def run_study(
+        self,
+        file: PathName,
+        *,
+        download: PathName | Iterable[PathName] = (),
+        dry_run: bool = False,
+        accept: str | Iterable[str] = (),
+        accept_inputs: str | Iterable[str] = (),
+        force: str | Iterable[str] = (),
+        only: str | Iterable[str] = (),
+        update: bool = False,
+    ) -> models.StudyPlan:
+        """Brings the results of a study up to date, waits, and returns what was planned.
+
+        The arguments are the options of `goctl study run`. If the call is cancelled, the study
+        keeps running.
+
+        Raises:
+            JobFailedError: for the first step that has not succeeded
+        """
+        options: dict[str, bool | list[str]] = {
+            "download": _texts(download),
+            "dry_run": dry_run,
+            "accept": _texts(accept),
+            "accept_inputs": _texts(accept_inputs),
+            "force": _texts(force),
+            "only": _texts(only),
+            "update": update,
+        }
+        outcome = await run_goctl(self._config, ["study", "run"], options, os.fspath(file))
+        if outcome.document is None:
+            raise Error(f"goctl has ended with the status {outcome.exit_code} and no plan")
+        plan = models.StudyPlan.from_dict(outcome.document)
+        if outcome.exit_code:
+            for step in plan.steps:
+                if step.job:
+                    await self.job(step.job).wait(check=True)
+            raise Error(f"study {plan.name}: goctl has ended with the status {outcome.exit_code}")
+        return plan
 
     async def analyses(self) -> list[models.Analysis]:
         """Lists the analyses that you can run, with their forms and what they reach."""
@@ -235,6 +279,13 @@ class AsyncCluster:
             results += parsed(await cancel_jobs.asyncio_detailed(client=self.rest, body=body)).items
             del remaining[:CANCEL_JOBS_MAX]
         return results
+
+
+def _texts(values: PathName | Iterable[PathName]) -> list[str]:
+    """Returns one name or path, or several, as a list."""
+    if isinstance(values, str | os.PathLike):
+        return [os.fspath(values)]
+    return [os.fspath(value) for value in values]
 
 
 async def _log_warnings(response: httpx.Response) -> None:

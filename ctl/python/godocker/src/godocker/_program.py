@@ -1,0 +1,77 @@
+"""Finds the `goctl` that does the work on local files, and translates to and from it."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+from collections.abc import Collection
+from functools import cache
+from importlib import metadata
+from pathlib import Path
+from typing import Any
+
+from ._config import Config
+from .errors import ApiError, ConfigError, Error, InputError, UnavailableError
+from .rest.models import Problem
+
+LOCAL_ERRORS: dict[str, type[Error]] = {
+    "USAGE": InputError,
+    "LOGGED_OUT": ConfigError,
+    "UNREACHABLE": UnavailableError,
+}
+
+
+@cache
+def find_goctl() -> str:
+    """Returns the program of this package's wheel, or else one of its version on the path."""
+    package = metadata.distribution("godocker")
+    for file in package.files or ():
+        if file.name in ("goctl", "goctl.exe") and os.path.isfile(own := str(file.locate())):
+            return own
+    if program := shutil.which("goctl"):
+        said = subprocess.run([program, "--version"], capture_output=True, text=True, check=False)
+        if said.stdout.split()[:2] == ["goctl", package.version]:
+            return program
+    raise ConfigError(
+        f"this call needs goctl {package.version} on the path: download it, or a wheel that "
+        "contains it, from the web UI of the cluster"
+    )
+
+
+def environment(config: Config, folder: Path) -> dict[str, str]:
+    """Writes the context for `config` into a private folder, and returns the variables of goctl.
+
+    The token is in a variable, because other users can read the arguments of a process.
+    """
+    context = {
+        "heads": list(config.heads),
+        "ca": config.ca,
+        "system_roots": config.system_roots,
+        "proxy": config.proxy,
+    }
+    lines = ['current = "python"', "[context.python]"]
+    lines += [f"{key} = {json.dumps(value)}" for key, value in context.items() if value]
+    file = folder / "config.toml"
+    file.write_text("\n".join(lines), encoding="utf-8")
+    others = {name: value for name, value in os.environ.items() if not name.startswith("GOCTL_")}
+    return others | {"GOCTL_CONFIG": str(file), "GOCTL_TOKEN": config.token}
+
+
+def to_error(said: dict[str, Any], options: Collection[str]) -> Error:
+    """Converts the `error` that goctl has printed. `options` are also the names of arguments."""
+
+    def renamed(text: str | None) -> str:
+        def argument(found: re.Match[str]) -> str:
+            name = found[1].replace("-", "_")
+            return name if name in options else found[0]
+
+        return re.sub(r"--([a-z][a-z-]*)", argument, text or "")
+
+    message, field, hint = (renamed(said.get(key)) for key in ("message", "field", "hint"))
+    if said["status"] and said["code"] not in LOCAL_ERRORS:
+        problem = {"code": said["code"], "detail": message, "field": field, "hint": hint}
+        problem |= {"errors": said["errors"], "request_id": said["request_id"]}
+        return ApiError(said["status"], Problem.from_dict(problem))
+    kind = LOCAL_ERRORS.get(said["code"], Error)
+    return kind(f"{message} (hint: {hint})" if hint else message)

@@ -1,0 +1,65 @@
+"""Run by test_python.py: a study that fails, is refused, is interrupted and runs again."""
+
+import asyncio
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import godocker
+
+
+def declare(script: str) -> None:
+    step = f'{{name: one, image: "{image}", script: "{script}", mem: 64M}}'
+    Path("-study.yaml").write_text(f"study: from-python\njobs: [{step}]")
+
+
+def raised(kind, file="-study.yaml", **options):
+    try:
+        cluster.run_study(file, **options)
+    except kind as error:
+        return error
+    raise AssertionError(f"no {kind}")
+
+
+def children() -> list[str]:
+    lists = Path("/proc/self/task").glob("*/children")
+    return [pid for file in lists for pid in file.read_text().split()]
+
+
+[image] = sys.argv[1:]
+cluster = godocker.Cluster()
+path = os.environ["PATH"]
+os.environ["PATH"] = "/nowhere"
+assert "needs goctl" in str(raised(godocker.ConfigError))
+os.environ["PATH"] = path
+assert "absent.yaml" in str(raised(godocker.InputError, "absent.yaml"))
+
+declare("exit 3")
+assert raised(godocker.JobFailedError).status.exit_code == 3
+declare("echo 1 > out")
+refusal = raised(godocker.ApiError, force="none")
+assert "none" in str(refusal) and "--force" not in str(refusal), refusal
+assert cluster.run_study("-study.yaml", dry_run=True).steps[0].to_run == 1
+assert cluster.run_study("-study.yaml", download=[Path("out")]).steps[0].to_run == 1
+assert Path("out").read_text() == "1\n"
+declare("echo 2 > out")
+assert cluster.run_study("-study.yaml", accept="one").steps[0].to_run == 0
+
+
+async def interrupt() -> None:
+    async with godocker.AsyncCluster() as connection:
+        call = asyncio.create_task(connection.run_study("-study.yaml"))
+        while not [job async for job in connection.jobs(name="one")]:
+            await asyncio.sleep(0.05)
+        [pid] = children()
+        assert os.environ["GOCTL_TOKEN"] not in Path(f"/proc/{pid}/cmdline").read_text()
+        call.cancel()
+        await asyncio.wait([call])
+        assert not children()
+
+
+declare("sleep 600")
+asyncio.run(interrupt())
+assert "is running" in str(raised(godocker.ApiError))
+subprocess.run(["goctl", "study", "cancel", "from-python"], check=True)
